@@ -27,7 +27,8 @@ const HELD_BACK: Duration = Duration::from_millis(120);
 pub struct Fabric {
     boards: Arc<Mutex<BTreeMap<NodeId, (Consensus, Handle)>>>,
     cut: Arc<watch::Sender<BTreeSet<NodeId>>>,
-    slow: Arc<Mutex<BTreeSet<NodeId>>>,
+    slow: Arc<Mutex<BTreeMap<NodeId, Duration>>>,
+    parted: Arc<Mutex<Vec<[NodeId; 2]>>>,
 }
 
 impl Fabric {
@@ -53,7 +54,17 @@ impl Fabric {
 
     /// Makes a board's cable slow.
     pub fn slow_down(&self, node: NodeId) {
-        self.slow.lock().unwrap().insert(node);
+        self.delay(node, HELD_BACK);
+    }
+
+    /// Holds back what a board says, and what it is told.
+    pub fn delay(&self, node: NodeId, by: Duration) {
+        self.slow.lock().unwrap().insert(node, by);
+    }
+
+    /// Lets nothing pass between two boards.
+    pub fn part(&self, one: NodeId, other: NodeId) {
+        self.parted.lock().unwrap().extend([[one, other], [other, one]]);
     }
 
     /// Makes it as quick as the others.
@@ -103,9 +114,12 @@ impl Fabric {
         let mut cut = self.cut.subscribe();
         let mut buffer = vec![0; 16 * 1024];
         while let Ok(length @ 1..) = read.read(&mut buffer).await {
-            let is_slow = Self::is_at(&self.slow.lock().unwrap(), from, to);
-            if is_slow {
-                tokio::time::sleep(HELD_BACK).await;
+            if self.parted.lock().unwrap().contains(&[from, to]) {
+                continue;
+            }
+            let delay = |node| self.slow.lock().unwrap().get(&node).copied();
+            if let Some(delay) = delay(from).max(delay(to)) {
+                tokio::time::sleep(delay).await;
             }
             let _ = cut.wait_for(|cut| !Self::is_at(cut, from, to)).await;
             if write.write_all(&buffer[..length]).await.is_err() {

@@ -117,3 +117,27 @@ fn a_leader_that_shuts_down_in_good_order_leaves_no_gap() {
     println!("replaced after a shutdown: {in_order:?}, after a kill: {killed:?}");
     assert!(in_order < killed, "nobody waited for an election");
 }
+
+#[test]
+fn boards_whose_answers_take_longer_than_a_heartbeat_keep_their_leader() {
+    let boards = Boards::managing(3);
+    (0..3).for_each(|board| boards.fabric.delay(node(board), Duration::from_millis(60)));
+    wait_until("one leads for three seconds", || {
+        let leader = boards.await_leader();
+        (0..30).all(|_| {
+            std::thread::sleep(Duration::from_millis(100));
+            boards.leadership(leader).is_leader_here
+        })
+    });
+}
+
+#[test]
+fn a_leader_that_reaches_one_of_four_does_not_keep_that_one_from_electing_another() {
+    let mut boards = Boards::managing(5);
+    let leader = boards.await_leader();
+    let other = |number: usize| (leader + number) % 5;
+    boards.kill(other(1));
+    boards.fabric.part(node(leader), node(other(2)));
+    boards.fabric.part(node(leader), node(other(3)));
+    wait_until("there is another", || boards.leader().is_some_and(|it| it != leader));
+}

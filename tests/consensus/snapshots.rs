@@ -1,6 +1,6 @@
 //! The log's beginning is replaced by a snapshot, which is also what a newcomer gets.
 
-use bramble_cluster::{Command, JoinSecrets};
+use bramble_cluster::{Command, DocumentId, DocumentKind, DocumentSpec, JoinSecrets, limits};
 
 use crate::board::{Boards, missing, wait_until};
 
@@ -49,6 +49,32 @@ fn a_newcomer_gets_the_snapshot_and_the_rest_of_the_log() {
     }
     boards.await_leader();
     assert!(missing(&boards.await_agreement(0..2), 0..302).is_empty());
+}
+
+/// moby/moby#52441: managers that joined a large cluster got a damaged state.
+#[test]
+fn a_manager_that_joins_a_cluster_with_megabytes_of_state_gets_every_byte() {
+    let boards = Boards::started(2);
+    boards.found(0);
+    for number in 1..=6_u8 {
+        let content: Vec<u8> = (number..=251).cycle().take(limits::CONFIG_BYTES).collect();
+        let spec = Box::new(DocumentSpec {
+            kind: DocumentKind::Config,
+            name: format!("large-{number}"),
+            labels: Default::default(),
+            content: content.into(),
+            has_templates: false,
+        });
+        let id = DocumentId::from_random(number.into());
+        let outcome = boards.propose(0, Command::CreateDocument { id, spec });
+        outcome.expect("it is agreed").expect("it is applied");
+    }
+    write_much(&boards, 0);
+    boards.change_voters(0, 0..2).expect("the voters changed");
+    boards.await_agreement(0..2);
+    let snapshot = std::fs::metadata(boards.folder(1).join("snapshot/snapshot"));
+    assert!(snapshot.expect("it came as a snapshot").len() > 6_000_000);
+    assert_eq!(boards.state(1).documents(), boards.state(0).documents());
 }
 
 #[test]

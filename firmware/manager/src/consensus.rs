@@ -457,7 +457,8 @@ fn config(is_filling: bool) -> Result<Arc<Config>, openraft::ConfigError> {
         // `voters`. Without this a leader would panic over it.
         allow_log_reversion: Some(true),
         removed_leader_step_down: StepDownPolicy::After(150),
-        quorum_loss_probe_interval: Some(millis(ELECTION.1) * 2 + millis(HEARTBEAT)),
+        // It would give up a leader that stood still for half a second; see `transport`.
+        quorum_loss_probe_interval: None,
         broadcast_submitted_on_append: Some(true),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ITEMS),
         max_in_snapshot_log_to_keep: KEPT_ITEMS,

@@ -25,8 +25,10 @@ use crate::consensus::{
     wire::{Answer, Ask, Receiver, Reply, Request, Sender},
 };
 
-/// Dialling takes no longer than this.
-pub(crate) const DIAL_PATIENCE: Duration = Duration::from_millis(500);
+/// Dialling takes no longer than this at first.
+const DIAL_PATIENCE: Duration = Duration::from_millis(500);
+/// And no longer than this after it has failed: a busy board whose handshakes are all given up only gets busier.
+const REDIAL_PATIENCE: Duration = Duration::from_secs(2);
 /// A peer that owes an answer is asked for a sign of life when it was silent for this long.
 const PING_AFTER: Duration = Duration::from_millis(200);
 /// And given up when it was silent for this long.
@@ -117,7 +119,9 @@ impl Links {
 
     /// A connection that is not shared.
     pub(crate) async fn dial(&self, node: NodeId) -> Result<BoxedStream, LinkError> {
-        dial(&self.dial, node).await.map_err(|reason| LinkError::Unreachable { node, reason })
+        dial(&self.dial, node, REDIAL_PATIENCE)
+            .await
+            .map_err(|reason| LinkError::Unreachable { node, reason })
     }
 
     /// A peer has shown itself: links to it that wait out a back-off dial at once.
@@ -160,12 +164,12 @@ impl Links {
     }
 }
 
-async fn dial(dial: &Dial, node: NodeId) -> Result<BoxedStream, String> {
+async fn dial(dial: &Dial, node: NodeId, patience: Duration) -> Result<BoxedStream, String> {
     let peer = Peer { id: node, addresses: Vec::new() };
-    match timeout(DIAL_PATIENCE, dial(peer)).await {
+    match timeout(patience, dial(peer)).await {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no answer within {DIAL_PATIENCE:?}")),
+        Err(_) => Err(format!("no answer within {patience:?}")),
     }
 }
 
@@ -182,7 +186,8 @@ impl LinkTask {
     async fn run(mut self) {
         let mut pause = FIRST_PAUSE;
         while let Some(first) = self.queue.recv().await {
-            match dial(&self.dial, self.node).await {
+            let patience = if pause == FIRST_PAUSE { DIAL_PATIENCE } else { REDIAL_PATIENCE };
+            match dial(&self.dial, self.node, patience).await {
                 Ok(stream) => {
                     pause = FIRST_PAUSE;
                     let reason = self.serve(stream, first).await.unwrap_or_else(|it| it);

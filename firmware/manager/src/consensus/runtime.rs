@@ -1,4 +1,4 @@
-//! Tokio, as openraft uses it, with fewer ticks.
+//! Tokio, as openraft uses it, with fewer ticks and more patience.
 //!
 //! openraft looks at its timers fifty times a second, so that a heartbeat of 100 ms is never late by much.
 //! A board that does nothing is woken by little else, and a small one notices. Twenty times is enough.
@@ -15,6 +15,10 @@ use openraft::{
 const TICK: Duration = Duration::from_millis(51);
 /// Whoever waits for no longer than this means it.
 const AT_ONCE: Duration = Duration::from_millis(1);
+
+/// How long an answer is waited for at least. openraft would drop the answer to a heartbeat when the next one
+/// is due: on a slow Wi-Fi or a busy board that is every answer, and nobody could lead.
+pub(super) const ANSWER_PATIENCE: Duration = Duration::from_millis(600);
 
 #[derive(Debug)]
 pub(crate) struct Runtime(TokioRuntime);
@@ -66,7 +70,7 @@ impl AsyncRuntime for Runtime {
     where
         F: Future<Output = R> + OptionalSend,
     {
-        TokioRuntime::timeout(duration, future)
+        TokioRuntime::timeout(duration.max(ANSWER_PATIENCE), future)
     }
 
     fn timeout_at<R, F>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F>

@@ -21,6 +21,7 @@ use tokio::{
 use crate::consensus::{
     link::{Lane, LinkError, Links},
     local_view::{Event, LocalView},
+    runtime::ANSWER_PATIENCE,
     snapshot::SnapshotFile,
     types::{CommittedLeaderId, Item, LogId, Types, Vote, Voter},
     wire::{
@@ -43,6 +44,10 @@ const PAUSES: [Duration; 4] = [
     Duration::from_millis(150),
     Duration::from_millis(200),
 ];
+
+/// A leader without a quorum sends heartbeats for this long, then none for as long, and so on: the few who
+/// hear it vote for nobody else while they do. Longer than it takes them to elect another.
+const QUIET: Duration = Duration::from_millis(1_200);
 
 /// Makes clients.
 #[derive(Debug, Clone)]
@@ -81,6 +86,7 @@ impl Client {
         request: Request,
         patience: Duration,
     ) -> Result<Reply, RPCError<Types>> {
+        let patience = patience.max(ANSWER_PATIENCE);
         let reply = match timeout(patience, self.links.ask(self.peer, lane, request)).await {
             Ok(Ok(reply)) => reply,
             Ok(Err(LinkError::Unreachable { reason, .. })) => return Err(unreachable(&reason)),
@@ -157,6 +163,10 @@ impl RaftNetworkV2<Types> for Client {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
         let (lane, patience) = if rpc.entries.is_empty() {
+            let without_quorum = self.view.quorum_age().unwrap_or_default();
+            if without_quorum.as_millis() / QUIET.as_millis() % 2 == 1 {
+                return Err(unreachable("this leader lets the others elect another"));
+            }
             (Lane::Control, option.hard_ttl())
         } else {
             (Lane::Items, ITEMS_PATIENCE)
