@@ -24,10 +24,14 @@ use nlink::{
         nftables::{BaseChain, Chain, Family, NatHook, Priority, Rule},
     },
 };
-use tokio::{runtime::Handle, sync::watch};
+use tokio::{
+    runtime::Handle,
+    sync::{Semaphore, watch},
+};
 
 use self::places::Ends;
 use crate::{
+    blocking::blocking,
     home_links::{self, Cable, HomeLinkError},
     linked::{LinkedContainer, LinkedContainers, MTU, PREFIX, RESOLVER},
     sysctl,
@@ -75,6 +79,9 @@ pub enum LinkError {
         source: io::Error,
     },
 }
+
+/// Links that are removed at a time. Each takes a thread for tens of milliseconds.
+static REMOVING: Semaphore = Semaphore::const_new(4);
 
 /// The links of this board's containers. Clones share them.
 #[derive(Debug, Clone)]
@@ -129,16 +136,7 @@ impl ContainerLinks {
         if path.exists() {
             self.cut(id).await?;
         }
-        let explain = |action| explain(action, id);
-        namespace::create_path(&path).map_err(explain("make a network namespace"))?;
-        let made = match container.places.as_slice() {
-            [] => loopback(id, &path).await.map(drop),
-            _ => match connect(id, &path, &container).await {
-                Ok(()) => join_home(id, &path, &container).await,
-                failed => failed,
-            },
-        };
-        if let Err(error) = made {
+        if let Err(error) = blocking(make(id, &path, &container)).await {
             self.cut(id).await?;
             return Err(error);
         }
@@ -174,15 +172,28 @@ impl ContainerLinks {
                 Arc::make_mut(links).remove(&id);
             });
         }
-        let path = self.folder.join(id.to_string());
-        let board = Connection::<Route>::new().map_err(explain("open a netlink socket", id))?;
-        let removed = board.del_link_if_exists(interface(id).as_str()).await;
-        removed.map_err(explain("remove the link", id))?;
-        if path.exists() {
-            namespace::delete_path(&path).map_err(explain("remove the network namespace", id))?;
-        }
-        Ok(())
+        let _turn = REMOVING.acquire().await;
+        blocking(remove(id, &self.folder.join(id.to_string()))).await
     }
+}
+
+async fn make(id: ContainerId, path: &Path, container: &LinkedContainer) -> Result<(), LinkError> {
+    namespace::create_path(path).map_err(explain("make a network namespace", id))?;
+    if container.places.is_empty() {
+        return loopback(id, path).await.map(drop);
+    }
+    connect(id, path, container).await?;
+    join_home(id, path, container).await
+}
+
+async fn remove(id: ContainerId, path: &Path) -> Result<(), LinkError> {
+    let board = Connection::<Route>::new().map_err(explain("open a netlink socket", id))?;
+    let removed = board.del_link_if_exists(interface(id).as_str()).await;
+    removed.map_err(explain("remove the link", id))?;
+    if path.exists() {
+        namespace::delete_path(path).map_err(explain("remove the network namespace", id))?;
+    }
+    Ok(())
 }
 
 /// The interface on the board that leads to a container.

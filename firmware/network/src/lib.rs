@@ -32,6 +32,7 @@
 #![deny(unsafe_code)]
 
 mod arp;
+mod blocking;
 mod container_links;
 mod containers;
 mod dhcp;

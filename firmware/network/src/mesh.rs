@@ -11,10 +11,11 @@
 //! # Terms
 //! - **encrypted tunnel** ([`secure`]): what leads to other boards on networks that are encrypted.
 //! - **entrance**: what a client connects to: a published port, or a service's virtual address.
-//! - **target**: a task behind an entrance; which one it is is drawn for each connection.
+//! - **target**: a task behind an entrance; they get connections in turn.
 //! - **plan** ([`plan`]): everything that the kernel should have; made of the map alone.
 
 mod balance;
+mod flows;
 mod flushes;
 mod keys;
 mod plan;
@@ -28,16 +29,13 @@ use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration}
 use bramble_cluster::{NetworkMap, NodeId};
 use nlink::{
     Route,
-    netlink::{
-        Connection, Netfilter, Nftables,
-        netfilter::{ConntrackFilter, ConntrackStatus},
-    },
+    netlink::{Connection, Netfilter, Nftables},
 };
 use tokio::{sync::watch, time::sleep};
 
 pub use self::keys::TunnelKeys;
 use self::{flushes::Flushes, plan::Plan, rules::Rules, secure::SecureTunnel, tunnel::Tunnel};
-use crate::linked::LinkedContainers;
+use crate::{blocking::blocking, linked::LinkedContainers};
 
 /// The tunnel's interface.
 pub(crate) const TUNNEL: &str = "bramble0";
@@ -97,11 +95,11 @@ pub async fn run(board: NodeId, mut inputs: MeshInputs) -> Infallible {
             let silent = inputs.silent.borrow_and_update().clone();
             Plan::new(&map.of_mesh(), board, &containers, &silent, &applied)
         };
-        let done = match apply(&mut kernel, &plan, &applied, &inputs.keys).await {
+        let done = match blocking(apply(&mut kernel, &plan, &applied, &inputs.keys)).await {
             Ok(kernel) => {
                 applied = plan;
                 complaint.clear();
-                changed(&mut inputs, &mut kernel.flushes).await
+                changed(&mut inputs, kernel).await
             }
             Err(error) => Err(error),
         };
@@ -146,7 +144,8 @@ async fn apply<'a>(
     kernel.rules.apply(plan).await?;
     kernel.secure.trim(plan).await?;
     kernel.tunnel.trim(plan).await?;
-    kernel.forget_flows(plan, before).await?;
+    let forgotten = flows::forget(&kernel.flows, plan, before).await;
+    forgotten.map_err(explain("forget the connections of a task"))?;
     Ok(kernel)
 }
 
@@ -159,31 +158,16 @@ impl Kernel {
         let (tunnel, flushes) = (Tunnel::open(socket()?).await?, Flushes::listen().await?);
         Ok(Self { tunnel, secure, rules: Rules::new(rules), flows, flushes })
     }
-
-    /// Lets go of the connections that go to where nobody is any more. A client that sends datagrams
-    /// would do so for minutes, one whose connection was being made would wait for all of its time-out.
-    async fn forget_flows(&self, plan: &Plan, before: &Plan) -> Result<(), MeshError> {
-        let targets = plan.targets();
-        for gone in before.targets().difference(&targets) {
-            let filter = ConntrackFilter::new().reply_src(*gone);
-            let is_there = plan.is_known(*gone);
-            let filter = match is_there {
-                // It finishes what it has begun.
-                true => filter.status(ConntrackStatus::empty(), ConntrackStatus::ASSURED),
-                false => filter,
-            };
-            let forgotten = self.flows.del_conntrack_matching(&filter).await;
-            forgotten.map_err(explain("forget the connections of a task"))?;
-        }
-        Ok(())
-    }
 }
 
 /// Waits until any input changes, or somebody else the kernel's rules. A part of the board that is gone
 /// takes the whole daemon with it.
-async fn changed(inputs: &mut MeshInputs, flushes: &mut Flushes) -> Result<(), MeshError> {
+async fn changed(inputs: &mut MeshInputs, kernel: &mut Kernel) -> Result<(), MeshError> {
     let changed = tokio::select! {
-        flushed = flushes.next() => return flushed,
+        flushed = kernel.flushes.next() => {
+            kernel.rules.doubt();
+            return flushed;
+        }
         changed = inputs.map.changed() => changed,
         changed = inputs.containers.changed() => changed,
         changed = inputs.silent.changed() => changed,

@@ -10,9 +10,7 @@ pub(super) fn share<T: Copy + Ord>(before: &[T], targets: &[T], turn: usize) -> 
     if targets.is_empty() {
         return Vec::new();
     }
-    let chosen: Vec<T> = (0..targets.len().min(SLOTS))
-        .map(|index| targets[(turn + index) % targets.len()])
-        .collect();
+    let chosen = choose(targets, turn);
     let held = |target: &T| before.iter().filter(|other| *other == target).count();
     // Who has more may keep more.
     let mut quotas: Vec<(T, usize)> = chosen.iter().map(|target| (*target, held(target))).collect();
@@ -28,9 +26,32 @@ pub(super) fn share<T: Copy + Ord>(before: &[T], targets: &[T], turn: usize) -> 
             *slot = Some(*target);
         }
     }
-    let mut left =
-        quotas.into_iter().flat_map(|(target, count)| std::iter::repeat_n(target, count));
+    let round = |round| quotas.iter().filter(move |(_, count)| *count > round);
+    let mut left = (0..SLOTS).flat_map(round).map(|(target, _)| *target);
     slots.into_iter().filter_map(|slot| slot.or_else(|| left.next())).collect()
+}
+
+/// As [`share`], but when a target comes, all follow each other in turn. One that takes another's place
+/// gets that one's slots, and no other.
+pub(super) fn in_turn<T: Copy + Ord>(before: &[T], targets: &[T], turn: usize) -> Vec<T> {
+    let mut free = choose(targets, turn);
+    if free.iter().all(|target| before.contains(target)) {
+        return share(before, targets, turn);
+    }
+    let count = free.len();
+    let keeps = |place: usize| {
+        let holder = before.get(place)?;
+        let has_all = before[place..].iter().step_by(count).all(|other| other == holder);
+        let index = free.iter().position(|target| has_all && target == holder)?;
+        Some(free.remove(index))
+    };
+    let kept: Vec<Option<T>> = (0..count).map(keeps).collect();
+    let round: Vec<T> = kept.into_iter().filter_map(|kept| kept.or_else(|| free.pop())).collect();
+    round.into_iter().cycle().take(SLOTS).collect()
+}
+
+fn choose<T: Copy>(targets: &[T], turn: usize) -> Vec<T> {
+    (0..targets.len().min(SLOTS)).map(|index| targets[(turn + index) % targets.len()]).collect()
 }
 
 #[cfg(test)]
@@ -39,7 +60,7 @@ mod tests {
 
     use proptest::prelude::{prop, prop_assert, prop_assert_eq, proptest};
 
-    use super::{SLOTS, share};
+    use super::{SLOTS, in_turn, share};
 
     fn counts(slots: &[u8]) -> BTreeMap<u8, usize> {
         let mut counts = BTreeMap::new();
@@ -52,7 +73,9 @@ mod tests {
         fn every_target_gets_its_share_and_little_moves(
             before in prop::collection::btree_set(0_u8..90, 1..80),
             after in prop::collection::btree_set(0_u8..90, 1..80),
+            has_affinity: bool,
         ) {
+            let share = if has_affinity { share::<u8> } else { in_turn };
             let (before, after): (Vec<u8>, Vec<u8>) =
                 (before.into_iter().collect(), after.into_iter().collect());
             let old = share(&[], &before, 3);
@@ -65,6 +88,16 @@ mod tests {
             prop_assert!(most.zip(least).is_some_and(|(most, least)| most - least <= 1));
             prop_assert_eq!(share(&new, &after, 3), new);
         }
+    }
+
+    #[test]
+    fn targets_answer_in_turn_and_a_successor_gets_the_turn_of_the_one_that_left() {
+        let five = in_turn(&in_turn(&[], &[1_u8], 0), &[1, 2, 3, 4, 5], 0);
+        assert!(five.windows(5).all(|round| counts(round).len() == 5), "{five:?}");
+        let four = in_turn(&five, &[1, 2, 4, 5], 0);
+        assert!(five.iter().zip(&four).all(|(old, new)| old == new || *old == 3));
+        let succeeded: Vec<u8> = five.iter().map(|it| if *it == 3 { 6 } else { *it }).collect();
+        assert_eq!(in_turn(&four, &[1, 2, 4, 5, 6], 0), succeeded);
     }
 
     #[test]

@@ -10,7 +10,10 @@ use bramble_cluster::{
     PortProtocol, PublishMode, ServiceId, Subnet, TunnelKey,
 };
 
-use super::{SECURE_PORT, balance::share};
+use super::{
+    SECURE_PORT,
+    balance::{in_turn, share},
+};
 use crate::linked::{BoardPort, LinkMap, LinkedContainer, RESOLVER};
 
 /// Everything that the kernel should have. The default is nothing.
@@ -92,7 +95,7 @@ pub(super) enum Entrance {
 pub(super) struct Slots {
     /// What each slot means.
     pub(super) targets: Vec<Target>,
-    /// Whether the client's address decides, and not chance.
+    /// Whether the client's address decides, and not whose turn it is.
     pub(super) has_affinity: bool,
 }
 
@@ -209,6 +212,19 @@ impl Plan {
         slots.map(|target| target.ip).chain(own).collect()
     }
 
+    /// The ports of this board that lead datagrams to somebody.
+    pub(super) fn udp_ports(&self) -> BTreeSet<u16> {
+        let served = self.entrances.iter().filter(|(_, slots)| !slots.targets.is_empty());
+        let published = served.filter_map(|(entrance, _)| match *entrance {
+            Entrance::Port(protocol, port) | Entrance::Port6(protocol, port) => {
+                Some((protocol, port))
+            }
+            Entrance::Virtual(..) => None,
+        });
+        let all = published.chain(self.ports.iter().map(|port| (port.protocol, port.port)));
+        all.filter(|(protocol, _)| *protocol == PortProtocol::Udp).map(|(_, port)| port).collect()
+    }
+
     /// Whether a task has the address, though it may get no new connection.
     pub(super) fn is_known(&self, ip: IpAddr) -> bool {
         let mut peers = self.secure.iter().flat_map(|secure| secure.peers.values());
@@ -318,7 +334,8 @@ fn entrances(
         for (entrance, mut targets) in of_service(map, me, endpoint, &heard) {
             targets.sort_unstable();
             let old = before.entrances.get(&entrance).map(|slots| slots.targets.as_slice());
-            let targets = share(old.unwrap_or_default(), &targets, turn);
+            let spread = if endpoint.has_affinity { share } else { in_turn };
+            let targets = spread(old.unwrap_or_default(), &targets, turn);
             entrances.insert(entrance, Slots { targets, has_affinity: endpoint.has_affinity });
         }
     }

@@ -16,7 +16,10 @@ use nlink::netlink::{
         BaseChain, CmpOp, CtDirection, CtKey, CtState, CtStatus, Expr, Family, FibFlags,
         FilterHook, Generated, LookupExpr, NatHook, NatStatement, NumgenKind, PacketField,
         PayloadBase, Priority, Register, Rule, SetDataType, SetElement, SetKeyType,
-        config::{DeclaredSetBuilder, DeclaredTableBuilder, NftablesConfig},
+        config::{
+            DeclaredSetBuilder, DeclaredTableBuilder, NftDiffOptions, NftablesConfig,
+            SetElementMode,
+        },
     },
     types::route::RouteType,
 };
@@ -25,7 +28,7 @@ use super::{
     MeshError, PORT, TUNNEL,
     balance::SLOTS,
     explain,
-    plan::{Board, Entrance, Plan, Slots},
+    plan::{Board, Entrance, Plan, Slots, Target},
 };
 use crate::linked::{PREFIX, RESOLVER};
 
@@ -42,35 +45,73 @@ const BEFORE_TRACKING: i32 = -300;
 const AFTER_TRACKING: i32 = -150;
 
 /// The table, and the kernel that has it.
-pub(super) struct Rules(Connection<Nftables>);
+pub(super) struct Rules {
+    kernel: Connection<Nftables>,
+    /// The plan that the table is known to follow.
+    known: Option<Plan>,
+}
 
 impl Rules {
-    pub(super) fn new(connection: Connection<Nftables>) -> Self {
-        Self(connection)
+    pub(super) fn new(kernel: Connection<Nftables>) -> Self {
+        Self { kernel, known: None }
     }
 
-    /// Makes the table what the plan says. Only what is different is sent.
-    pub(super) async fn apply(&self, plan: &Plan) -> Result<(), MeshError> {
-        let wanted = match plan.own {
-            Some(own) => table(plan, own),
-            None => NftablesConfig::new().absent_table(TABLE, Family::Inet),
+    /// Somebody else has changed the table: it is read anew.
+    pub(super) fn doubt(&mut self) {
+        self.known = None;
+    }
+
+    /// Makes the table what the plan says. Only what is different is sent; if that is nothing but tasks,
+    /// nothing is read either.
+    pub(super) async fn apply(&mut self, plan: &Plan) -> Result<(), MeshError> {
+        let known = self.known.take();
+        let difference = match (plan.own, &known) {
+            (None, _) => {
+                NftablesConfig::new().absent_table(TABLE, Family::Inet).diff(&self.kernel).await
+            }
+            (Some(_), Some(known)) if without_tasks(known) == without_tasks(plan) => {
+                elements(plan, known)
+                    .diff_against(&elements(known, plan), &NftDiffOptions::default())
+            }
+            (Some(own), known) => table(plan, own, known.as_ref()).diff(&self.kernel).await,
         };
-        let difference = wanted.diff(&self.0).await;
         let difference = difference.map_err(explain("read the firewall's rules"))?;
-        difference.apply(&self.0).await.map_err(explain("change the firewall's rules"))?;
+        difference.apply(&self.kernel).await.map_err(explain("change the firewall's rules"))?;
+        self.known = Some(plan.clone());
         Ok(())
     }
 }
 
-fn table(plan: &Plan, own: Board) -> NftablesConfig {
+/// What the rules follow from.
+fn without_tasks(plan: &Plan) -> Plan {
+    let mut plan = Plan { secure: None, ..plan.clone() };
+    plan.routes.clear();
+    plan.containers.clear();
+    plan.kept_in.clear();
+    plan.entrances.values_mut().for_each(|slots| slots.targets.clear());
+    plan
+}
+
+/// The sets that have tasks in them, without the entrances that are the same in the `other` plan.
+fn elements(plan: &Plan, other: &Plan) -> NftablesConfig {
+    NftablesConfig::new().table(TABLE, Family::Inet, |table| {
+        let all = plan.entrances.iter();
+        let changed = all.filter(|(entrance, slots)| other.entrances.get(entrance) != Some(slots));
+        changed.fold(sets(table, plan), |table, (entrance, slots)| {
+            table.set(map_name(entrance), |set| set_of(set, entrance, &slots.targets))
+        })
+    })
+}
+
+fn table(plan: &Plan, own: Board, known: Option<&Plan>) -> NftablesConfig {
     NftablesConfig::new().table(TABLE, Family::Inet, |table| {
         let table = sets(table, plan);
         let table = guard(table, plan);
         let table = remember_boards(table);
-        let table = balance(table, plan);
+        let table = balance(table, plan, known);
         let table = rewrite_sources(table, plan, own);
         let table = forward(table, plan);
-        if plan.has_ipv6() { ipv6::extend(table, plan, own) } else { table }
+        if plan.has_ipv6() { ipv6::extend(table, own) } else { table }
     })
 }
 
@@ -79,6 +120,7 @@ fn sets(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
     let others = plan.boards.values().filter_map(|board| ipv4(&board.underlay));
     let pair = |ip: &IpAddr| Some(SetElement::concat([ipv4(ip)?, ipv4(ip)?]));
     let both = SetKeyType::Concat(vec![SetKeyType::Ipv4Addr, SetKeyType::Ipv4Addr]);
+    let table = if plan.has_ipv6() { ipv6::sets(table, plan) } else { table };
     table
         .set("cluster", |set| set.interval().elements(subnets))
         .set("boards", |set| set.elements(others))
@@ -142,7 +184,11 @@ fn remember_boards(table: DeclaredTableBuilder) -> DeclaredTableBuilder {
         })
 }
 
-fn balance(mut table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
+fn balance(
+    mut table: DeclaredTableBuilder,
+    plan: &Plan,
+    known: Option<&Plan>,
+) -> DeclaredTableBuilder {
     let to = |hook| BaseChain::nat(hook, Priority::DstNat);
     let resolver = RESOLVER.0;
     table = table
@@ -162,7 +208,12 @@ fn balance(mut table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder
     table = board_ports::lead(table, plan);
     for (entrance, slots) in &plan.entrances {
         let map = map_name(entrance);
-        table = table.set(&map, |set| set_of(set, entrance, slots));
+        let is_known = known.is_some_and(|known| known.entrances.get(entrance) == Some(slots));
+        table = table.set(&map, |set| match is_known {
+            // Its elements are neither read nor touched.
+            true => set_of(set, entrance, &[]).element_mode(SetElementMode::Ensure),
+            false => set_of(set, entrance, &slots.targets),
+        });
         let chain = match entrance {
             Entrance::Port(..) => "ports",
             Entrance::Port6(..) => ipv6::PORTS,
@@ -182,13 +233,13 @@ fn map_name(entrance: &Entrance) -> String {
     }
 }
 
-fn set_of(set: DeclaredSetBuilder, entrance: &Entrance, slots: &Slots) -> DeclaredSetBuilder {
+fn set_of(set: DeclaredSetBuilder, entrance: &Entrance, targets: &[Target]) -> DeclaredSetBuilder {
     let ip = if entrance.is_ipv4() { SetKeyType::Ipv4Addr } else { SetKeyType::Ipv6Addr };
     let value = match entrance {
         Entrance::Virtual(..) => ip,
         _ => SetKeyType::Concat(vec![ip, SetKeyType::InetService]),
     };
-    let elements = (0..).zip(&slots.targets).map(|(slot, target)| {
+    let elements = (0..).zip(targets).map(|(slot, target)| {
         let ip = match target.ip {
             IpAddr::V4(ip) => SetElement::ipv4(ip),
             IpAddr::V6(ip) => SetElement::ipv6(ip),
@@ -228,7 +279,7 @@ fn matched_port(rule: Rule, protocol: PortProtocol, port: u16) -> Rule {
     }
 }
 
-/// Draws a slot, and sends the connection to its target.
+/// Chooses a slot, and sends the connection to its target.
 fn send(rule: Rule, entrance: &Entrance, slots: &Slots, map: &str) -> Rule {
     let modulus = u32::try_from(SLOTS).unwrap_or(u32::MAX);
     let drawn = rule.generate(match slots.has_affinity {
@@ -238,7 +289,7 @@ fn send(rule: Rule, entrance: &Entrance, slots: &Slots, map: &str) -> Rule {
             // Every board sends a client to the same task.
             Generated::Jhash { fields, modulus, seed: Some(PORT.into()), offset: 0 }
         }
-        false => Generated::Numgen { kind: NumgenKind::Random, modulus, offset: 0 },
+        false => Generated::Numgen { kind: NumgenKind::Incremental, modulus, offset: 0 },
     });
     let target = LookupExpr::new(map, Register::R0).dreg(Register::R0);
     let has_port = !matches!(entrance, Entrance::Virtual(..));

@@ -4,7 +4,11 @@
 
 mod world;
 
-use std::{collections::BTreeSet, net::IpAddr};
+use std::{
+    collections::BTreeSet,
+    net::{IpAddr, UdpSocket},
+    time::Duration,
+};
 
 use world::{
     AT_HOME, BACK, CLIENT, INGRESS, OTHER, Placed, World, address, address6, ask, eventually,
@@ -139,6 +143,36 @@ async fn a_silent_board_and_a_task_that_left_get_no_new_connection() {
     assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
 }
 
+/// A VPN, or a device that sends its log: the same port for ever, and no pause.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_that_never_stops_sending_datagrams_finds_the_task_that_is_there_now() {
+    let world = World::new(3, &TASKS).await;
+    let (home, to) = (world.board(CLIENT), (world.home(3), 8080));
+    let open = std::thread::spawn(move || {
+        let _inside = nlink::netlink::namespace::enter_path(&home).expect("the client's network");
+        UdpSocket::bind("0.0.0.0:0").expect("a port is free")
+    });
+    let socket = open.join().expect("it is open");
+    socket.set_read_timeout(Some(Duration::from_millis(300))).expect("it is a time");
+    let ask = || {
+        let mut answer = [0];
+        socket.send_to(b"?", to).and_then(|_| socket.recv(&mut answer)).ok()?;
+        Some(answer[0] - b'0')
+    };
+    world.set_silent(&[1]);
+    eventually("the second task answers", || ask() == Some(2));
+    // After two seconds the kernel takes it for a stream.
+    std::thread::sleep(Duration::from_millis(2_200));
+    assert_eq!([ask(), ask()], [Some(2); 2]);
+    world.set_silent(&[2]);
+    eventually("the first task answers in its place", || ask() == Some(1));
+    world.set_tasks(3, &[]);
+    eventually("nobody answers", || ask().is_none());
+    world.set_tasks(3, &TASKS);
+    eventually("the task that came answers", || ask() == Some(1));
+    assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_firewall_that_somebody_has_flushed_is_put_back() {
     let world = World::new(2, &TASKS).await;
@@ -154,7 +188,7 @@ async fn a_firewall_that_somebody_has_flushed_is_put_back() {
     // What is put back is no reason to put it back again.
     let generation = || world.run(1, "nft", &["--json", "list", "ruleset"]);
     let settled = generation();
-    std::thread::sleep(std::time::Duration::from_millis(300));
+    std::thread::sleep(Duration::from_millis(300));
     assert_eq!(generation(), settled);
     assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
 }

@@ -33,11 +33,11 @@ pub(super) fn lead_to_ports(table: DeclaredTableBuilder) -> DeclaredTableBuilder
 }
 
 /// Whose address connections have, and who may speak to whom.
-pub(super) fn extend(table: DeclaredTableBuilder, plan: &Plan, own: Board) -> DeclaredTableBuilder {
-    forward(rewrite_sources(sets(table, plan), own))
+pub(super) fn extend(table: DeclaredTableBuilder, own: Board) -> DeclaredTableBuilder {
+    forward(rewrite_sources(table, own))
 }
 
-fn sets(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
+pub(super) fn sets(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
     let subnets = plan.subnets.iter().filter_map(|subnet| match subnet.first() {
         IpAddr::V4(_) => None,
         IpAddr::V6(first) => SetElement::ipv6_prefix(first, subnet.prefix()).ok(),

@@ -1,0 +1,40 @@
+//! The kernel remembers where it sent a client, for as long as that client goes on sending. This makes it
+//! forget what is true no more.
+
+use nlink::netlink::{
+    Connection, Error, Netfilter,
+    netfilter::{ConntrackFilter, ConntrackStatus, IpProtocol},
+};
+
+use super::plan::Plan;
+
+/// Lets go of the flows that `plan` leads elsewhere than the plan `before` it.
+pub(super) async fn forget(
+    kernel: &Connection<Netfilter>,
+    plan: &Plan,
+    before: &Plan,
+) -> Result<(), Error> {
+    for target in before.targets().difference(&plan.targets()) {
+        // A task finishes the connections that it has. Those that are half open would wait for all of their
+        // time-out, and datagrams have no end to wait for.
+        let made = ConntrackFilter::new()
+            .proto(IpProtocol::Tcp)
+            .status(ConntrackStatus::ASSURED, ConntrackStatus::ASSURED);
+        let is_there = plan.is_known(*target);
+        let flows =
+            kernel.get_conntrack_matching(&ConntrackFilter::new().reply_src(*target)).await?;
+        for flow in flows.iter().filter(|flow| !(is_there && made.matches(flow))) {
+            match kernel.del_conntrack_entry(flow).await {
+                Err(error) if !error.is_not_found() => return Err(error),
+                _ => {}
+            }
+        }
+    }
+    // Who sent datagrams while nobody was behind a port was led to nobody.
+    for port in plan.udp_ports().difference(&before.udp_ports()) {
+        let led = ConntrackStatus::SEEN_REPLY | ConntrackStatus::SRC_NAT | ConntrackStatus::DST_NAT;
+        let waiting = ConntrackFilter::new().proto(IpProtocol::Udp).orig_dst_port(*port);
+        kernel.del_conntrack_matching(&waiting.status(ConntrackStatus::empty(), led)).await?;
+    }
+    Ok(())
+}
