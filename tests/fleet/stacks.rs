@@ -8,7 +8,10 @@ use std::{
     process::Command,
 };
 
-use crate::lab::{Lab, both};
+use crate::{
+    lab::{Lab, both},
+    network_faults::with_busybox,
+};
 
 const STACK: &str = r#"
 version: "3.9"
@@ -154,4 +157,40 @@ fn a_stack_is_deployed_changed_and_removed_and_its_secret_is_on_no_disk() {
     for noun in ["secret", "config"] {
         assert_eq!(lab.docker(1, &[noun, "ls", "--quiet"]), "");
     }
+}
+
+#[test]
+fn a_service_that_reloads_gets_a_new_secret_by_a_signal_and_runs_on() {
+    let lab = with_busybox(1);
+    let file = lab.folder().join("password.txt");
+    let secret = |verb: &str, content: &str| {
+        fs::write(&file, content).expect("written");
+        lab.bramble(&["secret", verb, "password", file.to_str().expect("a path")]);
+    };
+    secret("create", FIRST);
+    let line = "show() { echo $(cat /run/secrets/password); }; trap show HUP; show; while sleep 0.1; do :; done";
+    let create = |signal: &str| {
+        let create = ["service", "create", "-d", "--name", "web", "--secret", "password"];
+        let rest = ["--label", &format!("bramble.reload={signal}"), "busybox", "sh", "-c", line];
+        lab.try_docker(1, &[&create[..], &rest].concat())
+    };
+    assert!(both(&create("SIGHOP")).contains("`SIGHOP` is none of SIGHUP"));
+    assert!(create("SIGHUP").status.success());
+    let has_read = |all: &[&str]| {
+        let logs = || both(&lab.try_docker(1, &["service", "logs", "--raw", "web"]));
+        lab.wait(&format!("it has read {all:?}"), || logs().lines().eq(all.iter().copied()));
+    };
+    has_read(&[FIRST]);
+    let containers = roots(&lab);
+    secret("update", SECOND);
+    has_read(&[FIRST, SECOND]);
+    // A daemon that begins anew tells nobody twice.
+    lab.crash(1);
+    lab.wait_until_whole();
+    secret("update", "short");
+    has_read(&[FIRST, SECOND, "short"]);
+    assert_eq!(roots(&lab), containers, "it is the same container");
+    lab.docker(1, &["service", "scale", "--detach", "web=2"]);
+    has_read(&[FIRST, SECOND, "short", "short"]);
+    assert_eq!(with_text(&lab.folder().join("1"), SECOND), "");
 }

@@ -15,8 +15,12 @@ pub(crate) type Documents = BTreeMap<DocumentRevision, AssignedDocument>;
 
 /// The documents that a task needs; `None` if one of them is not here yet.
 pub(crate) fn needed(task: &AssignedTask, known: &Documents) -> Option<Documents> {
+    let find = |file: &DocumentFile| match task.spec.reload_signal {
+        Some(_) => known.iter().rfind(|(source, _)| source.id == file.id).map(|(_, newest)| newest),
+        None => known.get(&file.source()),
+    };
     let files = task.spec.container.documents.iter();
-    files.map(|file| Some((file.source(), known.get(&file.source())?.clone()))).collect()
+    files.map(|file| Some((file.source(), find(file)?.clone()))).collect()
 }
 
 /// The files that the container of a task gets. `spec` is the container's own, without templates.

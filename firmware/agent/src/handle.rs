@@ -35,6 +35,7 @@ use crate::{
     orders::{Current, Orders},
     outbox::Outbox,
     reconciler::{self, Progress},
+    reloads::Reloads,
     session::{Listing, Managers, Session},
     surroundings::{OwnSession, Surroundings},
     tasks::Tasks,
@@ -149,6 +150,7 @@ impl Agent {
         let surroundings = tell_more(surroundings, keys.clone(), devices.clone());
         let described = (surroundings.describe)();
         let board = BoardFacts::of(config.node, &described);
+        let reloads = Reloads::new(orders.subscribe(), keeper.clone(), board.clone());
         let links = config.links;
         let supply = Images {
             store: images.clone(),
@@ -184,12 +186,8 @@ impl Agent {
         };
         let mut tasks = JoinSet::new();
         tasks.spawn(async { reconciler::run(board_tasks.await, told).await });
-        let drawn = keys.clone();
-        tasks.spawn(async move {
-            // Without its key the others would take this board for one that has none.
-            drawn.settled().await;
-            match session.run().await {}
-        });
+        tasks.spawn(reconciler::run(reloads, watch::Sender::default()));
+        tasks.spawn(keep_session(session, keys.clone()));
         watched.keep_watch(config.names_devices);
         tasks.spawn(lease::renew(orders.clone(), keeper.clone()));
         tasks.spawn(watch_sensors(sensors, vitals_sender));
@@ -341,6 +339,12 @@ fn tell_more(surroundings: Surroundings, keys: TunnelKeys, devices: Devices) -> 
         ..describe()
     };
     Surroundings { describe: Arc::new(with_more), ..surroundings }
+}
+
+async fn keep_session(session: Session, keys: TunnelKeys) -> Result<Infallible, AgentError> {
+    // Without its key the others would take this board for one that has none.
+    keys.settled().await;
+    match session.run().await {}
 }
 
 /// Keeps the containers' networks as the map wants them.

@@ -3,13 +3,12 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    error::Error,
     fmt,
     sync::Arc,
     time::Duration,
 };
 
-use bramble_cluster::{AssignedTask, Assignment, ContainerId, ContainerNetwork, TaskId};
+use bramble_cluster::{AssignedTask, Assignment, ContainerId, ContainerNetwork, TaskId, chain};
 use bramble_containers::{
     CallError, ContainerRequest, ContainerState, Keeper, NetworkMode, OwnNetwork, Owner, Refusal,
     Share,
@@ -128,7 +127,7 @@ impl Jobs {
             if let Some(task) = assignment.tasks.iter().find(owner).filter(|_| is_live) {
                 links.keep(id, linked(task));
             } else if !is_live && let Err(error) = links.cut(id).await {
-                tracing::warn!(%id, error = describe(&error), "a container's link is left over");
+                tracing::warn!(%id, error = chain(&error), "a container's link is left over");
             }
         }
         let live: BTreeSet<String> = live.into_iter().map(rootfs_name).collect();
@@ -137,12 +136,12 @@ impl Jobs {
                 && !live.contains(&name)
                 && let Err(error) = images.unmount(&name).await
             {
-                tracing::warn!(name, error = describe(&error), "a root file system is left over");
+                tracing::warn!(name, error = chain(&error), "a root file system is left over");
             }
         }
         for id in keeper.unstarted().into_iter().filter_map(|(_, owner)| owner.task()) {
             if let Err(error) = keeper.remove(id).await {
-                tracing::warn!(%id, error = describe(&error), "a container's files are left over");
+                tracing::warn!(%id, error = chain(&error), "a container's files are left over");
             }
         }
     }
@@ -182,7 +181,7 @@ impl Jobs {
     pub(crate) fn start(&mut self, id: TaskId) {
         let keeper = self.tools.keeper.clone();
         self.running.spawn(async move {
-            let started = keeper.start(id).await.map(|_| ()).map_err(|error| describe(&error));
+            let started = keeper.start(id).await.map(|_| ()).map_err(|error| chain(&error));
             Done { id, outcome: Outcome::Started(started) }
         });
     }
@@ -195,7 +194,7 @@ impl Jobs {
             sleep(pause).await;
             match keeper.stop(id, grace).await {
                 Ok(()) | Err(CallError::Refused(Refusal::NotFound { .. })) => {}
-                Err(error) => tracing::warn!(%id, error = describe(&error), "not stopped"),
+                Err(error) => tracing::warn!(%id, error = chain(&error), "not stopped"),
             }
             Done { id, outcome: Outcome::Nothing }
         });
@@ -208,13 +207,13 @@ impl Jobs {
             let _turn = turn.take().await;
             tools.unlink(id).await;
             if let Err(error) = tools.keeper.forget_files(id).await {
-                tracing::warn!(%id, error = describe(&error), "its secrets are left over");
+                tracing::warn!(%id, error = chain(&error), "its secrets are left over");
             }
             if let Err(error) = tools.images.unmount(&rootfs_name(id)).await {
-                tracing::warn!(%id, error = describe(&error), "its file system is left over");
+                tracing::warn!(%id, error = chain(&error), "its file system is left over");
             }
             if let Err(error) = tools.keeper.release_volumes(id).await {
-                tracing::warn!(%id, error = describe(&error), "its volumes are mounted still");
+                tracing::warn!(%id, error = chain(&error), "its volumes are mounted still");
             }
             Done { id, outcome: Outcome::Nothing }
         });
@@ -228,11 +227,11 @@ impl Jobs {
         self.running.spawn(async move {
             let _turn = turn.take().await;
             if let Err(error) = tools.keeper.remove(id).await {
-                tracing::warn!(%id, error = describe(&error), "its container is left over");
+                tracing::warn!(%id, error = chain(&error), "its container is left over");
             }
             tools.unlink(id).await;
             if let Err(error) = tools.images.unmount(&rootfs_name(id)).await {
-                tracing::warn!(%id, error = describe(&error), "its file system is left over");
+                tracing::warn!(%id, error = chain(&error), "its file system is left over");
             }
             Done { id, outcome: Outcome::Removed }
         });
@@ -262,11 +261,11 @@ impl Tools {
             () = give_up.cancelled() => return Err("given up".to_owned()),
         };
         // What is local is quick, and does not wait behind downloads.
-        let _slot = self.preparing.acquire().await.map_err(|error| describe(&error))?;
-        let config = self.images.config(image).await.map_err(|error| describe(&error))?;
-        let mut spec = template::fill(&task, &self.board).map_err(|error| describe(&error))?;
+        let _slot = self.preparing.acquire().await.map_err(|error| chain(&error))?;
+        let config = self.images.config(image).await.map_err(|error| chain(&error))?;
+        let mut spec = template::fill(&task, &self.board).map_err(|error| chain(&error))?;
         let files = documents::files(&task, &self.board, &spec, &documents);
-        let files = files.map_err(|error| describe(&error))?;
+        let files = files.map_err(|error| chain(&error))?;
         let (privileges, sharing) = devices::privileges(&spec.privileges, &self.devices.borrow())?;
         let exposed_ports = merge(&mut spec, config);
         let rootfs_name = rootfs_name(task.id);
@@ -279,7 +278,7 @@ impl Tools {
             exposed_ports,
             resources: task.spec.resources,
             log_driver: task.spec.log_driver.clone(),
-            rootfs: mounted.map_err(|error| describe(&error))?,
+            rootfs: mounted.map_err(|error| chain(&error))?,
             network: network?,
             log: None,
             share: Share::default(),
@@ -287,7 +286,7 @@ impl Tools {
             sharing,
             files,
         };
-        self.keeper.create(request).await.map_err(|error| describe(&error))
+        self.keeper.create(request).await.map_err(|error| chain(&error))
     }
 
     /// Makes the network that the task's container has.
@@ -300,7 +299,7 @@ impl Tools {
         };
         let ip = container.places.first().map(|place| place.ip);
         let namespace = self.links.link(task.id.into(), container).await;
-        let namespace = namespace.map_err(|error| describe(&error))?;
+        let namespace = namespace.map_err(|error| chain(&error))?;
         let resolver = ip.map(|_| RESOLVER_INSIDE.into());
         Ok(NetworkMode::Own(OwnNetwork { namespace, ip, resolver }))
     }
@@ -308,7 +307,7 @@ impl Tools {
     /// Gives back the network of a container that has ended.
     async fn unlink(&self, id: TaskId) {
         if let Err(error) = self.links.cut(id.into()).await {
-            tracing::warn!(%id, error = describe(&error), "its link is left over");
+            tracing::warn!(%id, error = chain(&error), "its link is left over");
         }
     }
 }
@@ -325,15 +324,4 @@ fn linked(task: &AssignedTask) -> LinkedContainer {
 /// Names a task's root file system in the store. Others there are not the agent's.
 fn rootfs_name(id: TaskId) -> String {
     format!("{ROOTFS_OF_TASK}{id}")
-}
-
-/// An error and its causes, on one line.
-fn describe(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(error) = cause {
-        text = format!("{text}: {error}");
-        cause = error.source();
-    }
-    text
 }

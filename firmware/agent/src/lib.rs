@@ -37,6 +37,7 @@ mod merge;
 mod orders;
 mod outbox;
 mod reconciler;
+mod reloads;
 mod session;
 mod surroundings;
 mod tasks;

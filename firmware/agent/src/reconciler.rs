@@ -16,7 +16,7 @@ use crate::error::AgentError;
 /// Rounds without a wait. The second plans what the first one's actions make due later.
 const ROUNDS: u32 = 3;
 
-/// One kind of thing that a board should have. Tasks are; networks, volumes and secrets will be.
+/// One kind of thing that a board should have: tasks, or the files of those that reload them.
 pub(crate) trait Reconcile: Send {
     /// Looks at what there should be and what there is, and begins what leads from one to the other.
     fn step(&mut self) -> Step;

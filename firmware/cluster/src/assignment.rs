@@ -21,7 +21,7 @@ pub struct Assignment {
     pub generation: Generation,
     /// The tasks, by id. A task that is not here should not run and leaves no trace.
     pub tasks: Vec<AssignedTask>,
-    /// The secrets and configs of the tasks that have yet to start.
+    /// The secrets and configs of the tasks that have yet to start, or that reload them.
     pub documents: BTreeMap<DocumentRevision, AssignedDocument>,
 }
 

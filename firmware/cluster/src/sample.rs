@@ -273,6 +273,7 @@ fn full_task() -> TaskSpec {
         log_driver: Some(LogDriver { name: "ring".to_owned(), options: labels(&[("size", "1m")]) }),
         on_partition: OnPartition::Stop,
         force_update: 4,
+        reload_signal: None,
     }
 }
 

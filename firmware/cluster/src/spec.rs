@@ -25,6 +25,9 @@ pub struct TaskSpec {
     pub on_partition: OnPartition,
     /// Raised by `service update --force`, so that an equal specification rolls out again.
     pub force_update: u64,
+    /// The signal by which it hears that its secrets or configs have a new content. Without one it is
+    /// replaced then.
+    pub reload_signal: Option<u8>,
 }
 
 /// Which network a container has.

@@ -3,7 +3,7 @@
 use std::{
     fs::{self, Permissions},
     io,
-    os::unix::fs::{DirBuilderExt, PermissionsExt, chown},
+    os::unix::fs::{DirBuilderExt, FileExt, PermissionsExt, chown},
     path::{Path, PathBuf},
 };
 
@@ -20,6 +20,9 @@ use crate::{
 const MARK: &str = ".dockerenv";
 /// The extension of an order while its bundle is written.
 const UNFINISHED: &str = "new";
+
+/// Lies among the files of a container that has not been told of their new content.
+const UNTOLD: &str = "untold";
 
 /// A container could not be created.
 #[derive(Debug, thiserror::Error)]
@@ -123,6 +126,23 @@ fn put(folder: &Path, files: &[ContainerFile]) -> Result<(), CreateError> {
         fs::set_permissions(&path, Permissions::from_mode(file.mode)).map_err(fail(&path))?;
     }
     Ok(())
+}
+
+/// Gives the files of a container that runs these contents. If it has yet to be told of any, also by an
+/// earlier daemon, returns the mark that says so.
+pub(crate) fn renew_files(folder: &Path, files: &[ContainerFile]) -> io::Result<Option<PathBuf>> {
+    let mark = folder.join(UNTOLD);
+    for (number, file) in files.iter().enumerate() {
+        let path = folder.join(number.to_string());
+        if fs::read(&path)? != *file.content {
+            fs::write(&mark, "")?;
+            // In place: the container has this very file mounted.
+            let mounted = fs::File::options().write(true).open(path)?;
+            mounted.write_all_at(&file.content, 0)?;
+            mounted.set_len(file.content.len() as u64)?;
+        }
+    }
+    Ok(mark.exists().then_some(mark))
 }
 
 /// Forgets what was put into a container that has ended.

@@ -392,6 +392,24 @@ impl Keeper {
         spawn_blocking(move || volumes::release(&layout, id)).await.unwrap_or(Ok(()))
     }
 
+    /// Gives the files that were put into a container these contents, and sends it a signal if any is new.
+    pub async fn renew_files(
+        &self,
+        id: impl Into<ContainerId>,
+        files: Vec<crate::ContainerFile>,
+        signal: i32,
+    ) -> Result<(), CallError> {
+        let id = id.into();
+        let folder = self.layout().files(id);
+        let failed = |source| CallError::File { path: folder.clone(), source };
+        // They are in memory: nothing waits for a disk.
+        let Some(mark) = bundle::renew_files(&folder, &files).map_err(failed)? else {
+            return Ok(());
+        };
+        self.signal(id, signal).await?;
+        std::fs::remove_file(mark).map_err(failed)
+    }
+
     /// Forgets the files that were put into a container that has ended; its log stays.
     pub async fn forget_files(&self, id: impl Into<ContainerId>) -> Result<(), CallError> {
         let (id, layout) = (id.into(), self.layout().clone());

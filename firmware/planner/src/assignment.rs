@@ -29,20 +29,25 @@ pub fn assignment(state: &ClusterState, node: NodeId, term: u64) -> Assignment {
     Assignment { generation: Generation { term, version: state.version() }, tasks, documents }
 }
 
-/// The secrets and configs that tasks on a node have yet to get: a container has its own copies.
+/// The secrets and configs that tasks on a node have yet to get: a container has its own copies. One that
+/// reloads them gets the newest for as long as it runs.
 fn documents(state: &ClusterState, node: NodeId) -> BTreeMap<DocumentRevision, AssignedDocument> {
-    let is_to_start = |task: &&Arc<Task>| {
-        task.desired == DesiredState::Running && task.status.state < TaskState::Starting
-    };
-    let files =
-        state.tasks_on(node).filter(is_to_start).flat_map(|task| &task.spec.container.documents);
-    let found = files.filter_map(|file| {
-        let document = state.documents().get(&file.id)?;
-        let content = document.content(file.revision).clone();
-        let has_templates = document.spec.has_templates;
-        Some((file.source(), AssignedDocument { content, has_templates }))
-    });
-    found.collect()
+    let mut documents = BTreeMap::new();
+    for task in state.tasks_on(node).filter(|task| task.desired == DesiredState::Running) {
+        let reloads = task.spec.reload_signal.is_some() && task.status.state <= TaskState::Running;
+        if !reloads && task.status.state >= TaskState::Starting {
+            continue;
+        }
+        for file in &task.spec.container.documents {
+            let Some(document) = state.documents().get(&file.id) else { continue };
+            let revision = if reloads { document.revision } else { file.revision };
+            let content = document.content(revision).clone();
+            let has_templates = document.spec.has_templates;
+            let source = DocumentRevision { revision, ..file.source() };
+            documents.insert(source, AssignedDocument { content, has_templates });
+        }
+    }
+    documents
 }
 
 fn is_withheld(state: &ClusterState, task: &Task) -> bool {

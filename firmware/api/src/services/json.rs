@@ -23,6 +23,9 @@ use crate::{
 /// `stop`). A label, because clients of the Docker API pass labels on and drop unknown fields.
 pub const ON_PARTITION_LABEL: &str = "bramble.on-partition";
 
+/// The label that names the signal by which tasks hear of new secrets and configs, and run on.
+const RELOAD_LABEL: &str = "bramble.reload";
+
 /// The label that `docker stack deploy` puts on every service.
 pub(crate) const STACK_LABEL: &str = "com.docker.stack.namespace";
 
@@ -292,6 +295,7 @@ impl ServiceSpec {
         }
         let mut task = template.into_cluster("TaskTemplate")?;
         task.on_partition = read_on_partition(&self.labels)?;
+        task.reload_signal = self.labels.get(RELOAD_LABEL).map(|it| read_signal(it)).transpose()?;
         task.container.privileges.read_labels(&self.labels).map_err(
             |rejection| match rejection {
                 Rejection::Invalid { field, reason } => {
@@ -337,6 +341,20 @@ fn completed(
     let monitor = if is_zero { Duration::ZERO } else { defaults.monitor };
     config.monitor.get_or_insert_with(|| nanoseconds(monitor));
     config
+}
+
+/// The number that Linux has for a signal at which programs read their files anew.
+fn read_signal(name: &str) -> Result<u8, InvalidField> {
+    match name.to_ascii_uppercase().trim_start_matches("SIG") {
+        "HUP" => Ok(1),
+        "USR1" => Ok(10),
+        "USR2" => Ok(12),
+        "WINCH" => Ok(28),
+        _ => {
+            let reason = format!("`{name}` is none of SIGHUP, SIGUSR1, SIGUSR2, SIGWINCH");
+            Err(InvalidField::new(format!("Labels.{RELOAD_LABEL}"), reason))
+        }
+    }
 }
 
 fn read_on_partition(labels: &BTreeMap<String, String>) -> Result<OnPartition, InvalidField> {

@@ -131,7 +131,10 @@ fn pin_documents(
     spec: &mut ServiceSpec,
     previous: Option<&ServiceSpec>,
 ) -> Result<(), ApiError> {
-    let previous = previous.filter(|it| it.task.force_update == spec.task.force_update);
+    let previous = previous.filter(|it| {
+        (it.task.force_update, it.task.reload_signal)
+            == (spec.task.force_update, spec.task.reload_signal)
+    });
     let known = previous.map(|it| it.task.container.documents.as_slice()).unwrap_or_default();
     for file in &mut Arc::make_mut(&mut spec.task).container.documents {
         let name = if file.id == DocumentId::default() { &file.name } else { &file.id.to_string() };

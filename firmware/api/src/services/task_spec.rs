@@ -188,6 +188,7 @@ impl TaskSpec {
                 .log_driver
                 .map(|driver| ClusterLogDriver { name: driver.name, options: driver.options }),
             force_update: self.force_update,
+            reload_signal: None,
             ..ClusterTaskSpec::default()
         })
     }

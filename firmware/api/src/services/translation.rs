@@ -194,6 +194,7 @@ fn task() -> impl Strategy<Value = TaskSpec> {
             log_driver: rest.1,
             on_partition: if rest.2 { OnPartition::Stop } else { OnPartition::Keep },
             force_update: rest.3,
+            reload_signal: None,
         },
     )
 }

@@ -104,9 +104,10 @@ impl ClusterState {
     }
 
     /// Gives the services that use a document its new content, as any change of theirs is rolled out.
+    /// Those that are told by a signal stay as they are: their boards always get the newest.
     fn roll_out_document(&mut self, id: DocumentId, stamp: Stamp) -> Result<(), Rejection> {
         let users: Vec<Arc<Service>> = self.users_of(id).cloned().collect();
-        for service in users {
+        for service in users.iter().filter(|service| service.spec.task.reload_signal.is_none()) {
             let mut spec = service.spec.clone();
             let files = &mut Arc::make_mut(&mut spec.task).container.documents;
             for file in files.iter_mut().filter(|file| file.id == id) {

@@ -138,3 +138,15 @@ fn what_is_in_a_document_is_not_written_into_logs() {
     let text = format!("{command:?}");
     assert!(text.contains("Content(7 bytes)") && !text.contains("hunter2"), "{text}");
 }
+
+#[test]
+fn a_service_that_is_told_by_a_signal_is_not_rolled() {
+    let mut state = founded();
+    create(&mut state, 1, document(DocumentKind::Secret, "password", b"old")).unwrap();
+    let mut spec = Box::new(user(&state));
+    Arc::make_mut(&mut spec.task).reload_signal = Some(1);
+    apply_one(&mut state, 2_500, Command::CreateService { id: service_id(8), spec }).unwrap();
+    let before = state.service(service_id(8)).cloned();
+    update(&mut state, 1, document(DocumentKind::Secret, "password", b"new")).unwrap();
+    assert_eq!(state.service(service_id(8)).cloned(), before);
+}

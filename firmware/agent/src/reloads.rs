@@ -1,0 +1,97 @@
+//! Tasks that run on when their secrets or configs change: they get the new files, and then a signal.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use bramble_cluster::{AssignedTask, TaskId, chain};
+use bramble_containers::{ContainerState, Containers, Keeper};
+use tokio::{sync::watch, task::JoinSet, time::sleep};
+
+use crate::{
+    documents::{self, Documents},
+    error::AgentError,
+    orders::Current,
+    reconciler::{Reconcile, Step},
+    template::{self, BoardFacts},
+};
+
+/// Before what failed is tried again.
+const RETRY: Duration = Duration::from_secs(5);
+
+/// The tasks of this board that reload.
+#[derive(Debug)]
+pub(crate) struct Reloads {
+    current: watch::Receiver<Current>,
+    containers: watch::Receiver<Containers>,
+    keeper: Keeper,
+    board: BoardFacts,
+    /// What each task was given last.
+    given: BTreeMap<TaskId, Documents>,
+    /// Each ends with its task if it has failed.
+    giving: JoinSet<Option<TaskId>>,
+}
+
+impl Reloads {
+    pub(crate) fn new(
+        current: watch::Receiver<Current>,
+        keeper: Keeper,
+        board: BoardFacts,
+    ) -> Self {
+        let containers = keeper.containers();
+        Self { current, containers, keeper, board, given: BTreeMap::new(), giving: JoinSet::new() }
+    }
+
+    fn give(&mut self, task: &AssignedTask, documents: Documents, signal: u8) {
+        let (id, keeper) = (task.id, self.keeper.clone());
+        let files = template::fill(task, &self.board)
+            .and_then(|spec| documents::files(task, &self.board, &spec, &documents));
+        self.given.insert(id, documents);
+        match files {
+            Err(error) => tracing::warn!(%id, %error, "a task keeps the files that it has"),
+            Ok(files) => drop(self.giving.spawn(async move {
+                let error = keeper.renew_files(id, files, signal.into()).await.err()?;
+                tracing::warn!(%id, error = chain(&error), "a task has not got its new files");
+                sleep(RETRY).await;
+                Some(id)
+            })),
+        }
+    }
+}
+
+impl Reconcile for Reloads {
+    fn step(&mut self) -> Step {
+        let assignment = Arc::clone(&self.current.borrow_and_update().assignment);
+        let containers = Arc::clone(&self.containers.borrow_and_update());
+        let runs = |id: TaskId| {
+            let container = containers.get(&id.into());
+            container.is_some_and(|it| matches!(it.state, ContainerState::Running { .. }))
+        };
+        self.given.retain(|id, _| runs(*id));
+        // One content after the other, so that the last one stays.
+        if !self.giving.is_empty() {
+            return Step { has_begun: false, wake_at: None };
+        }
+        for task in &assignment.tasks {
+            if let Some(signal) = task.spec.reload_signal
+                && runs(task.id)
+                && let Some(documents) = documents::needed(task, &assignment.documents)
+                && self.given.get(&task.id) != Some(&documents)
+            {
+                self.give(task, documents, signal);
+            }
+        }
+        Step { has_begun: !self.giving.is_empty(), wake_at: None }
+    }
+
+    async fn changed(&mut self) -> Result<(), AgentError> {
+        tokio::select! {
+            changed = self.current.changed() => changed.map_err(|_| AgentError::Ended),
+            changed = self.containers.changed() => changed.map_err(|_| AgentError::KeeperGone),
+            Some(ended) = self.giving.join_next() => {
+                if let Some(failed) = ended? {
+                    self.given.remove(&failed);
+                }
+                Ok(())
+            }
+        }
+    }
+}
