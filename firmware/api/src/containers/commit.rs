@@ -112,12 +112,13 @@ fn configuration(sources: [Value; 3]) -> Value {
 
 /// The same with what `docker commit --change` says.
 fn changed(run: Value, changes: &[String]) -> Result<Value, ApiError> {
+    let invalid = |error| format!("the body is no configuration of a container: {error}");
+    let mut read = RunConfig::read(run.clone()).map_err(invalid).map_err(ApiError::BadRequest)?;
     if changes.iter().all(|change| change.trim().is_empty()) {
         return Ok(run);
     }
-    let mut run = RunConfig::read(run).map_err(|error| ApiError::internal(&error))?;
-    run.change(changes).map_err(|error| ApiError::BadRequest(chain(&error)))?;
-    Ok(run.to_value())
+    read.change(changes).map_err(|error| ApiError::BadRequest(chain(&error)))?;
+    Ok(read.to_value())
 }
 
 #[cfg(test)]
@@ -140,6 +141,13 @@ mod tests {
         let changed = changed(run, &["ENV A=c".to_owned(), "USER web".to_owned()]);
         let changed = changed.expect("both are instructions");
         assert_eq!((&changed["Env"], &changed["User"]), (&json!(["A=c"]), &json!("web")));
+    }
+
+    #[test]
+    fn a_configuration_of_another_shape_is_the_fault_of_the_request() {
+        for run in [json!({"Labels": [null]}), json!({"Cmd": [7]}), json!({"User": ["0"]})] {
+            assert!(matches!(changed(run, &[]), Err(ApiError::BadRequest(_))));
+        }
     }
 
     #[test]

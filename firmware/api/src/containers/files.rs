@@ -2,7 +2,7 @@
 //!
 //! Who may only look at the cluster may not copy its files: there are keys and databases among them.
 
-use std::sync::Arc;
+use std::{io, sync::Arc};
 
 use axum::{
     Json,
@@ -158,14 +158,32 @@ fn refused(container: &str, error: &FilesError) -> ApiError {
         FilesError::Missing { path } => {
             ApiError::Missing(format!("Could not find the file {path} in container {container}"))
         }
+        FilesError::Io { source, .. } if is_the_archives_fault(source) => {
+            ApiError::BadRequest(chain(error))
+        }
         FilesError::Io { .. } | FilesError::Write(_) => ApiError::internal(error),
         _ => ApiError::BadRequest(chain(error)),
     }
 }
 
+fn is_the_archives_fault(error: &io::Error) -> bool {
+    use io::ErrorKind::{InvalidData, InvalidFilename, InvalidInput, UnexpectedEof};
+    matches!(error.kind(), InvalidData | InvalidFilename | InvalidInput | UnexpectedEof)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_archive_that_is_cut_is_the_fault_of_the_request_and_a_full_disk_is_not() {
+        let is_bad_request = |kind: io::ErrorKind| {
+            let error = FilesError::Io { path: "file".to_owned(), source: kind.into() };
+            matches!(refused("web", &error), ApiError::BadRequest(_))
+        };
+        assert!(is_bad_request(io::ErrorKind::UnexpectedEof));
+        assert!(!is_bad_request(io::ErrorKind::StorageFull));
+    }
 
     #[test]
     fn modes_are_gos() {
