@@ -32,7 +32,7 @@ use bramble_cluster::{Digest, Labels, TaskId, Timestamp};
 use bramble_images::ImageConfig;
 use serde_json::Value;
 
-use self::listed::{FILTERS, Listed};
+use self::listed::{FILTERS, Listed, setting};
 use crate::{
     api::Api,
     error::ApiError,
@@ -161,12 +161,12 @@ async fn add_image(
 
 /// All containers of this board, its own and those of `tasks`.
 fn all(api: &Api, tasks: Vec<(LocalContainer, BTreeSet<String>)>) -> Vec<Listed> {
-    let state = api.cluster.state();
+    let setting = setting(api);
     let volumes = api.engine.keeper().layout().volumes();
     let tasks = tasks.into_iter().map(|(it, exposed)| {
         let health = health::of(api, it.id.into());
         let mounts = mounts::mounts_of_task(&volumes, &it);
-        Listed { health, mounts, ..Listed::of_task(&state, it) }.exposing(&exposed)
+        Listed { health, mounts, ..Listed::of_task(&setting, it) }.exposing(&exposed)
     });
     let own = api.engine.list();
     let own = own.iter().map(|container| {
@@ -180,7 +180,7 @@ fn all(api: &Api, tasks: Vec<(LocalContainer, BTreeSet<String>)>) -> Vec<Listed>
 pub(crate) fn attributes(api: &Api, task: TaskId) -> Labels {
     let container = api.containers.list().into_iter().find(|container| container.id == task);
     let Some(container) = container else { return Labels::new() };
-    let Listed { mut labels, image, name, .. } = Listed::of_task(&api.cluster.state(), container);
+    let Listed { mut labels, image, name, .. } = Listed::of_task(&setting(api), container);
     labels.extend([("image".to_owned(), image), ("name".to_owned(), name)]);
     labels
 }

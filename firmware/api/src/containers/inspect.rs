@@ -14,12 +14,12 @@ use serde_json::{Map, Value, json};
 
 use super::{
     add_image, health,
-    listed::Listed,
+    listed::{Listed, setting},
     mounts::{mounts, mounts_of_task},
     networking,
     subject::Subject,
 };
-use crate::{api::Api, error::ApiError, json::rfc3339};
+use crate::{api::Api, error::ApiError, json::rfc3339, services::mount::Mount};
 
 /// What Docker says where nothing was asked for.
 const NEVER: &str = "0001-01-01T00:00:00Z";
@@ -171,6 +171,7 @@ fn task_host_config(task: &TaskSpec, network_mode: &str) -> Value {
         "LogConfig": { "Type": driver, "Config": options },
         "AutoRemove": false,
         "Binds": null,
+        "Mounts": spec.mounts.iter().map(Mount::from_cluster).collect::<Vec<_>>(),
         "PortBindings": {},
         "Privileged": spec.privileges.is_privileged,
         "ReadonlyRootfs": spec.is_read_only,
@@ -201,7 +202,7 @@ fn of_task(api: &Api, container: LocalContainer) -> Value {
     let state = container.status.state.clone();
     let task = container.task.clone();
     let mounts = mounts_of_task(&api.engine.keeper().layout().volumes(), &container);
-    let listed = Listed::of_task(&api.cluster.state(), container);
+    let listed = Listed::of_task(&setting(api), container);
     let (pid, started, finished, exit) = match &state {
         ContainerState::Running { pid, since } => (*pid, Some(*since), None, None),
         ContainerState::Exited(exit) => (0, Some(exit.started_at), Some(exit.at), Some(*exit)),
@@ -244,7 +245,7 @@ fn of_task(api: &Api, container: LocalContainer) -> Value {
         "GraphDriver": { "Data": null, "Name": "overlay2" },
         "Mounts": mounts,
         "Config": {
-            "Hostname": spec.hostname,
+            "Hostname": if spec.hostname.is_empty() { &listed.id[..12] } else { &spec.hostname },
             "User": spec.user,
             "Tty": spec.has_terminal,
             "OpenStdin": spec.has_open_stdin,

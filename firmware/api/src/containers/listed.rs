@@ -3,12 +3,14 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::Ipv4Addr,
+    sync::Arc,
     time::Duration,
 };
 
 use bramble_agent::LocalContainer;
 use bramble_cluster::{
-    AssignedTask, ClusterState, ContainerNetwork, ImageName, Labels, PublishMode, Timestamp,
+    AssignedTask, ClusterState, ContainerNetwork, ImageName, Labels, NetworkMap, NodeId,
+    PublishMode, Timestamp,
 };
 use bramble_containers::{ContainerState, Health};
 use bramble_engine::{Container, Engine, Phase};
@@ -16,7 +18,8 @@ use serde_json::{Value, json};
 
 use super::{health, mounts, networking, now};
 use crate::{
-    error::ApiError, filters::Filters, networks::builtin, tasks::json::name_in_service, words::word,
+    api::Api, error::ApiError, filters::Filters, networks::builtin, tasks::json::name_in_service,
+    words::word,
 };
 
 /// What a list can be narrowed to.
@@ -69,6 +72,13 @@ pub(super) struct Listed {
     pub(super) sizes: Option<(u64, u64)>,
 }
 
+/// This board, and what it knows of its cluster. One that does not vote has the map alone.
+pub(super) type Setting = (NodeId, Arc<ClusterState>, Arc<NetworkMap>);
+
+pub(super) fn setting(api: &Api) -> Setting {
+    (api.cluster.node, api.cluster.state(), api.board.network_map())
+}
+
 impl Listed {
     /// One of this board's own.
     pub(super) fn of_own(engine: &Engine, container: &Container) -> Self {
@@ -99,7 +109,7 @@ impl Listed {
     /// That of a task. `state` tells how networks are called, and what is published; a worker may have
     /// none.
     pub(super) fn of_task(
-        state: &ClusterState,
+        (node, state, map): &Setting,
         LocalContainer { id, status, task }: LocalContainer,
     ) -> Self {
         let (since, exit_code) = match status.state {
@@ -122,12 +132,13 @@ impl Listed {
         let name = format!("{}.{}", name_in_service(&task.service_name, task.slot), task.id);
         let mut labels = spec.labels.clone();
         labels.extend([
+            ("com.docker.swarm.node.id".to_owned(), node.to_string()),
             ("com.docker.swarm.service.id".to_owned(), task.service.to_string()),
             ("com.docker.swarm.service.name".to_owned(), task.service_name.clone()),
             ("com.docker.swarm.task.id".to_owned(), task.id.to_string()),
             ("com.docker.swarm.task.name".to_owned(), name.clone()),
         ]);
-        let networks = networks(state, &task);
+        let networks = networks(map, &task);
         Self {
             name,
             image: spec.image.name.clone(),
@@ -269,7 +280,7 @@ fn is_digest(digest: &str, value: &str) -> bool {
 }
 
 /// The networks of a task by name, and its place on each.
-fn networks(state: &ClusterState, task: &AssignedTask) -> BTreeMap<String, Value> {
+fn networks(map: &NetworkMap, task: &AssignedTask) -> BTreeMap<String, Value> {
     let builtin = match task.spec.network() {
         ContainerNetwork::Own if !task.attachments.is_empty() => None,
         // Without an address a task shares its board's network: the cluster has no other yet.
@@ -281,13 +292,16 @@ fn networks(state: &ClusterState, task: &AssignedTask) -> BTreeMap<String, Value
     }
     let places = task.attachments.iter().map(|attachment| {
         let id = attachment.network.to_string();
-        let network = state.networks().get(&attachment.network);
+        let network = map.networks.get(&attachment.network);
+        let asked = task.spec.networks.iter().filter(|asked| asked.target == id);
         let place = json!({
             "NetworkID": id,
+            "EndpointID": task.id.to_string(),
+            "Aliases": asked.flat_map(|asked| &asked.aliases).collect::<Vec<_>>(),
             "IPAddress": attachment.ip,
             "IPPrefixLen": attachment.subnet.prefix(),
         });
-        (network.map_or(id, |network| network.spec.name.clone()), place)
+        (network.map_or(id, |network| network.name.clone()), place)
     });
     places.collect()
 }

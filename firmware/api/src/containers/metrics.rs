@@ -3,7 +3,11 @@
 use bramble_cluster::{Metric, whole};
 use bramble_containers::{Process, Usage};
 
-use super::{listed::Listed, now, subject::Subject};
+use super::{
+    listed::{Listed, setting},
+    now,
+    subject::Subject,
+};
 use crate::{api::Api, services::json::STACK_LABEL};
 
 /// Containers that are told of; each has some thirty numbers.
@@ -35,7 +39,7 @@ const TRAFFIC: [(&str, &str); 8] = [
 
 /// What each container that runs uses now, and has used.
 pub(crate) async fn metrics(api: &Api) -> Vec<Metric> {
-    let state = api.cluster.state();
+    let setting = setting(api);
     let own = api.engine.list().into_iter().map(Subject::Own);
     let tasks = api.containers.list().into_iter().map(|task| Subject::Task(Box::new(task)));
     let running = own.chain(tasks).filter_map(|subject| Some((subject.run()?, subject)));
@@ -43,7 +47,7 @@ pub(crate) async fn metrics(api: &Api) -> Vec<Metric> {
     for (run, subject) in running.take(CONTAINERS) {
         let listed = match subject {
             Subject::Own(container) => Listed::of_own(&api.engine, &container),
-            Subject::Task(task) => Listed::of_task(&state, *task),
+            Subject::Task(task) => Listed::of_task(&setting, *task),
         };
         let node = api.cluster.node.to_string();
         let (usage, processes) =

@@ -11,7 +11,7 @@ use bramble_containers::{ContainerRoot, ContainerState};
 use bramble_engine::{Container, EngineError};
 use serde_json::{Value, json};
 
-use super::listed::Listed;
+use super::listed::{Listed, setting};
 use crate::{api::Api, error::ApiError, tasks::json::name_in_service};
 
 /// A container of this board.
@@ -31,11 +31,11 @@ impl Subject {
             Err(EngineError::NotFound { .. }) => {}
             Err(error) => return Err(error.into()),
         }
-        let state = api.cluster.state();
+        let setting = setting(api);
         let plain = name.trim_start_matches('/');
         let mut beginning = Vec::new();
         for container in api.containers.list() {
-            let listed = Listed::of_task(&state, container.clone());
+            let listed = Listed::of_task(&setting, container.clone());
             if listed.id == plain || listed.name == plain {
                 return Ok(Self::Task(Box::new(container)));
             }

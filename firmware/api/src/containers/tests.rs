@@ -1,7 +1,7 @@
 use std::collections::BTreeSet;
 
 use bramble_agent::LocalContainer;
-use bramble_cluster::{ClusterState, NetworkId, TaskId, Timestamp};
+use bramble_cluster::{NetworkId, TaskId, Timestamp};
 use serde_json::json;
 
 use super::listed::Listed;
@@ -23,6 +23,8 @@ async fn containers_are_those_of_the_board() {
     assert_eq!(shown[0]["Labels"]["com.docker.swarm.service.name"], "web");
     let places = json!({"ingress": {
         "NetworkID": NetworkId::from_random(7).to_string(),
+        "EndpointID": TaskId::from_random(1).to_string(),
+        "Aliases": [],
         "IPAddress": "10.0.4.9",
         "IPPrefixLen": 16,
     }});
@@ -36,7 +38,7 @@ async fn containers_are_those_of_the_board() {
 #[test]
 fn a_container_says_for_how_long_it_is_what_it_is() {
     let status = |container: LocalContainer, now| {
-        Listed::of_task(&ClusterState::default(), container).to_json(Timestamp::from_millis(now))["Status"].clone()
+        Listed::of_task(&Default::default(), container).to_json(Timestamp::from_millis(now))["Status"].clone()
     };
     assert_eq!(status(running(), 15_000), "Up 5 seconds");
     assert_eq!(status(running(), 5_000), "Up Less than a second", "clocks may jump");
@@ -47,7 +49,7 @@ fn a_container_says_for_how_long_it_is_what_it_is() {
 fn a_task_shows_the_ports_that_its_image_names_while_it_runs() {
     let ports = |container: LocalContainer| {
         let exposed = BTreeSet::from(["80/tcp".to_owned()]);
-        let listed = Listed::of_task(&ClusterState::default(), container).exposing(&exposed);
+        let listed = Listed::of_task(&Default::default(), container).exposing(&exposed);
         listed.to_json(Timestamp::from_millis(15_000))["Ports"].clone()
     };
     assert_eq!(ports(running()), json!([{"PrivatePort": 80, "Type": "tcp"}]));

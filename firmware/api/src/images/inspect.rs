@@ -42,6 +42,7 @@ pub(super) fn summary(known: &KnownImage, is_shared_wanted: bool) -> ImageSummar
         repo_digests,
         created: integer(built_at(known).as_millis() / 1_000),
         size: integer(image.size),
+        virtual_size: integer(image.size),
         shared_size: if is_shared_wanted { integer(image.shared) } else { -1 },
         containers: integer(known.users.len() as u64),
         labels: image.labels.clone(),

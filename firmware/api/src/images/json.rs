@@ -23,6 +23,8 @@ pub struct ImageSummary {
     pub created: i64,
     /// Its blobs, in bytes.
     pub size: i64,
+    /// The same, as older clients call it.
+    pub virtual_size: i64,
     /// What it shares with others; -1 is unknown.
     pub shared_size: i64,
     /// How many containers use it; -1 is unknown.
@@ -44,6 +46,7 @@ impl ImageSummary {
             repo_tags,
             repo_digests,
             size: integer(image.size),
+            virtual_size: integer(image.size),
             shared_size: -1,
             containers: -1,
             holders: image.holders.iter().map(ToString::to_string).collect(),

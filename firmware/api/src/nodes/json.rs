@@ -102,6 +102,18 @@ pub struct Engine {
     /// Labels from its configuration file.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "nullable")]
     pub labels: BTreeMap<String, String>,
+    /// Its drivers: `Type` and `Name` of each.
+    #[serde(deserialize_with = "nullable")]
+    pub plugins: Vec<BTreeMap<String, String>>,
+}
+
+/// What networks can be made by.
+pub const NETWORK_DRIVERS: [&str; 6] = ["bridge", "host", "ipvlan", "macvlan", "null", "overlay"];
+
+fn plugins() -> Vec<BTreeMap<String, String>> {
+    let all = NETWORK_DRIVERS.iter().map(|name| ("Network", *name)).chain([("Volume", "local")]);
+    all.map(|(kind, name)| [("Type".into(), kind.into()), ("Name".into(), name.into())].into())
+        .collect()
 }
 
 /// Whether a node is there.
@@ -171,6 +183,7 @@ impl Node {
                 engine: Engine {
                     engine_version: description.engine_version.clone(),
                     labels: description.engine_labels.clone(),
+                    plugins: plugins(),
                 },
                 tls_info: TlsInfo::default(),
             },

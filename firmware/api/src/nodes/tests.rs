@@ -153,7 +153,12 @@ fn a_node_looks_as_docker_expects() {
                 "Hostname": "pi-7",
                 "Platform": {"Architecture": "aarch64", "OS": "linux"},
                 "Resources": {"NanoCPUs": 0, "MemoryBytes": 0},
-                "Engine": {"EngineVersion": ""},
+                "Engine": {"EngineVersion": "", "Plugins": [
+                    {"Type": "Network", "Name": "bridge"}, {"Type": "Network", "Name": "host"},
+                    {"Type": "Network", "Name": "ipvlan"}, {"Type": "Network", "Name": "macvlan"},
+                    {"Type": "Network", "Name": "null"}, {"Type": "Network", "Name": "overlay"},
+                    {"Type": "Volume", "Name": "local"},
+                ]},
             },
             "Status": {"State": "ready", "Addr": "10.0.0.7"},
             "ManagerStatus": {

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use crate::{
     board::Facts,
     json::is_default,
+    nodes::json::NETWORK_DRIVERS,
     prefix::{API_VERSION, MIN_API_VERSION},
     swarm::json::Swarm,
 };
@@ -155,7 +156,7 @@ fn registries() -> Value {
         "HttpProxy": "",
         "HttpsProxy": "",
         "NoProxy": "",
-        "IndexServerAddress": "",
+        "IndexServerAddress": "https://index.docker.io/v1/",
         "RegistryConfig": {"InsecureRegistryCIDRs": [], "IndexConfigs": {}, "Mirrors": []},
     })
 }
@@ -164,7 +165,7 @@ fn swarm_part(swarm: &SwarmInfo) -> Value {
     json!({
         "Swarm": swarm,
         "Plugins": {
-            "Volume": ["local"], "Network": ["bridge", "host", "null", "overlay"], "Authorization": null, "Log": ["bramble"],
+            "Volume": ["local"], "Network": NETWORK_DRIVERS, "Authorization": null, "Log": ["bramble"],
         },
         "Runtimes": {"bramble": {"path": "bramble"}},
         "DefaultRuntime": "bramble",
