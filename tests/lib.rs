@@ -5,4 +5,5 @@ pub mod fake_firmware;
 pub mod figures;
 pub mod registry;
 pub mod simulation;
+pub mod traffic;
 pub mod yocto;

@@ -51,6 +51,11 @@ impl Computer {
         Self { namespace, folder, avahi }
     }
 
+    /// Its network namespace.
+    pub fn network(&self) -> PathBuf {
+        PathBuf::from("/run/netns").join(&self.namespace)
+    }
+
     /// Runs a program on the computer.
     pub fn run(&self, program: &str, arguments: &[&str]) -> Output {
         let mut command = Command::new("nsenter");

@@ -25,6 +25,7 @@ mod image_cuts;
 
 mod images;
 mod machine;
+mod mesh;
 mod misfortunes;
 mod nested;
 mod observer;

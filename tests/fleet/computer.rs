@@ -15,7 +15,7 @@ use crate::lab::{Lab, both};
 /// A computer beside a lab: it reaches the boards' network, and has nothing of theirs but what it is
 /// given.
 pub struct Computer {
-    network: PathBuf,
+    pub network: PathBuf,
     pub folder: PathBuf,
 }
 

@@ -10,6 +10,8 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::{computer::Computer, lab::both};
+
 /// How long it may take to begin.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -21,14 +23,22 @@ pub struct Dockerd {
 
 impl Dockerd {
     pub fn start() -> Self {
+        Self::by(Command::new("dockerd").args(["--iptables=false", "--bridge=none"]))
+    }
+
+    /// One with its bridge and its rules, on a computer of its own.
+    pub fn on(computer: &Computer) -> Self {
+        Self::by(&mut computer.command("dockerd"))
+    }
+
+    fn by(command: &mut Command) -> Self {
         let folder = PathBuf::from(format!("/run/dockerd-{}", std::process::id()));
         fs::create_dir_all(&folder).expect("a folder");
         let path = |name: &str| folder.join(name).display().to_string();
         let log = File::create(folder.join("log")).expect("a file");
-        let daemon = Command::new("dockerd")
+        let daemon = command
             .args(["--data-root", &path("data"), "--exec-root", &path("exec")])
             .args(["--pidfile", &path("pid"), "--host", &format!("unix://{}", path("sock"))])
-            .args(["--iptables=false", "--bridge=none"])
             .stdout(log.try_clone().expect("a descriptor"))
             .stderr(log)
             .spawn()
@@ -46,6 +56,15 @@ impl Dockerd {
     /// Where it answers.
     pub fn host(&self) -> String {
         format!("unix://{}", self.folder.join("sock").display())
+    }
+
+    /// Runs the client against it; the test fails if that does.
+    pub fn docker(&self, arguments: &[&str]) -> String {
+        let output =
+            Command::new("docker").env("DOCKER_HOST", self.host()).args(arguments).output();
+        let output = output.expect("a docker client");
+        assert!(output.status.success(), "docker {arguments:?}: {}", both(&output));
+        String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
     fn answers(&self) -> bool {

@@ -1,7 +1,7 @@
 //! A board's API, asked by its socket, for those who want to know what exactly it answers.
 
 use std::{
-    io::{Read, Write},
+    io::{ErrorKind, Read, Write},
     os::unix::net::UnixStream,
     path::Path,
     time::Duration,
@@ -32,14 +32,19 @@ pub fn ask(
     stream.set_write_timeout(Some(patience)).ok()?;
     let body = body.map(Value::to_string).unwrap_or_default();
     let length = body.len();
-    write!(
-        stream,
+    let request = format!(
         "{method} {path} HTTP/1.1\r\nHost: board\r\nConnection: close\r\n\
          Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
-    )
-    .ok()?;
+    );
+    stream.write_all(request.as_bytes()).ok()?;
     let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).ok()?;
+    // Who refuses a request may leave its body unread.
+    if stream
+        .read_to_end(&mut answer)
+        .is_err_and(|error| error.kind() != ErrorKind::ConnectionReset)
+    {
+        return None;
+    }
     parse(&String::from_utf8(answer).ok()?)
 }
 

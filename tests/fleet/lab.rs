@@ -1,17 +1,13 @@
 //! A lab for one test, and the hands that work on it.
 
 use std::{
-    fs::File,
-    os::fd::AsFd,
     path::{Path, PathBuf},
     process::{Command, Output},
     sync::atomic::{AtomicU32, Ordering},
-    thread::JoinHandle,
     time::{Duration, Instant},
 };
 
 use bramble_tests::figures;
-use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use serde_json::Value;
 
 use crate::http::ask;
@@ -119,9 +115,13 @@ impl Lab {
     /// A command on a board's network.
     pub fn on_board(&self, board: u8, program: &str) -> Command {
         let mut command = Command::new("nsenter");
-        let network = self.folder.join("net").join(board.to_string());
-        command.arg(format!("--net={}", network.display())).arg(program);
+        command.arg(format!("--net={}", self.network(board).display())).arg(program);
         command
+    }
+
+    /// A board's network namespace.
+    pub fn network(&self, board: u8) -> PathBuf {
+        self.folder.join("net").join(board.to_string())
     }
 
     pub fn cut(&self, board: u8) {
@@ -138,6 +138,20 @@ impl Lab {
 
     pub fn start(&self, board: u8) {
         self.bramble(&["lab", "start", &board.to_string()]);
+    }
+
+    /// Starts a board anew, with its settings as `change` makes them.
+    pub fn configure(&self, board: u8, change: impl FnOnce(String) -> String) {
+        let file = self.folder.join(board.to_string()).join("bramble.toml");
+        let text = std::fs::read_to_string(&file).expect("the board has a configuration");
+        std::fs::write(file, change(text)).expect("it is written");
+        self.kill(board);
+        self.start(board);
+    }
+
+    /// Has a board without a key ask to be let into a cluster, as a card does.
+    pub fn have_ask(&self, board: u8) {
+        self.configure(board, |text| text.replace("[cluster]", "") + "\n[cluster]\nask = true\n");
     }
 
     pub fn crash(&self, board: u8) {
@@ -266,19 +280,6 @@ impl Drop for Lab {
             assert!(!self.folder.exists(), "the lab's folder is left behind");
         }
     }
-}
-
-/// Does something on a network, by a thread of its own.
-pub fn on<T: Send + 'static>(
-    network: &Path,
-    act: impl FnOnce() -> T + Send + 'static,
-) -> JoinHandle<T> {
-    let network = File::open(network).expect("the network is there");
-    std::thread::spawn(move || {
-        let kind = Some(LinkNameSpaceType::Network);
-        move_into_link_name_space(network.as_fd(), kind).expect("the thread is on the network");
-        act()
-    })
 }
 
 pub fn both(output: &Output) -> String {

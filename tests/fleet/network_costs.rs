@@ -11,15 +11,15 @@ use std::{
 
 use bramble_cluster::{Attachment, ContainerId, NetworkId};
 use bramble_network::{ContainerLinks, LinkedContainer};
-use bramble_tests::figures;
+use bramble_tests::{figures, traffic::on};
 
-use crate::lab::{Lab, on};
+use crate::lab::Lab;
 
 /// Where somebody sends as fast as it can.
 const PORT: u16 = 9000;
 
 /// Sends to so many clients, one after the other, for as long as each listens.
-fn send(network: &Path, clients: usize) -> JoinHandle<()> {
+pub(crate) fn send(network: &Path, clients: usize) -> JoinHandle<()> {
     let (ready, is_ready) = mpsc::channel();
     let sending = on(network, move || {
         let listener = TcpListener::bind(("0.0.0.0", PORT)).expect("the port is free");
@@ -34,7 +34,7 @@ fn send(network: &Path, clients: usize) -> JoinHandle<()> {
 }
 
 /// The bytes that a client gets within a time.
-fn received(network: &Path, from: SocketAddr, time: Duration) -> f64 {
+pub(crate) fn received(network: &Path, from: SocketAddr, time: Duration) -> f64 {
     let receiving = on(network, move || {
         let mut stream = TcpStream::connect_timeout(&from, Duration::from_secs(5));
         let stream = stream.as_mut().expect("somebody sends");
@@ -66,10 +66,10 @@ fn a_published_port_carries_nearly_what_the_way_to_it_does() {
     let place = ["--constraint", "node.hostname==board2", "whoami"];
     lab.docker(1, &[&create[..], &place].concat());
     lab.wait("the task runs", || lab.running(1, "web") == [2]);
-    let network = |board: u8| lab.folder().join("net").join(board.to_string());
+    let network = |board: u8| lab.network(board);
     let container = PathBuf::from(format!("/proc/{}/ns/net", lab.container_processes(2)[0]));
-    let rounds = figures::rounds(8);
-    let time = Duration::from_millis(if figures::are_wanted() { 500 } else { 50 });
+    let rounds = figures::rounds(40);
+    let time = Duration::from_millis(if figures::are_wanted() { 100 } else { 50 });
     let sending = [send(&container, rounds * 2), send(&network(2), rounds * 2)];
     let at = |address: IpAddr, port| SocketAddr::new(address, port);
     let home = |board| IpAddr::from([10, 67, 0, board]);

@@ -4,20 +4,25 @@
 use std::{
     collections::BTreeSet,
     fs::File,
-    io::{self, BufWriter, Read, Write},
-    net::{SocketAddr, TcpStream},
+    io::{self, BufWriter},
+    net::{Ipv4Addr, UdpSocket},
     path::PathBuf,
-    process::{Child, Command, Stdio},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
-    time::Duration,
+    process::Command,
+    thread::sleep,
+    time::{Duration, Instant},
 };
 
 use bramble_images::{FileContent, ImageBuilder};
+use bramble_tests::{
+    figures,
+    traffic::{Asker, fetch, on},
+};
 
-use crate::lab::{Lab, both, on};
+use crate::{
+    computer::Computer,
+    lab::{Lab, both},
+    networks::{PACE, boards, port},
+};
 
 /// The programs that the containers call by name.
 const PROGRAMS: &[&str] =
@@ -27,7 +32,10 @@ const WEB: &str = "hostname > /tmp/index.html; exec httpd -f -h /tmp";
 
 /// A lab whose boards know a `busybox` image.
 pub(crate) fn with_busybox(boards: u8) -> Lab {
-    let lab = Lab::up(boards);
+    load_busybox(Lab::up(boards))
+}
+
+pub(crate) fn load_busybox(lab: Lab) -> Lab {
     let found = Command::new("which").arg("busybox").output().expect("which starts");
     let binary = String::from_utf8_lossy(&found.stdout).trim().to_owned();
     let mut image = ImageBuilder::new()
@@ -51,14 +59,14 @@ fn create(lab: &Lab, name: &str, options: &[&str], line: &str) {
     lab.docker(1, &[&service[..], options, &["busybox", "sh", "-c", line]].concat());
 }
 
-/// Three boards with four tasks that are reached at port 8080, and on each board a container that asks.
+/// Boards with four tasks that are reached at port 8080, and on each board a container that asks.
 fn with_web() -> Lab {
-    let lab = with_busybox(3);
+    let lab = with_busybox(boards());
     lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);
     create(&lab, "asker", &["--mode", "global", "--network", "back"], "exec sleep 9999");
     let options = ["--replicas", "4", "--network", "back", "--publish", "8080:80"];
     create(&lab, "web", &options, WEB);
-    lab.wait("somebody can ask", || (1..=3).all(|board| asker(&lab, board).is_some()));
+    lab.wait("somebody can ask", || (1..=lab.boards).all(|board| asker(&lab, board).is_some()));
     lab.wait("all answer", || all_are_known_and_answer(&lab));
     lab
 }
@@ -79,79 +87,93 @@ fn in_asker(lab: &Lab, board: u8) -> Command {
     command
 }
 
-fn addresses(lab: &Lab, board: u8, name: &str) -> BTreeSet<String> {
-    let mut command = in_asker(lab, board);
-    let output = command.args(["busybox", "nslookup", name, "127.0.0.11"]).output();
-    let text = both(&output.expect("nsenter starts"));
-    let found = text.lines().filter_map(|line| line.strip_prefix("Address: 10."));
-    found.map(|rest| format!("10.{rest}")).collect()
+fn network_of_asker(lab: &Lab, board: u8) -> PathBuf {
+    format!("/proc/{}/ns/net", asker(lab, board).expect("the container runs")).into()
+}
+
+/// What a container's resolver says that a name means.
+fn look_up(name: &str) -> io::Result<BTreeSet<Ipv4Addr>> {
+    let mut question = vec![0, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+    for label in name.split('.') {
+        question.push(u8::try_from(label.len()).expect("a short name"));
+        question.extend(label.bytes());
+    }
+    question.extend([0, 0, 1, 0, 1]);
+    let socket = UdpSocket::bind("0.0.0.0:0")?;
+    socket.set_read_timeout(Some(Duration::from_secs(10)))?;
+    socket.send_to(&question, "127.0.0.11:53")?;
+    let mut answer = [0; 512];
+    let length = socket.recv(&mut answer)?;
+    let address = |record: &[u8]| match *record {
+        [0, 1, 0, 1, _, _, _, _, 0, 4, a, b, c, d] => Some(Ipv4Addr::new(a, b, c, d)),
+        _ => None,
+    };
+    Ok(answer[question.len().min(length)..length].windows(14).filter_map(address).collect())
+}
+
+fn addresses(lab: &Lab, board: u8, name: &'static str) -> BTreeSet<Ipv4Addr> {
+    let asked = on(&network_of_asker(lab, board), move || look_up(name));
+    asked.join().expect("it was asked").unwrap_or_default()
 }
 
 /// Whether every board names the same four tasks, and each answers there.
 fn all_are_known_and_answer(lab: &Lab) -> bool {
-    let known = addresses(lab, 1, "tasks.web");
+    are_known_and_answer(lab, &(1..=lab.boards).collect::<Vec<_>>())
+}
+
+fn are_known_and_answer(lab: &Lab, boards: &[u8]) -> bool {
+    let known = addresses(lab, boards[0], "tasks.web");
     known.len() == 4
-        && (1..=lab.boards).all(|board| {
-            let answers = |ip: &String| {
-                let mut command = in_asker(lab, board);
-                let url = format!("http://{ip}/");
-                let asked = command.args(["curl", "--silent", "--fail", "--max-time", "1", &url]);
-                asked.output().is_ok_and(|output| output.status.success())
+        && boards.iter().all(|board| {
+            let answers = |ip: &Ipv4Addr| {
+                let address = (*ip, 80).into();
+                let ask = move || fetch(address, Duration::from_secs(1)).is_ok();
+                on(&network_of_asker(lab, *board), ask).join().expect("it was asked")
             };
-            addresses(lab, board, "tasks.web") == known && known.iter().all(answers)
+            addresses(lab, *board, "tasks.web") == known && known.iter().all(answers)
         })
 }
 
-/// Fetches a page again and again. Returns who answered, and why others did not.
-fn fetch_while(goes_on: &AtomicBool, from: SocketAddr) -> (BTreeSet<String>, Vec<String>) {
-    let (mut answered, mut lost) = (BTreeSet::new(), Vec::new());
-    while goes_on.load(Ordering::Relaxed) {
-        match fetch(from) {
-            Ok(name) => drop(answered.insert(name)),
-            // A container that has just started may not listen yet.
-            Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => {}
-            Err(error) => lost.push(error.to_string()),
+/// A container on each board that looks the others up, ten times a second.
+struct LookUps {
+    asking: Vec<Asker<io::Result<[BTreeSet<Ipv4Addr>; 2]>>>,
+    /// On which boards, from when to when, which addresses were nobody's.
+    gone: Vec<(Vec<u8>, [Instant; 2], BTreeSet<Ipv4Addr>)>,
+}
+
+impl LookUps {
+    fn begin(lab: &Lab) -> Self {
+        let ask = || Ok([look_up("tasks.web")?, look_up("web")?]);
+        let begin =
+            |board| Asker::begin(&network_of_asker(lab, board), Duration::from_millis(100), ask);
+        Self { asking: (1..=lab.boards).map(begin).collect(), gone: Vec::new() }
+    }
+
+    /// For a moment, none of these boards may name a task that was there `before` and is no more.
+    fn watch(&mut self, lab: &Lab, boards: Vec<u8>, before: &BTreeSet<Ipv4Addr>) {
+        let (gone, from) = (before - &addresses(lab, boards[0], "tasks.web"), Instant::now());
+        sleep(Duration::from_millis(400));
+        self.gone.push((boards, [from, Instant::now()], gone));
+    }
+
+    fn judge(self) {
+        assert!(self.gone.iter().any(|(_, _, gone)| !gone.is_empty()), "tasks were replaced");
+        for (board, asking) in (1..).zip(self.asking) {
+            let answers = asking.end();
+            println!("board {board} asked {} times", answers.len());
+            assert!(answers.len() > 10);
+            for (at, answer) in answers {
+                let [tasks, service] = answer.expect("the resolver answers");
+                assert!(!tasks.is_empty() && !service.is_empty(), "board {board} denied a name");
+                for (boards, [from, to], gone) in &self.gone {
+                    let is_due = boards.contains(&board) && (*from..*to).contains(&at);
+                    assert!(
+                        !is_due || tasks.is_disjoint(gone),
+                        "board {board}: {tasks:?}, gone: {gone:?}"
+                    );
+                }
+            }
         }
-        std::thread::sleep(Duration::from_millis(50));
-    }
-    (answered, lost)
-}
-
-fn fetch(from: SocketAddr) -> io::Result<String> {
-    let patience = Duration::from_secs(3);
-    let mut stream = TcpStream::connect_timeout(&from, patience)?;
-    stream.set_read_timeout(Some(patience))?;
-    stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
-    let mut page = String::new();
-    stream.read_to_string(&mut page)?;
-    let name = page.lines().last().filter(|_| page.contains(" 200 OK"));
-    name.map(str::to_owned).ok_or_else(|| io::Error::other(page.clone()))
-}
-
-/// Somebody who does the same again and again.
-struct Repeating {
-    process: Child,
-    goes_on: PathBuf,
-    said: PathBuf,
-}
-
-impl Repeating {
-    fn begin(lab: &Lab, name: &str, mut place: Command, line: &str) -> Self {
-        let goes_on = lab.folder().join(format!("{name}-goes-on"));
-        let said = lab.folder().join(format!("{name}-said"));
-        File::create(&goes_on).expect("a file is made");
-        let output = File::create(&said).expect("a file is made");
-        let line = format!("while [ -e {} ]; do {line}; sleep 0.05; done", goes_on.display());
-        let command = place.args(["sh", "-c", &line]).stdin(Stdio::null());
-        let command = command.stderr(output.try_clone().expect("a file is shared")).stdout(output);
-        Self { process: command.spawn().expect("nsenter starts"), goes_on, said }
-    }
-
-    /// What it has seen.
-    fn end(mut self) -> String {
-        std::fs::remove_file(&self.goes_on).expect("it goes on until now");
-        self.process.wait().expect("it ends");
-        std::fs::read_to_string(&self.said).expect("it said something")
     }
 }
 
@@ -159,24 +181,27 @@ impl Repeating {
 #[test]
 fn no_name_is_denied_while_and_after_a_cable_is_out() {
     let lab = with_web();
-    let ask = "busybox nslookup tasks.web 127.0.0.11; busybox nslookup web 127.0.0.11";
-    let asking: Vec<Repeating> = (1..=3)
-        .map(|board| Repeating::begin(&lab, &format!("{board}"), in_asker(&lab, board), ask))
-        .collect();
-    for board in [2, 3] {
-        lab.cut(board);
-        lab.wait("its tasks run elsewhere", || {
-            let running = lab.running(1, "web");
-            running.len() == 4 && !running.contains(&board)
+    let mut look_ups = LookUps::begin(&lab);
+    for flap in 0..figures::length("BRAMBLE_NETWORK_FLAPS", 2) {
+        let mut running = Vec::new();
+        lab.wait("all run", || {
+            running = lab.running(1, "web");
+            running.len() == 4
         });
+        let (board, before) = (running[flap % 4], addresses(&lab, 1, "tasks.web"));
+        let others: Vec<u8> = (1..=lab.boards).filter(|other| *other != board).collect();
+        lab.cut(board);
+        lab.wait("the others know the new tasks, and no other", || {
+            are_known_and_answer(&lab, &others)
+        });
+        look_ups.watch(&lab, others, &before);
+        // Now and then for longer than any connection between boards waits.
+        sleep(Duration::from_secs(if flap % 10 == 9 { 10 } else { 0 }));
         lab.heal(board);
+        lab.wait_until_whole();
         lab.wait("all boards know all tasks, and no other", || all_are_known_and_answer(&lab));
     }
-    for asking in asking {
-        let said = asking.end();
-        assert!(said.matches("Address: 10.").count() > 20, "{said}");
-        assert!(!said.contains("find"), "a name was denied: {said}");
-    }
+    look_ups.judge();
 }
 
 /// moby/moby#52236: names led to addresses of tasks that were gone, after rolling updates.
@@ -184,19 +209,17 @@ fn no_name_is_denied_while_and_after_a_cable_is_out() {
 fn a_rolling_update_loses_no_request_and_leaves_no_stale_address() {
     let lab = with_web();
     let before = addresses(&lab, 1, "web");
-    let by_name = format!("{}:80", before.first().expect("the service has an address"));
-    let goes_on = Arc::new(AtomicBool::new(true));
+    let by_name = (*before.first().expect("the service has an address"), 80).into();
     let fetching: Vec<_> = (1..=3)
-        .flat_map(|board: u8| {
-            let neighbour = lab.folder().join("net").join((board % 3 + 1).to_string());
-            let container = format!("/proc/{}/ns/net", asker(&lab, board).expect("it runs"));
-            [(neighbour, format!("10.67.0.{board}:8080")), (container.into(), by_name.clone())]
+        .flat_map(|board| {
+            [(lab.network(board % 3 + 1), port(board)), (network_of_asker(&lab, board), by_name)]
         })
         .map(|(network, address)| {
-            let (goes_on, address) = (Arc::clone(&goes_on), address.parse().expect("an address"));
-            on(&network, move || fetch_while(&goes_on, address))
+            let ask = move || fetch(address, Duration::from_secs(3));
+            Asker::begin(&network, Duration::from_millis(50), ask)
         })
         .collect();
+    let mut look_ups = LookUps::begin(&lab);
     for order in ["start-first", "stop-first"] {
         let old = addresses(&lab, 1, "tasks.web");
         let update = ["service", "update", "--detach", "--force", "--update-order", order];
@@ -204,12 +227,19 @@ fn a_rolling_update_loses_no_request_and_leaves_no_stale_address() {
         lab.wait("all boards know the new tasks, and no other", || {
             addresses(&lab, 1, "tasks.web").is_disjoint(&old) && all_are_known_and_answer(&lab)
         });
+        look_ups.watch(&lab, (1..=lab.boards).collect(), &old);
         assert_eq!(addresses(&lab, 3, "web"), before, "a service keeps its address");
     }
-    goes_on.store(false, Ordering::Relaxed);
+    look_ups.judge();
     for fetching in fetching {
-        let (answered, lost) = fetching.join().expect("it was counted");
-        assert_eq!(lost, Vec::<String>::new());
+        let mut answered = BTreeSet::new();
+        for (_, page) in fetching.end() {
+            match page {
+                Ok(name) => drop(answered.insert(name)),
+                // A container that has just started may not listen yet.
+                Err(error) => assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused, "{error}"),
+            }
+        }
         assert!(answered.len() > 4, "old and new ones answer: {answered:?}");
     }
 }
@@ -219,7 +249,7 @@ fn a_rolling_update_loses_no_request_and_leaves_no_stale_address() {
 fn no_packet_between_containers_of_two_boards_is_lost_or_too_large() {
     let lab = with_web();
     for board in 1..=3 {
-        for ip in addresses(&lab, board, "tasks.web") {
+        for ip in addresses(&lab, board, "tasks.web").iter().map(Ipv4Addr::to_string) {
             // With their headers they are as large as the tunnel takes, and may not be cut.
             let send = ["-q", "-c", "100", "-i", "0.002", "-W", "5", "-M", "do", "-s", "1422", &ip];
             let output = in_asker(&lab, board).arg("ping").args(send).output();
@@ -233,8 +263,13 @@ fn no_packet_between_containers_of_two_boards_is_lost_or_too_large() {
 #[test]
 fn a_board_with_a_new_address_is_reached_again_and_restarts_nothing() {
     let lab = with_web();
-    let containers = || (1..=3).map(|board| lab.container_processes(board)).collect::<Vec<_>>();
+    let containers =
+        || (1..=lab.boards).map(|board| lab.container_processes(board)).collect::<Vec<_>>();
     let (before, moving) = (containers(), lab.leader(1).expect("there is a leader"));
+    let computer = Computer::beside(&lab);
+    let load = [moving % 3 + 1, moving + 50]
+        .map(|board| Asker::fetching(&computer.network, PACE, port(board)));
+    let moved = Instant::now();
     for change in [format!("del 10.67.0.{moving}/24"), format!("add 10.67.0.{}/24", moving + 50)] {
         let mut command = lab.on_board(moving, "ip");
         command.arg("address").args(change.split(' ')).args(["dev", "eth0"]);
@@ -247,6 +282,12 @@ fn a_board_with_a_new_address_is_reached_again_and_restarts_nothing() {
         let asked = command.args(["--silent", "--fail", "--max-time", "1", &url]);
         asked.output().is_ok_and(|output| output.status.success())
     });
+    let what = "a board gets another address under load -> all traffic is back";
+    figures::tell(what, moved.elapsed().as_secs_f64(), "s");
+    sleep(Duration::from_secs(2));
+    for asker in load {
+        figures::tell(what, asker.outage(moved).0, "s");
+    }
     assert_eq!(containers(), before);
 }
 
@@ -263,7 +304,7 @@ chmod +x /tmp/cgi-bin/page; exec httpd -f -h /tmp"#;
 
 #[test]
 fn a_proxy_an_application_and_a_database_answer_together_on_every_board() {
-    let lab = with_busybox(3);
+    let lab = with_busybox(boards());
     for network in ["front", "back"] {
         lab.docker(1, &["network", "create", "--driver", "overlay", network]);
     }
@@ -286,10 +327,36 @@ fn a_proxy_an_application_and_a_database_answer_together_on_every_board() {
         let lines: Vec<&str> = text.lines().collect();
         lines.len() == 3 && lines[..2] == ["application", "database"]
     };
-    lab.wait("every board answers", || (1..=3).all(|board| is_whole(&page(board))));
+    lab.wait("every board answers", || (1..=lab.boards).all(|board| is_whole(&page(board))));
     let (before, containers) = (page(1), lab.container_processes(2));
     lab.docker(1, &["service", "update", "--detach", "--force", "database"]);
     lab.wait("the next database has the same rows", || {
         lab.container_processes(2) != containers && (1..=3).all(|board| page(board) == before)
     });
+}
+
+/// As Pi-hole and AdGuard Home do.
+#[test]
+fn a_container_serves_names_at_port_53_and_finds_services_all_the_same() {
+    let lab = with_busybox(1);
+    lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);
+    create(&lab, "asker", &["--network", "back", "--publish", "53:53/udp"], "exec sleep 9999");
+    lab.wait("it runs", || asker(&lab, 1).is_some());
+    let bind = |network: PathBuf, address: &'static str| {
+        on(&network, move || UdpSocket::bind(address))
+            .join()
+            .expect("a thread")
+            .expect("it is free")
+    };
+    let server = bind(network_of_asker(&lab, 1), "0.0.0.0:53");
+    server.set_read_timeout(Some(Duration::from_millis(200))).expect("it is a time");
+    let computer = Computer::beside(&lab);
+    let client = bind(computer.network.clone(), "10.67.0.200:0");
+    lab.wait("it hears who asks", || {
+        client.send_to(b"?", "10.67.0.1:53").expect("it is sent");
+        server
+            .recv_from(&mut [0])
+            .is_ok_and(|(_, from)| client.local_addr().is_ok_and(|it| it == from))
+    });
+    assert_eq!(addresses(&lab, 1, "asker").len(), 1);
 }

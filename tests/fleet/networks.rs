@@ -2,14 +2,40 @@
 
 use std::{
     collections::BTreeSet,
+    io::{Read, Write},
+    net::{SocketAddr, TcpListener, TcpStream},
+    path::PathBuf,
     process::{Command, Stdio},
+    thread::sleep,
+    time::{Duration, Instant},
 };
 
-use crate::lab::{Lab, both};
+use bramble_tests::{
+    figures,
+    traffic::{Asker, fetch, on},
+};
 
-/// Three boards, a network, and five tasks on it that are reached at port 8080.
+use crate::{
+    computer::Computer,
+    lab::{Lab, both},
+};
+
+/// Between two requests of somebody who measures.
+pub(crate) const PACE: Duration = Duration::from_millis(10);
+
+/// How many boards the tests of the network have.
+pub(crate) fn boards() -> u8 {
+    figures::length("BRAMBLE_NETWORK_BOARDS", 3)
+}
+
+/// A board's port 8080.
+pub(crate) fn port(board: u8) -> SocketAddr {
+    ([10, 67, 0, board], 8080).into()
+}
+
+/// Boards, a network, and five tasks on it that are reached at port 8080.
 fn with_web() -> Lab {
-    let lab = Lab::with_whoami(3);
+    let lab = Lab::with_whoami(boards());
     lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);
     let create = ["service", "create", "--quiet", "--name", "web", "--replicas", "5"];
     lab.docker(
@@ -19,18 +45,17 @@ fn with_web() -> Lab {
     lab
 }
 
-/// What answers at a port of a board, asked from another.
-fn fetch(lab: &Lab, from: u8, url: &str) -> Option<String> {
-    let mut curl = lab.on_board(from, "curl");
-    let output = curl.args(["--silent", "--fail", "--max-time", "5", url]).output().expect("curl");
-    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+/// The tasks that answer so many requests to a board's port, asked from another.
+fn answering_to(requests: usize, lab: &Lab, from: u8, board: u8) -> BTreeSet<String> {
+    let asking = on(&lab.network(from), move || {
+        let answers = (0..requests).map_while(|_| fetch(port(board), Duration::from_secs(2)).ok());
+        answers.filter_map(|text| text.lines().next().map(str::to_owned)).collect()
+    });
+    asking.join().expect("it was asked")
 }
 
-/// The tasks that answer at a board's port 8080 in many tries.
 fn answering(lab: &Lab, from: u8, board: u8) -> BTreeSet<String> {
-    let url = format!("http://10.67.0.{board}:8080/");
-    let answers = (0..60).filter_map(|_| fetch(lab, from, &url));
-    answers.filter_map(|text| text.lines().next().map(str::to_owned)).collect()
+    answering_to(60, lab, from, board)
 }
 
 /// Runs a program on the network of a container of a board, or of another board if it has none: on a busy
@@ -45,11 +70,13 @@ fn in_container(lab: &Lab, board: u8, arguments: &[&str]) -> String {
 }
 
 #[test]
-fn a_published_port_answers_on_every_board_from_all_tasks() {
+fn a_published_port_answers_on_every_board_from_all_tasks_in_turn() {
     let lab = with_web();
-    for board in 1..=3 {
+    for board in 1..=lab.boards {
         let from = board % 3 + 1;
-        lab.wait("all five tasks answer", || answering(&lab, from, board).len() == 5);
+        lab.wait("all five tasks answer in turn", || {
+            (0..12).all(|_| answering_to(5, &lab, from, board).len() == 5)
+        });
     }
     // A board that runs none of them answers too.
     lab.docker(
@@ -60,7 +87,7 @@ fn a_published_port_answers_on_every_board_from_all_tasks() {
         lab.running(1, "web") == [2; 5] && (1..=3).all(|it| answering(&lab, it, it).len() == 5)
     });
     lab.docker(1, &["service", "update", "--quiet", "--publish-rm", "8000", "web"]);
-    lab.wait("nobody answers any more", || fetch(&lab, 1, "http://10.67.0.3:8080/").is_none());
+    lab.wait("nobody answers any more", || answering(&lab, 1, 3).is_empty());
 }
 
 #[test]
@@ -69,16 +96,74 @@ fn a_board_that_leaves_without_a_word_takes_no_connection_along_for_long() {
     lab.wait("all five tasks answer", || answering(&lab, 1, 1).len() == 5);
     let leader = lab.leader(1).expect("there is a leader");
     let witness = leader % 3 + 1;
+    let computer = Computer::beside(&lab);
+    let load = Asker::fetching(&computer.network, PACE, port(witness));
+    let its = lab.running(witness, "web").iter().filter(|board| **board == leader).count();
     lab.cut(leader);
+    let cut = Instant::now();
+    sleep(Duration::from_secs(1));
     lab.wait("its tasks run elsewhere, and all that runs answers", || {
         let running = lab.running(witness, "web");
         running.len() == 5
             && !running.contains(&leader)
             && answering(&lab, witness, witness).len() == 5
     });
+    let (seconds, share) = load.outage(cut);
+    figures::tell("a board falls silent -> every request to the others is answered", seconds, "s");
+    println!("until then {:.0} % failed; it had {its} of 5 tasks", share * 100.0);
     lab.heal(leader);
     lab.wait_until_whole();
     lab.wait("the board that is back answers too", || answering(&lab, witness, leader).len() == 5);
+}
+
+#[test]
+fn the_shared_address_answers_again_when_the_board_that_has_it_is_lost() {
+    let lab = with_web();
+    lab.bramble(&["cluster", "update", "--shared-address", "10.67.0.50"]);
+    let has_it = |board: &u8| {
+        both(&lab.on_board(*board, "ip").arg("address").output().expect("ip"))
+            .contains("10.67.0.50/")
+    };
+    lab.wait("it answers", || answering(&lab, 1, 50).len() == 5);
+    let holder = (1..=lab.boards).find(has_it).expect("a board has it");
+    let computer = Computer::beside(&lab);
+    let load = Asker::fetching(&computer.network, PACE, port(50));
+    sleep(Duration::from_millis(300));
+    lab.cut(holder);
+    let cut = Instant::now();
+    lab.wait("it answers again", || answering(&lab, holder % 3 + 1, 50).len() == 5);
+    figures::tell(
+        "the board with the shared address is lost -> it answers again",
+        load.outage(cut).0,
+        "s",
+    );
+}
+
+#[test]
+fn a_connection_outlives_the_daemons_of_both_boards_that_it_passes() {
+    let lab = Lab::with_whoami(2);
+    let create = ["service", "create", "--detach", "--name", "web", "--publish", "8080:9000"];
+    let place = ["--mode", "global", "--constraint", "node.hostname==board2", "whoami"];
+    lab.docker(1, &[&create[..], &place].concat());
+    lab.wait("the task runs", || lab.running(1, "web") == [2]);
+    let container = PathBuf::from(format!("/proc/{}/ns/net", lab.container_processes(2)[0]));
+    let listener = on(&container, || TcpListener::bind("0.0.0.0:9000")).join().expect("a thread");
+    let (computer, mut client) = (Computer::beside(&lab), None);
+    lab.wait("the port leads there", || {
+        client =
+            on(&computer.network, || TcpStream::connect(port(1)).ok()).join().expect("a thread");
+        client.is_some()
+    });
+    let (server, _) = listener.and_then(|it| it.accept()).expect("the client comes");
+    let client = client.expect("it is connected");
+    for board in 1..=2 {
+        lab.crash(board);
+        lab.wait_until_whole();
+        for (mut from, mut to) in [(&client, &server), (&server, &client)] {
+            to.set_read_timeout(Some(Duration::from_secs(30))).expect("it is a time");
+            from.write_all(b"!").and_then(|()| to.read_exact(&mut [0])).expect("it goes on");
+        }
+    }
 }
 
 #[test]
@@ -100,30 +185,54 @@ fn containers_find_services_by_name_and_what_has_changed_is_known_at_once() {
     lab.crash(1);
     lab.wait("names are answered again", || ask("web").contains("Address: 10."));
     lab.docker(1, &["service", "rm", "web"]);
-    lab.wait("no container is left", || (1..=3).all(|it| lab.container_processes(it).is_empty()));
+    lab.wait("no container is left", || {
+        (1..=lab.boards).all(|it| lab.container_processes(it).is_empty())
+    });
 }
 
 #[test]
-fn a_service_that_is_gone_leaves_nothing_of_its_network() {
+fn a_service_that_is_gone_leaves_nothing_of_its_network_whenever_a_daemon_is_killed() {
     let lab = Lab::with_whoami(2);
     let look = |board| {
         let mut all = String::new();
-        for arguments in [&["ip", "-o", "link"][..], &["ip", "route"], &["nft", "list", "ruleset"]]
-        {
+        for arguments in [
+            &["ip", "-o", "link"][..],
+            &["ip", "route"],
+            &["ip", "rule"],
+            &["nft", "list", "ruleset"],
+        ] {
             let mut command = lab.on_board(board, arguments[0]);
             let output = command.args(&arguments[1..]).output().expect("it starts");
             all.push_str(&both(&output));
         }
+        let mounts = std::fs::read_to_string(format!("/proc/{}/mounts", lab.keeper(board)));
+        let mounts = mounts.expect("the board has power");
+        all.extend(
+            mounts.lines().filter(|line| line.starts_with("nsfs") && line.contains("links/")),
+        );
         all
     };
     lab.wait("the mesh is there", || (1..=2).all(|board| look(board).contains("chain members")));
+    // Each has heard of the other.
+    lab.wait("it is whole", || (1..=2).all(|board| look(board).contains("fwmark")));
+    sleep(Duration::from_secs(1));
     let before = [look(1), look(2)];
-    lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);
-    let create = ["service", "create", "--quiet", "--name", "web", "--replicas", "4"];
+    let create = ["service", "create", "--detach", "--name", "web", "--replicas", "6"];
     let rest = ["--network", "back", "--publish", "8080:8000", "whoami"];
-    lab.docker(1, &[&create[..], &rest].concat());
-    assert_ne!(look(1), before[0]);
-    lab.docker(1, &["service", "rm", "web"]);
-    lab.docker(1, &["network", "rm", "back"]);
-    lab.wait("all is as before", || [look(1), look(2)] == before);
+    for round in 0..figures::length("BRAMBLE_NETWORK_KILLS", 2_u8) {
+        let crash = || {
+            sleep(Duration::from_millis((u64::from(round) * 37 + 20) % 300));
+            lab.crash(round % 2 + 1);
+            lab.wait_until_whole();
+        };
+        lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);
+        lab.docker(1, &[&create[..], &rest].concat());
+        crash();
+        lab.wait("all answer", || (1..=2).all(|board| answering(&lab, 1, board).len() == 6));
+        assert!([look(1), look(2)].concat().contains("nsfs"), "what is there is found");
+        lab.docker(1, &["service", "rm", "web"]);
+        crash();
+        lab.docker(1, &["network", "rm", "back"]);
+        lab.wait("all is as before", || [look(1), look(2)] == before);
+    }
 }

@@ -1,6 +1,8 @@
 //! What people wait for who call `docker`, and what those cost who listen for long. These take long, and only
 //! `tests/run bench` runs them.
 
+mod mesh;
+
 use std::{
     fmt::Write as _,
     fs,
@@ -12,7 +14,10 @@ use std::{
 
 use bramble_tests::figures;
 
-use crate::{dockerd::Dockerd, footprint::resident, lab::Lab, network_faults::with_busybox};
+use crate::{
+    computer::Computer, dockerd::Dockerd, footprint::resident, lab::Lab,
+    network_faults::with_busybox,
+};
 
 const SERVICES: usize = 200;
 const TASKS: usize = 1_000;
@@ -148,4 +153,51 @@ fn two_hundred_who_follow_logs_cost_little_memory() {
     std::thread::sleep(Duration::from_secs(10));
     let more = (resident(&lab, 1) - before) / MIB;
     figures::tell("200 who follow logs: keeper + daemon, RSS more", more, "MiB");
+}
+
+/// The hundredths of a second that a process has worked so far.
+fn ticks(process: u32) -> f64 {
+    let text = fs::read_to_string(format!("/proc/{process}/stat")).expect("the process lives");
+    text.split(' ').skip(13).take(2).map(|it| it.parse::<f64>().expect("a number")).sum()
+}
+
+#[test]
+fn twenty_open_dashboards_cost_a_board_little() {
+    let lab = with_busybox(3);
+    lab.docker(
+        1,
+        &["service", "create", "--quiet", "--replicas", "30", "busybox", "sleep", "9999"],
+    );
+    let (computer, leader) = (Computer::beside(&lab), lab.leader(1).expect("a leader"));
+    computer.gets(&lab, "phone", &[]);
+    let token = fs::read_to_string(computer.bundle("phone").join("token")).expect("a token");
+    let daemon = lab.daemon(leader).expect("it runs");
+    let cost = || {
+        let before = ticks(daemon);
+        std::thread::sleep(Duration::from_secs(20));
+        ((ticks(daemon) - before) / 20.0, resident(&lab, leader) / MIB)
+    };
+    let alone = cost();
+    let url = format!("https://10.67.0.{leader}:7443/api/bramble/live");
+    let open = |number: u8| {
+        let mut curl = lab.on_board(number % 3 + 1, "curl");
+        curl.args([
+            "--silent",
+            "--insecure",
+            "--max-time",
+            "22",
+            "--oauth2-bearer",
+            token.trim(),
+            &url,
+        ]);
+        curl.stdout(Stdio::piped()).spawn().expect("curl starts")
+    };
+    let dashboards: Vec<_> = (0..20).map(open).collect();
+    let watched = cost();
+    for dashboard in dashboards {
+        let seen = dashboard.wait_with_output().expect("it ends").stdout;
+        assert!(String::from_utf8_lossy(&seen).lines().count() > 1, "each is kept up to date");
+    }
+    figures::tell("20 open dashboards: of a core more", watched.0 - alone.0, "%");
+    figures::tell("20 open dashboards: keeper + daemon, RSS more", watched.1 - alone.1, "MiB");
 }

@@ -1,0 +1,129 @@
+//! The network of containers on three boards with the card's kernel, as a computer of the home sees it.
+
+use std::{
+    collections::BTreeSet,
+    io,
+    net::{SocketAddr, UdpSocket},
+    path::Path,
+    time::{Duration, Instant},
+};
+
+use bramble_tests::traffic::{Asker, fetch, on};
+
+use crate::{
+    busybox,
+    command::run,
+    computer::{ADDRESS, Computer},
+    dhcp,
+    machine::Model,
+    observer::Observer,
+    segment::Segment,
+    three_boards::boot_together,
+};
+
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// A way to ask a server.
+type Question = fn(SocketAddr, Duration) -> io::Result<String>;
+
+fn by_datagram(server: SocketAddr, patience: Duration) -> io::Result<String> {
+    let (socket, mut answer) = (UdpSocket::bind("0.0.0.0:0")?, [0; 64]);
+    socket.set_read_timeout(Some(patience))?;
+    socket.send_to(b"?", server)?;
+    let length = socket.recv(&mut answer)?;
+    Ok(String::from_utf8_lossy(&answer[..length]).into_owned())
+}
+
+fn at(board: u8, port: u16) -> SocketAddr {
+    SocketAddr::new(dhcp::address(board).parse().expect("an address"), port)
+}
+
+/// What five questions are answered by those who see the computer's own address.
+fn answers(computer: &Computer, ask: Question, server: SocketAddr) -> BTreeSet<String> {
+    let asking = on(&computer.network(), move || {
+        let answers = (0..5).map_while(|_| ask(server, PATIENCE).ok());
+        answers.filter(|answer| answer.split(' ').nth(1) == Some(ADDRESS)).collect()
+    });
+    asking.join().expect("it was asked")
+}
+
+fn load_server(observer: &Observer, folder: &Path) {
+    let (source, program) =
+        (concat!(env!("CARGO_MANIFEST_DIR"), "/appliance/mesh/who.rs"), folder.join("who"));
+    let options = [
+        "--edition=2024",
+        "--target=aarch64-unknown-linux-musl",
+        "-Clinker=rust-lld",
+        "-Cstrip=symbols",
+    ];
+    run(
+        "rustc",
+        &[&options[..], &["-O", source, "-o", program.to_str().expect("a path")]].concat(),
+    );
+    observer.load_busybox_with(Model::Virt, &[&program]);
+}
+
+#[test]
+fn three_boards_answer_for_each_other_and_go_on_without_one() {
+    let segment = Segment::new();
+    let _boards = boot_together(&segment, 3);
+    let (observer, computer) = (Observer::join(&segment, 3), Computer::new(&segment));
+    load_server(&observer, segment.folder());
+    let docker = |line: &str| observer.insist(&line.split(' ').collect::<Vec<_>>());
+    let serve = |options: &str, line: &str| {
+        let create =
+            ["service", "create", "--detach", "--quiet"].into_iter().chain(options.split(' '));
+        observer.insist(&create.chain([busybox::IMAGE, "sh", "-c", line]).collect::<Vec<_>>());
+    };
+    serve("--name web -p 8080:80 -p 8080:80/udp", "exec /who");
+    docker("service scale --detach web=5");
+    for board in 1..=3 {
+        for ask in [fetch, by_datagram] {
+            observer.wait("five tasks answer in turn", || {
+                answers(&computer, ask, at(board, 8080)).len() == 5
+            });
+        }
+    }
+
+    docker("network create --driver overlay back");
+    serve(
+        "--name database --network back --mount src=rows,dst=/data",
+        "echo a row > /data/row; exec /who /data/row",
+    );
+    serve("--name application --network back --replicas 2", "exec /who database");
+    serve("--name proxy --network back -p 8081:80", "exec /who application");
+    let three_tiers_answer = || {
+        (1..=3).all(|board| {
+            answers(&computer, fetch, at(board, 8081)).iter().any(|page| page.ends_with("a row"))
+        })
+    };
+    observer.wait("three tiers answer on every board", three_tiers_answer);
+
+    for board in 1..=3 {
+        let other = at(board % 3 + 1, 8080);
+        let load = Asker::fetching(&computer.network(), Duration::from_millis(30), other);
+        segment.set_cable(board, false);
+        let cut = Instant::now();
+        std::thread::sleep(Duration::from_millis(1_200));
+        let (seconds, share) = load.outage(cut);
+        println!(
+            "without board {board}, {:.0} % of requests failed for {seconds:.2} s",
+            share * 100.0
+        );
+        observer
+            .wait("five tasks answer without it", || answers(&computer, fetch, other).len() == 5);
+        segment.set_cable(board, true);
+        observer.wait_for_machines(3);
+        observer.wait("all names lead somewhere again", three_tiers_answer);
+    }
+
+    // The kernel of the machine that runs the tests may have no such driver.
+    docker(
+        "network create -d ipvlan --subnet 10.77.0.0/24 --gateway 10.77.0.1 --ip-range 10.77.0.222/32 home",
+    );
+    serve("--name device --network home", "exec /who");
+    let device = ([10, 77, 0, 222], 80).into();
+    observer.wait("a container is a device of the home", || {
+        answers(&computer, fetch, device).len() == 1
+    });
+}

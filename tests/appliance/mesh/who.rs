@@ -1,0 +1,37 @@
+//! A server for containers on emulated boards. It says its name and its client's address at port 80, by
+//! TCP and UDP; then what the service says that its argument names, or what is in that file.
+
+use std::{
+    io::{self, Read, Write},
+    net::{TcpListener, TcpStream, UdpSocket},
+};
+
+fn main() -> io::Result<()> {
+    let name = std::fs::read_to_string("/proc/sys/kernel/hostname")?;
+    let (listener, socket) = (TcpListener::bind("0.0.0.0:80")?, UdpSocket::bind("0.0.0.0:80")?);
+    let name = &*name.leak().trim();
+    std::thread::spawn(move || {
+        while let Ok((_, from)) = socket.recv_from(&mut [0]) {
+            drop(socket.send_to(format!("{name} {}", from.ip()).as_bytes(), from));
+        }
+    });
+    loop {
+        let (stream, _) = listener.accept()?;
+        std::thread::spawn(move || answer(stream, name));
+    }
+}
+
+fn answer(mut stream: TcpStream, name: &str) -> io::Result<()> {
+    stream.read(&mut [0; 512])?;
+    let more = match std::env::args().nth(1) {
+        None => String::new(),
+        Some(file) if file.starts_with('/') => std::fs::read_to_string(file)?,
+        Some(service) => {
+            let mut behind = TcpStream::connect((service, 80))?;
+            behind.write_all(b"?")?;
+            io::read_to_string(behind)?
+        }
+    };
+    let client = stream.peer_addr()?.ip();
+    stream.write_all(format!("HTTP/1.0 200 OK\r\n\r\n{name} {client} {more}").as_bytes())
+}

@@ -1,0 +1,199 @@
+//! How soon boards lead to a new task, and a published port beside Docker's.
+
+use std::{
+    io::{BufRead, BufReader, Read},
+    net::{SocketAddr, TcpListener, TcpStream},
+    path::{Path, PathBuf},
+    process::Stdio,
+    sync::mpsc,
+    thread::{sleep, spawn},
+    time::{Duration, Instant},
+};
+
+use bramble_tests::{figures, traffic::on};
+use jiff::Timestamp;
+
+use crate::{
+    computer::Computer,
+    dockerd::Dockerd,
+    lab::Lab,
+    network_costs::{received, send},
+    network_faults::with_busybox,
+};
+
+const SERVICES: usize = 50;
+/// How long one way is measured before it is the other's turn.
+const TURN: Duration = Duration::from_millis(200);
+
+#[test]
+fn among_two_hundred_tasks_a_new_one_changes_its_own_elements_on_every_board_at_once() {
+    let lab = with_busybox(5);
+    lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);
+    for number in 0..SERVICES {
+        let (name, port) = (format!("web{number}x"), format!("{}:80", 8_000 + number));
+        let create = ["service", "create", "--detach", "--replicas", "4", "--network", "back"];
+        let rest = ["--name", &name, "--publish", &port, "busybox", "sleep", "9999"];
+        lab.docker(1, &[&create[..], &rest].concat());
+        lab.wait("its tasks run", || lab.running(1, &name).len() == 4);
+    }
+    let (tell, told) = mpsc::channel();
+    let monitors = [1, 2, 3, 4, 5].map(|board| {
+        let monitor = lab.on_board(board, "nft").arg("monitor").stdout(Stdio::piped()).spawn();
+        let (mut monitor, tell) = (monitor.expect("nft starts"), tell.clone());
+        let lines = BufReader::new(monitor.stdout.take().expect("a pipe")).lines();
+        spawn(move || {
+            lines.map_while(Result::ok).try_for_each(|it| tell.send((board, Timestamp::now(), it)))
+        });
+        monitor
+    });
+    sleep(Duration::from_secs(3));
+    let mut times = Vec::new();
+    for number in (0..SERVICES).cycle().take(figures::rounds(100)) {
+        told.try_iter().for_each(drop);
+        let (started, ip) = replace_a_task(&lab, &format!("web{number}x"));
+        let changes: Vec<_> =
+            told.try_iter().filter(|(_, _, line)| !line.starts_with('#')).collect();
+        let its_port = format!(" tcp-{} ", 8_000 + number);
+        for (_, _, line) in &changes {
+            assert!(
+                line.contains(" element ") && line.contains(" tcp-") == line.contains(&its_port),
+                "{line}"
+            );
+        }
+        let on_board = |board| {
+            let its = changes.iter().filter(move |(by, _, line)| {
+                *by == board && line.starts_with("add") && line.contains(" service-")
+            });
+            assert_eq!(
+                its.clone().count(),
+                30,
+                "its 15 slots are lent to the others, and come back"
+            );
+            its.rev()
+                .find(|(_, _, line)| line.contains(&format!(" {ip} ")))
+                .expect("it leads there")
+                .1
+        };
+        let last = (1..=5).map(on_board).max().expect("there are boards");
+        times.push(last.duration_since(started).as_secs_f64() * 1e3);
+    }
+    for mut monitor in monitors {
+        monitor.kill().and_then(|()| monitor.wait()).expect("it ends");
+    }
+    times.sort_by(f64::total_cmp);
+    println!("the median is {:.1} ms", times[times.len() / 2]);
+    let what =
+        "50 services of 4 tasks on 5 boards: a task runs -> every board leads to it, 99 of 100";
+    figures::tell(what, times[(times.len() * 99).div_ceil(100) - 1], "ms");
+}
+
+/// Kills a task. Returns when its successor started, and that one's address.
+fn replace_a_task(lab: &Lab, service: &str) -> (Timestamp, String) {
+    let first = || {
+        let ps = [
+            "service",
+            "ps",
+            "--no-trunc",
+            "--filter",
+            "desired-state=running",
+            "--format",
+            "{{.Name}}.{{.ID}}",
+            service,
+        ];
+        lab.docker(1, &ps).lines().next().expect("a task").to_owned()
+    };
+    lab.docker(1, &["kill", &first()]);
+    // Whoever looked meanwhile would be measured, too.
+    sleep(Duration::from_millis(600));
+    let container =
+        lab.get(1, &format!("/containers/{}/json", first())).expect("it has a successor");
+    let text = |path| container.pointer(path).and_then(|it| it.as_str()).expect(path);
+    (
+        text("/State/StartedAt").parse().expect("a time"),
+        text("/NetworkSettings/Networks/back/IPAddress").to_owned(),
+    )
+}
+
+/// The ticks that this machine's processors have worked so far.
+fn worked() -> f64 {
+    let text = std::fs::read_to_string("/proc/stat").expect("the kernel counts");
+    let ticks: Vec<f64> = text.split_whitespace().skip(1).map_while(|it| it.parse().ok()).collect();
+    [0, 1, 2, 5, 6].iter().map(|kind| ticks[*kind]).sum()
+}
+
+/// How many connections a client makes in a turn, one after the other.
+fn connections(network: &Path, to: SocketAddr) -> f64 {
+    let connecting = on(network, move || {
+        let (end, mut count) = (Instant::now() + TURN, 0.0);
+        while Instant::now() < end {
+            let mut stream =
+                TcpStream::connect_timeout(&to, Duration::from_secs(5)).expect("it listens");
+            assert_eq!(stream.read(&mut [0]).expect("it hangs up"), 0);
+            count += 1.0;
+        }
+        count
+    });
+    connecting.join().expect("it was measured")
+}
+
+#[test]
+fn a_published_port_takes_more_connections_and_less_processor_than_dockers() {
+    let lab = with_busybox(2);
+    let computer = Computer::beside(&lab);
+    let dockerd = Dockerd::on(&computer);
+    let archive = lab.folder().join("saved.tar");
+    let archive = archive.to_str().expect("a path");
+    lab.docker(1, &["save", "--output", archive, "busybox"]);
+    dockerd.docker(&["load", "--input", archive]);
+    let what = [
+        "--detach",
+        "--name",
+        "web",
+        "-p",
+        "8080:9000",
+        "-p",
+        "8081:9001",
+        "busybox",
+        "sleep",
+        "9999",
+    ];
+    dockerd.docker(&[&["run"][..], &what].concat());
+    lab.docker(
+        1,
+        &[&["service", "create", "--constraint", "node.hostname==board2"][..], &what].concat(),
+    );
+    lab.wait("the task runs", || lab.running(1, "web") == [2]);
+    sleep(Duration::from_secs(1));
+    let rounds = figures::rounds(20);
+    let theirs = dockerd.docker(&["inspect", "--format", "{{.State.Pid}}", "web"]);
+    for process in [&lab.container_processes(2)[0].to_string(), theirs.trim()] {
+        let container = PathBuf::from(format!("/proc/{process}/ns/net"));
+        on(&container, || {
+            TcpListener::bind("0.0.0.0:9001").expect("it is free").incoming().for_each(drop)
+        });
+        send(&container, rounds * 2);
+    }
+    for (way, both) in [
+        ("iptables", [(lab.network(1), [10, 67, 0, 2]), (lab.network(1), [10, 67, 0, 200])]),
+        ("proxy", [(lab.network(2), [127, 0, 0, 1]), (computer.network.clone(), [127, 0, 0, 1])]),
+    ] {
+        let (mut made, mut bytes, mut ticks) = ([0.0; 2], [0.0; 2], [0.0; 2]);
+        for (whose, (client, ip)) in both.iter().enumerate().cycle().take(rounds * 2) {
+            let before = worked();
+            bytes[whose] += received(client, (*ip, 8080).into(), TURN);
+            ticks[whose] += worked() - before;
+            made[whose] += connections(client, (*ip, 8081).into());
+        }
+        println!("ours and by {way}: {made:?} connections, {bytes:?} bytes in {ticks:?} ticks");
+        let tell = |what, ratio| {
+            figures::tell(
+                &format!("published port: {what}, as against Docker's {way}"),
+                ratio,
+                "times",
+            );
+        };
+        tell("time for a connection", made[1] / made[0]);
+        tell("processor for a gigabyte", (ticks[0] / bytes[0]) / (ticks[1] / bytes[1]));
+    }
+    dockerd.docker(&["rm", "--force", "web"]);
+}

@@ -1,0 +1,93 @@
+//! Clients on a test's own networks.
+
+use std::{
+    fs::File,
+    io::{self, Read, Write},
+    net::{SocketAddr, TcpStream},
+    os::fd::AsFd,
+    path::Path,
+    sync::mpsc::{self, RecvTimeoutError},
+    thread::JoinHandle,
+    time::{Duration, Instant},
+};
+
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+
+/// Does something on a network, by a thread of its own.
+pub fn on<T: Send + 'static>(
+    network: &Path,
+    act: impl FnOnce() -> T + Send + 'static,
+) -> JoinHandle<T> {
+    let network = File::open(network).expect("the network is there");
+    std::thread::spawn(move || {
+        let kind = Some(LinkNameSpaceType::Network);
+        move_into_link_name_space(network.as_fd(), kind).expect("the thread is on the network");
+        act()
+    })
+}
+
+/// The page that a server has.
+pub fn fetch(from: SocketAddr, patience: Duration) -> io::Result<String> {
+    let mut stream = TcpStream::connect_timeout(&from, patience)?;
+    stream.set_read_timeout(Some(patience))?;
+    stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer)?;
+    match answer.split_once("\r\n\r\n") {
+        Some((head, page)) if head.contains(" 200 OK") => Ok(page.trim().to_owned()),
+        _ => Err(io::Error::other(answer)),
+    }
+}
+
+/// Somebody who asks the same again and again, at a steady pace however long answers take.
+#[derive(Debug)]
+pub struct Asker<T> {
+    goes_on: mpsc::Sender<()>,
+    asking: JoinHandle<Vec<(Instant, T)>>,
+}
+
+impl<T: Send + 'static> Asker<T> {
+    /// Begins on a network.
+    pub fn begin(
+        network: &Path,
+        pace: Duration,
+        ask: impl Fn() -> T + Send + Sync + 'static,
+    ) -> Self {
+        let (goes_on, ends) = mpsc::channel();
+        let asking = on(network, move || {
+            let (tell, told) = mpsc::channel();
+            std::thread::scope(|scope| {
+                while ends.recv_timeout(pace) == Err(RecvTimeoutError::Timeout) {
+                    scope.spawn(|| tell.send((Instant::now(), ask())).is_ok());
+                }
+            });
+            told.try_iter().collect()
+        });
+        Self { goes_on, asking }
+    }
+
+    /// When each question was asked, and its answer.
+    pub fn end(self) -> Vec<(Instant, T)> {
+        drop(self.goes_on);
+        self.asking.join().expect("all were asked")
+    }
+}
+
+impl Asker<io::Result<String>> {
+    /// Fetches a page. A request whose first packet is lost has failed: it is given up before that is sent again.
+    pub fn fetching(network: &Path, pace: Duration, from: SocketAddr) -> Self {
+        Self::begin(network, pace, move || fetch(from, Duration::from_millis(900)))
+    }
+
+    /// The seconds from a fault to the last request that failed, and which share of those in between did.
+    /// A refusal is none of the network's: a program that has just started does not listen yet.
+    pub fn outage(self, fault: Instant) -> (f64, f64) {
+        let asked = self.end();
+        let is_lost = |error: &io::Error| error.kind() != io::ErrorKind::ConnectionRefused;
+        let failed =
+            asked.iter().filter(|(at, page)| *at >= fault && page.as_ref().is_err_and(is_lost));
+        let last = failed.clone().map(|(at, _)| *at).max().unwrap_or(fault);
+        let all = asked.iter().filter(|(at, _)| (fault..=last).contains(at)).count();
+        ((last - fault).as_secs_f64(), failed.count() as f64 / all.max(1) as f64)
+    }
+}
