@@ -5,9 +5,9 @@
 //! pi2$ docker swarm join --token BRMTKN-1-… 10.67.0.1:7420
 //! This node joined a swarm as a worker.
 //! ```
-//! The prompt names the board; `$` alone is the first. A line `...` stands for any lines. Outputs are
-//! compared up to ids, tokens, addresses, times, names of boards and the width of columns. What a command
-//! before printed is used by those after it, as a person would copy it.
+//! The prompt names the board; `$` alone is the first. A line `...` stands for any lines, `<any>` for
+//! a word. Outputs are compared up to ids, tokens, addresses, times and the width of columns. What a command
+//! before printed is used by those after it, as a person would copy it. They begin in a copy of `files`.
 
 use std::{
     collections::BTreeMap,
@@ -24,18 +24,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Between two looks.
 const LOOK_AGAIN: Duration = Duration::from_millis(300);
 /// Words by which a command that only looks is known.
-const LOOKS: [&str; 8] =
-    [" ls", " ps", " info", " inspect", " logs", "curl ", " images", " services"];
-
-/// The images that tutorials name. All of them are the same small web server here.
-const IMAGES: [&str; 6] = [
-    "nginx",
-    "simple_server",
-    "hypriot/rpi-whoami",
-    "redis",
-    "dockersamples/visualizer:stable",
-    "orangesnap/getstarted",
-];
+const LOOKS: [&str; 9] =
+    [" ls", " ps", " info", " inspect", " logs", "curl ", " images", " services", " get "];
 
 /// A command, and what it should print.
 struct Step {
@@ -46,40 +36,62 @@ struct Step {
 }
 
 #[test]
-fn the_tutorials_commands_print_what_they_print_with_docker() {
+fn a_first_swarm_replaces_a_killed_container() {
+    retype("first-swarm.txt");
+}
+
+#[test]
+fn three_tiers_run_by_hand_and_as_a_stack() {
+    retype("three-tiers.txt");
+}
+
+#[test]
+fn managers_and_workers_join_leave_and_share_a_service() {
+    retype("managers-and-workers.txt");
+}
+
+#[test]
+fn two_pis_answer_for_each_other() {
+    retype("whoami-on-two-pis.txt");
+}
+
+#[test]
+fn an_image_built_on_one_board_runs_on_all() {
+    retype("high-availability.txt");
+}
+
+#[test]
+fn a_stack_grows_and_its_database_keeps_its_data() {
+    retype("a-stack-grows.txt");
+}
+
+#[test]
+fn compose_builds_and_runs_an_application() {
+    retype("compose.txt");
+}
+
+#[test]
+fn a_blog_runs_by_compose_and_as_a_stack() {
+    retype("a-blog.txt");
+}
+
+fn retype(name: &str) {
     let lab = Lab::by_hand(3);
-    let archive = lab.folder().join("whoami.tar");
-    let archive = archive.to_str().expect("a path");
-    lab.bramble(&["image", "whoami", "--output", archive]);
-    for board in 1..=3 {
-        lab.docker(board, &["load", "-i", archive]);
-        for name in IMAGES {
-            lab.docker(board, &["tag", "whoami", name]);
+    let transcripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("transcripts");
+    let mut folder = lab.folder().join("files");
+    let copied = Command::new("cp").arg("-r").arg(transcripts.join("files")).arg(&folder).status();
+    assert!(copied.is_ok_and(|status| status.success()));
+    // As on a terminal, where it draws no progress.
+    fs::write(lab.folder().join(".curlrc"), "silent\nshow-error\nmax-time = 20\n").expect("a file");
+    let mut known = BTreeMap::new();
+    for step in steps(&fs::read_to_string(transcripts.join(name)).expect("a transcript")) {
+        if let Some(other) = step.command.strip_prefix("cd ") {
+            folder.push(other);
+        } else if let Err(printed) = play(&lab, &folder, &step, &mut known) {
+            let (Step { line, command, .. }, expected) = (&step, step.output.join("\n"));
+            panic!("{name}:{line}: {command}\n-- expected\n{expected}\n-- printed\n{printed}");
         }
     }
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("transcripts");
-    let mut files: Vec<_> = fs::read_dir(folder)
-        .expect("the transcripts are there")
-        .map(|entry| entry.expect("an entry").path())
-        .filter(|path| path.extension().is_some_and(|extension| extension == "txt"))
-        .collect();
-    files.sort();
-    let mut misses = Vec::new();
-    for file in files {
-        let text = fs::read_to_string(&file).expect("a transcript");
-        let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let mut known = BTreeMap::new();
-        for step in steps(&text) {
-            if let Err(printed) = play(&lab, &step, &mut known) {
-                let expected = step.output.join("\n");
-                let Step { line, command, .. } = step;
-                misses.push(format!(
-                    "{name}:{line}: {command}\n-- expected\n{expected}\n-- printed\n{printed}"
-                ));
-            }
-        }
-    }
-    assert!(misses.is_empty(), "{}", misses.join("\n\n"));
 }
 
 fn steps(text: &str) -> Vec<Step> {
@@ -103,18 +115,24 @@ fn steps(text: &str) -> Vec<Step> {
 }
 
 /// Runs a command until it prints what it should, if it only looks. `known` is what stands for what.
-fn play(lab: &Lab, step: &Step, known: &mut BTreeMap<String, String>) -> Result<(), String> {
+fn play(
+    lab: &Lab,
+    folder: &Path,
+    step: &Step,
+    known: &mut BTreeMap<String, String>,
+) -> Result<(), String> {
     let words = step.command.split(' ');
     let words = words.map(|word| known.get(word).cloned().unwrap_or_else(|| word.to_owned()));
     let command = words.collect::<Vec<_>>().join(" ");
     let only_looks = LOOKS.iter().any(|word| command.contains(word));
     let started = Instant::now();
     loop {
-        let mut shell: Command = lab.on_board(step.board, "sh");
-        let host = format!("unix://{}", lab.socket(step.board).display());
-        let output = shell.args(["-c", &command]).env("DOCKER_HOST", host).output();
-        let printed = both(&output.expect("a shell"));
-        match compare(&step.output, &printed) {
+        let mut shell = lab.on_board(step.board, "bash");
+        shell.env("DOCKER_HOST", lab.docker_host(step.board)).env("CURL_HOME", lab.folder());
+        shell.env("DOCKER_BUILDKIT", "0").current_dir(folder).args(["-c", &command]);
+        let output = shell.output().expect("a shell");
+        let printed = both(&output);
+        match compare(&step.output, &printed).filter(|_| output.status.success()) {
             Some(found) => {
                 known.extend(found);
                 return Ok(());
@@ -135,7 +153,7 @@ fn compare(expected: &[String], printed: &str) -> Option<BTreeMap<String, String
         let line = words(line);
         let says_the_same = |other: &Vec<String>| {
             line.len() == other.len()
-                && line.iter().zip(other).all(|(one, other)| kind(one) == kind(other))
+                && line.iter().zip(other).all(|(one, other)| is_like(one, other))
         };
         let found = printed.remove(printed.iter().position(says_the_same)?);
         let pairs = line.iter().zip(&found).filter(|(one, other)| one != other);
@@ -157,6 +175,14 @@ fn words(line: &str) -> Vec<String> {
         }
     }
     words
+}
+
+fn is_like(expected: &str, printed: &str) -> bool {
+    // One short id of fifty has no digit.
+    let is_id = || {
+        printed.len() == expected.len() && bare(printed).bytes().all(|it| it.is_ascii_lowercase())
+    };
+    expected == "<any>" || kind(expected) == kind(printed) || (kind(expected) == "<id>" && is_id())
 }
 
 fn bare(word: &str) -> &str {

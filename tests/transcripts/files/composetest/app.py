@@ -1,0 +1,1 @@
+return 'Hello World! I have been seen {} times.\n'.format(count)
