@@ -1,0 +1,266 @@
+//! Damaged requests to a real board: bodies, archives, and what is said on a connection that was taken out of
+//! HTTP. Each is answered, none ends the daemon, and none leaves a file open.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    io::{self, Read, Write},
+    net::Shutdown,
+    os::unix::net::UnixStream,
+    process::Command,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use bramble_tests::{figures, simulation::Random};
+use serde_json::{Value, json};
+
+use crate::{http::ask, lab::Lab, network_faults::with_busybox};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+/// Sound requests: where to, the body, and what is asked next if it is taken.
+const REQUESTS: &str = include_str!("fuzz/requests.json");
+const NUMBERS: &str =
+    "[0, -1, 1, 65535, 65536, 2147483648, 4294967296, 9223372036854775807, -9223372036854775808,
+    18446744073709551615, 0.5, 1e308]";
+const TEXTS: [&str; 18] = [
+    "",
+    " ",
+    "\0",
+    "é",
+    "€€€€€€€€€€€€€",
+    "\n",
+    ":",
+    "::/0",
+    "=",
+    "-",
+    "..",
+    "/0",
+    "/33",
+    "{{",
+    "${",
+    "%",
+    "9-1",
+    "99999999999999999999",
+];
+
+struct Fuzzer {
+    lab: Lab,
+    random: Random,
+    /// What the board has taken for a fault of its own.
+    blamed: BTreeSet<String>,
+}
+
+#[test]
+fn no_damaged_body_archive_or_stream_harms_a_board() {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(1, |it| it.as_secs());
+    let seed = figures::length("BRAMBLE_FUZZ_SEED", now);
+    println!("tests/run fuzz --seed {seed}");
+    let lab = with_busybox(1);
+    lab.docker(1, &["network", "create", "--subnet", "172.30.0.0/24", "own"]);
+    lab.docker(1, &["create", "--name", "idle", "busybox"]);
+    lab.docker(1, &["run", "--detach", "--interactive", "--name", "cat", "busybox", "cat"]);
+    let requests: Vec<(String, Value, Vec<String>)> = serde_json::from_str(REQUESTS).expect("JSON");
+    let uploads = uploads(&lab);
+    let daemon = lab.daemon(1).expect("it runs");
+    let open = || fs::read_dir(format!("/proc/{daemon}/fd")).expect("it runs").count();
+    let (before, mut taken) = (open(), 0);
+    let mut fuzzer = Fuzzer { lab, random: Random::new(seed), blamed: BTreeSet::new() };
+    let rounds = figures::length("BRAMBLE_FUZZ_ROUNDS", 20);
+    for _ in 0..rounds {
+        taken += requests
+            .iter()
+            .filter(|(path, body, next)| fuzzer.post(path, body.clone(), next))
+            .count();
+        uploads.iter().for_each(|(line, archive)| fuzzer.upload(line, archive.clone()));
+        fuzzer.converse();
+        assert_eq!(fuzzer.lab.daemon(1), Some(daemon), "the daemon has ended");
+    }
+    println!("{taken} of {} bodies were taken", rounds * requests.len());
+    assert!(fuzzer.blamed.is_empty(), "{:#?}", fuzzer.blamed);
+    assert!(taken > rounds, "some get beyond the first check");
+    fuzzer.lab.docker(1, &["rm", "--force", "cat"]);
+    fuzzer.lab.wait("all that was opened is closed", || open() <= before + 4);
+    fuzzer.lab.docker(1, &["run", "--rm", "busybox", "hostname"]);
+}
+
+/// Where archives go, and a sound one for each place.
+fn uploads(lab: &Lab) -> Vec<(&'static str, Vec<u8>)> {
+    let make = "mkdir -p files/a && cd files && printf 'FROM scratch\\nCOPY . /\\n' > Dockerfile && ln -s .. a/up && \
+                ln Dockerfile a/$(printf %0120d 1) && tar -c -b 1 -f ../files.tar * && cat ../files.tar";
+    let files = Command::new("sh").args(["-c", make]).current_dir(lab.folder()).output();
+    let files = files.expect("a shell").stdout;
+    lab.docker(1, &["import", lab.folder().join("files.tar").to_str().expect("a path"), "small"]);
+    let places = [
+        "PUT /containers/cat/archive?path=/tmp",
+        "POST /images/create?fromSrc=-&repo=small",
+        "POST /build?t=small",
+    ];
+    let image = ("POST /images/load", lab.try_docker(1, &["save", "small"]).stdout);
+    places.into_iter().map(|place| (place, files.clone())).chain([image]).collect()
+}
+
+/// The place of every value in a body.
+fn places(value: &Value, at: &str) -> Vec<String> {
+    let below = |(key, value): (String, &Value)| places(value, &format!("{at}/{key}"));
+    let fields =
+        value.as_object().into_iter().flatten().map(|(key, value)| (key.replace('/', "~1"), value));
+    let items = value
+        .as_array()
+        .into_iter()
+        .flatten()
+        .zip(0..)
+        .map(|(value, index)| (format!("{index}"), value));
+    fields.chain(items).flat_map(below).chain([at.to_owned()]).collect()
+}
+
+impl Fuzzer {
+    /// Sends a body with something odd in it; whether it was taken.
+    fn post(&mut self, path: &str, mut body: Value, next: &[String]) -> bool {
+        for _ in 0..self.random.between(1, 2) {
+            let place = self.random.pick(&places(&body, ""));
+            let value = body.pointer_mut(&place).expect("it is there");
+            *value = self.odd(value);
+        }
+        let socket = self.lab.socket(1);
+        let mut send = |method: &str, to: &str, sent| {
+            let answer = ask(&socket, method, to, sent, PATIENCE);
+            let answer = answer.unwrap_or_else(|| panic!("{to}: no answer after {path} {body}"));
+            // Docker, too, has no other number for a program that cannot start.
+            if answer.status == 500 && !to.ends_with("/start") {
+                self.blamed.insert(format!("{to}: {}", answer.body));
+            }
+            assert!(answer.status < 400 || answer.body["message"].is_string(), "{to}: {answer:?}");
+            answer
+        };
+        let answer = send("POST", path, Some(&body));
+        let id =
+            answer.body["Id"].as_str().or_else(|| answer.body["ID"].as_str()).unwrap_or_default();
+        let detached = json!({"Detach": true});
+        for (method, to) in
+            next.iter().filter_map(|it| it.split_once(' ')).filter(|_| answer.status < 300)
+        {
+            send(method, &to.replace("{id}", id), (to == "/exec/{id}/start").then_some(&detached));
+        }
+        answer.status < 300
+    }
+
+    fn odd(&mut self, value: &Value) -> Value {
+        let numbers: Vec<Value> = serde_json::from_str(NUMBERS).expect("JSON");
+        match value {
+            _ if self.random.percent(15) => self.random.pick(&[
+                json!(null),
+                json!([]),
+                json!({}),
+                json!([null]),
+                json!(""),
+                json!(7),
+            ]),
+            Value::Null | Value::Number(_) => self.random.pick(&numbers),
+            Value::Bool(is) => json!(!is),
+            Value::String(text) => json!(self.odd_text(text)),
+            Value::Array(items) => json!([&items[..], items].concat()),
+            Value::Object(fields) => {
+                fields.iter().map(|(key, value)| (self.odd_text(key), value.clone())).collect()
+            }
+        }
+    }
+
+    fn odd_text(&mut self, text: &str) -> String {
+        let (head, tail) =
+            text.split_at(text.floor_char_boundary(self.random.index(text.len() + 1)));
+        let odd = self.random.pick(&TEXTS);
+        match self.random.index(7) {
+            0 | 1 => odd.to_owned(),
+            2 | 3 => [head, odd].concat(),
+            4 | 5 => [head, odd, tail].concat(),
+            _ => text.chars().cycle().take(5_000).collect(),
+        }
+    }
+
+    /// Sends an archive with a few other bytes. Its headers have the right sums, or nobody would read on.
+    fn upload(&mut self, line: &str, mut archive: Vec<u8>) {
+        let used: Vec<usize> = (0..archive.len()).filter(|at| archive[*at] != 0).collect();
+        for _ in 0..self.random.between(1, 4) {
+            archive[self.random.pick(&used)] = self.random.pick(b"\0\x80\xff/.01257LxS");
+        }
+        for header in
+            archive.chunks_exact_mut(512).filter(|block| block[257..].starts_with(b"ustar"))
+        {
+            header[148..156].fill(b' ');
+            let sum: u32 = header.iter().copied().map(u32::from).sum();
+            header[148..155].copy_from_slice(format!("{sum:06o}\0").as_bytes());
+        }
+        if self.random.percent(20) {
+            archive.truncate(self.random.index(archive.len()));
+        }
+        let (status, mut rest) =
+            self.open(line, "Connection: close\r\nContent-Type: application/x-tar", &archive);
+        let mut said = Vec::new();
+        let ended = rest.read_to_end(&mut said);
+        assert!(
+            !ended.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock),
+            "{line} has no end"
+        );
+        if status >= 500 {
+            let said = String::from_utf8_lossy(&said);
+            self.blamed.insert(format!("{line}: {}", said.lines().last().unwrap_or_default()));
+        }
+    }
+
+    /// Says anything to a program, in each way that leads to one, and hangs up at any moment.
+    fn converse(&mut self) {
+        let exec = json!({
+            "Cmd": ["busybox", "timeout", "-s", "KILL", "1", "cat"], "AttachStdin": true, "AttachStdout": true, "Tty": self.random.percent(50),
+        });
+        let made = ask(&self.lab.socket(1), "POST", "/containers/cat/exec", Some(&exec), PATIENCE);
+        let start = format!(
+            "POST /exec/{}/start",
+            made.expect("an answer").body["Id"].as_str().expect("an id")
+        );
+        let plain = "Connection: Upgrade\r\nUpgrade: tcp\r\nContent-Type: application/json";
+        let web = "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Key: YQ==\r\nSec-WebSocket-Version: 13";
+        for (line, headers, body) in [
+            (&*start, plain, "{}"),
+            ("POST /containers/cat/attach?stream=1&stdin=1&stdout=1", plain, ""),
+            ("GET /containers/cat/attach/ws?stream=1&stdin=1&stdout=1", web, ""),
+        ] {
+            let (status, mut stream) = self.open(line, headers, body.as_bytes());
+            assert_eq!(status, 101, "{line}");
+            for _ in 0..self.random.index(8) {
+                // Like a frame of a web socket, or the keys that detach.
+                let length = self.random.pick(&[0, 1, 0x11, 125, 126, 127]);
+                let mut bytes = vec![
+                    self.random.pick(&[0, 2, 0x10, 0x81, 0x82, 0x88, 0x89, 0xff]),
+                    length | self.random.pick(&[0, 0x80, 0x80]),
+                ];
+                let count =
+                    self.random.pick(&[usize::from(length) + 4, usize::from(length) + 4, 1, 3_000]);
+                bytes.extend((0..count).map(|_| self.random.draw().to_le_bytes()[0]));
+                // The board may have hung up.
+                drop(stream.write_all(&bytes));
+            }
+            drop(stream.shutdown(self.random.pick(&[
+                Shutdown::Write,
+                Shutdown::Read,
+                Shutdown::Both,
+            ])));
+            std::thread::sleep(Duration::from_millis(self.random.between(0, 10)));
+        }
+    }
+
+    /// Sends a request. Returns the answer's status, and the connection.
+    fn open(&self, line: &str, headers: &str, body: &[u8]) -> (u16, UnixStream) {
+        let mut stream = UnixStream::connect(self.lab.socket(1)).expect("the board listens");
+        stream.set_read_timeout(Some(PATIENCE)).expect("it is a time");
+        let head = format!(
+            "{line} HTTP/1.1\r\nHost: board\r\n{headers}\r\nContent-Length: {}\r\n\r\n",
+            body.len()
+        );
+        let mut first = [0; 12];
+        let asked = stream
+            .write_all(&[head.as_bytes(), body].concat())
+            .and_then(|()| stream.read_exact(&mut first));
+        asked.unwrap_or_else(|error| panic!("{line}: {error}"));
+        (String::from_utf8_lossy(&first[9..]).parse().expect("a status"), stream)
+    }
+}
