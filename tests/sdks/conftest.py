@@ -1,24 +1,27 @@
 """What the tests of aiodocker ask for, on a board.
 
-Their own conftest.py starts Docker in Docker, and fetches images from Docker Hub. Here `DOCKER_HOST` is the
-board; its images have busybox and no Python, so that only tests are chosen that need none.
+Their own conftest.py, which is theirs.py here, starts Docker in Docker and fetches images from Docker Hub. Here
+`DOCKER_HOST` is the board, and a registry that it knows as a mirror has images of Debian's programs.
 """
 
+import asyncio
 import os
-import secrets
+import subprocess
 from pathlib import Path
 
 import pytest
+from theirs import *
 
-from aiodocker.docker import Docker
 from aiodocker.exceptions import DockerError
 
-IMAGE = "python:3.13-alpine"
-UPDATED = "python:3.14-alpine"
+# These ask no engine.
+collect_ignore = ["test_context.py", "test_ssh.py"]
 
 
 def pytest_collection_modifyitems(items):
     """Expects the faults that misses.txt names. One that is there no more fails: its line is to go."""
+    # These fetch from GitHub.
+    items[:] = [item for item in items if not item.name.startswith("test_build_from_remote")]
     lines = Path(os.environ["MISSES"]).read_text().splitlines()
     misses = dict(line.split(": ", 1) for line in lines if line and not line.startswith("#"))
     for item in items:
@@ -26,24 +29,16 @@ def pytest_collection_modifyitems(items):
             item.add_marker(pytest.mark.xfail(reason=reason, strict=True))
 
 
-@pytest.fixture
-def image_name():
-    return IMAGE
-
-
-@pytest.fixture
-def image_name_updated():
-    return UPDATED
-
-
-@pytest.fixture
-def testing_images():
-    return [IMAGE, UPDATED]
-
-
-@pytest.fixture(scope="session")
-def random_name():
-    return "aiodocker-" + secrets.token_hex(4)
+@pytest.fixture(scope="session", autouse=True)
+def testing_images(image_name, image_name_updated):
+    settings = {"REGISTRY_HTTP_ADDR": "127.0.0.1:5999", "REGISTRY_STORAGE_FILESYSTEM_ROOTDIRECTORY": os.path.abspath("hub")}
+    serve = ["/usr/bin/docker-registry", "serve", "tests/registry.yml"]
+    with subprocess.Popen(serve, env=settings, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as hub:
+        try:
+            subprocess.run(["tests/images", image_name, image_name_updated, "python:latest"], check=True)
+            yield [image_name, image_name_updated]
+        finally:
+            hub.kill()
 
 
 @pytest.fixture
@@ -52,45 +47,16 @@ def dind_docker_host():
 
 
 @pytest.fixture
-async def docker():
-    async with Docker() as docker:
-        yield docker
-
-
-@pytest.fixture
-async def swarm(docker):
+async def swarm(docker, request):
     try:
         await docker.swarm.init()
     except DockerError as error:
         # An earlier test made it.
         assert error.status == 503, error
-    return docker
-
-
-@pytest.fixture
-async def requires_api_version():
-    return lambda version, reason: None
-
-
-@pytest.fixture
-async def make_container(docker):
-    made = []
-
-    async def make(config, name):
-        container = await docker.containers.create_or_replace(config=config, name=name)
-        made.append(container)
-        await container.start()
-        return container
-
-    yield make
-    for container in made:
-        try:
-            await container.delete(force=True)
-        except DockerError as error:
-            assert error.status == 404
-
-
-@pytest.fixture
-async def shell_container(make_container):
-    config = {"Cmd": ["sh"], "Image": IMAGE, "Tty": True, "OpenStdin": True}
-    return await make_container(config, "aiodocker-testing-shell")
+    # It counts all tasks, and those of the test before are still stopping.
+    async with asyncio.timeout(60):
+        while request.node.name == "test_service_tasks_list" and await docker.tasks.list():
+            await asyncio.sleep(0.1)
+    yield docker
+    for service in await docker.services.list():
+        await docker.services.delete(service["ID"])
