@@ -104,8 +104,12 @@ impl Console {
         self.lines_with("problem:")
     }
 
-    /// The number that follows `before` on the first line that holds it.
+    /// The number that follows `before` on the first line that holds it, once that line is whole.
     pub fn number(&self, before: &str) -> Option<f64> {
+        let is_coming = |it: &mut Printed| {
+            it.is_line_open && it.lines.last().is_some_and(|line| line.text.contains(before))
+        };
+        drop(self.shared.1.wait_timeout_while(self.printed(), Duration::from_secs(30), is_coming));
         let line = self.lines_with(before).into_iter().next()?;
         let (_, rest) = line.split_once(before)?;
         let digits: String =
