@@ -2,7 +2,7 @@
 
 use crate::{
     disks::Disk,
-    lab::{Lab, both},
+    lab::{Lab, binary, both},
 };
 
 /// Creates a service that nothing has to be started for.
@@ -12,7 +12,9 @@ const CREATE: &[&str] =
 #[test]
 fn boards_whose_disks_are_all_full_say_so_before_fail_over_and_take_removals() {
     let lab = Lab::with_whoami(3);
-    let disks: Vec<Disk> = (1..=3).map(|board| Disk::give(&lab, board, 160)).collect();
+    // The image is the binary, packed and unpacked.
+    let size = 56 + 2 * (binary().metadata().expect("it is there").len() >> 20);
+    let disks: Vec<Disk> = (1..=3).map(|board| Disk::give(&lab, board, size)).collect();
     lab.wait_until_whole();
     for name in ["one", "two", "three"] {
         lab.docker(1, &[CREATE, &[name, "whoami"]].concat());
