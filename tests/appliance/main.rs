@@ -29,6 +29,7 @@ mod mesh;
 mod misfortunes;
 mod nested;
 mod observer;
+mod offers;
 mod one_board;
 mod power;
 mod power_cuts;

@@ -143,13 +143,19 @@ fn a_card_with_its_lock_set() {
 }
 
 #[test]
-fn a_configuration_of_garbage() {
+fn a_configuration_of_garbage_beside_what_imager_wrote() {
     let segment = Segment::new();
     let mut board = Machine::new(&segment, 1);
     let noise: Vec<u8> = (0..=255).cycle().take(3000).collect();
     board.card().write_file(crate::card::SETTINGS, "bramble.toml", &noise);
+    let script =
+        b"#!/bin/sh\n   /usr/lib/raspberrypi-sys-mods/imager_custom set_hostname kitchen\n";
+    board.card().write_file(crate::card::SETTINGS, "firstrun.sh", script);
     let console = board.boot();
     says_problem(&console, &["bramble.toml", "configuration", "settings"]);
+    assert!(console.says("kitchen"), "{}", console.tail());
+    // It has no key, and is the first of all.
+    console.wait_for(crate::one_board::FOUNDING, BOOT);
 }
 
 #[test]

@@ -42,7 +42,7 @@ def main():
         sign_in(page)
         # Browsers log a refused password as one.
         faults.clear()
-        expect(page.locator(".board")).to_have_count(3)
+        let_boards_in(page)
         expect(page.get_by_text("Nothing runs here yet.")).to_be_visible()
         deploy(page)
         look_at_service(page)
@@ -65,6 +65,7 @@ def sign_in(page):
     page.goto(ADDRESS)
     page.fill("input[name=password]", PASSWORD)
     page.fill("input[name=again]", PASSWORD)
+    picture(page, "first-password")
     page.get_by_text("Choose this password").click()
     form = page.locator("#sign-in")
     form.get_by_label("password").fill("open barley")
@@ -73,6 +74,16 @@ def sign_in(page):
     form.get_by_label("password").fill(PASSWORD)
     picture(page, "sign-in")
     form.get_by_role("button").click()
+
+
+def let_boards_in(page):
+    expect(page.get_by_text("wants to join")).to_have_count(2)
+    expect(page.locator(".board")).to_have_count(1)
+    picture(page, "wants-to-join")
+    for name in ["board2", "board3"]:
+        page.get_by_role("button", name=f"Let {name} in").click()
+    expect(page.locator(".board:not(.away)", has_text="manager")).to_have_count(2)
+    expect(page.get_by_text("wants to join")).to_have_count(0)
 
 
 def deploy(page):

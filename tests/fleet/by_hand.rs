@@ -84,3 +84,31 @@ fn boards_that_know_nothing_of_each_other_become_a_cluster_by_hand_and_part_agai
         assert!(info.contains(words), "docker info should say `{words}`:\n{info}");
     }
 }
+
+#[test]
+fn of_boards_without_a_key_one_founds_and_no_other_is_a_member_before_it_is_let_in() {
+    let lab = Lab::by_hand(3);
+    lab.have_ask(1);
+    lab.wait("the first one founds", || lab.leader(1) == Some(1));
+    (2..=3).for_each(|board| lab.have_ask(board));
+    let waiting =
+        || both(&lab.try_bramble(&["node", "admit", "--format", "{{.Hostname}} {{.Address}}"]));
+    let members =
+        || both(&lab.try_docker(1, &["node", "ls", "--format", "{{.Hostname}} {{.Status}}"]));
+    lab.wait("two want to join", || waiting().matches("board").count() == 2);
+    assert_eq!(members(), "board1 Ready\n");
+    assert!(
+        both(&lab.try_bramble(&["node", "admit", "board9"]))
+            .contains("no board board9 wants to join")
+    );
+    lab.bramble(&["node", "admit", "board2"]);
+    lab.wait("that one alone is a member", || members() == "board1 Ready\nboard2 Ready\n");
+    // Whom the leader forgets with its power, asks again.
+    for board in 1..=2 {
+        lab.kill(board);
+        lab.start(board);
+    }
+    lab.wait("the other waits", || waiting() == "board3 10.67.0.3\n");
+    lab.bramble(&["node", "admit", "10.67.0.3"]);
+    lab.wait_until_whole();
+}

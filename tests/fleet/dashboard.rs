@@ -3,13 +3,17 @@
 use std::{env, fs, path::PathBuf};
 
 use crate::{
-    lab::{binary, both},
-    network_faults::with_busybox,
+    lab::{Lab, binary, both},
+    network_faults::load_busybox,
 };
 
 #[test]
-fn a_person_deploys_looks_and_loses_a_board_on_the_dashboard() {
-    let lab = with_busybox(3);
+fn a_person_lets_boards_in_deploys_looks_and_loses_a_board_on_the_dashboard() {
+    let lab = load_busybox(Lab::by_hand(3));
+    for board in 1..=3 {
+        lab.have_ask(board);
+        lab.wait("the first one has founded", || lab.leader(1).is_some());
+    }
     let packages = env::var_os("BRAMBLE_SDKS");
     let packages: PathBuf = packages.expect("BRAMBLE_SDKS: use `tests/run fleet`").into();
     let pictures = env::temp_dir().join("bramble-pictures");

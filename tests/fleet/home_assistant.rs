@@ -124,6 +124,15 @@ fn boards_and_services_are_seen_and_steered_in_home_assistant() {
     lab.wait("its tasks are started anew", || {
         forced() == Some(1.into()) && home.shows("sensor.web_state", "running")
     });
+    lab.wait("nothing is newer", || home.shows("update.web_image", "off"));
+    lab.docker(1, &["create", "--name", "newer", "whoami"]);
+    let newer = lab.docker(1, &["commit", "--change", "ENV VERSION=2", "newer", "whoami"]);
+    lab.wait("a newer image is offered", || home.shows("update.web_image", "on"));
+    home.call("update", "install", json!({}), "update.web_image");
+    lab.wait("it is installed", || {
+        home.shows("update.web_image", "off") && home.shows("sensor.web_state", "running")
+    });
+    assert!(lab.docker(1, &["service", "inspect", "web"]).contains(newer.trim()));
     home.call("switch", "turn_off", json!({}), "switch.board1_takes_tasks");
     lab.wait("the board is drained", || {
         home.shows("sensor.board1_state", "drained") && !lab.running(2, "web").contains(&1)

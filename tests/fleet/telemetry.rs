@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use crate::lab::Lab;
+use crate::lab::{Lab, both};
 
 /// A mosquitto on board 3's network, where the boards reach it by a real address.
 pub struct Broker {
@@ -77,12 +77,9 @@ impl Drop for Listener {
 pub fn reporting() -> Lab {
     let lab = Lab::with_whoami(3);
     for board in 1..=3_u8 {
-        let config = lab.folder().join(board.to_string()).join("bramble.toml");
-        let mut text = fs::read_to_string(&config).expect("the board has a configuration");
-        text.push_str("\n[mqtt]\nurl = \"mqtt://10.67.0.3\"\ncommands = true\n");
-        fs::write(config, text).expect("it is written");
-        lab.kill(board);
-        lab.start(board);
+        lab.configure(board, |text| {
+            text + "\n[mqtt]\nurl = \"mqtt://10.67.0.3\"\ncommands = true\n"
+        });
     }
     lab.wait_until_whole();
     lab
@@ -156,4 +153,47 @@ fn boards_report_to_a_broker_that_comes_and_goes() {
     });
     drop(listener);
     drop(broker);
+}
+
+/// Debian's mosquitto, in the place of its makers' image.
+const MOSQUITTO: &str = r"mkdir -p -m 1777 root/bin root/tmp && cp /bin/busybox /usr/sbin/mosquitto /usr/bin/mosquitto_passwd root/bin &&
+    ln -s busybox root/bin/sh && cp --parents $(ldd root/bin/mosquitto* | grep -o '\s/[^ ]*' | sort -u) root &&
+    tar -c -C root . | docker import - eclipse-mosquitto:2";
+
+#[test]
+fn the_cluster_runs_a_broker_of_its_own_and_a_newer_image_is_installed_by_it() {
+    let lab = Lab::up(2);
+    let mut shell = lab.on_board(1, "sh");
+    shell.args(["-c", MOSQUITTO]).current_dir(lab.folder()).env("DOCKER_HOST", lab.docker_host(1));
+    assert!(shell.status().is_ok_and(|status| status.success()));
+    lab.docker(1, &["tag", "eclipse-mosquitto:2", "web"]);
+    let id = lab
+        .docker(1, &["service", "create", "--detach", "--name", "web", "--replicas", "0", "web"]);
+    let mqtt = "\n[mqtt]\nbroker = 'builtin'\nusername = 'home'\npassword = 'open $esame'\ncommands = true\n";
+    (1..=2).for_each(|board| lab.configure(board, |text| text + mqtt));
+    let client = |program, more: &[&str]| {
+        both(
+            &lab.on_board(1, program).args(["-h", "10.67.0.2"]).args(more).output().expect(program),
+        )
+    };
+    let login = ["-u", "home", "-P", "open $esame"];
+    let kept = |topic: &str| {
+        client("mosquitto_sub", &[&login[..], &["-v", "-W", "1", "-t", topic]].concat())
+    };
+    lab.wait("both boards report", || {
+        kept("bramble/board/+/availability").matches("online").count() == 2
+    });
+    assert!(client("mosquitto_sub", &["-W", "5", "-t", "#"]).contains("not authorised"));
+    assert!(!lab.docker(1, &["service", "inspect", "mqtt_broker"]).contains("esame"));
+
+    lab.docker(1, &["create", "--name", "newer", "web", "sh"]);
+    let newer = lab.docker(1, &["commit", "--change", "ENV VERSION=2", "newer", "web"]);
+    let state = format!("bramble/cluster/+/service/{}/state", id.trim());
+    let says = |which: &str| kept(&state).contains(&format!("\"{which}_version\":\"{newer:.19}"));
+    lab.wait("it is offered", || says("latest"));
+    assert!(!says("installed"));
+    let cluster = lab.docker(1, &["info", "--format", "{{.Swarm.Cluster.ID}}"]);
+    let install = state.replace('+', cluster.trim()).replace("/state", "/set/update");
+    client("mosquitto_pub", &[&login[..], &["-t", &install, "-m", "press"]].concat());
+    lab.wait("it is installed", || says("installed"));
 }

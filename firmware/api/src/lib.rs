@@ -61,6 +61,7 @@ mod words;
 // The nouns. Each has a line in `router`, too.
 mod absent;
 mod access;
+mod applicants;
 mod build;
 mod certificate;
 mod containers;
@@ -109,10 +110,12 @@ pub use error::ApiError;
 pub use escaping::escape;
 pub use exec::Execs;
 pub use forward::{FORWARDED, READ_ONLY};
+pub use images::meaning::newest_image;
 pub use leader::STATE_AGE;
 pub use live::Live;
 pub use membership::{Membership, Standing};
 pub use operating_system::{OperatingSystem, Power};
+pub use os::{start_system, system_of};
 pub use owner::{recognition::Owner, set_owner_password};
 pub use page::{
     certificate::{PageCertificate, PageCertificateError},
@@ -125,7 +128,7 @@ pub use registry::{
 pub use remote::Remote;
 pub use router::router;
 pub use server::{ServeError, Socket};
-pub use stacks::deployment;
+pub use stacks::{deploy_stack, deployment};
 pub use swarm::{json::JoinTokens, offer_shared_address};
 pub use tls::serve_tls;
 pub use volumes::look_after_volumes;

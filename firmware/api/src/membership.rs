@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use async_trait::async_trait;
-use bramble_cluster::{Availability, ClusterSpec, UnlockKey};
-use bramble_peering::{JoinError, JoinToken};
+use bramble_cluster::{Availability, ClusterSpec, Digest, UnlockKey};
+use bramble_peering::{Applicant, JoinError, JoinToken};
 
 use crate::board::BoardError;
 
@@ -36,6 +36,12 @@ impl Standing {
 pub trait Membership: Send + Sync + 'static {
     /// How it stands with clusters now.
     fn standing(&self) -> Standing;
+
+    /// The boards that have asked this one to be let in, and have nothing to show.
+    fn applicants(&self) -> Vec<Applicant>;
+
+    /// Lets the one with this key in; whether there is one.
+    fn consent(&self, key: Digest) -> bool;
 
     /// Whether the board is a manager that waits for the unlock key.
     fn is_locked(&self) -> bool;

@@ -6,23 +6,25 @@ pub mod json;
 use std::sync::Arc;
 
 use axum::{
-    Json,
+    Json, Router,
     body::Body,
     extract::State,
-    http::StatusCode,
+    http::{Method, StatusCode},
     response::Response,
     routing::{get, post},
 };
+use bramble_cluster::NodeId;
 use futures_util::TryStreamExt;
 use tokio::sync::mpsc;
-use tokio_util::io::StreamReader;
+use tokio_util::io::{ReaderStream, StreamReader};
 
 use self::json::{OsProgress, OsStatus};
 use crate::{
     api::Api,
+    board::Archive,
     error::ApiError,
     operating_system::Power,
-    progress,
+    own_board, progress,
     routes::{Answerer, Routes},
 };
 
@@ -34,6 +36,26 @@ pub(crate) fn routes() -> Routes {
         .change("/bramble/os/commit", post(commit))
         .change("/bramble/power/reboot", post(reboot))
         .change("/bramble/power/off", post(power_off))
+}
+
+/// What any board says of its system.
+pub async fn system_of(api: &Router, node: NodeId) -> Result<OsStatus, ApiError> {
+    own_board::ask(api, Method::GET, &format!("/bramble/os?node={node}"), ().into()).await
+}
+
+/// Sends an update to any board, and has it start into that.
+pub async fn start_system(api: &Router, node: NodeId, file: Archive) -> Result<(), ApiError> {
+    let file = Body::from_stream(ReaderStream::new(file));
+    let told =
+        own_board::send(api, Method::POST, &format!("/bramble/os?node={node}"), file).await?;
+    match serde_json::Deserializer::from_slice(&told).into_iter().map_while(Result::ok).last() {
+        Some(OsProgress::Staged { .. }) => {
+            own_board::ask(api, Method::POST, &format!("/bramble/os/try?node={node}"), ().into())
+                .await
+        }
+        Some(OsProgress::Failed(reason)) => Err(ApiError::BadRequest(reason)),
+        _ => Err(ApiError::Unavailable("the board broke off".to_owned())),
+    }
 }
 
 /// `GET /bramble/os`

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 
 use axum::{
     Router,
-    body::Body,
+    body::{Body, Bytes},
     extract::Request,
     http::{Method, header},
 };
@@ -25,6 +25,19 @@ pub(crate) async fn ask<T: DeserializeOwned>(
     body: Value,
 ) -> Result<T, ApiError> {
     let body = if body.is_null() { Body::empty() } else { Body::from(body.to_string()) };
+    let answer = send(api, method, path, body).await?;
+    // No answer at all is JSON's `null`.
+    let answer = if answer.is_empty() { b"null" } else { &answer[..] };
+    serde_json::from_slice(answer).map_err(|error| ApiError::internal(&error))
+}
+
+/// The same, for what is not one value.
+pub(crate) async fn send(
+    api: &Router,
+    method: Method,
+    path: &str,
+    body: Body,
+) -> Result<Bytes, ApiError> {
     let request = Request::builder()
         .method(method)
         .uri(path)
@@ -37,9 +50,7 @@ pub(crate) async fn ask<T: DeserializeOwned>(
     let answer = axum::body::to_bytes(response.into_body(), ANSWER_BYTES).await;
     let answer = answer.map_err(|error| ApiError::internal(&error))?;
     if status.is_success() {
-        // No answer at all is JSON's `null`.
-        let answer = if answer.is_empty() { b"null" } else { &answer[..] };
-        return serde_json::from_slice(answer).map_err(|error| ApiError::internal(&error));
+        return Ok(answer);
     }
     let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
     let message = answer["message"].as_str().unwrap_or("the board could not do it").to_owned();

@@ -11,15 +11,16 @@ use axum::{
 };
 
 use crate::{
-    absent, access, admission, api::Api, build, certificate, containers, documents, events, exec,
-    images, live, logs, metrics, networks, nodes, os, overview, owner, prefix::API_VERSION,
-    registry, rehearsal, routes::Routes, services, stacks, swarm, system, tasks, trace, volumes,
-    why,
+    absent, access, admission, api::Api, applicants, build, certificate, containers, documents,
+    events, exec, images, live, logs, metrics, networks, nodes, os, overview, owner,
+    prefix::API_VERSION, registry, rehearsal, routes::Routes, services, stacks, swarm, system,
+    tasks, trace, volumes, why,
 };
 
 /// Every noun that has routes.
 const NOUNS: &[fn() -> Routes] = &[
     access::routes,
+    applicants::routes,
     build::routes,
     certificate::routes,
     containers::routes,

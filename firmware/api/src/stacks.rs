@@ -47,6 +47,19 @@ const BYTES: usize = 8 * 1_024 * 1_024;
 const NOUNS: &[fn() -> Routes] =
     &[documents::routes, images::routes, networks::routes, services::routes];
 
+/// Deploys a Compose file that the firmware has, with these variables.
+pub async fn deploy_stack(
+    api: &Router,
+    name: &str,
+    compose: &str,
+    environment: Value,
+) -> Result<(), ApiError> {
+    let sent = serde_json::json!({"Compose": compose, "Environment": environment});
+    own_board::ask::<Value>(api, Method::POST, &format!("/bramble/stacks/{name}"), sent)
+        .await
+        .map(drop)
+}
+
 pub(crate) fn routes() -> Routes {
     Routes::answered_by(Answerer::ThisBoard)
         .read("/bramble/stacks", get(list))

@@ -79,7 +79,8 @@ pub(crate) fn run() -> ! {
 
 /// Everything between the boot and the keeper: settings, name, folders.
 fn prepare(places: &Places, report: &mut Report, card: Option<&str>) -> anyhow::Result<Layout> {
-    let (config, problems) = Config::read_lenient(card.unwrap_or_default());
+    let (mut config, mut problems) = Config::read_lenient(card.unwrap_or_default());
+    problems.extend(config.complete_by_imager(&boot::imagers_script(places)));
     for problem in &problems {
         eprintln!("bramble: problem: {problem}");
     }

@@ -11,6 +11,7 @@ use bramble_containers::{
     Layout,
     keeper::{self, KeeperEnd, KeeperOptions, exit_code},
 };
+use bramble_host::{Places, boot::imagers_script};
 use clap::{
     Args,
     builder::{PathBufValueParser, TypedValueParser},
@@ -126,7 +127,9 @@ impl Daemon {
             Some(path) if self.appliance => {
                 let text = std::fs::read_to_string(path)
                     .with_context(|| format!("cannot read {}", path.display()))?;
-                Ok(Config::read_lenient(&text).0)
+                let (mut config, _) = Config::read_lenient(&text);
+                config.complete_by_imager(&imagers_script(&Places::default()));
+                Ok(config)
             }
             Some(path) => Ok(Config::read(path)?),
             None => Ok(Config::default()),

@@ -4,13 +4,13 @@ use std::{net::SocketAddr, path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
 use bramble_api::{BoardError, Membership, Socket, Standing};
-use bramble_cluster::{Availability, ClusterSpec, UnlockKey, chain};
+use bramble_cluster::{Availability, ClusterSpec, Digest, UnlockKey, chain};
 use bramble_containers::Keeper;
 use bramble_manager::{
     Manager,
     consensus::{AloneError, UnlockError},
 };
-use bramble_peering::{JoinError, JoinToken, Membership as Known, Peering};
+use bramble_peering::{Applicant, JoinError, JoinToken, Membership as Known, Peering};
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use crate::{current_agent::CurrentAgent, departure, seeking::Request};
@@ -45,6 +45,14 @@ impl Membership for OwnMembership {
             Known::Seeking if self.seeks => Standing::Seeking,
             Known::Seeking => Standing::Apart,
         }
+    }
+
+    fn applicants(&self) -> Vec<Applicant> {
+        self.peering.applicants()
+    }
+
+    fn consent(&self, key: Digest) -> bool {
+        self.peering.consent(key)
     }
 
     fn is_locked(&self) -> bool {

@@ -1,20 +1,24 @@
 //! Telemetry's wiring: what the reporter reads, where it reports to, and who follows what it hears.
 
+mod broker;
+mod updates;
+
 use std::{convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result};
 use bramble_agent::{Agent, LocalContainer};
-use bramble_api::Power as EndBy;
+use bramble_api::{Api, Power as EndBy, Router};
 use bramble_cluster::chain;
 use bramble_config::MqttConfig;
 use bramble_containers::ContainerState;
 use bramble_host::mailbox::Throttled;
 use bramble_manager::Manager;
 use bramble_peering::{Membership, Peering};
-use bramble_telemetry::{BoardReport, BrokerConfig, Order, Power, Reporter, Sources};
+use bramble_telemetry::{BoardReport, BrokerConfig, Offers, Order, Power, Reporter, Sources};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tracing::{info, warn};
 
+use self::updates::Updates;
 use crate::{current_agent::CurrentAgent, problems::Problems, updating::Updating};
 
 /// Commands that may wait for the one before them.
@@ -39,7 +43,9 @@ impl Reporting {
     ///
     /// # Errors
     /// Only when another part of the board has ended.
-    pub(crate) async fn run(self, mqtt: MqttConfig) -> Result<Infallible> {
+    pub(crate) async fn run(self, mqtt: MqttConfig, api: (Arc<Api>, Router)) -> Result<Infallible> {
+        let offers = watch::Sender::default();
+        let lead = self.clone().lead(mqtt.clone(), api, &offers);
         let broker = BrokerConfig {
             url: mqtt.url,
             username: mqtt.username,
@@ -51,12 +57,14 @@ impl Reporting {
         let news = Arc::new(Notify::new());
         let follow_problems = follow_problems(self.problems.clone(), Arc::clone(&news));
         let (orders, given) = mpsc::channel(ORDERS);
-        let follow_orders = follow_orders(self.manager.clone(), self.updating.clone(), given);
+        let follow_orders =
+            follow_orders(self.manager.clone(), self.updating.clone(), &offers, given);
         let problems = self.problems.clone();
         let sources = Sources {
             node: self.peering.node_id(),
             state: self.manager.state(),
             leads: watched,
+            offers: offers.subscribe(),
             news,
             board: Box::new(move || self.report()),
             orders: mqtt.commands.then(|| orders.clone()),
@@ -71,6 +79,35 @@ impl Reporting {
             ended = follow_leader => ended,
             ended = follow_problems => ended,
             ended = follow_orders => ended,
+            ended = lead => ended,
+        }
+    }
+
+    /// Does what one board does for all, whenever this one leads.
+    async fn lead(
+        self,
+        mqtt: MqttConfig,
+        (board, api): (Arc<Api>, Router),
+        offers: &watch::Sender<Offers>,
+    ) -> Result<Infallible> {
+        let (mut leadership, problems) = (self.manager.leadership(), &self.problems);
+        let updates = Updates {
+            board: &board,
+            api: &api,
+            address: mqtt.updates.as_deref(),
+            offers,
+            problems,
+        };
+        loop {
+            leadership.wait_for(|it| it.is_leader_here).await.context("the manager has ended")?;
+            let me = self.peering.node_id();
+            tokio::select! {
+                ended = updates.run() => return ended,
+                never = broker::keep(&mqtt, &api, &self.manager, problems) => match never {},
+                _ = leadership.wait_for(|it| it.leader.is_some_and(|leader| leader != me)) => {}
+            }
+            offers.send_replace(Offers::default());
+            problems.set("broker", Vec::new());
         }
     }
 
@@ -101,6 +138,7 @@ impl Reporting {
             cluster: membership.member().map(|member| member.cluster),
             power,
             can_reboot: self.updating.is_appliance(),
+            card_wear: bramble_host::card_wear(&bramble_host::Sources::default()),
         }
     }
 }
@@ -109,6 +147,7 @@ impl Reporting {
 async fn follow_orders(
     manager: Manager,
     updating: Updating,
+    offers: &watch::Sender<Offers>,
     mut orders: mpsc::Receiver<Order>,
 ) -> Result<Infallible> {
     loop {
@@ -117,6 +156,10 @@ async fn follow_orders(
             Order::Reboot => {
                 let ended = updating.end(EndBy::Reboot);
                 ("this board starts again".to_owned(), ended.err().map(|error| chain(&error)))
+            }
+            Order::UpdateSystem(node) => {
+                offers.send_if_modified(|offers| offers.installing.insert(node));
+                (format!("board {node} gets its new system"), None)
             }
             Order::Change(command, what) => {
                 let outcomes = manager.propose(vec![*command]).await;

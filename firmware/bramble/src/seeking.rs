@@ -15,7 +15,7 @@ use std::{
 use anyhow::{Context, Result};
 use bramble_cluster::{ClusterId, ClusterState, NodeId, chain};
 use bramble_manager::{Leadership, Manager};
-use bramble_peering::{Founding, JoinError, JoinToken, Neighbours, Peering};
+use bramble_peering::{Founding, JoinError, JoinRefusal, JoinToken, Neighbours, Peering};
 use bramble_planner::founding::{self, ClusterFacts, ClusterStatus, FoundingStep, Neighbour};
 use tokio::{
     sync::mpsc,
@@ -64,6 +64,8 @@ pub(crate) enum Intent {
     Wait,
     /// It joins, or founds with, whoever has its cluster key.
     Seek,
+    /// It asks every cluster that it hears of until an owner lets it in; if there is none, it founds one.
+    Apply,
     /// It shows its token, then as [`Intent::Seek`].
     Show(Invitation),
 }
@@ -104,9 +106,11 @@ impl Seeker {
         let began = Instant::now();
         let mut leaderless_since = Some(began);
         loop {
-            if !self.is_member() && matches!(self.intent, Intent::Wait) {
-                if let Ok(Some(request)) = timeout(NEVER, self.requests.recv()).await {
-                    self.serve(request).await;
+            if self.is_content() {
+                tokio::select! {
+                    Ok(()) = leadership.changed() => {}
+                    () = sleep(NEVER) => {}
+                    Some(request) = self.requests.recv() => self.serve(request).await,
                 }
                 continue;
             }
@@ -130,6 +134,20 @@ impl Seeker {
 
     fn is_member(&self) -> bool {
         self.peering.membership().borrow().member().is_some()
+    }
+
+    /// Whether it has no use for other clusters. Without a key anybody could say that he has the better one:
+    /// such a board gives its own up only while it is alone there, and nobody's.
+    fn is_content(&self) -> bool {
+        match self.intent {
+            Intent::Wait => !self.is_member(),
+            Intent::Apply => {
+                let state = self.manager.state().borrow().clone();
+                let is_fresh = state.nodes().len() == 1 && state.owner_password().is_none();
+                self.is_member() && (state.is_used() || !is_fresh)
+            }
+            Intent::Seek | Intent::Show(_) => false,
+        }
     }
 
     /// Does one step and says how long to wait for something new.
@@ -209,10 +227,14 @@ impl Seeker {
     }
 
     fn refused_by(&mut self, via: NodeId, cluster: ClusterId, error: &JoinError) {
-        info!(%cluster, %via, error = %chain(error), "not let in yet");
-        if let Some(hearing) = self.heard.get_mut(&via) {
-            hearing.refusals = hearing.refusals.saturating_add(1);
+        let most = self.heard.values().map(|hearing| hearing.refusals).max().unwrap_or(0);
+        let Some(hearing) = self.heard.get_mut(&via) else { return };
+        let is_waiting = matches!(error, JoinError::Refused { refusal: JoinRefusal::Waiting, .. });
+        if !is_waiting || hearing.refusals == 0 {
+            info!(%cluster, %via, error = %chain(error), "not let in yet");
         }
+        // All others are asked before this one is again, however long they have refused.
+        hearing.refusals = most.saturating_add(1);
     }
 
     /// Shows the token until somebody lets us in, or a person has the board do something else.

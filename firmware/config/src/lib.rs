@@ -9,6 +9,7 @@
 
 #![forbid(unsafe_code)]
 
+mod imager;
 mod images;
 mod lenient;
 mod network;
@@ -36,8 +37,8 @@ use soundness::{api_address, hostname, locate, mqtt_url};
 pub const TEMPLATE: &str = include_str!("bramble.toml");
 /// Docker's own port for its API over TLS.
 pub const API_PORT: u16 = 2376;
-/// What is wrong with a card that does not say which cluster its board belongs to.
-pub const NO_CLUSTER: &str = "[cluster] key: it is not set, nor is a token: the board founds no cluster and joins none; `bramble card DEVICE --key` sets it";
+/// What to know of a card that does not say which cluster its board belongs to.
+pub const NO_CLUSTER: &str = "[cluster] key: it is not set, nor is a token: the board waits until it is let in on the dashboard; `bramble card DEVICE --key` sets it";
 
 /// The settings of one board. Everything has a default; an empty file is a sound one.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -88,11 +89,12 @@ pub struct ClusterConfig {
     pub token: Option<String>,
     /// Where to present the token: any manager's address.
     pub join: Vec<SocketAddr>,
+    /// Whether, with neither key nor token, it asks a cluster's owner to let it in. By default a card does.
+    pub ask: Option<bool>,
 }
 
 impl ClusterConfig {
-    /// Whether it says which cluster the board belongs to. An appliance that is not told founds no
-    /// cluster and joins none.
+    /// Whether it says which cluster the board belongs to.
     pub fn names_one(&self) -> bool {
         self.key.is_some() || self.token.is_some()
     }
@@ -135,6 +137,38 @@ pub struct MqttConfig {
     pub ca: Option<PathBuf>,
     /// Whether whoever may write to the broker may command the cluster.
     pub commands: bool,
+    /// Who runs the broker, if `url` names none.
+    pub broker: Option<Broker>,
+    /// The address of the newest update of the boards' system.
+    pub updates: Option<String>,
+}
+
+/// Who runs the broker.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Broker {
+    /// The cluster, as a service.
+    Builtin,
+}
+
+impl MqttConfig {
+    /// Leads to the cluster's own broker, if it is to have one; says why it cannot.
+    fn settle_broker(&mut self) -> Option<&'static str> {
+        self.broker?;
+        let is_word = |it: &Option<String>| {
+            it.as_ref().is_some_and(|it| !it.is_empty() && !it.contains([':', '\n', '\r']))
+        };
+        if !self.url.is_empty() {
+            self.broker = None;
+            Some("[mqtt] broker: `url` names another one; take one of the two out")
+        } else if is_word(&self.username) && is_word(&self.password) {
+            "mqtt://127.0.0.1:1883".clone_into(&mut self.url);
+            None
+        } else {
+            *self = Self::default();
+            Some("[mqtt] broker: `username` and `password` must be set too, each without a colon")
+        }
+    }
 }
 
 impl fmt::Debug for MqttConfig {
@@ -260,6 +294,7 @@ impl Config {
         {
             problems.push("[wifi] ssid: it must be set too".to_owned());
         }
+        problems.extend(self.mqtt.as_mut().and_then(MqttConfig::settle_broker).map(str::to_owned));
         if let Some(mqtt) = self.mqtt.take_if(|mqtt| mqtt.url.is_empty())
             && mqtt != MqttConfig::default()
         {

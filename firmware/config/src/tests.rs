@@ -291,3 +291,12 @@ fn the_api_listens_at_dockers_port_elsewhere_or_nowhere() {
     let (config, problems) = read("[api]\nlisten = \"2376\"");
     assert_eq!((config.api.listen, problems.len()), (usual, 1));
 }
+
+#[test]
+fn the_clusters_own_broker_is_never_open_to_anybody() {
+    let open = "[mqtt]\nbroker = \"builtin\"\nusername = \"home\"\n";
+    assert!(read(open).expect_err("it has no password").contains("`password` must be set"));
+    assert_eq!(Config::read_lenient(open).0.mqtt, None);
+    let config = read(&format!("{open}password = \"sesame\"\n")).expect("it is sound");
+    assert_eq!(config.mqtt.expect("it reports").url, "mqtt://127.0.0.1:1883");
+}

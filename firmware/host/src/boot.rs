@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use bramble_cluster::chain;
 
+pub use self::configuration::imagers_script;
 pub(crate) use self::mounts::mount_one;
 pub use self::report::{Phase, Report, ReportError};
 pub use crate::findings::Findings;

@@ -63,4 +63,4 @@ pub use board::{
 };
 pub use metrics::metrics;
 pub use places::Places;
-pub use sensors::Sensors;
+pub use sensors::{Sensors, card_wear};

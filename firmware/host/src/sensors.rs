@@ -30,6 +30,17 @@ struct ProcessorTime {
     total: u64,
 }
 
+/// How many percent of its life the board's card has used at least. An eMMC tells it, in tenths and for two
+/// kinds of cells; an SD card does not.
+pub fn card_wear(sources: &Sources) -> Option<u8> {
+    let told = |card| {
+        std::fs::read_to_string(sources.sys.join(format!("block/mmcblk{card}/device/life_time")))
+    };
+    let told = (0..3).find_map(|card| told(card).ok())?;
+    let tenth = |word: &str| u8::from_str_radix(word.strip_prefix("0x")?, 16).ok();
+    Some(told.split_whitespace().filter_map(tenth).max()?.checked_sub(1)?.min(10) * 10)
+}
+
 impl Sensors {
     /// Sensors of the machine at `sources`, and of the file system that holds `data`.
     pub fn new(sources: Sources, data: PathBuf) -> Self {

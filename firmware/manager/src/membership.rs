@@ -115,6 +115,7 @@ mod tests {
             directory: folder.join("peering"),
             listen: (Ipv4Addr::LOCALHOST, 0).into(),
             cluster_key: Some(ClusterKey::from_bytes([1; 32])),
+            applies: false,
             discovery: Discovery::Off,
             description: NodeDescription::default(),
             built_at: Timestamp::from_millis(1_700_000_000_000),

@@ -42,6 +42,7 @@ impl Board {
             directory: folder.join("peering"),
             listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
             cluster_key: Some(ClusterKey::from_bytes([1; 32])),
+            applies: false,
             discovery: Discovery::Off,
             description: NodeDescription { hostname: "board".to_owned(), ..Default::default() },
             built_at: BUILT_AT,

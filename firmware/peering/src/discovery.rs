@@ -53,6 +53,8 @@ pub(crate) struct Mdns {
     pub(crate) interfaces: Interfaces,
     pub(crate) listen: SocketAddr,
     pub(crate) key: CurrentKey,
+    /// Whether boards of any key are neighbours, as long as this one has none.
+    pub(crate) hears_all: bool,
     pub(crate) instance: Instance,
     pub(crate) trust: Trust,
     pub(crate) directory: Directory,
@@ -191,8 +193,8 @@ impl Mdns {
         let theirs = announcement.cluster.map(|cluster| cluster.id);
         let is_of_our_cluster = ours.is_some() && ours == theirs;
         let tag = self.key.tag();
-        let has_our_tag = tag.is_some() && tag == announcement.tag;
-        if !is_of_our_cluster && !has_our_tag {
+        let may_be_ours = if tag.is_some() { tag == announcement.tag } else { self.hears_all };
+        if !is_of_our_cluster && !may_be_ours {
             return;
         }
         if is_of_our_cluster {

@@ -4,8 +4,10 @@
 //! cluster key, or a token's) by an HMAC over the TLS exporter, which is different on every
 //! connection: a proof overheard, sent back or passed on proves nothing, so a machine in the middle
 //! gains nothing and learns nothing. The secret itself never leaves a board. Who is a member already
-//! shows its certificate instead, even one that ran out, and gets the next.
+//! shows its certificate instead, even one that ran out, and gets the next. Who has nothing to show waits
+//! for the owner's consent, and believes the first cluster that gives it.
 
+pub(crate) mod applicants;
 pub(crate) mod messages;
 pub(crate) mod server;
 
@@ -149,6 +151,7 @@ pub(crate) enum Credential {
     Key(ClusterKey),
     Token(JoinToken),
     Certificate,
+    Nothing,
 }
 
 impl Credential {
@@ -156,14 +159,14 @@ impl Credential {
         match self {
             Self::Key(key) => Some(key.secret()),
             Self::Token(token) => Some(&token.secret),
-            Self::Certificate => None,
+            Self::Certificate | Self::Nothing => None,
         }
     }
 
     fn authority(&self) -> Option<Digest> {
         match self {
             Self::Token(token) => Some(token.authority),
-            Self::Key(_) | Self::Certificate => None,
+            Self::Key(_) | Self::Certificate | Self::Nothing => None,
         }
     }
 
@@ -173,6 +176,7 @@ impl Credential {
             Self::Key(key) => CredentialProof::Key(proof(key.secret())),
             Self::Token(token) => CredentialProof::Token(proof(&token.secret)),
             Self::Certificate => CredentialProof::Certificate,
+            Self::Nothing => CredentialProof::Nothing,
         }
     }
 }
@@ -272,7 +276,7 @@ fn configuration(
             .client(Protocol::Join)
             .map_err(JoinError::Membership)?
             .ok_or(JoinError::NotMember)?,
-        Credential::Key(_) | Credential::Token(_) => {
+        Credential::Key(_) | Credential::Token(_) | Credential::Nothing => {
             trust.stranger(credential.authority()).map_err(JoinError::Membership)?
         }
     };

@@ -99,6 +99,7 @@ pub use discovery::{
 };
 pub use join::{
     ANSWER_TIMEOUT, JoinError,
+    applicants::Applicant,
     messages::{JoinMethod, JoinRefusal},
     server::{Admission, AdmissionRequest},
 };

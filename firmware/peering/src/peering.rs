@@ -5,11 +5,12 @@ use std::{
     convert::Infallible,
     net::SocketAddr,
     sync::{Arc, Mutex, PoisonError},
+    time::Instant,
 };
 
 use bramble_cluster::{
-    Cluster, ClusterId, JoinSecrets, MappedAuthority, NodeAdmission, NodeDescription, NodeId,
-    NodeSpec, Peer, Version, format::Vocabulary,
+    Cluster, ClusterId, Digest, JoinSecrets, MappedAuthority, NodeAdmission, NodeDescription,
+    NodeId, NodeSpec, Peer, Version, format::Vocabulary,
 };
 use tokio::{
     sync::{mpsc, oneshot, watch},
@@ -17,9 +18,9 @@ use tokio::{
 };
 
 use crate::{
-    AdmissionRequest, Clock, ClusterKey, ConnectError, Directory, DiskKey, Instance, JoinError,
-    JoinToken, Member, MemberList, MemberStatus, Membership, MembershipError, Neighbours,
-    PeerStream, Problem, Protocol,
+    AdmissionRequest, Applicant, Clock, ClusterKey, ConnectError, Directory, DiskKey, Instance,
+    JoinError, JoinToken, Member, MemberList, MemberStatus, Membership, MembershipError,
+    Neighbours, PeerStream, Problem, Protocol,
     connection::member_list::MembersFile,
     dial::Dialer,
     discovery::interfaces::OwnDescription,
@@ -81,6 +82,7 @@ pub(crate) struct Parts {
     pub(crate) queues: Arc<IncomingQueues>,
     pub(crate) description: OwnDescription,
     pub(crate) key: CurrentKey,
+    pub(crate) applies: bool,
     pub(crate) status: watch::Sender<MemberStatus>,
     pub(crate) is_manager: watch::Sender<bool>,
     pub(crate) discovery: DiscoveryHandle,
@@ -166,7 +168,7 @@ impl Peering {
         let _ = self.0.discovery.doubts.try_send(node);
     }
 
-    /// Joins the cluster of this neighbour by the cluster key.
+    /// Joins the cluster of this neighbour by the cluster key, or by its owner's consent.
     pub async fn join(&self, peer: &Peer) -> Result<(), JoinError> {
         self.check_seeking()?;
         let place = self.ask_for_place(peer).await?;
@@ -176,8 +178,12 @@ impl Peering {
     /// Asks the cluster of this neighbour for a place, and gets it, without taking it yet: for a
     /// member of a cluster that is to be dissolved into that one.
     pub async fn ask_for_place(&self, peer: &Peer) -> Result<Place, JoinError> {
-        let key = self.0.key.get().ok_or(JoinError::NoKey)?;
-        let asked = self.ask(Credential::Key(key), peer.clone()).await;
+        let credential = match self.0.key.get() {
+            Some(key) => Credential::Key(key),
+            None if self.0.applies => Credential::Nothing,
+            None => return Err(JoinError::NoKey),
+        };
+        let asked = self.ask(credential, peer.clone()).await;
         if matches!(asked, Err(JoinError::Unreachable(_))) {
             self.doubt(peer.id);
         }
@@ -382,6 +388,16 @@ impl Peering {
     /// holds; otherwise they are sent to the managers.
     pub fn admissions(&self) -> Option<mpsc::Receiver<AdmissionRequest>> {
         self.0.join_server.take()
+    }
+
+    /// The boards that have asked this one to be let in, and have nothing to show.
+    pub fn applicants(&self) -> Vec<Applicant> {
+        self.0.join_server.applicants().list(Instant::now())
+    }
+
+    /// Lets the applicant with this key in when it asks next; whether there is one.
+    pub fn consent(&self, key: Digest) -> bool {
+        self.0.join_server.applicants().consent(key, Instant::now())
     }
 
     /// Waits until a part of peering ends, which none should: the daemon ends then too.

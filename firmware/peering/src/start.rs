@@ -44,6 +44,8 @@ pub struct PeeringConfig {
     pub listen: SocketAddr,
     /// The key of the batch of cards; without it, only a token lets this board in.
     pub cluster_key: Option<ClusterKey>,
+    /// Whether, without a key, it hears of all clusters and asks their owners to let it in.
+    pub applies: bool,
     /// How boards are found.
     pub discovery: Discovery,
     /// What the board says of itself; peering fills in the addresses.
@@ -120,7 +122,13 @@ impl Peering {
     pub async fn start(config: PeeringConfig) -> Result<Self, StartError> {
         let trust = load(&config)?;
         let PeeringConfig {
-            directory: folder, listen, cluster_key, discovery, description, ..
+            directory: folder,
+            listen,
+            cluster_key,
+            applies,
+            discovery,
+            description,
+            ..
         } = config;
         let instance = Instance(identity::draw().ok_or(StartError::Randomness)?);
         let error = |source| StartError::Listen { address: listen, source };
@@ -148,7 +156,8 @@ impl Peering {
         let (status, announced_status) = watch::channel(MemberStatus::default());
 
         let mut tasks = JoinSet::new();
-        let discovery = discover(&mut tasks, &dialer, discovery, key.clone(), announced_status);
+        let discovery =
+            discover(&mut tasks, &dialer, discovery, key.clone(), applies, announced_status);
         let port = Listener {
             dialer: dialer.clone(),
             limit: HandshakeLimit::default(),
@@ -170,6 +179,7 @@ impl Peering {
             queues,
             description,
             key,
+            applies,
             status,
             is_manager,
             discovery,
@@ -194,6 +204,7 @@ fn discover(
     dialer: &Dialer,
     discovery: Discovery,
     key: CurrentKey,
+    hears_all: bool,
     status: watch::Receiver<MemberStatus>,
 ) -> DiscoveryHandle {
     let (sender, neighbours) = watch::channel(Arc::default());
@@ -205,6 +216,7 @@ fn discover(
             interfaces,
             listen,
             key,
+            hears_all,
             instance,
             trust,
             directory,

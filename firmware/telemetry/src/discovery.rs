@@ -101,6 +101,9 @@ pub(crate) fn board(node: NodeId, report: &BoardReport, is_commanded: bool) -> V
     });
     it.sensor("cpu_percent", "Processor", share.clone());
     it.sensor("memory_percent", "Memory", share.clone());
+    if report.card_wear.is_some() {
+        it.sensor("card_wear", "Card wear", share.clone());
+    }
     it.sensor("disk_percent", "Disk", share);
     let roles = ["leader", "manager", "worker", "seeking"];
     it.sensor("role", "Role", json!({"device_class": "enum", "options": roles}));
@@ -118,6 +121,8 @@ pub(crate) fn board(node: NodeId, report: &BoardReport, is_commanded: bool) -> V
         let tasks = json!({"state_class": "measurement", "state_topic": topic});
         it.sensor("state", "State", standing);
         it.sensor("tasks", "Tasks", tasks);
+        let system = || update(topic, is_commanded.then(|| of_member(cluster, node, "set/update")));
+        it.control("update", "system", "System", report.can_reboot.then(system));
     }
     let member = report.cluster.filter(|_| is_commanded);
     it.control("switch", "takes_tasks", "Takes tasks", member.map(|id| takes_tasks(id, node)));
@@ -138,6 +143,17 @@ fn takes_tasks(cluster: ClusterId, node: NodeId) -> Value {
         "payload_on": ON,
         "payload_off": OFF,
     })
+}
+
+/// What is newer; it can be installed if there is a topic for that.
+fn update(state: String, install: Option<String>) -> Value {
+    let mut update =
+        json!({"state_topic": state, "value_template": "{{ value_json['update'] | tojson }}"});
+    if let Some(topic) = install {
+        update["command_topic"] = topic.into();
+        update["payload_install"] = PRESS.into();
+    }
+    update
 }
 
 fn button(topic: String) -> Value {
@@ -200,6 +216,8 @@ pub(crate) fn service(
     it.control("number", "scale", "Replicas", is_scaled.then_some(scale));
     let restart = || button(of_service(id, service.id, "set/restart"));
     it.control("button", "restart", "Restart", is_commanded.then(restart));
+    let install = is_commanded.then(|| of_service(id, service.id, "set/update"));
+    it.entity("update", "update", "Image", update(it.state.clone(), install));
     let device = json!({
         "name": service.spec.name,
         "model": "Service",

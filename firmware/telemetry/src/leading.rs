@@ -7,6 +7,7 @@ use bramble_cluster::{Cluster, ClusterState, NodeId, NodeState, Role};
 use crate::{
     discovery,
     events::board_name,
+    offers::Offers,
     report::{cluster_state, member_state, service_state},
     topics::{
         Subject, board_device, cluster_device, discovery as discovered, of_board, of_cluster,
@@ -23,6 +24,7 @@ pub(crate) fn kept(
     state: &ClusterState,
     me: NodeId,
     is_commanded: bool,
+    offers: &Offers,
 ) -> Kept {
     let id = cluster.id;
     let managers = managers(state, me);
@@ -31,11 +33,11 @@ pub(crate) fn kept(
         (discovered(&cluster_device(id)), discovery::cluster(id, &managers, is_commanded)),
     ];
     for node in state.nodes().values() {
-        kept.push((of_member(id, node.id, "state"), member_state(state, node)));
+        kept.push((of_member(id, node.id, "state"), member_state(state, node, offers)));
     }
     for service in state.services().values() {
         let device = discovery::service(id, &managers, service, is_commanded);
-        kept.push((of_service(id, service.id, "state"), service_state(state, service)));
+        kept.push((of_service(id, service.id, "state"), service_state(state, service, offers)));
         kept.push((discovered(&service_device(service.id)), device));
     }
     let texts = kept.into_iter().map(|(topic, value)| (topic, value.to_string().into_bytes()));
@@ -90,7 +92,7 @@ mod tests {
     use crate::sample::{CLUSTER, applied, home, lost_board, node, service};
 
     fn told(state: &ClusterState) -> BTreeMap<String, String> {
-        let kept = kept(state.cluster().unwrap(), state, node(1), true);
+        let kept = kept(state.cluster().unwrap(), state, node(1), true, &Offers::default());
         kept.into_iter().map(|(topic, text)| (topic, String::from_utf8(text).unwrap())).collect()
     }
 

@@ -10,7 +10,8 @@
 //!   `set/reboot`.
 //! - **cluster topics** `bramble/cluster/<cluster id>/…`: what the leader says: `state`, `event` for what
 //!   happened, `board/<node id>/state`, `service/<service id>/state`. To it: `set/updates`,
-//!   `board/<node id>/set/tasks`, `service/<service id>/set/replicas`, `…/set/restart`.
+//!   `board/<node id>/set/tasks`, `service/<service id>/set/replicas`, `…/set/restart`, and `…/set/update`
+//!   for both.
 //! - **discovery** `homeassistant/device/…/config`: what makes Home Assistant show a board, a service or the
 //!   cluster as a device.
 //! - **outbox**: what the broker has not confirmed yet. Of a state only the latest counts; events
@@ -30,6 +31,7 @@ mod broker;
 mod discovery;
 mod events;
 mod leading;
+mod offers;
 mod outbox;
 mod report;
 mod reporter;
@@ -40,6 +42,7 @@ mod wishes;
 
 pub use broker::{BrokerConfig, BrokerConfigError};
 pub use events::{Event, events_between};
+pub use offers::Offers;
 pub use report::{BoardReport, Power};
 pub use reporter::{Reporter, Sources};
 pub use wishes::Order;

@@ -7,6 +7,8 @@ use bramble_cluster::{
 };
 use serde_json::{Value, json};
 
+use crate::offers::Offers;
+
 /// How a service may be, best first.
 pub(crate) const CONDITIONS: [&str; 6] =
     ["running", "updating", "update_paused", "incomplete", "down", "stopped"];
@@ -38,6 +40,8 @@ pub struct BoardReport {
     pub power: Option<Power>,
     /// Whether it can start itself again: a machine is its owner's.
     pub can_reboot: bool,
+    /// How many percent of its life its card has used, if that tells.
+    pub card_wear: Option<u8>,
 }
 
 /// What slows a board down just now.
@@ -72,6 +76,9 @@ pub(crate) fn board_state(report: &BoardReport) -> Value {
     });
     if let Some(temperature) = vitals.temperature_millicelsius {
         state["temperature"] = json!(f64::from(temperature) / 1000.0);
+    }
+    if let Some(wear) = report.card_wear {
+        state["card_wear"] = wear.into();
     }
     if let Some(power) = report.power {
         state["undervoltage"] = power.is_undervolted.into();
@@ -108,12 +115,13 @@ pub(crate) fn cluster_state(state: &ClusterState, leader: &str) -> Value {
 }
 
 /// The payload of `bramble/cluster/<id>/board/<id>/state`: the leader's word on a member.
-pub(crate) fn member_state(state: &ClusterState, node: &Node) -> Value {
+pub(crate) fn member_state(state: &ClusterState, node: &Node, offers: &Offers) -> Value {
     json!({
         "name": node.description.hostname,
         "state": standing(node),
         "takes_tasks": node.spec.availability == Availability::Active,
         "tasks": state.running_on(node.id),
+        "update": offers.of_board(node),
     })
 }
 
@@ -129,7 +137,7 @@ fn standing(node: &Node) -> &'static str {
 }
 
 /// The payload of `bramble/cluster/<id>/service/<id>/state`.
-pub(crate) fn service_state(state: &ClusterState, service: &Service) -> Value {
+pub(crate) fn service_state(state: &ClusterState, service: &Service, offers: &Offers) -> Value {
     let replicas = state.replicas(service);
     let running = state.tasks_of(service.id).filter(|task| state.runs(task));
     let boards: BTreeSet<&str> = running
@@ -143,6 +151,7 @@ pub(crate) fn service_state(state: &ClusterState, service: &Service) -> Value {
         "replicas": replicas.desired,
         "running": replicas.running,
         "boards": boards,
+        "update": offers.of_service(service),
     })
 }
 

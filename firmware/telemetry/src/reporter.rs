@@ -15,6 +15,7 @@ use crate::{
     discovery,
     events::board_name,
     events_between, leading,
+    offers::Offers,
     outbox::{Message, Outbox},
     report::{self, BoardReport},
     topics::{self, Subject},
@@ -50,6 +51,8 @@ pub struct Sources {
     pub state: watch::Receiver<Arc<ClusterState>>,
     /// Whether this board leads, and knows all that was agreed on.
     pub leads: watch::Receiver<bool>,
+    /// What could be installed, while this board leads.
+    pub offers: watch::Receiver<Offers>,
     /// Who follows commands; `None` if nobody may give any by MQTT.
     pub orders: Option<mpsc::Sender<Order>>,
 }
@@ -140,6 +143,7 @@ impl Reporter {
                     self.look_at_cluster();
                 }
                 Ok(()) = self.sources.leads.changed() => self.look_at_cluster(),
+                Ok(()) = self.sources.offers.changed() => self.look_at_cluster(),
             }
         }
         if connection.is_up {
@@ -250,7 +254,9 @@ impl Reporter {
             None => subject == Subject::Reboot(self.sources.node),
         };
         let Received { topic, payload, is_retained } = received;
-        let asked = is_ours.then(|| wishes::order(subject, payload, *is_retained, &state));
+        let asked = is_ours.then(|| {
+            wishes::order(subject, payload, *is_retained, &state, &self.sources.offers.borrow())
+        });
         let Some(asked) = asked.flatten() else { return };
         let sent = asked.and_then(|order| orders.try_send(order).map_err(|_| Refusal::TooMany));
         if let Err(reason) = sent {
@@ -298,7 +304,7 @@ impl Reporter {
             let payload = event.payload().to_string().into_bytes();
             self.outbox.put_event(topics::of_cluster(cluster.id, "event"), payload);
         }
-        let kept = leading::kept(cluster, &state, me, is_commanded);
+        let kept = leading::kept(cluster, &state, me, is_commanded, &self.sources.offers.borrow());
         let topics: BTreeSet<String> = kept.keys().cloned().collect();
         for (topic, payload) in kept {
             self.outbox.put_state(topic, payload);

@@ -68,6 +68,10 @@ pub(crate) enum Subject {
     Replicas(ClusterId, ServiceId),
     /// A service's tasks are to start anew.
     Restart(ClusterId, ServiceId),
+    /// A service is to get the image that is offered.
+    UpdateImage(ClusterId, ServiceId),
+    /// A board is to get the system that is offered.
+    UpdateSystem(ClusterId, NodeId),
 }
 
 impl Subject {
@@ -80,6 +84,8 @@ impl Subject {
             | Self::TakeTasks(cluster, _)
             | Self::Updates(cluster)
             | Self::Replicas(cluster, _)
+            | Self::UpdateImage(cluster, _)
+            | Self::UpdateSystem(cluster, _)
             | Self::Restart(cluster, _) => Some(cluster),
         }
     }
@@ -105,6 +111,7 @@ impl Subject {
                 match what {
                     ["state"] => Self::Member(cluster, node),
                     ["set", "tasks"] => Self::TakeTasks(cluster, node),
+                    ["set", "update"] => Self::UpdateSystem(cluster, node),
                     _ => return None,
                 }
             }
@@ -114,6 +121,7 @@ impl Subject {
                     ["state"] => Self::Service(cluster, service),
                     ["set", "replicas"] => Self::Replicas(cluster, service),
                     ["set", "restart"] => Self::Restart(cluster, service),
+                    ["set", "update"] => Self::UpdateImage(cluster, service),
                     _ => return None,
                 }
             }
@@ -137,8 +145,14 @@ pub(crate) fn for_leader(cluster: ClusterId, is_commanded: bool) -> Vec<String> 
     let mut filters = vec!["bramble/board/+/availability".to_owned()];
     filters.extend(["board/+/state", "service/+/state"].map(|what| of_cluster(cluster, what)));
     if is_commanded {
-        let wishes =
-            ["set/updates", "board/+/set/tasks", "service/+/set/replicas", "service/+/set/restart"];
+        let wishes = [
+            "set/updates",
+            "board/+/set/tasks",
+            "service/+/set/replicas",
+            "service/+/set/restart",
+            "board/+/set/update",
+            "service/+/set/update",
+        ];
         filters.extend(wishes.map(|what| of_cluster(cluster, what)));
     }
     filters

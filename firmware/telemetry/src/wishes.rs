@@ -7,7 +7,7 @@ use bramble_cluster::{
     ServiceSpec, limits,
 };
 
-use crate::topics::Subject;
+use crate::{offers::Offers, topics::Subject};
 
 /// Bytes of a payload that can mean anything.
 const PAYLOAD_MAX: usize = 16;
@@ -25,6 +25,8 @@ pub enum Order {
     Change(Box<Command>, String),
     /// This board starts again.
     Reboot,
+    /// A board gets the system that is offered.
+    UpdateSystem(NodeId),
 }
 
 /// Why a message is not followed.
@@ -42,6 +44,8 @@ pub(crate) enum Refusal {
     NoBoard,
     #[error("the service is {0}: it has no number of replicas")]
     NotReplicated(&'static str),
+    #[error("there is nothing newer")]
+    NoOffer,
     #[error("too much was asked for at once")]
     TooMany,
 }
@@ -52,6 +56,7 @@ pub(crate) fn order(
     payload: &[u8],
     is_retained: bool,
     state: &ClusterState,
+    offers: &Offers,
 ) -> Option<Result<Order, Refusal>> {
     let read = || match is_retained {
         true => Err(Refusal::Retained),
@@ -65,6 +70,12 @@ pub(crate) fn order(
         Subject::Replicas(_, id) => read().and_then(number).and_then(|to| scale(state, id, to)),
         Subject::TakeTasks(_, id) => read().and_then(switched).and_then(|is| take(state, id, is)),
         Subject::Updates(_) => read().and_then(switched).and_then(|is| go_ahead(state, is)),
+        Subject::UpdateImage(_, id) => {
+            read().and_then(pressed).and_then(|()| renew(state, id, offers))
+        }
+        Subject::UpdateSystem(_, id) => read().and_then(pressed).and_then(|()| {
+            offers.systems.get(&id).map(|_| Order::UpdateSystem(id)).ok_or(Refusal::NoOffer)
+        }),
         Subject::HomeAssistant
         | Subject::Availability(_)
         | Subject::Member(..)
@@ -96,6 +107,15 @@ fn restart(state: &ClusterState, id: ServiceId) -> Result<Order, Refusal> {
     let task = Arc::make_mut(&mut spec.task);
     task.force_update = task.force_update.wrapping_add(1);
     Ok(update(service, spec, format!("service {} is restarted", service.spec.name)))
+}
+
+/// No message says which image: whoever writes to the broker runs nothing of his own.
+fn renew(state: &ClusterState, id: ServiceId, offers: &Offers) -> Result<Order, Refusal> {
+    let service = state.service(id).ok_or(Refusal::NoService)?;
+    let newest = offers.image_for(service).ok_or(Refusal::NoOffer)?;
+    let mut spec = service.spec.clone();
+    Arc::make_mut(&mut spec.task).container.image.digest = Some(newest);
+    Ok(update(service, spec, format!("service {} gets the image {newest}", service.spec.name)))
 }
 
 fn scale(state: &ClusterState, id: ServiceId, to: u32) -> Result<Order, Refusal> {
@@ -139,7 +159,8 @@ mod tests {
     use crate::sample::{CLUSTER, applied, global, home, node, service};
 
     fn asked(subject: Subject, payload: &str) -> Result<Order, Refusal> {
-        order(subject, payload.as_bytes(), false, &home()).expect("it is a command")
+        order(subject, payload.as_bytes(), false, &home(), &Offers::default())
+            .expect("it is a command")
     }
 
     #[test]
@@ -182,8 +203,12 @@ mod tests {
 
     #[test]
     fn a_command_that_the_broker_kept_is_refused() {
-        let kept = order(Subject::Reboot(node(1)), PRESS.as_bytes(), true, &home());
+        let kept =
+            order(Subject::Reboot(node(1)), PRESS.as_bytes(), true, &home(), &Offers::default());
         assert_eq!(kept, Some(Err(Refusal::Retained)));
-        assert_eq!(order(Subject::HomeAssistant, b"online", false, &home()), None);
+        assert_eq!(
+            order(Subject::HomeAssistant, b"online", false, &home(), &Offers::default()),
+            None
+        );
     }
 }

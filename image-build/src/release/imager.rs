@@ -35,8 +35,8 @@ pub(super) fn offer(image: &Path, url: &str, version: &str, made_at: Timestamp) 
         "release_date": made_at.to_zoned(TimeZone::UTC).date().to_string(),
         "devices": DEVICES,
         "architecture": "armv8",
-        // The card's settings are in its bramble.toml alone, which Imager does not write.
-        "init_format": "none",
+        // It asks for a name and a wireless network then, and leaves them in a script that the board reads.
+        "init_format": "systemd",
     }]});
     Ok(serde_json::to_string_pretty(&list)? + "\n")
 }

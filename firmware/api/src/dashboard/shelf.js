@@ -1,7 +1,7 @@
 // The first view: the boards as they stand on the shelf, what runs on them, and what happened of late.
 
-import { duration, group, html, hue, Notice } from '/view.js';
-import { boards, called, cluster, now, services, story, tasks, vitals } from '/state.js';
+import { Action, duration, group, html, hue, Notice } from '/view.js';
+import { applicants, ask, boards, called, cluster, now, services, story, tasks, vitals } from '/state.js';
 
 export function Shelf() {
   const running = group(tasks(), (task) => task.board);
@@ -10,6 +10,12 @@ export function Shelf() {
   return html`
     ${cluster()?.has_quorum === false && html`<${Notice} title="Nobody leads.">
       Too few managers answer. What runs goes on; changes wait.</${Notice}>`}
+    ${applicants().map(({ id, name, address, is_admitted }) => html`
+      <${Notice} key=${id} title=${`${name} wants to join.`}>
+        It asks from ${address}. A board can do all that you can: let in only your own.${' '}
+        <${Action} label=${is_admitted ? 'It is coming …' : `Let ${name} in`} disabled=${is_admitted}
+          act=${() => ask(`/bramble/applicants/${id}/admit`, { method: 'POST' })} />
+      </${Notice}>`)}
     <section aria-labelledby="boards">
       <h2 id="boards">Boards</h2>
       <ul class="shelf">${boards().map((board) => html`
@@ -102,10 +108,13 @@ export function Story({ events }) {
   </section>`;
 }
 
+const EXAMPLE = 'services: {web: {image: nginx, ports: ["8080:80"]}}';
+
 function FirstSteps() {
   return html`<div class="notice">
     <p><strong>Nothing runs here yet.</strong> Let <a href="#/computers">your computer</a> use the cluster, then type there:</p>
     <pre>docker --context bramble service create --name hello --publish 8080:80 nginx</pre>
-    <p>It appears here, and at port 8080 of every board.</p>
+    <p>It appears here, and at port 8080 of every board. Or without typing:${' '}
+      <${Action} label="Run this example" act=${() => ask('/bramble/stacks/hello', { method: 'POST', body: { Compose: EXAMPLE } })} /></p>
   </div>`;
 }

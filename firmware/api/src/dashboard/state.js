@@ -93,6 +93,7 @@ const byName = (a, b) => a.name.localeCompare(b.name, undefined, { numeric: true
 export const cluster = () => objects.get('cluster ');
 export const board = (id) => objects.get(`board ${id}`);
 export const boards = () => all('board').filter((it) => !it.has_left).sort(byName);
+export const applicants = () => all('applicant').sort(byName);
 export const vitals = (id) => objects.get(`readings ${id}`);
 export const history = (id) => readings.get(`readings ${id}`) ?? [];
 export const service = (id) => objects.get(`service ${id}`);

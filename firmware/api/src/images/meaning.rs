@@ -84,6 +84,12 @@ pub(crate) async fn of(
     }
 }
 
+/// What the name of a service's image means now, if anybody says.
+pub async fn newest_image(api: &Api, spec: &ServiceSpec) -> Option<Digest> {
+    let meaning = of(api, &spec.task.container.image.name, Credentials::read(&spec.registry_login));
+    Some(meaning.await.ok()?.digest)
+}
+
 /// Pins the image of a specification to what its name means now, and keeps the service to boards that
 /// can run it. The specification says already who pulls it. An image that nobody can tell of now stays as it
 /// is named, and each board asks for it until it comes; the warning that is returned says so.

@@ -9,7 +9,7 @@ use super::{
     json::{self, Board, Port, Update},
     picture::Picture,
 };
-use crate::{api::Api, overview::readings, services::json::STACK_LABEL, words::word};
+use crate::{api::Api, applicants, overview::readings, services::json::STACK_LABEL, words::word};
 
 /// The picture of this moment. What is as it was shares its text with the one before.
 pub(super) fn draw(before: &Picture, api: &Api) -> Picture {
@@ -24,6 +24,9 @@ pub(super) fn draw(before: &Picture, api: &Api) -> Picture {
     put("cluster ".to_owned(), text(&json::Cluster { has_quorum: leader.is_some() }));
     for node in state.nodes().values() {
         put(format!("board {}", node.id), text(&board(node, leader)));
+    }
+    for applicant in applicants::list(api) {
+        put(format!("applicant {}", applicant.id), text(&applicant));
     }
     for (node, vitals) in (api.cluster.vitals)() {
         put(format!("readings {node}"), text(&readings(&vitals)));

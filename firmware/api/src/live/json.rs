@@ -25,6 +25,20 @@ pub struct Cluster {
     pub has_quorum: bool,
 }
 
+/// A board that wants to join.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Applicant {
+    /// The digest of its key.
+    pub id: String,
+    /// What it calls itself.
+    pub name: String,
+    /// From where it asks.
+    pub address: String,
+    /// Whether it was let in, and has yet to hear of it.
+    pub is_admitted: bool,
+}
+
 /// A board.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

@@ -137,15 +137,14 @@ pub(crate) async fn run(daemon: &Daemon, config: Config, problems: Problems) -> 
         restart: Arc::clone(&parts.restart),
     });
     let api = serve(daemon, &config, report.as_ref(), &parts, membership, &mut tasks).await?;
-    let page = serve_owner(daemon, &config, report.as_ref(), &parts, api, &mut tasks)?;
+    let page = serve_owner(daemon, &config, report.as_ref(), &parts, api.clone(), &mut tasks)?;
     if daemon.appliance {
         let Parts { peering, manager, problems, .. } = &parts;
         services::say_ready(report.as_ref());
         services::start_light(peering, manager, problems, &mut tasks);
     }
     if let Some(mqtt) = config.mqtt.clone() {
-        let reporting = reporting(&parts, supply.subscribe(), page);
-        tasks.spawn(reporting.run(mqtt));
+        tasks.spawn(reporting(&parts, supply.subscribe(), page).run(mqtt, api));
     }
     let Parts { updating, manager, agent, engine, peering, problems, .. } = &parts;
     tasks.spawn(problems::show(problems.clone(), peering.clone()));
@@ -466,6 +465,7 @@ fn peering_config(
         directory: daemon.data_dir.join("peering"),
         listen: config.board.listen.unwrap_or(anywhere),
         cluster_key: config.cluster.key.map(|key| ClusterKey::from_bytes(key.bytes())),
+        applies: seeker::applies(daemon, config),
         discovery: Discovery::Mdns(networking::settings::seek_on(config)),
         description: description.clone(),
         // A machine without a clock starts from here.

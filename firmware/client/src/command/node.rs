@@ -59,6 +59,14 @@ pub enum Node {
         #[arg(long = "label-rm", value_name = "KEY")]
         labels_removed: Vec<String>,
     },
+    /// Let in boards that have no key and want to join; without a name, list them
+    Admit {
+        /// Host names or addresses
+        #[arg(value_name = "BOARD")]
+        boards: Vec<String>,
+        #[command(flatten)]
+        format: ListFormat,
+    },
     /// Pin boards as managers
     Promote {
         /// Ids or host names
@@ -119,6 +127,7 @@ impl Node {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         match self {
             Self::Ls { filters, format } => list(client, &filters, &format).await,
+            Self::Admit { boards, format } => admit(client, &boards, &format).await,
             Self::Inspect { nodes, format } => {
                 let mut objects: Vec<Value> = Vec::new();
                 for node in &nodes {
@@ -229,6 +238,24 @@ async fn own_id(client: &Client) -> Result<String> {
     let info: Value = client.get("/info", &Query::new()).await?;
     let id = info.pointer("/Swarm/NodeID").and_then(Value::as_str);
     Ok(id.unwrap_or_default().to_owned())
+}
+
+async fn admit(client: &Client, boards: &[String], format: &ListFormat) -> Result<()> {
+    for board in boards {
+        let path = format!("/bramble/applicants/{}/admit", escape(board));
+        client.send(Method::POST, &path, &Query::new(), no_body()).await?;
+        print(&format!("{board}\n"))?;
+    }
+    if boards.is_empty() {
+        let waiting: Vec<types::live::Applicant> =
+            client.get("/bramble/applicants", &Query::new()).await?;
+        let mut table = Table::new(&[("HOSTNAME", "Hostname"), ("ADDRESS", "Address")]);
+        for it in waiting {
+            table.row([("ID", it.id), ("Hostname", it.name), ("Address", it.address)]);
+        }
+        table.print(format)?;
+    }
+    Ok(())
 }
 
 async fn list(client: &Client, filters: &[String], format: &ListFormat) -> Result<()> {

@@ -42,6 +42,11 @@ pub(super) fn read(
     }
 }
 
+/// What Raspberry Pi Imager has left on the card, if anything.
+pub fn imagers_script(places: &Places) -> String {
+    read_text(&places.card.join("firstrun.sh")).unwrap_or_default()
+}
+
 /// The text of a file, or why there is none, in words for the owner.
 fn read_text(path: &Path) -> Result<String, String> {
     let name = path.display();

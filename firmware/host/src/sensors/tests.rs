@@ -50,3 +50,17 @@ fn this_machine_has_memory_a_disk_and_an_uptime() {
     assert!(vitals.disk_total_bytes > 0 && vitals.cpu_permille <= 1000);
     assert!(!vitals.uptime.is_zero());
 }
+
+#[test]
+fn a_card_is_as_worn_as_its_worst_cells_if_it_tells() {
+    let sys = tempfile::tempdir().unwrap();
+    let sources = Sources { sys: sys.path().to_owned(), ..Sources::default() };
+    let card = sys.path().join("block/mmcblk0/device");
+    std::fs::create_dir_all(&card).unwrap();
+    for (told, wear) in
+        [("0x00 0x00\n", None), ("0x01 0x03\n", Some(20)), ("0x0b 0x01\n", Some(100))]
+    {
+        std::fs::write(card.join("life_time"), told).unwrap();
+        assert_eq!(super::card_wear(&sources), wear);
+    }
+}

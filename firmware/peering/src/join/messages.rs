@@ -35,6 +35,8 @@ pub(crate) enum CredentialProof {
     Token(Proof),
     /// A certificate, in TLS.
     Certificate,
+    /// Nothing: the owner has to let it in.
+    Nothing,
 }
 
 /// The answer.
@@ -86,6 +88,9 @@ pub enum JoinRefusal {
     /// The cluster could not agree on it: no quorum, a limit.
     #[error("{0}")]
     Failed(String),
+    /// It has shown nothing, and nobody has let it in yet.
+    #[error("the owner has not let it in yet, on the dashboard or by `bramble node admit`")]
+    Waiting,
 }
 
 /// By what right a board is let in.
@@ -97,6 +102,8 @@ pub enum JoinMethod {
     Token(Role),
     /// It is a member and needs its next certificate.
     Certificate,
+    /// The owner has let it in.
+    Consent,
 }
 
 /// What a board signs to show that it has its private key, on this connection.

@@ -3,7 +3,7 @@
 use std::{
     fmt,
     net::SocketAddr,
-    sync::{Mutex, PoisonError},
+    sync::{Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 
@@ -23,6 +23,7 @@ use crate::{
     Directory, JoinMethod, JoinRefusal, NodeCertificate, PublicKey,
     connection::{frame, handshake_limit::HandshakePermit, table::ConnectionTable},
     hello::HANDSHAKE_TIMEOUT,
+    join::applicants::Applicants,
     join::messages::{
         Admitted, Answer, Ask, CredentialProof, Elsewhere, JOIN_FRAME_BYTES, possession_message,
     },
@@ -117,6 +118,7 @@ pub(crate) struct JoinServer {
     key: CurrentKey,
     is_manager: watch::Receiver<bool>,
     secrets: Mutex<Option<JoinSecrets>>,
+    applicants: Mutex<Applicants>,
     sender: mpsc::Sender<AdmissionRequest>,
     receiver: Mutex<Option<mpsc::Receiver<AdmissionRequest>>>,
 }
@@ -137,6 +139,7 @@ impl JoinServer {
             key,
             is_manager,
             secrets: Mutex::new(None),
+            applicants: Mutex::default(),
             sender,
             receiver: Mutex::new(Some(receiver)),
         }
@@ -150,6 +153,11 @@ impl JoinServer {
     /// The join secrets that hold now.
     pub(crate) fn set_secrets(&self, secrets: Option<JoinSecrets>) {
         *self.secrets.lock().unwrap_or_else(PoisonError::into_inner) = secrets;
+    }
+
+    /// Who waits for the owner's consent.
+    pub(crate) fn applicants(&self) -> MutexGuard<'_, Applicants> {
+        self.applicants.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Serves one conversation. TLS is agreed; everything else is to be checked.
@@ -166,7 +174,8 @@ impl JoinServer {
         let Ask::V1 { credential, node, description, public_key, possession } =
             asked.map_err(ServeError::Receive)?;
         let shown = self.shown(&stream);
-        let question = Question { credential, node, public_key, shown };
+        let question =
+            Question { credential, node, public_key, shown, description: &description, from };
         let judged = match public_key.has_signed(&possession_message(&binding), &possession) {
             true => self.judge(&question, &binding),
             false => Err(JoinRefusal::NotProven),
@@ -180,7 +189,9 @@ impl JoinServer {
             }
             Err(refusal) => {
                 permit.failed(Instant::now());
-                tracing::warn!(%node, %from, "a board may not join: {refusal}");
+                if refusal != JoinRefusal::Waiting {
+                    tracing::warn!(%node, %from, "a board may not join: {refusal}");
+                }
                 Answer::Refused(refusal)
             }
         };
@@ -219,7 +230,7 @@ impl JoinServer {
     /// By what right the board asks, and our own proof of the same secret.
     fn judge(
         &self,
-        question: &Question,
+        question: &Question<'_>,
         binding: &ChannelBinding,
     ) -> Result<(JoinMethod, Option<Proof>), JoinRefusal> {
         if self.connections.is_removed(question.node) {
@@ -244,6 +255,12 @@ impl JoinServer {
                 of(Role::Manager, &secrets.manager)
                     .or_else(|| of(Role::Worker, &secrets.worker))
                     .ok_or(JoinRefusal::NotProven)
+            }
+            CredentialProof::Nothing => {
+                let (description, method) = (question.description.clone(), JoinMethod::Consent);
+                let node = admission(question.node, description, question.public_key, method);
+                let has_consent = self.applicants().ask(&node, question.from.ip(), Instant::now());
+                has_consent.then_some((method, None)).ok_or(JoinRefusal::Waiting)
             }
             CredentialProof::Certificate => {
                 let shown = question.shown.ok_or(JoinRefusal::NotProven)?;
@@ -305,7 +322,9 @@ impl JoinServer {
     }
 }
 
-struct Question {
+struct Question<'a> {
+    description: &'a NodeDescription,
+    from: SocketAddr,
     credential: CredentialProof,
     node: NodeId,
     public_key: PublicKey,
@@ -321,7 +340,7 @@ fn admission(
     // Whoever shows a token was told what the board is to be.
     let role = match method {
         JoinMethod::Token(role) => Some(role),
-        JoinMethod::Key | JoinMethod::Certificate => None,
+        JoinMethod::Key | JoinMethod::Certificate | JoinMethod::Consent => None,
     };
     let spec = NodeSpec { role, ..NodeSpec::default() };
     NodeAdmission { id, spec, description, key: public_key.digest() }

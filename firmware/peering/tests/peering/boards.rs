@@ -55,6 +55,7 @@ pub(crate) fn config(directory: &Path, key: Option<ClusterKey>) -> PeeringConfig
         directory: directory.to_owned(),
         listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
         cluster_key: key,
+        applies: false,
         discovery: Discovery::Off,
         description: NodeDescription { hostname: "board".to_owned(), ..Default::default() },
         built_at: BUILT_AT,

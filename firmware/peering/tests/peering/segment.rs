@@ -113,6 +113,7 @@ impl Segment {
             directory: directory.path().to_owned(),
             listen: SocketAddr::from((Ipv4Addr::UNSPECIFIED, PORT)),
             cluster_key: key,
+            applies: false,
             discovery: Discovery::Mdns(Interfaces::Named(vec![CABLE.to_owned()])),
             description: NodeDescription::default(),
             built_at: BUILT_AT,

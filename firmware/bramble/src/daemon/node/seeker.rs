@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 
 use anyhow::Result;
-use bramble_config::{Config, NO_CLUSTER};
+use bramble_config::Config;
 use bramble_network::uplink::Status;
 use bramble_peering::JoinToken;
 use tokio::{
@@ -25,6 +25,11 @@ pub(super) fn seeks(daemon: &Daemon, config: &Config) -> Result<bool> {
     Ok(!matches!(intent(daemon, config)?, Intent::Wait))
 }
 
+/// Whether it asks any cluster's owner to let it in. Nobody can type anything on a board with a card.
+pub(super) fn applies(daemon: &Daemon, config: &Config) -> bool {
+    !config.cluster.names_one() && config.cluster.ask.unwrap_or(daemon.appliance)
+}
+
 /// Starts who brings this board into a cluster.
 pub(super) fn spawn(
     daemon: &Daemon,
@@ -34,17 +39,12 @@ pub(super) fn spawn(
     requests: mpsc::Receiver<Request>,
     tasks: &mut JoinSet<Result<Infallible>>,
 ) -> Result<()> {
-    let Parts { peering, manager, agent, problems, .. } = parts;
+    let Parts { peering, manager, agent, .. } = parts;
     tasks.spawn(announce(peering.clone(), manager.clone()));
     tasks.spawn(members::follow(agent.clone(), manager.clone(), peering.clone()));
     let intent = intent(daemon, config)?;
-    if matches!(intent, Intent::Wait) && peering.membership().borrow().member().is_none() {
-        if departure::has_left(&daemon.data_dir) {
-            info!("this board left its cluster: `docker swarm init` or `join` bring it into one");
-        } else if daemon.appliance {
-            // Two such boards would be two clusters for ever, and a card is easily forgotten.
-            problems.add("configuration", NO_CLUSTER);
-        }
+    if departure::has_left(&daemon.data_dir) && peering.membership().borrow().member().is_none() {
+        info!("this board left its cluster: `docker swarm init` or `join` bring it into one");
     }
     let (peering, data_dir) = (peering.clone(), daemon.data_dir.clone());
     let seeker = Seeker::new(peering, manager.clone(), data_dir, intent, requests);
@@ -64,6 +64,7 @@ fn intent(daemon: &Daemon, config: &Config) -> Result<Intent> {
         _ if departure::has_left(&daemon.data_dir) => Intent::Wait,
         Some(invitation) => Intent::Show(invitation),
         None if config.cluster.names_one() => Intent::Seek,
+        None if applies(daemon, config) => Intent::Apply,
         None => Intent::Wait,
     })
 }

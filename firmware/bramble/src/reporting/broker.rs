@@ -1,0 +1,38 @@
+//! The cluster's own broker: mosquitto, as the stack `mqtt`. It moves as any service does, answers on every
+//! board, and costs those nothing who have a broker already.
+
+use std::{convert::Infallible, time::Duration};
+
+use bramble_api::{Router, deploy_stack};
+use bramble_config::MqttConfig;
+use bramble_manager::Manager;
+use serde_json::json;
+use tokio::time::{sleep, timeout};
+
+use crate::problems::Problems;
+
+/// A cluster that runs something dissolves into no other: boards have this long to find each other first.
+const FORMING: Duration = Duration::from_secs(60);
+/// Between two tries.
+const RETRY: Duration = Duration::from_secs(10);
+
+/// Deploys it, if it is wanted. For the leader.
+pub(super) async fn keep(
+    mqtt: &MqttConfig,
+    api: &Router,
+    manager: &Manager,
+    problems: &Problems,
+) -> Infallible {
+    if let (Some(_), Some(user), Some(password)) = (mqtt.broker, &mqtt.username, &mqtt.password) {
+        drop(timeout(FORMING, manager.state().wait_for(|state| state.is_used())).await);
+        let login = json!({"LOGIN": format!("{user}:{password}\n")});
+        while let Err(error) =
+            deploy_stack(api, "mqtt", include_str!("broker.yaml"), login.clone()).await
+        {
+            problems.set("broker", vec![format!("[mqtt] broker: it cannot run: {error}")]);
+            sleep(RETRY).await;
+        }
+        problems.set("broker", Vec::new());
+    }
+    std::future::pending().await
+}

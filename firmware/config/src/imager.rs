@@ -1,0 +1,113 @@
+//! What a person has told Raspberry Pi Imager. It leaves a script on the card, which is read and never run.
+
+use toml::{Table, Value};
+
+use crate::{BoardConfig, Config, WifiConfig};
+
+/// The program that the script would call.
+const PROGRAM: &str = "/usr/lib/raspberrypi-sys-mods/imager_custom ";
+
+impl Config {
+    /// Takes the host name and the wireless network of Imager's `firstrun.sh`, unless it has its own. Returns
+    /// what cannot be used.
+    pub fn complete_by_imager(&mut self, script: &str) -> Vec<String> {
+        let mut problems = Vec::new();
+        for call in script.lines().filter_map(|line| line.trim().strip_prefix(PROGRAM)) {
+            let words = words(call);
+            let (what, is_sound) = match words.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+                ["set_hostname", name] if self.board.hostname.is_none() => {
+                    let board: Option<BoardConfig> = table(&[("hostname", name)]).try_into().ok();
+                    self.board.hostname = board.and_then(|board| board.hostname);
+                    ("host name", self.board.hostname.is_some())
+                }
+                ["set_wlan", ref flags @ .., ssid, password, country] if self.wifi.is_none() => {
+                    let said =
+                        table(&[("ssid", ssid), ("password", password), ("country", country)]);
+                    let wifi = said.try_into().ok().filter(|_| !ssid.is_empty());
+                    self.wifi =
+                        wifi.map(|wifi| WifiConfig { hidden: flags.contains(&"-h"), ..wifi });
+                    ("wireless network", self.wifi.is_some())
+                }
+                _ => continue,
+            };
+            let problem =
+                format!("Raspberry Pi Imager's {what} cannot be used: set it in bramble.toml");
+            if !is_sound && !problems.contains(&problem) {
+                problems.push(problem);
+            }
+        }
+        problems
+    }
+}
+
+fn table(settings: &[(&str, &str)]) -> Table {
+    let said = settings.iter().filter(|(_, value)| !value.is_empty());
+    said.map(|(key, value)| ((*key).to_owned(), Value::from(*value))).collect()
+}
+
+/// The words of a line, as a shell reads what Imager quotes.
+fn words(line: &str) -> Vec<String> {
+    let (mut words, mut word, mut letters) = (Vec::new(), None::<String>, line.chars());
+    while let Some(letter) = letters.next() {
+        match letter {
+            ' ' => words.extend(word.take()),
+            '\'' | '"' => {
+                word.get_or_insert_default().extend(letters.by_ref().take_while(|it| *it != letter))
+            }
+            '\\' => word.get_or_insert_default().extend(letters.next()),
+            _ => word.get_or_insert_default().push(letter),
+        }
+    }
+    words.extend(word);
+    words
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn script(wlan: &str) -> String {
+        format!(
+            "#!/bin/bash\nif [ -f {PROGRAM}]; then\n   {PROGRAM}set_hostname pi-4\n   {PROGRAM}set_wlan {wlan}\nfi\n"
+        )
+    }
+
+    #[test]
+    fn a_board_has_the_name_and_the_network_that_imager_was_told() {
+        let key = "ab".repeat(32);
+        for ssid in [r#"'Ann'"'"'s home'"#, r"'Ann'\''s home'"] {
+            let mut config = Config::default();
+            assert!(
+                config.complete_by_imager(&script(&format!(" -h {ssid} '{key}' 'DE'"))).is_empty()
+            );
+            assert_eq!(config.board.hostname.as_deref(), Some("pi-4"));
+            let (ssid, country) = ("Ann's home".to_owned(), Some("DE".to_owned()));
+            assert_eq!(
+                config.wifi,
+                Some(WifiConfig { ssid, password: Some(key.clone()), country, hidden: true })
+            );
+        }
+    }
+
+    #[test]
+    fn the_cards_own_settings_count_and_no_password_is_repeated() {
+        let (mut config, _) = Config::read_lenient("[board]\nhostname = \"attic\"\n");
+        let problems = config.complete_by_imager(&script("'home' 'short' ''"));
+        assert_eq!(
+            problems,
+            ["Raspberry Pi Imager's wireless network cannot be used: set it in bramble.toml"]
+        );
+        assert_eq!((config.board.hostname.as_deref(), &config.wifi), (Some("attic"), &None));
+        assert!(config.complete_by_imager(&script("'open' '' ''")).is_empty());
+        assert_eq!(config.wifi.map(|wifi| wifi.password), Some(None));
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn any_script_is_taken_or_left(wlan in r#"[-h '"\\aé]{0,40}"#) {
+            let mut config = Config::default();
+            config.complete_by_imager(&script(&wlan));
+            proptest::prop_assert!(config.wifi.is_none_or(|wifi| (1..=32).contains(&wifi.ssid.len())));
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Boards that have no secret to show, and wait until the cluster's owner lets them in.
+//!
+//! Anybody on the network may ask, under any name. So nothing of it is written down, the list is short, and
+//! the owner's consent is for one key.
+
+use std::{
+    net::IpAddr,
+    time::{Duration, Instant},
+};
+
+use bramble_cluster::{Digest, NodeAdmission, NodeId};
+
+/// Boards that may wait at a time.
+const APPLICANTS: usize = 32;
+/// One that has not asked for this long is forgotten, and the consent with it.
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
+/// Letters of a name that are shown.
+const NAME: usize = 63;
+
+/// A board that wants to join.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Applicant {
+    /// The digest of its public key.
+    pub key: Digest,
+    /// What it calls itself.
+    pub hostname: String,
+    /// From where it asks.
+    pub address: IpAddr,
+    /// Which node it would be.
+    pub node: NodeId,
+    /// Whether it is let in when it asks next.
+    pub has_consent: bool,
+}
+
+/// Who waits, and when each asked last.
+#[derive(Debug, Default)]
+pub(crate) struct Applicants(Vec<(Applicant, Instant)>);
+
+impl Applicants {
+    /// Notes that a board asks; whether it has the owner's consent.
+    pub(crate) fn ask(&mut self, node: &NodeAdmission, address: IpAddr, now: Instant) -> bool {
+        self.forget(now);
+        let is_it = |it: &Applicant| (it.key, it.node) == (node.key, node.id);
+        if let Some((known, asked)) = self.0.iter_mut().find(|(it, _)| is_it(it)) {
+            *asked = now;
+            return known.has_consent;
+        }
+        self.0.retain(|(other, _)| other.address != address && other.key != node.key);
+        if self.0.len() < APPLICANTS {
+            let letters = node.description.hostname.chars().filter(char::is_ascii_graphic);
+            let (hostname, has_consent) = (letters.take(NAME).collect(), false);
+            self.0.push((
+                Applicant { key: node.key, hostname, address, node: node.id, has_consent },
+                now,
+            ));
+        }
+        false
+    }
+
+    /// Lets in whoever has this key; whether anybody waits who has.
+    pub(crate) fn consent(&mut self, key: Digest, now: Instant) -> bool {
+        self.forget(now);
+        let found = self.0.iter_mut().find(|(it, _)| it.key == key);
+        found.map(|(it, _)| it.has_consent = true).is_some()
+    }
+
+    pub(crate) fn list(&mut self, now: Instant) -> Vec<Applicant> {
+        self.forget(now);
+        self.0.iter().map(|(it, _)| it.clone()).collect()
+    }
+
+    fn forget(&mut self, now: Instant) {
+        self.0.retain(|(_, asked)| now.saturating_duration_since(*asked) < FORGOTTEN_AFTER);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bramble_cluster::{NodeDescription, NodeSpec};
+
+    use super::*;
+
+    fn board(id: u128, key: u8) -> NodeAdmission {
+        let description =
+            NodeDescription { hostname: "pi-4\u{1b}\n".to_owned(), ..Default::default() };
+        let (id, key) = (NodeId::from_random(id), Digest::from_bytes([key; 32]));
+        NodeAdmission { id, spec: NodeSpec::default(), description, key }
+    }
+
+    fn at(number: u8) -> IpAddr {
+        [192, 0, 2, number].into()
+    }
+
+    #[test]
+    fn consent_is_for_one_key_and_does_not_last() {
+        let (mut all, now, pi) = (Applicants::default(), Instant::now(), board(1, 1));
+        assert!(!all.consent(pi.key, now), "nobody is let in before he asks");
+        assert!(!all.ask(&pi, at(1), now) && !all.ask(&pi, at(1), now));
+        assert_eq!(all.list(now)[0].hostname, "pi-4");
+        assert!(all.consent(pi.key, now));
+        assert!(!all.ask(&board(1, 2), at(2), now), "the same name and id are not enough");
+        assert!(all.ask(&pi, at(1), now));
+        assert!(!all.ask(&pi, at(1), now + FORGOTTEN_AFTER));
+    }
+
+    #[test]
+    fn strangers_get_one_place_each_and_push_nobody_out() {
+        let (mut all, now) = (Applicants::default(), Instant::now());
+        all.ask(&board(1, 1), at(1), now);
+        assert!(!(2..200).any(|key| all.ask(&board(2, key), at(2), now)));
+        assert_eq!(all.list(now).len(), 2);
+        assert!(!(2..200).any(|key| all.ask(&board(2, key), at(key), now)));
+        assert_eq!((all.list(now).len(), all.list(now)[0].address), (APPLICANTS, at(1)));
+    }
+}

@@ -1,0 +1,55 @@
+//! A newer system is offered by MQTT, and installed when somebody asks for it there.
+
+use std::fs;
+
+use bramble_host::slot::Slot;
+
+use crate::{
+    command::{both, in_namespace},
+    machine::{BOOT, Machine},
+    observer::{NAME, Observer},
+    one_board::FOUNDING,
+    qmp::End,
+    segment::Segment,
+    update_file::{good_with, our_key, strangers_key},
+};
+
+#[test]
+fn a_system_that_is_offered_is_installed_unless_a_stranger_has_signed_it() {
+    let segment = Segment::new();
+    let (folder, mut board) = (segment.folder(), Machine::new(&segment, 1));
+    let publish = |key| good_with(&folder.join("new.bup"), &key, |header| header.version.major = 9);
+    publish(strangers_key());
+    let mqtt = "url = 'mqtt://10.77.0.2'\ncommands = true\nupdates = 'http://10.77.0.2/new.bup'";
+    board.card().configure(&format!("[cluster]\nkey = '{}'\n[mqtt]\n{mqtt}\n", segment.key()));
+    board.boot().wait_for(FOUNDING, BOOT);
+    let observer = Observer::join(&segment, 1);
+    let beside =
+        |program| in_namespace(&format!("{}-{NAME}", segment.namespace()), "KILL", program);
+    fs::write(folder.join("broker"), "listener 1883\nallow_anonymous true\nuser root\n")
+        .expect("a file");
+    let servers =
+        [("mosquitto", ["-c", "broker"]), ("busybox", ["httpd", "-f"])].map(|(program, words)| {
+            beside(program).args(words).current_dir(folder).spawn().expect(program)
+        });
+    let client =
+        |program, words: &[&str]| both(&beside(program).args(words).output().expect(program));
+    let says =
+        |words: &str| client("mosquitto_sub", &["-W", "1", "-t", "bramble/#"]).contains(words);
+    let cluster = observer.docker(&["info", "--format", "{{.Swarm.Cluster.ID}}"]);
+    let node = observer.machine_at(&board.address()).id;
+    let topic = format!("bramble/cluster/{}/board/{node}/set/update", cluster.trim());
+
+    observer.wait("it is offered", || says("\"latest_version\":\"9."));
+    client("mosquitto_pub", &["-t", &topic, "-m", "press"]);
+    observer.wait("it is refused", || says("not signed by a key that this board trusts"));
+    publish(our_key());
+    client("mosquitto_pub", &["-t", &topic, "-m", "press"]);
+    observer.wait("it is being installed", || says("\"in_progress\":true"));
+    assert_eq!(board.wait_for_end(BOOT * 3), End::Reset);
+    board.boot();
+    assert_eq!(board.slot(), Slot::B);
+    for mut server in servers {
+        server.kill().and_then(|()| server.wait()).expect("it ends");
+    }
+}
