@@ -84,7 +84,15 @@ fn cargo(verb: &str, program: &str, targets: &[&str], profile: &str) -> Command 
     if std::env::var_os(BUILD_TIME).is_none()
         && let Some(time) = commit_time()
     {
-        cargo.env(COMMIT_TIME, time);
+        // For those who try a change the day will do, or each commit would have most of it built anew.
+        let time = if profile == "release" { time } else { time - time % (24 * 3_600) };
+        cargo.env(COMMIT_TIME, time.to_string());
+    }
+    // `cargo run` has set these for us. `ring` is built anew when they change, and all that uses it.
+    let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
+    for name in names.filter(|it| it.starts_with("CARGO_PKG_") || it.starts_with("CARGO_MANIFEST_"))
+    {
+        cargo.env_remove(name);
     }
     cargo
 }
@@ -114,7 +122,7 @@ pub(crate) fn write_manual(folder: &Path) -> Result<()> {
 
 /// The time that a release says it is from: that of its source, or the present for a source without one.
 pub(crate) fn source_time() -> Result<Timestamp> {
-    let stated = std::env::var(BUILD_TIME).ok().or_else(commit_time);
+    let stated = std::env::var(BUILD_TIME).ok().or_else(|| Some(commit_time()?.to_string()));
     let Some(seconds) = stated else { return Ok(Timestamp::now()) };
     let seconds = seconds.parse().ok().and_then(|seconds| Timestamp::from_second(seconds).ok());
     seconds.with_context(|| format!("{BUILD_TIME} is no time in seconds since 1970"))
@@ -122,12 +130,11 @@ pub(crate) fn source_time() -> Result<Timestamp> {
 
 /// When the source was committed, in seconds since 1970: the same for everybody who builds it.
 /// `None` for a source without its history.
-fn commit_time() -> Option<String> {
+fn commit_time() -> Option<u64> {
     let mut git = Command::new("git");
     git.args(["log", "-1", "--format=%ct"]).current_dir(crate::root()).stderr(Stdio::null());
     let printed = git.output().ok().filter(|printed| printed.status.success())?;
-    let time = String::from_utf8(printed.stdout).ok()?.trim().to_owned();
-    time.parse::<u64>().is_ok().then_some(time)
+    String::from_utf8(printed.stdout).ok()?.trim().parse().ok()
 }
 
 /// Where cargo puts what it builds.
