@@ -120,8 +120,9 @@ impl BlobStore {
     /// Opens the folder, and throws away what an earlier process was about to write.
     pub(super) fn open(root: &Path, limits: Arc<Limits>) -> Result<Self, BlobError> {
         let incoming = root.join("incoming");
-        if incoming.exists() {
-            fs::remove_dir_all(&incoming).map_err(failed("empty", &incoming))?;
+        // The folder stays: a full disk would have no room for a new one.
+        for left in fs::read_dir(&incoming).into_iter().flatten().flatten() {
+            fs::remove_file(left.path()).map_err(failed("empty", &incoming))?;
         }
         for folder in ["blobs/sha256", "partial", "incoming"] {
             let path = root.join(folder);

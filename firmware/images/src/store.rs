@@ -211,7 +211,10 @@ impl ImageStore {
         let trash = folder.join("trash");
         let trash = Trash::open(&trash).map_err(failed(&trash))?;
         for under_way in ["unpacking", "making"].map(|name| folder.join(name)) {
-            trash.discard(&under_way).map_err(failed(&under_way))?;
+            // The folder stays: a full disk would have no room for a new one.
+            for left in fs::read_dir(&under_way).into_iter().flatten().flatten() {
+                trash.discard(&left.path()).map_err(failed(&under_way))?;
+            }
         }
         for name in ["unpacking", "making", "layers", "containers", "steps"] {
             use std::os::unix::fs::DirBuilderExt;

@@ -88,6 +88,17 @@ fn a_full_disk_is_called_so_and_everything_is_cleaned() {
     }
 }
 
+#[test]
+fn a_store_opens_on_a_disk_that_has_no_room_for_one_more_folder() {
+    let disk = SmallDisk::new();
+    drop(open(disk.path(), Limits::default()));
+    // What is open gives no room back, as on ext4 before its journal is written.
+    let _held =
+        ["incoming", "making", "unpacking"].map(|it| File::open(disk.path().join(it)).unwrap());
+    assert!((0..400).any(|number| fs::create_dir(disk.path().join(number.to_string())).is_err()));
+    assert!(open(disk.path(), Limits::default()).list().is_empty());
+}
+
 #[tokio::test]
 async fn what_a_service_would_go_back_to_stays_when_others_make_room() {
     let from = Scene::new();
