@@ -48,6 +48,7 @@ pub(super) struct Leadership {
     /// The ticket of its own proposal that is on its way, and when to give it up.
     pub(super) waits_for: Option<(u64, u64)>,
     pub(super) wake_at: Option<u64>,
+    pub(super) planner: bramble_planner::Planner,
 }
 
 /// A session, as the leader sees it.

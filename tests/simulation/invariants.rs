@@ -6,6 +6,7 @@ mod constraints;
 pub(super) mod converged_plan_is_empty;
 pub(super) mod drained_node_becomes_empty;
 pub(super) mod healed_cluster_converges;
+pub(super) mod kept_planner_is_exact;
 pub(super) mod no_node_over_capacity;
 pub(super) mod replicas_agree;
 pub(super) mod rollout_respects_its_limit;

@@ -6,12 +6,12 @@ use std::{
 };
 
 use bramble_cluster::{ClusterState, Command, Entry, NodeId, Timestamp, snapshot};
-use bramble_planner::{self as planner, Heard, plan_cluster};
+use bramble_planner::{self as planner, Heard, Planner};
 
 use super::{
     board::{Place, Replica},
     consensus::{Leadership, Origin, Proposal},
-    invariants::{Committed, Verdict, converged_plan_is_empty},
+    invariants::{Committed, Verdict, converged_plan_is_empty, kept_planner_is_exact},
     world::{Event, World},
 };
 
@@ -63,6 +63,7 @@ impl World {
             contacts: BTreeMap::new(),
             waits_for: None,
             wake_at: None,
+            planner: Planner::default(),
         };
         self.consensus.leaderships.insert(term, leadership);
         self.inherit(term, term - 1)?;
@@ -126,11 +127,12 @@ impl World {
         }
         leadership.waits_for = None;
         let heard = self.heard(term);
-        let leadership = &self.consensus.leaderships[&term];
+        let Some(leadership) = self.consensus.leaderships.get_mut(&term) else { return Ok(()) };
         let clock = Timestamp::from_millis(now + leadership.ahead);
         let ahead = leadership.ahead;
         let Some(replica) = &self.boards[leadership.place].replica else { return Ok(()) };
-        let plan = plan_cluster(&replica.state, &heard, clock);
+        let plan =
+            kept_planner_is_exact::plan(&mut leadership.planner, &replica.state, &heard, clock)?;
         if self.random.percent(1) {
             converged_plan_is_empty::settles(&replica.state, &heard, clock)?;
         }

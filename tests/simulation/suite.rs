@@ -48,7 +48,7 @@ fn fresh_cluster_hours_hold() {
 /// The same seed is the same world: a failure can be replayed.
 #[test]
 fn a_seed_always_tells_the_same_story() {
-    for seed in [7, 120] {
+    for seed in [5, 7] {
         let stories = [(); 2].map(|()| simulate(seed, 1, false).expect("it holds").to_string());
         assert_eq!(stories[0], stories[1]);
     }

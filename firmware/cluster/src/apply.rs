@@ -66,7 +66,11 @@ impl ClusterState {
             Command::RollbackService { id, version, message } => {
                 self.rollback_service(*id, *version, message, stamp)
             }
-            Command::RemoveService { id } => self.services.remove(*id).map(|_| Applied::Done),
+            Command::RemoveService { id } => {
+                let removed = self.services.remove(*id)?;
+                self.index.readdress(&removed.endpoint.addresses, &[]);
+                Ok(Applied::Done)
+            }
             Command::SetUpdateStatus { id, version, status } => {
                 self.set_update_status(*id, *version, status, stamp)
             }

@@ -1,9 +1,9 @@
 //! What became different from one state to the next. Everybody who tells what happens asks here, and
 //! puts it into words.
 
-use std::{collections::BTreeMap, sync::Arc};
+use imbl::ordmap::DiffItem;
 
-use crate::{ClusterState, Document, Node, Service, Task};
+use crate::{ClusterState, Document, Node, Objects, Service, Task};
 
 /// What happened to an object.
 #[derive(Debug, PartialEq, Eq)]
@@ -29,6 +29,21 @@ impl<'state, T> Change<'state, T> {
                 object
             }
         }
+    }
+
+    /// What it was and what it is, as far as there is either.
+    pub fn sides(&self) -> [Option<&'state T>; 2] {
+        match *self {
+            Self::Created(after) => [None, Some(after)],
+            Self::Updated { before, after } => [Some(before), Some(after)],
+            Self::Removed(before) => [Some(before), None],
+        }
+    }
+
+    /// Whether a part of the object came, changed or went.
+    pub fn alters<P: PartialEq>(&self, part: impl Fn(&'state T) -> P) -> bool {
+        let [before, after] = self.sides().map(|side| side.map(&part));
+        before != after
     }
 
     /// What a part of the object has become; `None` if that is as before, or gone.
@@ -66,18 +81,22 @@ impl<'state> Changes<'state> {
     }
 }
 
-fn compare<'state, Id: Ord, T: PartialEq>(
-    before: &'state BTreeMap<Id, Arc<T>>,
-    after: &'state BTreeMap<Id, Arc<T>>,
+fn compare<'state, Id: Ord, T: Eq>(
+    before: &'state Objects<Id, T>,
+    after: &'state Objects<Id, T>,
 ) -> Vec<Change<'state, T>> {
-    let there = after.iter().filter_map(|(id, after)| match before.get(id) {
-        None => Some(Change::Created(&**after)),
-        // Most objects are shared by both states: those need no second look.
-        Some(before) if Arc::ptr_eq(before, after) || before == after => None,
-        Some(before) => Some(Change::Updated { before, after }),
-    });
-    let gone = before.iter().filter(|(id, _)| !after.contains_key(id));
-    there.chain(gone.map(|(_, object)| Change::Removed(&**object))).collect()
+    let (mut there, mut gone) = (Vec::new(), Vec::new());
+    for difference in before.diff(after) {
+        match difference {
+            DiffItem::Add(_, after) => there.push(Change::Created(&**after)),
+            DiffItem::Update { old: (_, before), new: (_, after) } => {
+                there.push(Change::Updated { before, after });
+            }
+            DiffItem::Remove(_, before) => gone.push(Change::Removed(&**before)),
+        }
+    }
+    there.append(&mut gone);
+    there
 }
 
 #[cfg(test)]
@@ -87,6 +106,24 @@ mod tests {
         Command, NodeState, Version,
         sample::{apply, founded, new_task, node_id, service_id, spec, task_id},
     };
+
+    proptest::proptest! {
+        /// The planner looks at nothing else.
+        #[test]
+        fn among_many_shared_objects_no_change_is_missed(edits: Vec<(u16, Option<u8>)>) {
+            let before: Objects<u16, (u16, u8)> = (0..1_500_u16).map(|id| (id, (id, 0_u8))).collect();
+            let mut after = before.clone();
+            for (id, value) in edits.into_iter().map(|(id, value)| (id % 2_000, value)) {
+                match value {
+                    Some(value) => after.insert(id, (id, value).into()),
+                    None => after.remove(&id),
+                };
+            }
+            let mut told: Vec<u16> = compare(&before, &after).iter().map(|it| it.object().0).collect();
+            told.sort_unstable();
+            assert!(told.into_iter().eq((0..2_000).filter(|id| before.get(id) != after.get(id))));
+        }
+    }
 
     #[test]
     fn objects_that_came_changed_and_went_are_told_and_no_others() {

@@ -21,6 +21,8 @@ macro_rules! id {
         #[derive(
             Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
         )]
+        // Aligned as a `u128`, an optional id would take 32 bytes, not 20.
+        #[repr(C, packed(4))]
         pub struct $name(u128);
 
         impl $name {

@@ -59,6 +59,7 @@ mod guest;
 mod ids;
 mod image;
 mod image_name;
+mod index;
 mod local_volume;
 mod metric;
 mod network;
@@ -146,7 +147,7 @@ pub use spec::{
 };
 pub use state::ClusterState;
 pub use subnet::{ParseSubnetError, Subnet};
-pub use table::Named;
+pub use table::{Named, Objects};
 pub use task::{DesiredState, Restarts, Slot, Task, TaskCause, TaskState, TaskStatus};
 pub use time::{Timestamp, Version};
 pub use vitals::Vitals;

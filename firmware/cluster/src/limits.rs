@@ -1,7 +1,7 @@
 //! The limits of everything that input can grow. A command over a limit is rejected and says so.
 
 /// Nodes in a cluster.
-pub const NODES: usize = 256;
+pub const NODES: usize = 2_000;
 /// Removed nodes that are remembered and refused; the longest removed are forgotten first (their
 /// certificates have run out by then).
 pub const REMOVED_NODES: usize = 1_024;
@@ -43,11 +43,11 @@ pub const NETWORKS: usize = 1_000;
 /// How many bits the addresses of the ingress network share at most: every board and task has one.
 pub const INGRESS_PREFIX: u8 = 22;
 /// The number of a board at most: it is a part of the board's address among the others.
-pub const NODE_NUMBER: u16 = 256;
+pub const NODE_NUMBER: u16 = 2_000;
 /// Replicas of one service.
 pub const REPLICAS: u32 = 1_000;
 /// Tasks in a cluster, history included.
-pub const TASKS: usize = 20_000;
+pub const TASKS: usize = 200_000;
 /// Images known to a cluster.
 pub const IMAGES: usize = 2_000;
 /// Names of one image.

@@ -106,7 +106,7 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         cluster: held.cluster,
         nodes: held.nodes.into_iter().map(|node| (node.id, node)).collect(),
         images: held.images.into_iter().map(|image| (image.digest, image)).collect(),
-        removed_nodes: held.removed_nodes.into_iter().collect(),
+        removed_nodes: Arc::new(held.removed_nodes.into_iter().collect()),
         accesses: held.accesses,
         owner_password: held.owner_password,
         networks: held.networks,
@@ -123,6 +123,7 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
             Some(spec) => service.spec.task = Arc::clone(spec),
             None => specs.push(Arc::clone(&service.spec.task)),
         }
+        state.index.readdress(&[], &service.endpoint.addresses);
         state.services.put(service);
     }
     for (task, place) in held.tasks {

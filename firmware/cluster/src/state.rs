@@ -1,34 +1,33 @@
 //! The replicated state: every object of the cluster, and the look-ups that follow from them.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
     Access, AccessId, Address, Cluster, ContainerId, Digest, Document, DocumentId, DocumentKind,
     Guest, Image, ImageName, ImageReference, Network, NetworkId, Node, NodeId, PasswordHash,
-    Resources, Service, ServiceId, Slot, Task, TaskId, Timestamp, Version, table::Table,
+    Resources, Service, ServiceId, Slot, Task, TaskId, Timestamp, Version,
+    index::Index,
+    table::{Objects, Table},
 };
 
 /// Everything that the managers agree on.
 ///
-/// A clone shares the objects: it costs a pointer each. Only [`ClusterState::apply`] changes it, so
+/// A clone shares everything, at any size. Only [`ClusterState::apply`] changes it, so
 /// that the indexes always follow the objects.
 #[derive(Debug, Clone, Default)]
 pub struct ClusterState {
     pub(crate) version: Version,
     pub(crate) cluster: Option<Arc<Cluster>>,
-    pub(crate) nodes: BTreeMap<NodeId, Arc<Node>>,
+    pub(crate) nodes: Objects<NodeId, Node>,
     pub(crate) services: Table<Service>,
-    pub(crate) tasks: BTreeMap<TaskId, Arc<Task>>,
-    pub(crate) images: BTreeMap<Digest, Arc<Image>>,
-    pub(crate) removed_nodes: BTreeMap<NodeId, Timestamp>,
+    pub(crate) tasks: Objects<TaskId, Task>,
+    pub(crate) images: Objects<Digest, Image>,
+    pub(crate) removed_nodes: Arc<BTreeMap<NodeId, Timestamp>>,
     pub(crate) accesses: Table<Access>,
     pub(crate) owner_password: Option<PasswordHash>,
     pub(crate) networks: Table<Network>,
     pub(crate) documents: Table<Document>,
-    pub(crate) guests: BTreeMap<ContainerId, Arc<Guest>>,
+    pub(crate) guests: Objects<ContainerId, Guest>,
     #[cfg(feature = "newer")]
     pub(crate) lamps: Table<crate::Lamp>,
     pub(crate) index: Index,
@@ -54,16 +53,6 @@ impl PartialEq for ClusterState {
 
 impl Eq for ClusterState {}
 
-/// What follows from the objects, kept because looking it up would cost a walk over all tasks.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Index {
-    by_slot: BTreeSet<(ServiceId, Slot, TaskId)>,
-    by_node: BTreeSet<(NodeId, TaskId)>,
-    reserved: BTreeMap<NodeId, Resources>,
-    /// Of tasks that have not ended, and of guests.
-    addresses: BTreeSet<Address>,
-}
-
 impl ClusterState {
     /// The number of the last entry applied.
     pub const fn version(&self) -> Version {
@@ -76,27 +65,27 @@ impl ClusterState {
     }
 
     /// The nodes, by id.
-    pub const fn nodes(&self) -> &BTreeMap<NodeId, Arc<Node>> {
+    pub const fn nodes(&self) -> &Objects<NodeId, Node> {
         &self.nodes
     }
 
     /// The services, by id.
-    pub const fn services(&self) -> &BTreeMap<ServiceId, Arc<Service>> {
+    pub const fn services(&self) -> &Objects<ServiceId, Service> {
         self.services.all()
     }
 
     /// The tasks, by id; history included.
-    pub const fn tasks(&self) -> &BTreeMap<TaskId, Arc<Task>> {
+    pub const fn tasks(&self) -> &Objects<TaskId, Task> {
         &self.tasks
     }
 
     /// The images that at least one node holds, by digest.
-    pub const fn images(&self) -> &BTreeMap<Digest, Arc<Image>> {
+    pub const fn images(&self) -> &Objects<Digest, Image> {
         &self.images
     }
 
     /// The accesses, by id; also those that have run out, until there is a new one.
-    pub const fn accesses(&self) -> &BTreeMap<AccessId, Arc<Access>> {
+    pub const fn accesses(&self) -> &Objects<AccessId, Access> {
         self.accesses.all()
     }
 
@@ -106,13 +95,13 @@ impl ClusterState {
     }
 
     /// The networks, by id.
-    pub const fn networks(&self) -> &BTreeMap<NetworkId, Arc<Network>> {
+    pub const fn networks(&self) -> &Objects<NetworkId, Network> {
         self.networks.all()
     }
 
     /// The network that a name or an id means, as a service's specification has it.
     pub fn network(&self, target: &str) -> Option<&Network> {
-        let by_id = || self.networks.all().get(&target.parse().ok()?).map(Arc::as_ref);
+        let by_id = || self.networks.all().get(&target.parse::<NetworkId>().ok()?).map(Arc::as_ref);
         self.networks.by_name(target).or_else(by_id)
     }
 
@@ -122,7 +111,7 @@ impl ClusterState {
     }
 
     /// The secrets and configs, by id.
-    pub const fn documents(&self) -> &BTreeMap<DocumentId, Arc<Document>> {
+    pub const fn documents(&self) -> &Objects<DocumentId, Document> {
         self.documents.all()
     }
 
@@ -132,23 +121,23 @@ impl ClusterState {
     }
 
     /// The containers of boards' own that are on networks of the cluster.
-    pub const fn guests(&self) -> &BTreeMap<ContainerId, Arc<Guest>> {
+    pub const fn guests(&self) -> &Objects<ContainerId, Guest> {
         &self.guests
     }
 
-    /// Whether a task that has not ended, or a guest, has an address.
-    pub fn is_containers_address(&self, address: &Address) -> bool {
+    /// Whether a service, a guest or a task that has not ended has an address.
+    pub fn is_taken(&self, address: &Address) -> bool {
         self.index.addresses.contains(address)
     }
 
     /// See the feature.
     #[cfg(feature = "newer")]
-    pub const fn lamps(&self) -> &BTreeMap<u128, Arc<crate::Lamp>> {
+    pub const fn lamps(&self) -> &Objects<u128, crate::Lamp> {
         self.lamps.all()
     }
 
     /// The nodes that were removed, and when; they are refused.
-    pub const fn removed_nodes(&self) -> &BTreeMap<NodeId, Timestamp> {
+    pub fn removed_nodes(&self) -> &BTreeMap<NodeId, Timestamp> {
         &self.removed_nodes
     }
 
@@ -238,73 +227,29 @@ impl ClusterState {
 
     /// Puts a task in, or in place of the one with its id.
     pub(crate) fn put_task(&mut self, task: Task) {
-        self.take_task(task.id);
-        self.index.enter(&task);
-        self.tasks.insert(task.id, Arc::new(task));
+        let task = Arc::new(task);
+        let before = self.tasks.insert(task.id, Arc::clone(&task));
+        self.index.follow(before.as_deref(), Some(&task));
     }
 
     /// Takes a task out.
     pub(crate) fn take_task(&mut self, id: TaskId) -> Option<Arc<Task>> {
         let task = self.tasks.remove(&id)?;
-        self.index.leave(&task);
+        self.index.follow(Some(&task), None);
         Some(task)
     }
 
     /// Puts a guest in, or in place of the one with its id.
     pub(crate) fn enter_guest(&mut self, guest: Guest) {
         self.take_guest(guest.id);
-        self.index.addresses.extend(&guest.addresses);
+        self.index.readdress(&[], &guest.addresses);
         self.guests.insert(guest.id, Arc::new(guest));
     }
 
     /// Takes a guest out.
     pub(crate) fn take_guest(&mut self, id: ContainerId) -> Option<Arc<Guest>> {
         let guest = self.guests.remove(&id)?;
-        for address in &guest.addresses {
-            self.index.addresses.remove(address);
-        }
+        self.index.readdress(&guest.addresses, &[]);
         Some(guest)
-    }
-}
-
-impl Index {
-    fn enter(&mut self, task: &Task) {
-        self.by_slot.insert((task.service, task.slot, task.id));
-        let Some(node) = task.node else { return };
-        self.by_node.insert((node, task.id));
-        if !task.status.state.is_terminal() {
-            self.addresses.extend(&task.addresses);
-        }
-        let resources = &task.spec.resources;
-        let is_reserving =
-            resources.reserved_nano_cpus != 0 || resources.reserved_memory_bytes != 0;
-        if is_reserving && !task.status.state.is_terminal() {
-            let reserved = self.reserved.entry(node).or_default();
-            reserved.nano_cpus = reserved.nano_cpus.saturating_add(resources.reserved_nano_cpus);
-            reserved.memory_bytes =
-                reserved.memory_bytes.saturating_add(resources.reserved_memory_bytes);
-        }
-    }
-
-    fn leave(&mut self, task: &Task) {
-        self.by_slot.remove(&(task.service, task.slot, task.id));
-        let Some(node) = task.node else { return };
-        self.by_node.remove(&(node, task.id));
-        if !task.status.state.is_terminal() {
-            for address in &task.addresses {
-                self.addresses.remove(address);
-            }
-        }
-        if !task.status.state.is_terminal()
-            && let Some(reserved) = self.reserved.get_mut(&node)
-        {
-            let resources = &task.spec.resources;
-            reserved.nano_cpus = reserved.nano_cpus.saturating_sub(resources.reserved_nano_cpus);
-            reserved.memory_bytes =
-                reserved.memory_bytes.saturating_sub(resources.reserved_memory_bytes);
-            if *reserved == Resources::default() {
-                self.reserved.remove(&node);
-            }
-        }
     }
 }

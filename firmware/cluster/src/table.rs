@@ -3,11 +3,16 @@
 //! A kind is declared by [`Named`], and has with that what all of them need: look-ups by id and by
 //! name, no name twice, no change of an older version, a limit, a place in the snapshot.
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{fmt, sync::Arc};
 
+use imbl::OrdMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::{Kind, Rejection, Version, rejection::check_version};
+
+/// Objects by their ids. A clone costs nothing, and a change copies the way to its object alone. So two versions
+/// are compared in the time that their differences take.
+pub type Objects<Id, T> = OrdMap<Id, Arc<T>>;
 
 /// An object that people create and name.
 pub trait Named: Clone {
@@ -38,19 +43,19 @@ pub trait Named: Clone {
 /// The objects of one kind, by id. A clone shares them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Table<T: Named> {
-    objects: BTreeMap<T::Id, Arc<T>>,
-    ids: BTreeMap<(Kind, String), T::Id>,
+    objects: Objects<T::Id, T>,
+    ids: OrdMap<(Kind, String), T::Id>,
 }
 
 impl<T: Named> Default for Table<T> {
     fn default() -> Self {
-        Self { objects: BTreeMap::new(), ids: BTreeMap::new() }
+        Self { objects: OrdMap::new(), ids: OrdMap::new() }
     }
 }
 
 impl<T: Named> Table<T> {
     /// All of them.
-    pub(crate) const fn all(&self) -> &BTreeMap<T::Id, Arc<T>> {
+    pub(crate) const fn all(&self) -> &Objects<T::Id, T> {
         &self.objects
     }
 
@@ -94,11 +99,13 @@ impl<T: Named> Table<T> {
 
     /// Puts an object in, or in place of the one with its id.
     pub(crate) fn put(&mut self, object: T) {
-        if let Some(old) = self.objects.get(&object.id()) {
-            self.ids.remove(&(old.kind(), old.name().to_owned()));
+        let (id, name) = (object.id(), (object.kind(), object.name().to_owned()));
+        let old = self.objects.insert(id, Arc::new(object));
+        let old_name = old.map(|old| (old.kind(), old.name().to_owned()));
+        if old_name.as_ref() != Some(&name) {
+            old_name.and_then(|old_name| self.ids.remove(&old_name));
+            self.ids.insert(name, id);
         }
-        self.ids.insert((object.kind(), object.name().to_owned()), object.id());
-        self.objects.insert(object.id(), Arc::new(object));
     }
 
     /// Takes an object out.

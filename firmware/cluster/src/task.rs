@@ -45,6 +45,13 @@ pub struct Task {
     pub addresses: Vec<Address>,
 }
 
+impl Task {
+    /// Whether it has a node and has not ended: it takes up room there.
+    pub fn is_alive(&self) -> bool {
+        self.node.is_some() && !self.status.state.is_terminal()
+    }
+}
+
 /// Why a task was created.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TaskCause {

@@ -7,11 +7,12 @@
 mod batch;
 mod documents;
 mod map;
+mod orders;
 mod session;
 
 use std::{convert::Infallible, fmt, sync::Arc};
 
-use bramble_cluster::{ClusterState, NodeId, Peer};
+use bramble_cluster::{ClusterState, NodeId, Peer, limits};
 use bramble_peering::PeerStream;
 use tokio::{
     io::DuplexStream,
@@ -27,7 +28,7 @@ use crate::{consensus_handle::ConsensusHandle, contacts::Contacts};
 
 /// Sessions, and questions for the leader, at the same time. One of each of the most nodes that a
 /// cluster can have, and as many again that are being replaced.
-const SESSIONS: usize = 512;
+const SESSIONS: usize = 2 * limits::NODES;
 
 /// Changes that wait to be proposed together.
 const BATCHES: usize = 1_024;

@@ -7,7 +7,7 @@
 use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
 use bramble_cluster::{Applied, Command, NodeId, Timestamp};
-use bramble_planner::{Plan, plan_cluster};
+use bramble_planner::{Plan, Planner};
 use futures_util::future::BoxFuture;
 use tokio::{
     sync::watch,
@@ -90,7 +90,7 @@ impl Leader {
 
     /// One leadership, from its begin to its end.
     async fn lead(&mut self, term: u64) {
-        let mut rounds = 0;
+        let (mut planner, mut rounds) = (Planner::default(), 0);
         loop {
             let leadership = self.consensus.leadership.borrow_and_update().clone();
             if !leadership.is_leader_here || leadership.term != term {
@@ -100,7 +100,7 @@ impl Leader {
             self.edges.borrow_and_update();
             let heard = self.contacts.heard(self.consensus.me, leadership.voters.clone());
             let now = self.consensus.now();
-            let Plan { commands, voters, reasons, wake_at } = plan_cluster(&state, &heard, now);
+            let Plan { commands, voters, reasons, wake_at } = planner.plan(&state, &heard, now);
             for reason in &reasons {
                 tracing::debug!(subject = ?reason.subject, "{}", reason.text);
             }

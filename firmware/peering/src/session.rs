@@ -22,8 +22,8 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
 
-/// A frame is refused beyond this many bytes: an assignment of some thousand tasks fits.
-pub const FRAME_BYTES: usize = 16 * 1024 * 1024;
+/// A frame is refused beyond this many bytes: the map of as many tasks as a cluster may have fits.
+pub const FRAME_BYTES: usize = 32 * 1024 * 1024;
 
 /// What a node says to the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -19,7 +19,7 @@ use bramble_cluster::{
 };
 
 use self::addresses::Addresses;
-use crate::{draft::Draft, plan::Subject};
+use crate::{draft::Draft, plan::Subject, view::View};
 
 /// Where networks get their addresses from if the cluster's owner does not say.
 const POOL: (Ipv4Addr, u8) = (Ipv4Addr::new(10, 0, 0, 0), 8);
@@ -33,14 +33,16 @@ const IPV6_PREFIX: u8 = 64;
 const FIRST_PORT: u16 = 30_000;
 
 /// Gives boards, networks and services what they lack.
-pub(crate) fn allocate(state: &ClusterState, addresses: &mut Addresses<'_>, draft: &mut Draft<'_>) {
+pub(crate) fn allocate(view: &mut View<'_>, draft: &mut Draft<'_>) {
+    let state = view.state;
     if !is_understood(state) {
+        draft.restless.extend(view.groups.iter().map(|group| group.id));
         return;
     }
     number_nodes(state, draft);
     settle_networks(state, draft);
-    settle_endpoints(state, addresses, draft);
-    settle_guests(state, addresses, draft);
+    settle_endpoints(view, draft);
+    settle_guests(state, &mut view.addresses, draft);
 }
 
 /// Whether all boards that are there know networks. Until the last one is updated, there are none.
@@ -69,6 +71,9 @@ fn settle_networks(state: &ClusterState, draft: &mut Draft<'_>) {
         // The same whoever plans it.
         let id = NetworkId::from_random(cluster.id.bits());
         draft.command(Command::CreateNetwork { id, spec: Box::new(spec) });
+    }
+    if state.networks().values().all(|network| !network.subnets.is_empty()) {
+        return;
     }
     let mut taken = taken_subnets(state);
     for network in state.networks().values().filter(|network| network.subnets.is_empty()) {
@@ -134,16 +139,18 @@ fn choose_subnet(state: &ClusterState, network: &Network, taken: &[Subnet]) -> O
     })
 }
 
-fn settle_endpoints(state: &ClusterState, addresses: &mut Addresses<'_>, draft: &mut Draft<'_>) {
+fn settle_endpoints(view: &mut View<'_>, draft: &mut Draft<'_>) {
     let mut ports = None;
-    for service in state.services().values() {
-        let endpoint = Endpoint {
-            addresses: virtual_addresses(state, service, addresses, draft),
-            ports: published_ports(state, service, &mut ports),
-        };
-        if endpoint != service.endpoint {
-            draft.command(Command::SetEndpoint { id: service.id, endpoint });
-        }
+    for service in view.groups.iter().filter_map(|group| group.service) {
+        draft.attend(service.id, |draft| {
+            let endpoint = Endpoint {
+                addresses: virtual_addresses(view.state, service, &mut view.addresses, draft),
+                ports: published_ports(view.state, service, &mut ports),
+            };
+            if endpoint != service.endpoint {
+                draft.command(Command::SetEndpoint { id: service.id, endpoint });
+            }
+        });
     }
 }
 

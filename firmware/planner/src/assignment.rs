@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use bramble_cluster::{
-    AssignedDocument, AssignedTask, Assignment, ClusterState, DesiredState, Digest,
+    AssignedDocument, AssignedTask, Assignment, Changes, ClusterState, DesiredState, Digest,
     DocumentRevision, Generation, ImageReference, Node, NodeId, NodeState, OnPartition, Peer, Task,
     TaskState,
 };
@@ -27,6 +27,27 @@ pub fn assignment(state: &ClusterState, node: NodeId, term: u64) -> Assignment {
         .map(|task| assigned(task, &mut images))
         .collect();
     Assignment { generation: Generation { term, version: state.version() }, tasks, documents }
+}
+
+/// Whether a node's assignments by two states may differ. It takes the time of their differences, not of
+/// their size.
+pub fn may_alter_assignment(before: &ClusterState, after: &ClusterState, node: NodeId) -> bool {
+    let changes = Changes::between(before, after);
+    let mut tasks = changes.tasks.iter().flat_map(|change| change.sides()).flatten();
+    !changes.nodes.is_empty()
+        || !changes.documents.is_empty()
+        || before.cluster() != after.cluster()
+        || before.networks() != after.networks()
+        || before.images() != after.images()
+        || changes.services.iter().any(|change| change.alters(|it| &it.spec.registry_login))
+        || tasks.any(|task| task.node == Some(node) || needs_image(task))
+}
+
+/// Whether a task's board may be the one that fetches its image for all.
+fn needs_image(task: &Task) -> bool {
+    task.desired == DesiredState::Running
+        && task.status.state < TaskState::Starting
+        && task.spec.container.image.digest.is_some()
 }
 
 /// The secrets and configs that tasks on a node have yet to get: a container has its own copies. One that
@@ -131,11 +152,7 @@ fn look_up(state: &ClusterState, node: NodeId, reference: &ImageReference) -> Fo
 fn fetcher<'a>(state: &'a ClusterState, reference: &ImageReference) -> Option<&'a Node> {
     // Without a digest each might fetch another.
     reference.digest?;
-    let needs = |task: &&Arc<Task>| {
-        task.desired == DesiredState::Running
-            && task.status.state < TaskState::Starting
-            && task.spec.container.image == *reference
-    };
+    let needs = |task: &&Arc<Task>| needs_image(task) && task.spec.container.image == *reference;
     let nodes = state.tasks().values().filter(needs).filter_map(|task| state.node(task.node?));
     nodes.filter(|node| node.status.state == NodeState::Ready).min_by_key(|node| node.id)
 }

@@ -1,10 +1,23 @@
-//! What the leader does next with the cluster: [`plan_cluster`].
+//! What the leader does next with the cluster: [`plan_cluster`], and the [`Planner`] that gets there sooner.
 
-use bramble_cluster::{ClusterState, Timestamp, limits};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
+
+use bramble_cluster::{Changes, ClusterState, Command, NodeId, NodeState, Timestamp, limits};
 
 use crate::{
-    allocator, authority, draft::Draft, heard::Heard, history, liveness, membership, orchestrator,
-    plan::Plan, scheduler, view::View,
+    agenda::Agenda,
+    allocator, authority,
+    draft::Draft,
+    heard::Heard,
+    history, liveness, membership,
+    orchestrator::{self, rebalance},
+    plan::Plan,
+    scheduler::{self, dependency},
+    tally::Tally,
+    view::View,
 };
 
 /// Plans what the leader does next. A function of its arguments alone.
@@ -13,20 +26,112 @@ use crate::{
 /// Whatever becomes of them, the next plan starts from the state again. A plan without commands and
 /// voters means that nothing is to be done before `wake_at`.
 pub fn plan_cluster(state: &ClusterState, heard: &Heard, now: Timestamp) -> Plan {
-    let mut draft = Draft::new(state, now);
-    let conditions = liveness::judge(state, heard, &mut draft);
-    let mut view = View::new(state, heard, &conditions, now);
-    allocator::allocate(state, &mut view.addresses, &mut draft);
-    orchestrator::orchestrate(&view, &mut draft);
-    scheduler::schedule(&mut view, &mut draft);
-    history::prune(&view, &mut draft);
-    authority::settle(state, &mut draft);
-    membership::set_roles(&view, &mut draft);
-    let voters = membership::choose_voters(&view, &mut draft);
-    let mut plan = draft.into_plan();
-    plan.commands.truncate(limits::COMMANDS);
-    plan.voters = voters;
-    plan
+    Planner::default().plan(state, heard, now)
+}
+
+/// Makes the very plans of [`plan_cluster`], and looks only at what changed since its last one.
+#[derive(Debug, Clone, Default)]
+pub struct Planner {
+    /// What the last plan was made from, and when.
+    state: ClusterState,
+    verdicts: BTreeMap<NodeId, NodeState>,
+    leaving: BTreeSet<NodeId>,
+    leading_since: Timestamp,
+    now: Timestamp,
+    tally: Tally,
+    agenda: Agenda,
+}
+
+impl Planner {
+    /// See [`plan_cluster`]. Any state may follow any other, and a plan need not be carried out.
+    pub fn plan(&mut self, state: &ClusterState, heard: &Heard, now: Timestamp) -> Plan {
+        let plan = self.plan_once(state, heard, now);
+        // Who waits has other reasons to, when somebody before him takes a place or an address.
+        let takes = plan.commands.iter().any(|command| {
+            use Command::{AssignTask, SetEndpoint, SettleGuest};
+            matches!(command, AssignTask { .. } | SetEndpoint { .. } | SettleGuest { .. })
+        });
+        if takes && self.add_waiting() { self.plan_once(state, heard, now) } else { plan }
+    }
+
+    /// Whether both have counted the same tasks alike.
+    pub fn counts_as(&self, other: &Self) -> bool {
+        self.tally == other.tally
+    }
+
+    fn plan_once(&mut self, state: &ClusterState, heard: &Heard, now: Timestamp) -> Plan {
+        let mut draft = Draft::new(state, now);
+        let verdicts = liveness::judge(state, heard, &mut draft);
+        self.catch_up(state, heard, verdicts, now);
+        let tasks = (Cow::Borrowed(&self.tally), self.agenda.groups(state));
+        let mut view = View::with(state, heard, &self.verdicts, now, tasks);
+        allocator::allocate(&mut view, &mut draft);
+        orchestrator::orchestrate(&view, &mut draft);
+        rebalance::improve(&view, &mut self.agenda.balanced, &mut draft);
+        scheduler::schedule(&mut view, &mut draft);
+        history::prune(&view, &mut draft);
+        authority::settle(state, &mut draft);
+        membership::set_roles(&view, &mut draft);
+        let voters = membership::choose_voters(&view, &mut draft);
+        for group in view.groups.iter().filter(|group| !draft.restless.contains(&group.id)) {
+            // A task may wait only because of what this plan gave to others.
+            if draft.is_empty() || !self.tally.waiting.contains_key(&group.id) {
+                self.agenda.rest(group);
+            }
+        }
+        let mut plan = draft.into_plan();
+        plan.commands.truncate(limits::COMMANDS);
+        plan.voters = voters;
+        plan
+    }
+
+    /// Takes note of all that differs from the last time.
+    fn catch_up(
+        &mut self,
+        state: &ClusterState,
+        heard: &Heard,
+        verdicts: BTreeMap<NodeId, NodeState>,
+        now: Timestamp,
+    ) {
+        // What is rare, and may concern anything.
+        if now < self.now
+            || heard.leading_since != self.leading_since
+            || state.cluster() != self.state.cluster()
+            || state.networks() != self.state.networks()
+        {
+            *self = Self { leading_since: heard.leading_since, ..Self::default() };
+        }
+        let before = std::mem::replace(&mut self.state, state.clone());
+        let changes = Changes::between(&before, state);
+        let leaving = heard.contacts.iter().filter(|(_, contact)| contact.is_leaving);
+        let leaving: BTreeSet<NodeId> = leaving.map(|(node, _)| *node).collect();
+        let mut boards = &leaving ^ &self.leaving;
+        boards.extend(changes.nodes.iter().map(|change| change.object().id));
+        let judged = verdicts.iter().filter(|(node, it)| self.verdicts.get(node) != Some(it));
+        boards.extend(judged.map(|(node, _)| *node));
+        (self.verdicts, self.leaving, self.now) = (verdicts, leaving, now);
+
+        let mut may_have_room =
+            !boards.is_empty() || !changes.tasks.is_empty() || before.guests() != state.guests();
+        for change in &changes.services {
+            may_have_room |= self.agenda.note_service(change);
+        }
+        for change in &changes.tasks {
+            for (task, step) in change.sides().into_iter().zip([-1, 1]) {
+                task.inspect(|task| self.tally.count(task, step));
+            }
+            self.agenda.note_task(change, [&before, state]);
+        }
+        self.agenda.note_boards(&boards, state);
+        if may_have_room || changes.services.iter().any(dependency::may_be_met_by) {
+            self.add_waiting();
+        }
+    }
+
+    /// Has all services looked at that have a task without a board; whether any was at rest.
+    fn add_waiting(&mut self) -> bool {
+        self.tally.waiting.keys().filter(|service| self.agenda.add(**service)).count() > 0
+    }
 }
 
 #[cfg(test)]

@@ -14,6 +14,10 @@ use crate::plan::{Plan, Reason, Subject};
 pub(crate) struct Draft<'a> {
     /// When it is made.
     pub(crate) now: Timestamp,
+    /// The services that it does something about, or will when a time has come.
+    pub(crate) restless: BTreeSet<ServiceId>,
+    /// How often it was told to plan again later.
+    timers: usize,
     commands: Vec<Command>,
     last: Vec<Command>,
     reasons: Vec<Reason>,
@@ -38,6 +42,8 @@ impl<'a> Draft<'a> {
     pub(crate) fn new(state: &ClusterState, now: Timestamp) -> Self {
         Self {
             now,
+            restless: BTreeSet::new(),
+            timers: 0,
             commands: Vec::new(),
             last: Vec::new(),
             reasons: Vec::new(),
@@ -53,6 +59,18 @@ impl<'a> Draft<'a> {
         Plan { commands: self.commands, voters: None, reasons: self.reasons, wake_at: self.wake_at }
     }
 
+    /// Plans for one service, and notes whether anything came of it.
+    pub(crate) fn attend(&mut self, service: ServiceId, plan: impl FnOnce(&mut Self)) {
+        let size = |it: &Self| {
+            it.commands.len() + it.last.len() + it.reasons.len() + it.requests.len() + it.timers
+        };
+        let before = size(self);
+        plan(self);
+        if size(self) != before {
+            self.restless.insert(service);
+        }
+    }
+
     /// Whether nothing is to be done so far.
     pub(crate) fn is_empty(&self) -> bool {
         self.commands.is_empty() && self.last.is_empty() && self.requests.is_empty()
@@ -61,6 +79,15 @@ impl<'a> Draft<'a> {
     /// Whether an entry of the log has no room for more commands.
     pub(crate) fn is_full(&self) -> bool {
         self.commands.len() >= limits::COMMANDS
+    }
+
+    /// How many of the tasks that a service lacks this plan has room for. The others are the next one's.
+    pub(crate) fn room_for(&mut self, missing: usize, service: ServiceId) -> usize {
+        let room = limits::COMMANDS.saturating_sub(self.requests.len());
+        if missing > room {
+            self.restless.insert(service);
+        }
+        missing.min(room)
     }
 
     pub(crate) fn command(&mut self, command: Command) {
@@ -78,6 +105,7 @@ impl<'a> Draft<'a> {
 
     /// Plans again at `instant`, or at once if that is past.
     pub(crate) fn wake_at(&mut self, instant: Timestamp) {
+        self.timers += 1;
         self.wake_at = Some(self.wake_at.map_or(instant, |earlier| earlier.min(instant)));
     }
 

@@ -1,11 +1,9 @@
 //! What is forgotten: ended tasks beyond those kept to look at.
 
-use bramble_cluster::{DesiredState, Task, TaskCause, UpdateState, limits};
+use bramble_cluster::{DesiredState, Task, TaskCause, limits};
 
 use crate::{
-    draft::Draft,
-    timing::REBALANCE_COOL_DOWN,
-    view::{Group, View},
+    draft::Draft, orchestrator::update::is_going_on, timing::REBALANCE_COOL_DOWN, view::View,
 };
 
 /// Forgets the ended tasks that nobody needs: of each slot the oldest beyond the cluster's limit,
@@ -17,14 +15,12 @@ pub(crate) fn prune(view: &View<'_>, draft: &mut Draft<'_>) {
         .map_or(limits::TASK_HISTORY_DEFAULT, |cluster| cluster.spec.task_history_limit);
     for group in &view.groups {
         // A roll-out counts failures by the tasks that failed: keep one a slot.
-        let limit = if is_rolling(group) { limit.max(1) } else { limit };
-        for tasks in group.slots() {
-            prune_slot(view, tasks, limit, draft);
-        }
+        let limit = if group.service.is_some_and(is_going_on) { limit.max(1) } else { limit };
+        draft.attend(group.id, |draft| group.slots().for_each(|it| prune_slot(it, limit, draft)));
     }
 }
 
-fn prune_slot(view: &View<'_>, tasks: &[&Task], limit: u32, draft: &mut Draft<'_>) {
+fn prune_slot(tasks: &[&Task], limit: u32, draft: &mut Draft<'_>) {
     let has_claim = tasks.iter().any(|task| task.desired == DesiredState::Running);
     let mut kept = 0;
     for (age, task) in tasks.iter().rev().enumerate() {
@@ -36,21 +32,16 @@ fn prune_slot(view: &View<'_>, tasks: &[&Task], limit: u32, draft: &mut Draft<'_
         // A slot exists as long as it has a task: one stays, even if none is wanted there now.
         let is_last = age == 0 && !has_claim;
         // The next move for balance waits until some time after this one.
-        let is_cooling =
-            task.cause == TaskCause::Balanced && view.now < task.created_at + REBALANCE_COOL_DOWN;
-        if is_wanted && (kept < limit || is_last || is_cooling) {
+        let mut is_cooling = || {
+            task.cause == TaskCause::Balanced
+                && !draft.is_due(task.created_at + REBALANCE_COOL_DOWN)
+        };
+        if is_wanted && (kept < limit || is_last || is_cooling()) {
             kept += 1;
         } else {
             draft.forget(task);
         }
     }
-}
-
-fn is_rolling(group: &Group<'_>) -> bool {
-    let status = group.service.and_then(|service| service.update_status.as_ref());
-    status.is_some_and(|status| {
-        matches!(status.state, UpdateState::Updating | UpdateState::RollbackStarted)
-    })
 }
 
 #[cfg(test)]

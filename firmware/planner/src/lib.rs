@@ -22,6 +22,9 @@
 //! 6. `authority` ends the trust in a former certificate authority.
 //! 7. `membership` chooses who votes.
 //!
+//! A leader keeps a [`Planner`], which makes the same plans from what changed: it has a `tally` of all tasks, and an
+//! `agenda` of the services that are not at rest.
+//!
 //! [`assignment()`] then says what one node should have, and [`network_map()`] who is where.
 //!
 //! # Terms
@@ -54,6 +57,7 @@ pub mod restart;
 pub mod timing;
 pub mod why;
 
+mod agenda;
 mod allocator;
 mod assignment;
 mod authority;
@@ -67,14 +71,15 @@ mod network_map;
 mod orchestrator;
 mod plan;
 mod scheduler;
+mod tally;
 mod view;
 #[cfg(test)]
 mod world;
 
-pub use assignment::assignment;
-pub use cluster::plan_cluster;
+pub use assignment::{assignment, may_alter_assignment};
+pub use cluster::{Planner, plan_cluster};
 pub use heard::{Contact, Heard};
-pub use network_map::network_map;
+pub use network_map::{may_alter_map, network_map};
 pub use node::plan_node;
 pub use plan::{Plan, Reason, Subject};
 pub use scheduler::filter::meets;

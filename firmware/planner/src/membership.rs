@@ -75,7 +75,7 @@ fn choose(view: &View<'_>, draft: &mut Draft<'_>) -> BTreeSet<NodeId> {
     let could = candidates.iter().filter(|board| may_vote(board.node));
     let (could, alive) = (could.clone().count(), could.filter(|it| !is_dead(it, draft)).count());
     candidates.retain(|board| is_eligible(board, current.contains(&board.node.id)));
-    candidates.sort_by_key(|board| preference(view, board));
+    candidates.sort_by_cached_key(|board| preference(view, board));
     let wanted = target(alive).max(target(could).min(3)).max(managers);
     let wanted = if wanted % 2 == 0 { wanted + 1 } else { wanted };
     let mut count = wanted.min(candidates.len());

@@ -6,12 +6,12 @@ use std::{
 };
 
 use bramble_cluster::{
-    Access, Cluster, ClusterState, ContainerNetwork, DesiredState, Digest, Generation, Guest,
-    ImageReference, MappedAuthority, MappedBoard, MappedEndpoint, MappedGuest, MappedNetwork,
-    MappedTask, NetworkId, NetworkMap, Node, NodeState, Service, Task, TaskState,
+    Access, Changes, Cluster, ClusterState, ContainerNetwork, DesiredState, Digest, Generation,
+    Guest, ImageReference, MappedAuthority, MappedBoard, MappedEndpoint, MappedGuest,
+    MappedNetwork, MappedTask, NetworkId, NetworkMap, Node, NodeState, Service, Task, TaskState,
 };
 
-use crate::allocator::addresses::guest_places;
+use crate::allocator::addresses::{guest_places, places_of_boards};
 
 /// The label of a service whose clients stay with the task that they came to first.
 const AFFINITY_LABEL: &str = "bramble.affinity";
@@ -36,7 +36,7 @@ pub fn network_map(state: &ClusterState, term: u64) -> NetworkMap {
     NetworkMap {
         generation: Generation { term, version: state.version() },
         boards: boards.map(|node| (node.id, board(state, node))).collect(),
-        services: services.clone().map(|it| (it.id, it.spec.name.clone())).collect(),
+        services: state.services().values().map(|it| (it.id, it.spec.name.clone())).collect(),
         tasks: tasks.collect(),
         accesses: accesses.collect(),
         networks: networks.collect(),
@@ -52,6 +52,23 @@ pub fn network_map(state: &ClusterState, term: u64) -> NetworkMap {
     }
 }
 
+/// Whether the maps of two states may differ. It takes the time of their differences, not of their size.
+pub fn may_alter_map(before: &ClusterState, after: &ClusterState) -> bool {
+    let changes = Changes::between(before, after);
+    let mapped = |it: &Service| (it.spec.name.clone(), endpoint(after, it), images(after, it));
+    !changes.nodes.is_empty()
+        || before.cluster() != after.cluster()
+        || before.accesses() != after.accesses()
+        || before.networks() != after.networks()
+        || before.guests() != after.guests()
+        || before.images() != after.images()
+        || changes.services.iter().any(|change| change.alters(mapped))
+        || changes.tasks.iter().any(|change| {
+            let [was, is] = change.sides().map(|task| place(after, task?));
+            was != is
+        })
+}
+
 /// What a service runs, and what it would run again if its last update were taken back.
 fn images(state: &ClusterState, service: &Service) -> BTreeSet<Digest> {
     let specs = iter::once(&service.spec).chain(service.previous_spec.as_deref());
@@ -62,7 +79,7 @@ fn images(state: &ClusterState, service: &Service) -> BTreeSet<Digest> {
 
 fn board(state: &ClusterState, node: &Node) -> MappedBoard {
     let ingress = state.ingress().and_then(|network| network.subnets.first());
-    let ip = ingress.filter(|_| node.number != 0);
+    let ip = ingress.filter(|it| (1..=places_of_boards(**it)).contains(&node.number.into()));
     MappedBoard {
         hostname: node.description.hostname.clone(),
         addresses: node.description.addresses.clone(),

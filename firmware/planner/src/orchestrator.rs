@@ -20,43 +20,52 @@
 
 mod global;
 mod job;
-mod rebalance;
+pub(crate) mod rebalance;
 mod replicated;
 pub(crate) mod restart;
 mod slot;
-mod update;
+pub(crate) mod update;
 
 use bramble_cluster::{Command, NodeState, ServiceMode};
 
-use crate::{draft::Draft, plan::Subject, timing::ORPHAN_AFTER, view::View};
+use crate::{
+    draft::Draft,
+    plan::Subject,
+    timing::ORPHAN_AFTER,
+    view::{Group, View},
+};
 
 /// Decides which tasks end and which are created; the scheduler finds places for the latter.
 pub(crate) fn orchestrate<'a>(view: &View<'a>, draft: &mut Draft<'a>) {
     for group in &view.groups {
-        let Some(service) = group.service else {
-            group.tasks.iter().for_each(|task| draft.discard(task));
-            continue;
-        };
-        if service.spec.mode.is_job() && !job::has_begun(service, group, draft) {
-            continue;
-        }
-        match service.spec.mode {
-            ServiceMode::Replicated { replicas } => {
-                replicated::reconcile(view, service, group, replicas, draft);
-            }
-            ServiceMode::Global => global::reconcile(view, service, group, draft),
-            ServiceMode::ReplicatedJob { completions, concurrent } => {
-                let slots = (completions, concurrent);
-                job::reconcile_replicated(view, service, group, slots, draft);
-            }
-            ServiceMode::GlobalJob => job::reconcile_global(view, service, group, draft),
-        }
-        update::advance(view, service, group, draft);
+        draft.attend(group.id, |draft| reconcile(view, group, draft));
     }
     orphan_lost(view, draft);
-    if draft.is_empty() {
-        rebalance::improve(view, draft);
+}
+
+fn reconcile<'a>(view: &View<'a>, group: &Group<'a>, draft: &mut Draft<'a>) {
+    let Some(service) = group.service else {
+        group.tasks.iter().for_each(|task| draft.discard(task));
+        return;
+    };
+    if service.spec.mode.is_job() && !job::has_begun(service, group, draft) {
+        return;
     }
+    match service.spec.mode {
+        _ if !group.is_whole => {
+            group.kept_slots().for_each(|tasks| slot::reconcile(view, service, tasks, draft));
+        }
+        ServiceMode::Replicated { replicas } => {
+            replicated::reconcile(view, service, group, replicas, draft);
+        }
+        ServiceMode::Global => global::reconcile(view, service, group, draft),
+        ServiceMode::ReplicatedJob { completions, concurrent } => {
+            let slots = (completions, concurrent);
+            job::reconcile_replicated(view, service, group, slots, draft);
+        }
+        ServiceMode::GlobalJob => job::reconcile_global(view, service, group, draft),
+    }
+    update::advance(view, service, group, draft);
 }
 
 /// Gives up on the containers of boards that are down for so long that nobody will hear of them again.

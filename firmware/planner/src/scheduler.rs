@@ -4,7 +4,7 @@
 //! is does: a task goes there, and waits if that board can not take it.
 
 mod candidates;
-mod dependency;
+pub(crate) mod dependency;
 pub(crate) mod filter;
 pub(crate) mod rank;
 pub(crate) mod task_counts;
@@ -12,8 +12,8 @@ pub(crate) mod task_counts;
 use std::collections::BTreeMap;
 
 use bramble_cluster::{
-    Command, DesiredState, NewTask, NodeId, Service, ServiceId, Slot, Task, TaskCause, TaskId,
-    TaskSpec, TaskState, Version,
+    Command, DesiredState, NewTask, NodeId, Service, Slot, Task, TaskCause, TaskId, TaskSpec,
+    TaskState, Version,
 };
 
 use self::{candidates::Candidates, task_counts::TaskCounts};
@@ -21,13 +21,15 @@ use crate::{
     draft::{Draft, Request},
     plan::Subject,
     timing::EXPLAIN_AGAIN_AFTER,
-    view::{Board, Group, View, index_of, slot_name},
+    view::{Board, View, index_of, slot_name},
 };
 
 /// What is known of a service while its tasks are given places.
 #[derive(Debug)]
 struct Search<'a> {
     task_counts: TaskCounts,
+    /// What it waits for before any task starts.
+    missing: Option<String>,
     candidates: Option<Candidates<'a>>,
 }
 
@@ -42,31 +44,23 @@ pub(crate) fn schedule<'a>(view: &mut View<'a>, draft: &mut Draft<'a>) {
         waiting.extend(tasks.map(|task| (service, *task)));
     }
     let requests = draft.take_requests();
-    if waiting.is_empty() && requests.is_empty() {
-        return;
-    }
-    let wanted = waiting.iter().map(|(service, _)| service.id);
-    for id in wanted.chain(requests.iter().map(|request| request.service.id)) {
-        counted.entry(id).or_insert_with(|| Search {
-            task_counts: count_tasks(view, id, draft),
-            candidates: None,
-        });
-    }
     waiting.sort_unstable_by_key(|(_, task)| (task.created, task.service, task.slot, task.id));
     for (service, task) in waiting {
         if draft.is_full() {
             return;
         }
-        if let Some(search) = counted.get_mut(&service.id) {
-            give(view, service, task, search, draft);
-        }
+        let search = counted.entry(service.id).or_insert_with(|| Search::new(view, service, draft));
+        draft.attend(service.id, |draft| give(view, service, task, search, draft));
     }
-    for request in requests {
-        if draft.is_full() {
-            return;
-        }
-        if let Some(search) = counted.get_mut(&request.service.id) {
-            create(view, &request, search, draft);
+    for requests in requests.chunk_by(|one, other| one.service.id == other.service.id) {
+        let service = requests[0].service;
+        let mut search =
+            counted.remove(&service.id).unwrap_or_else(|| Search::new(view, service, draft));
+        for request in requests {
+            if draft.is_full() {
+                return;
+            }
+            create(view, request, &mut search, draft);
         }
     }
 }
@@ -78,15 +72,6 @@ fn is_waiting(task: &Task, draft: &Draft<'_>) -> bool {
         && !draft.is_withdrawn(task.id)
 }
 
-fn count_tasks(view: &View<'_>, id: ServiceId, draft: &Draft<'_>) -> TaskCounts {
-    let service = view.state.service(id);
-    let spec_version = service.map(|service| service.spec_version).unwrap_or_default();
-    let is_group = |group: &&Group<'_>| group.service.is_some_and(|service| service.id == id);
-    let empty = Group { service: None, tasks: Vec::new() };
-    let group = view.groups.iter().find(is_group).unwrap_or(&empty);
-    TaskCounts::of(group, &view.boards, view.now, spec_version, &|task| draft.is_withdrawn(task))
-}
-
 /// Gives a waiting task to a board, or says why none is good.
 fn give<'a>(
     view: &mut View<'a>,
@@ -95,7 +80,7 @@ fn give<'a>(
     search: &mut Search<'a>,
     draft: &mut Draft<'a>,
 ) {
-    let missing = dependency::missing(view.state, service);
+    let missing = search.missing.clone();
     let place = match missing {
         None => search.find(&view.boards, service, &task.spec, task.slot),
         Some(_) => None,
@@ -132,7 +117,7 @@ fn create<'a>(
     let service = request.service;
     let spec = &service.spec.task;
     let id = TaskId::derive(service.id, request.slot.number(), view.state.version().0);
-    let missing = dependency::missing(view.state, service);
+    let missing = search.missing.clone();
     let place = match missing {
         None => search.find(&view.boards, service, spec, request.slot),
         Some(_) => None,
@@ -198,6 +183,11 @@ fn take(
 }
 
 impl<'a> Search<'a> {
+    fn new(view: &View<'_>, service: &Service, draft: &Draft<'_>) -> Self {
+        let missing = dependency::missing(view.state, service);
+        Self { task_counts: TaskCounts::after(draft, view, service), missing, candidates: None }
+    }
+
     /// The best board for a task.
     fn find(
         &mut self,

@@ -1,13 +1,19 @@
 //! The state as a plan looks at it: boards with what they have left, tasks by service and slot.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use bramble_cluster::{
     Availability, ClusterState, DesiredState, Node, NodeId, NodeState, OnPartition, PortProtocol,
     PublishMode, ResourceLimits, Resources, Service, ServiceId, Slot, Task, Timestamp,
 };
 
-use crate::{allocator::addresses::Addresses, draft::Draft, heard::Heard, timing::DOWN_AFTER};
+use crate::{
+    allocator::addresses::Addresses, draft::Draft, heard::Heard, tally::Tally, timing::DOWN_AFTER,
+};
 
 /// What a plan is made from.
 #[derive(Debug)]
@@ -17,7 +23,9 @@ pub(crate) struct View<'a> {
     pub(crate) now: Timestamp,
     /// By node id.
     pub(crate) boards: Vec<Board<'a>>,
-    /// By service id.
+    /// Of all tasks.
+    pub(crate) tally: Cow<'a, Tally>,
+    /// Those that are looked at, by service id.
     pub(crate) groups: Vec<Group<'a>>,
     /// Those that nobody has.
     pub(crate) addresses: Addresses<'a>,
@@ -43,51 +51,57 @@ pub(crate) struct Board<'a> {
 /// The tasks of a service, by slot, oldest first.
 #[derive(Debug)]
 pub(crate) struct Group<'a> {
+    pub(crate) id: ServiceId,
+    /// Whether all slots are here. If not, there are as many as are wanted, and the others are at rest.
+    pub(crate) is_whole: bool,
     /// `None`: it was removed, its tasks are still there.
     pub(crate) service: Option<&'a Service>,
     pub(crate) tasks: Vec<&'a Task>,
 }
 
 impl<'a> View<'a> {
+    /// For who looks at the boards, and plans nothing.
     pub(crate) fn new(
         state: &'a ClusterState,
         heard: &'a Heard,
         verdicts: &BTreeMap<NodeId, NodeState>,
         now: Timestamp,
     ) -> Self {
+        Self::with(state, heard, verdicts, now, (Cow::Owned(Tally::of(state)), Vec::new()))
+    }
+
+    pub(crate) fn with(
+        state: &'a ClusterState,
+        heard: &'a Heard,
+        verdicts: &BTreeMap<NodeId, NodeState>,
+        now: Timestamp,
+        (tally, groups): (Cow<'a, Tally>, Vec<Group<'a>>),
+    ) -> Self {
         let board = |node: &'a Node| Board {
             node,
             state: verdicts.get(&node.id).copied().unwrap_or(node.status.state),
             is_leaving: heard.contacts.get(&node.id).is_some_and(|contact| contact.is_leaving),
             used: state.reserved_on(node.id),
-            tasks: 0,
+            tasks: tally.claims.get(&node.id).copied().unwrap_or_default(),
             ports: BTreeSet::new(),
             cluster: state,
         };
-        let mut view = Self {
-            state,
-            heard,
-            now,
-            boards: state.nodes().values().map(|node| board(node)).collect(),
-            groups: groups(state),
-            addresses: Addresses::new(state),
-        };
-        view.count();
-        view
-    }
-
-    /// Counts what the tasks use of their boards.
-    fn count(&mut self) {
-        for group in &self.groups {
-            for task in group.tasks.iter().filter(|task| !task.status.state.is_terminal()) {
-                let index = task.node.and_then(|node| index_of(&self.boards, node));
-                let Some(board) = index.and_then(|index| self.boards.get_mut(index)) else {
-                    continue;
-                };
-                board.tasks += u32::from(task.desired == DesiredState::Running);
-                board.ports.extend(group.service.into_iter().flat_map(host_ports));
+        let mut boards: Vec<Board<'a>> = state.nodes().values().map(|node| board(node)).collect();
+        for service in state.services().values().filter(|it| host_ports(it).next().is_some()) {
+            let tasks = tally.service(service.id);
+            for node in tasks.claims.keys().chain(tasks.ending.keys()) {
+                if let Some(index) = index_of(&boards, *node) {
+                    boards[index].ports.extend(host_ports(service));
+                }
             }
         }
+        Self { state, heard, now, boards, tally, groups, addresses: Addresses::new(state) }
+    }
+
+    /// The tasks of a service that are looked at.
+    pub(crate) fn tasks_of(&self, service: ServiceId) -> &[&'a Task] {
+        let found = self.groups.binary_search_by_key(&service, |group| group.id);
+        found.map_or(&[], |index| &self.groups[index].tasks)
     }
 
     /// The board of a node.
@@ -172,6 +186,15 @@ impl Board<'_> {
 }
 
 impl<'a> Group<'a> {
+    pub(crate) fn whole(state: &'a ClusterState, id: ServiceId) -> Self {
+        Self { id, is_whole: true, service: state.service(id), tasks: in_order(state.tasks_of(id)) }
+    }
+
+    pub(crate) fn of_slots(state: &'a ClusterState, id: ServiceId, slots: &BTreeSet<Slot>) -> Self {
+        let tasks = in_order(slots.iter().flat_map(|slot| state.tasks_in(id, *slot)));
+        Self { id, is_whole: false, service: state.service(id), tasks }
+    }
+
     /// The tasks of each slot, oldest first.
     pub(crate) fn slots(&self) -> impl Iterator<Item = &[&'a Task]> {
         self.tasks.chunk_by(|one, other| one.slot == other.slot)
@@ -207,22 +230,10 @@ pub(crate) fn slot_name(view: &View<'_>, service_name: &str, slot: Slot) -> Stri
     }
 }
 
-fn groups(state: &ClusterState) -> Vec<Group<'_>> {
-    let mut groups: BTreeMap<ServiceId, Group<'_>> = state
-        .services()
-        .values()
-        .map(|service| (service.id, Group { service: Some(service), tasks: Vec::new() }))
-        .collect();
-    for task in state.tasks().values() {
-        let group = groups
-            .entry(task.service)
-            .or_insert_with(|| Group { service: None, tasks: Vec::new() });
-        group.tasks.push(task);
-    }
-    for group in groups.values_mut() {
-        group.tasks.sort_unstable_by_key(|task| (task.slot, task.created, task.id));
-    }
-    groups.into_values().collect()
+fn in_order<'a>(tasks: impl Iterator<Item = &'a Arc<Task>>) -> Vec<&'a Task> {
+    let mut tasks: Vec<&Task> = tasks.map(Arc::as_ref).collect();
+    tasks.sort_unstable_by_key(|task| (task.slot, task.created, task.id));
+    tasks
 }
 
 #[cfg(test)]

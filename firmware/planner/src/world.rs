@@ -10,7 +10,10 @@ use bramble_cluster::{
     TaskStatus, Timestamp, UpdateConfig, Version,
 };
 
-use crate::{Contact, Heard, Plan, plan_cluster, rehearsal::stage::obey};
+use crate::{
+    Contact, Heard, Plan, Planner, assignment, may_alter_assignment, may_alter_map, network_map,
+    plan_cluster, rehearsal::stage::obey,
+};
 
 /// How many plans may follow each other at one instant before it counts as endless.
 const ROUNDS: usize = 40;
@@ -22,6 +25,8 @@ pub(crate) struct World {
     pub(crate) state: ClusterState,
     pub(crate) heard: Heard,
     pub(crate) now: Timestamp,
+    /// Each of its plans is held against one that is made anew.
+    planner: Planner,
 }
 
 pub(crate) fn id(number: u128) -> NodeId {
@@ -51,7 +56,12 @@ impl World {
     /// Boards `pi-1` to `pi-<count>`, ready and settled; the first leads.
     pub(crate) fn new(count: u128) -> Self {
         let now = Timestamp::from_millis(1_000_000);
-        let mut world = Self { state: ClusterState::default(), heard: Heard::default(), now };
+        let mut world = Self {
+            state: ClusterState::default(),
+            heard: Heard::default(),
+            now,
+            planner: Planner::default(),
+        };
         world.heard.leader = id(1);
         world.heard.leading_since = now;
         world.heard.voters = [id(1)].into();
@@ -86,8 +96,17 @@ impl World {
     }
 
     pub(crate) fn apply(&mut self, commands: Vec<Command>) {
+        let before = self.state.clone();
         for outcome in self.state.apply(&Entry { at: self.now, commands }) {
             assert!(outcome.is_ok(), "{outcome:?}");
+        }
+        let after = &self.state;
+        if !may_alter_map(&before, after) {
+            assert!(network_map(after, 1).change_from(Some(&network_map(&before, 1))).is_empty());
+        }
+        for node in after.nodes().keys().filter(|it| !may_alter_assignment(&before, after, **it)) {
+            let [was, is] = [&before, after].map(|state| assignment(state, *node, 1));
+            assert_eq!((was.tasks, was.documents), (is.tasks, is.documents));
         }
     }
 
@@ -98,6 +117,7 @@ impl World {
     /// Plans and applies once.
     pub(crate) fn step(&mut self) -> Plan {
         let plan = self.plan();
+        assert_eq!(self.planner.plan(&self.state, &self.heard, self.now), plan);
         self.apply(plan.commands.clone());
         if let Some(voters) = &plan.voters {
             self.heard.voters.clone_from(voters);

@@ -41,7 +41,7 @@ pub(super) fn check(state: &ClusterState) -> Verdict {
             return broken(NAME, format!("{subnet} and {other} overlap"));
         }
     }
-    let numbered = state.nodes().values().map(|node| node.number).filter(|number| *number != 0);
+    let numbered = state.nodes().iter().map(|(_, node)| node.number).filter(|number| *number != 0);
     let numbers: BTreeSet<u16> = numbered.clone().collect();
     if numbers.len() != numbered.count() {
         return broken(NAME, "two boards have the same number".to_owned());

@@ -17,7 +17,7 @@ impl ClusterState {
         }
         let reported: BTreeMap<Digest, &Image> =
             images.iter().map(|image| (image.digest, image)).collect();
-        let new = reported.keys().filter(|digest| !self.images.contains_key(digest)).count();
+        let new = reported.keys().filter(|digest| !self.images.contains_key(*digest)).count();
         if self.images.len() + new > limits::IMAGES {
             return Err(Rejection::over("images", limits::IMAGES));
         }

@@ -87,6 +87,7 @@ impl ClusterState {
             endpoint.addresses.iter().filter(|it| !known.contains(it)).copied().collect();
         self.check_addresses(&new)?;
         self.check_ports(id, &endpoint.ports)?;
+        self.index.readdress(known, &endpoint.addresses);
         service.endpoint = endpoint.clone();
         self.services.put(service);
         Ok(Applied::Done)
@@ -94,7 +95,10 @@ impl ClusterState {
 
     pub(super) fn number_node(&mut self, id: NodeId, number: u16, stamp: Stamp) -> Outcome {
         if !(1..=limits::NODE_NUMBER).contains(&number) {
-            return Err(Rejection::invalid("number", "it must be between 1 and 256"));
+            return Err(Rejection::invalid(
+                "number",
+                format!("it must be between 1 and {}", limits::NODE_NUMBER),
+            ));
         }
         if let Some(other) = self.nodes.values().find(|node| node.number == number && node.id != id)
         {
@@ -114,11 +118,7 @@ impl ClusterState {
                 let reason = format!("{} is none of network {}", address.ip, network.spec.name);
                 return Err(Rejection::invalid("address", reason));
             }
-            let mut services = self.services.all().values();
-            if self.is_containers_address(address)
-                || addresses[..index].contains(address)
-                || services.any(|service| service.endpoint.addresses.contains(address))
-            {
+            if self.is_taken(address) || addresses[..index].contains(address) {
                 return Err(Rejection::AddressTaken { address: address.ip });
             }
         }

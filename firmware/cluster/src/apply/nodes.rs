@@ -163,11 +163,11 @@ impl ClusterState {
         }
         self.check_quorum_without(node)?;
         self.nodes.remove(&id);
-        self.removed_nodes.insert(id, stamp.at);
+        Arc::make_mut(&mut self.removed_nodes).insert(id, stamp.at);
         if self.removed_nodes.len() > limits::REMOVED_NODES {
             let oldest = self.removed_nodes.iter().min_by_key(|(id, at)| (**at, **id));
             if let Some(oldest) = oldest.map(|(id, _)| *id) {
-                self.removed_nodes.remove(&oldest);
+                Arc::make_mut(&mut self.removed_nodes).remove(&oldest);
             }
         }
         self.forget_board(id, "was removed from", stamp);

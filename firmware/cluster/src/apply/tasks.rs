@@ -126,7 +126,7 @@ impl ClusterState {
 
     pub(super) fn remove_task(&mut self, id: TaskId) -> Outcome {
         let task = self.task(id).ok_or_else(|| Rejection::not_found(Kind::Task, id))?;
-        if task.node.is_some() && !task.status.state.is_terminal() {
+        if task.is_alive() {
             return Err(Rejection::NotEnded { id });
         }
         self.take_task(id);

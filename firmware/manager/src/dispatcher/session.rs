@@ -3,22 +3,21 @@
 use std::{sync::Arc, time::Duration};
 
 use bramble_cluster::{
-    AssignedTask, Assignment, Availability, ClusterState, Command, DesiredState, Image, NetworkMap,
-    Node, NodeDescription, NodeId, NodeState, Peer, Slot, Task, TaskReport, TaskState,
+    Availability, ClusterState, Command, DesiredState, Image, NetworkMap, Node, NodeDescription,
+    NodeId, NodeState, Peer, Slot, Task, TaskReport,
     format::{Unknown, Vocabulary},
     snapshot,
 };
 use bramble_peering::session::{
     Hello, LeaderMessage, NodeMessage, Receiver, Sender, SessionError, Welcome, leader_side,
 };
-use bramble_planner::assignment;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     sync::{mpsc, oneshot},
     time::{Instant, sleep_until, timeout},
 };
 
-use super::{Batch, Caller, Context, Taken, documents, managers, peer};
+use super::{Batch, Caller, Context, Taken, managers, orders::Orders, peer};
 use crate::{consensus::outdated::refusals, contacts::OpenContact};
 
 /// A node says hello within this time of its connection.
@@ -51,10 +50,8 @@ struct Session {
     replaced: oneshot::Receiver<()>,
     taken: mpsc::Receiver<Taken>,
     taken_sender: mpsc::Sender<Taken>,
-    /// What the node was told last.
-    assignment: Option<Assignment>,
-    /// Whether some of it was held back.
-    is_behind: bool,
+    orders: Orders,
+    /// The map that the node was told last.
     map: Option<Arc<NetworkMap>>,
     managers: Vec<Peer>,
     is_leaving: bool,
@@ -100,8 +97,7 @@ where
                 replaced,
                 taken,
                 taken_sender,
-                assignment: None,
-                is_behind: false,
+                orders: Orders::default(),
                 map: None,
                 managers: Vec::new(),
                 is_leaving: false,
@@ -246,7 +242,7 @@ impl Session {
         tokio::select! {
             message = self.receiver.receive() => Event::Received(Box::new(message)),
             Ok(()) = consensus.state.changed() => Event::StateChanged,
-            () = std::future::ready(()), if self.is_behind => Event::StateChanged,
+            () = std::future::ready(()), if self.orders.is_behind => Event::StateChanged,
             Ok(()) = consensus.leadership.changed() => Event::LeadershipChanged,
             Ok(()) = self.context.maps.changed() => Event::MapDrawn,
             Some(taken) = self.taken.recv() => Event::Taken(taken),
@@ -324,15 +320,8 @@ impl Session {
     }
 
     /// Hands the node what is new in its assignment, if anything is.
-    async fn assign(&mut self, state: &ClusterState) -> Result<(), Over> {
-        let mut assignment = assignment(state, self.node, self.term);
-        let told = self.assignment.as_ref();
-        self.is_behind = documents::hold_back(&mut assignment, told);
-        if told.is_some_and(|told| is_same_order(&assignment, told)) {
-            return Ok(());
-        }
-        let change = assignment.change_from(told);
-        self.assignment = Some(assignment);
+    async fn assign(&mut self, state: &Arc<ClusterState>) -> Result<(), Over> {
+        let Some(change) = self.orders.news(state, self.node, self.term) else { return Ok(()) };
         self.send(LeaderMessage::Assignment(Box::new(change))).await
     }
 
@@ -420,42 +409,6 @@ impl Session {
             Err(_) => Err(over("a message could not be sent in time")),
         }
     }
-}
-
-/// Whether two assignments ask the same of the node. What the cluster believes of its tasks it has
-/// from the node itself, and who holds an image only matters until it was fetched.
-pub(super) fn is_same_order(new: &Assignment, old: &Assignment) -> bool {
-    // What is no longer needed goes with the next order.
-    let has_documents = new.documents.keys().all(|key| old.documents.contains_key(key));
-    has_documents
-        && new.tasks.len() == old.tasks.len()
-        && new.tasks.iter().zip(&old.tasks).all(|(new, old)| {
-            // All are named: whoever adds one decides here whether it is an order.
-            let AssignedTask {
-                id,
-                service: _,
-                service_name: _,
-                slot: _,
-                spec: _,
-                desired,
-                status,
-                image_holders,
-                image,
-                is_withheld,
-                // Given with the node, and the same for as long as the task lives.
-                attachments: _,
-                home_places: _,
-                registry_login,
-            } = new;
-            let is_fetching = status.state < TaskState::Starting;
-            *id == old.id
-                && *desired == old.desired
-                && *image == old.image
-                && *is_withheld == old.is_withheld
-                && (!is_fetching
-                    || (*image_holders == old.image_holders
-                        && *registry_login == old.registry_login))
-        })
 }
 
 /// Whether a node that leaves has nothing to wait for: whatever ran on it and can run elsewhere was

@@ -12,7 +12,7 @@ use bramble_peering::session::{
 };
 use tokio::{io::DuplexStream, task::JoinHandle, time::timeout};
 
-use super::{session::is_same_order, *};
+use super::{orders::is_same_order, *};
 use crate::{
     consensus_handle::in_memory::{InMemoryConsensus, description, id, service},
     leader::Leader,

@@ -20,15 +20,15 @@ const PARENT_OPTION: &str = "parent";
 #[derive(Debug)]
 pub(crate) struct Addresses<'a> {
     state: &'a ClusterState,
-    /// Those of services, and those that this plan gave away.
+    /// Those that this plan gave away.
     taken: BTreeSet<Address>,
+    /// Where a search has found nothing: the next one would look at as many in vain.
+    full: BTreeSet<Subnet>,
 }
 
 impl<'a> Addresses<'a> {
     pub(crate) fn new(state: &'a ClusterState) -> Self {
-        let services = state.services().values();
-        let taken = services.flat_map(|service| service.endpoint.addresses.iter().copied());
-        Self { state, taken: taken.collect() }
+        Self { state, taken: BTreeSet::new(), full: BTreeSet::new() }
     }
 
     /// The addresses of a task that gets a board: one of each family on each network that it
@@ -68,31 +68,42 @@ impl<'a> Addresses<'a> {
         subnet: Subnet,
         seed: u128,
     ) -> Option<Address> {
+        if self.full.contains(&subnet) {
+            return None;
+        }
         let range = network.asked(subnet).and_then(|asked| asked.range).unwrap_or(subnet);
         let last = subnet.address(subnet.size() - 1);
         // On the home's network the boards have addresses, too.
         let is_home = network.spec.driver.is_home();
-        let nodes = self.state.nodes().values().filter(|_| is_home);
+        let nodes = is_home.then(|| self.state.nodes().values()).into_iter().flatten();
         let boards = nodes.flat_map(|node| &node.description.addresses).map(SocketAddr::ip);
         let boards: BTreeSet<IpAddr> = boards.collect();
-        let first = if network.spec.is_ingress { u64::from(limits::NODE_NUMBER) + 1 } else { 1 };
+        let first = if network.spec.is_ingress { places_of_boards(subnet) + 1 } else { 1 };
         let is_free = |address: &Address| {
             subnet.place(address.ip).is_some_and(|place| place >= first)
                 && Some(address.ip) != last
                 && Some(address.ip) != network.gateway(subnet)
                 && !boards.contains(&address.ip)
                 && !self.taken.contains(address)
-                && !self.state.is_containers_address(address)
+                && !self.state.is_taken(address)
         };
         // Of IPv6 addresses the first ones are enough, and short.
         let size = if subnet.is_ipv4() { range.size() } else { range.size().min(LOOKS) };
         let start = u64::try_from(seed % u128::from(size)).unwrap_or_default();
         let places = (0..size.min(LOOKS)).map(|step| (start + step) % size);
         let ips = places.filter_map(|place| range.address(place));
-        let found = ips.map(|ip| Address { network: network.id, ip }).find(is_free)?;
-        self.taken.insert(found);
-        Some(found)
+        let found = ips.map(|ip| Address { network: network.id, ip }).find(is_free);
+        match found {
+            Some(found) => self.taken.insert(found),
+            None => self.full.insert(subnet),
+        };
+        found
     }
+}
+
+/// How many of the ingress network's first addresses are those of boards, by their numbers.
+pub(crate) fn places_of_boards(ingress: Subnet) -> u64 {
+    (ingress.size() / 4).min(limits::NODE_NUMBER.into())
 }
 
 /// Says that a network has no address left.

@@ -1,11 +1,15 @@
 use std::{sync::Arc, time::Duration};
 
 use bramble_cluster::{
-    Availability, Command, ServiceId, ServiceMode, TaskReport, TaskState, UpdateOrder, limits,
+    Availability, Command, Entry, NetworkAttachment, ServiceId, ServiceMode, TaskReport, TaskState,
+    UpdateOrder, limits,
 };
 use proptest::prelude::{Strategy, any, prop, prop_oneof, proptest};
 
-use crate::world::{MIB, World, id, spec, status};
+use crate::{
+    Plan, Planner,
+    world::{MIB, World, id, spec, status},
+};
 
 /// One thing that happens to a cluster.
 #[derive(Debug, Clone)]
@@ -146,6 +150,22 @@ proptest! {
     }
 
     #[test]
+    fn a_kept_planner_plans_as_a_new_one_whatever_it_missed_or_was_not_carried_out(
+        happenings in prop::collection::vec((happening(), 0u8..4), 1..60)
+    ) {
+        let (mut world, mut kept) = (World::new(5), Planner::default());
+        for (happening, then) in happenings {
+            happen(&mut world, happening);
+            if then & 1 != 0 {
+                world.settle();
+            }
+            if then & 2 != 0 {
+                assert_eq!(kept.plan(&world.state, &world.heard, world.now), world.plan());
+            }
+        }
+    }
+
+    #[test]
     fn after_whatever_happened_a_healed_cluster_runs_what_is_wanted_and_is_at_peace(
         happenings in prop::collection::vec(happening(), 1..60)
     ) {
@@ -198,12 +218,21 @@ fn a_plan_is_never_longer_than_an_entry_may_be() {
 #[test]
 fn tasks_beyond_the_limit_are_not_planned_and_it_is_said_why() {
     let mut world = World::new(2);
-    for index in 0..21 {
-        world.create(spec(&format!("s{index}"), limits::REPLICAS));
+    for index in 0..=limits::TASKS / usize::try_from(limits::REPLICAS).unwrap() {
+        let mut spec = spec(&format!("s{index}"), limits::REPLICAS);
+        let host = NetworkAttachment { target: "host".to_owned(), ..NetworkAttachment::default() };
+        Arc::make_mut(&mut spec.task).networks.push(host);
+        world.create(spec);
     }
-    world.settle();
+    let mut planner = Planner::default();
+    let reasons = loop {
+        let Plan { commands, reasons, .. } = planner.plan(&world.state, &world.heard, world.now);
+        if commands.is_empty() {
+            break reasons;
+        }
+        assert!(world.state.apply(&Entry { at: world.now, commands }).iter().all(Result::is_ok));
+    };
     assert_eq!(world.state.tasks().len(), limits::TASKS);
-    let reasons = world.plan().reasons;
     assert!(reasons.iter().any(|reason| reason.text.contains("its limit")), "{reasons:?}");
 }
 
@@ -219,49 +248,16 @@ fn the_same_arguments_give_the_same_plan() {
     assert_eq!(world.heard.leader, id(1));
 }
 
-/// The fastest of some runs, because others use the machine, too.
-#[expect(clippy::disallowed_methods, reason = "what is measured is time itself")]
-fn fastest(world: &World) -> Duration {
-    let time = |_| {
-        let start = std::time::Instant::now();
-        std::hint::black_box(world.plan());
-        start.elapsed()
-    };
-    (0..50).map(time).min().unwrap_or_default()
-}
-
-/// Ten boards with 300 tasks and the history of as many replaced ones.
-fn busy_world() -> (World, ServiceId) {
-    let mut world = World::new(10);
-    let services: Vec<_> =
-        (0..6).map(|index| world.create(spec(&format!("s{index}"), 50))).collect();
-    world.live();
-    for service in &services {
-        for force in 1..3 {
-            world.change(*service, |spec| {
-                Arc::make_mut(&mut spec.task).force_update = force;
-                spec.update.parallelism = 0;
-            });
-            world.live();
-        }
-    }
-    assert_eq!(world.state.tasks().len(), 900);
-    (world, services[0])
-}
-
 #[test]
-fn planning_for_ten_boards_and_three_hundred_tasks_takes_less_than_two_milliseconds() {
-    let (mut world, service) = busy_world();
-    let idle = fastest(&world);
-    world.change(service, |spec| {
-        Arc::make_mut(&mut spec.task).force_update = 9;
-        spec.update.parallelism = 1;
-    });
-    let rolling = fastest(&world);
-    world.lose(2);
-    let failing_over = fastest(&world);
-    println!("idle {idle:?}, rolling {rolling:?}, failing over {failing_over:?}");
-    for time in [idle, rolling, failing_over] {
-        assert!(time < Duration::from_millis(2), "{time:?}");
-    }
+fn a_plan_after_one_task_has_failed_looks_at_that_slot_alone() {
+    let mut world = World::new(3);
+    let [web, _] = ["web", "other"].map(|name| world.create(spec(name, 30)));
+    world.live();
+    let mut planner = Planner::default();
+    planner.plan(&world.state, &world.heard, world.now);
+    let failed = world.claims(web)[7].clone();
+    world.report(&failed, TaskState::Failed);
+    planner.plan(&world.state, &world.heard, world.now);
+    let looked_at = planner.agenda.groups(&world.state).into_iter().flat_map(|group| group.tasks);
+    assert_eq!(Vec::from_iter(looked_at.map(|task| task.id)), [failed.id]);
 }

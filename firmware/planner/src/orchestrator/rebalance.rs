@@ -5,11 +5,13 @@
 //! tasks in all), so moving ends. A service of one replica that updates stop-first is never moved:
 //! no balance is worth a gap.
 
+use std::collections::BTreeSet;
+
 use bramble_cluster::{
-    DesiredState, NodeState, Service, ServiceMode, Slot, Task, TaskCause, TaskState, UpdateState,
+    DesiredState, NodeState, Service, ServiceId, ServiceMode, Slot, Task, TaskCause, TaskState,
 };
 
-use super::slot::is_start_first;
+use super::{slot::is_start_first, update::is_going_on};
 use crate::{
     draft::{Draft, Request},
     plan::Subject,
@@ -18,9 +20,14 @@ use crate::{
     view::{Group, View, slot_name},
 };
 
-/// Moves one task to where there is less to do, if that is due.
-pub(super) fn improve<'a>(view: &View<'a>, draft: &mut Draft<'a>) {
-    if !is_calm(view, draft) {
+/// Moves one task to where there is less to do, if that is due. Nothing can be gained for the `balanced`
+/// services; those that are found so are added.
+pub(crate) fn improve<'a>(
+    view: &View<'a>,
+    balanced: &mut BTreeSet<ServiceId>,
+    draft: &mut Draft<'a>,
+) {
+    if !draft.is_empty() || !is_calm(view, draft) {
         return;
     }
     let rested: Vec<bool> = view.boards.iter().map(|board| is_rested(board, draft)).collect();
@@ -28,9 +35,20 @@ pub(super) fn improve<'a>(view: &View<'a>, draft: &mut Draft<'a>) {
         return;
     }
     let mut best: Option<Move<'a>> = None;
-    for group in &view.groups {
-        let Some(service) = group.service.filter(|service| is_movable(service)) else { continue };
-        let Some(found) = best_move(view, service, group, &rested) else { continue };
+    let mut known = balanced.iter().peekable();
+    let services = view.state.services().iter().filter(|(id, _)| known.next_if_eq(id).is_none());
+    for (id, service) in Vec::from_iter(services) {
+        let counts = is_movable(service).then(|| TaskCounts::of(view, service));
+        let Some((to, gains)) = counts.as_ref().and_then(|counts| gains(view, service, counts))
+        else {
+            // Failures are forgotten as time passes.
+            if counts.is_none_or(|counts| counts.failures.iter().all(|count| *count == 0)) {
+                balanced.insert(*id);
+            }
+            continue;
+        };
+        let found = rested[to].then(|| best_move(view, service, to, &gains));
+        let Some(found) = found.flatten() else { continue };
         if best.as_ref().is_none_or(|best| found.gain > best.gain) {
             best = Some(found);
         }
@@ -63,17 +81,14 @@ struct Move<'a> {
 
 /// Whether the last move is over and cooled down, and no slot is between two tasks.
 fn is_calm(view: &View<'_>, draft: &mut Draft<'_>) -> bool {
-    let tasks = view.groups.iter().flat_map(|group| &group.tasks);
-    let balanced = tasks.filter(|task| task.cause == TaskCause::Balanced);
-    let last = balanced.map(|task| task.created_at).max();
+    let last = view.tally.moved.keys().next_back().copied();
     if last.is_some_and(|last| !draft.is_due(last + REBALANCE_COOL_DOWN)) {
         return false;
     }
-    let mut slots = view.groups.iter().flat_map(Group::slots);
-    !slots.any(|tasks| {
-        let mut claims = tasks.iter().rev().filter(|task| task.desired == DesiredState::Running);
-        let newest = claims.next();
-        claims.next().is_some() && newest.is_some_and(|task| task.cause == TaskCause::Balanced)
+    !view.tally.moving.keys().filter_map(|id| view.state.task(*id)).any(|task| {
+        let slot = Group::of_slots(view.state, task.service, &[task.slot].into());
+        let mut claims = slot.tasks.iter().rev().filter(|it| it.desired == DesiredState::Running);
+        claims.next().is_some_and(|newest| newest.id == task.id) && claims.next().is_some()
     })
 }
 
@@ -85,23 +100,18 @@ fn is_rested(board: &crate::view::Board<'_>, draft: &mut Draft<'_>) -> bool {
 }
 
 fn is_movable(service: &Service) -> bool {
-    let is_rolling = service.update_status.as_ref().is_some_and(|status| {
-        matches!(status.state, UpdateState::Updating | UpdateState::RollbackStarted)
-    });
     matches!(service.spec.mode, ServiceMode::Replicated { .. })
         && is_start_first(service)
-        && !is_rolling
+        && !is_going_on(service)
 }
 
-/// The best move of one task of a service, if any makes things better.
-fn best_move<'a>(
-    view: &View<'a>,
-    service: &'a Service,
-    group: &Group<'a>,
-    rested: &[bool],
-) -> Option<Move<'a>> {
-    let task_counts =
-        TaskCounts::of(group, &view.boards, view.now, service.spec_version, &|_| false);
+/// Where a task of a service would go, and for each board what is gained if it comes from there; `None` if
+/// nothing is.
+fn gains(
+    view: &View<'_>,
+    service: &Service,
+    task_counts: &TaskCounts,
+) -> Option<(usize, Vec<Option<rank::Gain>>)> {
     let spread = rank::spread(&view.boards, &service.spec.task.placement, &task_counts.claims);
     // Where the scheduler would put one more; it decides again when the task is created.
     let slot = Slot::Replica(0);
@@ -111,17 +121,29 @@ fn best_move<'a>(
     };
     let to = (0..view.boards.len())
         .filter(|index| is_fit(*index))
-        .min_by_key(|index| spread.key(*index, &view.boards, &task_counts))?;
-    if !rested[to] || task_counts.failures[to] > 0 {
-        return None;
-    }
+        .min_by_key(|index| spread.key(*index, &view.boards, task_counts))?;
+    let gain = |from: usize| {
+        spread.gain(from, to, &view.boards, task_counts).filter(|_| task_counts.claims[from] > 0)
+    };
+    let gains = (0..view.boards.len()).map(gain);
+    let is_worth = task_counts.failures[to] == 0 && gains.clone().any(|gain| gain.is_some());
+    is_worth.then(|| (to, gains.collect()))
+}
+
+/// The task of a service whose move gains most.
+fn best_move<'a>(
+    view: &View<'a>,
+    service: &'a Service,
+    to: usize,
+    gains: &[Option<rank::Gain>],
+) -> Option<Move<'a>> {
     let mut best: Option<Move<'a>> = None;
-    for task in group.slots().filter_map(settled) {
+    for task in Group::whole(view.state, service.id).slots().filter_map(settled) {
         let Some(from) = task.node.and_then(|node| crate::view::index_of(&view.boards, node))
         else {
             continue;
         };
-        let Some(gain) = spread.gain(from, to, &view.boards, &task_counts) else { continue };
+        let Some(gain) = gains[from] else { continue };
         if best.as_ref().is_none_or(|best| gain >= best.gain) {
             best = Some(Move { service, task, from, to, gain });
         }

@@ -2,9 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bramble_cluster::{
-    DesiredState, NodeId, Restarts, Service, Slot, Task, TaskCause, TaskState, limits,
-};
+use bramble_cluster::{DesiredState, NodeId, Restarts, Service, Slot, Task, TaskCause, TaskState};
 
 use super::slot;
 use crate::{
@@ -31,8 +29,7 @@ pub(super) fn reconcile<'a>(
     for tasks in &slots {
         slot::reconcile(view, service, tasks, draft);
     }
-    // What one plan has no room for is the next one's.
-    let missing = wanted.saturating_sub(slots.len()).min(limits::COMMANDS);
+    let missing = draft.room_for(wanted.saturating_sub(slots.len()), service.id);
     if missing == 0 {
         return;
     }

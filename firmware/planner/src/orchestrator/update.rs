@@ -108,7 +108,7 @@ fn tell_hold(service: &Service, status: &UpdateStatus, is_held: bool, draft: &mu
 }
 
 /// Whether a roll-out goes on.
-pub(super) fn is_going_on(service: &Service) -> bool {
+pub(crate) fn is_going_on(service: &Service) -> bool {
     going_on(service).is_some()
 }
 
@@ -231,7 +231,7 @@ fn begin<'a>(
 ) {
     let claims: Vec<&Task> = tasks.iter().filter(|task| draft.is_claim(task)).copied().collect();
     let Some(newest) = claims.last() else { return };
-    let is_alive = |task: &&Task| task.node.is_some() && !task.status.state.is_terminal();
+    let is_alive = |task: &&Task| task.is_alive();
     let is_wanted = |task: &&Task| is_alive(task) && !is_dirty(view, service, task);
     if claims.iter().any(&is_wanted) {
         // The update was taken back early: the task that runs is the wanted one again.

@@ -14,7 +14,7 @@ use bramble_cluster::{Service, Slot, TaskSpec};
 use super::{
     is_fit,
     rank::{OwnKey, own_key},
-    task_counts::TaskCounts,
+    task_counts::{TaskCounts, do_slots_matter},
 };
 use crate::view::Board;
 
@@ -28,10 +28,7 @@ pub(super) struct Candidates<'a> {
 impl<'a> Candidates<'a> {
     /// Whether one slot's boards are any other's, and a board's rank depends on that board alone.
     pub(super) fn are_enough_for(spec: &TaskSpec) -> bool {
-        let placement = &spec.placement;
-        placement.preferences.is_empty()
-            && placement.max_replicas_per_node == 0
-            && spec.local_volume().is_none()
+        spec.placement.preferences.is_empty() && !do_slots_matter(spec)
     }
 
     pub(super) fn new(spec: &'a TaskSpec, boards: &[Board<'_>], task_counts: &TaskCounts) -> Self {

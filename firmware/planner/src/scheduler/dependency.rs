@@ -3,7 +3,7 @@
 //! Once a task of it has started, nothing holds the others back: whoever needs something that goes away
 //! later has to cope with that, as with a lost board.
 
-use bramble_cluster::{ClusterState, Service, ServiceMode, Task, TaskState};
+use bramble_cluster::{Change, ClusterState, Service, ServiceMode, Task, TaskState};
 
 /// The label that names other services and what is to be true of them: `started`, `healthy`, `done`.
 const DEPENDS_LABEL: &str = "bramble.depends-on";
@@ -28,6 +28,11 @@ pub(super) fn missing(state: &ClusterState, service: &Service) -> Option<String>
         };
         (!is_met).then(|| format!("waits for {name} {what}"))
     })
+}
+
+/// Whether a change of a service may matter to those that wait for it.
+pub(crate) fn may_be_met_by(change: &Change<'_, Service>) -> bool {
+    change.alters(|service| (&service.spec.name, service.spec.mode, service.spec_version))
 }
 
 /// Whether all that a service should do is done.

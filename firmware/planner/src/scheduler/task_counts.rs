@@ -1,10 +1,11 @@
 //! How many tasks of a service each board has, and how they fare there.
 
-use bramble_cluster::{DesiredState, Slot, TaskId, TaskState, Timestamp, Version};
+use bramble_cluster::{DesiredState, Service, Slot, Task, TaskSpec};
 
 use crate::{
+    draft::Draft,
     timing::FAILURE_MEMORY,
-    view::{Board, Group, index_of},
+    view::{View, index_of},
 };
 
 /// Where the tasks of a service are, by board.
@@ -12,42 +13,57 @@ use crate::{
 pub(crate) struct TaskCounts {
     /// Those that should run.
     pub(crate) claims: Vec<u32>,
-    /// The slots of those that have not ended.
+    /// The slots of those that have not ended, where that [matters](do_slots_matter).
     pub(crate) alive: Vec<Vec<Slot>>,
     /// Those of today's specification that failed in the last minutes.
     pub(crate) failures: Vec<u32>,
 }
 
 impl TaskCounts {
-    pub(crate) fn of(
-        group: &Group<'_>,
-        boards: &[Board<'_>],
-        now: Timestamp,
-        spec_version: Version,
-        is_withdrawn: &dyn Fn(TaskId) -> bool,
-    ) -> Self {
-        let zeros = || vec![0; boards.len()];
-        let alive = vec![Vec::new(); boards.len()];
-        let mut task_counts = Self { claims: zeros(), alive, failures: zeros() };
-        for task in &group.tasks {
-            let Some(index) = task.node.and_then(|node| index_of(boards, node)) else { continue };
-            let state = task.status.state;
-            if !state.is_terminal() {
-                task_counts.alive[index].push(task.slot);
-                let is_claim = task.desired == DesiredState::Running && !is_withdrawn(task.id);
-                task_counts.claims[index] += u32::from(is_claim);
-            } else if matches!(state, TaskState::Failed | TaskState::Rejected)
-                && task.spec_version == spec_version
-                && now.since(task.status.since) < FAILURE_MEMORY
-            {
-                task_counts.failures[index] += 1;
+    pub(crate) fn of(view: &View<'_>, service: &Service) -> Self {
+        let (boards, tally) = (&view.boards, view.tally.service(service.id));
+        let place = |task: &Task| index_of(boards, task.node?);
+        // Both are in the order of the nodes' ids.
+        let mut counted = tally.claims.iter().peekable();
+        let claims = boards.iter().map(|board| {
+            while counted.next_if(|(node, _)| **node < board.node.id).is_some() {}
+            counted.next_if(|(node, _)| **node == board.node.id).map_or(0, |(_, count)| *count)
+        });
+        let mut failures = vec![0; boards.len()];
+        let failed = tally.failed.keys().filter_map(|id| view.state.task(*id)).filter(|task| {
+            task.spec_version == service.spec_version
+                && view.now.since(task.status.since) < FAILURE_MEMORY
+        });
+        failed.filter_map(place).for_each(|index| failures[index] += 1);
+        let mut alive = vec![Vec::new(); boards.len()];
+        let mut waiting = view.tasks_of(service.id).iter().filter(|task| task.node.is_none());
+        if do_slots_matter(&service.spec.task) || waiting.any(|task| do_slots_matter(&task.spec)) {
+            for task in view.state.tasks_of(service.id).filter(|task| task.is_alive()) {
+                place(task).inspect(|index| alive[*index].push(task.slot));
             }
         }
-        task_counts
+        Self { claims: claims.collect(), alive, failures }
+    }
+
+    /// The same without the claims that a plan has withdrawn so far.
+    pub(crate) fn after(draft: &Draft<'_>, view: &View<'_>, service: &Service) -> Self {
+        let mut counts = Self::of(view, service);
+        let withdrawn = view.tasks_of(service.id).iter().filter(|task| {
+            task.is_alive() && task.desired == DesiredState::Running && draft.is_withdrawn(task.id)
+        });
+        for index in withdrawn.filter_map(|task| index_of(&view.boards, task.node?)) {
+            counts.claims[index] -= 1;
+        }
+        counts
     }
 
     pub(crate) fn add(&mut self, index: usize, slot: Slot) {
         self.claims[index] += 1;
         self.alive[index].push(slot);
     }
+}
+
+/// Whether a board's answer to a task depends on which slots of its service are there.
+pub(super) fn do_slots_matter(spec: &TaskSpec) -> bool {
+    spec.placement.max_replicas_per_node != 0 || spec.local_volume().is_some()
 }

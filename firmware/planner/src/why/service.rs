@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     heard::Heard,
-    view::{Board, View},
+    view::{Board, Group, View},
 };
 
 /// Tasks of a board that are named one by one.
@@ -74,11 +74,7 @@ struct Slots {
 impl Slots {
     fn of(view: &View<'_>, service: &Service) -> Self {
         let mut slots = Self::default();
-        let group = view
-            .groups
-            .iter()
-            .find(|group| group.service.is_some_and(|candidate| candidate.id == service.id));
-        for tasks in group.into_iter().flat_map(|group| group.kept_slots()) {
+        for tasks in Group::whole(view.state, service.id).kept_slots() {
             let claim = tasks.iter().rev().find(|task| task.desired == DesiredState::Running);
             let Some(task) = claim else { continue };
             let name = called(task);

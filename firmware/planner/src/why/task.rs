@@ -188,14 +188,7 @@ pub(super) fn objections<'v, 'a>(
     service: &'v Service,
     slot: Slot,
 ) -> impl Iterator<Item = (&'v Board<'a>, Option<String>)> {
-    let is_group = |group: &&crate::view::Group<'_>| {
-        group.service.is_some_and(|candidate| candidate.id == service.id)
-    };
-    let counts = view.groups.iter().find(is_group).map(|group| {
-        TaskCounts::of(group, &view.boards, view.now, service.spec_version, &|_| false)
-    });
-    let mut alive = counts.map(|counts| counts.alive).unwrap_or_default();
-    alive.resize(view.boards.len(), Vec::new());
+    let alive = TaskCounts::of(view, service).alive;
     view.boards.iter().zip(alive).map(move |(board, alive)| {
         let spec = &service.spec.task;
         (board, filter::objection(board, service, spec, slot, &alive))

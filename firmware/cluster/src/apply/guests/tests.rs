@@ -61,7 +61,7 @@ fn a_guest_has_addresses_that_nobody_else_gets_until_it_is_gone() {
     assert_eq!(put(&mut state, guest(2, 1, &[address(5)])), taken);
     assert_eq!(put(&mut state, guest(2, 1, &[address(6)])), Ok(Applied::Done));
     assert_eq!(settle(&mut state, 2, &[address(6), address(5)]), taken);
-    assert!(state.is_containers_address(&address(5)));
+    assert!(state.is_taken(&address(5)));
     let remove = Command::RemoveGuest { id: ContainerId::from_random(1) };
     assert_eq!(apply_one(&mut state, 2_000, remove.clone()), Ok(Applied::Done));
     assert_eq!(apply_one(&mut state, 2_000, remove), Ok(Applied::Unchanged));
@@ -112,7 +112,7 @@ fn the_guests_of_a_board_go_with_it() {
     put(&mut state, guest(1, 1, &[address(5)])).expect("it is free");
     let remove = Command::RemoveNode { id: node_id(2), is_forced: true };
     apply_one(&mut state, 2_000, remove).expect("it is removed");
-    assert!(state.guests().is_empty() && !state.is_containers_address(&address(5)));
+    assert!(state.guests().is_empty() && !state.is_taken(&address(5)));
     assert!(put(&mut state, guest(1, 1, &[])).is_err(), "nobody speaks for it any more");
 }
 
@@ -128,5 +128,5 @@ fn a_snapshot_keeps_guests_and_what_they_have() {
     put(&mut state, guest(1, 1, &[address(5)])).expect("it is free");
     let again = crate::snapshot::decode(&crate::snapshot::encode(&state)).expect("it is whole");
     assert_eq!(again, state);
-    assert!(again.is_containers_address(&address(5)));
+    assert!(again.is_taken(&address(5)));
 }

@@ -142,7 +142,7 @@ fn nodes_have_numbers_of_their_own() {
         |id, number| apply_one(&mut state, 2_000, Command::NumberNode { id: node_id(id), number });
     assert_eq!(number(1, 1), Ok(Applied::Done));
     assert_eq!(number(1, 1), Ok(Applied::Unchanged));
-    assert!(number(2, 1).is_err() && number(2, 0).is_err() && number(2, 257).is_err());
+    assert!(number(2, 1).is_err() && number(2, 0).is_err() && number(2, 2_001).is_err());
     assert_eq!(number(2, 2), Ok(Applied::Done));
 }
 

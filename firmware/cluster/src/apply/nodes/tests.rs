@@ -50,8 +50,8 @@ fn a_cluster_has_only_so_many_nodes() {
         assert_eq!(apply_one(&mut state, 2_000, admit), Ok(Applied::Done));
     }
     let error =
-        apply_one(&mut state, 2_000, Command::AdmitNode(Box::new(admission(999)))).unwrap_err();
-    assert_eq!(error.to_string(), "too many or too large: nodes, the limit is 256");
+        apply_one(&mut state, 2_000, Command::AdmitNode(Box::new(admission(9_999)))).unwrap_err();
+    assert_eq!(error.to_string(), "too many or too large: nodes, the limit is 2000");
 }
 
 #[test]

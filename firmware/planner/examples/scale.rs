@@ -1,0 +1,176 @@
+//! What planning costs, from a home's cluster to a very large one. `tests/run bench` builds it as the firmware is
+//! built, and compares its lines with SPECIFICATION.md.
+
+#![expect(clippy::disallowed_methods, reason = "time and memory are what is measured")]
+
+use std::{
+    fs,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use bramble_cluster::{
+    CertificateAuthority, Cluster, ClusterId, ClusterSpec, ClusterState, Command, Digest,
+    EndpointSpec, Entry, JoinSecrets, Labels, NetworkId, NetworkSpec, NodeAdmission,
+    NodeDescription, NodeId, NodeSpec, ServiceId, ServiceMode, ServiceSpec, SubnetSpec, TaskReport,
+    TaskSpec, TaskState, TaskStatus, Timestamp, UpdateConfig, Version,
+};
+use bramble_planner::{Contact, Heard, Planner};
+
+/// A leader whose plans are agreed on at once.
+#[derive(Default)]
+struct Leader {
+    state: ClusterState,
+    heard: Heard,
+    now: Timestamp,
+    planner: Planner,
+    /// How long it has planned, in milliseconds.
+    planned: f64,
+}
+
+fn main() {
+    for (size, boards, services, replicas) in [
+        ("300 tasks on 10 boards", 10, 6, 50),
+        ("100,000 tasks on 1,000 boards", 1_000, 100, 1_000),
+    ] {
+        let mut leader = Leader::of(boards);
+        let (empty, began) = (resident(), Instant::now());
+        leader.apply((0..services).map(|number| service(number, replicas)).collect());
+        leader.planned = 0.0;
+        leader.settle();
+        println!("{size}: planning until all have places|{:.2}|ms", leader.planned);
+        println!(
+            "{size}: the same with applying the plans|{:.2}|ms",
+            began.elapsed().as_secs_f64() * 1e3
+        );
+        let placed = leader.state.tasks().values().filter(|task| task.is_alive()).count();
+        assert_eq!(u32::try_from(placed), Ok(services * replicas));
+        leader.run_all();
+        if placed > 1_000 {
+            println!(
+                "{size}: the leader's memory for a task, RSS|{}|bytes",
+                (resident() - empty) / placed
+            );
+        }
+        leader.heard.contacts.pop_last();
+        leader.planned = 0.0;
+        assert!(leader.step(), "its tasks are replaced");
+        println!("{size}: the plan after a board is lost|{:.2}|ms", leader.planned);
+    }
+}
+
+impl Leader {
+    fn of(boards: u32) -> Self {
+        let (mut leader, first) = (Self::default(), board(1));
+        (leader.heard.leader, leader.heard.voters) = (first.id, [first.id].into());
+        let cluster = Cluster {
+            id: ClusterId::from_random(1),
+            founder: first.id,
+            spec: ClusterSpec::default(),
+            version: Version(0),
+            created_at: leader.now,
+            updated_at: leader.now,
+            join_secrets: JoinSecrets { worker: [0; 16], manager: [0; 16] },
+            authority: CertificateAuthority { certificate: Vec::new(), private_key: Vec::new() },
+            unlock_key: None,
+            former_authorities: Vec::new(),
+        };
+        // The usual one has 65,536 addresses.
+        let subnet = SubnetSpec {
+            subnet: "10.0.0.0/14".parse().expect("a subnet"),
+            gateway: None,
+            range: None,
+        };
+        let ingress = NetworkSpec {
+            name: "large".to_owned(),
+            is_ingress: true,
+            subnets: vec![subnet],
+            ..NetworkSpec::default()
+        };
+        leader.apply(vec![
+            Command::Found { cluster: Box::new(cluster), node: first },
+            Command::CreateNetwork { id: NetworkId::from_random(1), spec: Box::new(ingress) },
+        ]);
+        leader.apply((2..=boards).map(board).map(Command::AdmitNode).collect());
+        leader.pass_a_minute();
+        leader.pass_a_minute();
+        leader
+    }
+
+    fn apply(&mut self, commands: Vec<Command>) {
+        for outcome in self.state.apply(&Entry { at: self.now, commands }) {
+            outcome.expect("it is taken");
+        }
+    }
+
+    /// Plans once, and says whether there was anything to do.
+    fn step(&mut self) -> bool {
+        let began = Instant::now();
+        let plan = self.planner.plan(&self.state, &self.heard, self.now);
+        self.planned += began.elapsed().as_secs_f64() * 1e3;
+        let has_work = !plan.is_empty();
+        self.heard.voters = plan.voters.unwrap_or_else(|| self.heard.voters.clone());
+        self.apply(plan.commands);
+        has_work
+    }
+
+    fn settle(&mut self) {
+        while self.step() {}
+    }
+
+    fn pass_a_minute(&mut self) {
+        self.now = self.now + Duration::from_secs(60);
+        let contact = Contact { last_heard: self.now, is_connected: true, is_leaving: false };
+        self.heard.contacts = self.state.nodes().keys().map(|node| (*node, contact)).collect();
+        self.settle();
+    }
+
+    fn run_all(&mut self) {
+        let status = TaskStatus { state: TaskState::Running, ..TaskStatus::default() };
+        for node in Vec::from_iter(self.state.nodes().keys().copied()) {
+            let tasks = self.state.tasks_on(node);
+            let reports =
+                tasks.map(|it| TaskReport { id: it.id, status: status.clone() }).collect();
+            self.apply(vec![Command::ReportTasks { node, reports }]);
+            self.settle();
+        }
+        self.pass_a_minute();
+    }
+}
+
+fn board(number: u32) -> Box<NodeAdmission> {
+    let mut key = [0; 32];
+    key[..4].copy_from_slice(&number.to_le_bytes());
+    Box::new(NodeAdmission {
+        id: NodeId::from_random(number.into()),
+        spec: NodeSpec::default(),
+        description: NodeDescription {
+            hostname: format!("pi-{number}"),
+            ..NodeDescription::default()
+        },
+        key: Digest::from_bytes(key),
+    })
+}
+
+fn service(number: u32, replicas: u32) -> Command {
+    let mut task = TaskSpec::default();
+    "whoami".clone_into(&mut task.container.image.name);
+    let spec = ServiceSpec {
+        name: format!("web-{number}"),
+        labels: Labels::new(),
+        mode: ServiceMode::Replicated { replicas },
+        task: Arc::new(task),
+        update: UpdateConfig::default(),
+        rollback: UpdateConfig::default(),
+        endpoint: EndpointSpec::default(),
+        registry_login: Default::default(),
+    };
+    Command::CreateService { id: ServiceId::from_random(number.into()), spec: Box::new(spec) }
+}
+
+/// The bytes of this process that are in memory.
+fn resident() -> usize {
+    let status = fs::read_to_string("/proc/self/status").expect("this is Linux");
+    let mut words = status.split_whitespace().skip_while(|word| *word != "VmRSS:");
+    1_024 * words.nth(1).and_then(|it| it.parse::<usize>().ok()).expect("a number")
+}

@@ -1,0 +1,110 @@
+//! What the next plan has to look at.
+//!
+//! A service is *at rest* when a plan has looked at it and found nothing to do, now or at a later time. It stays
+//! so until something changes that it depends on. This file says what that is; whoever makes planning depend on
+//! something else says so here. The simulation fails if he forgets it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bramble_cluster::{
+    Change, ClusterState, DesiredState, NodeId, Service, ServiceId, ServiceMode, Slot, Task,
+};
+
+use crate::{
+    orchestrator::update::is_going_on,
+    view::{Group, host_ports},
+};
+
+/// The services that are not at rest.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Agenda {
+    /// With the slots that are concerned, if it is among the `filled`.
+    due: BTreeMap<ServiceId, BTreeSet<Slot>>,
+    /// Those with as many slots as replicas and no roll-out: each of their slots stands for itself.
+    filled: BTreeSet<ServiceId>,
+    /// Those of which no move would spread the tasks better.
+    pub(crate) balanced: BTreeSet<ServiceId>,
+}
+
+impl Agenda {
+    /// Has all of a service looked at; whether that is more than before.
+    pub(crate) fn add(&mut self, service: ServiceId) -> bool {
+        let was_at_rest = self.due.insert(service, BTreeSet::new()).is_none();
+        self.filled.remove(&service) || was_at_rest
+    }
+
+    fn add_slot_of(&mut self, task: &Task) {
+        let slots = self.due.entry(task.service).or_default();
+        if self.filled.contains(&task.service) {
+            slots.insert(task.slot);
+        }
+    }
+
+    /// A service changed; whether it took or freed anything that the tasks of others could use.
+    pub(crate) fn note_service(&mut self, change: &Change<'_, Service>) -> bool {
+        let id = change.object().id;
+        self.add(id);
+        self.balanced.remove(&id);
+        let [before, after] = change.sides().map(|side| {
+            let held = side.map(|it| (Vec::from_iter(host_ports(it)), &it.endpoint.addresses[..]));
+            held.unwrap_or_default()
+        });
+        if before.0 != after.0 {
+            self.balanced.clear();
+        }
+        before != after
+    }
+
+    /// A task changed, between two states.
+    pub(crate) fn note_task(&mut self, change: &Change<'_, Task>, states: [&ClusterState; 2]) {
+        let task = change.object();
+        let has_slot = |state: &ClusterState| {
+            state.tasks_in(task.service, task.slot).any(|it| it.desired != DesiredState::Remove)
+        };
+        self.add_slot_of(task);
+        if self.filled.contains(&task.service)
+            && change.alters(|task| task.desired)
+            && has_slot(states[0]) != has_slot(states[1])
+        {
+            self.add(task.service);
+        }
+        if change.alters(|task| (task.node, task.desired, task.is_alive())) {
+            self.balanced.clear();
+        }
+    }
+
+    /// Boards changed, or what the leader thinks of them.
+    pub(crate) fn note_boards(&mut self, nodes: &BTreeSet<NodeId>, state: &ClusterState) {
+        if nodes.is_empty() {
+            return;
+        }
+        self.balanced.clear();
+        for service in state.services().keys().filter(|id| !self.filled.contains(id)) {
+            self.due.entry(*service).or_default();
+        }
+        if !self.filled.is_empty() {
+            let tasks = nodes.iter().flat_map(|node| state.tasks_on(*node));
+            tasks.for_each(|task| self.add_slot_of(task));
+        }
+    }
+
+    /// The tasks to look at, by service.
+    pub(crate) fn groups<'a>(&self, state: &'a ClusterState) -> Vec<Group<'a>> {
+        let groups = self.due.iter().map(|(id, slots)| match self.filled.contains(id) {
+            true => Group::of_slots(state, *id, slots),
+            false => Group::whole(state, *id),
+        });
+        groups.collect()
+    }
+
+    /// A plan has found nothing to do about a group.
+    pub(crate) fn rest(&mut self, group: &Group<'_>) {
+        self.due.remove(&group.id);
+        if let Some(service) = group.service.filter(|it| group.is_whole && !is_going_on(it))
+            && let ServiceMode::Replicated { replicas } = service.spec.mode
+            && u32::try_from(group.kept_slots().count()) == Ok(replicas)
+        {
+            self.filled.insert(group.id);
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! What a plan needs to know of all tasks, counted as they come, change and go.
+
+use std::collections::BTreeMap;
+
+use bramble_cluster::{
+    ClusterState, DesiredState, NodeId, ServiceId, Task, TaskCause, TaskId, TaskState, Timestamp,
+};
+
+/// How many there are of each; none is no entry.
+type Counts<K> = BTreeMap<K, u32>;
+
+/// The sums over the tasks of a state.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Tally {
+    /// Tasks that should run and have not ended, by board.
+    pub(crate) claims: Counts<NodeId>,
+    /// Tasks that have no board, by service.
+    pub(crate) waiting: Counts<ServiceId>,
+    /// Tasks that were made for balance, by when.
+    pub(crate) moved: Counts<Timestamp>,
+    /// Those of them that should run and do not.
+    pub(crate) moving: Counts<TaskId>,
+    services: BTreeMap<ServiceId, ServiceTally>,
+}
+
+/// The sums over the tasks of one service.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct ServiceTally {
+    /// Those that should run and have not ended.
+    pub(crate) claims: Counts<NodeId>,
+    /// Those that should end and have not.
+    pub(crate) ending: Counts<NodeId>,
+    pub(crate) failed: Counts<TaskId>,
+}
+
+impl Tally {
+    pub(crate) fn of(state: &ClusterState) -> Self {
+        let mut tally = Self::default();
+        state.tasks().values().for_each(|task| tally.count(task, 1));
+        tally
+    }
+
+    pub(crate) fn service(&self, id: ServiceId) -> &ServiceTally {
+        static NONE: ServiceTally =
+            ServiceTally { claims: Counts::new(), ending: Counts::new(), failed: Counts::new() };
+        self.services.get(&id).unwrap_or(&NONE)
+    }
+
+    /// Counts a task in (1) or out (-1).
+    pub(crate) fn count(&mut self, task: &Task, step: i32) {
+        let (state, is_claim) = (task.status.state, task.desired == DesiredState::Running);
+        if task.cause == TaskCause::Balanced {
+            add(&mut self.moved, task.created_at, step);
+            if is_claim && state != TaskState::Running {
+                add(&mut self.moving, task.id, step);
+            }
+        }
+        let Some(node) = task.node else { return add(&mut self.waiting, task.service, step) };
+        let service = self.services.entry(task.service).or_default();
+        match state {
+            TaskState::Failed | TaskState::Rejected => add(&mut service.failed, task.id, step),
+            _ if state.is_terminal() => {}
+            _ if is_claim => {
+                add(&mut service.claims, node, step);
+                add(&mut self.claims, node, step);
+            }
+            _ => add(&mut service.ending, node, step),
+        }
+        if *service == ServiceTally::default() {
+            self.services.remove(&task.service);
+        }
+    }
+}
+
+fn add<K: Ord + Copy>(counts: &mut Counts<K>, key: K, step: i32) {
+    let count = counts.entry(key).or_default();
+    *count = count.saturating_add_signed(step);
+    if *count == 0 {
+        counts.remove(&key);
+    }
+}
