@@ -9,7 +9,10 @@ use bramble_manager::{Dial, Leadership, Manager, consensus::ProposeError, why::D
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
-use crate::{error::ApiError, services::written::WrittenServices, swarm::json::JoinTokens};
+use crate::{
+    error::ApiError, events::feed::Feed, pool::Pool, services::written::WrittenServices,
+    swarm::json::JoinTokens,
+};
 
 /// What the boards' sensors say, by node; empty where this board cannot know.
 pub type ReadVitals = Arc<dyn Fn() -> BTreeMap<NodeId, Vitals> + Send + Sync>;
@@ -47,6 +50,10 @@ pub struct Cluster {
     pub decisions: Arc<dyn Fn() -> Vec<Decision> + Send + Sync>,
     /// Writes the join tokens.
     pub tokens: WriteTokens,
+    /// The conversations with other boards that can go on.
+    pub(crate) pool: Pool,
+    /// What happens in it, for those who follow events.
+    pub(crate) feed: Feed,
     /// What was answered of services.
     pub(crate) written: Arc<WrittenServices>,
 }
@@ -83,6 +90,8 @@ impl Cluster {
             vitals,
             decisions: Arc::new(move || deciding.decisions()),
             tokens,
+            pool: Pool::default(),
+            feed: Feed::default(),
             written: Arc::default(),
         }
     }

@@ -71,6 +71,8 @@ pub(crate) struct World {
     looks: AtomicUsize,
     /// Fired when a board was dialled that is not there.
     in_vain: Notify,
+    /// What serves the connections between boards, and at which board.
+    served: Mutex<Vec<(NodeId, tokio::task::JoinHandle<()>)>>,
     /// The images of all boards.
     images: ImageStore,
     folder: TempDir,
@@ -90,6 +92,7 @@ impl World {
             leaderships: Mutex::default(),
             looks: AtomicUsize::new(0),
             in_vain: Notify::new(),
+            served: Mutex::default(),
             images,
             folder,
         });
@@ -265,6 +268,8 @@ impl World {
                 let (worker, manager) = (tokens.worker.to_string(), tokens.manager.to_string());
                 JoinTokens { worker, manager }
             }),
+            pool: crate::pool::Pool::default(),
+            feed: crate::events::feed::Feed::default(),
             written: Arc::default(),
         }
     }
@@ -279,7 +284,8 @@ impl World {
         };
         let (near, far) = tokio::io::duplex(PIPE_BYTES);
         let client = connections::Client::Board(node);
-        tokio::spawn(Connections::default().serve(far, client, router.clone()));
+        let serving = tokio::spawn(Connections::default().serve(far, client, router.clone()));
+        self.served.lock().expect("a lock").push((node, serving));
         Ok(Box::new(near))
     }
 
@@ -307,6 +313,8 @@ impl World {
     /// Takes a board off the network.
     pub(crate) fn cut(&self, number: u8) {
         self.boards.lock().expect("a lock").remove(&number);
+        let served = self.served.lock().expect("a lock");
+        served.iter().filter(|(at, _)| *at == node_id(number)).for_each(|(_, it)| it.abort());
     }
 
     /// A board's API.

@@ -9,8 +9,7 @@ use axum::{
     middleware::Next,
     response::{IntoResponse, Response},
 };
-use bramble_cluster::{MappedBoard, NodeId, Peer};
-use hyper_util::rt::TokioIo;
+use bramble_cluster::{MappedBoard, NodeId};
 
 use crate::{
     api::Api,
@@ -73,17 +72,13 @@ pub(crate) async fn forward(
 ) -> Result<Response, Lost> {
     let mut lost = pin!(lost);
     let dialled = tokio::select! {
-        dialled = (api.cluster.dial)(Peer { id: node, addresses: Vec::new() }) => dialled,
+        dialled = api.cluster.pool.take(node, &api.cluster.dial) => dialled,
         () = &mut lost => return Err(Lost::NotSent),
     };
-    let stream = dialled.map_err(|error| {
+    let mut sender = dialled.map_err(|error| {
         tracing::debug!(%node, %error, "a request was not passed on");
         Lost::NotSent
     })?;
-    let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
-        .await
-        .map_err(|_| Lost::NotSent)?;
-    tokio::spawn(connection.with_upgrades());
     let mut request = Request::new(body);
     *request.method_mut() = parts.method.clone();
     *request.uri_mut() = parts.uri.clone();
@@ -96,6 +91,7 @@ pub(crate) async fn forward(
         let request = Request::from_parts(parts.clone(), Body::empty());
         return Ok(hijack::pass_on(request, answer).await);
     }
+    api.cluster.pool.give_back(node, sender);
     Ok(answer.map(Body::new))
 }
 

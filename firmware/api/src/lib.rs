@@ -49,6 +49,7 @@ mod messages;
 mod others;
 mod own_board;
 mod parameters;
+mod pool;
 mod prefix;
 mod progress;
 mod random;
