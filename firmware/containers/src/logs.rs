@@ -4,6 +4,7 @@
 //! A ring is a folder of segments with growing numbers; the oldest is removed when a new one would
 //! be too many. A segment is a sequence of records (`record`).
 
+mod budget;
 mod follow;
 mod lines;
 mod reader;
@@ -13,7 +14,7 @@ mod ring;
 use std::{io, path::PathBuf};
 
 pub use self::reader::LogReader;
-pub(crate) use self::{lines::Lines, ring::Ring};
+pub(crate) use self::{budget::Budget, lines::Lines, ring::Ring};
 
 /// Bytes of one entry at most; longer lines become several entries.
 pub const LINE_BYTES: usize = 16 * 1024;

@@ -181,7 +181,9 @@ fn ring(driver: Option<&LogDriver>) -> Result<(u64, u32), SpecError> {
         })?,
     };
     let total = bytes.saturating_mul(files).clamp(4 * 1024, RING_BYTES);
-    Ok((total.div_ceil(u64::from(SEGMENTS)), SEGMENTS))
+    // None larger than a mebibyte: what is being written cannot give way to other logs.
+    let segments = u32::try_from(total.div_ceil(1 << 20)).unwrap_or_default().max(SEGMENTS);
+    Ok((total.div_ceil(segments.into()), segments))
 }
 
 fn parse_size(text: &str) -> Option<u64> {

@@ -41,6 +41,7 @@ use super::{
 use crate::{
     ExecId,
     cgroups::{self, Hierarchies},
+    logs::Budget,
 };
 
 /// Tokens of the two descriptors that are always there; others count up from [`FIRST_TOKEN`].
@@ -76,6 +77,7 @@ pub(super) struct State {
     pub(super) lease: Lease,
     pub(super) ending: Option<Ending>,
     pub(super) buffer: Vec<u8>,
+    pub(super) log_budget: Budget,
     next_token: u64,
     signals: SignalFd,
     listener: OwnedFd,
@@ -128,6 +130,7 @@ impl State {
             lease: Lease::default(),
             ending: None,
             buffer: Vec::new(),
+            log_budget: Budget::of_this_board(),
             next_token: FIRST_TOKEN,
             signals,
             listener,

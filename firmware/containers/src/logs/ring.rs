@@ -19,6 +19,8 @@ pub(crate) struct Ring {
     /// The youngest segment; none before the first line.
     file: Option<File>,
     written: u64,
+    /// Bytes that were written since somebody asked.
+    added: u64,
     /// Records that are collected for one write.
     buffer: Vec<u8>,
 }
@@ -34,6 +36,7 @@ impl Ring {
             number: 0,
             file: None,
             written: 0,
+            added: 0,
             buffer: Vec::new(),
         }
     }
@@ -81,12 +84,23 @@ impl Ring {
         self.file = None;
     }
 
+    /// How many bytes were written since the last call.
+    pub(crate) fn take_added(&mut self) -> u64 {
+        std::mem::take(&mut self.added)
+    }
+
+    /// Where it is, while it is being written.
+    pub(crate) fn open_folder(&self) -> Option<&Path> {
+        self.file.as_ref().map(|_| self.folder.as_path())
+    }
+
     fn write(&mut self, buffer: &[u8]) -> io::Result<()> {
         if self.file.is_none() || self.written >= self.segment_bytes {
             self.open_next()?;
         }
         let Some(file) = self.file.as_mut() else { return Ok(()) };
         file.write_all(buffer)?;
+        self.added += buffer.len() as u64;
         self.written += buffer.len() as u64;
         Ok(())
     }

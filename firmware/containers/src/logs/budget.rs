@@ -1,0 +1,135 @@
+//! Logs are in memory, and all of a board share one budget. When it is spent, those of ended containers give
+//! way first, and then the longest ones. Each loses its oldest lines.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use super::{
+    record,
+    ring::{numbers, segment},
+};
+use crate::Layout;
+
+/// The part of a board's memory that logs may have.
+const SHARE: u64 = 16;
+/// Logs are measured whenever this part of the budget was written, and that much is kept free.
+const STEP: u64 = 8;
+/// The end of a log stays if it is no longer than this: it says why its container ended, and costs little.
+const LAST_WORDS: u64 = 16 * 1_024;
+
+#[derive(Debug)]
+pub(crate) struct Budget {
+    bytes: u64,
+    /// What was written since the logs were measured.
+    added: u64,
+}
+
+/// A segment that could go. The greatest goes first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Spare {
+    has_ended: bool,
+    /// How long its log is from here on.
+    from_here: u64,
+    bytes: u64,
+    folder: PathBuf,
+    number: u64,
+}
+
+impl Budget {
+    pub(crate) fn of_this_board() -> Self {
+        let memory = nix::sys::sysinfo::sysinfo().map_or(u64::MAX, |it| it.ram_total());
+        Self { bytes: memory / SHARE, added: 0 }
+    }
+
+    /// Counts what was written, and makes room if that is due. `open` are the logs that are being written.
+    pub(crate) fn spend<'a>(
+        &mut self,
+        bytes: u64,
+        layout: &Layout,
+        open: impl Iterator<Item = &'a Path>,
+    ) {
+        self.added += bytes;
+        if self.added < self.bytes / STEP {
+            return;
+        }
+        self.added = 0;
+        let (mut used, mut spares) = measure(layout, &Vec::from_iter(open));
+        spares.sort_unstable();
+        while used > self.bytes - self.bytes / STEP
+            && let Some(spare) = spares.pop()
+        {
+            if spare.from_here == spare.bytes {
+                // Whoever follows this log must still find its end.
+                let mut end = Vec::new();
+                record::append_end(&mut end, 0);
+                drop(fs::write(segment(&spare.folder, spare.number + 1), end));
+            }
+            drop(fs::remove_file(segment(&spare.folder, spare.number)));
+            used -= spare.bytes;
+        }
+    }
+}
+
+/// The bytes of all logs, and what of them could go.
+fn measure(layout: &Layout, open: &[&Path]) -> (u64, Vec<Spare>) {
+    let (mut used, mut spares) = (0, Vec::new());
+    let owners = [layout.bundles(), layout.lasting_logs()].into_iter().flat_map(fs::read_dir);
+    for folder in owners.flatten().flatten().map(|owner| owner.path().join("log")) {
+        let (has_ended, mut from_here) = (!open.contains(&folder.as_path()), 0);
+        for (age, number) in numbers(&folder).unwrap_or_default().into_iter().rev().enumerate() {
+            // An empty one takes room, too.
+            let bytes = fs::metadata(segment(&folder, number)).map_or(0, |it| it.len()).max(1);
+            from_here += bytes;
+            if from_here > LAST_WORDS && (has_ended || age > 0) {
+                spares.push(Spare { has_ended, from_here, bytes, folder: folder.clone(), number });
+            }
+        }
+        used += from_here;
+    }
+    (used, spares)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::logs::{LogQuery, LogReader, LogStream, Ring};
+
+    #[tokio::test]
+    async fn a_flood_takes_the_room_of_ended_logs_then_its_own_and_not_that_of_a_quiet_one() {
+        let folder = tempfile::tempdir().unwrap();
+        let layout = Layout::new(folder.path(), folder.path(), "/");
+        let names = ["ended", "crashed", "quiet", "flood"];
+        let mut rings = names.map(|name| Ring::new(layout.lasting_log(name), 50_000, 1_000));
+        let mut budget = Budget { bytes: 1_000_000, added: 0 };
+        for (whose, lines) in [140, 2, 140, 3_000].into_iter().enumerate() {
+            for line in 0..lines {
+                rings[whose].add(line, LogStream::Output, &[b'x'; 1_000], false);
+                rings[whose].flush();
+                let added = rings[whose].take_added();
+                budget.spend(added, &layout, rings.iter().filter_map(Ring::open_folder));
+                assert!(measure(&layout, &[]).0 <= budget.bytes);
+            }
+            if whose < 2 {
+                rings[whose].end(lines);
+            }
+        }
+        let open = |name| {
+            LogReader::open(
+                &layout.lasting_log(name),
+                LogQuery { follow: true, ..LogQuery::default() },
+            )
+            .unwrap()
+        };
+        let [ended, crashed, quiet, flood] = names.map(open).map(|mut log| {
+            Vec::from_iter(std::iter::from_fn(|| Some(log.next_now().unwrap()?.at_nanoseconds)))
+        });
+        assert_eq!([ended.len(), crashed.len(), quiet.len()], [0, 2, 140]);
+        assert!(flood.len() > 600 && flood.iter().copied().eq(flood[0]..3_000));
+        let end = tokio::time::timeout(Duration::from_secs(10), open("ended").next()).await;
+        assert!(matches!(end, Ok(Ok(None))), "nobody waits for more of it");
+    }
+}
