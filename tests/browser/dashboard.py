@@ -19,11 +19,21 @@ COMPOSE = """
 services:
   hello:
     image: busybox
-    command: sh -c 'echo good morning; busybox httpd -f -p 80'
+    command: sh -c 'echo "good <b>morning</b>"; busybox httpd -f -p 80'
+    healthcheck: {test: [CMD, busybox, "true"], interval: 1s}
+    stop_grace_period: 1s
     ports: ["8080:80"]
     deploy:
       replicas: 2
 """
+# How many milliseconds pass from the entry that moves a task until the screen says so. All have one clock here.
+WATCH = """async () => {
+  const { tasks } = await import('/state.js');
+  new MutationObserver(() => {
+    if (!document.body.textContent.includes('does not answer')) return;
+    window.delay ??= Date.now() - Math.max(...tasks().map((task) => task.created_at));
+  }).observe(document.body, { childList: true, subtree: true });
+}"""
 
 
 def main():
@@ -32,7 +42,7 @@ def main():
             executable_path=shutil.which("chromium"),
             args=["--disable-gpu", "--disable-background-networking", "--disable-component-update"],
         )
-        page = browser.new_page(ignore_https_errors=True, viewport={"width": 1280, "height": 900})
+        page = browser.new_context(ignore_https_errors=True, viewport={"width": 1280, "height": 900}).new_page()
         page.set_default_timeout(60_000)
         expect.set_options(timeout=60_000)
         page.on("dialog", lambda dialog: dialog.accept())
@@ -46,7 +56,9 @@ def main():
         expect(page.get_by_text("Nothing runs here yet.")).to_be_visible()
         deploy(page)
         look_at_service(page)
+        use_terminals(page)
         assert not faults, faults
+        look_without_scripts(browser)
         lose_a_board(page)
         look_everywhere(page)
         sign_out(page)
@@ -66,7 +78,8 @@ def sign_in(page):
     page.fill("input[name=password]", PASSWORD)
     page.fill("input[name=again]", PASSWORD)
     picture(page, "first-password")
-    page.get_by_text("Choose this password").click()
+    with page.expect_navigation():
+        page.get_by_text("Choose this password").click()
     form = page.locator("#sign-in")
     form.get_by_label("password").fill("open barley")
     form.get_by_role("button").click()
@@ -100,18 +113,62 @@ def deploy(page):
 
 def look_at_service(page):
     page.get_by_role("cell").get_by_role("link", name="greeting_hello").click()
-    expect(page.get_by_role("log", name="Log")).to_contain_text("good morning")
+    expect(page.get_by_role("log", name="Log")).to_contain_text("good <b>morning</b>")
     page.get_by_role("button", name="One more").click()
     expect(page.get_by_text("3 of 3")).to_be_visible()
     page.get_by_role("button", name="Why?").click()
     expect(page.get_by_text("greeting_hello runs as it should: 3 of 3 tasks.")).to_be_visible()
-    page.get_by_text("Run a command in a container").click()
-    for command in ["cd /proc", "pwd; cat sys/kernel/ostype"]:
-        page.locator("input[name=command]").fill(command)
-        page.get_by_role("button", name="Run", exact=True).click()
-        expect(page.locator(".console span")).to_have_text("/proc $")
-    expect(page.get_by_role("log", name="Console")).to_contain_text("Linux")
+    expect(page.get_by_text("· healthy")).to_have_count(3)
+    page.get_by_label("Image").fill("busybox:newer")
+    page.get_by_role("button", name="Update").click()
+    expect(page.get_by_text("was updated on")).to_have_count(3)
+    expect(page.get_by_text("· healthy")).to_have_count(3)
+
+
+def open_shell(page, task):
+    """Its screen, and how to type a line."""
+    page.get_by_label("Task").select_option(index=task)
+    page.get_by_role("button", name="Open a shell").click()
+    screen = page.get_by_role("log", name="Terminal")
+    expect(screen).to_have_text(re.compile(r"^[^#]*/ #\s*$"))
+    return screen, lambda line: page.keyboard.type(line + "\n")
+
+
+def use_terminals(page):
+    # One on each board.
+    for task in range(3):
+        screen, type_line = open_shell(page, task)
+        type_line("echo '<i>'$((6 * 7))'</i>'; sleep 777")
+        expect(screen).to_contain_text("<i>42</i>")
+    screen, type_line = open_shell(page, 2)
+    type_line("while busybox pidof sleep; do :; done; echo hung' 'up")
+    expect(screen).to_contain_text("hung up")
+    type_line("busybox vi /tmp/note")
+    expect(screen).to_contain_text("- /tmp/note")
+    page.keyboard.type("iberry")
+    page.keyboard.press("ArrowLeft")
+    page.keyboard.type("-")
+    page.keyboard.press("Escape")
+    expect(screen).to_contain_text("- /tmp/note [Modified]")
+    type_line(":wq")
+    expect(screen).not_to_contain_text("[Modified]")
+    type_line("busybox seq 40; busybox ls --color /; busybox tr a-z A-Z </tmp/note")
+    expect(screen).to_contain_text("BERR-Y")
     picture(page, "service")
+    page.keyboard.press("Shift+Tab")
+    expect(screen).to_be_focused()
+
+
+def look_without_scripts(browser):
+    page = browser.new_page(ignore_https_errors=True, java_script_enabled=False)
+    page.goto(ADDRESS)
+    for password, rows in [("open barley", 0), (PASSWORD, 6)]:
+        page.locator("#sign-in").get_by_label("password").fill(password)
+        page.get_by_role("button", name="Open the dashboard").click()
+        page.wait_for_load_state()
+        expect(page.get_by_role("row")).to_have_count(rows)
+    expect(page.get_by_role("row", name="greeting_hello 3 3")).to_be_visible()
+    page.close()
 
 
 def lose_a_board(page):
@@ -119,10 +176,12 @@ def lose_a_board(page):
     page.get_by_role("link", name="Bramble").click()
     lost = page.locator(".board", has_not_text="leader").filter(has=page.locator(".tasks a"))
     name = lost.filter(has_not_text="board1").first.get_by_role("heading").inner_text()
+    page.evaluate(WATCH)
     subprocess.run([*shlex.split(os.environ["CUT"]), name.removeprefix("board")], check=True)
     expect(page.locator(".board.away")).to_contain_text(f"{name}")
     expect(page.get_by_text(re.compile(f"moved from {name} to board.: {name} does not answer")).first).to_be_visible()
     expect(page.locator(".board:not(.away) .tasks a.running")).to_have_count(3)
+    print(page.evaluate("delay"))
     picture(page, "shelf")
 
 
@@ -144,7 +203,15 @@ def look_everywhere(page):
 
 def sign_out(page):
     token = page.evaluate("localStorage.getItem('bramble-token')")
+    # Another tab has a stream and a terminal open, and does not give up by itself.
+    other = page.context.new_page()
+    other.goto(ADDRESS)
+    other.get_by_role("cell").get_by_role("link", name="greeting_hello").click()
+    open_shell(other, 0)
+    other.route("**/live", lambda route: route.abort())
     page.get_by_role("button", name="Sign out").click()
+    expect(other.get_by_text("The shell has ended.")).to_be_visible()
+    expect(other.get_by_text("Trying again")).to_be_visible()
     expect(page.locator("#sign-in")).to_be_visible()
     status = "fetch('/api/nodes', {headers: {authorization: `Bearer ${token}`}}).then(it => it.status)"
     assert page.evaluate(f"token => {status}", token) == 401

@@ -2,6 +2,8 @@
 
 use std::{env, fs, path::PathBuf};
 
+use bramble_tests::figures;
+
 use crate::{
     lab::{Lab, binary, both},
     network_faults::load_busybox,
@@ -14,6 +16,7 @@ fn a_person_lets_boards_in_deploys_looks_and_loses_a_board_on_the_dashboard() {
         lab.have_ask(board);
         lab.wait("the first one has founded", || lab.leader(1).is_some());
     }
+    lab.docker(1, &["tag", "busybox", "busybox:newer"]);
     let packages = env::var_os("BRAMBLE_SDKS");
     let packages: PathBuf = packages.expect("BRAMBLE_SDKS: use `tests/run fleet`").into();
     let pictures = env::temp_dir().join("bramble-pictures");
@@ -25,4 +28,6 @@ fn a_person_lets_boards_in_deploys_looks_and_loses_a_board_on_the_dashboard() {
     python.env("ADDRESS", "https://10.67.0.1:7443").env("CUT", cut).env("PICTURES", &pictures);
     let output = python.output().expect("python3 is installed (tests/run installs it)");
     assert!(output.status.success(), "{}", both(&output));
+    let delay = String::from_utf8_lossy(&output.stdout).trim().parse().expect("a number");
+    figures::tell("a task is moved -> the dashboard shows it", delay, "ms");
 }

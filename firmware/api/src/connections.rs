@@ -358,6 +358,7 @@ fn is_stream(request: &Request) -> bool {
     path.ends_with("/events")
         || path.ends_with("/live")
         || path.ends_with("/attach")
+        || path.ends_with("/ws")
         || path.ends_with("/wait")
         || (path.contains("/exec/") && path.ends_with("/start"))
         || ((path.ends_with("/logs") || path.ends_with("/log")) && is_followed())

@@ -21,7 +21,7 @@ use bramble_cluster::{ContainerId, chain};
 use bramble_containers::{CallError, ExecRequest, Refusal};
 use bramble_engine::{Engine, Event};
 use serde_json::{Value, json};
-use tokio::io::{AsyncWriteExt, DuplexStream, duplex};
+use tokio::io::{AsyncWriteExt, duplex};
 
 pub use self::record::Execs;
 use self::{
@@ -37,9 +37,10 @@ use crate::{
     error::ApiError,
     forward::{self, FORWARDED},
     frames::{Channel, frame},
-    hijack::{Shape, hijack, join},
+    hijack::{Line, Shape, hijack, join},
     parameters::{Parameters, parameter},
     routes::{Answerer, Routes},
+    websocket,
 };
 
 /// Bytes that wait between an exec and its client.
@@ -53,6 +54,7 @@ pub(crate) fn routes() -> Routes {
         .change("/containers/{id}/exec", post(create))
         .and_by(Answerer::Exec)
         .change("/exec/{id}/start", post(start))
+        .change("/bramble/exec/{id}/ws", get(start_by_websocket))
         .change("/exec/{id}/resize", post(resize))
         .read("/exec/{id}/json", get(inspect))
 }
@@ -120,20 +122,41 @@ async fn start(
     }
     // The exec goes on when its client has gone.
     let (near, far) = duplex(WAITING);
-    tokio::spawn(attend(api, exec, run, near, !asked.tty));
+    tokio::spawn(async move {
+        attend(launch(&api, &exec, run).await, exec, Box::new(near), !asked.tty).await
+    });
     let request = Request::from_parts(parts, Body::empty());
     Ok(hijack(request, Shape::of(asked.tty), |line| join(line, far)))
 }
 
-/// Runs an exec for a client, who also hears why it cannot run.
+/// `GET /bramble/exec/{id}/ws`: the same for browsers. When the client goes, the terminal is hung up: nobody
+/// types `exit` before he closes a tab.
+async fn start_by_websocket(
+    State(api): State<Arc<Api>>,
+    Path(id): Path<String>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let exec = api.execs.find(&id)?;
+    let run = Subject::find(&api, &exec.container)?.running(&api)?;
+    let beginning = Arc::clone(&exec);
+    let answer = websocket::answer(request, move |line| async move {
+        // A start is not broken off half-way.
+        let launching = tokio::spawn(async move { (launch(&api, &exec, run).await, exec) });
+        if let Ok((launched, exec)) = launching.await {
+            attend(launched, exec, line, false).await;
+        }
+    })?;
+    beginning.begin().map(|()| answer)
+}
+
+/// Joins an exec and its client, who also hears why it cannot run.
 async fn attend(
-    api: Arc<Api>,
+    launched: Result<Streams, String>,
     exec: Arc<Exec>,
-    run: ContainerId,
-    mut client: DuplexStream,
+    mut client: Line,
     is_framed: bool,
 ) {
-    match launch(&api, &exec, run).await {
+    match launched {
         Ok(streams) => converse(streams, Some(client), is_framed, &exec).await,
         Err(reason) => {
             let line = format!("{reason}\r\n").into_bytes();

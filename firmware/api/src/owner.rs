@@ -58,6 +58,7 @@ pub(crate) fn routes() -> Routes {
     Routes::answered_by(Answerer::Leader)
         .read("/bramble/owner", get(situation))
         .change("/bramble/owner/password", post(choose).put(set))
+        .change("/bramble/owner/check", post(check))
         .change("/bramble/owner/access", post(give_access))
 }
 
@@ -129,19 +130,38 @@ pub async fn set_owner_password(api: &Router, text: &str) -> Result<String, ApiE
     own_board::ask(api, Method::PUT, "/bramble/owner/password", json!(text)).await
 }
 
+/// `POST /bramble/owner/check`: whether somebody knows the password.
+async fn check(
+    State(api): State<Arc<Api>>,
+    headers: HeaderMap,
+    body: axum::body::Body,
+) -> Result<(), ApiError> {
+    recognise(&api, &headers, body).await.map(drop)
+}
+
+/// What a request attempts, if its password is the owner's.
+async fn recognise(
+    api: &Api,
+    headers: &HeaderMap,
+    body: axum::body::Body,
+) -> Result<Attempt, ApiError> {
+    let attempt: Attempt = body::read(body::json(headers, body).await?)?;
+    let state = api.cluster.state();
+    let expected = state
+        .owner_password()
+        .ok_or_else(|| ApiError::Conflict("the owner has no password yet".to_owned()))?;
+    api.owner.recognise(expected, attempt.password.clone(), &attempt.client).await?;
+    Ok(attempt)
+}
+
 /// `POST /bramble/owner/access`: an access to the cluster for whoever knows the password.
 async fn give_access(
     State(api): State<Arc<Api>>,
     headers: HeaderMap,
     body: axum::body::Body,
 ) -> Result<Json<Bundle>, ApiError> {
-    let Attempt { password, client, name, days } = body::read(body::json(&headers, body).await?)?;
-    let state = api.cluster.state();
-    let expected = state
-        .owner_password()
-        .ok_or_else(|| ApiError::Conflict("the owner has no password yet".to_owned()))?;
-    api.owner.recognise(expected, password, &client).await?;
-    if state.access_by_name(&name).is_some() {
+    let Attempt { client, name, days, .. } = recognise(&api, &headers, body).await?;
+    if api.cluster.state().access_by_name(&name).is_some() {
         let message = format!("another computer is called {name} already: choose another name");
         return Err(ApiError::Conflict(message));
     }

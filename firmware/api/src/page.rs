@@ -18,7 +18,7 @@ use axum::{
     extract::{Extension, Request, State},
     http::{HeaderMap, HeaderValue, Method, StatusCode, header},
     middleware::{self, Next},
-    response::{IntoResponse, Response},
+    response::{Html, IntoResponse, Response},
     routing::{get, post},
 };
 use serde::de::DeserializeOwned;
@@ -37,9 +37,10 @@ use crate::{
 const FORM_BYTES: usize = 4 * 1_024;
 /// How long a visitor's computer may take to send one.
 const FORM_WITHIN: Duration = Duration::from_secs(10);
-/// What a browser may do with the page: run our own scripts, ask this board, and nothing else.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
-                      form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
+/// What a browser may do with the page: run our own scripts, ask this board, and nothing else. The terminal is
+/// WebAssembly.
+const POLICY: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; style-src 'self'; \
+                      connect-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
 
 /// What the page needs.
 #[derive(Debug, Clone)]
@@ -59,6 +60,7 @@ pub fn page(board: Arc<Api>, api: Router, fingerprint: String, port: u16) -> Rou
         .route("/", get(home))
         .route("/password", post(choose))
         .route("/access", post(download))
+        .route("/look", post(look))
         .route("/sign-in", post(passage::sign_in))
         // No route: its parameters would be taken for those of the API's own.
         .fallback(passage::pass);
@@ -127,6 +129,19 @@ async fn download(
     }
 }
 
+/// `POST /look`: boards and services as they are now, for a browser that runs no scripts.
+async fn look(
+    State(page): State<Page>,
+    Extension(client): Extension<Client>,
+    headers: HeaderMap,
+    body: Body,
+) -> Response {
+    match page.look(&client, body).await {
+        Ok(html) => Html(html).into_response(),
+        Err(error) => page.show(&headers, Some(error)).await,
+    }
+}
+
 impl Page {
     /// The page, as things stand, below what went wrong.
     async fn show(&self, headers: &HeaderMap, error: Option<ApiError>) -> Response {
@@ -143,7 +158,7 @@ impl Page {
             error: error.as_ref().map(ToString::to_string),
             situation: situation.map_err(|error| error.to_string()),
         });
-        (status, [(header::CONTENT_TYPE, "text/html; charset=utf-8")], html).into_response()
+        (status, Html(html)).into_response()
     }
 
     async fn choose(&self, client: &Client, body: Body) -> Result<(), ApiError> {
@@ -162,10 +177,26 @@ impl Page {
 
     /// An access for a visitor who knows the password.
     async fn give(&self, attempt: &Attempt) -> Result<Bundle, ApiError> {
+        self.attempt("/bramble/owner/access", attempt).await
+    }
+
+    async fn look(&self, client: &Client, body: Body) -> Result<String, ApiError> {
+        self.attempt::<()>("/bramble/owner/check", &Form::read(body).await?.attempt(client))
+            .await?;
+        let list = async |path| self.ask::<Vec<Value>>(Method::GET, path, Value::Null).await;
+        Ok(html::tables(&list("/nodes").await?, &list("/services?status=true").await?))
+    }
+
+    /// Has the leader judge a password, unless the visitor has guessed too often.
+    async fn attempt<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        attempt: &Attempt,
+    ) -> Result<T, ApiError> {
         self.guesses.begin(&attempt.client)?;
-        let bundle = self.ask(Method::POST, "/bramble/owner/access", json!(attempt)).await?;
+        let answer = self.ask(Method::POST, path, json!(attempt)).await?;
         self.guesses.forget(&attempt.client);
-        Ok(bundle)
+        Ok(answer)
     }
 
     async fn ask<T: DeserializeOwned>(

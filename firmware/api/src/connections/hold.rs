@@ -49,6 +49,11 @@ impl Hold {
         self.end.cancelled().await;
     }
 
+    /// What ends the conversation when it is fired, and is fired when that ends. It holds no place.
+    pub(crate) fn end(&self) -> CancellationToken {
+        self.end.clone()
+    }
+
     /// The connection is in use.
     pub(crate) fn note(&self) {
         self.place.note(Doing::Streaming);

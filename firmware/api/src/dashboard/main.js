@@ -105,7 +105,4 @@ function begin() {
 }
 
 if (session.token) begin();
-else if (form) {
-  form.hidden = false;
-  form.addEventListener('submit', signIn);
-}
+else form?.addEventListener('submit', signIn);

@@ -6,6 +6,7 @@ import { Why } from '/answers.js';
 import { image, Ports, replicas, Story } from '/shelf.js';
 
 const LINES = 1000;
+const HEALTH_EVERY = 10000;
 
 export function Service({ id }) {
   const service = known(id);
@@ -31,18 +32,20 @@ export function Service({ id }) {
         location.hash = '';
       }} />
     </p>
+    <${Update} key=${`update ${id}`} service=${service} />
     <table>
       <thead><tr><th>Task</th><th>Board</th><th>State</th></tr></thead>
       <tbody>${current.map((task) => html`<tr key=${task.id}>
         <td>${called(task)}</td>
         <td>${board(task.board)?.name ?? 'none yet'}</td>
-        <td>${task.state} for ${duration(now() - task.since)} ${task.error && html`<span class="error">${task.error}</span>`}</td>
+        <td>${task.state} for ${duration(now() - task.since)} ${task.error && html`<span class="error">${task.error}</span>`}
+          ${task.state === 'running' ? html`<${Health} task=${task} />` : html`<span class="quiet">${task.message}</span>`}</td>
       </tr>`)}</tbody>
     </table>
     <${Why} id=${id} />
     <h3>Log</h3>
     <${Log} key=${id} id=${id} />
-    <${Console} key=${`console ${id}`} tasks=${current.filter((task) => task.state === 'running')} />
+    <${Shell} key=${`shell ${id}`} tasks=${current.filter((task) => task.state === 'running')} />
     <${Story} events=${story(12, id)} />`;
 }
 
@@ -123,53 +126,54 @@ class Log extends Component {
   }
 }
 
-// Runs a command where the last one ended, and says in its last line where that is.
-const STEP = 'cd "$1" 2>/dev/null; eval "$2"; printf "\\001%s" "$PWD"';
+const container = (task) => `${task.name}.${task.slot}.${task.id}`;
 
-// Commands in a container, one after the other. What draws on the whole screen wants `docker exec -it`.
-class Console extends Component {
-  state = { text: '', folder: '/', busy: false };
-
-  async run(event) {
-    event.preventDefault();
-    const form = event.target;
-    const [name, command] = [form.task.value, form.command.value];
-    form.command.value = '';
-    this.setState(({ text, folder }) => ({ busy: true, text: `${text}${folder} $ ${command}\n` }));
-    try {
-      const Cmd = ['/bin/sh', '-c', STEP, 'sh', this.state.folder, command];
-      const asked = { AttachStdout: true, AttachStderr: true, Cmd };
-      const { Id } = await (await ask(`/containers/${name}/exec`, { method: 'POST', body: asked })).json();
-      const answer = await ask(`/exec/${Id}/start`, { method: 'POST', body: { Detach: false, Tty: false } });
-      for await (const text of texts(answer)) this.add(text);
-    } catch (error) {
-      this.add(`${error.message}\n`);
+// What the health check of a running task said last, if it has one.
+class Health extends Component {
+  async componentDidMount() {
+    while (!this.isGone) {
+      const health = (await get(`/containers/${container(this.props.task)}/json`).catch(() => null))?.State.Health;
+      this.setState({ health });
+      if (!health) return;
+      await new Promise((resolve) => setTimeout(resolve, HEALTH_EVERY));
     }
-    this.setState({ busy: false });
-    form.command.focus();
   }
 
-  add(text) {
-    const [said, folder] = text.split('\x01');
-    this.setState((state) => {
-      const whole = (state.text + plain(said)).slice(-100000);
-      if (folder === undefined) return { text: whole };
-      return { text: whole.endsWith('\n') ? whole : `${whole}\n`, folder };
-    });
-  }
+  componentWillUnmount() { this.isGone = true; }
 
-  render({ tasks }, { text, folder, busy }) {
-    if (!tasks.length) return null;
-    const container = (task) => `${task.name}.${task.slot}.${task.id}`;
-    return html`<details>
-      <summary>Run a command in a container</summary>
-      ${text && html`<${Scroll} label="Console" text=${text} />`}
-      <form class="console" onSubmit=${(event) => this.run(event)}>
-        <label>In <select name="task">${tasks.map((task) => html`
-          <option value=${container(task)}>${called(task)}</option>`)}</select></label>
-        <label><span>${folder} $</span> <input name="command" required autocapitalize="none" autocomplete="off" spellcheck="false" /></label>
-        <button disabled=${busy}>Run</button>
-      </form>
-    </details>`;
+  render(_, { health }) {
+    if (!health?.FailingStreak) return health && `· ${health.Status}`;
+    return html`<span class="error">· its check fails: ${health.Log.at(-1)?.Output.slice(0, 200)}</span>`;
+  }
+}
+
+class Update extends Component {
+  render({ service }, { typed }) {
+    const wanted = typed ?? image(service);
+    const update = async () => {
+      await change(service.id, (spec) => { spec.TaskTemplate.ContainerSpec.Image = wanted.trim(); });
+      this.setState({ typed: null });
+    };
+    return html`<p class="update">
+      <label>Image <input value=${wanted} autocapitalize="none" spellcheck="false" onInput=${(event) => this.setState({ typed: event.target.value })} /></label>
+      <${Action} label="Update" act=${update} />
+    </p>`;
+  }
+}
+
+// Few want a terminal, so it is fetched when somebody does.
+class Shell extends Component {
+  render({ tasks }, { Terminal, name, since }) {
+    const open = async () => {
+      const name = this.choice.value;
+      this.setState({ Terminal: (await import('/terminal.js')).Terminal, name, since: Date.now() });
+    };
+    return html`<h3>Terminal</h3>
+      <p class="actions">
+        <select aria-label="Task" ref=${(element) => { this.choice = element; }}>${tasks.map((task) => html`
+          <option key=${task.id} value=${container(task)}>${called(task)}</option>`)}</select>
+        <${Action} label="Open a shell" disabled=${!tasks.length} act=${open} />
+      </p>
+      ${Terminal && html`<${Terminal} key=${since} container=${name} />`}`;
   }
 }

@@ -5,7 +5,7 @@ use std::{future::pending, io, time::Duration};
 use bramble_containers::{ExecIo, Terminal, TerminalStream};
 use futures_util::future::select_all;
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, copy, split},
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, split},
     time::timeout,
 };
 
@@ -13,6 +13,7 @@ use super::{record::Exec, request::Create};
 use crate::{
     detach::Detaching,
     frames::{Channel, HEADER_BYTES, header},
+    hijack::Line,
 };
 
 /// Bytes that are read at once.
@@ -111,12 +112,7 @@ impl Source {
 
 /// Passes on what is said until the program has ended. Without a client, or when it has gone, what the
 /// program writes is read nevertheless, so that it can go on.
-pub(super) async fn converse(
-    streams: Streams,
-    client: Option<DuplexStream>,
-    is_framed: bool,
-    exec: &Exec,
-) {
+pub(super) async fn converse(streams: Streams, client: Option<Line>, is_framed: bool, exec: &Exec) {
     let (listening, speaking) = client.map(split).unzip();
     let Streams { input, mut sources, terminal } = streams;
     // The keys were looked at when the exec was created.
@@ -151,7 +147,7 @@ pub(super) async fn converse(
         () = resizing => {}
     }
     // The client has left it to itself.
-    show(&mut sources, None::<DuplexStream>, is_framed, exec).await;
+    show(&mut sources, None::<Line>, is_framed, exec).await;
 }
 
 /// Passes on what a client types. Returns whether it left.

@@ -40,9 +40,14 @@ const FILES: &[File] = files! {
     "/deploy.js" = SCRIPT,
     "/accesses.js" = SCRIPT,
     "/answers.js" = SCRIPT,
+    "/terminal.js" = SCRIPT,
     "/view.js" = SCRIPT,
     "/vendor/preact.mjs" = SCRIPT,
     "/vendor/htm.module.js" = SCRIPT,
+    "/vendor/wasm-bridge.js" = SCRIPT,
+    "/vendor/wasm-inline.js" = SCRIPT,
+    "/vendor/input.js" = SCRIPT,
+    "/vendor/hyperlink.js" = SCRIPT,
 };
 
 /// A file as it is sent: compressed when the first browser asks, since most boards are never asked.

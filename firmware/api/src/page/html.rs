@@ -1,6 +1,21 @@
 //! The words of the page.
 
+use serde_json::Value;
+
 use crate::owner::Situation;
+
+const HEAD: &str = r#"<!doctype html>
+<html lang="en">
+<head>
+<meta charset="utf-8">
+<meta name="viewport" content="width=device-width, initial-scale=1">
+<title>Bramble</title>
+<link rel="stylesheet" href="/style.css">
+<script type="module" src="/main.js"></script>
+</head>
+<body>
+<main class="page">
+"#;
 
 /// What the page shows.
 pub(super) struct View<'a> {
@@ -27,18 +42,7 @@ pub(super) fn page(view: &View<'_>) -> String {
         Err(error) => notice("The cluster does not answer", error),
     };
     format!(
-        r#"<!doctype html>
-<html lang="en">
-<head>
-<meta charset="utf-8">
-<meta name="viewport" content="width=device-width, initial-scale=1">
-<title>Bramble</title>
-<link rel="stylesheet" href="/style.css">
-<script type="module" src="/main.js"></script>
-</head>
-<body>
-<main class="page">
-{error}{sign_in}<h1>Use this cluster from your computer</h1>
+        r#"{HEAD}{error}{sign_in}<h1>Use this cluster from your computer</h1>
 <p class="quiet">With an access, the <code>docker</code> command on your computer works on all boards.</p>
 {form}
 <h2>Why does the browser warn?</h2>
@@ -56,8 +60,50 @@ If they differ, somebody is between you and the board: type no password.</p>
     )
 }
 
-/// Shown by the script that sends it.
-const SIGN_IN: &str = r#"<form id="sign-in" hidden>
+/// The cluster, by what the API lists of nodes and services.
+pub(super) fn tables(nodes: &[Value], services: &[Value]) -> String {
+    let boards = table(
+        nodes,
+        [
+            ("Board", "/Description/Hostname"),
+            ("State", "/Status/State"),
+            ("Role", "/Spec/Role"),
+            ("Problems", "/Description/Engine/Labels/board.problems"),
+        ],
+    );
+    let services = table(
+        services,
+        [
+            ("Service", "/Spec/Name"),
+            ("Running", "/ServiceStatus/RunningTasks"),
+            ("Wanted", "/ServiceStatus/DesiredTasks"),
+            ("Update", "/UpdateStatus/Message"),
+        ],
+    );
+    format!(
+        "{HEAD}<h1>Bramble</h1>\n<h2>Boards</h2>\n{boards}<h2>Services</h2>\n{services}</main>\n</body>\n</html>\n"
+    )
+}
+
+/// Each column is a title, and where its text is in an object.
+fn table(objects: &[Value], columns: [(&str, &str); 4]) -> String {
+    let cell = |object: &Value, place| match object.pointer(place) {
+        Some(Value::String(text)) => escaped(text),
+        Some(Value::Number(number)) => number.to_string(),
+        _ => String::new(),
+    };
+    let row = |it| format!("<tr><td>{}\n", columns.map(|(_, place)| cell(it, place)).join("<td>"));
+    let mut rows: Vec<String> = objects.iter().map(row).collect();
+    rows.sort();
+    format!(
+        "<table>\n<tr><th>{}\n{}</table>\n",
+        columns.map(|(title, _)| title).join("<th>"),
+        rows.concat()
+    )
+}
+
+/// The dashboard's script takes it over, where scripts run.
+const SIGN_IN: &str = r#"<form id="sign-in" method="post" action="/look">
 <h1>Look at your cluster</h1>
 <label>The owner's password
 <input name="password" type="password" required autocomplete="current-password">

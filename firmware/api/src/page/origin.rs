@@ -17,7 +17,7 @@ pub(super) fn check(method: &Method, headers: &HeaderMap) -> Result<(), &'static
     if !is_ours(without_port(host)) {
         return Err("use this page by https://bramble.local or by the board's address\n");
     }
-    if matches!(*method, Method::GET | Method::HEAD) {
+    if matches!(*method, Method::GET | Method::HEAD) && !headers.contains_key(header::UPGRADE) {
         return Ok(());
     }
     let is_own = match (text(header::ORIGIN), text(header::HeaderName::from_static(SITE))) {

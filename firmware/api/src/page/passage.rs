@@ -3,32 +3,44 @@
 //! The token is no cookie. A browser sends a board's cookies to each port of it, and a container may
 //! publish one.
 
-use std::convert::Infallible;
+use std::{convert::Infallible, time::Duration};
 
 use axum::{
+    body::{Body, HttpBody},
     extract::{Request, State},
-    http::{HeaderMap, StatusCode, header},
+    http::{HeaderMap, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
+use futures_util::StreamExt;
 use serde_json::json;
 use tower::ServiceExt;
 
 use super::{Form, Page};
 use crate::{
-    access::token, connections::Client, error::ApiError, forward::FORWARDED, metrics::Prefix,
-    owner::Attempt, random::random, remote::restrict,
+    access::token,
+    connections::{Client, Hold},
+    error::ApiError,
+    forward::FORWARDED,
+    metrics::Prefix,
+    owner::Attempt,
+    random::random,
+    remote::restrict,
 };
 
 /// Where the dashboard finds the API.
 const PREFIX: &str = "/api";
 /// How long a browser stays signed in, in days.
 const DAYS: u32 = 30;
+/// A browser gives a WebSocket no header of its own. So it names two protocols: this one, and its token.
+const PROTOCOL: &str = "bramble";
+/// How long a stream or a terminal outlives its access at most.
+const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
 /// `POST /sign-in`: an access of the browser's own, which the owner can withdraw as any other.
 pub(super) async fn sign_in(
     State(page): State<Page>,
     axum::Extension(client): axum::Extension<Client>,
-    body: axum::body::Body,
+    body: Body,
 ) -> Result<Response, ApiError> {
     let form = Form::read(body).await?;
     let name = format!("browser-{}", hex::encode(random::<4>()?));
@@ -44,7 +56,8 @@ pub(super) async fn pass(State(page): State<Page>, mut request: Request) -> Resp
     let Some(Ok(uri)) = path.map(str::parse) else {
         return StatusCode::NOT_FOUND.into_response();
     };
-    let Some(is_read_only) = page.right_of(request.headers()) else {
+    let token = take_token(request.headers_mut());
+    let Some((is_read_only, token)) = token.and_then(|it| Some((page.right_of(&it)?, it))) else {
         let message = "sign in: this browser's access has ended".to_owned();
         let status = StatusCode::UNAUTHORIZED;
         return ApiError::Refused { status, message }.into_response();
@@ -59,15 +72,41 @@ pub(super) async fn pass(State(page): State<Page>, mut request: Request) -> Resp
     if is_read_only {
         request = restrict(request).await;
     }
+    let end = request.extensions().get::<Hold>().map(Hold::end);
     let answered = page.api.clone().oneshot(request).await;
-    answered.unwrap_or_else(|never: Infallible| match never {})
+    let answer = answered.unwrap_or_else(|never: Infallible| match never {});
+    let withdrawn = async move {
+        tokio::time::sleep(LOOK_AGAIN).await;
+        while page.right_of(&token).is_some() {
+            tokio::time::sleep(LOOK_AGAIN).await;
+        }
+    };
+    if let (StatusCode::SWITCHING_PROTOCOLS, Some(end)) = (answer.status(), end) {
+        tokio::spawn(async move {
+            end.run_until_cancelled(withdrawn).await;
+            end.cancel();
+        });
+        return answer;
+    }
+    answer.map(|body| match body.size_hint().exact() {
+        Some(_) => body,
+        None => Body::from_stream(body.into_data_stream().take_until(withdrawn)),
+    })
+}
+
+/// The token of a request. It is no protocol for whoever answers.
+fn take_token(headers: &mut HeaderMap) -> Option<String> {
+    token::said(headers).or_else(|| {
+        let named =
+            headers.insert(header::SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(PROTOCOL))?;
+        Some(named.to_str().ok()?.strip_prefix(PROTOCOL)?.strip_prefix(',')?.trim().to_owned())
+    })
 }
 
 impl Page {
-    /// Whether a request may only read; `None` if it may nothing.
-    fn right_of(&self, headers: &HeaderMap) -> Option<bool> {
+    /// Whether a token may only read; `None` if it may nothing.
+    fn right_of(&self, token: &str) -> Option<bool> {
         let (map, now) = (self.board.board.network_map(), (self.board.cluster.now)());
-        let access = token::find(&map.accesses, &token::said(headers)?, now)?;
-        Some(access.is_read_only)
+        Some(token::find(&map.accesses, token, now)?.is_read_only)
     }
 }
