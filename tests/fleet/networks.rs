@@ -233,6 +233,19 @@ fn a_service_that_is_gone_leaves_nothing_of_its_network_whenever_a_daemon_is_kil
         lab.docker(1, &["service", "rm", "web"]);
         crash();
         lab.docker(1, &["network", "rm", "back"]);
-        lab.wait("all is as before", || [look(1), look(2)] == before);
+        let mut told = Vec::new();
+        lab.wait("all is as before", || {
+            let now = [look(1), look(2)];
+            let more = now
+                .iter()
+                .zip(&before)
+                .flat_map(|(now, before)| now.lines().filter(|it| !before.contains(it)));
+            let more: Vec<String> = more.map(str::to_owned).collect();
+            if more != told {
+                println!("round {round}, still there: {more:?}");
+                told = more;
+            }
+            now == before
+        });
     }
 }

@@ -290,6 +290,8 @@ fn look_around(peering: &Peering, agent: &CurrentAgent) -> LookAround {
 async fn run_agent(daemon: &Daemon, parts: &Parts) -> Result<End> {
     let mut membership = parts.peering.membership();
     let member = tokio::select! {
+        // A member is not alone for a moment: that would take the mesh away under its containers.
+        biased;
         member = membership.wait_for(|membership| membership.member().is_some()) => member,
         never = serve_containers_alone(&parts.links, bramble_agent::RESOLV_CONF.into()) => match never {},
     };
