@@ -1,7 +1,7 @@
 //! The figures that SPECIFICATION.md promises. Tests tell them on the way and never fail by them: a
 //! machine may be busy. `tests/run bench` has them measured with care and compares.
 
-use std::{env, fmt::Display, fs::OpenOptions, io::Write, str::FromStr};
+use std::{env, fmt::Display, fs::OpenOptions, io::Write, str::FromStr, time::Duration};
 
 /// Names the file that figures are noted in, one a line.
 const NOTES: &str = "BRAMBLE_FIGURES";
@@ -36,4 +36,10 @@ pub fn rounds(for_a_figure: usize) -> usize {
 pub fn length<T: FromStr + Display>(variable: &str, short: T) -> T {
     let Ok(text) = env::var(variable) else { return short };
     text.parse().unwrap_or_else(|_| panic!("{variable}: `{text}` is no number such as {short}"))
+}
+
+/// The middle one of some times, in seconds.
+pub fn median(mut all: Vec<Duration>) -> f64 {
+    all.sort();
+    all[all.len() / 2].as_secs_f64()
 }

@@ -18,12 +18,18 @@ pub fn on<T: Send + 'static>(
     network: &Path,
     act: impl FnOnce() -> T + Send + 'static,
 ) -> JoinHandle<T> {
-    let network = File::open(network).expect("the network is there");
+    let network = network.to_owned();
     std::thread::spawn(move || {
-        let kind = Some(LinkNameSpaceType::Network);
-        move_into_link_name_space(network.as_fd(), kind).expect("the thread is on the network");
+        enter(&network);
         act()
     })
+}
+
+/// Puts this thread on a network.
+pub fn enter(network: &Path) {
+    let network = File::open(network).expect("the network is there");
+    let kind = Some(LinkNameSpaceType::Network);
+    move_into_link_name_space(network.as_fd(), kind).expect("the thread is on the network");
 }
 
 /// The page that a server has.

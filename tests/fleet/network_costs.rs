@@ -1,91 +1,138 @@
-//! What the network of containers costs. Throughputs are compared within one run, in turns.
+//! What the network of containers costs. Ways are compared within one run, in turns.
 
 use std::{
     io::{Read, Write},
     net::{IpAddr, SocketAddr, TcpListener, TcpStream},
-    path::{Path, PathBuf},
-    sync::mpsc,
-    thread::JoinHandle,
+    path::PathBuf,
     time::{Duration, Instant},
 };
 
 use bramble_cluster::{Attachment, ContainerId, NetworkId};
 use bramble_network::{ContainerLinks, LinkedContainer};
-use bramble_tests::{figures, traffic::on};
+use bramble_tests::{
+    figures,
+    traffic::{enter, on},
+};
 
 use crate::lab::Lab;
 
-/// Where somebody sends as fast as it can.
+/// Where servers listen.
 const PORT: u16 = 9000;
+/// Bytes that are sent at once: a socket takes them without waiting.
+const PIECE: usize = 60_000;
 
-/// Sends to so many clients, one after the other, for as long as each listens.
-pub(crate) fn send(network: &Path, clients: usize) -> JoinHandle<()> {
-    let (ready, is_ready) = mpsc::channel();
-    let sending = on(network, move || {
-        let listener = TcpListener::bind(("0.0.0.0", PORT)).expect("the port is free");
-        ready.send(()).expect("somebody waits");
-        for stream in listener.incoming().take(clients) {
-            let mut stream = stream.expect("a client comes");
-            while stream.write_all(&[0; 65_536]).is_ok() {}
-        }
-    });
-    is_ready.recv().expect("it listens");
-    sending
+/// From a client's network, by an address, to a server.
+pub(crate) type Way<'a> = (PathBuf, SocketAddr, &'a TcpListener);
+
+/// The medians of a way, in microseconds.
+#[derive(Debug)]
+pub(crate) struct Cost {
+    pub(crate) piece: f64,
+    pub(crate) round_trip: f64,
+    pub(crate) connection: f64,
 }
 
-/// The bytes that a client gets within a time.
-pub(crate) fn received(network: &Path, from: SocketAddr, time: Duration) -> f64 {
-    let receiving = on(network, move || {
-        let mut stream = TcpStream::connect_timeout(&from, Duration::from_secs(5));
-        let stream = stream.as_mut().expect("somebody sends");
-        let (end, mut bytes, mut all) = (Instant::now() + time, vec![0; 65_536], 0.0);
-        while Instant::now() < end {
-            let length = stream.read(&mut bytes).expect("it goes on");
-            assert!(length > 0, "it goes on");
-            all += f64::from(u32::try_from(length).expect("a buffer is small"));
-        }
-        all
-    });
-    receiving.join().expect("it was measured")
+/// A server on the network of a process.
+pub(crate) fn server_beside(process: u32) -> TcpListener {
+    let network = PathBuf::from(format!("/proc/{process}/ns/net"));
+    let listening = on(&network, || TcpListener::bind(("0.0.0.0", PORT)));
+    let server = listening.join().expect("a thread").expect("the port is free");
+    // Whatever this machine has: BBR waits between packets, and that is no time of the processor.
+    socket2::SockRef::from(&server).set_tcp_congestion(b"reno").expect("every kernel has it");
+    server
 }
 
-/// The address of a board's end of the tunnel.
-fn inner_address(lab: &Lab, board: u8) -> IpAddr {
-    let mut command = lab.on_board(board, "ip");
-    let output = command.args(["-o", "-4", "address", "show", "dev", "bramble0"]).output();
-    let text = String::from_utf8(output.expect("ip starts").stdout).expect("text");
-    let words = text.split_whitespace().skip_while(|word| *word != "inet");
-    let address = words.skip(1).find_map(|word| word.split('/').next()).expect("an address");
-    address.parse().expect("an address")
+/// One thread is both ends, and the kernel does all of a way in it: so the time is the processor's. With two
+/// threads, where they happen to run counts for more than the way.
+pub(crate) fn measure<const N: usize>(ways: [Way<'_>; N]) -> [Cost; N] {
+    let connect = |(network, address, server): &Way<'_>| {
+        enter(network);
+        let began = Instant::now();
+        let client =
+            TcpStream::connect_timeout(address, Duration::from_secs(5)).expect("it leads there");
+        (server.accept().expect("it comes").0, client, began)
+    };
+    let rounds = || {
+        let (open, mut bytes) = (ways.each_ref().map(connect), vec![0; PIECE]);
+        let mut pass = |mut from: &TcpStream, mut to: &TcpStream, length| {
+            from.set_nodelay(true).expect("it is open");
+            let began = Instant::now();
+            from.write_all(&bytes[..length]).expect("it is sent");
+            to.read_exact(&mut bytes[..length]).expect("it arrives");
+            began.elapsed()
+        };
+        let turns = || (0..N).cycle().take(N * figures::rounds(4_000));
+        let mut times = [(); N].map(|()| [const { Vec::new() }; 3]);
+        turns().for_each(|way| times[way][0].push(pass(&open[way].0, &open[way].1, PIECE)));
+        for way in turns() {
+            let (server, client, _) = &open[way];
+            times[way][1].push(pass(client, server, 1) + pass(server, client, 1));
+        }
+        for way in turns() {
+            let (server, mut client, began) = connect(&ways[way]);
+            drop(server);
+            assert_eq!(client.read(&mut [0]).expect("it hangs up"), 0);
+            drop(client);
+            times[way][2].push(began.elapsed());
+        }
+        times
+    };
+    let times = std::thread::scope(|scope| scope.spawn(rounds).join().expect("it was measured"));
+    times.map(|times| {
+        let [piece, round_trip, connection] = times.map(|it| figures::median(it) * 1e6);
+        Cost { piece, round_trip, connection }
+    })
 }
 
 #[test]
 fn a_published_port_carries_nearly_what_the_way_to_it_does() {
     let lab = Lab::with_whoami(2);
-    let create = ["service", "create", "--detach", "--name", "web", "--publish", "8080:9000"];
+    lab.docker(1, &["network", "create", "--driver", "overlay", "--attachable", "back"]);
+    let create = [
+        "service",
+        "create",
+        "--quiet",
+        "--name",
+        "web",
+        "--publish",
+        "8080:9000",
+        "--network",
+        "back",
+    ];
     let place = ["--constraint", "node.hostname==board2", "whoami"];
     lab.docker(1, &[&create[..], &place].concat());
-    lab.wait("the task runs", || lab.running(1, "web") == [2]);
-    let network = |board: u8| lab.network(board);
-    let container = PathBuf::from(format!("/proc/{}/ns/net", lab.container_processes(2)[0]));
-    let rounds = figures::rounds(40);
-    let time = Duration::from_millis(if figures::are_wanted() { 100 } else { 50 });
-    let sending = [send(&container, rounds * 2), send(&network(2), rounds * 2)];
-    let at = |address: IpAddr, port| SocketAddr::new(address, port);
-    let home = |board| IpAddr::from([10, 67, 0, board]);
-    for (what, published, bare) in [
-        ("published port, task on that board", at(home(2), 8080), at(home(2), PORT)),
-        ("published port, task elsewhere", at(home(1), 8080), at(inner_address(&lab, 2), PORT)),
+    let name = lab.docker(2, &["ps", "--quiet"]);
+    let ip = lab
+        .docker(2, &["inspect", "-f", "{{.NetworkSettings.Networks.back.IPAddress}}", name.trim()]);
+    let ip: IpAddr = ip.trim().parse().expect("an address");
+    let first = lab.container_processes(2)[0];
+    lab.docker(2, &["run", "--detach", "--network", "back", "whoami"]);
+    let neighbour =
+        lab.container_processes(2).into_iter().find(|it| *it != first).expect("it runs");
+    let neighbour = PathBuf::from(format!("/proc/{neighbour}/ns/net"));
+    let [task, program] = [first, lab.daemon(2).expect("it runs")].map(server_beside);
+    let board = |number, port| SocketAddr::from(([10, 67, 0, number], port));
+    let direct = (SocketAddr::from((ip, PORT)), &task);
+    for (what, client, at, (plain, server)) in [
+        ("task on that board, as against the plain route to it", neighbour, 2, direct),
+        ("task elsewhere, as against the plain tunnel to it", lab.network(1), 1, direct),
+        ("asked by the board itself, as against the plain route", lab.network(2), 2, direct),
+        (
+            "as against a program on the board, one hop nearer",
+            lab.network(1),
+            2,
+            (board(2, PORT), &program),
+        ),
     ] {
-        let (mut with, mut without) = (0.0, 0.0);
-        for _ in 0..rounds {
-            without += received(&network(1), bare, time);
-            with += received(&network(1), published, time);
-        }
-        let lost = 100.0 * (1.0 - with / without);
-        figures::tell(&format!("{what}: throughput less than the way there"), lost, "%");
+        let [with, without] =
+            measure([(client.clone(), board(at, 8080), &task), (client, plain, server)]);
+        println!(
+            "a round trip takes {:.1} µs, and {:.1} without",
+            with.round_trip, without.round_trip
+        );
+        let lost = 100.0 * (1.0 - without.piece / with.piece);
+        figures::tell(&format!("published port, {what}: throughput less"), lost, "%");
     }
-    sending.into_iter().for_each(|thread| thread.join().expect("all clients came"));
 }
 
 #[test]
@@ -110,10 +157,9 @@ fn a_container_gets_its_network_within_milliseconds() {
                 times.push(began.elapsed());
                 links.cut(id).await.expect("it is cut");
             }
-            times.sort();
-            times[times.len() / 2]
+            figures::median(times)
         })
     });
-    let median = making.join().expect("it was measured").as_secs_f64();
+    let median = making.join().expect("it was measured");
     figures::tell("a container's network, made before it starts", median * 1000.0, "ms");
 }

@@ -5,7 +5,7 @@ use std::{
     collections::BTreeSet,
     fs::File,
     io::{self, BufWriter},
-    net::{Ipv4Addr, UdpSocket},
+    net::{Ipv4Addr, TcpStream, UdpSocket},
     path::PathBuf,
     process::Command,
     thread::sleep,
@@ -21,6 +21,7 @@ use bramble_tests::{
 use crate::{
     computer::Computer,
     lab::{Lab, both},
+    network_costs::server_beside,
     networks::{PACE, boards, port},
 };
 
@@ -259,6 +260,47 @@ fn no_packet_between_containers_of_two_boards_is_lost_or_too_large() {
     }
 }
 
+/// Some VLANs, Wi-Fi bridges and VPNs carry less than Ethernet's 1,500 bytes.
+#[test]
+fn where_the_home_carries_smaller_packets_containers_send_what_fits() {
+    let lab = with_busybox(2);
+    for board in 1..=2 {
+        let narrow =
+            lab.on_board(board, "ip").args(["link", "set", "eth0", "mtu", "1380"]).status();
+        assert!(narrow.is_ok_and(|status| status.success()));
+    }
+    lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);
+    create(&lab, "asker", &["--mode", "global", "--network", "back"], "exec sleep 9999");
+    let options =
+        ["--network", "back", "--publish", "8080:80", "--constraint", "node.hostname==board2"];
+    create(&lab, "web", &options, "exec httpd -f -h /bin");
+    lab.wait("all run", || asker(&lab, 1).is_some() && addresses(&lab, 1, "tasks.web").len() == 1);
+    let by_name = addresses(&lab, 1, "web").pop_first().expect("an address");
+    for (mut client, host) in
+        [(in_asker(&lab, 1), by_name.to_string()), (lab.on_board(1, "env"), port(1).to_string())]
+    {
+        client.args([
+            "curl",
+            "--silent",
+            "--fail",
+            "--max-time",
+            "5",
+            &format!("http://{host}/busybox"),
+        ]);
+        lab.wait("megabytes arrive", || client.output().is_ok_and(|it| it.status.success()));
+    }
+    let task = addresses(&lab, 1, "tasks.web").pop_first().expect("an address").to_string();
+    let ping = |cut: &str, size: &str| {
+        let send = ["ping", "-c", "5", "-i", "0.1", "-W", "2", "-M", cut, "-s", size, &task];
+        both(&in_asker(&lab, 1).args(send).output().expect("nsenter starts"))
+    };
+    let too_large = ping("do", "1422");
+    assert!(too_large.contains("mtu = 1330"), "it is told what fits: {too_large}");
+    for said in [ping("do", "1302"), ping("dont", "4000")] {
+        assert!(said.contains("5 received"), "{said}");
+    }
+}
+
 /// A home's router may give a board another address at any time.
 #[test]
 fn a_board_with_a_new_address_is_reached_again_and_restarts_nothing() {
@@ -358,5 +400,17 @@ fn a_container_serves_names_at_port_53_and_finds_services_all_the_same() {
             .recv_from(&mut [0])
             .is_ok_and(|(_, from)| client.local_addr().is_ok_and(|it| it == from))
     });
+    // As a VPN does that brings its own firewall.
+    assert!(
+        in_asker(&lab, 1).args(["nft", "flush", "ruleset"]).status().is_ok_and(|it| it.success())
+    );
     assert_eq!(addresses(&lab, 1, "asker").len(), 1);
+    let _of_the_board = server_beside(lab.daemon(1).expect("it runs"));
+    let reached = on(&network_of_asker(&lab, 1), || {
+        [53, 9000].map(|port| {
+            TcpStream::connect_timeout(&([127, 0, 0, 11], port).into(), Duration::from_secs(2))
+                .is_ok()
+        })
+    });
+    assert_eq!(reached.join().expect("a thread"), [true, false], "names, and no other port");
 }

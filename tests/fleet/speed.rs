@@ -2,6 +2,7 @@
 //! `tests/run bench` runs them.
 
 mod mesh;
+mod writes;
 
 use std::{
     fmt::Write as _,
@@ -12,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bramble_tests::figures;
+use bramble_tests::figures::{self, median};
 
 use crate::{
     computer::Computer, dockerd::Dockerd, footprint::resident, lab::Lab,
@@ -35,11 +36,6 @@ fn timed(host: &str, arguments: &[&str]) -> Duration {
     let took = began.elapsed();
     assert!(status.success(), "docker {arguments:?} at {host}");
     took
-}
-
-fn median(mut all: Vec<Duration>) -> f64 {
-    all.sort();
-    all[all.len() / 2].as_secs_f64()
 }
 
 #[test]

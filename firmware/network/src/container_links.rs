@@ -16,13 +16,7 @@ use std::{
 use bramble_cluster::ContainerId;
 use nlink::{
     Route,
-    netlink::{
-        Connection, Nftables,
-        link::VethLink,
-        namespace,
-        neigh::Neighbor,
-        nftables::{BaseChain, Chain, Family, NatHook, Priority, Rule},
-    },
+    netlink::{Connection, link::VethLink, namespace, neigh::Neighbor},
 };
 use tokio::{
     runtime::Handle,
@@ -42,9 +36,6 @@ const ID_DIGITS: usize = 11;
 const INTERFACE: &str = "eth0";
 /// The hardware address of the board's side of every link.
 const BOARD: [u8; 6] = [0xee; 6];
-/// Where programs in a container look names up, as Docker has it.
-pub const RESOLVER_INSIDE: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
-const DNS: u16 = 53;
 
 /// A container could not be linked, or its link not removed.
 #[derive(Debug, thiserror::Error)]
@@ -225,38 +216,36 @@ async fn connect(
     let namespace = namespace::open_path(path).map_err(explain("open the namespace"))?;
     let name = interface(id);
     let link = VethLink::new(&name, INTERFACE).peer_netns_fd(namespace).address(BOARD);
-    let link = link.mtu(MTU).peer_mtu(MTU);
+    let mut link = link.mtu(MTU).peer_mtu(MTU);
+    if let Some(hardware) = container.hardware() {
+        link = link.peer_address(hardware);
+    }
     board.add_link(link).await.map_err(explain("make the link"))?;
     let setting = |source| LinkError::Setting { id, source };
-    // Answers to what this board's own programs asked on its loopback come by it.
-    sysctl::write_ipv4(&format!("conf/{name}/route_localnet"), "1").map_err(setting)?;
-    board.set_link_up(name.as_str()).await.map_err(explain("bring up the link"))?;
-    let (inside, rules) = enter(id, path)?;
-    inside.set_link_up("lo").await.map_err(explain("bring up the loopback"))?;
-    if let Some(hardware) = container.hardware() {
-        let set = inside.set_link_address(INTERFACE, hardware).await;
-        set.map_err(explain("set the hardware address"))?;
+    // Answers to what this board's own programs asked on its loopback come by it. The firewall checks where
+    // packets are from: the kernel need not look that up once more.
+    for key in ["route_localnet", "accept_local"] {
+        sysctl::write_ipv4(&format!("conf/{name}/{key}"), "1").map_err(setting)?;
     }
+    board.set_link_up(name.as_str()).await.map_err(explain("bring up the link"))?;
+    let inside = enter(id, path)?;
+    inside.set_link_up("lo").await.map_err(explain("bring up the loopback"))?;
     inside.set_link_up(INTERFACE).await.map_err(explain("bring up the link"))?;
     let neighbour = Neighbor::new_v4(INTERFACE, RESOLVER.0).lladdr(BOARD).permanent();
     inside.add_neighbor(neighbour).await.map_err(explain("lead to the board"))?;
-    Ends::new(id, board, inside).settle(&[], &container.places).await?;
-    lead_to_resolver(id, &rules).await
+    Ends::new(id, board, inside).settle(&[], &container.places).await
 }
 
 /// Enters a container's network once, for all that has to be opened or set there. It takes a thread, and a
 /// busy board lets each new one wait.
-fn enter(
-    id: ContainerId,
-    path: &Path,
-) -> Result<(Connection<Route>, Connection<Nftables>), LinkError> {
+fn enter(id: ContainerId, path: &Path) -> Result<Connection<Route>, LinkError> {
     let runtime = Handle::current();
     let open = || {
         let _runtime = runtime.enter();
         let _inside = namespace::enter_path(path)?;
-        // What a program asks of its loopback may leave by it: see `lead_to_resolver`.
+        // What a program asks of 127.0.0.11 leaves by it.
         sysctl::write_ipv4(&format!("conf/{INTERFACE}/route_localnet"), "1")?;
-        Ok((Connection::<Route>::new()?, Connection::<Nftables>::new()?))
+        Connection::<Route>::new()
     };
     let opened = thread::scope(|scope| {
         let thread = thread::Builder::new().spawn_scoped(scope, open)?;
@@ -276,30 +265,6 @@ async fn join_home(
     let cable = Cable { outside: &outside, inside: INTERFACE, gateway: RESOLVER.0, ips: &ips };
     let joined = home_links::join(path, cable, &container.home_places).await;
     joined.map_err(|source| LinkError::Home { id, source })
-}
-
-/// What a program asks of 127.0.0.11 reaches the board's resolver. Nothing is bound there: a container
-/// may serve names itself, on all of its addresses.
-async fn lead_to_resolver(id: ContainerId, rules: &Connection<Nftables>) -> Result<(), LinkError> {
-    const TABLE: &str = "bramble";
-    let explain = |action| explain(action, id);
-    let to = BaseChain::nat(NatHook::Output, Priority::DstNat);
-    let from = BaseChain::nat(NatHook::Postrouting, Priority::SrcNat);
-    let chain = |name: &str, base: BaseChain| {
-        Chain::new(TABLE, name).map(|chain| chain.family(Family::Ip).base(base))
-    };
-    let rule = |chain: &str| Rule::new(TABLE, chain).family(Family::Ip);
-    let ask = |rule: Rule| rule.match_daddr_v4(RESOLVER_INSIDE, 32);
-    let (resolver, port) = RESOLVER;
-    let transaction = rules
-        .transaction()
-        .add_table(TABLE, Family::Ip)
-        .add_chain(chain("ask", to).map_err(explain("lead to the resolver"))?)
-        .add_chain(chain("from", from).map_err(explain("lead to the resolver"))?)
-        .add_rule(ask(rule("ask")).match_udp_dport(DNS).dnat(resolver, Some(port)))
-        .add_rule(ask(rule("ask")).match_tcp_dport(DNS).dnat(resolver, Some(port)))
-        .add_rule(rule("from").match_daddr_v4(resolver, 32).masquerade());
-    transaction.commit(rules).await.map_err(explain("lead to the resolver"))
 }
 
 fn ipv4(ip: IpAddr) -> Option<Ipv4Addr> {

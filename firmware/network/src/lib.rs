@@ -51,12 +51,13 @@ mod sysctl;
 pub mod uplink;
 mod wifi;
 
-pub use container_links::{ContainerLinks, LinkError, RESOLVER_INSIDE};
+pub use container_links::{ContainerLinks, LinkError};
 pub use containers::{CleanError, clean, serve_containers, serve_containers_alone};
 pub use gateway::{Gateway, GatewayError};
 pub use home_links::HomeLinkError;
 pub use linked::{
     BoardNetwork, BoardPort, LinkMap, LinkedContainer, LinkedContainers, PREFIX as LINK_PREFIX,
+    RESOLVER_INSIDE,
 };
 pub use names::{Asker, Askers, NameServer, NamesError, OwnNames};
 pub use segment::{Segment, SegmentError};

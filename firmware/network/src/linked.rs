@@ -13,8 +13,11 @@ use serde::{Deserialize, Serialize};
 pub const PREFIX: &str = "brv-";
 /// Where the containers of a board find its resolver.
 pub(crate) const RESOLVER: (Ipv4Addr, u16) = (Ipv4Addr::new(169, 254, 1, 1), 7453);
+/// Where programs in a container look names up, as Docker has it. Nothing is bound there: a container may serve
+/// names itself, on all of its addresses. It is routed to the board, whose firewall leads it to the resolver.
+pub const RESOLVER_INSIDE: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 /// Bytes that the tunnel adds to a packet.
-const OVERHEAD: u32 = 50;
+pub(crate) const OVERHEAD: u32 = 50;
 /// The MTU of a tunnel over Ethernet and Wi-Fi.
 pub(crate) const MTU: u32 = 1500 - OVERHEAD;
 

@@ -1,29 +1,25 @@
 //! How soon boards lead to a new task, and a published port beside Docker's.
 
 use std::{
-    io::{BufRead, BufReader, Read},
-    net::{SocketAddr, TcpListener, TcpStream},
-    path::{Path, PathBuf},
+    io::{BufRead, BufReader},
     process::Stdio,
     sync::mpsc,
     thread::{sleep, spawn},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
-use bramble_tests::{figures, traffic::on};
+use bramble_tests::figures;
 use jiff::Timestamp;
 
 use crate::{
     computer::Computer,
     dockerd::Dockerd,
     lab::Lab,
-    network_costs::{received, send},
+    network_costs::{measure, server_beside},
     network_faults::with_busybox,
 };
 
 const SERVICES: usize = 50;
-/// How long one way is measured before it is the other's turn.
-const TURN: Duration = Duration::from_millis(200);
 
 #[test]
 fn among_two_hundred_tasks_a_new_one_changes_its_own_elements_on_every_board_at_once() {
@@ -114,28 +110,6 @@ fn replace_a_task(lab: &Lab, service: &str) -> (Timestamp, String) {
     )
 }
 
-/// The ticks that this machine's processors have worked so far.
-fn worked() -> f64 {
-    let text = std::fs::read_to_string("/proc/stat").expect("the kernel counts");
-    let ticks: Vec<f64> = text.split_whitespace().skip(1).map_while(|it| it.parse().ok()).collect();
-    [0, 1, 2, 5, 6].iter().map(|kind| ticks[*kind]).sum()
-}
-
-/// How many connections a client makes in a turn, one after the other.
-fn connections(network: &Path, to: SocketAddr) -> f64 {
-    let connecting = on(network, move || {
-        let (end, mut count) = (Instant::now() + TURN, 0.0);
-        while Instant::now() < end {
-            let mut stream =
-                TcpStream::connect_timeout(&to, Duration::from_secs(5)).expect("it listens");
-            assert_eq!(stream.read(&mut [0]).expect("it hangs up"), 0);
-            count += 1.0;
-        }
-        count
-    });
-    connecting.join().expect("it was measured")
-}
-
 #[test]
 fn a_published_port_takes_more_connections_and_less_processor_than_dockers() {
     let lab = with_busybox(2);
@@ -145,18 +119,7 @@ fn a_published_port_takes_more_connections_and_less_processor_than_dockers() {
     let archive = archive.to_str().expect("a path");
     lab.docker(1, &["save", "--output", archive, "busybox"]);
     dockerd.docker(&["load", "--input", archive]);
-    let what = [
-        "--detach",
-        "--name",
-        "web",
-        "-p",
-        "8080:9000",
-        "-p",
-        "8081:9001",
-        "busybox",
-        "sleep",
-        "9999",
-    ];
+    let what = ["--detach", "--name", "web", "-p", "8080:9000", "busybox", "sleep", "9999"];
     dockerd.docker(&[&["run"][..], &what].concat());
     lab.docker(
         1,
@@ -164,27 +127,16 @@ fn a_published_port_takes_more_connections_and_less_processor_than_dockers() {
     );
     lab.wait("the task runs", || lab.running(1, "web") == [2]);
     sleep(Duration::from_secs(1));
-    let rounds = figures::rounds(20);
     let theirs = dockerd.docker(&["inspect", "--format", "{{.State.Pid}}", "web"]);
-    for process in [&lab.container_processes(2)[0].to_string(), theirs.trim()] {
-        let container = PathBuf::from(format!("/proc/{process}/ns/net"));
-        on(&container, || {
-            TcpListener::bind("0.0.0.0:9001").expect("it is free").incoming().for_each(drop)
-        });
-        send(&container, rounds * 2);
-    }
+    let servers = [lab.container_processes(2)[0], theirs.trim().parse().expect("a process")]
+        .map(server_beside);
     for (way, both) in [
         ("iptables", [(lab.network(1), [10, 67, 0, 2]), (lab.network(1), [10, 67, 0, 200])]),
         ("proxy", [(lab.network(2), [127, 0, 0, 1]), (computer.network.clone(), [127, 0, 0, 1])]),
     ] {
-        let (mut made, mut bytes, mut ticks) = ([0.0; 2], [0.0; 2], [0.0; 2]);
-        for (whose, (client, ip)) in both.iter().enumerate().cycle().take(rounds * 2) {
-            let before = worked();
-            bytes[whose] += received(client, (*ip, 8080).into(), TURN);
-            ticks[whose] += worked() - before;
-            made[whose] += connections(client, (*ip, 8081).into());
-        }
-        println!("ours and by {way}: {made:?} connections, {bytes:?} bytes in {ticks:?} ticks");
+        let [ours, theirs] =
+            measure([0, 1].map(|it| (both[it].0.clone(), (both[it].1, 8080).into(), &servers[it])));
+        println!("ours {ours:.1?}, by {way} {theirs:.1?}");
         let tell = |what, ratio| {
             figures::tell(
                 &format!("published port: {what}, as against Docker's {way}"),
@@ -192,8 +144,8 @@ fn a_published_port_takes_more_connections_and_less_processor_than_dockers() {
                 "times",
             );
         };
-        tell("time for a connection", made[1] / made[0]);
-        tell("processor for a gigabyte", (ticks[0] / bytes[0]) / (ticks[1] / bytes[1]));
+        tell("time for a connection", ours.connection / theirs.connection);
+        tell("processor for a gigabyte", ours.piece / theirs.piece);
     }
     dockerd.docker(&["rm", "--force", "web"]);
 }

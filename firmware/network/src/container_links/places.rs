@@ -15,8 +15,10 @@ use nlink::{
 };
 
 use super::{BOARD, INTERFACE, LinkError, explain, interface};
-use crate::linked::RESOLVER;
+use crate::linked::{RESOLVER, RESOLVER_INSIDE};
 
+/// The table that has the loopback's addresses, and is asked before any that a VPN in the container adds.
+const LOCAL: u32 = 255;
 /// What a container takes for its router by IPv6: the board, which has no such address.
 const GATEWAY: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
 
@@ -58,6 +60,10 @@ impl Ends {
             let to_board = Ipv4Route::new(RESOLVER.0, 32).dev(INTERFACE).scope(RouteScope::Link);
             let led = self.inside.replace_route(to_board).await;
             led.map_err(explain("lead to the board"))?;
+            let to_resolver =
+                Ipv4Route::new(RESOLVER_INSIDE, 32).gateway(RESOLVER.0).dev(INTERFACE);
+            let led = self.inside.replace_route(to_resolver.onlink().table(LOCAL)).await;
+            led.map_err(explain("lead to the resolver"))?;
         }
         for place in after.iter().filter(|place| !has(before, place.ip)) {
             self.add(place.ip).await.map_err(explain("give it its address"))?;

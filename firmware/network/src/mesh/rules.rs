@@ -30,7 +30,7 @@ use super::{
     explain,
     plan::{Board, Entrance, Plan, Slots, Target},
 };
-use crate::linked::{PREFIX, RESOLVER};
+use crate::linked::{PREFIX, RESOLVER, RESOLVER_INSIDE};
 
 /// The table.
 pub(super) const TABLE: &str = "bramble";
@@ -38,6 +38,7 @@ pub(super) const TABLE: &str = "bramble";
 pub(super) const LASTING_CHAIN: &str = "guard";
 /// What boards serve to each other and to people's computers: no container's business.
 const OWN_PORTS: [u16; 3] = [PORT, 2376, 7443];
+const DNS: u16 = 53;
 /// The number of SCTP among the protocols.
 const SCTP: u8 = 132;
 /// Before connections are tracked, and right after.
@@ -150,19 +151,29 @@ fn guard(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
     let loopback = Ipv4Addr::new(127, 0, 0, 0);
     let table = table
         .chain(LASTING_CHAIN, |chain| chain.base(before))
-        .rule(LASTING_CHAIN, |it| it.match_iif_prefix(PREFIX).match_daddr_v4(loopback, 8).drop())
-        .rule(LASTING_CHAIN, |it| it.match_iif(TUNNEL).match_daddr_v4(loopback, 8).drop())
         .rule(LASTING_CHAIN, |it| {
             it.match_iif_prefix(PREFIX).match_fib_missing(FibFlags::SADDR | FibFlags::IIF).drop()
         })
         .rule(LASTING_CHAIN, |it| {
             it.match_udp_dport(PORT).match_not_in_set(PacketField::Ip4Saddr, "boards").drop()
-        });
+        })
+        // Every packet passes here: most are done with by one comparison.
+        .chain("loopback", |chain| chain)
+        .try_rule(LASTING_CHAIN, |it| it.match_daddr_v4(loopback, 8).try_jump("loopback"))
+        .rule("loopback", |it| look_up(it, PortProtocol::Udp).accept())
+        .rule("loopback", |it| look_up(it, PortProtocol::Tcp).accept())
+        .rule("loopback", |it| it.match_iif_prefix(PREFIX).drop())
+        .rule("loopback", |it| it.match_iif(TUNNEL).drop());
     // What should have come encrypted is from somebody else.
     plan.encrypted.iter().fold(table, |table, subnet| {
         let (first, prefix) = (subnet.first(), subnet.prefix());
         table.rule(LASTING_CHAIN, |it| it.match_iif(TUNNEL).match_daddr(first, prefix).drop())
     })
+}
+
+/// What a container asks of its name server.
+fn look_up(rule: Rule, protocol: PortProtocol) -> Rule {
+    matched_port(rule.match_daddr_v4(RESOLVER_INSIDE, 32).match_iif_prefix(PREFIX), protocol, DNS)
 }
 
 /// A connection that came in by another board is marked with that board's number, which its hardware
@@ -179,7 +190,13 @@ fn remember_boards(table: DeclaredTableBuilder) -> DeclaredTableBuilder {
             asked.expr(number).set_ct_from(CtKey::Mark)
         })
         .rule("boards", |it| {
-            let answer = it.match_iif_prefix(PREFIX).match_ct_direction(CtDirection::Reply);
+            let mark = Expr::Ct { dreg: Register::R0, key: CtKey::Mark };
+            let is_set = Expr::Cmp { sreg: Register::R0, op: CmpOp::Neq, data: vec![0; 4] };
+            let answer = it
+                .expr(mark)
+                .expr(is_set)
+                .match_iif_prefix(PREFIX)
+                .match_ct_direction(CtDirection::Reply);
             answer.restore_mark_from_ct()
         })
 }
@@ -195,6 +212,9 @@ fn balance(
         .chain("ports", |chain| chain)
         .chain("incoming", |chain| chain.base(to(NatHook::Prerouting)))
         .chain("own", |chain| chain.base(to(NatHook::Output)));
+    for protocol in [PortProtocol::Udp, PortProtocol::Tcp] {
+        table = table.rule("incoming", |it| look_up(it, protocol).dnat(resolver, Some(RESOLVER.1)));
+    }
     for chain in ["incoming", "own"] {
         table = table.try_rule(chain, |it| {
             it.match_fib_type(FibFlags::DADDR, RouteType::Local)

@@ -22,12 +22,14 @@ use super::{
     routes::{MADE_BY, MAIN, Way},
 };
 use crate::{
-    linked::{MTU, RESOLVER},
+    linked::{MTU, OVERHEAD, RESOLVER},
     sysctl,
 };
 
 /// The tunnel's network identifier.
 const NETWORK: u32 = 7420;
+/// With less an interface has no IPv6. What is too large even so goes in two pieces.
+const IPV6_MTU: u32 = 1_280;
 /// Rules of routing: first the tunnel's own packets, which carry the mark of what is in them, then what
 /// is marked.
 const RULE_TUNNEL: u32 = 7_419;
@@ -45,6 +47,9 @@ pub(super) struct Tunnel {
 #[derive(Debug, Default)]
 struct Known {
     own: Option<Board>,
+    /// The interface by which the other boards are reached, and the tunnel's MTU.
+    uplink: Option<u32>,
+    mtu: Option<u32>,
     boards: BTreeMap<u16, Board>,
     routes: BTreeMap<IpAddr, u16>,
     subnets: BTreeSet<Subnet>,
@@ -93,9 +98,9 @@ impl Tunnel {
             }
         }
         let rules = self.kernel.get_rules_v4().await.map_err(explain("list the routing rules"))?;
-        for rule in rules.iter().filter(|rule| rule.priority() == RULE_MARKED) {
-            let number = rule.table_id().checked_sub(TABLES).and_then(|it| u16::try_from(it).ok());
-            if let Some(number) = number {
+        for rule in rules.iter().filter(|rule| rule.priority() == RULE_TUNNEL) {
+            if let Some([0, 0, high, low]) = rule.fwmark().map(u32::to_ne_bytes) {
+                let number = u16::from_be_bytes([high, low]);
                 let nobody = Ipv4Addr::UNSPECIFIED;
                 known.boards.insert(number, Board { number, ip: nobody, underlay: nobody.into() });
             }
@@ -112,10 +117,16 @@ impl Tunnel {
             self.make(own).await?;
             self.known.own = Some(own);
             self.known.gateways = self.gateways(own).await?;
+            let address = self.kernel.get_address_by_ip(own.underlay).await;
+            let address = address.map_err(explain("look at the board's address"))?;
+            (self.known.uplink, self.known.mtu) = (address.map(|it| it.ifindex()), None);
         }
+        self.fit().await?;
         let is_ipv6_new = plan.has_ipv6() && !self.known.has_ipv6;
         if is_ipv6_new {
-            self.let_ipv6_pass().await?;
+            // It goes on listening to the home's router, as only those do that route nothing.
+            let routes = sysctl::route_ipv6(TUNNEL);
+            routes.map_err(|error| explain("let the board route IPv6")(error.into()))?;
         }
         for board in plan.boards.values() {
             let is_new = self.known.boards.get(&board.number) != Some(board);
@@ -190,15 +201,14 @@ impl Tunnel {
         for number in self.known.boards.keys().copied().collect::<Vec<_>>() {
             let is_gone = !plan.boards.contains_key(&number);
             if self.known.has_ipv6 && (is_gone || is_ipv6_gone) {
-                self.remove_rule(answers(RuleBuilder::v6(), number)).await?;
+                self.remove_rules(answers(RuleBuilder::v6(), number)).await?;
             }
             if is_gone {
-                self.remove_rule(answers(RuleBuilder::v4(), number)).await?;
+                self.remove_rules(answers(RuleBuilder::v4(), number)).await?;
                 self.known.boards.remove(&number);
             }
         }
         if is_ipv6_gone {
-            self.remove_rule(own_packets(RuleBuilder::v6())).await?;
             self.known.has_ipv6 = false;
         }
         if plan.own.is_none() {
@@ -235,8 +245,20 @@ impl Tunnel {
         let resolver = self.kernel.replace_address(Ipv4Address::new(TUNNEL, RESOLVER.0, 32)).await;
         resolver.map_err(explain("give the resolver its address"))?;
         let up = self.kernel.set_link_up(TUNNEL).await;
-        up.map_err(explain("open the tunnel"))?;
-        self.add_rule(own_packets(RuleBuilder::v4())).await
+        up.map_err(explain("open the tunnel"))
+    }
+
+    /// Has the tunnel take no more than the uplink carries in one piece. The kernel tells those who send more.
+    async fn fit(&mut self) -> Result<(), MeshError> {
+        let Some(uplink) = self.known.uplink else { return Ok(()) };
+        let link = self.kernel.get_link_by_index(uplink).await;
+        let carried = link.map_err(explain("look at the uplink"))?.and_then(|link| link.mtu());
+        let mtu = carried.map_or(MTU, |it| it.saturating_sub(OVERHEAD).clamp(IPV6_MTU, MTU));
+        if self.known.mtu.replace(mtu) != Some(mtu) {
+            let set = self.kernel.set_link_mtu(TUNNEL, mtu).await;
+            set.map_err(explain("fit the tunnel to the uplink"))?;
+        }
+        Ok(())
     }
 
     /// What the tunnel has of addresses besides its own: an earlier daemon gave them to it.
@@ -251,16 +273,7 @@ impl Tunnel {
         Ok(ips.filter(is_gateway).collect())
     }
 
-    /// Lets the board route IPv6, and go on listening to the home's router, as only those do that route
-    /// nothing.
-    async fn let_ipv6_pass(&self) -> Result<(), MeshError> {
-        let action = "let the board route IPv6";
-        sysctl::route_ipv6(TUNNEL).map_err(|error| explain(action)(error.into()))?;
-        self.add_rule(own_packets(RuleBuilder::v6())).await
-    }
-
     async fn unmake(&self) -> Result<(), MeshError> {
-        self.remove_rule(own_packets(RuleBuilder::v4())).await?;
         let removed = self.kernel.del_link_if_exists(TUNNEL).await;
         removed.map(drop).map_err(explain("remove the tunnel"))
     }
@@ -278,7 +291,7 @@ impl Tunnel {
         let back = Ipv4Route::default_route().gateway(board.ip).dev(TUNNEL).onlink();
         let back = back.table(TABLES + u32::from(board.number)).protocol(MADE_BY.into());
         self.kernel.replace_route(back).await.map_err(explain(action()))?;
-        self.add_rule(answers(RuleBuilder::v4(), board.number)).await
+        self.add_rules(answers(RuleBuilder::v4(), board.number)).await
     }
 
     async fn add_board_by_ipv6(&self, board: &Board) -> Result<(), MeshError> {
@@ -292,19 +305,25 @@ impl Tunnel {
             ..Way::through(Subnet::new(Ipv6Addr::UNSPECIFIED.into(), 0), TUNNEL)
         };
         back.replace(&self.kernel).await.map_err(explain(action()))?;
-        self.add_rule(answers(RuleBuilder::v6(), board.number)).await
+        self.add_rules(answers(RuleBuilder::v6(), board.number)).await
     }
 
-    async fn remove_rule(&self, rule: RuleBuilder) -> Result<(), MeshError> {
-        let removed = self.kernel.del_rule_if_exists(rule).await;
-        removed.map(drop).map_err(explain("remove a routing rule"))
-    }
-
-    async fn add_rule(&self, rule: RuleBuilder) -> Result<(), MeshError> {
-        match self.kernel.add_rule(rule).await {
-            Err(error) if !error.is_already_exists() => Err(explain("add a routing rule")(error)),
-            _ => Ok(()),
+    async fn remove_rules(&self, rules: [RuleBuilder; 2]) -> Result<(), MeshError> {
+        for rule in rules.into_iter().rev() {
+            self.kernel.del_rule_if_exists(rule).await.map_err(explain("remove a routing rule"))?;
         }
+        Ok(())
+    }
+
+    async fn add_rules(&self, rules: [RuleBuilder; 2]) -> Result<(), MeshError> {
+        for rule in rules {
+            if let Err(error) = self.kernel.add_rule(rule).await
+                && !error.is_already_exists()
+            {
+                return Err(explain("add a routing rule")(error));
+            }
+        }
+        Ok(())
     }
 }
 
@@ -313,13 +332,12 @@ fn alone(ip: IpAddr) -> Subnet {
     Subnet::new(ip, if ip.is_ipv4() { 32 } else { 128 })
 }
 
-/// Sends the tunnel's own packets to where the board is, whatever is in them.
-fn own_packets(family: RuleBuilder) -> RuleBuilder {
-    family.priority(RULE_TUNNEL).udp().dport_eq(PORT).table(MAIN).protocol(MADE_BY)
-}
-
-/// Sends the answers to what came in by a board back by it.
-fn answers(family: RuleBuilder, number: u16) -> RuleBuilder {
-    let table = TABLES + u32::from(number);
-    family.priority(RULE_MARKED).fwmark(mark(number)).table(table).protocol(MADE_BY)
+/// Sends the answers to what came in by a board back by it, and the tunnel's packets around them to where that
+/// board is. Those are known by where they are from: a rule with a port has the kernel take every packet apart.
+fn answers(family: RuleBuilder, number: u16) -> [RuleBuilder; 2] {
+    let marked = family.fwmark(mark(number)).protocol(MADE_BY);
+    [
+        marked.clone().priority(RULE_TUNNEL).iif("lo").table(MAIN),
+        marked.priority(RULE_MARKED).table(TABLES + u32::from(number)),
+    ]
 }
