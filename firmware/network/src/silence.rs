@@ -22,9 +22,9 @@ use tokio::{
 };
 
 /// Between two questions.
-const EVERY: Duration = Duration::from_millis(150);
+const EVERY: Duration = Duration::from_millis(110);
 /// A board that did not answer for this long is silent: two questions were lost.
-const SILENT_AFTER: Duration = Duration::from_millis(400);
+const SILENT_AFTER: Duration = Duration::from_millis(300);
 /// Before the socket is opened again.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Bytes of an answer that matter: the header of its packet, and its own.
