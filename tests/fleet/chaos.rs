@@ -24,7 +24,6 @@ use self::{
 };
 use crate::{disks::Disk, footprint::resident, lab::Lab, network_faults::with_busybox};
 
-const BOARDS: u8 = 5;
 /// Of each board's disk.
 const MEBIBYTES: u64 = 160;
 /// How long the check does this; `tests/run chaos` does it longer.
@@ -86,8 +85,8 @@ fn nothing_acknowledged_is_lost_or_done_twice_whatever_happens_to_boards() {
     let seed = figures::length("BRAMBLE_CHAOS_SEED", now);
     let lasts = Duration::from_secs_f64(60.0 * figures::length("BRAMBLE_CHAOS_MINUTES", MINUTES));
     println!("to have the same faults again: --seed {seed}");
-    let lab = with_busybox(BOARDS);
-    let disks: Vec<Disk> = (1..=BOARDS).map(|it| Disk::give(&lab, it, MEBIBYTES)).collect();
+    let lab = with_busybox(figures::length("BRAMBLE_CHAOS_BOARDS", 5));
+    let disks: Vec<Disk> = (1..=lab.boards).map(|it| Disk::give(&lab, it, MEBIBYTES)).collect();
     let clients = Clients::new(&lab);
     thread::scope(|scope| {
         let _ending = Ending(&clients);
@@ -96,13 +95,13 @@ fn nothing_acknowledged_is_lost_or_done_twice_whatever_happens_to_boards() {
             let (clients, random) = (&clients, random(number));
             scope.spawn(move || clients.write(random));
         }
-        for board in 1..=BOARDS {
+        for board in 1..=lab.boards {
             let clients = &clients;
             scope.spawn(move || clients.read(board));
         }
         campaign(&lab, &disks, &clients, random(0), lasts);
     });
-    clients.complain((1..=BOARDS).filter_map(|board| panic_of(&lab, board)));
+    clients.complain((1..=lab.boards).filter_map(|board| panic_of(&lab, board)));
     let complaints = clients.complaints();
     if !complaints.is_empty() {
         let evidence = keep_evidence(&lab, seed);
@@ -117,7 +116,7 @@ fn campaign(lab: &Lab, disks: &[Disk], clients: &Clients, mut random: Random, la
     let (mut rests, mut blows, mut costs) = (Vec::new(), 0, Vec::new());
     while began.elapsed() < lasts || costs.len() < 2 {
         for _ in 0..BLOWS {
-            Blow::draw(&mut random, BOARDS).strike(lab, disks);
+            Blow::draw(&mut random, lab.boards).strike(lab, disks);
             blows += 1;
         }
         make_good(lab, disks);

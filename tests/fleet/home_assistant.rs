@@ -127,7 +127,12 @@ fn boards_and_services_are_seen_and_steered_in_home_assistant() {
     lab.wait("nothing is newer", || home.shows("update.web_image", "off"));
     lab.docker(1, &["create", "--name", "newer", "whoami"]);
     let newer = lab.docker(1, &["commit", "--change", "ENV VERSION=2", "newer", "whoami"]);
-    lab.wait("a newer image is offered", || home.shows("update.web_image", "on"));
+    lab.wait("a newer image is offered", || {
+        // Home Assistant installs nothing while the restart is still watched.
+        let is_idle =
+            home.entities.lock().expect("no panic")["update.web_image"].1["in_progress"] == false;
+        is_idle && home.shows("update.web_image", "on")
+    });
     home.call("update", "install", json!({}), "update.web_image");
     lab.wait("it is installed", || {
         home.shows("update.web_image", "off") && home.shows("sensor.web_state", "running")
