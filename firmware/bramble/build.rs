@@ -1,4 +1,4 @@
-//! Leaves the tables for unwinding out of the release binary.
+//! Leaves the tables for unwinding out of the release binary, and all but one of functions that are the same.
 
 use std::{env, fs, io, path::Path};
 
@@ -13,6 +13,10 @@ fn main() -> io::Result<()> {
         fs::write(&script, include_str!("release.ld"))?;
         println!("cargo:rustc-link-arg-bins=-T{}", script.display());
         println!("cargo:rustc-link-arg-bins=--no-eh-frame-hdr");
+        // Of the linker that .cargo/config.toml names; Yocto brings another.
+        if env::var("RUSTC_LINKER").is_ok_and(|linker| linker.ends_with("rust-lld")) {
+            println!("cargo:rustc-link-arg-bins=--icf=all");
+        }
     }
     Ok(())
 }
