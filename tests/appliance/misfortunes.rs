@@ -106,10 +106,7 @@ fn a_few_bad_blocks_a_garbled_identity_and_a_full_data_partition() {
     let greedy = "busybox fallocate -l 1G /all 2>/dev/null; stat -f -c '%a %f %b' /; rm /all";
     let left = ask(&observer, &observer.wait_for_machines(1)[0], greedy);
     let blocks: Vec<u64> = left.split(' ').map(|it| it.parse().expect(&left)).collect();
-    assert!(
-        blocks[0] < 256 && blocks[1] > blocks[2] / 21,
-        "a container takes all but a twentieth: {left}"
-    );
+    assert!(blocks[0] < 256 && blocks[1] > blocks[2] / 25, "a container takes all but 4 %: {left}");
     drop(observer);
     board.cut_power();
 

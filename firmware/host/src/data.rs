@@ -44,8 +44,8 @@ const TEMPLATE: &str = "data.ext4.gz";
 const BLANK_BYTES: usize = 64 * 1024;
 /// Set-user-id programs work: containers' files are here. Device files do not: theirs are on memory.
 const FLAGS: MsFlags = MsFlags::MS_NOATIME.union(MsFlags::MS_NODEV);
-/// The last twentieth is Bramble's, which gets it by `CAP_SYS_RESOURCE`. It is kept for a user who does not
-/// exist: ext4 would keep it for root, and most containers are root.
+/// The last 4 % are Bramble's, which gets them by `CAP_SYS_RESOURCE`. They are kept for a user who does not
+/// exist: ext4 would keep them for root, and most containers are root.
 const OPTIONS: &str = "data=ordered,errors=remount-ro,resuid=2147483646";
 /// A growth to 32 GiB would otherwise write 500 MiB of zeros in the hours after, for inodes that
 /// nobody needs.
