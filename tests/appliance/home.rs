@@ -44,7 +44,7 @@ fn any_computer_of_the_home_finds_the_cluster_gets_in_and_uses_it() {
     computer
         .wait("the image is loaded", || docker(&["load", "--quiet", "-i", image]).status.success());
     let script = "mkdir -p /tmp/cgi-bin; printf '#!/bin/sh\\necho; hostname; echo $REMOTE_ADDR\\n' \
-                  > /tmp/cgi-bin/who; chmod +x /tmp/cgi-bin/who; exec httpd -f -p 80 -h /tmp";
+                  > /tmp/cgi-bin/who; chmod +x /tmp/cgi-bin/who; exec httpd -f -p 0.0.0.0:80 -h /tmp";
     let create = ["service", "create", "--detach", "--quiet", "--name", "who", "--replicas", "3"];
     let rest = ["--publish", "8080:80", busybox::IMAGE, "sh", "-c", script];
     computer.wait("the service is there", || {
