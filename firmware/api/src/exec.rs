@@ -138,15 +138,14 @@ async fn start_by_websocket(
 ) -> Result<Response, ApiError> {
     let exec = api.execs.find(&id)?;
     let run = Subject::find(&api, &exec.container)?.running(&api)?;
-    let beginning = Arc::clone(&exec);
-    let answer = websocket::answer(request, move |line| async move {
+    exec.begin()?;
+    websocket::answer(request, move |line| async move {
         // A start is not broken off half-way.
         let launching = tokio::spawn(async move { (launch(&api, &exec, run).await, exec) });
         if let Ok((launched, exec)) = launching.await {
             attend(launched, exec, line, false).await;
         }
-    })?;
-    beginning.begin().map(|()| answer)
+    })
 }
 
 /// Joins an exec and its client, who also hears why it cannot run.
