@@ -38,6 +38,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
         ],
     ),
     ("telemetry", &["cluster", "agent", "manager"]),
+    ("allocator", &[]),
     ("config", &[]),
     ("update", &["cluster"]),
     ("compose", &[]),
@@ -66,6 +67,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "update",
             "compose",
             "client",
+            "allocator",
         ],
     ),
 ];
@@ -235,7 +237,7 @@ fn every_crate_opens_with_what_it_owns() {
 #[test]
 fn unsafe_code_is_only_where_the_kernel_demands_it() {
     for (krate, _) in MAY_IMPORT {
-        if ["host", "containers", "network"].contains(krate) {
+        if ["allocator", "host", "containers", "network"].contains(krate) {
             continue;
         }
         let folder = root().join("firmware").join(krate).join("src");

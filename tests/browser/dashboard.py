@@ -46,7 +46,8 @@ def main():
         page.set_default_timeout(60_000)
         expect.set_options(timeout=60_000)
         page.on("dialog", lambda dialog: dialog.accept())
-        faults = []
+        faults, answers = [], []
+        page.on("response", lambda answer: answers.append(answer))
         page.on("pageerror", lambda error: faults.append(str(error)))
         page.on("console", lambda said: faults.append(said.text) if said.type == "error" else None)
         sign_in(page)
@@ -57,6 +58,8 @@ def main():
         deploy(page)
         look_at_service(page)
         use_terminals(page)
+        look_at_charts(page)
+        weigh(answers)
         assert not faults, faults
         look_without_scripts(browser)
         lose_a_board(page)
@@ -157,6 +160,23 @@ def use_terminals(page):
     picture(page, "service")
     page.keyboard.press("Shift+Tab")
     expect(screen).to_be_focused()
+
+
+def look_at_charts(page):
+    page.get_by_role("link", name="Bramble").click()
+    page.get_by_role("link", name="board2").first.click()
+    memory = page.locator(".readings > div", has_text="Memory")
+    memory.locator(".u-over").hover()
+    expect(memory).to_have_text(re.compile(r"Memory \d\d:\d\d:\d\d.*B"))
+    picture(page, "charts")
+
+
+def weigh(answers):
+    """The page and its files, each once, as they were sent. By now the browser has needed them all."""
+    files = [it for it in answers if "/api/" not in it.url and it.request.method == "GET"]
+    sent = sum({it.url: int(it.headers.get("content-length", 0)) for it in reversed(files)}.values())
+    assert 50_000 < sent <= 60_000, sent
+    (Path(os.environ["PICTURES"]) / "bytes.txt").write_text(f"{sent}\n")
 
 
 def look_without_scripts(browser):

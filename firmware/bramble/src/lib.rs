@@ -40,6 +40,9 @@ use std::{path::PathBuf, process::ExitCode};
 
 pub use daemon::Daemon;
 
+#[global_allocator]
+static ALLOCATOR: bramble_allocator::Allocator = bramble_allocator::Allocator;
+
 /// Plays the part that the kernel, or this program itself, called it for. `None` if a person did.
 ///
 /// Comes before everything else in `main`: some parts must stay single-threaded and small.

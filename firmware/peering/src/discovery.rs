@@ -291,6 +291,6 @@ fn note(event: &DaemonEvent) {
                 "another board announces the same name"
             );
         }
-        other => tracing::trace!(?other, "mDNS"),
+        other => tracing::debug!(?other, "mDNS"),
     }
 }

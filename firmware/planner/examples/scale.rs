@@ -17,6 +17,9 @@ use bramble_cluster::{
 };
 use bramble_planner::{Contact, Heard, Planner};
 
+#[global_allocator]
+static ALLOCATOR: bramble_allocator::Allocator = bramble_allocator::Allocator;
+
 /// A leader whose plans are agreed on at once.
 #[derive(Default)]
 struct Leader {

@@ -2,27 +2,26 @@
 
 import { Action, bytes, Component, duration, html, hue, Notice } from '/view.js';
 import { WhatIf, Why } from '/answers.js';
+import { Chart } from '/chart.js';
 import { ask, board as known, called, get, history, lines, tasks, vitals } from '/state.js';
 
 export function Board({ id }) {
   const board = known(id);
   if (!board) return html`<${Notice} title="There is no such board.">It may have been removed.</${Notice}>`;
   const [readings, past] = [vitals(id), history(id)];
+  const chart = (name, field, top, say) => readings[field] != null && html`<${Chart} ...${{ name, field, top, say, past }} />`;
   const isActive = board.availability === 'active';
   const own = tasks().filter((task) => task.board === id);
   return html`
     <h2>${board.name}</h2>
     <p class="quiet">${board.role} · ${board.architecture} · Bramble ${board.version} · ${[...new Set(board.addresses)].join(', ')}</p>
     ${board.problems && html`<${Notice} title="This board needs you.">${board.problems}</${Notice}>`}
-    ${readings && board.state === 'ready' && html`<dl class="readings">
-      <${Reading} name="Processor" text=${`${Math.round(readings.cpu_percent)} %`} past=${past.map((it) => it.cpu_percent)} top=${100} />
-      <${Reading} name="Memory" text=${`${bytes(readings.memory_used_bytes)} of ${bytes(readings.memory_total_bytes)}`}
-        past=${past.map((it) => it.memory_used_bytes)} top=${readings.memory_total_bytes} />
-      ${readings.temperature_celsius != null && html`
-        <${Reading} name="Temperature" text=${`${Math.round(readings.temperature_celsius)} °C`} past=${past.map((it) => it.temperature_celsius)} top=${100} />`}
-      <${Reading} name="Disk" text=${`${bytes(readings.disk_used_bytes)} of ${bytes(readings.disk_total_bytes)}`}
-        past=${past.map((it) => it.disk_used_bytes)} top=${readings.disk_total_bytes} />
-      <${Reading} name="On for" text=${duration(1000 * readings.uptime_seconds)} past=${[]} />
+    ${readings && board.state === 'ready' && html`<dl class="readings" key=${id}>
+      ${chart('Processor', 'cpu_percent', 100, (it) => `${Math.round(it)} %`)}
+      ${chart('Memory', 'memory_used_bytes', readings.memory_total_bytes, bytes)}
+      ${chart('Temperature', 'temperature_celsius', 100, (it) => `${Math.round(it)} °C`)}
+      ${chart('Disk', 'disk_used_bytes', readings.disk_total_bytes, bytes)}
+      <div><dt>On for</dt><dd>${duration(1000 * readings.uptime_seconds)}</dd></div>
     </dl>`}
     <p class="actions">
       ${isActive
@@ -44,16 +43,6 @@ async function setAvailability(id, availability) {
   const { Spec, Version } = await get(`/nodes/${id}`);
   const body = { ...Spec, Availability: availability };
   await ask(`/nodes/${id}/update?version=${Version.Index}`, { method: 'POST', body });
-}
-
-function Reading({ name, text, past, top }) {
-  const points = past.map((value, at) => `${at},${(30 * (1 - value / top)).toFixed(1)}`).join(' ');
-  return html`<div>
-    <dt>${name}</dt>
-    <dd>${text}</dd>
-    ${past.length > 1 && html`<svg viewBox=${`0 0 ${past.length - 1} 30`} preserveAspectRatio="none" aria-hidden="true">
-      <polyline points=${points} vector-effect="non-scaling-stroke" /></svg>`}
-  </div>`;
 }
 
 // The board's operating system, and an update of it from a file.

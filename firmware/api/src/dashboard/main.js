@@ -1,6 +1,7 @@
 // The dashboard: signs in, and shows the view that the address names.
 
 import { render } from '/vendor/preact.mjs';
+import { effect, signal } from '/vendor/signals-core.mjs';
 import { Computers } from '/accesses.js';
 import { Board } from '/board.js';
 import { Deploy } from '/deploy.js';
@@ -11,9 +12,10 @@ import { html } from '/view.js';
 
 let page = document.querySelector('.page');
 const form = document.querySelector('#sign-in');
+const address = signal(location.hash);
 
 function App() {
-  const [, view, id] = location.hash.split('/');
+  const [, view, id] = address.value.split('/');
   page.hidden = view !== 'computers';
   const shown = {
     service: () => html`<${Service} id=${id} />`,
@@ -31,7 +33,7 @@ function App() {
 }
 
 function summary() {
-  if (!connection.isOpen) return connection.error ? 'This board does not answer. Trying again …' : 'Looking …';
+  if (connection.value !== 'open') return connection.value === 'failed' ? 'This board does not answer. Trying again …' : 'Looking …';
   const [all, known] = [boards(), services()];
   const away = all.filter((board) => board.state !== 'ready');
   const lacking = known.filter((service) => service.running < service.desired && !service.mode.endsWith('job'));
@@ -64,16 +66,6 @@ function show() {
   }
 }
 
-let isWaiting = false;
-function showSoon() {
-  if (isWaiting) return;
-  isWaiting = true;
-  requestAnimationFrame(() => {
-    isWaiting = false;
-    show();
-  });
-}
-
 async function signIn(event) {
   event.preventDefault();
   const answer = await fetch('/sign-in', { method: 'POST', body: new URLSearchParams(new FormData(form)) });
@@ -100,8 +92,9 @@ function begin() {
   section.append(...page.childNodes);
   page.replaceWith(section);
   page = section;
-  addEventListener('hashchange', showSoon);
-  follow(showSoon);
+  addEventListener('hashchange', () => { address.value = location.hash; });
+  effect(show);
+  follow();
 }
 
 if (session.token) begin();

@@ -1,17 +1,18 @@
 // The cluster as its boards tell it, and the way to change it.
 
+import { signal } from '/vendor/signals-core.mjs';
 import { group } from '/view.js';
 
 const KEPT_AS = 'bramble-token';
 const AGAIN_AFTER = 500;
-const SAMPLES = 120;
+const SAMPLES = 900;
 
-const objects = new Map();
+const objects = signal(new Map());
 const readings = new Map();
 // How much later the cluster's clock is than the browser's.
 let ahead = 0;
 
-export const connection = { isOpen: false, error: '' };
+export const connection = signal('opening');
 export const session = {
   get token() { return localStorage.getItem(KEPT_AS); },
   begin(token) { localStorage.setItem(KEPT_AS, token); },
@@ -48,55 +49,45 @@ export async function* lines(answer) {
   }
 }
 
-// Keeps the picture of the cluster as it is, and shows it whenever it changes.
-export async function follow(show) {
+// Keeps the picture of the cluster as it is.
+export async function follow() {
   for (;;) {
     try {
-      const answer = await ask('/bramble/live');
-      let isFirst = true;
-      for await (const line of lines(answer)) {
-        if (isFirst) objects.clear();
-        take(JSON.parse(line));
-        Object.assign(connection, { isOpen: true, error: '' });
-        isFirst = false;
-        show();
+      let known = [];
+      for await (const line of lines(await ask('/bramble/live'))) {
+        objects.value = known = take(new Map(known), JSON.parse(line));
+        connection.value = 'open';
       }
-    } catch (error) {
-      connection.error = error.message;
+      connection.value = 'opening';
+    } catch {
+      connection.value = 'failed';
     }
-    connection.isOpen = false;
-    show();
     await new Promise((resolve) => setTimeout(resolve, AGAIN_AFTER));
   }
 }
 
-function take({ at, put, gone }) {
+function take(known, { at, put, gone }) {
   ahead = at - Date.now();
-  for (const key of gone) objects.delete(key);
+  for (const key of gone) known.delete(key);
   for (const [key, object] of Object.entries(put)) {
-    objects.set(key, object);
-    if (key.startsWith('readings ')) remember(key, object);
+    known.set(key, object);
+    if (key.startsWith('readings ')) readings.set(key, [...(readings.get(key) ?? []), { ...object, at: Date.now() }].slice(-SAMPLES));
   }
-}
-
-function remember(key, object) {
-  const known = readings.get(key) ?? [];
-  known.push(object);
-  readings.set(key, known.slice(-SAMPLES));
+  return known;
 }
 
 export const now = () => Date.now() + ahead;
 
-const all = (kind) => [...objects].filter(([key]) => key.startsWith(`${kind} `)).map(([, object]) => object);
+const all = (kind) => [...objects.value].filter(([key]) => key.startsWith(`${kind} `)).map(([, object]) => object);
 const byName = (a, b) => a.name.localeCompare(b.name, undefined, { numeric: true });
 
-export const cluster = () => objects.get('cluster ');
-export const board = (id) => objects.get(`board ${id}`);
+export const cluster = () => objects.value.get('cluster ');
+export const board = (id) => objects.value.get(`board ${id}`);
 export const boards = () => all('board').filter((it) => !it.has_left).sort(byName);
 export const applicants = () => all('applicant').sort(byName);
-export const vitals = (id) => objects.get(`readings ${id}`);
+export const vitals = (id) => objects.value.get(`readings ${id}`);
 export const history = (id) => readings.get(`readings ${id}`) ?? [];
-export const service = (id) => objects.get(`service ${id}`);
+export const service = (id) => objects.value.get(`service ${id}`);
 export const services = () => all('service').sort(byName);
 
 // The tasks that there are or should be, not those that were.

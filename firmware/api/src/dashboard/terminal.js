@@ -55,7 +55,7 @@ export class Terminal extends Component {
 
   async open() {
     const { frame, screen, keys } = this;
-    const core = this.core = await WasmBridge.load();
+    const core = this.core = await WasmBridge.load('/vendor/wterm.wasm');
     const columns = () => Math.max(20, Math.min(COLUMNS_MAX, Math.floor(screen.clientWidth / keys.getBoundingClientRect().width) - 2) || 0);
     core.init(columns(), ROWS);
     const body = { AttachStdin: true, AttachStdout: true, Tty: true, ConsoleSize: [ROWS, columns()], Env: ['TERM=xterm-256color'], Cmd: SHELL };

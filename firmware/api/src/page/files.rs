@@ -1,62 +1,20 @@
 //! The dashboard's files, as browsers get them: small, and once.
 
-use std::{io::Write, sync::OnceLock};
-
 use axum::{
-    body::Bytes,
-    http::{HeaderMap, HeaderValue, StatusCode, header},
+    http::{HeaderMap, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use flate2::{Compression, write::GzEncoder};
-use ring::digest::{SHA256, digest};
 
-const SCRIPT: &str = "text/javascript; charset=utf-8";
-const STYLE: &str = "text/css; charset=utf-8";
-
-/// A file of the page.
+/// A file of the page, as `build.rs` has compressed it.
 struct File {
     path: &'static str,
     kind: &'static str,
-    content: &'static [u8],
+    tag: &'static str,
+    brotli: &'static [u8],
+    gzip: &'static [u8],
 }
 
-macro_rules! files {
-    ($($path:literal = $kind:ident),+ $(,)?) => {
-        &[$(File {
-            path: $path,
-            kind: $kind,
-            content: include_bytes!(concat!("../dashboard", $path)),
-        }),+]
-    };
-}
-
-const FILES: &[File] = files! {
-    "/style.css" = STYLE,
-    "/main.js" = SCRIPT,
-    "/state.js" = SCRIPT,
-    "/shelf.js" = SCRIPT,
-    "/service.js" = SCRIPT,
-    "/board.js" = SCRIPT,
-    "/deploy.js" = SCRIPT,
-    "/accesses.js" = SCRIPT,
-    "/answers.js" = SCRIPT,
-    "/terminal.js" = SCRIPT,
-    "/view.js" = SCRIPT,
-    "/vendor/preact.mjs" = SCRIPT,
-    "/vendor/htm.module.js" = SCRIPT,
-    "/vendor/wasm-bridge.js" = SCRIPT,
-    "/vendor/wasm-inline.js" = SCRIPT,
-    "/vendor/input.js" = SCRIPT,
-    "/vendor/hyperlink.js" = SCRIPT,
-};
-
-/// A file as it is sent: compressed when the first browser asks, since most boards are never asked.
-struct Packed {
-    bytes: Bytes,
-    tag: HeaderValue,
-}
-
-static PACKED: [OnceLock<Option<Packed>>; FILES.len()] = [const { OnceLock::new() }; FILES.len()];
+static FILES: &[File] = include!(concat!(env!("OUT_DIR"), "/dashboard.rs"));
 
 /// The paths of all files.
 pub(super) fn paths() -> impl Iterator<Item = &'static str> {
@@ -65,32 +23,25 @@ pub(super) fn paths() -> impl Iterator<Item = &'static str> {
 
 /// The file of a path. A browser that has it already is told so.
 pub(super) fn answer(path: &str, headers: &HeaderMap) -> Response {
-    let Some(number) = FILES.iter().position(|file| file.path == path) else {
+    let Some(file) = FILES.iter().find(|file| file.path == path) else {
         return StatusCode::NOT_FOUND.into_response();
     };
-    let file = &FILES[number];
-    let Some(packed) = PACKED[number].get_or_init(|| pack(file.content)) else {
-        return StatusCode::INTERNAL_SERVER_ERROR.into_response();
-    };
+    let said = |name| headers.get(name).and_then(|it| it.to_str().ok()).unwrap_or_default();
     let known = [
-        (header::CACHE_CONTROL, HeaderValue::from_static("no-cache")),
-        (header::ETAG, packed.tag.clone()),
+        (header::CACHE_CONTROL, "no-cache"),
+        (header::ETAG, file.tag),
+        (header::VARY, "accept-encoding"),
     ];
-    if headers.get(header::IF_NONE_MATCH) == Some(&packed.tag) {
+    if said(header::IF_NONE_MATCH) == file.tag {
         return (StatusCode::NOT_MODIFIED, known).into_response();
     }
-    let sent = [
-        (header::CONTENT_TYPE, HeaderValue::from_static(file.kind)),
-        (header::CONTENT_ENCODING, HeaderValue::from_static("gzip")),
-    ];
-    (known, sent, packed.bytes.clone()).into_response()
-}
-
-fn pack(content: &[u8]) -> Option<Packed> {
-    let mut packer = GzEncoder::new(Vec::new(), Compression::best());
-    packer.write_all(content).ok()?;
-    let tag = format!("\"{}\"", hex::encode(&digest(&SHA256, content).as_ref()[..12]));
-    Some(Packed { bytes: packer.finish().ok()?.into(), tag: tag.parse().ok()? })
+    let (encoding, bytes) =
+        match said(header::ACCEPT_ENCODING).split(',').any(|it| it.trim() == "br") {
+            true => ("br", file.brotli),
+            false => ("gzip", file.gzip),
+        };
+    (known, [(header::CONTENT_TYPE, file.kind), (header::CONTENT_ENCODING, encoding)], bytes)
+        .into_response()
 }
 
 #[cfg(test)]
@@ -99,8 +50,18 @@ mod tests {
 
     #[test]
     fn all_of_the_dashboard_is_less_than_sixty_kilobytes() {
-        let packed = FILES.iter().map(|file| pack(file.content).expect("it is packed").bytes.len());
-        assert!(packed.sum::<usize>() < 60_000);
+        let bytes: usize = FILES.iter().map(|file| file.brotli.len()).sum();
+        assert!(bytes < 60_000, "{bytes}");
+    }
+
+    #[test]
+    fn brotli_is_for_those_who_ask_for_it() {
+        for (asked, sent) in
+            [("gzip, deflate, br, zstd", "br"), ("gzip", "gzip"), ("br;q=0, gzip", "gzip")]
+        {
+            let headers = HeaderMap::from_iter([(header::ACCEPT_ENCODING, asked.parse().unwrap())]);
+            assert_eq!(answer("/main.js", &headers).headers()[header::CONTENT_ENCODING], sent);
+        }
     }
 
     #[test]
