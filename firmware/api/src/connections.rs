@@ -27,6 +27,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bramble_cluster::{AccessId, NodeId};
+use bramble_peering::BoxedStream;
 use futures_util::{FutureExt, future::BoxFuture};
 use hyper::{body::Incoming, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -56,6 +57,9 @@ const FIRST_REQUEST: Duration = Duration::from_secs(5);
 const NEXT_REQUEST: Duration = Duration::from_secs(5 * 60);
 /// Connections that are told at a time that there is no room; more are closed without a word.
 const REFUSALS: usize = 16;
+
+/// One type for all listeners: HTTP is compiled anew for each, at 40 kB.
+type Opening = BoxFuture<'static, io::Result<Opened>>;
 
 /// How many connections there may be at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -104,9 +108,9 @@ impl Client {
 }
 
 /// A connection that is open.
-pub struct Opened<S> {
+pub struct Opened {
     /// What is sent and received.
-    pub stream: S,
+    pub stream: BoxedStream,
     /// Who it turned out to be.
     pub client: Client,
     /// What answers its requests.
@@ -115,7 +119,7 @@ pub struct Opened<S> {
     pub end: BoxFuture<'static, ()>,
 }
 
-impl<S> fmt::Debug for Opened<S> {
+impl fmt::Debug for Opened {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Opened").field("client", &self.client).finish_non_exhaustive()
     }
@@ -165,17 +169,13 @@ impl Connections {
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let end = pending().boxed();
-        let opened = Opened { stream, client: client.clone(), router, end };
-        self.open(client, ready(Ok(opened)))
+        let opened = Opened { stream: Box::new(stream), client: client.clone(), router, end };
+        self.open(client, ready(Ok(opened)).boxed())
     }
 
     /// The same for one that takes something to open, such as TLS's handshake: that is a part of the
     /// time that it has for its first request.
-    pub fn open<S, F>(&self, client: Client, opening: F) -> impl Future<Output = ()> + use<S, F>
-    where
-        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-        F: Future<Output = io::Result<Opened<S>>>,
-    {
+    pub fn open(&self, client: Client, opening: Opening) -> impl Future<Output = ()> + use<> {
         let connections = self.clone();
         let entered = self.lock().enter(client, Instant::now()).map(|(number, end)| {
             let place = Place { connections: self.clone(), number };
@@ -189,14 +189,7 @@ impl Connections {
         }
     }
 
-    async fn attend<S>(
-        &self,
-        opening: impl Future<Output = io::Result<Opened<S>>>,
-        place: &Place,
-        end: CancellationToken,
-    ) where
-        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    {
+    async fn attend(&self, opening: Opening, place: &Place, end: CancellationToken) {
         let (asked, first) = oneshot::channel();
         let conversing = async {
             let opened = opening.await?;
@@ -217,10 +210,7 @@ impl Connections {
     }
 
     /// Says that there is no room.
-    async fn refuse<S>(&self, opening: impl Future<Output = io::Result<Opened<S>>>)
-    where
-        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    {
+    async fn refuse(&self, opening: Opening) {
         let Ok(_permit) = self.refusals.try_acquire() else { return };
         let service = service_fn(|_: hyper::Request<Incoming>| async {
             let mut response = full("connections").into_response();
@@ -276,14 +266,11 @@ impl Drop for Leaving {
 }
 
 /// Answers requests until the connection ends, or the client must not use it any more.
-async fn converse<S>(
-    opened: Opened<S>,
+async fn converse(
+    opened: Opened,
     place: Place,
     asked: oneshot::Sender<Infallible>,
-) -> io::Result<()>
-where
-    S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
+) -> io::Result<()> {
     let Opened { stream, client, router, end } = opened;
     let (hold, released) = Hold::new(place.clone());
     let rests = place.connections.rests.clone();

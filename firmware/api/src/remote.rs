@@ -56,18 +56,18 @@ impl Remote {
         loop {
             let (stream, address) = tls::accept(&listener).await;
             let client = Client::at(address.ip());
-            tokio::spawn(connections.open(client, self.clone().admit(stream)));
+            tokio::spawn(connections.open(client, Box::pin(self.clone().admit(stream))));
         }
     }
 
     /// Lets a computer in that has an access, until that ends.
-    async fn admit(self, stream: TcpStream) -> io::Result<Opened<TlsStream<TcpStream>>> {
+    async fn admit(self, stream: TcpStream) -> io::Result<Opened> {
         let stream = self.acceptor.accept(stream).await?;
         // It was there a moment ago, during the handshake.
         let unknown = || io::Error::other("there is no such access");
         let (access, end) = shown(&stream, &self.maps, &self.clock).ok_or_else(unknown)?;
         let router = if access.is_read_only { self.read_only } else { self.router };
-        Ok(Opened { stream, client: Client::Access(access.id), router, end })
+        Ok(Opened { stream: Box::new(stream), client: Client::Access(access.id), router, end })
     }
 }
 

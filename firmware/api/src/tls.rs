@@ -41,8 +41,8 @@ pub async fn serve_tls(
         let (shaken, known) = (acceptor.accept(stream), client.clone());
         let opening = async {
             let (stream, end) = (shaken.await?, pending().boxed());
-            Ok(Opened { stream, client: known, router, end })
+            Ok(Opened { stream: Box::new(stream), client: known, router, end })
         };
-        tokio::spawn(connections.open(client, opening));
+        tokio::spawn(connections.open(client, Box::pin(opening)));
     }
 }

@@ -21,7 +21,6 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bramble_cluster::{NetworkMap, REGISTRY_PORT_ALWAYS};
-use bramble_manager::BoxedStream;
 use bramble_peering::Clock;
 use futures_util::{FutureExt, future::pending};
 use rustls::ServerConfig;
@@ -95,7 +94,7 @@ impl RegistryServer {
         loop {
             let (stream, address) = tls::accept(&listener).await;
             let opening = server.clone().admit(stream, address);
-            tokio::spawn(self.connections.open(Client::at(address.ip()), opening));
+            tokio::spawn(self.connections.open(Client::at(address.ip()), Box::pin(opening)));
         }
     }
 
@@ -106,11 +105,7 @@ impl RegistryServer {
         Self { registry, by_password, ..self.clone() }
     }
 
-    async fn admit(
-        self,
-        stream: TcpStream,
-        address: SocketAddr,
-    ) -> io::Result<Opened<BoxedStream>> {
+    async fn admit(self, stream: TcpStream, address: SocketAddr) -> io::Result<Opened> {
         let mut first = [0];
         stream.peek(&mut first).await?;
         let client = Client::at(address.ip());
