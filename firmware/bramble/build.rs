@@ -1,22 +1,34 @@
-//! Leaves the tables for unwinding out of the release binary, and all but one of functions that are the same.
+//! Leaves the tables for unwinding out of the release binary, and all but one of functions that are the same. Puts
+//! those together that run together.
 
 use std::{env, fs, io, path::Path};
 
 fn main() -> io::Result<()> {
     println!("cargo:rerun-if-changed=build.rs");
     println!("cargo:rerun-if-changed=release.ld");
+    println!("cargo:rerun-if-changed=order.ld");
     let is = |name: &str, value: &str| env::var(name).is_ok_and(|found| found == value);
     let is_static = is("CARGO_CFG_TARGET_ENV", "musl");
     if is_static && is("PROFILE", "release") {
-        // Beside what is built, as checkouts that share a build folder are not where each other's were.
-        let script = Path::new(&env::var("OUT_DIR").map_err(io::Error::other)?).join("release.ld");
-        fs::write(&script, include_str!("release.ld"))?;
-        println!("cargo:rustc-link-arg-bins=-T{}", script.display());
+        link_by("release.ld")?;
         println!("cargo:rustc-link-arg-bins=--no-eh-frame-hdr");
         // Of the linker that .cargo/config.toml names; Yocto brings another.
         if env::var("RUSTC_LINKER").is_ok_and(|linker| linker.ends_with("rust-lld")) {
             println!("cargo:rustc-link-arg-bins=--icf=all");
+            if env::var("CARGO_ENCODED_RUSTFLAGS")
+                .is_ok_and(|flags| flags.contains("symbol-mangling"))
+            {
+                link_by("order.ld")?;
+            }
         }
     }
+    Ok(())
+}
+
+fn link_by(script: &str) -> io::Result<()> {
+    // Beside what is built, as checkouts that share a build folder are not where each other's were.
+    let copy = Path::new(&env::var("OUT_DIR").map_err(io::Error::other)?).join(script);
+    fs::copy(script, &copy)?;
+    println!("cargo:rustc-link-arg-bins=-T{}", copy.display());
     Ok(())
 }

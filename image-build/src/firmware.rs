@@ -33,6 +33,10 @@ const BINARY_BYTES_MAX: u64 = 20_000_000;
 const STATIC: &str =
     "target.'cfg(target_env = \"gnu\")'.rustflags=['-Ctarget-feature=+crt-static']";
 
+/// Names of functions that say what they were compiled for: `order.ld` tells them apart by that.
+const LONG_NAMES: &str =
+    "target.'cfg(target_env = \"musl\")'.rustflags=['-Csymbol-mangling-version=v0']";
+
 /// Builds a program for `arch` (`x86_64`, `aarch64`) and returns the binary's path.
 pub(crate) fn build(program: &str, arch: &str, profile: &str) -> Result<PathBuf> {
     let target = target(arch)?;
@@ -79,6 +83,9 @@ fn cargo(verb: &str, program: &str, targets: &[&str], profile: &str) -> Command 
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args([verb, "--package", "bramble", "--bin", program, "--profile", profile]);
     cargo.args(["--config", STATIC]);
+    if profile == "release" {
+        cargo.args(["--config", LONG_NAMES]);
+    }
     cargo.args(targets.iter().flat_map(|target| ["--target", target]));
     cargo.current_dir(crate::root()).stdout(Stdio::null());
     if std::env::var_os(BUILD_TIME).is_none()
@@ -102,7 +109,7 @@ fn binary(program: &str, target: &str, profile: &str) -> Result<PathBuf> {
     let folder = if profile == "dev" { "debug" } else { profile };
     let path = target_folder().join(target).join(folder).join(program);
     let bytes = fs::metadata(&path).with_context(|| format!("no {}", path.display()))?.len();
-    if profile == "release" {
+    if profile == "release" && std::env::var_os("CARGO_PROFILE_RELEASE_STRIP").is_none() {
         limit(&format!("the firmware for {target}"), bytes, BINARY_BYTES_MAX)?;
     }
     Ok(path)

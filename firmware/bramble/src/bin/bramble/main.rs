@@ -30,16 +30,32 @@ struct CommandLine {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Run this machine as a board
-    Daemon(bramble::Daemon),
+    #[command(flatten)]
+    Server(Server),
     /// A cluster of virtual boards on this machine
     Lab(lab::Lab),
     /// Show three virtual boards, a service, a lost board and recovery
     Demo(demo::Demo),
-    /// Answer every HTTP request with who I am: the built-in service
-    Whoami(whoami::Whoami),
     #[command(flatten)]
     Client(bramble_client::Command),
+}
+
+// What stays in memory is parsed by itself, if it can be: all commands together take half a megabyte.
+#[derive(Debug, Parser)]
+enum Server {
+    /// Run this machine as a board
+    Daemon(bramble::Daemon),
+    /// Answer every HTTP request with who I am: the built-in service
+    Whoami(whoami::Whoami),
+}
+
+impl Server {
+    fn run(self) -> Result<()> {
+        match self {
+            Self::Daemon(daemon) => daemon.run(),
+            Self::Whoami(whoami) => whoami.run(),
+        }
+    }
 }
 
 fn main() -> ExitCode {
@@ -48,15 +64,18 @@ fn main() -> ExitCode {
         let line = <CommandLine as clap::CommandFactory>::command();
         return bramble_client::exit_code(manual::write(line, folder.as_ref()));
     }
-    bramble::play_part().unwrap_or_else(|| bramble_client::exit_code(run(CommandLine::parse())))
+    bramble::play_part().unwrap_or_else(|| {
+        bramble_client::exit_code(
+            Server::try_parse().map_or_else(|_| run(CommandLine::parse()), Server::run),
+        )
+    })
 }
 
 fn run(line: CommandLine) -> Result<()> {
     match line.verb {
-        Verb::Daemon(daemon) => daemon.run(),
+        Verb::Server(server) => server.run(),
         Verb::Lab(lab) => lab.run(),
         Verb::Demo(demo) => demo.run(),
-        Verb::Whoami(whoami) => whoami.run(),
         Verb::Client(command) => bramble_client::run(command, &line.connection),
     }
 }
