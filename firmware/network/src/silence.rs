@@ -18,40 +18,38 @@ use socket2::{Domain, Protocol, Socket, Type};
 use tokio::{
     net::UdpSocket,
     sync::watch,
-    time::{Instant, MissedTickBehavior, interval, sleep},
+    time::{MissedTickBehavior, interval, sleep},
 };
 
 /// Between two questions.
-const EVERY: Duration = Duration::from_millis(110);
-/// A board that did not answer for this long is silent: two questions were lost.
-const SILENT_AFTER: Duration = Duration::from_millis(300);
+const EVERY: Duration = Duration::from_millis(100);
+/// A board is silent that left so many unanswered. Questions are counted, not time: a busy board is late to read
+/// answers, and one that stood still has asked nobody.
+const SILENT_AFTER: u8 = 2;
 /// Before the socket is opened again.
 const PAUSE: Duration = Duration::from_secs(1);
 /// Bytes of an answer that matter: the header of its packet, and its own.
 const ANSWER: usize = 128;
 
-/// When each board was last heard, of those that are worth asking.
+/// How often each board was asked since it was heard, of those that are worth asking.
 #[derive(Debug, Default)]
-struct Hearing(BTreeMap<NodeId, (IpAddr, Instant)>);
+struct Hearing(BTreeMap<NodeId, (IpAddr, u8)>);
 
 impl Hearing {
-    /// Asks these boards from now on. A new one has until it is due to answer.
-    fn attend(&mut self, boards: &BTreeMap<NodeId, IpAddr>, now: Instant) {
+    /// These boards are about to be asked once more. Returns the silent ones.
+    fn ask(&mut self, boards: &BTreeMap<NodeId, IpAddr>) -> BTreeSet<NodeId> {
         self.0.retain(|id, (ip, _)| boards.get(id) == Some(ip));
         for (id, ip) in boards {
-            self.0.entry(*id).or_insert((*ip, now));
+            let (_, asked) = self.0.entry(*id).or_insert((*ip, 0));
+            *asked = asked.saturating_add(1);
         }
+        self.0.iter().filter(|(_, (_, asked))| *asked > SILENT_AFTER).map(|(id, _)| *id).collect()
     }
 
-    fn hear(&mut self, from: IpAddr, now: Instant) {
-        for (_, heard) in self.0.values_mut().filter(|(ip, _)| *ip == from) {
-            *heard = now;
+    fn hear(&mut self, from: IpAddr) {
+        for (_, asked) in self.0.values_mut().filter(|(ip, _)| *ip == from) {
+            *asked = 0;
         }
-    }
-
-    fn silent(&self, now: Instant) -> BTreeSet<NodeId> {
-        let silent = self.0.iter().filter(|(_, (_, heard))| now - *heard >= SILENT_AFTER);
-        silent.map(|(id, _)| *id).collect()
     }
 }
 
@@ -103,14 +101,13 @@ async fn ask(
         tokio::select! {
             received = socket.recv_from(&mut answer) => {
                 if let Ok((length, from)) = received && is_answer(&answer[..length]) {
-                    hearing.hear(from.ip(), Instant::now());
+                    hearing.hear(from.ip());
                 }
             }
-            now = ticks.tick() => {
+            _ = ticks.tick() => {
                 let boards = serving(&map.borrow_and_update(), me);
-                hearing.attend(&boards, now);
                 silent.send_if_modified(|known| {
-                    let found = hearing.silent(now);
+                    let found = hearing.ask(&boards);
                     let is_news = *known != found;
                     *known = found;
                     is_news
@@ -160,14 +157,12 @@ mod tests {
     #[test]
     fn a_board_is_silent_after_two_lost_answers_and_no_longer_when_it_speaks() {
         let (id, ip) = (NodeId::from_random(2), IpAddr::from([10, 0, 0, 2]));
-        let (mut hearing, start) = (Hearing::default(), Instant::now());
-        let boards = BTreeMap::from([(id, ip)]);
-        hearing.attend(&boards, start);
-        assert!(hearing.silent(start + EVERY * 2).is_empty());
-        assert_eq!(hearing.silent(start + SILENT_AFTER), [id].into());
-        hearing.hear(ip, start + SILENT_AFTER);
-        assert!(hearing.silent(start + SILENT_AFTER + EVERY).is_empty());
-        hearing.attend(&BTreeMap::new(), start);
-        assert!(hearing.silent(start + SILENT_AFTER * 9).is_empty(), "nobody waits for it");
+        let (mut hearing, boards) = (Hearing::default(), BTreeMap::from([(id, ip)]));
+        for _ in 0..2 {
+            assert!(hearing.ask(&boards).is_empty() && hearing.ask(&boards).is_empty());
+            assert!((0..300).all(|_| hearing.ask(&boards) == [id].into()));
+            hearing.hear(ip);
+        }
+        assert!((0..9).all(|_| hearing.ask(&BTreeMap::new()).is_empty()), "nobody waits for it");
     }
 }
