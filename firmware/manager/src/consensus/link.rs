@@ -17,7 +17,7 @@ use bramble_cluster::{NodeId, Peer};
 use bramble_peering::{BoxedStream, Dial};
 use tokio::{
     sync::{Notify, mpsc, oneshot},
-    time::{Instant, MissedTickBehavior, interval, sleep_until, timeout},
+    time::{Instant, sleep_until, timeout},
 };
 
 use crate::consensus::{
@@ -249,29 +249,31 @@ impl LinkTask {
         writer: &mut tokio::task::JoinHandle<io::Result<()>>,
         reader: &mut tokio::task::JoinHandle<io::Result<()>>,
     ) -> String {
-        let mut ticks = interval(PING_AFTER / 2);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut looked = Instant::now();
         loop {
+            // No timer outlives the answer: it would wake an idle board.
+            let next_look = (session.heard + PING_AFTER).max(looked + PING_AFTER / 2);
             tokio::select! {
-                biased;
-                answer = incoming.recv() => match answer {
-                    Some(answer) => {
-                        self.reachability.heard_from(self.node);
-                        session.receive(answer);
-                    }
-                    None => return ending(reader.await),
-                },
-                ended = &mut *writer => return ending(ended),
-                call = self.queue.recv() => match call {
-                    Some(call) => session.send(call),
-                    None => return "no longer needed".to_owned(),
-                },
-                _ = ticks.tick(), if !session.pending.is_empty() => {
-                    if let Err(reason) = session.tick() {
-                        return reason;
-                    }
-                }
-            }
+                           biased;
+                           answer = incoming.recv() => match answer {
+                               Some(answer) => {
+                                   self.reachability.heard_from(self.node);
+                                   session.receive(answer);
+                               }
+                               None => return ending(reader.await),
+                           },
+                           ended = &mut *writer => return ending(ended),
+                           call = self.queue.recv() => match call {
+                               Some(call) => session.send(call),
+                               None => return "no longer needed".to_owned(),
+                           },
+                           () = sleep_until(next_look), if !session.pending.is_empty() => {
+            looked = Instant::now();
+                               if let Err(reason) = session.tick() {
+                                   return reason;
+                               }
+                           }
+                       }
         }
     }
 }

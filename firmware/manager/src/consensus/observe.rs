@@ -29,6 +29,10 @@ const LOOK_AGAIN: Duration = HEARTBEAT.saturating_mul(2);
 const LOG_BYTES: usize = 8 * 1024 * 1024;
 
 const _: () = assert!(QUORUM_PATIENCE.as_millis() > ELECTION.1.as_millis());
+const _: () = assert!(
+    2 * LOOK_AGAIN.as_millis() < ELECTION.1.as_millis(),
+    "it ticks again before a lease ends"
+);
 
 /// Runs until openraft ends.
 pub(crate) async fn run(inner: Weak<Inner>, raft: Raft, log: Arc<Log>) {
@@ -40,11 +44,15 @@ pub(crate) async fn run(inner: Weak<Inner>, raft: Raft, log: Arc<Log>) {
             () = sleep(LOOK_AGAIN) => {}
         }
         let Some(inner) = inner.upgrade() else { return };
+        let ticked = observer.needs_ticks;
         let failed = {
             let metrics = metrics.borrow_and_update();
             observer.look(&inner, &metrics);
             metrics.running_state.as_ref().err().map(ToString::to_string)
         };
+        if observer.needs_ticks != ticked {
+            raft.runtime_config().tick(observer.needs_ticks);
+        }
         if let Some(reason) = failed {
             let is_wanted = inner.running.read().is_ok_and(|running| running.is_some());
             if is_wanted {
@@ -70,12 +78,20 @@ struct Observer {
     leading: Option<(u64, Instant)>,
     last_leader: Option<NodeId>,
     snapshot_wanted_at: usize,
+    /// Nothing can become due for a follower that has just heard its leader, so no timer wakes it.
+    needs_ticks: bool,
 }
 
 impl Observer {
     fn new() -> Self {
         let anchor = (InstantOf::<Types>::now(), Instant::now());
-        Self { anchor, leading: None, last_leader: None, snapshot_wanted_at: LOG_BYTES }
+        Self {
+            anchor,
+            leading: None,
+            last_leader: None,
+            snapshot_wanted_at: LOG_BYTES,
+            needs_ticks: true,
+        }
     }
 
     fn instant(&self, theirs: InstantOf<Types>) -> Option<Instant> {
@@ -109,6 +125,7 @@ impl Observer {
         let followed = inner.view.followed().filter(|followed| {
             !leads && metrics.current_leader.is_some_and(|leader| leader.0 == followed.leader)
         });
+        self.needs_ticks = followed.is_none_or(|it| it.heard.elapsed() >= LOOK_AGAIN);
         let quorum = last_quorum.or_else(|| {
             // A leader that no quorum has answered yet was elected by one, just now.
             followed.map(|followed| followed.last_quorum.unwrap_or(followed.heard))
