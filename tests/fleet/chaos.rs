@@ -1,8 +1,9 @@
-//! Boards lose cables, power, daemons and the room on their disks, one, two, most or all at once, while
+//! Boards lose cables, power, daemons, the time and the room on their disks, one, two, most or all at once, while
 //! clients write and read. Whenever that stops, the cluster is soon as it should be: it has all that it
 //! acknowledged, once, and runs exactly what is wanted.
 
 mod clients;
+mod clock;
 mod faults;
 mod ledger;
 mod rest;

@@ -10,6 +10,7 @@ use std::{
 
 use bramble_tests::simulation::Random;
 
+use super::clock;
 use crate::{disks::Disk, lab::Lab};
 
 /// What is done to a board, and made good after a while.
@@ -31,6 +32,8 @@ enum Kind {
     Fill,
     /// Its disk takes a write now and then.
     Slow,
+    /// Its clock jumps by so many seconds.
+    Clock(i64),
 }
 
 /// To whom.
@@ -134,6 +137,9 @@ impl Fault {
             _ => Victims::All,
         };
         let kind = match random.percent(50) {
+            _ if clock::CAN_BE_SET && random.percent(15) => Kind::Clock(
+                random.pick(&[-1, 1]) * random.pick(&[5, 3_600, 40 * 86_400, 400 * 86_400]),
+            ),
             true => random.pick(&many),
             false => random.pick(&few),
         };
@@ -167,6 +173,7 @@ impl Fault {
     fn strike(&self, lab: &Lab, disks: &[Disk], boards: &[u8]) {
         let all = |verb| boards.iter().for_each(|board| attempt(lab, verb, *board));
         let disks = || disks.iter().filter(|disk| boards.contains(&disk.board()));
+        let daemons: Vec<u32> = boards.iter().filter_map(|it| lab.daemon(*it)).collect();
         let began = Instant::now();
         match self.kind {
             Kind::Cut => {
@@ -189,10 +196,16 @@ impl Fault {
             }
             Kind::Crash => all("crash"),
             Kind::Stop => {
-                let daemons: Vec<u32> = boards.iter().filter_map(|it| lab.daemon(*it)).collect();
                 signal("-STOP", &daemons);
                 sleep(self.lasts);
                 signal("-CONT", &daemons);
+            }
+            Kind::Clock(ahead) => {
+                // Another fault may have ended the daemon.
+                let set = |ahead| daemons.iter().for_each(|it| drop(clock::set(*it, ahead)));
+                set(ahead);
+                sleep(self.lasts);
+                set(0);
             }
             Kind::Deafen => {
                 let route = |verb: &str| {

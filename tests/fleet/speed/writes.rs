@@ -1,28 +1,31 @@
-//! What a small change costs: among many tasks, by way of a follower, and while many listen.
+//! What a small change costs: among many tasks, by way of a follower, while many listen, and beside etcd.
 
 use std::{
     io::{self, BufRead, BufReader, Read, Write},
-    net::Shutdown,
+    net::{Shutdown, TcpStream},
     os::unix::net::UnixStream,
+    process::{Child, Stdio},
     thread,
     time::{Duration, Instant},
 };
 
-use bramble_tests::figures;
+use bramble_tests::{figures, traffic::on};
 use serde_json::{Value, json};
 
 use super::ask;
 use crate::lab::Lab;
 
 /// Somebody who keeps his connection to a board.
-struct Writer(BufReader<UnixStream>);
+struct Writer<S>(BufReader<S>);
 
-impl Writer {
+impl Writer<UnixStream> {
     fn at(lab: &Lab, board: u8) -> Self {
         Self(BufReader::new(UnixStream::connect(lab.socket(board)).expect("the board answers")))
     }
+}
 
-    fn post(&mut self, path: &str, body: &Value) {
+impl<S: Read + Write> Writer<S> {
+    fn post(&mut self, path: &str, body: &Value) -> Vec<u8> {
         let body = body.to_string();
         let head = format!(
             "Host: board\r\nContent-Type: application/json\r\nContent-Length: {}",
@@ -33,8 +36,12 @@ impl Writer {
         let lines = (&mut self.0).lines().map(|line| line.expect("it answers"));
         let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
         assert!(head[0].starts_with("HTTP/1.1 20"), "{head:?}");
-        let length = head.iter().find_map(|it| it.strip_prefix("content-length: ")?.parse().ok());
-        self.0.read_exact(&mut vec![0; length.expect("a length")]).expect("it answers");
+        let length = head
+            .iter()
+            .find_map(|it| it.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
+        let mut answer = vec![0; length.expect("a length")];
+        self.0.read_exact(&mut answer).expect("it answers");
+        answer
     }
 
     /// How long one of a hundred changes of a label takes.
@@ -67,7 +74,9 @@ fn a_write_costs_the_same_among_ten_thousand_tasks() {
     let [mut empty, mut full] = [0, 1].map(|it| Writer::at(&labs[it], leaders[it]));
     empty.post("/services/create", &service("written", 0, 0));
     full.post("/services/create", &service("written", 0, 0));
-    (0..200).for_each(|it| full.post("/services/create", &service(&format!("web{it}"), 50, 0)));
+    for number in 0..200 {
+        full.post("/services/create", &service(&format!("web{number}"), 50, 0));
+    }
     labs[1].wait("all tasks are planned", || {
         let tasks = labs[1].get(leaders[1], "/tasks");
         tasks.is_some_and(|tasks| tasks.as_array().map(Vec::len) == Some(10_000))
@@ -92,4 +101,68 @@ fn a_write_costs_the_same_among_ten_thousand_tasks() {
     figures::tell("a write among 10,000 tasks, as against none", full / empty, "times");
     figures::tell("a write at a follower, as against the leader", follower / empty, "times");
     figures::tell("a write while 50 follow events, as against nobody", heard / empty, "times");
+}
+
+/// Debian's etcd, on the network and the disk of a board.
+struct Etcd(Child);
+
+impl Etcd {
+    fn on(lab: &Lab, board: u8) -> Self {
+        let program = std::env::var("BRAMBLE_ETCD").expect("`tests/run bench` provides etcd");
+        let peer = |board| format!("http://10.67.0.{board}:2380");
+        let all = [1, 2, 3].map(|board| format!("{board}={}", peer(board))).join(",");
+        let mut etcd = lab.on_board(board, &program);
+        etcd.args(["--name", &board.to_string(), "--initial-cluster", &all]);
+        etcd.args([
+            "--listen-peer-urls",
+            &peer(board),
+            "--initial-advertise-peer-urls",
+            &peer(board),
+        ]);
+        etcd.arg("--data-dir").arg(lab.folder().join(board.to_string()).join("etcd"));
+        Self(etcd.stderr(Stdio::null()).spawn().expect("etcd starts"))
+    }
+
+    /// A connection to that of a board, if it leads.
+    fn leading(lab: &Lab, board: u8) -> Option<Writer<TcpStream>> {
+        let stream = on(&lab.network(board), || TcpStream::connect("127.0.0.1:2379")).join();
+        let mut writer = Writer(BufReader::new(stream.ok()?.ok()?));
+        let status: Value =
+            serde_json::from_slice(&writer.post("/v3/maintenance/status", &json!({}))).ok()?;
+        (status["leader"] == status["header"]["member_id"]).then_some(writer)
+    }
+}
+
+impl Drop for Etcd {
+    fn drop(&mut self) {
+        drop(self.0.kill().and_then(|()| self.0.wait()));
+    }
+}
+
+/// Both by HTTP and JSON, at the leader of three. etcd's members speak without TLS.
+#[test]
+fn a_write_is_level_with_one_of_etcd() {
+    let lab = Lab::with_whoami(3);
+    let _members = [1, 2, 3].map(|board| Etcd::on(&lab, board));
+    let leading = || (1..=3).find_map(|board| Etcd::leading(&lab, board));
+    lab.wait("etcd has a leader", || leading().is_some());
+    let (mut theirs, mut ours) =
+        (leading().expect("it leads"), Writer::at(&lab, lab.leader(1).expect("a leader")));
+    ours.post("/services/create", &service("written", 0, 0));
+    let mut times = [const { Vec::new() }; 2];
+    for _ in 0..figures::rounds(15) {
+        times[0].push(ours.write());
+        let began = Instant::now();
+        for value in 0..100 {
+            theirs.post("/v3/kv/put", &json!({"key": "d2Vi", "value": format!("{value:0256}")}));
+        }
+        times[1].push(began.elapsed() / 100);
+    }
+    let [ours, theirs] = times.map(figures::median);
+    println!("a write takes {:.2} ms, one of etcd {:.2} ms", ours * 1e3, theirs * 1e3);
+    figures::tell(
+        "a write, as against Debian's etcd on the same three boards",
+        ours / theirs,
+        "times",
+    );
 }

@@ -1,0 +1,77 @@
+//! A wrong clock for one process. All boards of a lab have the machine's, and no namespace gives them another.
+//!
+//! The C library reads it by a function of the kernel's that every process has a copy of (the vDSO). A few
+//! instructions are put behind that copy, and the library's pointer is bent to them.
+
+use std::{
+    fs::{self, File},
+    io,
+    ops::Range,
+    os::unix::fs::FileExt,
+    process::Command,
+};
+
+/// Whether the instructions below are this machine's.
+pub(super) const CAN_BE_SET: bool = cfg!(target_arch = "x86_64");
+
+/// `clock_gettime` by a system call; to the seconds of `CLOCK_REALTIME` it adds the eight bytes that follow.
+const CODE: [u8; 24] = [
+    0xb8, 228, 0, 0, 0, 0x0f, 0x05, // mov eax, 228; syscall
+    0x85, 0xff, 0x75, 10, // test edi, edi; jnz to the end
+    0x48, 0x8b, 0x0d, 6, 0, 0, 0, // mov rcx, [rip + 6]
+    0x48, 0x01, 0x0e, // add [rsi], rcx
+    0xc3, 0, 0, // ret
+];
+
+/// Has the clock of a process be so many seconds ahead. Fails if the process has ended.
+pub(super) fn set(process: u32, ahead: i64) -> io::Result<()> {
+    let memory = File::options().read(true).write(true).open(format!("/proc/{process}/mem"))?;
+    let maps = fs::read_to_string(format!("/proc/{process}/maps"))?;
+    let read = |range: &Range<u64>| {
+        let mut bytes = vec![0; range.clone().count()];
+        memory.read_exact_at(&mut bytes, range.start).map(|()| bytes)
+    };
+    let vdso = maps
+        .lines()
+        .filter(|it| it.ends_with("[vdso]"))
+        .find_map(range)
+        .ok_or(io::ErrorKind::NotFound)?;
+    let (theirs, ours) = (vdso.start + place_of_function(&read(&vdso)?)?, vdso.end - 32);
+    memory.write_all_at(&[&CODE[..], &ahead.to_ne_bytes()].concat(), ours)?;
+    for data in
+        maps.lines().filter(|it| it.contains(" rw-p ") && it.contains('/')).filter_map(range)
+    {
+        for (word, at) in read(&data)?.chunks(8).zip(data.step_by(8)) {
+            if word == theirs.to_ne_bytes() {
+                memory.write_all_at(&ours.to_ne_bytes(), at)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+fn range(line: &str) -> Option<Range<u64>> {
+    let mut numbers = line.split(['-', ' ']).map_while(|it| u64::from_str_radix(it, 16).ok());
+    Some(numbers.next()?..numbers.next()?)
+}
+
+fn place_of_function(vdso: &[u8]) -> io::Result<u64> {
+    let file = tempfile::NamedTempFile::new()?;
+    fs::write(&file, vdso)?;
+    let symbols = Command::new("nm").arg("--dynamic").arg(file.path()).output()?.stdout;
+    let symbols = String::from_utf8_lossy(&symbols);
+    let line = symbols.lines().find(|line| line.contains("__vdso_clock_gettime"));
+    let place = line.and_then(|line| u64::from_str_radix(line.get(..16)?, 16).ok());
+    Ok(place.expect("the kernel has such a function"))
+}
+
+#[cfg(target_arch = "x86_64")]
+#[test]
+fn a_board_tells_the_wrong_time_that_it_was_given() {
+    let lab = crate::lab::Lab::up(1);
+    let year = |ahead| {
+        set(lab.daemon(1).expect("a daemon"), ahead).expect("its clock is set");
+        lab.docker(1, &["info", "--format", "{{.SystemTime}}"])[..4].parse::<i64>().expect("a year")
+    };
+    assert_eq!(year(1_461 * 86_400) - year(0), 4);
+}
