@@ -184,6 +184,11 @@ impl Machine {
         &self.card
     }
 
+    /// What its clock shows from the next start on: `1970-01-01` is a board without a battery.
+    pub fn set_clock(&mut self, day: &str) {
+        self.settings.arguments.extend(["-rtc".to_owned(), format!("base={day}")]);
+    }
+
     /// The address that the segment's DHCP server gives it.
     pub fn address(&self) -> String {
         address(self.number)

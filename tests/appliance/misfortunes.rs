@@ -46,8 +46,8 @@ fn works(segment: &Segment, board: &Machine) -> Observer {
 #[test]
 fn a_clock_of_1970_a_cable_that_is_plugged_in_late_and_a_mistake_in_the_configuration() {
     let segment = Segment::new();
-    let arguments = vec!["-rtc".to_owned(), "base=1970-01-01T00:00:00".to_owned()];
-    let mut board = Machine::with(&segment, 1, Settings { arguments, ..Settings::default() });
+    let mut board = Machine::new(&segment, 1);
+    board.set_clock("1970-01-01");
     let settings = format!(
         "[board]\nhostname = \"not a name\"\ncolour = \"red\"\n[cluster]\nkey = \"{}\"\n",
         segment.key()

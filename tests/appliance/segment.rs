@@ -88,6 +88,8 @@ impl Segment {
     pub fn lay_cable(&self, namespace: &str, addresses: &[&str]) {
         // Its end here is called as the machine is, the last word of the namespace's name.
         let end = namespace.rsplit('-').next().expect("there is a last word");
+        // A namespace that was deleted may keep its cable for a while.
+        drop(try_run("ip", &["-n", &self.namespace, "link", "delete", end]));
         self.ip(&["link", "add", end, "type", "veth", "peer", "name", "eth0", "netns", namespace]);
         self.ip(&["link", "set", end, "master", BRIDGE, "up"]);
         for address in addresses {

@@ -102,3 +102,42 @@ fn a_cable_that_is_pulled_and_plugged_in_again_changes_nothing() {
     observer.wait_for_machines(2);
     drop(boards);
 }
+
+/// First nobody knows how long it was; then one does, for whom all certificates have run out; then all.
+#[test]
+fn boards_that_were_off_for_a_year_are_one_cluster_again() {
+    let segment = Segment::new();
+    let mut boards = boot_together(&segment, 3);
+    let observer = Observer::join(&segment, 3);
+    let ids = || {
+        std::collections::BTreeSet::from_iter(
+            observer.wait_for_machines(3).into_iter().map(|node| node.id),
+        )
+    };
+    let before = ids();
+    let later = crate::command::run("date", &["--date", "next year", "+%F"]);
+    for knowing in [0, 1, 3] {
+        for (number, board) in boards.iter_mut().enumerate() {
+            board.cut_power();
+            board.set_clock(if number < knowing { later.trim() } else { "1970-01-01" });
+        }
+        let began = Instant::now();
+        for console in boards.iter_mut().map(Machine::start).collect::<Vec<_>>() {
+            console.wait_for(API_READY, BOOT * 3);
+        }
+        for id in &before {
+            observer.insist(&["node", "update", "--label-add", &format!("knowing={knowing}"), id]);
+        }
+        // A new leader takes nobody for lost at first.
+        std::thread::sleep(bramble_planner::timing::LEADER_GRACE);
+        assert_eq!(ids(), before);
+        figures::tell(
+            "three boards, off for a year: power -> one cluster that takes changes",
+            began.elapsed().as_secs_f64(),
+            "s",
+        );
+    }
+    observer.load_busybox();
+    let node = observer.machine_at(&boards[2].address());
+    assert_eq!(ask_with(&observer, &node, &[], "date +%F"), later.trim());
+}
