@@ -29,7 +29,7 @@ const OPTIONS: &[&str] = &[
     "-U",
     "b4a4b1e0-0000-4000-8000-000000000004",
     "-E",
-    "hash_seed=b4a4b1e0-0000-4000-8000-000000000005,root_owner=0:0,resize=67108864,lazy_itable_init=1",
+    "hash_seed=b4a4b1e0-0000-4000-8000-000000000005,root_owner=0:0,resize=67108864,lazy_itable_init=1,quotatype=prjquota",
 ];
 
 /// In place of this machine's `/etc/mke2fs.conf`, so that every machine makes the same.
@@ -40,7 +40,7 @@ const CONFIGURATION: &str = "\
     enable_periodic_fsck = 0
 [fs_types]
     ext4 = {
-        features = has_journal,extent,huge_file,flex_bg,metadata_csum,64bit,dir_nlink,extra_isize
+        features = has_journal,extent,huge_file,flex_bg,metadata_csum,64bit,dir_nlink,extra_isize,quota,project
     }
 ";
 

@@ -90,6 +90,23 @@ fn a_container_on_a_board_is_contained() {
     }
     assert!(facts.contains("dd ended with 137"), "128 MB are not to be had: {facts}");
     assert!(facts.contains("fork"), "40 processes are not to be had: {facts}");
+
+    // A file of the image is changed first: the kernel copies it by way of another folder.
+    let line =
+        "mv /bin/seq /bin/count && dd if=/dev/zero of=/big bs=1M count=20; stat -c 'has %s' /big";
+    let place = format!("node.id=={}", node.id);
+    let create = "service create --detach --name small --storage-size 8m --restart-condition none --constraint";
+    let create: Vec<_> =
+        create.split(' ').chain([&*place, crate::busybox::IMAGE, "sh", "-c", line]).collect();
+    let created = observer.try_bramble(&create);
+    assert!(created.status.success(), "{created:?}");
+    let told =
+        || crate::command::both(&observer.try_docker(&["service", "logs", "--raw", "small"]));
+    observer.wait("it has written what it may", || told().contains("has "));
+    let told = told();
+    let written = told.lines().find_map(|line| line.strip_prefix("has ")?.parse::<u64>().ok());
+    assert!(written.is_some_and(|bytes| (5 << 20..=8 << 20).contains(&bytes)), "{told}");
+    assert!(told.contains("quota exceeded"), "{told}");
 }
 
 #[test]

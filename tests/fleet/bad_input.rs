@@ -38,6 +38,21 @@ fn bad_services_are_refused_and_change_nothing() {
 }
 
 #[test]
+fn a_size_that_the_disk_cannot_keep_a_container_to_is_refused() {
+    let lab = Lab::with_whoami(1);
+    let _disk = crate::disks::Disk::give(&lab, 1, 600);
+    lab.wait_until_whole();
+    for (option, word) in
+        [("size=1G", "prjquota"), ("size=much", "size=2g"), ("colour=1", "colour")]
+    {
+        refused(&lab, &["create", "--storage-opt", option, "whoami"], &[word]);
+    }
+    assert_eq!(lab.docker(1, &["ps", "--all", "--quiet"]).trim(), "");
+    // The board ends before its disk.
+    drop(lab);
+}
+
+#[test]
 fn a_task_that_fits_nowhere_stays_pending_and_says_why_in_one_line() {
     let lab = Lab::with_whoami(2);
     lab.docker(

@@ -11,7 +11,7 @@ use std::{
 use bramble_cluster::{AssignedTask, Assignment, ContainerId, ContainerNetwork, TaskId, chain};
 use bramble_containers::{
     CallError, ContainerRequest, ContainerState, Keeper, NetworkMode, OwnNetwork, Owner, Refusal,
-    Share,
+    Share, limit_size,
 };
 use bramble_images::ImageStore;
 use bramble_network::{ContainerLinks, LinkedContainer, RESOLVER_INSIDE};
@@ -271,6 +271,9 @@ impl Tools {
         let rootfs_name = rootfs_name(task.id);
         let (mounted, network) =
             tokio::join!(self.images.mount(&rootfs_name, image), self.network(&task));
+        let rootfs = mounted.map_err(|error| chain(&error))?;
+        let limited = limit_size(self.images.written_to(&rootfs_name), spec.storage_bytes);
+        limited.await.map_err(|error| chain(&error))?;
         let request = ContainerRequest {
             id: task.id.into(),
             owner: Owner::Task(task.id),
@@ -278,7 +281,7 @@ impl Tools {
             exposed_ports,
             resources: task.spec.resources,
             log_driver: task.spec.log_driver.clone(),
-            rootfs: mounted.map_err(|error| chain(&error))?,
+            rootfs,
             network: network?,
             log: None,
             share: Share::default(),

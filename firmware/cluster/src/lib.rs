@@ -76,6 +76,7 @@ mod running;
 mod sample;
 mod schedule;
 mod service;
+mod size;
 mod spec;
 mod state;
 mod subnet;
@@ -140,6 +141,7 @@ pub use service::{
     EndpointMode, EndpointSpec, FailureAction, PortConfig, PortProtocol, PublishMode, Service,
     ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus,
 };
+pub use size::parse_size;
 pub use spec::{
     Constraint, ConstraintOperator, ContainerNetwork, ContainerSpec, Healthcheck, LogDriver, Mount,
     MountKind, NetworkAttachment, OnPartition, Placement, Propagation, ResourceLimits,

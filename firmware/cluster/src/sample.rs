@@ -335,6 +335,7 @@ fn full_container() -> ContainerSpec {
         ulimits: vec![Ulimit { name: "nofile".to_owned(), soft: 100, hard: -1 }],
         oom_score_adjustment: -500,
         shared_memory_bytes: 0,
+        storage_bytes: 0,
         documents: Vec::new(),
         privileges: TaskPrivileges::default(),
     }

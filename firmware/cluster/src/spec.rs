@@ -114,6 +114,8 @@ pub struct ContainerSpec {
     pub documents: Vec<DocumentFile>,
     /// What it may do beyond others.
     pub privileges: TaskPrivileges,
+    /// Bytes that it may write outside its volumes; 0 is as many as there is room for.
+    pub storage_bytes: u64,
     /// See the feature.
     #[cfg(feature = "newer")]
     pub colour: Option<String>,

@@ -58,6 +58,7 @@ pub mod logs;
 pub mod oci;
 mod processes;
 mod protocol;
+mod quota;
 mod request;
 mod root;
 mod seccomp;
@@ -80,6 +81,7 @@ pub use layout::Layout;
 pub use logs::{LogEntry, LogError, LogQuery, LogReader, LogStream};
 pub use processes::Process;
 pub use protocol::Refusal;
+pub use quota::{QuotaError, limit_size};
 pub use request::{
     ContainerFile, ContainerRequest, Device, ExecRequest, Namespace, NetworkMode, OwnNetwork,
     Owner, Privileges, Share, Sharing,

@@ -170,7 +170,7 @@ fn ring(driver: Option<&LogDriver>) -> Result<(u64, u32), SpecError> {
     }
     let bytes = match option("max-size") {
         None => SEGMENT_BYTES * u64::from(SEGMENTS),
-        Some(text) => parse_size(text).ok_or_else(|| {
+        Some(text) => bramble_cluster::parse_size(text).ok_or_else(|| {
             SpecError::new("log_driver.max-size", format!("`{text}` is no size: 512k or 10m is"))
         })?,
     };
@@ -184,18 +184,6 @@ fn ring(driver: Option<&LogDriver>) -> Result<(u64, u32), SpecError> {
     // None larger than a mebibyte: what is being written cannot give way to other logs.
     let segments = u32::try_from(total.div_ceil(1 << 20)).unwrap_or_default().max(SEGMENTS);
     Ok((total.div_ceil(segments.into()), segments))
-}
-
-fn parse_size(text: &str) -> Option<u64> {
-    let text = text.to_ascii_lowercase();
-    let number = text.trim_end_matches('b');
-    let (digits, unit) = match number.strip_suffix(['k', 'm', 'g']) {
-        Some(digits) if number.ends_with('k') => (digits, 1 << 10),
-        Some(digits) if number.ends_with('m') => (digits, 1 << 20),
-        Some(digits) => (digits, 1 << 30),
-        None => (number, 1),
-    };
-    digits.parse::<u64>().ok()?.checked_mul(unit)
 }
 
 /// The number of a signal: of `SIGTERM`, `TERM`, `15` or `SIGRTMIN+3`, in any case.

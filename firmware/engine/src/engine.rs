@@ -7,7 +7,9 @@ use std::{
 };
 
 use bramble_cluster::{ContainerId, Digest};
-use bramble_containers::{ContainerStatus, Keeper, LogError, LogQuery, LogReader, VolumeStore};
+use bramble_containers::{
+    ContainerStatus, Keeper, LogError, LogQuery, LogReader, VolumeStore, limit_size,
+};
 use bramble_images::{ImageStore, StoredImage};
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard, broadcast, watch};
 
@@ -243,6 +245,11 @@ impl Engine {
         let container = self.enter(container, name)?;
         let made = async {
             self.mount(&container).await?;
+            let limited = limit_size(
+                self.inner.images.written_to(&id.to_string()),
+                request::storage_bytes(&container.host)?,
+            );
+            limited.await.map_err(|error| EngineError::invalid(bramble_cluster::chain(&error)))?;
             // One that goes with its end need not outlive its board.
             self.inner.store.save(&container, !container.host.auto_remove).await
         };

@@ -167,7 +167,8 @@ fn tmpfs(target: String, options: &str) -> Result<MountPoint, EngineError> {
     for word in options.split(',').filter(|word| !word.is_empty()) {
         match word.split_once('=') {
             Some(("size", size)) => {
-                mount.size_bytes = bytes(size).ok_or_else(|| invalid(word))?;
+                mount.size_bytes =
+                    bramble_cluster::parse_size(size).ok_or_else(|| invalid(word))?;
             }
             Some(("mode", mode)) => {
                 mount.permissions = u32::from_str_radix(mode, 8).map_err(|_| invalid(word))?;
@@ -178,18 +179,6 @@ fn tmpfs(target: String, options: &str) -> Result<MountPoint, EngineError> {
         }
     }
     Ok(mount)
-}
-
-/// `64m` and the like.
-fn bytes(text: &str) -> Option<u64> {
-    let text = text.to_ascii_lowercase();
-    let (digits, unit) = match text.as_bytes().last()? {
-        b'k' => (&text[..text.len() - 1], 1 << 10),
-        b'm' => (&text[..text.len() - 1], 1 << 20),
-        b'g' => (&text[..text.len() - 1], 1 << 30),
-        _ => (&text[..], 1),
-    };
-    digits.parse::<u64>().ok()?.checked_mul(unit)
 }
 
 fn anonymous(target: String) -> MountPoint {

@@ -107,6 +107,17 @@ fn spec(
     })
 }
 
+/// How much a container may write outside its volumes; 0 is no limit.
+pub(crate) fn storage_bytes(host: &HostConfig) -> Result<u64, EngineError> {
+    host.storage_opt.iter().try_fold(0, |_, (name, value)| {
+        let bytes =
+            bramble_cluster::parse_size(value).filter(|_| name.eq_ignore_ascii_case("size"));
+        bytes.ok_or_else(|| {
+            EngineError::invalid(format!("`{name}={value}` is no storage option: `size=2g` is"))
+        })
+    })
+}
+
 /// What a container gets when others want it, too.
 pub(crate) fn share(host: &HostConfig) -> Result<Share, EngineError> {
     let (memory, kept, swap) = (host.memory, host.memory_reservation, host.memory_swap);

@@ -67,6 +67,10 @@ enum OpenError {
     },
     #[error("{} has no partition table of Bramble's; flash the card again", device.display())]
     NoTable { device: PathBuf },
+    #[error(
+        "the kernel lacks ext4 or its quotas (`quota_v2`), so the data partition is left as it is"
+    )]
+    Kernel,
     #[error("{0}")]
     Impossible(String),
     #[error("the kernel does not see the data partition of {}", device.display())]
@@ -207,6 +211,7 @@ impl Opening<'_> {
         } else {
             match mount_data(partition, &self.places.data) {
                 Ok(()) => return Ok(()),
+                Err(Errno::ENODEV | Errno::ESRCH) => return Err(OpenError::Kernel),
                 Err(error) => format!("it could not be mounted: {error}"),
             }
         };
@@ -214,9 +219,10 @@ impl Opening<'_> {
             (self.pulse)();
             let repaired = check::repair(&self.places.checker, partition, how, self.pulse);
             let outcome = match repaired {
-                Ok(()) => {
-                    mount_data(partition, &self.places.data).map_err(|error| error.to_string())
-                }
+                Ok(()) => match mount_data(partition, &self.places.data) {
+                    Err(Errno::ENODEV | Errno::ESRCH) => return Err(OpenError::Kernel),
+                    mounted => mounted.map_err(|error| error.to_string()),
+                },
                 Err(error) => Err(chain(&error)),
             };
             match outcome {
@@ -304,7 +310,8 @@ fn grow_mounted(folder: &Path, blocks: u64) -> io::Result<()> {
 fn mount_data(partition: &Path, folder: &Path) -> Result<(), Errno> {
     // The mount says it if the folder cannot be made.
     let _ = fs::create_dir_all(folder);
-    let options = format!("{OPTIONS},{LAZY}");
+    let has_quotas = read_superblock(partition).is_some_and(|it| it.has_quotas);
+    let options = format!("{OPTIONS},{LAZY}{}", if has_quotas { ",prjquota" } else { "" });
     mount(Some(partition), folder, Some("ext4"), FLAGS, Some(options.as_str()))
 }
 

@@ -272,6 +272,23 @@ fn a_file_system_that_says_it_has_errors_is_repaired() {
     card.unmount();
 }
 
+/// Whether this kernel has quotas or not.
+#[test]
+fn a_file_system_with_quotas_is_never_taken_for_a_damaged_one() {
+    let card = Card::new(200, Some(64));
+    card.open();
+    fs::write(card.places.bramble().join("kept"), "still here").unwrap();
+    card.unmount();
+    let partition = card.disk().partition(4);
+    run("tune2fs", &["-O", "project", "-Q", "prjquota", partition.to_str().unwrap()]).unwrap();
+    let (is_temporary, findings) = card.open();
+    assert_eq!(findings.problems.len(), usize::from(is_temporary));
+    assert!(findings.problems.iter().all(|it| it.contains("quota_v2")), "{:?}", findings.problems);
+    card.unmount();
+    let kept = run("debugfs", &["-R", "cat /bramble/kept", partition.to_str().unwrap()]);
+    assert_eq!(kept.as_deref(), Some("still here"));
+}
+
 #[test]
 fn what_is_beyond_repair_is_formatted_and_said_so() {
     let card = Card::new(200, Some(64));

@@ -88,6 +88,12 @@ impl ImageStore {
         super::blocking(move || inner.unmount(&container)).await
     }
 
+    /// The folders that take what a mounted container writes. The kernel prepares files in one, and moves them.
+    pub fn written_to(&self, container: &str) -> Vec<PathBuf> {
+        let folder = self.inner.folder.join("containers").join(container);
+        ["upper", "work", "work/work"].map(|name| folder.join(name)).into()
+    }
+
     /// How many bytes a container has written into its root file system, as far as can be seen.
     pub async fn written(&self, container: &str) -> u64 {
         let upper = self.inner.folder.join("containers").join(container).join("upper");

@@ -96,6 +96,9 @@ pub struct ContainerSpec {
     /// Bytes of `/dev/shm`, as `docker run` has it; Swarm has no word for it.
     #[serde(skip_serializing_if = "is_default")]
     pub shm_size: i64,
+    /// Bytes that it may write outside its volumes; Swarm has no word for that either.
+    #[serde(skip_serializing_if = "is_default")]
+    pub storage_size: u64,
     /// What keeps its programs from what others may do.
     #[serde(skip_serializing_if = "is_default", deserialize_with = "nullable")]
     pub privileges: Privileges,
@@ -193,6 +196,7 @@ impl ContainerSpec {
             ulimits: spec.ulimits.iter().map(Ulimit::from_cluster).collect(),
             oom_score_adj: i64::from(spec.oom_score_adjustment),
             shm_size: i64::try_from(spec.shared_memory_bytes).unwrap_or(i64::MAX),
+            storage_size: spec.storage_bytes,
             privileges: Privileges::from_cluster(&spec.privileges),
             secrets: documents(DocumentKind::Secret).map(SecretReference::from_cluster).collect(),
             configs: documents(DocumentKind::Config).map(ConfigReference::from_cluster).collect(),
@@ -251,6 +255,7 @@ impl ContainerSpec {
             ulimits: self.ulimits.into_iter().map(Ulimit::into_cluster).collect(),
             shared_memory_bytes: u64::try_from(self.shm_size)
                 .map_err(|_| InvalidField::new(at("ShmSize"), "it is not negative"))?,
+            storage_bytes: self.storage_size,
             documents,
             privileges: self.privileges.into_cluster(&at("Privileges"))?,
             oom_score_adjustment: oom_score

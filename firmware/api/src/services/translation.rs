@@ -125,6 +125,7 @@ fn container() -> impl Strategy<Value = ContainerSpec> {
                     .collect(),
                 oom_score_adjustment: rest.3,
                 shared_memory_bytes: u64::from(flags.0),
+                storage_bytes: u64::from(flags.1),
                 documents: Vec::new(),
                 privileges: TaskPrivileges {
                     has_no_new_privileges: flags.0,

@@ -42,21 +42,8 @@ pub(super) fn duration(text: &str) -> Result<i64, String> {
 
 /// Bytes of a size as Docker writes it: `64m`, `1.5g`, `512k`; powers of 1024.
 pub(super) fn bytes(text: &str) -> Result<i64, String> {
-    let wrong = || format!("`{text}` is not a size: 64m, 1.5g, 1048576 are");
-    let lower = text.trim().to_ascii_lowercase();
-    let digits = lower
-        .find(|character: char| !character.is_ascii_digit() && character != '.')
-        .unwrap_or(lower.len());
-    let (number, unit) = lower.split_at(digits);
-    let factor = match unit.trim() {
-        "" | "b" => 1,
-        "k" | "kb" | "kib" => 1 << 10,
-        "m" | "mb" | "mib" => 1 << 20,
-        "g" | "gb" | "gib" => 1 << 30,
-        "t" | "tb" | "tib" => 1_i64 << 40,
-        _ => return Err(wrong()),
-    };
-    decimal(number, factor).ok_or_else(wrong)
+    let bytes = bramble_cluster::parse_size(text).and_then(|bytes| bytes.try_into().ok());
+    bytes.ok_or_else(|| format!("`{text}` is not a size: 64m, 1.5g, 1048576 are"))
 }
 
 /// Billionths of a core: `0.5`.

@@ -127,6 +127,7 @@ const FIELDS: &[(&str, &str, Form)] = &[
     ("TaskTemplate.ContainerSpec.Ulimits", "ulimits", Form::Each(limit)),
     ("TaskTemplate.ContainerSpec.OomScoreAdj", "oom_score_adj", Form::Plain),
     ("TaskTemplate.ContainerSpec.ShmSize", "shm_size", Form::Bytes),
+    ("TaskTemplate.ContainerSpec.StorageSize", "storage_opt.size", Form::Bytes),
     ("TaskTemplate.ContainerSpec.Secrets", "secrets", Form::Each(mounted_file)),
     ("TaskTemplate.ContainerSpec.Configs", "configs", Form::Each(mounted_file)),
     ("TaskTemplate.Resources.Limits", "deploy.resources.limits", Form::Plain),

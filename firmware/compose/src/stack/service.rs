@@ -35,7 +35,6 @@ const LEFT_OUT: &[&str] = &[
     "memswap_limit",
     "oom_kill_disable",
     "runtime",
-    "storage_opt",
     "userns_mode",
     "uts",
     "volumes_from",
@@ -235,6 +234,9 @@ fn container(stack: &str, service: &Value, model: &Value) -> Result<Value, Strin
     if let Some(bytes) = service.get("shm_size") {
         set("ShmSize", digits(bytes).into());
     }
+    for (name, value) in entries(service, "storage_opt") {
+        set("StorageSize", storage_size(name, value)?.into());
+    }
     for (ours, theirs, name) in
         [("secrets", "Secrets", "SecretName"), ("configs", "Configs", "ConfigName")]
     {
@@ -243,6 +245,12 @@ fn container(stack: &str, service: &Value, model: &Value) -> Result<Value, Strin
         set(theirs, files.collect::<Result<Vec<_>, _>>()?.into());
     }
     Ok(container.into())
+}
+
+fn storage_size(name: &str, value: &Value) -> Result<i64, String> {
+    let bytes = value.as_i64().or_else(|| units::bytes(value.as_str()?));
+    let bytes = bytes.filter(|bytes| name == "size" && *bytes >= 0);
+    bytes.ok_or_else(|| format!("`{name}: {value}` is nothing for `storage_opt`: `size: 2g` is"))
 }
 
 fn health(test: &Value) -> Value {

@@ -140,6 +140,7 @@ services:
     pid: host
     ipc: shareable
     shm_size: 128m
+    storage_opt: {size: 1G}
     security_opt: [no-new-privileges:true, 'seccomp:unconfined', 'apparmor:unconfined', 'magic:on']
   plain: {image: x, pid: 'service:zigbee'}
 ";
@@ -156,6 +157,7 @@ services:
     assert_eq!(labels.get("bramble.ipc"), None);
     let container = &zigbee["TaskTemplate"]["ContainerSpec"];
     assert_eq!(container["ShmSize"], 128 << 20);
+    assert_eq!(container["StorageSize"], 1 << 30);
     let privileges = json!({"NoNewPrivileges": true, "Seccomp": {"Mode": "unconfined"}});
     assert_eq!(container["Privileges"], privileges);
     assert_eq!(plain["Labels"].get("bramble.pid"), None);

@@ -66,6 +66,9 @@ pub struct HostConfig {
     pub security_opt: Vec<String>,
     /// Bytes of `/dev/shm`.
     pub shm_size: i64,
+    /// `size`: how much it may write outside its volumes.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub storage_opt: BTreeMap<String, String>,
     /// Kernel parameters of its own.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub sysctls: BTreeMap<String, String>,

@@ -9,6 +9,8 @@ const BLOCK_SHIFT_MAX: u32 = 6;
 const STATE_ERRORS: u16 = 2;
 /// Numbers of blocks have 64 bits.
 const INCOMPATIBLE_64_BITS: u32 = 0x80;
+/// The features `quota` and `project`.
+const PROJECT_QUOTAS: u32 = 0x2100;
 
 /// The part of a superblock that Bramble decides by.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,6 +19,7 @@ pub(super) struct Superblock {
     pub(super) blocks: u64,
     /// Whether the kernel found an error while it was mounted, now or before.
     pub(super) has_errors: bool,
+    pub(super) has_quotas: bool,
 }
 
 impl Superblock {
@@ -35,7 +38,12 @@ impl Superblock {
         if blocks == 0 || blocks.checked_mul(block_bytes).is_none() {
             return None;
         }
-        Some(Self { block_bytes, blocks, has_errors: half(58) & STATE_ERRORS != 0 })
+        Some(Self {
+            block_bytes,
+            blocks,
+            has_errors: half(58) & STATE_ERRORS != 0,
+            has_quotas: word(100) & PROJECT_QUOTAS == PROJECT_QUOTAS,
+        })
     }
 
     /// How many blocks to grow to on a partition of so many bytes, if that is more by a mebibyte.
@@ -64,7 +72,10 @@ mod tests {
     #[test]
     fn a_clean_one_and_one_with_errors() {
         let clean = Superblock::parse(&ext4(16_384, 1)).unwrap();
-        assert_eq!(clean, Superblock { block_bytes: 4096, blocks: 16_384, has_errors: false });
+        assert_eq!(
+            clean,
+            Superblock { block_bytes: 4096, blocks: 16_384, has_errors: false, has_quotas: false }
+        );
         assert!(Superblock::parse(&ext4(16_384, 3)).unwrap().has_errors);
     }
 

@@ -65,6 +65,9 @@ struct ContainerOptions {
     /// Size of /dev/shm (64m)
     #[arg(long, value_name = "BYTES", value_parser = bytes)]
     shm_size: Option<i64>,
+    /// How much each container may write outside its volumes: 2g
+    #[arg(long, value_name = "BYTES", value_parser = bytes)]
+    storage_size: Option<i64>,
     /// Where its log goes
     #[arg(long, value_name = "DRIVER")]
     log_driver: Option<String>,
@@ -274,6 +277,7 @@ impl ContainerOptions {
         set_some(&mut container.init, self.init);
         set(&mut container.oom_score_adj, self.oom_score_adj);
         set(&mut container.shm_size, self.shm_size);
+        set(&mut container.storage_size, self.storage_size.map(i64::unsigned_abs));
         Ok(())
     }
 

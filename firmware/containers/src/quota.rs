@@ -1,0 +1,88 @@
+//! How much a container may write outside its volumes: a project quota of the file system.
+
+use std::{
+    fs::File,
+    io,
+    os::{fd::AsRawFd, unix::fs::MetadataExt},
+    path::PathBuf,
+};
+
+use nix::{errno::Errno, libc};
+use rustix::fs::fstatvfs;
+
+/// Our projects have this bit: a machine's owner counts his from 1.
+const OURS: u32 = 1 << 30;
+/// `FS_XFLAG_PROJINHERIT`: what is made in a folder belongs to its project.
+const INHERITED: u32 = 0x200;
+/// `QCMD(Q_SETQUOTA, PRJQUOTA)`.
+const SET_PROJECT_QUOTA: u32 = 0x80_0008 << 8 | 2;
+/// What a limit is rounded up to: the kernel does not tell of one below a block.
+const LEAST: u64 = 64 << 10;
+
+/// `struct fsxattr`.
+#[derive(Debug, Default)]
+#[repr(C)]
+struct Attributes {
+    flags: u32,
+    extents: [u32; 2],
+    project: u32,
+    rest: [u32; 3],
+}
+
+/// The file system does not keep a container to a size.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "a container's size cannot be limited on this board: leave out the storage option `size`, or keep \
+     Bramble's data on ext4 or XFS that is mounted with `prjquota`, as a newly flashed card's is"
+)]
+pub struct QuotaError(#[from] io::Error);
+
+/// Lets all that is made in some folders from now on take so many bytes together; 0 is no limit.
+///
+/// # Errors
+/// If their file system has no project quotas, or only counts.
+pub async fn limit_size(folders: Vec<PathBuf>, bytes: u64) -> Result<(), QuotaError> {
+    if bytes > 0 {
+        let limiting = tokio::task::spawn_blocking(move || limit(&folders, bytes.max(LEAST)));
+        limiting.await.map_err(io::Error::other)??;
+    }
+    Ok(())
+}
+
+fn limit(folders: &[PathBuf], bytes: u64) -> io::Result<()> {
+    let folders = folders.iter().map(File::open).collect::<io::Result<Vec<_>>>()?;
+    let Some(first) = folders.first() else { return Ok(()) };
+    // No other folder has its number while it is there, so nothing has to be remembered.
+    let project =
+        OURS | u32::try_from(first.metadata()?.ino() % u64::from(OURS)).unwrap_or_default();
+    // `struct if_dqblk`: the hard limit in KiB comes first, and last what is to be set.
+    let quota = [bytes / 1_024, 0, 0, 0, 0, 0, 0, 0, libc::QIF_BLIMITS.into()];
+    // SAFETY: the kernel reads as many bytes as `quota` has.
+    Errno::result(unsafe {
+        libc::syscall(
+            libc::SYS_quotactl_fd,
+            first.as_raw_fd(),
+            SET_PROJECT_QUOTA,
+            project,
+            quota.as_ptr(),
+        )
+    })?;
+    folders.iter().try_for_each(|folder| enter(folder, project))?;
+    let seen = fstatvfs(first)?;
+    match seen.f_blocks.saturating_mul(seen.f_frsize) <= bytes {
+        true => Ok(()),
+        false => Err(io::Error::other("the file system counts, and does not refuse")),
+    }
+}
+
+fn enter(folder: &File, project: u32) -> io::Result<()> {
+    let ask = |request, attributes: &mut Attributes| {
+        // SAFETY: both requests take one `struct fsxattr`.
+        Errno::result(unsafe { libc::ioctl(folder.as_raw_fd(), request, &raw mut *attributes) })
+    };
+    let mut attributes = Attributes::default();
+    ask(nix::request_code_read!(b'X', 31, size_of::<Attributes>()), &mut attributes)?;
+    (attributes.flags, attributes.project) = (attributes.flags | INHERITED, project);
+    ask(nix::request_code_write!(b'X', 32, size_of::<Attributes>()), &mut attributes)?;
+    Ok(())
+}
