@@ -23,7 +23,14 @@ pub(super) fn offer(image: &Path, url: &str, version: &str, made_at: Timestamp) 
     let decoder = zstd::Decoder::new(File::open(image).with_context(cannot)?);
     let whole = decoder.and_then(sum).with_context(cannot)?;
     let url = url.trim_end_matches('/');
-    let list = json!({"os_list": [{
+    // Imager begins by asking for the board, and goes no further if the list names none.
+    let boards = json!([{
+        "name": "Raspberry Pi 3, 4, 5 or Zero 2 W",
+        "description": "The same card for all of them",
+        "icon": format!("{url}/{ICON_NAME}"),
+        "tags": DEVICES,
+    }]);
+    let list = json!({"imager": {"devices": boards}, "os_list": [{
         "name": format!("Bramble {version}"),
         "description": "Makes boards one cluster that runs your containers",
         "icon": format!("{url}/{ICON_NAME}"),
@@ -76,7 +83,9 @@ mod tests {
         fs::write(&image, &packed).unwrap();
         let made_at = Timestamp::from_second(1_700_000_000).unwrap();
         let list = offer(&image, "https://example.org/v1/", "1.2.3", made_at).unwrap();
-        let offered = &serde_json::from_str::<Value>(&list).unwrap()["os_list"][0];
+        let list: Value = serde_json::from_str(&list).unwrap();
+        let offered = &list["os_list"][0];
+        assert_eq!(list["imager"]["devices"][0]["tags"], offered["devices"], "a board to choose");
         assert_eq!(offered["url"], "https://example.org/v1/card.img.zst");
         assert_eq!(offered["extract_size"], 5_000);
         assert_eq!(offered["extract_sha256"], sha256(&[7; 5_000]));
