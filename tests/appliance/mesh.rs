@@ -8,7 +8,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bramble_tests::traffic::{Asker, fetch, on};
+use bramble_planner::timing::REBALANCE_AFTER;
+use bramble_tests::{
+    figures,
+    traffic::{Asker, fetch, on},
+};
 
 use crate::{
     busybox,
@@ -63,6 +67,16 @@ fn load_server(observer: &Observer, folder: &Path) {
     observer.load_busybox_with(Model::Virt, &[&program]);
 }
 
+/// Until no task moves any more: emulated boards that start containers take each other's processors.
+fn wait_for_rest(observer: &Observer) {
+    let mut before = None;
+    observer.wait_at(
+        REBALANCE_AFTER + Duration::from_secs(2),
+        "the tasks stay where they are",
+        || observer.get("/tasks").is_some_and(|now| before.replace(now.clone()) == Some(now)),
+    );
+}
+
 #[test]
 fn three_boards_answer_for_each_other_and_go_on_without_one() {
     let segment = Segment::new();
@@ -100,15 +114,18 @@ fn three_boards_answer_for_each_other_and_go_on_without_one() {
     observer.wait("three tiers answer on every board", three_tiers_answer);
 
     for board in 1..=3 {
+        wait_for_rest(&observer);
         let other = at(board % 3 + 1, 8080);
         let load = Asker::fetching(&computer.network(), Duration::from_millis(30), other);
         segment.set_cable(board, false);
         let cut = Instant::now();
         std::thread::sleep(Duration::from_millis(1_200));
         let (seconds, share) = load.outage(cut);
-        println!(
-            "without board {board}, {:.0} % of requests failed for {seconds:.2} s",
-            share * 100.0
+        println!("without board {board}, {:.0} % of requests failed", share * 100.0);
+        figures::tell(
+            "three boards, a cable pulled -> every request to the others is answered",
+            seconds,
+            "s",
         );
         observer
             .wait("five tasks answer without it", || answers(&computer, fetch, other).len() == 5);
