@@ -68,9 +68,10 @@ enum OpenError {
     #[error("{} has no partition table of Bramble's; flash the card again", device.display())]
     NoTable { device: PathBuf },
     #[error(
-        "the kernel lacks ext4 or its quotas (`quota_v2`), so the data partition is left as it is"
+        "the data partition is sound and is left as it is, but the kernel refuses it: does it lack \
+         ext4 or its quotas (`quota_v2`)?"
     )]
-    Kernel,
+    Refused(#[source] Errno),
     #[error("{0}")]
     Impossible(String),
     #[error("the kernel does not see the data partition of {}", device.display())]
@@ -203,7 +204,7 @@ impl Opening<'_> {
     }
 
     /// Mounts the partition; repairs it if it does not mount or says that it has errors; formats it
-    /// if that did not help.
+    /// if it cannot be repaired. One that is sound is never formatted, whatever the kernel says to it.
     fn mount(&mut self, partition: &Path, superblock: Option<Superblock>) -> Result<(), OpenError> {
         let is_suspect = superblock.is_some_and(|superblock| superblock.has_errors);
         let failed = if is_suspect {
@@ -211,27 +212,19 @@ impl Opening<'_> {
         } else {
             match mount_data(partition, &self.places.data) {
                 Ok(()) => return Ok(()),
-                Err(Errno::ENODEV | Errno::ESRCH) => return Err(OpenError::Kernel),
                 Err(error) => format!("it could not be mounted: {error}"),
             }
         };
         for how in REPAIRS {
             (self.pulse)();
-            let repaired = check::repair(&self.places.checker, partition, how, self.pulse);
-            let outcome = match repaired {
-                Ok(()) => match mount_data(partition, &self.places.data) {
-                    Err(Errno::ENODEV | Errno::ESRCH) => return Err(OpenError::Kernel),
-                    mounted => mounted.map_err(|error| error.to_string()),
-                },
-                Err(error) => Err(chain(&error)),
-            };
-            match outcome {
+            match check::repair(&self.places.checker, partition, how, self.pulse) {
                 Ok(()) => {
+                    mount_data(partition, &self.places.data).map_err(OpenError::Refused)?;
                     self.notes.push("repaired".to_owned());
                     self.tell_of_repair(&failed, how);
                     return Ok(());
                 }
-                Err(error) => say(&format!("repair of {}: {error}", partition.display())),
+                Err(error) => say(&format!("repair of {}: {}", partition.display(), chain(&error))),
             }
         }
         self.format(partition)?;
