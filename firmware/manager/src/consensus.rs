@@ -74,7 +74,7 @@ use self::{
 use crate::{Dial, DiskKey, Leadership, clock::ClusterClock};
 
 /// A leader shows itself this often.
-pub const HEARTBEAT: Duration = Duration::from_millis(100);
+pub const HEARTBEAT: Duration = Duration::from_millis(125);
 /// A follower that does not hear of the leader waits between these before it campaigns, after the
 /// leader's lease (the longer of the two) has passed.
 pub const ELECTION: (Duration, Duration) = (Duration::from_millis(300), Duration::from_millis(450));

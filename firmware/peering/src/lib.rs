@@ -81,6 +81,7 @@ mod listen;
 mod peering;
 mod problems;
 mod protocol;
+mod pulse;
 mod start;
 mod trust;
 
@@ -106,6 +107,7 @@ pub use join::{
 pub use peering::{FoundError, Founding, Peering, Place};
 pub use problems::Problem;
 pub use protocol::Protocol;
+pub use pulse::Pulse;
 pub use start::{Discovery, PORT, PeeringConfig, StartError};
 pub use trust::{
     Member, Membership, MembershipError, access, authority,

@@ -1,13 +1,14 @@
 //! A session that is open.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
 use bramble_cluster::{Assignment, NetworkMap, TaskReport, Timestamp};
-use bramble_peering::session::{
-    LeaderMessage, NodeMessage, Receiver, Sender, SessionError, Welcome,
+use bramble_peering::{
+    Pulse,
+    session::{LeaderMessage, NodeMessage, Receiver, Sender, SessionError, Welcome},
 };
 use bramble_planner::timing::HEARTBEAT;
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::{Found, Listing, Search, Session, search::learn};
 
@@ -39,7 +40,6 @@ pub(super) struct Open<'a> {
     welcome: Welcome,
     sender: Sender<NodeMessage>,
     receiver: Receiver<LeaderMessage>,
-    heartbeat: Interval,
     /// The number of the last heartbeat, and when those not yet answered were sent.
     number: u64,
     sent: VecDeque<(u64, Timestamp)>,
@@ -52,7 +52,7 @@ pub(super) struct Open<'a> {
 
 enum Event {
     Received(Result<Option<LeaderMessage>, SessionError>),
-    Heartbeat,
+    Heartbeat(io::Result<()>),
     Reports,
     Images,
     Devices,
@@ -62,14 +62,11 @@ enum Event {
 
 impl<'a> Open<'a> {
     pub(super) fn new(session: &'a mut Session, found: Found) -> Self {
-        let mut heartbeat = interval_at(Instant::now() + HEARTBEAT, HEARTBEAT);
-        heartbeat.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self {
             session,
             welcome: found.welcome,
             sender: found.sender,
             receiver: found.receiver,
-            heartbeat,
             number: 0,
             sent: VecDeque::new(),
             answered_at: Instant::now(),
@@ -81,17 +78,22 @@ impl<'a> Open<'a> {
 
     /// Runs until the session ends.
     pub(super) async fn run(mut self) -> Ended {
+        let pulse = match Pulse::every(HEARTBEAT) {
+            Ok(pulse) => pulse,
+            Err(error) => return closed(error),
+        };
         if let Err(ended) = self.begin().await {
             return ended;
         }
         loop {
-            let event = self.next().await;
+            let event = self.next(&pulse).await;
             let outcome = match event {
                 Event::Found(found) => return Ended::Replaced(found),
                 Event::Received(Ok(Some(message))) => self.received(message),
                 Event::Received(Ok(None)) => Err(closed("the leader hung up")),
                 Event::Received(Err(error)) => Err(closed(error)),
-                Event::Heartbeat => self.beat().await,
+                Event::Heartbeat(Ok(())) => self.beat().await,
+                Event::Heartbeat(Err(error)) => Err(closed(error)),
                 Event::Reports => self.report().await,
                 Event::Images => self.tell_images().await,
                 Event::Devices => self.describe().await,
@@ -120,7 +122,7 @@ impl<'a> Open<'a> {
     }
 
     /// What happens next. Cancel-safe, so that every arm may be first.
-    async fn next(&mut self) -> Event {
+    async fn next(&mut self, pulse: &Pulse) -> Event {
         let session = &mut *self.session;
         let due = session.outbox.next_due().map(Instant::from_std);
         let search = async {
@@ -131,7 +133,7 @@ impl<'a> Open<'a> {
         };
         tokio::select! {
             message = self.receiver.receive() => Event::Received(message),
-            _ = self.heartbeat.tick() => Event::Heartbeat,
+            beat = pulse.beat() => Event::Heartbeat(beat),
             () = session.outbox.changed() => Event::Reports,
             () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => Event::Reports,
             Ok(()) = session.images.changed() => Event::Images,

@@ -254,26 +254,26 @@ impl LinkTask {
             // No timer outlives the answer: it would wake an idle board.
             let next_look = (session.heard + PING_AFTER).max(looked + PING_AFTER / 2);
             tokio::select! {
-                           biased;
-                           answer = incoming.recv() => match answer {
-                               Some(answer) => {
-                                   self.reachability.heard_from(self.node);
-                                   session.receive(answer);
-                               }
-                               None => return ending(reader.await),
-                           },
-                           ended = &mut *writer => return ending(ended),
-                           call = self.queue.recv() => match call {
-                               Some(call) => session.send(call),
-                               None => return "no longer needed".to_owned(),
-                           },
-                           () = sleep_until(next_look), if !session.pending.is_empty() => {
-            looked = Instant::now();
-                               if let Err(reason) = session.tick() {
-                                   return reason;
-                               }
-                           }
-                       }
+                biased;
+                answer = incoming.recv() => match answer {
+                    Some(answer) => {
+                        self.reachability.heard_from(self.node);
+                        session.receive(answer);
+                    }
+                    None => return ending(reader.await),
+                },
+                ended = &mut *writer => return ending(ended),
+                call = self.queue.recv() => match call {
+                    Some(call) => session.send(call),
+                    None => return "no longer needed".to_owned(),
+                },
+                () = sleep_until(next_look), if !session.pending.is_empty() => {
+                    looked = Instant::now();
+                    if let Err(reason) = session.tick() {
+                        return reason;
+                    }
+                }
+            }
         }
     }
 }

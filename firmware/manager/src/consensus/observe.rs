@@ -1,4 +1,5 @@
-//! Watches openraft and says who leads.
+//! Watches openraft and says who leads. A leader's heartbeats are timed here: openraft would look at its timers five
+//! times for each, so it does that only while no leader is heard.
 
 use std::{
     collections::BTreeSet,
@@ -7,6 +8,8 @@ use std::{
 };
 
 use bramble_cluster::{NodeId, Timestamp};
+use bramble_peering::Pulse;
+use futures_util::future::OptionFuture;
 use openraft::{Instant as _, RaftMetrics, rt::WatchReceiver as _, type_config::alias::InstantOf};
 use tokio::time::sleep;
 
@@ -24,10 +27,11 @@ use crate::{
 /// leader accepts nothing more; shorter than it takes the others to elect another.
 const QUORUM_PATIENCE: Duration = Duration::from_millis(700);
 /// When to look again though openraft has no news.
-const LOOK_AGAIN: Duration = HEARTBEAT.saturating_mul(2);
+const LOOK_AGAIN: Duration = Duration::from_millis(200);
 /// A log with more bytes than this is replaced by a snapshot, however few items it has.
 const LOG_BYTES: usize = 8 * 1024 * 1024;
 
+const _: () = assert!(LOOK_AGAIN.as_millis() > HEARTBEAT.as_millis());
 const _: () = assert!(QUORUM_PATIENCE.as_millis() > ELECTION.1.as_millis());
 const _: () = assert!(
     2 * LOOK_AGAIN.as_millis() < ELECTION.1.as_millis(),
@@ -42,6 +46,11 @@ pub(crate) async fn run(inner: Weak<Inner>, raft: Raft, log: Arc<Log>) {
         tokio::select! {
             changed = metrics.changed() => if changed.is_err() { return },
             () = sleep(LOOK_AGAIN) => {}
+            Some(beat) = OptionFuture::from(observer.pulse.as_ref().map(Pulse::beat)) => {
+                if beat.is_err() || raft.trigger().heartbeat().await.is_err() {
+                    observer.pulse = None;
+                }
+            }
         }
         let Some(inner) = inner.upgrade() else { return };
         let ticked = observer.needs_ticks;
@@ -80,6 +89,8 @@ struct Observer {
     snapshot_wanted_at: usize,
     /// Nothing can become due for a follower that has just heard its leader, so no timer wakes it.
     needs_ticks: bool,
+    /// Of a leader. Where the kernel gives none, openraft's ticks do.
+    pulse: Option<Pulse>,
 }
 
 impl Observer {
@@ -91,6 +102,7 @@ impl Observer {
             last_leader: None,
             snapshot_wanted_at: LOG_BYTES,
             needs_ticks: true,
+            pulse: None,
         }
     }
 
@@ -125,7 +137,11 @@ impl Observer {
         let followed = inner.view.followed().filter(|followed| {
             !leads && metrics.current_leader.is_some_and(|leader| leader.0 == followed.leader)
         });
-        self.needs_ticks = followed.is_none_or(|it| it.heard.elapsed() >= LOOK_AGAIN);
+        if leads != self.pulse.is_some() {
+            self.pulse = leads.then(|| Pulse::every(HEARTBEAT).ok()).flatten();
+        }
+        self.needs_ticks =
+            self.pulse.is_none() && followed.is_none_or(|it| it.heard.elapsed() >= LOOK_AGAIN);
         let quorum = last_quorum.or_else(|| {
             // A leader that no quorum has answered yet was elected by one, just now.
             followed.map(|followed| followed.last_quorum.unwrap_or(followed.heard))
