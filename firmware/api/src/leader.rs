@@ -38,7 +38,7 @@ const READ_WAIT: Duration = Duration::from_secs(1);
 /// How long the leader may take to begin its answer.
 const ANSWER_WAIT: Duration = Duration::from_secs(25);
 /// For how long a leader may go unheard of before it counts as lost. A board that becomes a manager by the very
-/// change that it asked for does not know at first who leads.
+/// change that it asked for does not know at first who leads, and one that hands over still answers.
 const UNHEARD: Duration = Duration::from_millis(500);
 /// Between two looks at who leads.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
@@ -179,10 +179,10 @@ async fn until_deposed(api: &Api, leader: NodeId) {
     let asked = Instant::now();
     let mut led = asked;
     while asked.elapsed() < ANSWER_WAIT {
-        match (api.cluster.leader)() {
-            Some(current) if current == leader => led = Instant::now(),
-            None if led.elapsed() < UNHEARD => {}
-            _ => return,
+        if (api.cluster.leader)() == Some(leader) {
+            led = Instant::now();
+        } else if led.elapsed() >= UNHEARD {
+            return;
         }
         tokio::time::sleep(LOOK_AGAIN).await;
     }
@@ -217,4 +217,19 @@ pub(crate) async fn success(response: Response) -> Result<Bytes, ApiError> {
         .and_then(|answer| answer.get("message")?.as_str().map(str::to_owned))
         .unwrap_or_else(|| format!("the leader answered {status}"));
     Err(ApiError::Refused { status, message })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{World, node_id};
+
+    /// The very change may have made it hand over: its disk is full.
+    #[tokio::test]
+    async fn a_leader_that_hands_over_has_a_moment_to_answer_what_it_was_asked() {
+        let (world, asked) = (World::new(3), Instant::now());
+        world.lead(Some(3));
+        until_deposed(&world.api(2), node_id(1)).await;
+        assert!(asked.elapsed() >= UNHEARD);
+    }
 }
