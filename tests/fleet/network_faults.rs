@@ -63,7 +63,8 @@ fn create(lab: &Lab, name: &str, options: &[&str], line: &str) {
 /// Boards with four tasks that are reached at port 8080, and on each board a container that asks.
 fn with_web() -> Lab {
     let lab = with_busybox(boards());
-    lab.docker(1, &["network", "create", "--driver", "overlay", "back"]);
+    // Large, since tasks are told apart by their addresses: among 254 a new one gets an old one's now and then.
+    lab.docker(1, &["network", "create", "--driver", "overlay", "--subnet=10.99.0.0/16", "back"]);
     create(&lab, "asker", &["--mode", "global", "--network", "back"], "exec sleep 9999");
     let options = ["--replicas", "4", "--network", "back", "--publish", "8080:80"];
     create(&lab, "web", &options, WEB);
@@ -413,4 +414,19 @@ fn a_container_serves_names_at_port_53_and_finds_services_all_the_same() {
         })
     });
     assert_eq!(reached.join().expect("a thread"), [true, false], "names, and no other port");
+}
+
+#[test]
+fn a_container_reaches_nothing_by_which_its_board_is_commanded_nor_the_port_of_boards_on_any() {
+    let lab = with_web();
+    let reaches = |ip: [u8; 4], port| {
+        let address = (ip, port).into();
+        let trying = move || TcpStream::connect_timeout(&address, Duration::from_secs(1)).is_ok();
+        on(&network_of_asker(&lab, 1), trying).join().expect("it has tried")
+    };
+    let (own, gateway, other) = ([10, 67, 0, 1], [169, 254, 1, 1], [10, 67, 0, 2]);
+    lab.wait("it reaches boards", || reaches(own, 8080) && reaches(other, 7443));
+    for (ip, port) in [(own, 7420), (own, 2376), (own, 7443), (gateway, 7420), (other, 7420)] {
+        assert!(!reaches(ip, port), "{ip:?} at {port}");
+    }
 }

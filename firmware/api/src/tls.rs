@@ -1,6 +1,12 @@
 //! Serving connections from elsewhere, by TLS.
 
-use std::{convert::Infallible, future::pending, net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    convert::Infallible,
+    future::pending,
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use axum::Router;
 use futures_util::FutureExt;
@@ -27,16 +33,20 @@ pub(crate) async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     }
 }
 
-/// Serves everybody, until the returned future is dropped.
+/// Serves everybody whose address `is_welcome`, until the returned future is dropped.
 pub async fn serve_tls(
     listener: TcpListener,
     config: Arc<ServerConfig>,
     connections: Connections,
     router: Router,
+    is_welcome: impl Fn(IpAddr) -> bool,
 ) -> Infallible {
     let acceptor = TlsAcceptor::from(config);
     loop {
         let (stream, address) = accept(&listener).await;
+        if !is_welcome(address.ip()) {
+            continue;
+        }
         let (client, router) = (Client::at(address.ip()), router.clone());
         let (shaken, known) = (acceptor.accept(stream), client.clone());
         let opening = async {

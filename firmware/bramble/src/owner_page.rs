@@ -8,6 +8,7 @@ use std::{collections::BTreeSet, convert::Infallible, net::Ipv4Addr, sync::Arc, 
 use anyhow::{Context, Result};
 use bramble_api::{Api, Connections, Limits, PageCertificate, Router, serve_tls};
 use bramble_cluster::ClusterState;
+use bramble_network::ContainerLinks;
 use tokio::{net::TcpListener, sync::watch, time::sleep};
 use tracing::info;
 
@@ -32,6 +33,7 @@ pub(crate) async fn run(
     (board, api): (Arc<Api>, Router),
     certificate: PageCertificate,
     states: watch::Receiver<Arc<ClusterState>>,
+    links: ContainerLinks,
     is_appliance: bool,
     port: u16,
 ) -> Result<Infallible> {
@@ -41,6 +43,7 @@ pub(crate) async fn run(
         router: bramble_api::page(board, api, fingerprint, port),
         certificate,
         connections: Connections::new(LIMITS),
+        links,
     };
     if is_appliance {
         tokio::select! {
@@ -56,6 +59,7 @@ struct Page {
     router: Router,
     certificate: PageCertificate,
     connections: Connections,
+    links: ContainerLinks,
 }
 
 impl Page {
@@ -69,7 +73,9 @@ impl Page {
             sleep(LISTEN_AGAIN).await;
         };
         let (connections, router) = (self.connections.clone(), self.router.clone());
-        serve_tls(listener, self.certificate.config(), connections, router).await
+        // The firewall keeps containers from the board's own ports, and the usual one may be a service's.
+        let is_welcome = |ip| !self.links.has_address(ip);
+        serve_tls(listener, self.certificate.config(), connections, router, is_welcome).await
     }
 
     /// Serves at the usual port while no service wants it.

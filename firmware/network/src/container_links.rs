@@ -99,6 +99,12 @@ impl ContainerLinks {
         self.links.subscribe()
     }
 
+    /// Whether a container's link has an address.
+    pub fn has_address(&self, ip: IpAddr) -> bool {
+        let links = self.links.borrow();
+        links.values().flat_map(|container| &container.places).any(|place| place.ip == ip)
+    }
+
     /// The containers that an earlier daemon has linked.
     pub fn left_over(&self) -> Vec<ContainerId> {
         let entries = std::fs::read_dir(&self.folder).into_iter().flatten().flatten();

@@ -1,6 +1,9 @@
 //! A browser's way over the page, by TLS.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::{
+    net::{IpAddr, Ipv4Addr, SocketAddr},
+    sync::Arc,
+};
 
 use serde_json::Value;
 use tokio::{
@@ -38,6 +41,9 @@ impl Answer {
     }
 }
 
+/// An address of this machine that the page does not serve.
+const SHUT_OUT: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
+
 impl Visit {
     async fn begin(world: &World, board: u8) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
@@ -54,7 +60,8 @@ impl Visit {
         let address = listener.local_addr().expect("an address");
         let router = page(world.api(board), world.router(board), certificate.fingerprint(), 2_376);
         let connections = Connections::default();
-        let serving = serve_tls(listener, certificate.config(), connections, router);
+        let serving =
+            serve_tls(listener, certificate.config(), connections, router, |ip| ip != SHUT_OUT);
         let serving = tokio::spawn(serving).abort_handle();
         Self { address, browser: TlsConnector::from(Arc::new(browser)), serving }
     }
@@ -222,4 +229,15 @@ async fn after_an_hour_the_password_comes_from_a_card() {
     let late = visit.post("/password", "password=open+sesame&again=open+sesame").await;
     assert_eq!(late.status, 409, "{}", late.text());
     assert_eq!(visit.post("/access", "name=laptop&password=open+sesame").await.status, 409);
+}
+
+/// A card has the page at port 443, too, which the firewall leaves to services.
+#[tokio::test]
+async fn a_container_of_the_board_does_not_get_as_far_as_the_handshake() {
+    let visit = Visit::begin(&World::new(1), 1).await;
+    let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+    socket.bind((SHUT_OUT, 0).into()).expect("the address is this machine's");
+    let stream = socket.connect(visit.address).await.expect("it listens");
+    let name = ServerName::try_from(HOST).expect("a name");
+    assert!(visit.browser.connect(name, stream).await.is_err());
 }

@@ -444,8 +444,8 @@ fn serve_owner(
         tasks.spawn(owner_page::keep_password(api.clone(), password, settings, problems));
     }
     let Some(listen) = config.api.listen else { return Ok(None) };
-    let (states, port) = (parts.manager.state(), listen.port());
-    tasks.spawn(owner_page::run((board, api), certificate, states, daemon.appliance, port));
+    let (states, links, port) = (parts.manager.state(), parts.links.clone(), listen.port());
+    tasks.spawn(owner_page::run((board, api), certificate, states, links, daemon.appliance, port));
     Ok(Some(fingerprint))
 }
 
