@@ -39,6 +39,7 @@ pub use ending::exit_code;
 pub use image::load_quietly as load_image;
 #[cfg(target_os = "linux")]
 pub use image::whoami::write as write_whoami_image;
+pub use output::print;
 
 #[cfg(not(target_os = "linux"))]
 use self::no_cards::{NoCards as Card, NoCards as Flash};

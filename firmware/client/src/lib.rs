@@ -26,4 +26,4 @@ mod context;
 pub use api::{Client, Query};
 #[cfg(target_os = "linux")]
 pub use command::write_whoami_image;
-pub use command::{Command, Connection, exit_code, load_image, run};
+pub use command::{Command, Connection, exit_code, load_image, print, run};

@@ -178,7 +178,10 @@ fn evaluate(expression: &str, object: &Value) -> Result<String> {
 }
 
 /// Prints text. A reader that has gone away (`| head`) is no error.
-pub(super) fn print(text: &str) -> Result<()> {
+///
+/// # Errors
+/// If the output takes nothing for another reason.
+pub fn print(text: &str) -> Result<()> {
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error.into()),

@@ -143,23 +143,17 @@ async fn dispatch(verb: Verb, folder: &LabFolder) -> Result<()> {
         Verb::Up { boards, isolated, by_hand, no_dashboard } => {
             let kind = LabKind { is_isolated: isolated, is_by_hand: by_hand };
             let took = up(folder, boards, kind).await?.as_secs_f64();
-            match by_hand {
-                true => {
-                    println!("{boards} boards are up, after {took:.1} s, and in no cluster yet")
-                }
-                false => println!("{boards} boards are one cluster, after {took:.1} s"),
-            }
-            if !no_dashboard {
-                show_ways(folder).await?;
-            }
-            Ok(())
+            say(&[match by_hand {
+                true => format!("{boards} boards are up, after {took:.1} s, and in no cluster yet"),
+                false => format!("{boards} boards are one cluster, after {took:.1} s"),
+            }])?;
+            if no_dashboard { Ok(()) } else { say(&ways(folder).await?) }
         }
-        Verb::Ls { format } => table::print(folder, format).await,
+        Verb::Ls { format } => say(&table::lines(folder, format).await?),
         Verb::Down => down(folder).await,
         Verb::Env { board } => {
             let socket = folder.board(board)?.socket();
-            println!("export DOCKER_HOST=unix://{}", socket.display());
-            Ok(())
+            say(&[format!("export DOCKER_HOST=unix://{}", socket.display())])
         }
         Verb::Cut { board } => folder.board(board)?.set_cable(false).await,
         Verb::Heal { board } => folder.board(board)?.set_cable(true).await,
@@ -171,25 +165,31 @@ async fn dispatch(verb: Verb, folder: &LabFolder) -> Result<()> {
     }
 }
 
-/// Prints where the boards are, and what keeps them from getting out.
-async fn show_ways(folder: &LabFolder) -> Result<()> {
-    table::print(folder, table::Format::Table).await?;
-    println!("  eval $(bramble lab env 1) && docker node ls");
-    let Some(gateway) = folder.gateway()? else { return Ok(()) };
-    println!(
-        "  https://{}:7443 and the services' ports, in a browser here",
-        folder.board(1)?.address()
-    );
-    let own = gateway.interface();
+fn say(lines: &[String]) -> Result<()> {
+    lines.iter().try_for_each(|line| bramble_client::print(&format!("{line}\n")))
+}
+
+/// Where the boards are, and what keeps them from getting out.
+async fn ways(folder: &LabFolder) -> Result<Vec<String>> {
+    let mut lines = table::lines(folder, table::Format::Table).await?;
+    lines.push("  eval $(bramble lab env 1) && docker node ls".to_owned());
+    let Some(gateway) = folder.gateway()? else { return Ok(lines) };
+    let (first, own) = (folder.board(1)?.address(), gateway.interface());
+    lines.push(format!("  https://{first}:7443 and the services' ports, in a browser here"));
     for chain in Gateway::closed_chains().await? {
-        println!("This machine's firewall (`{chain}`) drops what boards send out. To let it pass:");
-        println!("  nft insert rule {chain} iifname {own} accept");
-        println!("  nft insert rule {chain} oifname {own} accept");
+        lines.extend([
+            format!(
+                "This machine's firewall (`{chain}`) drops what boards send out. To let it pass:"
+            ),
+            format!("  nft insert rule {chain} iifname {own} accept"),
+            format!("  nft insert rule {chain} oifname {own} accept"),
+        ]);
     }
     if resolvers::for_boards().is_none() {
-        println!("This machine's resolver answers it alone: boards find addresses, but no names.");
+        let text = "This machine's resolver answers it alone: boards find addresses, but no names.";
+        lines.push(text.to_owned());
     }
-    Ok(())
+    Ok(lines)
 }
 
 /// Starts a lab and waits until it is one cluster. Returns how long that took, from the start of

@@ -160,13 +160,15 @@ impl Board {
         Ok(())
     }
 
-    /// How many nodes it counts Ready, if it knows a leader; none if it knows none.
+    /// How many nodes it counts Ready, once the cluster has its leader and its voters; none before.
     pub(crate) async fn ready_nodes(&self) -> Result<usize> {
         let nodes: serde_json::Value = self.client()?.get("/nodes", &Query::new()).await?;
         let nodes = nodes.as_array().context("the board's answer is no list")?;
         let has_leader = nodes.iter().any(|node| node["ManagerStatus"]["Leader"] == true);
         let ready = nodes.iter().filter(|node| node["Status"]["State"] == "ready").count();
-        Ok(if has_leader { ready } else { 0 })
+        let managers = nodes.iter().filter(|node| node["ManagerStatus"].is_object()).count();
+        // Until three vote, the cluster would not survive the loss of its leader.
+        Ok(if has_leader && (ready < 3 || managers >= 3) { ready } else { 0 })
     }
 
     /// Whether its API answers.

@@ -37,32 +37,35 @@ impl Row {
     }
 }
 
-/// Prints the boards of the lab; says so if there are none.
-pub(super) async fn print(folder: &LabFolder, format: Format) -> Result<()> {
+/// The lines for the boards of the lab; says so if there are none.
+pub(super) async fn lines(folder: &LabFolder, format: Format) -> Result<Vec<String>> {
     let boards = folder.boards()?;
-    if boards.is_empty() && matches!(format, Format::Table) {
-        println!("there is no lab in {}: `bramble lab up` starts one", folder.path().display());
-        return Ok(());
-    }
-    if matches!(format, Format::Table) {
-        println!(
-            "{:<8}{:<12}{:<14}{:<8}{:<8}SOCKET",
-            "BOARD", "HOSTNAME", "ADDRESS", "POWER", "CABLE"
-        );
-    }
+    let line = |[board, hostname, address, power, cable, socket]: [&str; 6]| {
+        format!("{board:<8}{hostname:<12}{address:<14}{power:<8}{cable:<8}{socket}")
+    };
+    let mut lines = match format {
+        Format::Json => Vec::new(),
+        Format::Table if boards.is_empty() => {
+            let folder = folder.path().display();
+            vec![format!("there is no lab in {folder}: `bramble lab up` starts one")]
+        }
+        Format::Table => vec![line(["BOARD", "HOSTNAME", "ADDRESS", "POWER", "CABLE", "SOCKET"])],
+    };
     for board in &boards {
         let row = Row::of(board).await?;
-        match format {
-            Format::Json => println!("{}", serde_json::to_string(&row)?),
-            Format::Table => {
-                let power = if row.has_power { "on" } else { "off" };
-                let cable = if row.has_cable { "in" } else { "pulled" };
-                println!(
-                    "{:<8}{:<12}{:<14}{power:<8}{cable:<8}{}",
-                    row.board, row.hostname, row.address, row.socket
-                );
-            }
-        }
+        let power = if row.has_power { "on" } else { "off" };
+        let cable = if row.has_cable { "in" } else { "pulled" };
+        lines.push(match format {
+            Format::Json => serde_json::to_string(&row)?,
+            Format::Table => line([
+                &row.board.to_string(),
+                &row.hostname,
+                &row.address,
+                power,
+                cable,
+                &row.socket,
+            ]),
+        });
     }
-    Ok(())
+    Ok(lines)
 }
