@@ -112,7 +112,7 @@ struct Order {
     /// Take this static binary as the firmware instead of building it
     #[arg(long, value_name = "BINARY")]
     firmware: Option<PathBuf>,
-    /// Cargo's profile if the firmware is built
+    /// Cargo's profile of the firmware; the image of any but `release` is compressed quickly
     #[arg(long, default_value = "release")]
     profile: String,
     /// The version that the image says it is

@@ -20,6 +20,8 @@ use crate::{
 
 /// Beyond this, compressing takes longer than it saves.
 const LEVEL: i32 = 15;
+/// For an image that nobody downloads.
+const QUICK_LEVEL: i32 = 1;
 /// How large a compressed image may be: it is downloaded and written by people.
 const IMAGE_BYTES_MAX: u64 = 36_000_000;
 
@@ -48,7 +50,8 @@ pub(crate) fn raw(path: &Path, card: &Card) -> Result<()> {
 pub(crate) fn card(path: &Path, card: &Card, key: Option<&SecretKey>, profile: &str) -> Result<()> {
     replace(path, |file| {
         let progress = Progress::new("compressing", card.size());
-        let mut encoder = zstd::Encoder::new(BufWriter::new(file), LEVEL)?;
+        let level = if profile == "release" { LEVEL } else { QUICK_LEVEL };
+        let mut encoder = zstd::Encoder::new(BufWriter::new(file), level)?;
         encoder.include_checksum(true)?;
         encoder.window_log(IMAGE_WINDOW_LOG)?;
         encoder.long_distance_matching(true)?;

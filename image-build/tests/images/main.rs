@@ -53,7 +53,7 @@ mod tests {
     fn is_the_same_compressed(built: &Built, board: &str) {
         let folder = tempfile::tempdir().unwrap();
         let out = folder.path().join("card.img.zst");
-        crate::builder::build(board, &["--out", out.to_str().unwrap()]);
+        crate::builder::build(board, &["--profile", "quick", "--out", out.to_str().unwrap()]);
         let mut image = Vec::new();
         let mut decoder = zstd::Decoder::new(fs::File::open(&out).unwrap()).unwrap();
         decoder.read_to_end(&mut image).unwrap();
