@@ -177,8 +177,8 @@ impl Images {
         let status = TaskStatus {
             state: TaskState::Preparing,
             since: self.orders.now(),
-            message: "preparing".to_owned(),
-            error,
+            message: "preparing".into(),
+            error: error.into(),
             ..TaskStatus::default()
         };
         self.outbox.put(TaskReport { id, status }, Instant::now());

@@ -39,7 +39,7 @@ macro_rules! id {
 
         impl fmt::Display for $name {
             fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-                formatter.pad(&encode(self.0))
+                formatter.pad(str::from_utf8(&encode(self.0)).map_err(|_| fmt::Error)?)
             }
         }
 
@@ -123,23 +123,25 @@ const fn mix(bits: u128) -> u128 {
     bits ^ (bits >> 64)
 }
 
-fn encode(mut bits: u128) -> String {
+/// Twelve digits at a time: a processor divides 64 bits by itself, and 128 by a long routine.
+fn encode(mut bits: u128) -> [u8; DIGITS] {
+    const TWELVE_DIGITS: u128 = 36_u128.pow(12);
     let mut digits = [b'0'; DIGITS];
-    for digit in digits.iter_mut().rev() {
-        let value = u32::try_from(bits % 36).unwrap_or(0);
-        *digit = char::from_digit(value, 36).map_or(b'0', |digit| digit as u8);
-        bits /= 36;
+    for digits in digits.rchunks_mut(12) {
+        let mut part = u64::try_from(bits % TWELVE_DIGITS).unwrap_or(0);
+        bits /= TWELVE_DIGITS;
+        for digit in digits.iter_mut().rev() {
+            *digit = b"0123456789abcdefghijklmnopqrstuvwxyz"[(part % 36) as usize];
+            part /= 36;
+        }
     }
-    digits.iter().map(|digit| char::from(*digit)).collect()
+    digits
 }
 
 fn decode(text: &str) -> Option<u128> {
-    if text.len() != DIGITS || text.bytes().any(|byte| byte.is_ascii_uppercase()) {
-        return None;
-    }
-    text.chars().try_fold(0u128, |bits, digit| {
-        bits.checked_mul(36)?.checked_add(u128::from(digit.to_digit(36)?))
-    })
+    let is_digit = |byte: u8| byte.is_ascii_digit() || byte.is_ascii_lowercase();
+    let is_id = text.len() == DIGITS && text.bytes().all(is_digit);
+    is_id.then(|| u128::from_str_radix(text, 36).ok())?
 }
 
 #[cfg(test)]
@@ -155,6 +157,13 @@ mod tests {
             prop_assert_eq!(id.to_string().len(), DIGITS);
             prop_assert_eq!(id.to_string().parse::<NodeId>(), Ok(id));
         }
+    }
+
+    #[test]
+    fn the_highest_digit_comes_first() {
+        let written = |bits| NodeId::from_random(bits).to_string();
+        assert_eq!(written(36_u128.pow(12) + 71), "000000000000100000000001z");
+        assert_eq!(written(u128::MAX), "f5lxx1zz5pnorynqglhzmsp33");
     }
 
     #[test]

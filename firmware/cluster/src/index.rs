@@ -1,26 +1,67 @@
 //! What follows from the objects of a state, kept because looking it up would cost a walk over all tasks.
 
-use imbl::{OrdMap, OrdSet};
+mod buckets;
 
+use std::net::IpAddr;
+
+use imbl::OrdMap;
+
+use self::buckets::Buckets;
 use crate::{Address, NodeId, Resources, ServiceId, Slot, Task, TaskId};
+
+/// So many replicas' slots are in one bucket.
+const SLOTS: u32 = 64;
 
 /// A clone shares all of it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Index {
-    pub(crate) by_slot: OrdSet<(ServiceId, Slot, TaskId)>,
-    pub(crate) by_node: OrdSet<(NodeId, TaskId)>,
-    pub(crate) reserved: OrdMap<NodeId, Resources>,
+    by_slot: Buckets<(ServiceId, Slot), (u32, TaskId)>,
+    by_node: Buckets<NodeId, TaskId>,
+    reserved: OrdMap<NodeId, Resources>,
     /// Of services, guests, and tasks that have not ended.
-    pub(crate) addresses: OrdSet<Address>,
+    addresses: Buckets<Address, u8>,
 }
 
 impl Index {
+    /// The tasks of a service, by slot.
+    pub(crate) fn of_service(&self, service: ServiceId) -> impl Iterator<Item = TaskId> {
+        let last = Slot::Node(NodeId::from_random(u128::MAX));
+        self.by_slot.range((service, Slot::Replica(0))..=(service, last)).map(|(_, task)| *task)
+    }
+
+    /// The tasks of a slot, by id.
+    pub(crate) fn in_slot(&self, service: ServiceId, slot: Slot) -> impl Iterator<Item = TaskId> {
+        let (first, number) = split_slot(slot);
+        let bucket = self.by_slot.get(&(service, first));
+        let from = &bucket[bucket.partition_point(|(other, _)| *other < number)..];
+        from.iter().take_while(move |(other, _)| *other == number).map(|(_, task)| *task)
+    }
+
+    /// The tasks on a node, by id.
+    pub(crate) fn on_node(&self, node: NodeId) -> impl Iterator<Item = TaskId> {
+        self.by_node.get(&node).iter().copied()
+    }
+
+    /// What the tasks on a node that have not ended reserve of it.
+    pub(crate) fn reserved_on(&self, node: NodeId) -> Resources {
+        self.reserved.get(&node).copied().unwrap_or_default()
+    }
+
+    /// Whether anybody has an address.
+    pub(crate) fn is_taken(&self, address: &Address) -> bool {
+        let (first, last_byte) = split_address(address);
+        self.addresses.get(&first).binary_search(&last_byte).is_ok()
+    }
+
     /// Follows a task that comes, changes or goes. What stays as it is stays shared.
     pub(crate) fn follow(&mut self, before: Option<&Task>, after: Option<&Task>) {
-        let slot = |task: &Task| (task.service, task.slot, task.id);
-        replace(&mut self.by_slot, before.map(slot).as_slice(), after.map(slot).as_slice());
+        let slot = |task: &Task| {
+            let (first, number) = split_slot(task.slot);
+            ((task.service, first), (number, task.id))
+        };
+        self.by_slot.replace(before.map(slot), after.map(slot));
         let node = |task: Option<&Task>| Some((task?.node?, task?.id));
-        replace(&mut self.by_node, node(before).as_slice(), node(after).as_slice());
+        self.by_node.replace(node(before), node(after));
         let [before, after] = [before, after].map(|task| task.filter(|task| task.is_alive()));
         self.readdress(
             before.map_or(&[], |it| &it.addresses),
@@ -34,15 +75,18 @@ impl Index {
 
     /// Follows somebody whose addresses change.
     pub(crate) fn readdress(&mut self, before: &[Address], after: &[Address]) {
-        replace(&mut self.addresses, before, after);
+        if before != after {
+            before.iter().for_each(|gone| self.addresses.remove(split_address(gone)));
+            after.iter().for_each(|new| self.addresses.insert(split_address(new)));
+        }
     }
 
     fn reserve(&mut self, task: Option<&Task>, change: fn(u64, u64) -> u64) {
-        let Some(Task { node: Some(node), spec, .. }) = task else { return };
-        let before = self.reserved.get(node).copied().unwrap_or_default();
+        let Some(Task { node: Some(node), origin, .. }) = task else { return };
+        let (before, needs) = (self.reserved_on(*node), &origin.spec.resources);
         let after = Resources {
-            nano_cpus: change(before.nano_cpus, spec.resources.reserved_nano_cpus),
-            memory_bytes: change(before.memory_bytes, spec.resources.reserved_memory_bytes),
+            nano_cpus: change(before.nano_cpus, needs.reserved_nano_cpus),
+            memory_bytes: change(before.memory_bytes, needs.reserved_memory_bytes),
         };
         if after == before {
             return;
@@ -54,11 +98,19 @@ impl Index {
     }
 }
 
-fn replace<T: Ord + Copy>(set: &mut OrdSet<T>, before: &[T], after: &[T]) {
-    if before != after {
-        for gone in before {
-            set.remove(gone);
-        }
-        set.extend(after.iter().copied());
+/// The first slot of a slot's bucket, and its number there.
+fn split_slot(slot: Slot) -> (Slot, u32) {
+    match slot {
+        Slot::Replica(number) => (Slot::Replica(number - number % SLOTS), number),
+        Slot::Node(_) => (slot, 0),
     }
+}
+
+/// The first address of an address's bucket, and its last byte.
+fn split_address(address: &Address) -> (Address, u8) {
+    let (ip, last_byte) = match address.ip {
+        IpAddr::V4(ip) => (IpAddr::V4((ip.to_bits() & !0xff).into()), ip.octets()[3]),
+        IpAddr::V6(ip) => (IpAddr::V6((ip.to_bits() & !0xff).into()), ip.octets()[15]),
+    };
+    (Address { ip, ..*address }, last_byte)
 }

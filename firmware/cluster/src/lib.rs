@@ -150,6 +150,6 @@ pub use spec::{
 pub use state::ClusterState;
 pub use subnet::{ParseSubnetError, Subnet};
 pub use table::{Named, Objects};
-pub use task::{DesiredState, Restarts, Slot, Task, TaskCause, TaskState, TaskStatus};
+pub use task::{DesiredState, Origin, Restarts, Slot, Task, TaskCause, TaskState, TaskStatus};
 pub use time::{Timestamp, Version};
 pub use vitals::Vitals;

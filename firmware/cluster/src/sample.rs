@@ -413,8 +413,8 @@ pub(crate) fn every_command() -> Vec<Command> {
     let status = TaskStatus {
         state: TaskState::Failed,
         since: at(5),
-        message: text(),
-        error: text(),
+        message: text().into(),
+        error: text().into(),
         exit_code: Some(-1),
         is_out_of_memory: true,
         pid: Some(77),

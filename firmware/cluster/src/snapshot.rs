@@ -2,6 +2,8 @@
 //!
 //! Tasks share their specifications in a table, since most tasks of a service run the same.
 
+mod written_task;
+
 use std::{
     collections::BTreeMap,
     sync::{Arc, LazyLock},
@@ -9,6 +11,7 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
+use self::written_task::{Origins, WrittenTask};
 use crate::{
     Access, Cluster, ClusterState, Command, Document, Guest, Image, Network, Node, NodeId,
     PasswordHash, Service, ServiceId, Task, TaskId, TaskSpec, Timestamp, Version,
@@ -39,7 +42,7 @@ struct Snapshot {
     services: Table<Service>,
     specs: Vec<Arc<TaskSpec>>,
     /// Each with the place of its specification in the table, and an empty one of its own.
-    tasks: Vec<(Task, usize)>,
+    tasks: Vec<(WrittenTask, usize)>,
     images: Vec<Arc<Image>>,
     removed_nodes: Vec<(NodeId, Timestamp)>,
     accesses: Table<Access>,
@@ -72,10 +75,8 @@ pub fn used(state: &ClusterState) -> Used {
 fn snapshot(state: &ClusterState) -> Snapshot {
     let mut table = SpecTable::default();
     let nothing = Arc::<TaskSpec>::default();
-    let tasks = state.tasks.values().map(|task| {
-        let place = table.place(task);
-        (Task { spec: Arc::clone(&nothing), ..Task::clone(task) }, place)
-    });
+    let tasks = state.tasks.values();
+    let tasks = tasks.map(|task| (WrittenTask::of(task, Arc::clone(&nothing)), table.place(task)));
     Snapshot {
         version: state.version,
         cluster: state.cluster.clone(),
@@ -126,10 +127,11 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         state.index.readdress(&[], &service.endpoint.addresses);
         state.services.put(service);
     }
+    let mut origins = Origins::new();
     for (task, place) in held.tasks {
         let spec = specs.get(place).cloned();
         let spec = spec.ok_or(DecodeError::MissingSpec { id: task.id })?;
-        state.put_task(Task { spec, ..task });
+        state.put_task(WrittenTask { spec, ..task }.read(&mut origins));
     }
     for guest in held.guests {
         state.enter_guest(Arc::unwrap_or_clone(guest));

@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
     Access, AccessId, Address, Cluster, ContainerId, Digest, Document, DocumentId, DocumentKind,
-    Guest, Image, ImageName, ImageReference, Network, NetworkId, Node, NodeId, PasswordHash,
-    Resources, Service, ServiceId, Slot, Task, TaskId, Timestamp, Version,
+    Guest, Image, ImageName, ImageReference, Network, NetworkId, Node, NodeId, Origin,
+    PasswordHash, Resources, Service, ServiceId, Slot, Task, TaskId, Timestamp, Version,
     index::Index,
     table::{Objects, Table},
 };
@@ -31,6 +31,8 @@ pub struct ClusterState {
     #[cfg(feature = "newer")]
     pub(crate) lamps: Table<crate::Lamp>,
     pub(crate) index: Index,
+    /// That of the task that was created last: the next one may share it.
+    pub(crate) last_origin: Option<Arc<Origin>>,
 }
 
 /// Two states are equal if they hold the same; the indexes follow from that.
@@ -127,7 +129,7 @@ impl ClusterState {
 
     /// Whether a service, a guest or a task that has not ended has an address.
     pub fn is_taken(&self, address: &Address) -> bool {
-        self.index.addresses.contains(address)
+        self.index.is_taken(address)
     }
 
     /// See the feature.
@@ -169,35 +171,22 @@ impl ClusterState {
 
     /// The tasks of a service, by slot; history included, also after the service was removed.
     pub fn tasks_of(&self, service: ServiceId) -> impl Iterator<Item = &Arc<Task>> {
-        let first = (service, Slot::Replica(0), TaskId::from_random(0));
-        let last_slot = Slot::Node(NodeId::from_random(u128::MAX));
-        self.in_slots(first, (service, last_slot, TaskId::from_random(u128::MAX)))
+        self.index.of_service(service).filter_map(|task| self.tasks.get(&task))
     }
 
     /// The tasks of one slot of a service, by id; history included.
     pub fn tasks_in(&self, service: ServiceId, slot: Slot) -> impl Iterator<Item = &Arc<Task>> {
-        let last = (service, slot, TaskId::from_random(u128::MAX));
-        self.in_slots((service, slot, TaskId::from_random(0)), last)
-    }
-
-    fn in_slots(
-        &self,
-        first: (ServiceId, Slot, TaskId),
-        last: (ServiceId, Slot, TaskId),
-    ) -> impl Iterator<Item = &Arc<Task>> {
-        let places = self.index.by_slot.range(first..=last);
-        places.filter_map(|(_, _, task)| self.tasks.get(task))
+        self.index.in_slot(service, slot).filter_map(|task| self.tasks.get(&task))
     }
 
     /// The tasks on a node, by id; history included.
     pub fn tasks_on(&self, node: NodeId) -> impl Iterator<Item = &Arc<Task>> {
-        let range = (node, TaskId::from_random(0))..=(node, TaskId::from_random(u128::MAX));
-        self.index.by_node.range(range).filter_map(|(_, task)| self.tasks.get(task))
+        self.index.on_node(node).filter_map(|task| self.tasks.get(&task))
     }
 
     /// What the tasks on a node that have not ended reserve of it.
     pub fn reserved_on(&self, node: NodeId) -> Resources {
-        self.index.reserved.get(&node).copied().unwrap_or_default()
+        self.index.reserved_on(node)
     }
 
     /// The image that a name means, as people write it or in full: the one of its digest, or else

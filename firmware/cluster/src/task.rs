@@ -1,48 +1,74 @@
 //! Tasks: one run of a service's container on one node.
 
-use std::sync::Arc;
+use std::{ops::Deref, sync::Arc};
 
+use arcstr::{ArcStr, literal};
 use serde::{Deserialize, Serialize};
 
-use crate::{Address, NodeId, ServiceId, TaskId, TaskSpec, Timestamp, Version};
+use crate::{Address, NodeId, ServiceId, TaskId, TaskSpec, Timestamp, Version, limits};
 
-/// One run of a service's container on one node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+/// One run of a service's container on one node. The fields of its [`Origin`] read as its own.
+///
+/// A manager keeps thousands, so this holds only what differs from task to task.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Task {
     /// Which task this is.
     pub id: TaskId,
+    /// How it came to be.
+    pub origin: Arc<Origin>,
     /// The entry that last changed it.
     pub version: Version,
-    /// When it was created.
-    pub created_at: Timestamp,
     /// When it was last changed.
     pub updated_at: Timestamp,
-    /// The service it is a part of.
-    pub service: ServiceId,
-    /// The service's name when the task was created; the service may be gone before its tasks.
-    pub service_name: String,
     /// The place it fills.
     pub slot: Slot,
     /// Where it runs, once the scheduler said so.
     pub node: Option<NodeId>,
-    /// What it runs: the service's task specification when the task was created.
-    pub spec: Arc<TaskSpec>,
-    /// Which of the service's specifications that was.
-    pub spec_version: Version,
     /// Where it should end up. Written by the orchestrator alone.
     pub desired: DesiredState,
     /// Where it is. Written by the node that runs it, and by the planner before it has one.
     pub status: TaskStatus,
-    /// The entry that created it; orders the tasks of a slot.
-    pub created: Version,
     /// When its container first ran; `None` until then.
     pub started_at: Option<Timestamp>,
+    /// Its addresses, since it has a node. They are free again when it has ended.
+    pub addresses: Box<[Address]>,
+}
+
+/// What never changes of a task. Tasks that one entry created alike share it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Origin {
+    /// The entry that created the task; orders the tasks of a slot.
+    pub created: Version,
+    /// When that was.
+    pub created_at: Timestamp,
+    /// The service it is a part of.
+    pub service: ServiceId,
+    /// The service's name when the task was created; the service may be gone before its tasks.
+    pub service_name: String,
+    /// Which of the service's specifications it runs.
+    pub spec_version: Version,
+    /// What it runs: the service's task specification when the task was created.
+    pub spec: Arc<TaskSpec>,
     /// Why it was created.
     pub cause: TaskCause,
     /// How often tasks of its slot ended before it.
     pub restarts: Restarts,
-    /// Its addresses, since it has a node. They are free again when it has ended.
-    pub addresses: Vec<Address>,
+}
+
+impl Origin {
+    /// The one that was `known` if it is the same; otherwise this one is known from now on.
+    pub(crate) fn shared(self, known: &mut Option<Arc<Self>>) -> Arc<Self> {
+        let same = known.take().filter(|known| **known == self);
+        Arc::clone(known.insert(same.unwrap_or_else(|| Arc::new(self))))
+    }
+}
+
+impl Deref for Task {
+    type Target = Origin;
+
+    fn deref(&self) -> &Origin {
+        &self.origin
+    }
 }
 
 impl Task {
@@ -159,13 +185,21 @@ pub struct TaskStatus {
     /// Since when.
     pub since: Timestamp,
     /// What is going on, in a person's words ("started", "preparing").
-    pub message: String,
+    pub message: ArcStr,
     /// What went wrong, or why it waits; empty if nothing did.
-    pub error: String,
+    pub error: ArcStr,
     /// The container's exit code, once it ended; 128 + n if signal n ended it.
     pub exit_code: Option<i32>,
     /// Whether the kernel killed it for want of memory.
     pub is_out_of_memory: bool,
     /// The container's process on its node, while it runs.
     pub pid: Option<u32>,
+}
+
+/// A message or an error as a task keeps it: cut to the limit, and at no cost if most tasks say it.
+pub(crate) fn words(text: &str) -> ArcStr {
+    static USUAL: [ArcStr; 4] =
+        [literal!("started"), literal!("shutdown"), literal!("finished"), literal!("failed")];
+    let usual = USUAL.iter().find(|usual| *usual == text).cloned();
+    usual.unwrap_or_else(|| text[..text.floor_char_boundary(limits::MESSAGE_BYTES)].into())
 }

@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
+// Aligned as a `u64`, an optional one would take 16 bytes, not 12.
+#[repr(C, packed(4))]
 pub struct Timestamp(u64);
 
 impl Timestamp {

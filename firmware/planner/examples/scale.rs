@@ -4,11 +4,16 @@
 #![expect(clippy::disallowed_methods, reason = "time and memory are what is measured")]
 
 use std::{
+    alloc::{GlobalAlloc, Layout},
     fs,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     time::{Duration, Instant},
 };
 
+use bramble_allocator::Allocator;
 use bramble_cluster::{
     CertificateAuthority, Cluster, ClusterId, ClusterSpec, ClusterState, Command, Digest,
     EndpointSpec, Entry, JoinSecrets, Labels, NetworkId, NetworkSpec, NodeAdmission,
@@ -18,7 +23,25 @@ use bramble_cluster::{
 use bramble_planner::{Contact, Heard, Planner};
 
 #[global_allocator]
-static ALLOCATOR: bramble_allocator::Allocator = bramble_allocator::Allocator;
+static HEAP: Counting = Counting(AtomicUsize::new(0));
+
+/// The firmware's allocator, and how many bytes are taken from it.
+struct Counting(AtomicUsize);
+
+// SAFETY: everything is passed on as it is.
+unsafe impl GlobalAlloc for Counting {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        self.0.fetch_add(layout.size(), Relaxed);
+        // SAFETY: the caller's promise.
+        unsafe { Allocator.alloc(layout) }
+    }
+
+    unsafe fn dealloc(&self, at: *mut u8, layout: Layout) {
+        self.0.fetch_sub(layout.size(), Relaxed);
+        // SAFETY: the caller's promise.
+        unsafe { Allocator.dealloc(at, layout) }
+    }
+}
 
 /// A leader whose plans are agreed on at once.
 #[derive(Default)]
@@ -37,7 +60,7 @@ fn main() {
         ("100,000 tasks on 1,000 boards", 1_000, 100, 1_000),
     ] {
         let mut leader = Leader::of(boards);
-        let (empty, began) = (resident(), Instant::now());
+        let (empty, boards_alone, began) = (resident(), leader.state.clone(), Instant::now());
         leader.apply((0..services).map(|number| service(number, replicas)).collect());
         leader.planned = 0.0;
         leader.settle();
@@ -59,6 +82,13 @@ fn main() {
         leader.planned = 0.0;
         assert!(leader.step(), "its tasks are replaced");
         println!("{size}: the plan after a board is lost|{:.2}|ms", leader.planned);
+        if placed > 1_000 {
+            leader.planner = Planner::default();
+            let (tasks, with_tasks) = (leader.state.tasks().len(), HEAP.0.load(Relaxed));
+            leader.state = boards_alone;
+            let bytes = (with_tasks - HEAP.0.load(Relaxed)) / tasks;
+            println!("{size}: a task in the state, with its address and indexes|{bytes}|bytes");
+        }
     }
 }
 

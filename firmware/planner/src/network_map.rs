@@ -99,7 +99,7 @@ fn place(state: &ClusterState, task: &Task) -> Option<MappedTask> {
         service: task.service,
         slot: task.slot,
         node: node.id,
-        addresses: task.addresses.clone(),
+        addresses: task.addresses.to_vec(),
         is_serving: task.desired == DesiredState::Running,
     })
 }

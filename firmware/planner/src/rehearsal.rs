@@ -139,7 +139,7 @@ impl Rehearsal {
                     self.images.extend(lost_image(after, claim, lost));
                 }
                 (None, Some(claim)) => {
-                    let reason = claim.status.error.clone();
+                    let reason = claim.status.error.to_string();
                     self.waits.push(Wait { place, reason });
                 }
                 (_, None) if was_lost => self.ends.push(place),

@@ -93,7 +93,7 @@ fn of_task(state: &ClusterState, change: &Change<'_, Task>) -> Option<Event> {
     let board = board_name(state, task.node);
     match change.became(|task| task.status.state)? {
         TaskState::Failed | TaskState::Rejected => {
-            Some(Event::TaskFailed { service, board, error: task.status.error.clone() })
+            Some(Event::TaskFailed { service, board, error: task.status.error.to_string() })
         }
         TaskState::Running => {
             let predecessor = predecessor(state, task).filter(|other| other.node != task.node)?;

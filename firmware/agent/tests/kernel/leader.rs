@@ -129,7 +129,7 @@ impl Leader {
         let mut reported = self.reported.clone();
         let says = |status: &TaskStatus| !status.error.is_empty();
         let told = reported.wait_for(|reported| reported.get(&task.id).is_some_and(says));
-        timeout(PATIENCE, told).await.expect("in time").expect("open")[&task.id].error.clone()
+        timeout(PATIENCE, told).await.expect("in time").expect("open")[&task.id].error.to_string()
     }
 
     pub(crate) fn status(&self, task: &AssignedTask) -> TaskStatus {

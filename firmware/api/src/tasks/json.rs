@@ -120,8 +120,8 @@ impl Task {
             status: TaskStatus {
                 timestamp: rfc3339(status.since),
                 state: word(status.state).to_owned(),
-                message: status.message.clone(),
-                err: status.error.clone(),
+                message: status.message.to_string(),
+                err: status.error.to_string(),
                 container_status: has_container.then(|| ContainerStatus {
                     container_id: task.id.to_string(),
                     pid: status.pid.unwrap_or(0),

@@ -6,7 +6,7 @@ use super::{Stamp, bounded};
 use crate::{
     Applied, Availability, ClusterState, DRAINED_LABEL, Kind, Node, NodeAdmission, NodeDescription,
     NodeId, NodeSpec, NodeState, NodeStatus, Outcome, Rejection, Role, Task, TaskState, Version,
-    limits, rejection::check_version, validate,
+    limits, rejection::check_version, task::words, validate,
 };
 
 impl ClusterState {
@@ -117,8 +117,8 @@ impl ClusterState {
         };
         for task in self.tasks_on(id).filter(has_volume).cloned().collect::<Vec<_>>() {
             let error = match node.status.state {
-                NodeState::Down => bounded(&task.spec.waits_for(&node, "it is down")),
-                NodeState::Ready | NodeState::Unknown => String::new(),
+                NodeState::Down => words(&task.spec.waits_for(&node, "it is down")),
+                NodeState::Ready | NodeState::Unknown => words(""),
             };
             self.change_task(task.id, stamp, |task| task.status.error = error);
         }
@@ -183,12 +183,12 @@ impl ClusterState {
             self.change_task(task.id, stamp, |task| {
                 task.status.state = TaskState::Orphaned;
                 task.status.since = stamp.at;
-                task.status.error = match task.spec.local_volume() {
-                    Some(volume) => bounded(&format!(
-                        "its board {parted} the cluster, with its volume {volume}"
-                    )),
+                task.status.error = words(&match task.spec.local_volume() {
+                    Some(volume) => {
+                        format!("its board {parted} the cluster, with its volume {volume}")
+                    }
                     None => format!("its board {parted} the cluster"),
-                };
+                });
             });
         }
     }

@@ -1,10 +1,10 @@
 //! Commands about tasks.
 
-use super::{Stamp, bounded};
+use super::Stamp;
 use crate::{
-    Address, Applied, ClusterState, DesiredState, Kind, NewTask, NodeId, NodeState, Outcome,
-    Rejection, ResourceLimits, ServiceId, ServiceMode, Slot, Task, TaskId, TaskReport, TaskState,
-    TaskStatus, Version, limits, rejection::check_version,
+    Address, Applied, ClusterState, DesiredState, Kind, NewTask, NodeId, NodeState, Origin,
+    Outcome, Rejection, ResourceLimits, ServiceId, ServiceMode, Slot, Task, TaskId, TaskReport,
+    TaskState, TaskStatus, Version, limits, rejection::check_version, task::words,
 };
 
 impl ClusterState {
@@ -45,24 +45,27 @@ impl ClusterState {
         }
         let state = if new.node.is_some() { TaskState::Assigned } else { TaskState::Pending };
         let status = TaskStatus { state, since: stamp.at, ..TaskStatus::default() };
-        let task = Task {
-            id: new.id,
-            version: stamp.version,
+        let origin = Origin {
+            created: stamp.version,
             created_at: stamp.at,
-            updated_at: stamp.at,
             service: new.service,
             service_name: service.spec.name.clone(),
-            slot: new.slot,
-            node: new.node,
-            spec: service.spec.task.clone(),
             spec_version: service.spec_version,
-            desired: DesiredState::Running,
-            status,
-            created: stamp.version,
-            started_at: None,
+            spec: service.spec.task.clone(),
             cause: new.cause,
             restarts: new.restarts,
-            addresses: if new.node.is_some() { new.addresses.clone() } else { Vec::new() },
+        };
+        let task = Task {
+            id: new.id,
+            origin: origin.shared(&mut self.last_origin),
+            version: stamp.version,
+            updated_at: stamp.at,
+            slot: new.slot,
+            node: new.node,
+            desired: DesiredState::Running,
+            status,
+            started_at: None,
+            addresses: if new.node.is_some() { new.addresses[..].into() } else { Box::default() },
         };
         self.put_task(task);
         Ok(Applied::Done)
@@ -84,7 +87,7 @@ impl ClusterState {
         self.check_addresses(addresses)?;
         self.change_task(id, stamp, |task| {
             task.node = Some(node);
-            addresses.clone_into(&mut task.addresses);
+            task.addresses = addresses.into();
             task.status =
                 TaskStatus { state: TaskState::Assigned, since: stamp.at, ..TaskStatus::default() };
         });
@@ -99,7 +102,7 @@ impl ClusterState {
         stamp: Stamp,
     ) -> Outcome {
         let task = self.waiting_task(id, version)?;
-        let error = bounded(error);
+        let error = words(error);
         if task.status.error == error {
             return Ok(Applied::Unchanged);
         }
@@ -180,7 +183,7 @@ impl ClusterState {
         self.change_task(id, stamp, |task| {
             task.status.state = TaskState::Orphaned;
             task.status.since = stamp.at;
-            task.status.error = bounded(message);
+            task.status.error = words(message);
         });
         Ok(Applied::Done)
     }
@@ -245,8 +248,8 @@ fn next_status(task: &Task, reported: &TaskStatus, stamp: Stamp) -> TaskStatus {
     };
     TaskStatus {
         since,
-        message: bounded(&reported.message),
-        error: bounded(&reported.error),
+        message: words(&reported.message),
+        error: words(&reported.error),
         ..reported.clone()
     }
 }

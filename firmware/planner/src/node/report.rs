@@ -31,7 +31,7 @@ fn status(order: &AssignedTask, task: &ObservedTask, now: Timestamp) -> Option<T
     let plain = |state, since, message: &str| TaskStatus {
         state,
         since,
-        message: message.to_owned(),
+        message: message.into(),
         ..TaskStatus::default()
     };
     Some(match &task.phase {
@@ -39,7 +39,7 @@ fn status(order: &AssignedTask, task: &ObservedTask, now: Timestamp) -> Option<T
             plain(TaskState::Shutdown, now, "stopped before it ran")
         }
         Phase::Nothing if order.status.state >= TaskState::Starting => {
-            let error = "its container was lost when the board restarted".to_owned();
+            let error = "its container was lost when the board restarted".into();
             TaskStatus { error, ..plain(TaskState::Shutdown, now, "lost") }
         }
         Phase::Nothing | Phase::Removing => return None,
@@ -47,11 +47,11 @@ fn status(order: &AssignedTask, task: &ObservedTask, now: Timestamp) -> Option<T
             plain(TaskState::Preparing, *since, "preparing")
         }
         Phase::Refused { error, at } => {
-            TaskStatus { error: error.clone(), ..plain(TaskState::Rejected, *at, "rejected") }
+            TaskStatus { error: error.into(), ..plain(TaskState::Rejected, *at, "rejected") }
         }
         Phase::Starting { since } => plain(TaskState::Starting, *since, "starting"),
         Phase::Failed { error, at } => {
-            TaskStatus { error: error.clone(), ..plain(TaskState::Failed, *at, "failed") }
+            TaskStatus { error: error.into(), ..plain(TaskState::Failed, *at, "failed") }
         }
         Phase::Running { pid, started_at } | Phase::Stopping { pid, started_at, .. } => {
             let running = match task.health {
@@ -74,7 +74,7 @@ fn status(order: &AssignedTask, task: &ObservedTask, now: Timestamp) -> Option<T
                 _ => ending(*exit_code, *is_out_of_memory, *stopped_for, is_ordered),
             };
             TaskStatus {
-                error,
+                error: error.into(),
                 exit_code: Some(*exit_code),
                 is_out_of_memory: *is_out_of_memory,
                 ..plain(state, *at, message)

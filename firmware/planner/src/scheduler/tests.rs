@@ -23,7 +23,7 @@ fn create(
 
 fn why(world: &World, service: ServiceId) -> String {
     let waiting = world.claims(service).into_iter().find(|task| task.node.is_none());
-    waiting.expect("a waiting task").status.error.clone()
+    waiting.expect("a waiting task").status.error.to_string()
 }
 
 fn room(value: &str) -> Constraint {

@@ -1,0 +1,82 @@
+//! A set of pairs that keeps a key once for all of its values.
+
+use std::{ops::RangeInclusive, sync::Arc};
+
+use imbl::OrdMap;
+
+/// A sorted list of values for each key that has any. A clone shares all of it; a change copies one list.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Buckets<K: Ord, V: Eq>(OrdMap<K, Arc<Vec<V>>>);
+
+impl<K: Ord, V: Eq> Default for Buckets<K, V> {
+    fn default() -> Self {
+        Self(OrdMap::new())
+    }
+}
+
+impl<K: Ord + Copy, V: Ord + Copy> Buckets<K, V> {
+    pub(super) fn get(&self, key: &K) -> &[V] {
+        self.0.get(key).map_or(&[], |values| values)
+    }
+
+    pub(super) fn range(&self, keys: RangeInclusive<K>) -> impl Iterator<Item = &V> {
+        self.0.range(keys).flat_map(|(_, values)| values.iter())
+    }
+
+    pub(super) fn insert(&mut self, (key, value): (K, V)) {
+        let Some(values) = self.0.get_mut(&key) else {
+            self.0.insert(key, Arc::new(vec![value]));
+            return;
+        };
+        if let Err(place) = values.binary_search(&value) {
+            let values = Arc::make_mut(values);
+            if values.len() == values.capacity() {
+                // A list that doubles would be a quarter empty.
+                values.reserve_exact(values.len() / 16 + 1);
+            }
+            values.insert(place, value);
+        }
+    }
+
+    pub(super) fn remove(&mut self, (key, value): (K, V)) {
+        let Some(values) = self.0.get_mut(&key) else { return };
+        match values.binary_search(&value) {
+            Ok(_) if values.len() == 1 => drop(self.0.remove(&key)),
+            Ok(place) => _ = Arc::make_mut(values).remove(place),
+            Err(_) => {}
+        }
+    }
+
+    /// Puts one pair in the place of another; either may be none.
+    pub(super) fn replace(&mut self, before: Option<(K, V)>, after: Option<(K, V)>) {
+        if before != after {
+            before.into_iter().for_each(|gone| self.remove(gone));
+            after.into_iter().for_each(|new| self.insert(new));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    proptest::proptest! {
+        #[test]
+        fn buckets_hold_what_a_set_holds_and_a_clone_stays_as_it_was(edits: Vec<(u8, u8, bool)>) {
+            let (mut buckets, mut set) = (Buckets::default(), BTreeSet::new());
+            for (key, value, is_put) in edits {
+                let (pair, old, was) = ((key % 3, value % 8), buckets.clone(), set.clone());
+                if is_put { buckets.insert(pair) } else { buckets.remove(pair) }
+                if is_put { set.insert(pair) } else { set.remove(&pair) };
+                for (buckets, set) in [(&buckets, &set), (&old, &was)] {
+                    assert!(buckets.range(0..=2).eq(set.iter().map(|(_, value)| value)));
+                    let of_one = set.iter().filter(|(key, _)| *key == 1).map(|(_, value)| value);
+                    assert!(buckets.get(&1).iter().eq(of_one));
+                    assert!(buckets.0.values().all(|values| !values.is_empty()));
+                }
+            }
+        }
+    }
+}
