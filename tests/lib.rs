@@ -1,9 +1,8 @@
-//! The tests that are wider than one crate: the shape of the source tree, simulations, consensus
+//! The tests that are wider than one crate: the shape of the source tree, consensus
 //! under faults, real clusters of virtual boards, the layer for Yocto.
 
 pub mod fake_firmware;
 pub mod figures;
 pub mod registry;
-pub mod simulation;
 pub mod traffic;
 pub mod yocto;

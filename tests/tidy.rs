@@ -254,7 +254,8 @@ fn every_dependency_is_named_in_the_source() {
     let workspace = manifest(&root());
     let members = fs::read_dir(root().join("firmware")).expect("firmware/ is there");
     let members = members.map(|entry| entry.expect("an entry").path());
-    let members = members.chain([root().join("image-build"), root().join("tests")]);
+    let members =
+        members.chain(["image-build", "tests", "tests/simulation"].map(|it| root().join(it)));
     let mut asked_for = BTreeSet::new();
     for folder in members {
         let mut words = BTreeSet::new();

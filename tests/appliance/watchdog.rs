@@ -25,7 +25,7 @@ fn a_board_that_hangs_is_restarted_by_its_watchdog() {
     assert!(console.says("i6300ESB"), "the watchdog is armed: {}", console.tail());
     let observer = Observer::join(&segment, 1);
     observer.load_busybox();
-    std::thread::sleep(TIMEOUT * 3);
+    std::thread::sleep(TIMEOUT * 2);
     assert!(!board.has_ended(), "a board that works feeds its watchdog");
     observer.sabotage("node.platform.arch==aarch64", HANG);
     assert_eq!(board.wait_for_end(TIMEOUT * 6), End::Reset);

@@ -16,7 +16,8 @@ use std::{
     time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
-use bramble_tests::{figures, simulation::Random};
+use bramble_simulation::Random;
+use bramble_tests::figures;
 
 use self::{
     clients::{Clients, WRITERS},

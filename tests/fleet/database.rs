@@ -88,7 +88,9 @@ const KINDS: &[(&str, Fault)] = &[
     }),
     ("its service is updated", |scene| {
         let (_, witness) = scene.places();
-        scene.lab.docker(witness, &["service", "update", "--detach", "--force", "--quiet", "db"]);
+        // To its end, or the old one's rows would count as the new one's.
+        let update = ["service", "update", "--update-monitor=1s", "--force", "--quiet", "db"];
+        scene.lab.docker(witness, &update);
     }),
     ("the leader loses power while the volume moves", |scene| {
         let (from, to) = scene.places();

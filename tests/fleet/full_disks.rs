@@ -2,7 +2,7 @@
 
 use crate::{
     disks::Disk,
-    lab::{Lab, binary, both},
+    lab::{Lab, both},
 };
 
 /// Creates a service that nothing has to be started for.
@@ -12,9 +12,7 @@ const CREATE: &[&str] =
 #[test]
 fn boards_whose_disks_are_all_full_say_so_before_fail_over_and_take_removals() {
     let lab = Lab::with_whoami(3);
-    // The image is the binary, packed and unpacked.
-    let size = 56 + 2 * (binary().metadata().expect("it is there").len() >> 20);
-    let disks: Vec<Disk> = (1..=3).map(|board| Disk::give(&lab, board, size)).collect();
+    let disks: Vec<Disk> = (1..=3).map(|board| Disk::give(&lab, board, 160)).collect();
     lab.wait_until_whole();
     for name in ["one", "two", "three"] {
         lab.docker(1, &[CREATE, &[name, "whoami"]].concat());
@@ -57,6 +55,10 @@ fn boards_whose_disks_are_all_full_say_so_before_fail_over_and_take_removals() {
     };
     assert_eq!(others(daemons()), others(before), "no daemon has ended");
     disks.iter().for_each(Disk::clear);
-    lab.wait("there is room again", || create().status.success());
+    // Leadership goes to who has room first; a change that meets this may be made and not answered.
+    lab.wait("there is room again", || {
+        let created = create();
+        created.status.success() || both(&created).contains("already exists")
+    });
     drop(lab);
 }

@@ -11,7 +11,8 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use bramble_tests::{figures, simulation::Random};
+use bramble_simulation::Random;
+use bramble_tests::figures;
 use serde_json::{Value, json};
 
 use crate::{http::ask, lab::Lab, network_faults::with_busybox};

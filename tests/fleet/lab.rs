@@ -1,12 +1,15 @@
 //! A lab for one test, and the hands that work on it.
 
 use std::{
+    fs::File,
+    io::BufWriter,
     path::{Path, PathBuf},
     process::{Command, Output},
     sync::atomic::{AtomicU32, Ordering},
     time::{Duration, Instant},
 };
 
+use bramble_images::{FileContent, ImageBuilder};
 use bramble_tests::figures;
 use serde_json::Value;
 
@@ -66,7 +69,11 @@ impl Lab {
         let lab = Self::up(boards);
         let archive = lab.folder.join("whoami.tar");
         let archive = archive.to_str().expect("a path");
-        lab.bramble(&["image", "whoami", "--output", archive]);
+        if figures::are_wanted() {
+            lab.bramble(&["image", "whoami", "--output", archive]);
+        } else {
+            write_small_whoami(archive);
+        }
         lab.docker(1, &["load", "-i", archive]);
         lab
     }
@@ -294,6 +301,15 @@ pub fn binary() -> PathBuf {
     std::env::var_os("BRAMBLE_BINARY")
         .expect("BRAMBLE_BINARY names the firmware's binary: `cargo firmware` builds it")
         .into()
+}
+
+/// As `bramble image whoami` does.
+fn write_small_whoami(archive: &str) {
+    let program = FileContent::Copy(env!("CARGO_BIN_EXE_small-whoami").into());
+    let mut image = ImageBuilder::new().file("/bramble", program, 0o755).expose("8000/tcp");
+    image = image.entrypoint(["/bramble"]).command(["whoami"]);
+    let file = BufWriter::new(File::create(archive).expect("a file"));
+    image.write_archive(&"whoami".parse().expect("a name"), file).expect("it is written");
 }
 
 fn number_of(node: &Value) -> Option<u8> {

@@ -1,9 +1,12 @@
 //! `cargo simulate --seed S --hours H [--worlds N] [--trace]`: simulated clusters, see
-//! [`bramble_tests::simulation`].
+//! [`bramble_simulation`].
 
 use std::{env, process::ExitCode, time::Instant};
 
-use bramble_tests::simulation::{Summary, simulate};
+use bramble_simulation::{Summary, simulate};
+
+#[global_allocator]
+static ALLOCATOR: bramble_allocator::Allocator = bramble_allocator::Allocator;
 
 const USAGE: &str = "usage: cargo simulate [--seed S] [--hours H] [--worlds N] [--trace]";
 

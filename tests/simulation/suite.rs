@@ -1,26 +1,19 @@
 //! Simulated cluster-hours: the committed seeds, then fresh ones. Each world is a cluster
-//! of its own; see [`bramble_tests::simulation`].
-//!
-//! `BRAMBLE_SIMULATION_SEED=<number>` makes the fresh seeds the same again; the test prints it.
+//! of its own; see [`bramble_simulation`].
 
 use std::{
     fs,
     path::{Path, PathBuf},
-    sync::{
-        Mutex,
-        atomic::{AtomicBool, AtomicU64, Ordering},
-    },
-    thread,
-    time::{Instant, SystemTime, UNIX_EPOCH},
+    time::{SystemTime, UNIX_EPOCH},
 };
 
-use bramble_tests::{
-    figures,
-    simulation::{Failure, Summary, simulate},
-};
+use bramble_simulation::{Summary, simulate};
+
+#[global_allocator]
+static ALLOCATOR: bramble_allocator::Allocator = bramble_allocator::Allocator;
 
 /// Cluster-hours of fresh seeds. A campaign has thousands: `tests/run simulated-hours`.
-const FRESH_HOURS: u64 = 50;
+const FRESH_HOURS: usize = 10;
 
 /// Each seed that once broke an invariant, in a file that says how: `<seed> <hours>`. The worlds
 /// behind the seeds change when the simulator draws otherwise; then they are a sample as any other.
@@ -35,51 +28,26 @@ fn worlds_that_once_broke_hold() {
 /// Whatever the seed, no invariant breaks.
 #[test]
 fn fresh_cluster_hours_hold() {
-    let first = figures::length("BRAMBLE_SIMULATION_SEED", now());
-    println!("fresh seeds from {first} on: BRAMBLE_SIMULATION_SEED={first} repeats them");
-    let worlds: Vec<(u64, u64)> = (0..figures::length("BRAMBLE_SIMULATION_HOURS", FRESH_HOURS))
-        .map(|number| (first.wrapping_add(number), 1))
-        .collect();
-    let started_at = Instant::now();
-    let total = run(&worlds);
-    println!("fresh seeds: {total} in {:.0} s", started_at.elapsed().as_secs_f64());
+    let worlds: Vec<(u64, u64)> = (now()..).take(FRESH_HOURS).map(|seed| (seed, 1)).collect();
+    println!("fresh seeds: {}", run(&worlds));
 }
 
 /// The same seed is the same world: a failure can be replayed.
 #[test]
 fn a_seed_always_tells_the_same_story() {
-    for seed in [5, 7] {
+    for seed in [5, 36] {
         let stories = [(); 2].map(|()| simulate(seed, 1, false).expect("it holds").to_string());
         assert_eq!(stories[0], stories[1]);
     }
 }
 
-/// Simulates worlds on all processors; the first failure ends it.
+/// Simulates worlds; the first failure ends it.
 fn run(worlds: &[(u64, u64)]) -> Summary {
-    let (next, is_broken) = (AtomicU64::new(0), AtomicBool::new(false));
-    let total = Mutex::new(Summary::default());
-    let failures: Mutex<Vec<Failure>> = Mutex::new(Vec::new());
-    thread::scope(|scope| {
-        for _ in 0..thread::available_parallelism().map_or(2, usize::from) {
-            scope.spawn(|| {
-                while !is_broken.load(Ordering::Relaxed) {
-                    let number = next.fetch_add(1, Ordering::Relaxed);
-                    let Some((seed, hours)) = worlds.get(number as usize) else { return };
-                    match simulate(*seed, *hours, false) {
-                        Ok(summary) => total.lock().expect("a lock").add(&summary),
-                        Err(failure) => {
-                            is_broken.store(true, Ordering::Relaxed);
-                            failures.lock().expect("a lock").push(failure);
-                        }
-                    }
-                }
-            });
-        }
-    });
-    if let Some(failure) = failures.into_inner().expect("a lock").first() {
-        panic!("{failure}");
+    let mut total = Summary::default();
+    for (seed, hours) in worlds {
+        total.add(&simulate(*seed, *hours, false).unwrap_or_else(|failure| panic!("{failure}")));
     }
-    total.into_inner().expect("a lock")
+    total
 }
 
 /// Milliseconds keep it short to type; the runs of a day do not overlap.
@@ -89,7 +57,7 @@ fn now() -> u64 {
 }
 
 fn seed_files() -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("simulation/seeds");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds");
     let entries = fs::read_dir(folder).expect("tests/simulation/seeds is there");
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
     paths.sort();

@@ -23,6 +23,6 @@ impl CurrentAgent {
     /// This board became a member. It does so once in the daemon's life.
     pub(crate) fn set(&self, agent: Agent) {
         let was_set = self.0.set(agent);
-        debug_assert!(was_set.is_ok(), "a board becomes a member once in the daemon's life");
+        assert!(was_set.is_ok(), "a board becomes a member once in the daemon's life");
     }
 }

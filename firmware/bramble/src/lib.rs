@@ -47,6 +47,14 @@ static ALLOCATOR: bramble_allocator::Allocator = bramble_allocator::Allocator;
 ///
 /// Comes before everything else in `main`: some parts must stay single-threaded and small.
 pub fn play_part() -> Option<ExitCode> {
+    // What is built together with tests unwinds. It shall end as a release does, not go on without one task.
+    if cfg!(panic = "unwind") {
+        let tell = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| {
+            tell(panic);
+            std::process::abort();
+        }));
+    }
     let mut arguments = std::env::args_os();
     let name = arguments.next().map(PathBuf::from).unwrap_or_default();
     if appliance::is_first_process(&name) {

@@ -11,7 +11,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bramble_tests::simulation::Random;
+use bramble_simulation::Random;
 use serde_json::Value;
 
 use super::ledger::{

@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bramble_tests::simulation::Random;
+use bramble_simulation::Random;
 
 use super::clock;
 use crate::{disks::Disk, lab::Lab};

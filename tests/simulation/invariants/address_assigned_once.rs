@@ -17,7 +17,7 @@ pub(super) fn check(state: &ClusterState) -> Verdict {
     let mut owners = BTreeMap::new();
     for task in state.tasks().values().filter(|task| !task.status.state.is_terminal()) {
         for address in &task.addresses {
-            own(state, &mut owners, *address, task.id)?;
+            own(state, &mut owners, *address, &task.id)?;
         }
         let needs = task.node.is_some() && task.spec.network() == ContainerNetwork::Own;
         if needs && state.ingress().is_some() && task.addresses.is_empty() {
@@ -26,12 +26,12 @@ pub(super) fn check(state: &ClusterState) -> Verdict {
     }
     for service in state.services().values() {
         for address in &service.endpoint.addresses {
-            own(state, &mut owners, *address, service.id)?;
+            own(state, &mut owners, *address, &service.id)?;
         }
     }
     for guest in state.guests().values() {
         for address in &guest.addresses {
-            own(state, &mut owners, *address, guest.id)?;
+            own(state, &mut owners, *address, &guest.id)?;
         }
     }
     let subnets: Vec<Subnet> =
@@ -49,17 +49,17 @@ pub(super) fn check(state: &ClusterState) -> Verdict {
     Ok(())
 }
 
-fn own(
+fn own<'a>(
     state: &ClusterState,
-    owners: &mut BTreeMap<Address, String>,
+    owners: &mut BTreeMap<Address, &'a dyn Display>,
     address: Address,
-    owner: impl Display,
+    owner: &'a dyn Display,
 ) -> Verdict {
     let network = state.networks().get(&address.network);
     if !network.is_some_and(|it| it.subnets.iter().any(|subnet| subnet.contains(address.ip))) {
         return broken(NAME, format!("{owner} has {}, which is of no network", address.ip));
     }
-    match owners.insert(address, owner.to_string()) {
+    match owners.insert(address, owner) {
         Some(other) => broken(NAME, format!("{owner} and {other} have {}", address.ip)),
         None => Ok(()),
     }

@@ -6,7 +6,7 @@ use bramble_cluster::{ClusterState, Entry, Timestamp};
 use bramble_planner::{Heard, plan_cluster};
 
 use super::verdict::{Verdict, broken};
-use crate::simulation::world::World;
+use crate::world::World;
 
 const NAME: &str = "converged_plan_is_empty";
 

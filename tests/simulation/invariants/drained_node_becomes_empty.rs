@@ -4,7 +4,7 @@
 use bramble_cluster::Availability;
 
 use super::verdict::{Verdict, broken};
-use crate::simulation::world::{World, newest};
+use crate::world::{World, newest};
 
 const NAME: &str = "drained_node_becomes_empty";
 

@@ -15,7 +15,7 @@ use super::{
     constraints::meets,
     verdict::{Verdict, broken},
 };
-use crate::simulation::{
+use crate::{
     board::{Board, Process},
     world::{World, newest},
 };

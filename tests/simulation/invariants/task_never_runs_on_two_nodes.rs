@@ -15,7 +15,7 @@ use super::{
     change::Change,
     verdict::{Verdict, broken},
 };
-use crate::simulation::board::{Board, Place, Process};
+use crate::board::{Board, Place, Process};
 
 const NAME: &str = "task_never_runs_on_two_nodes";
 

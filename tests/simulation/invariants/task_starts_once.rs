@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use bramble_cluster::TaskId;
 
 use super::verdict::{Verdict, broken};
-use crate::simulation::board::{Board, Place};
+use crate::board::{Board, Place};
 
 const NAME: &str = "task_starts_once";
 

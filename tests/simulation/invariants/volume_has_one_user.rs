@@ -4,7 +4,7 @@
 use bramble_cluster::TaskId;
 
 use super::verdict::{Verdict, broken};
-use crate::simulation::board::{Board, Process};
+use crate::board::{Board, Process};
 
 const NAME: &str = "volume_has_one_user";
 
@@ -14,7 +14,7 @@ pub(super) fn check(board: &Board, task: TaskId) -> Verdict {
     if started.spec.local_volume().is_none() {
         return Ok(());
     }
-    let is_other_user = |(id, other): &(&TaskId, &crate::simulation::board::Container)| {
+    let is_other_user = |(id, other): &(&TaskId, &crate::board::Container)| {
         **id != task
             && matches!(other.process, Process::Live { .. })
             && (other.service, other.slot) == (started.service, started.slot)
