@@ -15,6 +15,9 @@ use crate::{
 pub const BRIDGE: &str = "segment";
 const PREFIX: &str = "bramble-appliance";
 
+/// Short, for the sockets below it, and on a disk, for the cards.
+const FOLDERS: &str = "/var/tmp";
+
 static COUNTER: AtomicU32 = AtomicU32::new(0);
 
 /// A segment, removed when the test ends. Machines and observers on it must be dropped before it.
@@ -32,7 +35,7 @@ impl Segment {
         remove_what_killed_tests_left();
         let number = COUNTER.fetch_add(1, Ordering::Relaxed);
         let namespace = format!("{PREFIX}-{}-{number}", std::process::id());
-        let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(&namespace);
+        let folder = Path::new(FOLDERS).join(&namespace);
         fs::create_dir_all(&folder).expect("a folder for the machines' disks");
         let segment = Self { namespace, folder, key: random_hex(32), dhcp: None };
         run("ip", &["netns", "add", &segment.namespace]);
@@ -129,7 +132,7 @@ fn remove_what_killed_tests_left() {
         // Another test may do the same at this moment.
         let _ = try_run("ip", &["netns", "delete", &namespace]);
     }
-    let folders = Path::new(env!("CARGO_TARGET_TMPDIR"));
+    let folders = Path::new(FOLDERS);
     for folder in names_in(folders).filter(|name| is_dead(name)) {
         forget_disks(&folders.join(folder));
     }
