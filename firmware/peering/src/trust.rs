@@ -119,6 +119,9 @@ struct Inner {
     authority: watch::Sender<Option<MappedAuthority>>,
     /// Made anew with each certificate.
     servers: Mutex<Option<Servers>>,
+    /// Whether this board has gone from one cluster to another since it started. Held while the membership
+    /// is written.
+    has_moved: Mutex<bool>,
 }
 
 #[derive(Clone)]
@@ -139,7 +142,9 @@ impl Trust {
         let provider = Arc::new(ring::default_provider());
         let servers = Mutex::new(None);
         let authority = watch::Sender::default();
-        let inner = Inner { identity, clock, file, provider, membership, authority, servers };
+        let has_moved = Mutex::default();
+        let inner =
+            Inner { identity, clock, file, provider, membership, authority, servers, has_moved };
         let trust = Self(Arc::new(inner));
         // One that ran out while the board was off still serves to ask for the next. One that is
         // damaged, or of an identity that was given up, is forgotten: the key lets the board in again.
@@ -218,7 +223,9 @@ impl Trust {
     pub(crate) fn enter(&self, member: Member) -> Result<(), MembershipError> {
         // By whose clock it has run out, ours or the signer's, nobody knows.
         self.check(&member)?;
+        let mut has_moved = self.0.has_moved.lock().unwrap_or_else(PoisonError::into_inner);
         self.0.file.save(&member).map_err(MembershipError::Store)?;
+        *has_moved |= self.member().is_some_and(|former| former.cluster != member.cluster);
         if let Err(error) = self.0.clock.save() {
             tracing::warn!(%error, "the time is not kept");
         }
@@ -228,7 +235,12 @@ impl Trust {
     /// Keeps who manages, for the next start. Writes only if one came or went, or is nowhere where
     /// it was: the order in which addresses answer changes all the time.
     pub(crate) fn remember_managers(&self, managers: Vec<Peer>) -> Result<(), MembershipError> {
+        let has_moved = self.0.has_moved.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(member) = self.member() else { return Ok(()) };
+        // The log of the cluster that it gave up says so until the daemon has ended.
+        if *has_moved && managers.iter().all(|manager| manager.id == self.0.identity.id()) {
+            return Ok(());
+        }
         let is_known = |now: &Peer| {
             member.managers.iter().any(|then| {
                 let is_there = then.addresses.iter().any(|there| now.addresses.contains(there));

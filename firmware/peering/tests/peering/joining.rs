@@ -223,6 +223,21 @@ async fn a_cluster_dissolves_into_another() -> anyhow::Result<()> {
     Ok(())
 }
 
+/// It would take itself for a sole manager that has lost its log, and never start again.
+#[tokio::test]
+async fn a_dissolved_clusters_founder_is_not_kept_as_the_other_ones_manager() -> anyhow::Result<()>
+{
+    let (older, younger) = (Manager::found(Some(KEY)).await?, Manager::found(Some(KEY)).await?);
+    let place = younger.peering().ask_for_place(&older.peer()).await?;
+    younger.peering().take_place(place)?;
+    // What its old log says until the daemon has ended, for longer than managers take to be kept.
+    younger.peering().directory().set_managers(&[younger.peer()]);
+    tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+    let member = younger.peering().membership().borrow().member().cloned().expect("a member");
+    assert!(member.managers.iter().all(|it| it.id != younger.board.id()), "{:?}", member.managers);
+    Ok(())
+}
+
 #[tokio::test]
 async fn whoever_leaves_may_join_again() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
