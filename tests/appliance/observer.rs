@@ -161,7 +161,10 @@ impl Observer {
         self.wait(&format!("docker {arguments:?} is answered"), || {
             let output = self.try_docker(arguments);
             failure = (!output.status.success()).then(|| both(&output));
-            !failure.as_ref().is_some_and(|said| said.contains("leader"))
+            // The leader, too, changes a new service: it gives it addresses.
+            let passes =
+                |said: &String| said.contains("leader") || said.contains("out of sequence");
+            !failure.as_ref().is_some_and(passes)
         });
         let failure = failure.filter(|said| !said.contains("already exists"));
         assert_eq!(failure, None, "docker {arguments:?}");
