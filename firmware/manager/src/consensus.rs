@@ -46,6 +46,7 @@ use std::{
 use bramble_cluster::{ClusterState, Command, NodeId, Outcome, Timestamp, chain};
 use openraft::{Config, RaftState, SnapshotPolicy, StepDownPolicy, errors::Fatal};
 use tokio::sync::{mpsc, watch};
+use tokio_util::task::AbortOnDropHandle;
 
 pub use self::{
     alone::AloneError,
@@ -63,7 +64,6 @@ use self::{
     locking::Seal,
     log::Log,
     reachability::Reachability,
-    server::AbortOnDrop,
     space::Space,
     state_machine::{LastInstant, StateMachine},
     store::LogStore,
@@ -178,7 +178,7 @@ struct Running {
     space: Arc<Space>,
     /// While a leader still fills the log.
     filling: Mutex<Option<Filling>>,
-    _observer: AbortOnDrop<()>,
+    _observer: AbortOnDropHandle<()>,
 }
 
 impl Running {
@@ -406,7 +406,7 @@ impl Consensus {
             elected.map_err(|error| restore(error.to_string()))?;
         }
         let observer = observe::run(Arc::downgrade(&self.inner), raft.clone(), Arc::clone(&log));
-        let observer = AbortOnDrop(tokio::spawn(observer));
+        let observer = AbortOnDropHandle::new(tokio::spawn(observer));
         let filling = Mutex::new(is_filling.then(Filling::default));
         let running = Arc::new(Running { raft, log, space, filling, _observer: observer });
         self.set_running(Some(Arc::clone(&running)));

@@ -14,9 +14,10 @@ use openraft::{
 };
 use tokio::{
     io::{ReadHalf, WriteHalf},
-    sync::{Semaphore, mpsc},
+    sync::{Mutex, Semaphore},
     time::timeout,
 };
+use tokio_util::sync::CancellationToken;
 
 use crate::consensus::{
     Consensus, Running, folder,
@@ -33,21 +34,23 @@ use crate::consensus::{
 
 /// Requests of one connection that are worked on at once.
 const REQUESTS: usize = 64;
-/// Answers of one connection that may wait to be sent.
-const ANSWERS: usize = 64;
 /// A sender of a snapshot that sends nothing for this long is given up.
 const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(10);
+
+/// Whoever has an answer sends it: handed to one task more, each heartbeat would wake a second thread.
+type Answers = Mutex<Sender<WriteHalf<BoxedStream>>>;
 
 impl Consensus {
     /// Answers a member until it hangs up. Whoever calls has authenticated it as `peer`.
     pub async fn serve(&self, peer: NodeId, stream: BoxedStream) -> io::Result<()> {
         let (read, write) = tokio::io::split(stream);
         let mut receiver = Receiver::new(read);
-        let (answers, outgoing) = mpsc::channel(ANSWERS);
-        let writer = AbortOnDrop(tokio::spawn(write_all(Sender::new(write), outgoing)));
+        let (answers, ended) =
+            (Arc::new(Answers::new(Sender::new(write))), CancellationToken::new());
+        let _at_the_end = ended.drop_guard_ref();
         let room = Arc::new(Semaphore::new(REQUESTS));
         self.inner.links.heard_of(peer);
-        while !writer.0.is_finished()
+        while !ended.is_cancelled()
             && let Some(ask) = receiver.receive::<Ask>().await?
         {
             self.inner.reachability.heard_from(peer);
@@ -60,11 +63,17 @@ impl Consensus {
                 Ask::Request(number, request) => {
                     let permit =
                         Arc::clone(&room).acquire_owned().await.map_err(io::Error::other)?;
-                    let (consensus, answers) = (self.clone(), answers.clone());
+                    let (consensus, answers) = (self.clone(), Arc::downgrade(&answers));
+                    let ended = ended.clone();
                     tokio::spawn(async move {
                         let reply = consensus.reply(peer, request).await;
-                        // The connection may be gone by now.
-                        let _ = answers.send(Answer::Reply(number, reply)).await;
+                        if let Some(answers) = answers.upgrade() {
+                            let sent = send(&answers, Answer::Reply(number, reply));
+                            if let Some(Err(error)) = ended.run_until_cancelled(sent).await {
+                                tracing::debug!(%peer, %error, "a reply was not sent");
+                                ended.cancel();
+                            }
+                        }
                         drop(permit);
                     });
                 }
@@ -253,7 +262,7 @@ impl Consensus {
         peer: NodeId,
         offer: Offer,
         receiver: &mut Receiver<ReadHalf<BoxedStream>>,
-        answers: &mpsc::Sender<Answer>,
+        answers: &Answers,
     ) -> io::Result<Reply> {
         let running = match self.wake(offer.ballot.candidate, peer, offer.is_voter).await {
             Ok(running) => running,
@@ -294,25 +303,6 @@ impl Consensus {
     }
 }
 
-/// Ends a task when its owner goes.
-pub(crate) struct AbortOnDrop<T>(pub(crate) tokio::task::JoinHandle<T>);
-
-impl<T> Drop for AbortOnDrop<T> {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
-async fn send(answers: &mpsc::Sender<Answer>, answer: Answer) -> io::Result<()> {
-    answers.send(answer).await.map_err(|_| io::ErrorKind::BrokenPipe.into())
-}
-
-async fn write_all(
-    mut sender: Sender<WriteHalf<BoxedStream>>,
-    mut outgoing: mpsc::Receiver<Answer>,
-) -> io::Result<()> {
-    while let Some(answer) = outgoing.recv().await {
-        sender.send(&answer).await?;
-    }
-    Ok(())
+async fn send(answers: &Answers, answer: Answer) -> io::Result<()> {
+    answers.lock().await.send(&answer).await
 }
