@@ -16,7 +16,7 @@ use std::{
 use bramble_cluster::ContainerId;
 use nlink::{
     Route,
-    netlink::{Connection, link::VethLink, namespace, neigh::Neighbor},
+    netlink::{Connection, link::VethLink, namespace},
 };
 use tokio::{
     runtime::Handle,
@@ -153,7 +153,7 @@ impl ContainerLinks {
         container: LinkedContainer,
     ) -> Result<(), LinkError> {
         let before = self.links.borrow().get(&id).map(|it| it.places.clone()).unwrap_or_default();
-        let ends = Ends::open(id, &self.folder.join(id.to_string()))?;
+        let ends = Ends::open(id, &self.folder.join(id.to_string())).await?;
         ends.settle(&before, &container.places).await?;
         self.keep(id, container);
         Ok(())
@@ -233,13 +233,9 @@ async fn connect(
     for key in ["route_localnet", "accept_local"] {
         sysctl::write_ipv4(&format!("conf/{name}/{key}"), "1").map_err(setting)?;
     }
-    board.set_link_up(name.as_str()).await.map_err(explain("bring up the link"))?;
-    let inside = enter(id, path)?;
-    inside.set_link_up("lo").await.map_err(explain("bring up the loopback"))?;
-    inside.set_link_up(INTERFACE).await.map_err(explain("bring up the link"))?;
-    let neighbour = Neighbor::new_v4(INTERFACE, RESOLVER.0).lladdr(BOARD).permanent();
-    inside.add_neighbor(neighbour).await.map_err(explain("lead to the board"))?;
-    Ends::new(id, board, inside).settle(&[], &container.places).await
+    let ends = Ends::new(id, board, enter(id, path)?).await?;
+    ends.raise().await.map_err(explain("bring up the link"))?;
+    ends.settle(&[], &container.places).await
 }
 
 /// Enters a container's network once, for all that has to be opened or set there. It takes a thread, and a

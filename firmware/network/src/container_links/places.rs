@@ -19,32 +19,47 @@ use crate::linked::{RESOLVER, RESOLVER_INSIDE};
 
 /// The table that has the loopback's addresses, and is asked before any that a VPN in the container adds.
 const LOCAL: u32 = 255;
+/// The number of the loopback, in every namespace.
+const LOOPBACK: u32 = 1;
 /// What a container takes for its router by IPv6: the board, which has no such address.
 const GATEWAY: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
 
 /// Both ends of a container's link.
 pub(super) struct Ends {
     id: ContainerId,
-    /// The interface on the board.
-    name: String,
     board: Connection<Route>,
     inside: Connection<Route>,
+    /// The numbers of the board's interface and of the container's. A name is looked up anew for each request.
+    outer: u32,
+    inner: u32,
 }
 
 impl Ends {
-    pub(super) fn new(
+    pub(super) async fn new(
         id: ContainerId,
         board: Connection<Route>,
         inside: Connection<Route>,
-    ) -> Self {
-        Self { id, name: interface(id), board, inside }
+    ) -> Result<Self, LinkError> {
+        let explain = explain("find the link", id);
+        let outer = board.resolve_interface(&interface(id).into()).await.map_err(&explain)?;
+        let inner = inside.resolve_interface(&INTERFACE.into()).await.map_err(&explain)?;
+        Ok(Self { id, board, inside, outer, inner })
     }
 
     /// Those of a container that is linked.
-    pub(super) fn open(id: ContainerId, namespace: &Path) -> Result<Self, LinkError> {
+    pub(super) async fn open(id: ContainerId, namespace: &Path) -> Result<Self, LinkError> {
         let board = Connection::<Route>::new().map_err(explain("open a netlink socket", id))?;
         let inside = Connection::<Route>::new_in(namespace);
-        Ok(Self::new(id, board, inside.map_err(explain("open the namespace", id))?))
+        Self::new(id, board, inside.map_err(explain("open the namespace", id))?).await
+    }
+
+    /// Brings up a new link.
+    pub(super) async fn raise(&self) -> Result<(), Error> {
+        self.board.set_link_up_by_index(self.outer).await?;
+        self.inside.set_link_up_by_index(LOOPBACK).await?;
+        self.inside.set_link_up_by_index(self.inner).await?;
+        let board = Neighbor::with_index_v4(self.inner, RESOLVER.0).lladdr(BOARD).permanent();
+        self.inside.add_neighbor(board).await
     }
 
     /// Changes the places that the container has, from none or others. What stays is not touched.
@@ -57,11 +72,12 @@ impl Ends {
         let has = |places: &[Attachment], ip: IpAddr| places.iter().any(|place| place.ip == ip);
         if !before.iter().any(|place| place.ip.is_ipv4()) {
             // An interface loses its routes with its last address.
-            let to_board = Ipv4Route::new(RESOLVER.0, 32).dev(INTERFACE).scope(RouteScope::Link);
+            let to_board =
+                Ipv4Route::new(RESOLVER.0, 32).dev_index(self.inner).scope(RouteScope::Link);
             let led = self.inside.replace_route(to_board).await;
             led.map_err(explain("lead to the board"))?;
             let to_resolver =
-                Ipv4Route::new(RESOLVER_INSIDE, 32).gateway(RESOLVER.0).dev(INTERFACE);
+                Ipv4Route::new(RESOLVER_INSIDE, 32).gateway(RESOLVER.0).dev_index(self.inner);
             let led = self.inside.replace_route(to_resolver.onlink().table(LOCAL)).await;
             led.map_err(explain("lead to the resolver"))?;
         }
@@ -75,11 +91,11 @@ impl Ends {
         for (to, _) in old.iter().filter(|(to, _)| !new.iter().any(|(kept, _)| kept == to)) {
             let removed = match to.first() {
                 IpAddr::V4(first) => {
-                    let route = Ipv4Route::new(first, to.prefix()).dev(INTERFACE);
+                    let route = Ipv4Route::new(first, to.prefix()).dev_index(self.inner);
                     self.inside.del_route_if_exists(route.scope(RouteScope::Nowhere)).await
                 }
                 IpAddr::V6(first) => {
-                    let route = Ipv6Route::new(first, to.prefix()).dev(INTERFACE);
+                    let route = Ipv6Route::new(first, to.prefix()).dev_index(self.inner);
                     self.inside.del_route_if_exists(route).await
                 }
             };
@@ -92,38 +108,40 @@ impl Ends {
     }
 
     async fn add(&self, ip: IpAddr) -> Result<(), Error> {
-        let name = self.name.as_str();
         match ip {
             IpAddr::V4(ip) => {
-                self.inside.add_address(Ipv4Address::new(INTERFACE, ip, 32)).await?;
-                let route = Ipv4Route::new(ip, 32).dev(name).scope(RouteScope::Link);
+                self.inside.add_address(Ipv4Address::with_index(self.inner, ip, 32)).await?;
+                let route = Ipv4Route::new(ip, 32).dev_index(self.outer).scope(RouteScope::Link);
                 self.board.replace_route(route).await
             }
             IpAddr::V6(ip) => {
                 let link = self.inside.get_link_by_name(INTERFACE).await?;
                 let hardware = link.as_ref().and_then(|link| link.address()?.try_into().ok());
                 let hardware: [u8; 6] = hardware.unwrap_or_default();
-                let gateway = Neighbor::new_v6(INTERFACE, GATEWAY).lladdr(BOARD).permanent();
+                let gateway =
+                    Neighbor::with_index_v6(self.inner, GATEWAY).lladdr(BOARD).permanent();
                 self.inside.replace_neighbor(gateway).await?;
-                self.inside.add_address(Ipv6Address::new(INTERFACE, ip, 128).nodad()).await?;
-                let container = Neighbor::new_v6(name, ip).lladdr(hardware).permanent();
+                self.inside
+                    .add_address(Ipv6Address::with_index(self.inner, ip, 128).nodad())
+                    .await?;
+                let container =
+                    Neighbor::with_index_v6(self.outer, ip).lladdr(hardware).permanent();
                 self.board.replace_neighbor(container).await?;
-                self.board.replace_route(Ipv6Route::new(ip, 128).dev(name)).await
+                self.board.replace_route(Ipv6Route::new(ip, 128).dev_index(self.outer)).await
             }
         }
     }
 
     async fn remove(&self, ip: IpAddr) -> Result<(), Error> {
-        let name = self.name.as_str();
         let prefix = if ip.is_ipv4() { 32 } else { 128 };
         self.inside.del_address_if_exists(INTERFACE, ip, prefix).await?;
         let removed = match ip {
             IpAddr::V4(ip) => {
-                let route = Ipv4Route::new(ip, 32).dev(name).scope(RouteScope::Nowhere);
+                let route = Ipv4Route::new(ip, 32).dev_index(self.outer).scope(RouteScope::Nowhere);
                 self.board.del_route_if_exists(route).await
             }
             IpAddr::V6(ip) => {
-                self.board.del_route_if_exists(Ipv6Route::new(ip, 128).dev(name)).await
+                self.board.del_route_if_exists(Ipv6Route::new(ip, 128).dev_index(self.outer)).await
             }
         };
         removed.map(drop)
@@ -132,11 +150,13 @@ impl Ends {
     async fn lead(&self, (to, from): &(Subnet, IpAddr)) -> Result<(), Error> {
         match (to.first(), from) {
             (IpAddr::V4(first), IpAddr::V4(from)) => {
-                let route = Ipv4Route::new(first, to.prefix()).gateway(RESOLVER.0).dev(INTERFACE);
+                let route =
+                    Ipv4Route::new(first, to.prefix()).gateway(RESOLVER.0).dev_index(self.inner);
                 self.inside.replace_route(route.prefsrc(*from)).await
             }
             (IpAddr::V6(first), IpAddr::V6(from)) => {
-                let route = Ipv6Route::new(first, to.prefix()).gateway(GATEWAY).dev(INTERFACE);
+                let route =
+                    Ipv6Route::new(first, to.prefix()).gateway(GATEWAY).dev_index(self.inner);
                 self.inside.replace_route(route.prefsrc(*from)).await
             }
             _ => Ok(()),
