@@ -196,11 +196,5 @@ fn no_cluster() -> Rejection {
     Rejection::not_found(Kind::Cluster, "(none founded)")
 }
 
-/// Cuts a message that is over the limit, between two characters.
-fn bounded(text: &str) -> String {
-    let end = text.floor_char_boundary(limits::MESSAGE_BYTES);
-    text[..end].to_owned()
-}
-
 #[cfg(test)]
 mod tests;

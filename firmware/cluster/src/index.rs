@@ -59,9 +59,9 @@ impl Index {
             let (first, number) = split_slot(task.slot);
             ((task.service, first), (number, task.id))
         };
-        self.by_slot.replace(before.map(slot), after.map(slot));
+        self.by_slot.replace(before.map(slot).into_iter(), after.map(slot).into_iter());
         let node = |task: Option<&Task>| Some((task?.node?, task?.id));
-        self.by_node.replace(node(before), node(after));
+        self.by_node.replace(node(before).into_iter(), node(after).into_iter());
         let [before, after] = [before, after].map(|task| task.filter(|task| task.is_alive()));
         self.readdress(
             before.map_or(&[], |it| &it.addresses),
@@ -75,10 +75,7 @@ impl Index {
 
     /// Follows somebody whose addresses change.
     pub(crate) fn readdress(&mut self, before: &[Address], after: &[Address]) {
-        if before != after {
-            before.iter().for_each(|gone| self.addresses.remove(split_address(gone)));
-            after.iter().for_each(|new| self.addresses.insert(split_address(new)));
-        }
+        self.addresses.replace(before.iter().map(split_address), after.iter().map(split_address));
     }
 
     fn reserve(&mut self, task: Option<&Task>, change: fn(u64, u64) -> u64) {

@@ -80,3 +80,8 @@ pub const COMMANDS: usize = 10_000;
 pub const TASK_HISTORY_DEFAULT: u32 = 5;
 /// Ended tasks of a slot that may be kept at most.
 pub const TASK_HISTORY: u32 = 100;
+
+/// Cuts a message that is over the limit, between two characters.
+pub(crate) fn bounded(text: &str) -> &str {
+    &text[..text.floor_char_boundary(MESSAGE_BYTES)]
+}

@@ -1,6 +1,6 @@
 //! Networks: what containers reach each other by, on whichever boards they are.
 
-use std::net::IpAddr;
+use std::{cmp::Ordering, net::IpAddr};
 
 use serde::{Deserialize, Serialize};
 
@@ -75,12 +75,28 @@ pub struct SubnetSpec {
 }
 
 /// An address on a network.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Address {
     /// The network.
     pub network: NetworkId,
     /// The address.
     pub ip: IpAddr,
+}
+
+/// The order of its fields. `IpAddr` compares byte by byte, and placing a task compares dozens.
+impl Ord for Address {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.network.cmp(&other.network).then_with(|| match (self.ip, other.ip) {
+            (IpAddr::V4(one), IpAddr::V4(other)) => one.to_bits().cmp(&other.to_bits()),
+            (one, other) => one.cmp(&other),
+        })
+    }
+}
+
+impl PartialOrd for Address {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 /// How a service is reached now, as the leader arranged it.

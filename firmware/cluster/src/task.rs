@@ -201,5 +201,5 @@ pub(crate) fn words(text: &str) -> ArcStr {
     static USUAL: [ArcStr; 4] =
         [literal!("started"), literal!("shutdown"), literal!("finished"), literal!("failed")];
     let usual = USUAL.iter().find(|usual| *usual == text).cloned();
-    usual.unwrap_or_else(|| text[..text.floor_char_boundary(limits::MESSAGE_BYTES)].into())
+    usual.unwrap_or_else(|| limits::bounded(text).into())
 }

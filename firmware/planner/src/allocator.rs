@@ -10,6 +10,7 @@ pub(crate) mod addresses;
 use std::{
     collections::BTreeSet,
     net::{Ipv4Addr, Ipv6Addr},
+    sync::LazyLock,
 };
 
 use bramble_cluster::{
@@ -47,8 +48,9 @@ pub(crate) fn allocate(view: &mut View<'_>, draft: &mut Draft<'_>) {
 
 /// Whether all boards that are there know networks. Until the last one is updated, there are none.
 fn is_understood(state: &ClusterState) -> bool {
-    let used = format::used(&Command::NumberNode { id: NodeId::default(), number: 1 });
-    state.nodes().values().all(|node| node.lacks(&used).is_none())
+    static USED: LazyLock<format::Used> =
+        LazyLock::new(|| format::used(&Command::NumberNode { id: NodeId::default(), number: 1 }));
+    state.nodes().values().all(|node| node.lacks(&USED).is_none())
 }
 
 fn number_nodes(state: &ClusterState, draft: &mut Draft<'_>) {

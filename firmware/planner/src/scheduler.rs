@@ -146,18 +146,17 @@ fn create<'a>(
     let name = slot_name(view, &service.spec.name, request.slot);
     if let Some(index) = place {
         let what = match request.cause {
-            TaskCause::Created => "starts",
-            TaskCause::Restarted => "starts again",
-            TaskCause::Updated => "starts anew",
-            TaskCause::Moved | TaskCause::Balanced => "moves to",
+            TaskCause::Created => " starts on ",
+            TaskCause::Restarted => " starts again on ",
+            TaskCause::Updated => " starts anew on ",
+            TaskCause::Moved | TaskCause::Balanced => " moves to ",
         };
-        let on = if what == "moves to" { "" } else { "on " };
         let board = &view.boards[index];
         let volume = spec.local_volume().filter(|_| {
             service.volume_node(request.slot).is_some_and(|node| node != board.node.id)
         });
         let without = volume.map(|volume| format!(" without the data of its volume {volume}"));
-        let text = format!("{name} {what} {on}{}{}", board.name(), without.unwrap_or_default());
+        let text = [&name, what, board.name(), &without.unwrap_or_default()].concat();
         draft.reason(Subject::Task(id), text);
         return;
     }

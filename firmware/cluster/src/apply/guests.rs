@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Stamp, bounded};
+use super::Stamp;
 use crate::{
     Address, Applied, ClusterState, ContainerId, Guest, GuestPlace, Kind, NetworkId, NodeId,
     NodeState, Outcome, Rejection, Version, limits, rejection::check_version, validate,
@@ -65,7 +65,7 @@ impl ClusterState {
         let mut guest = Guest::clone(guest);
         guest.version = stamp.version;
         guest.addresses = addresses.to_vec();
-        guest.error = bounded(error);
+        guest.error = limits::bounded(error).into();
         self.enter_guest(guest);
         Ok(Applied::Done)
     }

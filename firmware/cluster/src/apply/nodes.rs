@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{Stamp, bounded};
+use super::Stamp;
 use crate::{
     Applied, Availability, ClusterState, DRAINED_LABEL, Kind, Node, NodeAdmission, NodeDescription,
     NodeId, NodeSpec, NodeState, NodeStatus, Outcome, Rejection, Role, Task, TaskState, Version,
@@ -99,7 +99,8 @@ impl ClusterState {
             return Ok(Applied::Unchanged);
         }
         self.change_node(id, stamp, |node| {
-            node.status = NodeStatus { state, since: stamp.at, message: bounded(message) };
+            node.status =
+                NodeStatus { state, since: stamp.at, message: limits::bounded(message).into() };
             true
         })?;
         self.explain_volumes(id, stamp);

@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeMap, mem};
 
-use super::{Stamp, bounded};
+use super::Stamp;
 use crate::{
     Applied, ClusterState, Endpoint, Outcome, PortConfig, PublishMode, Rejection, Service,
-    ServiceId, ServiceMode, ServiceSpec, UpdateState, UpdateStatus, Version, validate,
+    ServiceId, ServiceMode, ServiceSpec, UpdateState, UpdateStatus, Version, limits, validate,
 };
 
 impl ClusterState {
@@ -109,7 +109,8 @@ impl ClusterState {
         stamp: Stamp,
     ) -> Outcome {
         let mut service = self.services.to_change(id, version)?;
-        let status = UpdateStatus { message: bounded(&status.message), ..status.clone() };
+        let status =
+            UpdateStatus { message: limits::bounded(&status.message).into(), ..status.clone() };
         if service.update_status.as_ref() == Some(&status) {
             return Ok(Applied::Unchanged);
         }
@@ -167,7 +168,12 @@ fn check_same_kind(old: &ServiceSpec, new: &ServiceSpec) -> Result<(), Rejection
 }
 
 fn roll_out(state: UpdateState, message: &str, stamp: Stamp) -> UpdateStatus {
-    UpdateStatus { state, started_at: stamp.at, completed_at: None, message: bounded(message) }
+    UpdateStatus {
+        state,
+        started_at: stamp.at,
+        completed_at: None,
+        message: limits::bounded(message).into(),
+    }
 }
 
 #[cfg(test)]

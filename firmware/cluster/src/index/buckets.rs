@@ -23,7 +23,7 @@ impl<K: Ord + Copy, V: Ord + Copy> Buckets<K, V> {
         self.0.range(keys).flat_map(|(_, values)| values.iter())
     }
 
-    pub(super) fn insert(&mut self, (key, value): (K, V)) {
+    fn insert(&mut self, (key, value): (K, V)) {
         let Some(values) = self.0.get_mut(&key) else {
             self.0.insert(key, Arc::new(vec![value]));
             return;
@@ -38,7 +38,7 @@ impl<K: Ord + Copy, V: Ord + Copy> Buckets<K, V> {
         }
     }
 
-    pub(super) fn remove(&mut self, (key, value): (K, V)) {
+    fn remove(&mut self, (key, value): (K, V)) {
         let Some(values) = self.0.get_mut(&key) else { return };
         match values.binary_search(&value) {
             Ok(_) if values.len() == 1 => drop(self.0.remove(&key)),
@@ -47,11 +47,15 @@ impl<K: Ord + Copy, V: Ord + Copy> Buckets<K, V> {
         }
     }
 
-    /// Puts one pair in the place of another; either may be none.
-    pub(super) fn replace(&mut self, before: Option<(K, V)>, after: Option<(K, V)>) {
-        if before != after {
-            before.into_iter().for_each(|gone| self.remove(gone));
-            after.into_iter().for_each(|new| self.insert(new));
+    /// Puts some pairs in the place of others.
+    pub(super) fn replace(
+        &mut self,
+        before: impl Iterator<Item = (K, V)> + Clone,
+        after: impl Iterator<Item = (K, V)> + Clone,
+    ) {
+        if before.clone().ne(after.clone()) {
+            before.for_each(|gone| self.remove(gone));
+            after.for_each(|new| self.insert(new));
         }
     }
 }
