@@ -16,6 +16,7 @@ use hyper_util::rt::TokioIo;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
+pub(crate) use self::outcome::read;
 use crate::address::Address;
 
 /// What a request carries.
@@ -123,7 +124,7 @@ impl Client {
         value: &impl Serialize,
     ) -> Result<T> {
         let body = serde_json::to_value(value)?;
-        outcome::read(self.change(Method::POST, path, query, &body).await?)
+        read(&self.change(Method::POST, path, query, &body).await?)
     }
 
     /// Deletes an object.

@@ -98,8 +98,10 @@ fn is_missing(error: &Error) -> bool {
 }
 
 /// An answer as what is expected of it.
-pub(super) fn read<T: serde::de::DeserializeOwned>(answer: Value) -> Result<T> {
-    serde_json::from_value(answer).context("the board's answer is not understood")
+pub(crate) fn read<T: serde::de::DeserializeOwned>(answer: &Value) -> Result<T> {
+    // From bytes, as all other answers: a second reader for each type would be in the binary, too.
+    serde_json::from_slice(answer.to_string().as_bytes())
+        .context("the board's answer is not understood")
 }
 
 #[cfg(test)]

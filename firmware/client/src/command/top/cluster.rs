@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use bramble_api_json::types::live::{self, Board, Change, Readings, Service, Task};
 use bramble_cluster::counted;
-use serde::de::DeserializeOwned;
-use serde_json::Value;
+
+use crate::api::read;
 
 /// What is there now.
 #[derive(Debug, Clone, Default)]
@@ -40,11 +40,11 @@ impl Cluster {
         }
         for (key, value) in change.put {
             match split(&key) {
-                ("cluster", _) => self.has_quorum = read::<live::Cluster>(value)?.has_quorum,
-                ("board", id) => drop(self.boards.insert(id.to_owned(), read(value)?)),
-                ("readings", id) => drop(self.readings.insert(id.to_owned(), read(value)?)),
-                ("service", id) => drop(self.services.insert(id.to_owned(), read(value)?)),
-                ("task", id) => drop(self.tasks.insert(id.to_owned(), read(value)?)),
+                ("cluster", _) => self.has_quorum = read::<live::Cluster>(&value)?.has_quorum,
+                ("board", id) => drop(self.boards.insert(id.to_owned(), read(&value)?)),
+                ("readings", id) => drop(self.readings.insert(id.to_owned(), read(&value)?)),
+                ("service", id) => drop(self.services.insert(id.to_owned(), read(&value)?)),
+                ("task", id) => drop(self.tasks.insert(id.to_owned(), read(&value)?)),
                 _ => {}
             }
         }
@@ -94,8 +94,4 @@ pub(super) fn lacks(service: &Service) -> usize {
 /// A kind and an id.
 fn split(key: &str) -> (&str, &str) {
     key.split_once(' ').unwrap_or((key, ""))
-}
-
-fn read<T: DeserializeOwned>(value: Value) -> Result<T> {
-    serde_json::from_value(value).context("the board's answer is not understood")
 }
