@@ -22,6 +22,8 @@ use super::{
 const SERVICES: usize = 5;
 /// Containers of boards' own on a network at the same time, at most: more and more would fill it.
 const GUESTS: usize = 20;
+/// Networks at the same time, at most: every third service is on all, and each plan would cost more than the last.
+const NETWORKS: usize = 5;
 
 impl World {
     pub(super) fn operate(&mut self) {
@@ -116,7 +118,7 @@ impl World {
 fn network_wish(state: &ClusterState, number: u64) -> Option<Command> {
     let last = state.networks().values().find(|network| !network.spec.is_ingress);
     match (number % 13, last) {
-        (3, _) => {
+        (3, _) if state.networks().len() < NETWORKS => {
             let id = NetworkId::from_random(u128::from(number) << 64);
             let name = format!("network-{number}");
             let spec = NetworkSpec { name, is_attachable: true, ..NetworkSpec::default() };

@@ -179,7 +179,15 @@ proptest! {
             world.change_node(board, |spec| spec.availability = Availability::Active);
             world.label(board, "ssd", "true");
         }
-        world.live_for(Duration::from_secs(400));
+        // The longer nothing has happened, the longer the next step.
+        let (end, mut step) = (world.now + Duration::from_secs(400), Duration::ZERO);
+        while world.now < end {
+            let before = world.state.clone();
+            world.pass(step + Duration::from_millis(500));
+            world.live();
+            let is_same = world.state.tasks() == before.tasks();
+            step = if is_same { step + Duration::from_millis(250) } else { Duration::ZERO };
+        }
         let services: Vec<_> = world.state.services().values().cloned().collect();
         for service in services {
             let claims = world.claims(service.id);
