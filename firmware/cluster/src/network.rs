@@ -85,6 +85,7 @@ pub struct Address {
 
 /// The order of its fields. `IpAddr` compares byte by byte, and placing a task compares dozens.
 impl Ord for Address {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         self.network.cmp(&other.network).then_with(|| match (self.ip, other.ip) {
             (IpAddr::V4(one), IpAddr::V4(other)) => one.to_bits().cmp(&other.to_bits()),

@@ -170,9 +170,9 @@ impl<'a> Draft<'a> {
 
     /// Asks for a task in a slot. Only an optional request is replaced by a later one.
     pub(crate) fn request(&mut self, request: Request<'a>) {
-        let key = (request.service.id, request.slot);
-        if !self.is_requested(key.0, key.1) {
-            self.requests.insert(key, request);
+        let known = self.requests.entry((request.service.id, request.slot)).or_insert(request);
+        if known.is_optional {
+            *known = request;
         }
     }
 

@@ -95,7 +95,7 @@ fn give<'a>(
         }
         (_, Some(Err(error))) => error,
         _ => missing.unwrap_or_else(|| {
-            filter::explain(view, service, &task.spec, task.slot, &search.task_counts.alive)
+            filter::explain(view, service, &task.spec, task.slot, &search.task_counts)
         }),
     };
     let is_news = task.status.error != error;
@@ -160,9 +160,8 @@ fn create<'a>(
         draft.reason(Subject::Task(id), text);
         return;
     }
-    let error = error.unwrap_or_else(|| {
-        filter::explain(view, service, spec, request.slot, &search.task_counts.alive)
-    });
+    let error = error
+        .unwrap_or_else(|| filter::explain(view, service, spec, request.slot, &search.task_counts));
     draft.reason(Subject::Task(id), format!("{name}: {error}"));
     // The version that it gets is not known yet, and nobody else knows of it.
     draft.command(Command::ExplainTask { id, version: Version(0), error });
@@ -217,18 +216,18 @@ fn find(
 ) -> Option<usize> {
     if let Slot::Node(node) = slot {
         let index = index_of(boards, node)?;
-        return is_fit(&boards[index], service, spec, slot, &task_counts.alive[index])
+        return is_fit(&boards[index], service, spec, slot, task_counts.alive(index))
             .then_some(index);
     }
     if let Some(index) = service.volume_node(slot).and_then(|node| index_of(boards, node)) {
-        let is_good = is_fit(&boards[index], service, spec, slot, &task_counts.alive[index]);
+        let is_good = is_fit(&boards[index], service, spec, slot, task_counts.alive(index));
         if is_good || !service.spec.may_leave_volumes() {
             return is_good.then_some(index);
         }
     }
     let spread = rank::spread(boards, &spec.placement, &task_counts.claims);
     (0..boards.len())
-        .filter(|index| is_fit(&boards[*index], service, spec, slot, &task_counts.alive[*index]))
+        .filter(|index| is_fit(&boards[*index], service, spec, slot, task_counts.alive(*index)))
         .min_by_key(|index| spread.key(*index, boards, task_counts))
 }
 

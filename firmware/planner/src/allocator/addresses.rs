@@ -79,24 +79,24 @@ impl<'a> Addresses<'a> {
         let boards = nodes.flat_map(|node| &node.description.addresses).map(SocketAddr::ip);
         let boards: BTreeSet<IpAddr> = boards.collect();
         let first = if network.spec.is_ingress { places_of_boards(subnet) + 1 } else { 1 };
-        let is_free = |address: &Address| {
+        let gateway = network.gateway(subnet);
+        let take = |address: &Address| {
             subnet.place(address.ip).is_some_and(|place| place >= first)
                 && Some(address.ip) != last
-                && Some(address.ip) != network.gateway(subnet)
+                && Some(address.ip) != gateway
                 && !boards.contains(&address.ip)
-                && !self.taken.contains(address)
                 && !self.state.is_taken(address)
+                && self.taken.insert(*address)
         };
         // Of IPv6 addresses the first ones are enough, and short.
         let size = if subnet.is_ipv4() { range.size() } else { range.size().min(LOOKS) };
         let start = u64::try_from(seed % u128::from(size)).unwrap_or_default();
         let places = (0..size.min(LOOKS)).map(|step| (start + step) % size);
         let ips = places.filter_map(|place| range.address(place));
-        let found = ips.map(|ip| Address { network: network.id, ip }).find(is_free);
-        match found {
-            Some(found) => self.taken.insert(found),
-            None => self.full.insert(subnet),
-        };
+        let found = ips.map(|ip| Address { network: network.id, ip }).find(take);
+        if found.is_none() {
+            self.full.insert(subnet);
+        }
         found
     }
 }

@@ -117,7 +117,7 @@ fn gains(
     let slot = Slot::Replica(0);
     let wanted = &service.spec.task;
     let is_fit = |index: usize| {
-        scheduler::is_fit(&view.boards[index], service, wanted, slot, &task_counts.alive[index])
+        scheduler::is_fit(&view.boards[index], service, wanted, slot, task_counts.alive(index))
     };
     let to = (0..view.boards.len())
         .filter(|index| is_fit(*index))

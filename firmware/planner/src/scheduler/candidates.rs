@@ -51,7 +51,7 @@ impl<'a> Candidates<'a> {
         loop {
             let mut first = self.best_first.peek_mut()?;
             let index = first.0.1;
-            if !is_fit(&boards[index], service, self.spec, slot, &task_counts.alive[index]) {
+            if !is_fit(&boards[index], service, self.spec, slot, task_counts.alive(index)) {
                 PeekMut::pop(first);
                 continue;
             }

@@ -7,6 +7,7 @@ use bramble_cluster::{
     Resources, Role, Service, Slot, TaskSpec, UpdateOrder,
 };
 
+use super::task_counts::TaskCounts;
 use crate::view::{Board, View, host_ports, index_of};
 
 /// Why a board can not take a task. The order is that of the explanation.
@@ -186,20 +187,23 @@ pub(crate) fn explain(
     service: &Service,
     spec: &TaskSpec,
     slot: Slot,
-    alive: &[Vec<Slot>],
+    counts: &TaskCounts,
 ) -> String {
     if let Some(node) = view.state.required_node(service, slot)
         && let Some(index) = index_of(&view.boards, node.id)
-        && let Some(reason) = objection(&view.boards[index], service, spec, slot, &alive[index])
+        && let Some(reason) =
+            objection(&view.boards[index], service, spec, slot, counts.alive(index))
     {
         return service.spec.task.waits_for(node, &reason);
     }
     let mut refused: BTreeMap<Refusal, (usize, Resources)> = BTreeMap::new();
-    for (board, alive) in view.boards.iter().zip(alive) {
+    for (index, board) in view.boards.iter().enumerate() {
         if matches!(slot, Slot::Node(node) if node != board.node.id) {
             continue;
         }
-        let Some(refusal) = refusal(board, service, spec, slot, alive) else { continue };
+        let Some(refusal) = refusal(board, service, spec, slot, counts.alive(index)) else {
+            continue;
+        };
         let (count, free) = refused.entry(refusal).or_default();
         *count += 1;
         free.memory_bytes = free.memory_bytes.max(board.free().memory_bytes);

@@ -13,8 +13,8 @@ use crate::{
 pub(crate) struct TaskCounts {
     /// Those that should run.
     pub(crate) claims: Vec<u32>,
-    /// The slots of those that have not ended, where that [matters](do_slots_matter).
-    pub(crate) alive: Vec<Vec<Slot>>,
+    /// The slots of those that have not ended; no list at all where that does not [matter](do_slots_matter).
+    pub(super) alive: Vec<Vec<Slot>>,
     /// Those of today's specification that failed in the last minutes.
     pub(crate) failures: Vec<u32>,
 }
@@ -35,9 +35,10 @@ impl TaskCounts {
                 && view.now.since(task.status.since) < FAILURE_MEMORY
         });
         failed.filter_map(place).for_each(|index| failures[index] += 1);
-        let mut alive = vec![Vec::new(); boards.len()];
+        let mut alive = Vec::new();
         let mut waiting = view.tasks_of(service.id).iter().filter(|task| task.node.is_none());
         if do_slots_matter(&service.spec.task) || waiting.any(|task| do_slots_matter(&task.spec)) {
+            alive.resize(boards.len(), Vec::new());
             for task in view.state.tasks_of(service.id).filter(|task| task.is_alive()) {
                 place(task).inspect(|index| alive[*index].push(task.slot));
             }
@@ -59,7 +60,14 @@ impl TaskCounts {
 
     pub(crate) fn add(&mut self, index: usize, slot: Slot) {
         self.claims[index] += 1;
-        self.alive[index].push(slot);
+        if let Some(alive) = self.alive.get_mut(index) {
+            alive.push(slot);
+        }
+    }
+
+    /// The slots on a board of the tasks that have not ended, where that [matters](do_slots_matter).
+    pub(crate) fn alive(&self, index: usize) -> &[Slot] {
+        self.alive.get(index).map_or(&[], Vec::as_slice)
     }
 }
 

@@ -188,9 +188,9 @@ pub(super) fn objections<'v, 'a>(
     service: &'v Service,
     slot: Slot,
 ) -> impl Iterator<Item = (&'v Board<'a>, Option<String>)> {
-    let alive = TaskCounts::of(view, service).alive;
-    view.boards.iter().zip(alive).map(move |(board, alive)| {
+    let counts = TaskCounts::of(view, service);
+    view.boards.iter().enumerate().map(move |(index, board)| {
         let spec = &service.spec.task;
-        (board, filter::objection(board, service, spec, slot, &alive))
+        (board, filter::objection(board, service, spec, slot, counts.alive(index)))
     })
 }
