@@ -27,7 +27,7 @@ pub(crate) const WHOLE: &str = "bramble";
 /// What a card carries: the firmware alone.
 pub(crate) const CARD: &str = "bramble-init";
 /// How large a release may be: it is on every card twice, and in the memory of every board.
-const BINARY_BYTES_MAX: u64 = 20_000_000;
+const BINARY_BYTES_MAX: u64 = 18_000_000;
 
 /// What makes a binary static that is not linked with musl.
 const STATIC: &str =
@@ -36,6 +36,10 @@ const STATIC: &str =
 /// Names of functions that say what they were compiled for: `order.ld` tells them apart by that.
 const LONG_NAMES: &str =
     "target.'cfg(target_env = \"musl\")'.rustflags=['-Csymbol-mangling-version=v0']";
+
+/// Instructions that come again and again become functions, as LLVM does unasked for Arm: 1 MB less.
+const OUTLINED: &str =
+    "target.x86_64-unknown-linux-musl.rustflags=['-Cllvm-args=-enable-machine-outliner']";
 
 /// Builds a program for `arch` (`x86_64`, `aarch64`) and returns the binary's path.
 pub(crate) fn build(program: &str, arch: &str, profile: &str) -> Result<PathBuf> {
@@ -84,7 +88,7 @@ fn cargo(verb: &str, program: &str, targets: &[&str], profile: &str) -> Command 
     cargo.args([verb, "--package", "bramble", "--bin", program, "--profile", profile]);
     cargo.args(["--config", STATIC]);
     if profile == "release" {
-        cargo.args(["--config", LONG_NAMES]);
+        cargo.args(["--config", LONG_NAMES, "--config", OUTLINED]);
     }
     cargo.args(targets.iter().flat_map(|target| ["--target", target]));
     cargo.current_dir(crate::root()).stdout(Stdio::null());
