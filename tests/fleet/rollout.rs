@@ -45,7 +45,9 @@ fn fifty_replicas_run_on_one_board_and_are_updated_one_by_one() {
     let updates = ["--update-parallelism=1", "--update-delay=0s", "--update-monitor=0s"];
     let asked = Instant::now();
     lab.docker(1, &[&create[..], &updates[..], &["--network", "host", "whoami"]].concat());
-    lab.wait("fifty tasks run", || lab.running(1, "many").len() == 50);
+    // The list of tasks, a hundred times a second, would take a tenth of the processors.
+    let counted = || lab.get(1, "/services?status=true").unwrap_or_default();
+    lab.wait("fifty tasks run", || counted()[0]["ServiceStatus"]["RunningTasks"] == 50);
     let what = "50 replicas on one board, image local: create -> all Running";
     figures::tell(what, asked.elapsed().as_secs_f64(), "s");
     assert_eq!(
