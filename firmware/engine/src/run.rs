@@ -249,11 +249,12 @@ impl Engine {
         if ends {
             self.stopped_by_hand(id).await?;
         }
+        // First: on a busy board its end is told before the keeper has answered.
+        self.tell(Event::of(&container, "kill").with("signal", signal));
         gone_is_fine(self.inner.keeper.signal(container.state.run, signal).await)?;
         if ends {
             self.thaw(&container).await?;
         }
-        self.tell(Event::of(&container, "kill").with("signal", signal));
         if signal == KILL {
             // Whoever looks next sees that it has ended. The kernel may take longer.
             drop(timeout(KILLING, ended).await);
