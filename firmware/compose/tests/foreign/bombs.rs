@@ -4,11 +4,9 @@ use std::{fs, time::Duration};
 
 use crate::{deploy, worked};
 
-/// For the classic one, of aliases.
-const TIME: Duration = Duration::from_millis(100);
-/// For what has to be read before it shows what it is. Without any optimisation; the firmware is some
-/// ten times as fast.
-const LONG_TIME: Duration = Duration::from_secs(8);
+/// How many times as long as a [`large`] file one may take that has to be read before it shows what it is.
+/// The classic one, of aliases, takes less than that file.
+const LONGER: u32 = 50;
 const MEMORY: u64 = 32 << 20;
 
 /// The most memory that this process has ever had, in bytes.
@@ -17,6 +15,15 @@ fn peak() -> u64 {
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("a line");
     let kilobytes: u64 = line.trim().trim_end_matches(" kB").parse().expect("a number");
     kilobytes << 10
+}
+
+/// How long a file of 150 kB takes that asks for no more than it says.
+fn large() -> Duration {
+    let values: String = (0..12_000).map(|number| format!("  a{number}: x\n")).collect();
+    let text = format!("x-a:\n{values}services: {{web: {{image: x}}}}\n");
+    let began = worked();
+    assert_eq!(deploy(text.as_bytes(), &[]), Ok(1));
+    worked() - began
 }
 
 /// Ten levels of nine aliases each.
@@ -90,14 +97,19 @@ fn a_small_file_that_asks_for_much_is_refused_soon() {
         ),
         ("lines of variables", "- a\n".to_owned(), "A=1\n".repeat(200_000)),
     ];
+    let large = large();
     for (name, text, variables) in cases {
         let (began, before) = (worked(), peak());
         let refused = deploy(text.as_bytes(), &[(".env", variables.as_bytes())]);
         let (took, grown) = (worked() - began, peak() - before);
-        println!("{name}: {took:?}, {} MiB: {refused:?}", grown >> 20);
+        println!(
+            "{name}: {:.1} times, {} MiB: {refused:?}",
+            took.div_duration_f32(large),
+            grown >> 20
+        );
         assert!(refused.is_err(), "{name} is deployed");
-        let granted = if *name == "aliases" { TIME } else { LONG_TIME };
-        assert!(took < granted, "{name} took {took:?}");
+        let granted = if *name == "aliases" { large } else { large * LONGER };
+        assert!(took < granted, "{name} took {took:?}, a large file {large:?}");
         assert!(grown < MEMORY, "{name} took {} MiB", grown >> 20);
     }
 }
