@@ -175,7 +175,8 @@ impl Port {
             self.client = Client::new(hardware, &self.settings.hostname, seed(), now);
             self.claim = Claim::new(hardware);
         }
-        if link.has_carrier && !self.has_carrier && self.is_dynamic() {
+        // Even if it had one before: it may have been gone and back since the last look.
+        if link.has_carrier && self.is_dynamic() {
             self.client.plugged_in(now);
             self.claim.plugged_in(now);
             self.claim_at = Some(now + SERVERS_HAVE);
@@ -382,5 +383,28 @@ fn seed() -> u64 {
     match getrandom::fill(&mut bytes) {
         Ok(()) => u64::from_ne_bytes(bytes),
         Err(_) => u64::from(std::process::id()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Needs root, for the port's sockets. Nothing is sent.
+    #[tokio::test]
+    async fn a_cable_that_is_moved_between_two_looks_has_servers_asked_anew() {
+        let links = Kernel::open().expect("netlink").links().await.expect("the interfaces");
+        let link = watch::Sender::new(links.into_iter().find(|it| it.is_loopback).expect("lo"));
+        let (settings, report) = (Arc::new(Settings::new("pi")), watch::Sender::default());
+        let mut port = Port::open(settings, link.subscribe(), report, 0).expect("this needs root");
+        let plug = |is_in| link.send_modify(|link| link.has_carrier = is_in);
+        plug(true);
+        port.look_at_link();
+        assert_eq!(port.client.tick(Instant::now()).len(), 1);
+
+        plug(false);
+        plug(true);
+        port.look_at_link();
+        assert_eq!(port.client.tick(Instant::now()).len(), 1);
     }
 }
