@@ -32,6 +32,32 @@ fn a_dismissed_manager_forgets_its_log_and_may_come_back() {
     assert_eq!(boards.leadership(leader).voters.len(), 3);
 }
 
+/// Half-way the old voters and the new ones must both agree, and the old ones are the founder alone. It stayed
+/// so for good if the founder lost the lead for a moment just then.
+#[test]
+fn three_managers_outlive_their_founder_though_it_was_interrupted_while_it_took_them_in() {
+    let boards = Boards::started(3);
+    boards.found(0);
+    boards.fabric.delay(node(0), Duration::from_millis(100));
+    let (consensus, runtime) = boards.door(0);
+    let mut leadership = consensus.leadership();
+    runtime.block_on(async {
+        tokio::select! {
+            biased;
+            _ = leadership.wait_for(|it| it.voters.len() == 3) => {}
+            done = consensus.change_voters((0..3).map(node).collect()) => panic!("too late: {done:?}"),
+        }
+    });
+    boards.fabric.speed_up(node(0));
+    wait_until("another leads without it", || {
+        boards.fabric.heal(node(0));
+        std::thread::sleep(ELECTION.1 * 4);
+        boards.fabric.cut(node(0));
+        std::thread::sleep(ELECTION.1 * 4);
+        (1..3).any(|other| boards.leadership(other).is_leader_here)
+    });
+}
+
 /// The beginning of the log says that it votes alone. By that it led at once, the cluster's leader
 /// stepped down for it, and so on for a minute.
 #[test]

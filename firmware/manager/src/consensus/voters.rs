@@ -1,10 +1,12 @@
 //! Who votes: changing it, and what becomes of those who do not any more.
 //!
 //! New voters first receive the log as learners. Then the old and the new voters agree, with a
-//! quorum of each, and from there on the new ones alone. A node that is left out is told so; if it
-//! was not there to be told, it learns it when it next asks for votes, or from its own log. It then
-//! closes its log and forgets it, but keeps its vote: should it become a voter again it must not
-//! vote twice in one term.
+//! quorum of each, and from there on the new ones alone. Whoever leads finishes a change that was
+//! left between the two.
+//!
+//! A node that is left out is told so; if it was not there to be told, it learns it when it next asks
+//! for votes, or from its own log. It then closes its log and forgets it, but keeps its vote: should
+//! it become a voter again it must not vote twice in one term.
 //!
 //! Who becomes a voter again is sent the log from its beginning, and on the way comes past the times
 //! when it voted, perhaps alone. By those it must not lead: while its log is being filled it stands
@@ -95,7 +97,8 @@ impl Consensus {
         let _voting = self.inner.voting.try_lock().map_err(|_| VotersError::Busy)?;
         let running = self.running().ok_or(VotersError::NotLeader)?;
         let (current, learners) = members(&running)?;
-        if current == voters && learners.is_empty() {
+        let is_settled = current == voters && unfinished(&running).is_none();
+        if is_settled && learners.is_empty() {
             return Ok(());
         }
         let newcomers: BTreeSet<NodeId> = voters.difference(&current).copied().collect();
@@ -103,7 +106,7 @@ impl Consensus {
             self.agree(running.raft.add_learner(Voter(*newcomer), (), false)).await?;
         }
         self.await_catch_up(&running, &newcomers).await?;
-        if current != voters {
+        if !is_settled {
             let goal: BTreeSet<Voter> = voters.iter().copied().map(Voter).collect();
             self.agree(running.raft.change_membership(goal, false)).await?;
         }
@@ -329,6 +332,7 @@ pub(crate) async fn handle_events(inner: Weak<Inner>, mut events: Events) {
         let Some(running) = consensus.running() else { continue };
         consensus.look_whether_filled(&running);
         consensus.look_for_room(&running);
+        consensus.finish_change(&running);
         let is_out = match event {
             Ok(None) => return,
             Ok(Some(Event::LogLost(node))) => {
@@ -358,6 +362,21 @@ impl Consensus {
             return;
         }
         tracing::warn!(%node, "a manager has lost its log and ceases to be one");
+        self.begin_change(voters);
+    }
+
+    /// Until a change is finished nothing is decided without the old voters, and the planner cannot
+    /// tell: it sees old and new ones together, which may be just what it wants.
+    fn finish_change(&self, running: &Running) {
+        if let Some(voters) = unfinished(running)
+            && self.inner.voting.try_lock().is_ok()
+        {
+            tracing::info!(?voters, "a change of the voters is finished");
+            self.begin_change(voters);
+        }
+    }
+
+    fn begin_change(&self, voters: BTreeSet<NodeId>) {
         let consensus = self.clone();
         tokio::spawn(async move {
             if let Err(error) = consensus.change_voters(voters).await {
@@ -378,6 +397,14 @@ fn members(running: &Running) -> Result<(BTreeSet<NodeId>, BTreeSet<NodeId>), Vo
     let voters = membership.voter_ids().map(|voter| voter.0).collect();
     let learners = membership.learner_ids().map(|voter| voter.0).collect();
     Ok((voters, learners))
+}
+
+/// The new voters of a change that is half made, if this node leads.
+fn unfinished(running: &Running) -> Option<BTreeSet<NodeId>> {
+    let metrics = running.raft.metrics();
+    let metrics = metrics.borrow_watched();
+    let [_, new] = metrics.membership_config.get_joint_config().as_slice() else { return None };
+    metrics.state.is_leader().then(|| new.iter().map(|voter| voter.0).collect())
 }
 
 fn list(nodes: &BTreeSet<NodeId>) -> String {
