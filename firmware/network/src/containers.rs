@@ -12,6 +12,7 @@ use bramble_cluster::{NetworkMap, NodeId};
 use tokio::{sync::watch, task::JoinSet, time::sleep};
 
 use crate::{
+    blocking::urgently,
     container_links::{ContainerLinks, LinkError},
     linked::{LinkMap, RESOLVER},
     mesh::{self, MeshError, MeshInputs, TunnelKeys},
@@ -22,6 +23,8 @@ use crate::{
 
 /// Between two tries to listen for names: the address comes with the mesh.
 const RETRY: Duration = Duration::from_millis(100);
+/// Between two tries to begin a thread.
+const PAUSE: Duration = Duration::from_secs(2);
 
 /// Something of the containers' network is left.
 #[derive(Debug, thiserror::Error)]
@@ -47,17 +50,12 @@ pub async fn serve_containers(
     keys: TunnelKeys,
     problem: watch::Sender<Option<String>>,
 ) -> Infallible {
-    let (sender, silent) = watch::channel(std::collections::BTreeSet::new());
-    let containers = links.subscribe();
-    let inputs = MeshInputs { map: map.clone(), containers, silent, keys: keys.clone() };
-    // Each is a task of its own: the kernel takes its time with changed rules, and nobody's question
-    // waits for that.
+    // Each is a task of its own: nobody's question waits for another's.
     let mut beside = JoinSet::new();
-    beside.spawn(silence::listen(board, map.clone(), sender));
     beside.spawn(shared_address::share_address(board, map.clone(), problem));
-    beside.spawn(answer_names(links.clone(), map, resolv_conf));
+    beside.spawn(answer_names(links.clone(), map.clone(), resolv_conf));
     tokio::select! {
-        never = mesh::run(board, inputs) => never,
+        never = keep_mesh(board, &map, links, &keys) => never,
         never = keys.renew() => never,
         ended = beside.join_next() => match ended {
             Some(Ok(never)) => never,
@@ -65,6 +63,29 @@ pub async fn serve_containers(
             // The daemon ends.
             _ => std::future::pending().await,
         },
+    }
+}
+
+/// A board that is lost gives the others much to do at once: an election, new connections. The mesh comes first.
+async fn keep_mesh(
+    board: NodeId,
+    map: &watch::Receiver<Arc<NetworkMap>>,
+    links: &ContainerLinks,
+    keys: &TunnelKeys,
+) -> Infallible {
+    loop {
+        let (sender, silent) = watch::channel(std::collections::BTreeSet::new());
+        let (map, containers) = (map.clone(), links.subscribe());
+        let inputs = MeshInputs { map: map.clone(), containers, silent, keys: keys.clone() };
+        let work = async move {
+            tokio::select! {
+                never = silence::listen(board, map, sender) => never,
+                never = mesh::run(board, inputs) => never,
+            }
+        };
+        let Err(error) = urgently("mesh", work).await;
+        tracing::warn!(%error, "the network of containers cannot be kept");
+        sleep(PAUSE).await;
     }
 }
 

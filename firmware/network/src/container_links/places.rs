@@ -115,7 +115,7 @@ impl Ends {
                 self.board.replace_route(route).await
             }
             IpAddr::V6(ip) => {
-                let link = self.inside.get_link_by_name(INTERFACE).await?;
+                let link = self.inside.get_link_by_index(self.inner).await?;
                 let hardware = link.as_ref().and_then(|link| link.address()?.try_into().ok());
                 let hardware: [u8; 6] = hardware.unwrap_or_default();
                 let gateway =

@@ -11,13 +11,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use bramble_cluster::{PortProtocol, Subnet};
 use nlink::netlink::{
-    Connection, Nftables,
+    Connection, Error, Nftables,
     nftables::{
         BaseChain, CmpOp, CtDirection, CtKey, CtState, CtStatus, Expr, Family, FibFlags,
         FilterHook, Generated, LookupExpr, NatHook, NatStatement, NumgenKind, PacketField,
-        PayloadBase, Priority, Register, Rule, SetDataType, SetElement, SetKeyType,
+        PayloadBase, Priority, Register, Rule, Set, SetDataType, SetElement, SetKeyType,
         config::{
-            DeclaredSetBuilder, DeclaredTableBuilder, NftDiffOptions, NftablesConfig,
+            DeclaredSetBuilder, DeclaredTableBuilder, NftDiffOptions, NftablesConfig, NftablesDiff,
             SetElementMode,
         },
     },
@@ -65,22 +65,66 @@ impl Rules {
     /// Makes the table what the plan says. Only what is different is sent; if that is nothing but tasks,
     /// nothing is read either.
     pub(super) async fn apply(&mut self, plan: &Plan) -> Result<(), MeshError> {
-        let known = self.known.take();
-        let difference = match (plan.own, &known) {
+        match (plan.own, self.known.take()) {
             (None, _) => {
-                NftablesConfig::new().absent_table(TABLE, Family::Inet).diff(&self.kernel).await
+                let nothing = NftablesConfig::new().absent_table(TABLE, Family::Inet);
+                self.change(nothing.diff(&self.kernel).await).await?;
             }
-            (Some(_), Some(known)) if without_tasks(known) == without_tasks(plan) => {
-                elements(plan, known)
-                    .diff_against(&elements(known, plan), &NftDiffOptions::default())
+            (Some(_), Some(known)) if without_tasks(&known) == without_tasks(plan) => {
+                if (&known.containers, &known.kept_in) != (&plan.containers, &plan.kept_in) {
+                    let of = |plan| {
+                        NftablesConfig::new().table(TABLE, Family::Inet, |it| sets(it, plan))
+                    };
+                    self.change(of(plan).diff_against(&of(&known), &NftDiffOptions::default()))
+                        .await?;
+                }
+                self.move_slots(&known, plan).await?;
             }
-            (Some(own), known) => table(plan, own, known.as_ref()).diff(&self.kernel).await,
-        };
-        let difference = difference.map_err(explain("read the firewall's rules"))?;
-        difference.apply(&self.kernel).await.map_err(explain("change the firewall's rules"))?;
+            (Some(own), known) => {
+                self.change(table(plan, own, known.as_ref()).diff(&self.kernel).await).await?;
+            }
+        }
         self.known = Some(plan.clone());
         Ok(())
     }
+
+    async fn change(&self, difference: Result<NftablesDiff, Error>) -> Result<(), MeshError> {
+        let difference = difference.map_err(explain("read the firewall's rules"))?;
+        difference.apply(&self.kernel).await.map_err(explain("change the firewall's rules"))?;
+        Ok(())
+    }
+
+    /// Sends the slots that have another target now, all at once. Clients of a lost board wait for this.
+    async fn move_slots(&self, known: &Plan, plan: &Plan) -> Result<(), MeshError> {
+        let mut change = None;
+        for ((entrance, old), new) in known.entrances.iter().zip(plan.entrances.values()) {
+            if old == new {
+                continue;
+            }
+            let (old, new) = (&old.targets, &new.targets);
+            let map = Set::new(TABLE, &map_name(entrance)).family(Family::Inet);
+            let map = map.key_type(SetKeyType::Mark).map(value_of(entrance));
+            let gone: Vec<_> = only_in(old, new).map(|(slot, _)| SetElement::mark(slot)).collect();
+            let come: Vec<_> = only_in(new, old).map(|slot| element(entrance, slot)).collect();
+            let mut all = change.unwrap_or_else(|| self.kernel.transaction());
+            // To delete no element is to delete all.
+            if !gone.is_empty() {
+                all = all.del_set_elements(&map, &gone);
+            }
+            change = Some(if come.is_empty() { all } else { all.add_set_elements(&map, &come) });
+        }
+        let Some(change) = change else { return Ok(()) };
+        change.commit(&self.kernel).await.map_err(explain("lead connections to other tasks"))
+    }
+}
+
+/// The slots that mean something else in `other`, or nothing.
+fn only_in<'a>(
+    targets: &'a [Target],
+    other: &'a [Target],
+) -> impl Iterator<Item = (u32, &'a Target)> {
+    let others = other.iter().map(Some).chain(std::iter::repeat(None));
+    (0..).zip(targets).zip(others).filter(|((_, own), other)| Some(*own) != *other).map(|it| it.0)
 }
 
 /// What the rules follow from.
@@ -91,17 +135,6 @@ fn without_tasks(plan: &Plan) -> Plan {
     plan.kept_in.clear();
     plan.entrances.values_mut().for_each(|slots| slots.targets.clear());
     plan
-}
-
-/// The sets that have tasks in them, without the entrances that are the same in the `other` plan.
-fn elements(plan: &Plan, other: &Plan) -> NftablesConfig {
-    NftablesConfig::new().table(TABLE, Family::Inet, |table| {
-        let all = plan.entrances.iter();
-        let changed = all.filter(|(entrance, slots)| other.entrances.get(entrance) != Some(slots));
-        changed.fold(sets(table, plan), |table, (entrance, slots)| {
-            table.set(map_name(entrance), |set| set_of(set, entrance, &slots.targets))
-        })
-    })
 }
 
 fn table(plan: &Plan, own: Board, known: Option<&Plan>) -> NftablesConfig {
@@ -254,22 +287,28 @@ fn map_name(entrance: &Entrance) -> String {
 }
 
 fn set_of(set: DeclaredSetBuilder, entrance: &Entrance, targets: &[Target]) -> DeclaredSetBuilder {
+    let elements = (0..).zip(targets).map(|slot| element(entrance, slot));
+    set.key_type(SetKeyType::Mark).map(value_of(entrance)).elements(elements)
+}
+
+/// What an entrance's map has in each slot.
+fn value_of(entrance: &Entrance) -> SetDataType {
     let ip = if entrance.is_ipv4() { SetKeyType::Ipv4Addr } else { SetKeyType::Ipv6Addr };
-    let value = match entrance {
+    SetDataType::Value(match entrance {
         Entrance::Virtual(..) => ip,
         _ => SetKeyType::Concat(vec![ip, SetKeyType::InetService]),
+    })
+}
+
+fn element(entrance: &Entrance, (slot, target): (u32, &Target)) -> SetElement {
+    let ip = match target.ip {
+        IpAddr::V4(ip) => SetElement::ipv4(ip),
+        IpAddr::V6(ip) => SetElement::ipv6(ip),
     };
-    let elements = (0..).zip(targets).map(|(slot, target)| {
-        let ip = match target.ip {
-            IpAddr::V4(ip) => SetElement::ipv4(ip),
-            IpAddr::V6(ip) => SetElement::ipv6(ip),
-        };
-        SetElement::mark(slot).value(match entrance {
-            Entrance::Virtual(..) => ip,
-            _ => SetElement::concat([ip, SetElement::port(target.port)]),
-        })
-    });
-    set.key_type(SetKeyType::Mark).map(SetDataType::Value(value)).elements(elements)
+    SetElement::mark(slot).value(match entrance {
+        Entrance::Virtual(..) => ip,
+        _ => SetElement::concat([ip, SetElement::port(target.port)]),
+    })
 }
 
 /// The connections that an entrance is for.
@@ -403,7 +442,17 @@ fn forward(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
 
 #[cfg(test)]
 mod tests {
-    use super::destination;
+    use super::{Target, destination, only_in};
+
+    #[test]
+    fn only_slots_that_mean_something_else_are_sent() {
+        let [a, b] = [1, 2].map(|last| Target { ip: [10, 0, 0, last].into(), port: 80 });
+        let slots = |targets, other| only_in(targets, other).map(|it| it.0).collect::<Vec<_>>();
+        let (both, one) = ([a, b, a, b], [a; 4]);
+        assert_eq!(slots(&both, &one), [1, 3]);
+        assert_eq!(slots(&both, &[]), [0, 1, 2, 3]);
+        assert!(slots(&[], &both).is_empty() && slots(&both, &both).is_empty());
+    }
 
     #[test]
     fn the_library_can_be_pointed_at_registers() {
