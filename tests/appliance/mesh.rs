@@ -117,8 +117,10 @@ fn three_boards_answer_for_each_other_and_go_on_without_one() {
         wait_for_rest(&observer);
         let other = at(board % 3 + 1, 8080);
         let load = Asker::fetching(&computer.network(), Duration::from_millis(30), other);
-        segment.set_cable(board, false);
+        // Before: on a busy machine the cable is out long before the command ends.
         let cut = Instant::now();
+        segment.set_cable(board, false);
+        println!("the cable took {:?} to pull", cut.elapsed());
         std::thread::sleep(Duration::from_millis(1_200));
         let (seconds, share) = load.outage(cut);
         println!("without board {board}, {:.0} % of requests failed", share * 100.0);
