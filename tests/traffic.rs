@@ -13,6 +13,9 @@ use std::{
 
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
+/// A request whose first packet is lost has failed: it is given up before that is sent again.
+pub const FIRST_TRY: Duration = Duration::from_millis(900);
+
 /// Does something on a network, by a thread of its own.
 pub fn on<T: Send + 'static>(
     network: &Path,
@@ -34,7 +37,11 @@ pub fn enter(network: &Path) {
 
 /// The page that a server has.
 pub fn fetch(from: SocketAddr, patience: Duration) -> io::Result<String> {
-    let mut stream = TcpStream::connect_timeout(&from, patience)?;
+    page(TcpStream::connect_timeout(&from, patience)?, patience)
+}
+
+/// The same by a connection that is made.
+pub fn page(mut stream: TcpStream, patience: Duration) -> io::Result<String> {
     stream.set_read_timeout(Some(patience))?;
     stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
     let mut answer = String::new();
@@ -80,9 +87,9 @@ impl<T: Send + 'static> Asker<T> {
 }
 
 impl Asker<io::Result<String>> {
-    /// Fetches a page. A request whose first packet is lost has failed: it is given up before that is sent again.
+    /// Fetches a page.
     pub fn fetching(network: &Path, pace: Duration, from: SocketAddr) -> Self {
-        Self::begin(network, pace, move || fetch(from, Duration::from_millis(900)))
+        Self::begin(network, pace, move || fetch(from, FIRST_TRY))
     }
 
     /// The seconds from a fault to the last request that failed, and which share of those in between did.
@@ -92,6 +99,9 @@ impl Asker<io::Result<String>> {
         let is_lost = |error: &io::Error| error.kind() != io::ErrorKind::ConnectionRefused;
         let failed =
             asked.iter().filter(|(at, page)| *at >= fault && page.as_ref().is_err_and(is_lost));
+        for (at, page) in failed.clone() {
+            println!("asked {:?} after the fault: {page:?}", *at - fault);
+        }
         let last = failed.clone().map(|(at, _)| *at).max().unwrap_or(fault);
         let all = asked.iter().filter(|(at, _)| (fault..=last).contains(at)).count();
         ((last - fault).as_secs_f64(), failed.count() as f64 / all.max(1) as f64)

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeSet,
     io,
-    net::{SocketAddr, UdpSocket},
+    net::{SocketAddr, TcpStream, UdpSocket},
     path::Path,
     time::{Duration, Instant},
 };
@@ -11,7 +11,7 @@ use std::{
 use bramble_planner::timing::REBALANCE_AFTER;
 use bramble_tests::{
     figures,
-    traffic::{Asker, fetch, on},
+    traffic::{Asker, FIRST_TRY, fetch, on, page},
 };
 
 use crate::{
@@ -116,11 +116,12 @@ fn three_boards_answer_for_each_other_and_go_on_without_one() {
     for board in 1..=3 {
         wait_for_rest(&observer);
         let other = at(board % 3 + 1, 8080);
-        let load = Asker::fetching(&computer.network(), Duration::from_millis(30), other);
-        // Before: on a busy machine the cable is out long before the command ends.
+        // A task that has taken a connection may need over a second to answer, while its emulated board starts
+        // what the lost one ran.
+        let ask = move || page(TcpStream::connect_timeout(&other, FIRST_TRY)?, PATIENCE);
+        let load = Asker::begin(&computer.network(), Duration::from_millis(30), ask);
         let cut = Instant::now();
         segment.set_cable(board, false);
-        println!("the cable took {:?} to pull", cut.elapsed());
         std::thread::sleep(Duration::from_millis(1_200));
         let (seconds, share) = load.outage(cut);
         println!("without board {board}, {:.0} % of requests failed", share * 100.0);
