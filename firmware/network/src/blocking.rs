@@ -32,7 +32,7 @@ pub(crate) async fn urgently(
 ) -> io::Result<Infallible> {
     let (mut alive, ended) = oneshot::channel::<Infallible>();
     let thread = thread::Builder::new().name(name.to_owned()).spawn(move || {
-        // Who may not is served in turn.
+        // Where that is not allowed, it is a thread as any other.
         rustix::process::setpriority_process(Some(rustix::thread::gettid()), URGENT).ok();
         Builder::new_current_thread().enable_all().build()?.block_on(async {
             tokio::select! {
