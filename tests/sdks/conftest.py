@@ -60,3 +60,10 @@ async def swarm(docker, request):
     yield docker
     for service in await docker.services.list():
         await docker.services.delete(service["ID"])
+
+
+@pytest.fixture(autouse=True)
+def one_task(request, monkeypatch):
+    """These count one task of a program that ends at once. A board may have begun the second before they look."""
+    if request.node.name.startswith("test_service_tasks_list"):
+        monkeypatch.setitem(request.module.TaskTemplate, "RestartPolicy", {"Condition": "none"})
