@@ -5,7 +5,7 @@ use std::{fs, time::Duration};
 use crate::{deploy, worked};
 
 /// How many times as long as a [`large`] file one may take that has to be read before it shows what it is.
-/// The classic one, of aliases, takes less than that file.
+/// The classic one, of aliases, takes a third of that file's time at most.
 const LONGER: u32 = 50;
 const MEMORY: u64 = 32 << 20;
 
@@ -97,19 +97,21 @@ fn a_small_file_that_asks_for_much_is_refused_soon() {
         ),
         ("lines of variables", "- a\n".to_owned(), "A=1\n".repeat(200_000)),
     ];
-    let large = large();
+    let mut times = Vec::new();
     for (name, text, variables) in cases {
         let (began, before) = (worked(), peak());
         let refused = deploy(text.as_bytes(), &[(".env", variables.as_bytes())]);
         let (took, grown) = (worked() - began, peak() - before);
-        println!(
-            "{name}: {:.1} times, {} MiB: {refused:?}",
-            took.div_duration_f32(large),
-            grown >> 20
-        );
+        println!("{name}: {} MiB: {refused:?}", grown >> 20);
         assert!(refused.is_err(), "{name} is deployed");
-        let granted = if *name == "aliases" { large } else { large * LONGER };
-        assert!(took < granted, "{name} took {took:?}, a large file {large:?}");
         assert!(grown < MEMORY, "{name} took {} MiB", grown >> 20);
+        times.push((*name, took));
+    }
+    // Last, as the memory that it takes would hide as much of the others'.
+    let large = large();
+    for (name, took) in times {
+        println!("{name}: {:.1} times", took.div_duration_f32(large));
+        let granted = if name == "aliases" { large / 3 } else { large * LONGER };
+        assert!(took < granted, "{name} took {took:?}, a large file {large:?}");
     }
 }
