@@ -196,6 +196,20 @@ fn a_voter_that_cannot_be_reached_is_not_made_one() {
     boards.await_agreement(0..2);
 }
 
+/// It went on getting the log, with all secrets in it, until the managers next changed.
+#[test]
+fn a_board_that_is_not_made_a_manager_after_all_forgets_the_log() {
+    let boards = Boards::started(3);
+    boards.found(0);
+    boards.fabric.cut(node(2));
+    boards.change_voters(0, 0..3).expect_err("one does not answer");
+    wait_until("the other has the log", || boards.state(1).cluster().is_some());
+    wait_until("it has forgotten", || boards.state(1).cluster().is_none());
+    assert!(boards.consensus(1).is_dormant());
+    assert_eq!(boards.leadership(0).voters, [node(0)].into());
+    boards.create(0, 1);
+}
+
 #[test]
 fn a_manager_that_lost_its_log_is_taken_in_again() {
     let mut boards = Boards::managing(3);

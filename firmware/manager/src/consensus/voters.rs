@@ -2,7 +2,7 @@
 //!
 //! New voters first receive the log as learners. Then the old and the new voters agree, with a
 //! quorum of each, and from there on the new ones alone. Whoever leads finishes a change that was
-//! left between the two.
+//! left between the two, and takes back one that was given up before: the log is for managers alone.
 //!
 //! A node that is left out is told so; if it was not there to be told, it learns it when it next asks
 //! for votes, or from its own log. It then closes its log and forgets it, but keeps its vote: should
@@ -26,7 +26,7 @@ use openraft::{
     errors::{ClientWriteError, RaftError},
     rt::WatchReceiver as _,
 };
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::{
     Leadership,
@@ -45,6 +45,8 @@ const CATCH_UP_PATIENCE: Duration = Duration::from_secs(10);
 const CATCH_UP_ITEMS: u64 = 50;
 /// The managers get this long to agree to a change.
 const AGREE_PATIENCE: Duration = Duration::from_secs(5);
+/// A change that nobody has asked for again for so long is given up.
+const GIVEN_UP: Duration = Duration::from_secs(5);
 /// A successor gets this long to take over.
 const HAND_OVER_PATIENCE: Duration = Duration::from_millis(700);
 /// A dismissed node gets this long to answer.
@@ -325,6 +327,7 @@ impl Consensus {
 
 /// Handles what peers report about the consensus as a whole, until it is dropped.
 pub(crate) async fn handle_events(inner: Weak<Inner>, mut events: Events) {
+    let mut wanted_at = Instant::now();
     loop {
         let event = timeout(LOOK, events.recv()).await;
         let Some(inner) = inner.upgrade() else { return };
@@ -333,6 +336,7 @@ pub(crate) async fn handle_events(inner: Weak<Inner>, mut events: Events) {
         consensus.look_whether_filled(&running);
         consensus.look_for_room(&running);
         consensus.finish_change(&running);
+        consensus.dismiss_learners(&running, &mut wanted_at);
         let is_out = match event {
             Ok(None) => return,
             Ok(Some(Event::LogLost(node))) => {
@@ -372,6 +376,18 @@ impl Consensus {
             && self.inner.voting.try_lock().is_ok()
         {
             tracing::info!(?voters, "a change of the voters is finished");
+            self.begin_change(voters);
+        }
+    }
+
+    /// The planner does not see learners. `wanted_at` is when there last were none, or somebody wanted them.
+    fn dismiss_learners(&self, running: &Running, wanted_at: &mut Instant) {
+        let (voters, learners) = members(running).unwrap_or_default();
+        let is_changing = unfinished(running).is_some() || self.inner.voting.try_lock().is_err();
+        if learners.is_empty() || is_changing {
+            *wanted_at = Instant::now();
+        } else if wanted_at.elapsed() >= GIVEN_UP {
+            tracing::info!(?learners, "a change of the voters is given up");
             self.begin_change(voters);
         }
     }
