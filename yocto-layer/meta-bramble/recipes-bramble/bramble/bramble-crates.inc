@@ -179,7 +179,6 @@ SRC_URI += " \
     crate://crates.io/mio/1.2.4 \
     crate://crates.io/nc/0.9.8 \
     crate://crates.io/netlink-packet-core/0.8.2 \
-    crate://crates.io/netlink-packet-route/0.31.0 \
     crate://crates.io/netlink-sys/0.8.8 \
     crate://crates.io/netlink-sys/0.9.0 \
     crate://crates.io/nix/0.29.0 \
@@ -570,7 +569,6 @@ SRC_URI[miniz_oxide-0.9.1.sha256sum] = "b63fbc4a50860e98e7b2aa7804ded1db5cbc3aff
 SRC_URI[mio-1.2.4.sha256sum] = "1788edb87fdc09c7e26304471e2f5be8cdefb1b6930d6e3985fc02ff53bf86ee"
 SRC_URI[nc-0.9.8.sha256sum] = "e743792d2d212a4fb55b910332dc3805458093f6e35b1d4ff74af2e5d5fe6106"
 SRC_URI[netlink-packet-core-0.8.2.sha256sum] = "b897d7bd4f0af82e68d40d0344cf37e97f9c97ddf74a098de3e4da05e96ca395"
-SRC_URI[netlink-packet-route-0.31.0.sha256sum] = "e2288fcb784eb3defd5fb16f4c4160d5f477de192eac730f43e1d11c24d9a007"
 SRC_URI[netlink-sys-0.8.8.sha256sum] = "cd6c30ed10fa69cc491d491b85cc971f6bdeb8e7367b7cde2ee6cc878d583fae"
 SRC_URI[netlink-sys-0.9.0.sha256sum] = "c99d38e00b420df49e940fe0826e667c3dad82ac68eb4c2bbf754c1c14a83a10"
 SRC_URI[nix-0.29.0.sha256sum] = "71e2746dc3a24dd78b3cfcb7be93368c6de9963d30f43a6a73998a9cf4b17b46"
