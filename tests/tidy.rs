@@ -39,6 +39,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ),
     ("telemetry", &["cluster", "agent", "manager"]),
     ("allocator", &[]),
+    ("threads", &[]),
     ("config", &[]),
     ("update", &["cluster"]),
     ("compose", &[]),
@@ -68,6 +69,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "compose",
             "client",
             "allocator",
+            "threads",
         ],
     ),
 ];
@@ -118,7 +120,8 @@ fn crates_import_only_what_the_architecture_allows() {
         let product = manifest.split("[dev-dependencies]").next().unwrap_or_default();
         for import in product.lines().filter_map(|line| line.strip_prefix("bramble-")) {
             let import = import.split(['.', ' ', '=']).next().unwrap_or_default();
-            assert!(allowed.contains(&import), "{name} must not import {import}");
+            let is_for_tokio = import == "threads" && product.contains("\ntokio");
+            assert!(is_for_tokio || allowed.contains(&import), "{name} must not import {import}");
         }
     }
 }

@@ -4,7 +4,8 @@ use std::convert::Infallible;
 
 use bramble_images::ImageStore;
 use bramble_peering::PeerStream;
-use tokio::{sync::mpsc, task::JoinSet};
+use bramble_threads::JoinSet;
+use tokio::sync::mpsc;
 
 /// Boards that are served at the same time.
 const STREAMS: usize = 32;

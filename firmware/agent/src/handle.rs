@@ -17,9 +17,9 @@ use bramble_host::{Sensors, Sources};
 use bramble_images::ImageStore;
 use bramble_network::{ContainerLinks, mesh::TunnelKeys, serve_containers};
 use bramble_peering::{Peering, Protocol};
+use bramble_threads::JoinSet;
 use tokio::{
     sync::watch,
-    task::JoinSet,
     time::{Instant, MissedTickBehavior, interval, interval_at, timeout},
 };
 

@@ -15,9 +15,9 @@ use bramble_containers::{
 };
 use bramble_images::ImageStore;
 use bramble_network::{ContainerLinks, LinkedContainer, RESOLVER_INSIDE};
+use bramble_threads::JoinSet;
 use tokio::{
     sync::{Mutex, OwnedMutexGuard, Semaphore},
-    task::JoinSet,
     time::sleep,
 };
 use tokio_util::sync::CancellationToken;

@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bramble_cluster::{AssignedTask, TaskId, chain};
 use bramble_containers::{ContainerState, Containers, Keeper};
-use tokio::{sync::watch, task::JoinSet, time::sleep};
+use bramble_threads::JoinSet;
+use tokio::{sync::watch, time::sleep};
 
 use crate::{
     documents::{self, Documents},

@@ -81,7 +81,7 @@ async fn build(
     let prepared = api.builder.prepare(request, archive).await;
     let build = prepared.map_err(|error| ApiError::BadRequest(chain(&error)))?;
     let (output, told) = Output::new();
-    tokio::spawn(run(api, build, find, names, output));
+    bramble_threads::spawn(run(api, build, find, names, output));
     let listener = Listener { told, is_quiet, said: String::new() };
     let lines = stream::unfold(listener, |mut listener| async move {
         let line = listener.next().await?;

@@ -117,12 +117,12 @@ async fn start(
     exec.set_size(asked.console_size);
     if asked.detach {
         let streams = launch(&api, &exec, run).await.map_err(ApiError::BadRequest)?;
-        tokio::spawn(async move { converse(streams, None, false, &exec).await });
+        bramble_threads::spawn(async move { converse(streams, None, false, &exec).await });
         return Ok(StatusCode::OK.into_response());
     }
     // The exec goes on when its client has gone.
     let (near, far) = duplex(WAITING);
-    tokio::spawn(async move {
+    bramble_threads::spawn(async move {
         attend(launch(&api, &exec, run).await, exec, Box::new(near), !asked.tty).await
     });
     let request = Request::from_parts(parts, Body::empty());
@@ -141,7 +141,8 @@ async fn start_by_websocket(
     exec.begin()?;
     websocket::answer(request, move |line| async move {
         // A start is not broken off half-way.
-        let launching = tokio::spawn(async move { (launch(&api, &exec, run).await, exec) });
+        let launching =
+            bramble_threads::spawn(async move { (launch(&api, &exec, run).await, exec) });
         if let Ok((launched, exec)) = launching.await {
             attend(launched, exec, line, false).await;
         }
@@ -205,7 +206,7 @@ async fn launch(api: &Api, exec: &Arc<Exec>, run: ContainerId) -> Result<Streams
     exec.advance(Progress::Running { pid: started.pid });
     tell(&api.engine, exec, &format!("exec_start: {}", asked.cmd.join(" ")), None);
     let (ending, engine) = (Arc::clone(exec), api.engine.clone());
-    tokio::spawn(async move {
+    bramble_threads::spawn(async move {
         let code = started.exit.await;
         ending.advance(Progress::Ended { code });
         tell(&engine, &ending, "exec_die", Some(code));

@@ -124,7 +124,7 @@ where
     };
     if !request.headers().contains_key(header::UPGRADE) {
         let (near, far) = tokio::io::duplex(WAITING);
-        tokio::spawn(async move {
+        bramble_threads::spawn(async move {
             tokio::select! {
                 () = converse(Box::new(Held { stream: near, hold })) => {}
                 () = ended => {}
@@ -132,7 +132,7 @@ where
         });
         let (said, mut typed) = split(far);
         let body = request.into_body().into_data_stream().map_err(std::io::Error::other);
-        tokio::spawn(async move {
+        bramble_threads::spawn(async move {
             // A client that sends nothing more may still listen.
             let copied = copy(&mut StreamReader::new(body), &mut typed).await;
             drop(copied.and(typed.shutdown().await));
@@ -141,7 +141,7 @@ where
         return ([(header::CONTENT_TYPE, shape.content_type())], body).into_response();
     }
     let upgraded = hyper::upgrade::on(&mut request);
-    tokio::spawn(async move {
+    bramble_threads::spawn(async move {
         let conversation = async {
             match upgraded.await {
                 Ok(stream) => {

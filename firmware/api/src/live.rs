@@ -60,7 +60,7 @@ async fn live(State(api): State<Arc<Api>>) -> Response {
 fn join(api: &Arc<Api>) -> Arc<Viewing> {
     api.live.join(|| {
         let (sender, pictures) = watch::channel(Arc::new(draw(&Picture::default(), api)));
-        (pictures, tokio::spawn(go_on(Arc::clone(api), sender)))
+        (pictures, bramble_threads::spawn(go_on(Arc::clone(api), sender)))
     })
 }
 

@@ -73,7 +73,7 @@ async fn of_task(
 fn answer(api: &Arc<Api>, subject: Subject, style: Style, query: LogQuery) -> Response {
     let (frames, mut written) = mpsc::channel(FRAMES);
     let api = Arc::clone(api);
-    tokio::spawn(async move {
+    bramble_threads::spawn(async move {
         if query.follow {
             gather::follow(&api, subject, style, query, frames).await;
         } else {

@@ -45,7 +45,7 @@ where
 {
     let (sender, mut received) = mpsc::channel(MESSAGES);
     let acting = act(Messages(sender.clone()));
-    tokio::spawn(async move {
+    bramble_threads::spawn(async move {
         let last = acting.await;
         // A client that has gone away changes nothing.
         let _ = sender.send(last).await;

@@ -73,7 +73,7 @@ async fn install(State(api): State<Arc<Api>>, body: Body) -> Result<Response, Ap
     let (tell, told) = mpsc::channel(progress::LINES);
     let file = body.into_data_stream().map_err(std::io::Error::other);
     let file = Box::new(StreamReader::new(Box::pin(file)));
-    tokio::spawn(async move {
+    bramble_threads::spawn(async move {
         let installed = api.system.install(file, tell.clone()).await;
         let last = match installed {
             Ok(version) => OsProgress::Staged { version },

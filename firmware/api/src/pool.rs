@@ -38,14 +38,14 @@ impl Pool {
         let stream = dial(Peer { id: node, addresses: Vec::new() }).await?;
         let (sender, connection) =
             handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-        tokio::spawn(connection.with_upgrades());
+        bramble_threads::spawn(connection.with_upgrades());
         Ok(sender)
     }
 
     /// Keeps a connection, once its answer was read to the end.
     pub(crate) fn give_back(&self, node: NodeId, mut sender: SendRequest<Body>) {
         let pool = self.clone();
-        tokio::spawn(async move {
+        bramble_threads::spawn(async move {
             if sender.ready().await.is_ok() {
                 let mut idle = pool.idle();
                 idle.push_front((node, sender));

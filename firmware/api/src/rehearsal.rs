@@ -59,7 +59,7 @@ async fn answer(
     let (copy, without) = (Arc::clone(&state), lost.clone());
     // Planning for hundreds of tasks again and again takes a while.
     let turn = TURN.acquire().await.map_err(|error| ApiError::internal(&error))?;
-    let rehearsed = tokio::task::spawn_blocking(move || {
+    let rehearsed = bramble_threads::spawn_blocking(move || {
         let _turn = turn;
         rehearse(&copy, &voters, leader, now, &without)
     });

@@ -56,7 +56,7 @@ impl Remote {
         loop {
             let (stream, address) = tls::accept(&listener).await;
             let client = Client::at(address.ip());
-            tokio::spawn(connections.open(client, Box::pin(self.clone().admit(stream))));
+            bramble_threads::spawn(connections.open(client, Box::pin(self.clone().admit(stream))));
         }
     }
 

@@ -89,7 +89,7 @@ impl Socket {
             match accepted {
                 Ok((stream, _)) => {
                     let client = Client::Process(process(&stream));
-                    tokio::spawn(connections.serve(stream, client, router.clone()));
+                    bramble_threads::spawn(connections.serve(stream, client, router.clone()));
                 }
                 Err(error) => {
                     tracing::warn!(

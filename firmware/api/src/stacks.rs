@@ -82,7 +82,7 @@ impl OwnBoard {
 
     /// Makes requests one after the other. They are all made, even if nobody waits for the answer any more.
     async fn take_all(self, steps: Vec<Step>) -> Result<(), ApiError> {
-        let taking = tokio::spawn(async move {
+        let taking = bramble_threads::spawn(async move {
             for step in &steps {
                 take(&self, step).await.map_err(|error| ApiError::Refused {
                     status: error.status(),

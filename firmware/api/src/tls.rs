@@ -53,6 +53,6 @@ pub async fn serve_tls(
             let (stream, end) = (shaken.await?, pending().boxed());
             Ok(Opened { stream: Box::new(stream), client: known, router, end })
         };
-        tokio::spawn(connections.open(client, Box::pin(opening)));
+        bramble_threads::spawn(connections.open(client, Box::pin(opening)));
     }
 }

@@ -66,7 +66,7 @@ pub(crate) fn written<E: Error + 'static>(
     let writing = on_thread(move || {
         write(Pieces { pieces, handle, piece: Vec::new() }).map_err(|error| chain(&error))
     });
-    tokio::spawn(async move {
+    bramble_threads::spawn(async move {
         let error = match writing.await {
             Ok(Ok(())) => return,
             Ok(Err(error)) => error,

@@ -83,7 +83,7 @@ impl Board for ThisBoard {
         let (hostname, data) = (self.peering.description().hostname, self.data_dir.clone());
         let read =
             move || bramble_host::metrics(&Sources::default(), &hostname, &data, LINK_PREFIX);
-        let mut metrics = tokio::task::spawn_blocking(read).await.unwrap_or_default();
+        let mut metrics = bramble_threads::spawn_blocking(read).await.unwrap_or_default();
         let vitals = self.agent.get().map(Agent::vitals).unwrap_or_default();
         if let Some(degrees) = vitals.temperature_millicelsius {
             let help = "The processor's temperature.";

@@ -119,7 +119,7 @@ impl Updating {
     /// What runs, is tried, and lies ready.
     pub(crate) async fn status(&self) -> OsStatus {
         let this = self.clone();
-        let looked = tokio::task::spawn_blocking(move || this.look()).await;
+        let looked = bramble_threads::spawn_blocking(move || this.look()).await;
         looked.unwrap_or_else(|error| OsStatus {
             problem: Some(chain(&error)),
             ..OsStatus::default()
@@ -170,7 +170,7 @@ impl Updating {
         };
         let this = self.clone();
         let mut file = SyncIoBridge::new(file);
-        let writing = tokio::task::spawn_blocking(move || {
+        let writing = bramble_threads::spawn_blocking(move || {
             let installed = this.write(&mut file, &progress);
             (installed, file.into_inner())
         });
@@ -273,7 +273,7 @@ impl Updating {
     ) -> Result<T, BoardError> {
         let _busy = self.0.busy.lock().await;
         let this = self.clone();
-        let changed = tokio::task::spawn_blocking(move || change(&this)).await;
+        let changed = bramble_threads::spawn_blocking(move || change(&this)).await;
         changed.map_err(|error| failed(&error))?
     }
 
@@ -295,7 +295,7 @@ impl Updating {
             ));
         }
         let switch = self.0.power.clone();
-        tokio::spawn(async move {
+        bramble_threads::spawn(async move {
             tokio::time::sleep(LAST_ANSWER).await;
             switch.send_replace(Some(power));
         });

@@ -10,6 +10,7 @@ use std::{
 
 use bramble_cluster::{ImageName, Platform, chain};
 use bramble_images::{DocumentError, Draft, ImageStore, StoredImage, Workbench, native_platform};
+use bramble_threads::blocking;
 use rustix::fs::OFlags;
 use tokio::io::AsyncRead;
 
@@ -28,7 +29,6 @@ use crate::{
     selection::Origin,
     stage::StageBuild,
     substitution::Substitution,
-    threads::blocking,
 };
 
 /// An image of nothing.

@@ -8,13 +8,13 @@ use std::{
 };
 
 use bramble_images::Workbench;
+use bramble_threads::blocking;
 use ring::digest::{Context, SHA256};
 
 use crate::{
     error::BuildError,
     repository::{self, is_repository},
     selection::hex,
-    threads::blocking,
 };
 
 /// What comes without a name.

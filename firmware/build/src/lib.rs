@@ -40,7 +40,6 @@ mod repository;
 mod request;
 mod selection;
 mod stage;
-mod threads;
 
 pub use builder::{Build, Builder, parse_platform};
 pub use building::FindImage;

@@ -4,8 +4,9 @@
 use std::{fs, io, path::Path, path::PathBuf, sync::Arc};
 
 use bramble_images::Workbench;
+use bramble_threads::blocking;
 
-use crate::{error::BuildError, threads::blocking};
+use crate::error::BuildError;
 
 /// A part of a repository at one moment.
 #[derive(Debug, Clone, PartialEq, Eq)]

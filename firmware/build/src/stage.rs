@@ -5,6 +5,7 @@ use std::{io, path::PathBuf, sync::Arc};
 use bramble_cluster::{Digest, Mount, MountKind as Mounted};
 use bramble_containers::file_owner;
 use bramble_images::{Change, Draft, Limits, NewLayer, Workbench};
+use bramble_threads::blocking;
 use ring::digest::{SHA256, digest};
 
 use crate::{
@@ -21,7 +22,6 @@ use crate::{
     run_config::RunConfig,
     selection::{Origin, Selected, hex},
     substitution::Substitution,
-    threads::blocking,
 };
 
 /// Where a script is that stands below its `RUN`.

@@ -175,7 +175,7 @@ impl Client {
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
             .await
             .context("the board does not answer")?;
-        tokio::spawn(connection);
+        bramble_threads::spawn(connection);
         let content_type =
             if path == "/images/load" { "application/x-tar" } else { "application/json" };
         let request = Request::builder()

@@ -21,9 +21,10 @@ use std::{
 };
 
 use bramble_cluster::{ContainerId, ResourceLimits, TaskId};
+use bramble_threads::spawn_blocking;
 use tokio::{
     sync::{broadcast, mpsc, oneshot, watch},
-    task::{AbortHandle, spawn_blocking},
+    task::AbortHandle,
 };
 
 pub use self::{
@@ -144,14 +145,15 @@ impl Keeper {
         let (calls, outgoing) = mpsc::channel(CALLS);
         let (containers_sender, containers) = watch::channel(Containers::default());
         let (events, _) = broadcast::channel(EVENTS);
-        let writer = tokio::spawn(wire::write(Arc::clone(&stream), outgoing));
+        let writer = bramble_threads::spawn(wire::write(Arc::clone(&stream), outgoing));
         let reader = wire::Reader {
             stream,
             waiting: Arc::clone(&waiting),
             containers: containers_sender,
             events: events.clone(),
         };
-        let tasks = vec![writer.abort_handle(), tokio::spawn(reader.run()).abort_handle()];
+        let tasks =
+            vec![writer.abort_handle(), bramble_threads::spawn(reader.run()).abort_handle()];
         let mut shared = Shared {
             layout: Layout::new("", "", ""),
             calls,
@@ -173,7 +175,7 @@ impl Keeper {
                 shared.holds.begin_with(undecided.clone());
                 shared.undecided = Mutex::new(undecided);
                 let shared = Arc::new(shared);
-                tokio::spawn(give_signs_of_life(Arc::downgrade(&shared)));
+                bramble_threads::spawn(give_signs_of_life(Arc::downgrade(&shared)));
                 Ok(Self { shared })
             }
             Ok(_) => Err(greeting(CallError::Gone)),

@@ -9,10 +9,8 @@ mod probe;
 use std::{collections::BTreeMap, convert::Infallible, fs, sync::Arc, time::Duration};
 
 use bramble_cluster::{ContainerId, Healthcheck, Timestamp};
-use tokio::{
-    task::{JoinSet, spawn_blocking},
-    time::{Instant, sleep_until},
-};
+use bramble_threads::{JoinSet, spawn_blocking};
+use tokio::time::{Instant, sleep_until};
 
 use self::course::Course;
 use crate::{

@@ -9,8 +9,8 @@ use std::{
 };
 
 use bramble_cluster::{ContainerId, Labels, Timestamp};
+use bramble_threads::spawn_blocking;
 use serde_json::Value;
-use tokio::task::spawn_blocking;
 
 use crate::{
     Layout, OptionError, VolumeError, bundle,

@@ -7,7 +7,7 @@ use std::{
 
 use bramble_cluster::chain;
 use bramble_containers::{Bind, ContainerRoot, identity};
-use tokio::task::spawn_blocking;
+use bramble_threads::spawn_blocking;
 
 use crate::{
     container::{Container, MountType},

@@ -7,7 +7,8 @@ use bramble_containers::{
     CallError, Namespace, NetworkMode, OwnNetwork, Refusal, Sharing, signal_number,
 };
 use bramble_network::RESOLVER_INSIDE;
-use tokio::{task::spawn_blocking, time::timeout};
+use bramble_threads::spawn_blocking;
+use tokio::time::timeout;
 
 use crate::{
     asked::{HostConfig, RestartPolicy},

@@ -6,8 +6,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use bramble_threads::spawn_blocking;
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
 
 use crate::{container::Container, error::EngineError, id::Id};
 

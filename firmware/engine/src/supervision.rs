@@ -10,7 +10,8 @@ use std::{
 use bramble_cluster::{ContainerId, chain};
 use bramble_containers::{ContainerExit, ContainerState, Health};
 use bramble_planner::restart::{EndedRun, restart_after, starts_with_board};
-use tokio::{task::JoinSet, time::sleep};
+use bramble_threads::JoinSet;
+use tokio::time::sleep;
 
 use crate::{
     container::{Container, Phase},
@@ -107,7 +108,7 @@ impl Engine {
         for container in self.list() {
             if is_new_board {
                 let engine = self.clone();
-                tokio::spawn(async move { engine.begin_with_board(&container).await });
+                bramble_threads::spawn(async move { engine.begin_with_board(&container).await });
             } else if container.state.phase == Phase::Restarting {
                 self.restart_later(
                     container.id,
@@ -260,7 +261,7 @@ impl Engine {
     /// Starts a container again after a while, unless something else becomes of it before.
     fn restart_later(&self, id: Id, delay: Duration) {
         let engine = self.clone();
-        tokio::spawn(async move {
+        bramble_threads::spawn(async move {
             sleep(delay).await;
             let started = async {
                 let endpoints = engine.get(id)?.endpoints.clone();

@@ -127,6 +127,7 @@ pub use usage::Usage;
 pub use workbench::Workbench;
 
 use bramble_cluster::Digest;
+use bramble_threads::blocking;
 
 /// How far a load or a fetch is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -181,16 +182,4 @@ pub enum LayerStep {
     Unpacking,
     /// It is ready.
     Unpacked,
-}
-
-/// Runs what blocks or computes on a thread made for that.
-async fn blocking<T: Send + 'static>(act: impl FnOnce() -> T + Send + 'static) -> T {
-    match tokio::task::spawn_blocking(act).await {
-        Ok(value) => value,
-        Err(error) => match error.try_into_panic() {
-            Ok(panic) => std::panic::resume_unwind(panic),
-            // The runtime shuts down, and with it whoever waits here.
-            Err(_) => std::future::pending().await,
-        },
-    }
 }

@@ -85,7 +85,7 @@ impl ImageStore {
         let (_, sources) = self.ask_registries(&name, None).await?;
         let (begin, begun) = oneshot::channel();
         let (sender, pieces) = mpsc::channel(PIECES);
-        tokio::spawn(relay(self.clone(), sources, blob, begin, sender));
+        bramble_threads::spawn(relay(self.clone(), sources, blob, begin, sender));
         let size = begun.await.unwrap_or(Err(SourceError::Missing))?;
         Ok(MirroredBlob { size, pieces })
     }

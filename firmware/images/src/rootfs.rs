@@ -97,7 +97,7 @@ impl ImageStore {
     /// How many bytes a container has written into its root file system, as far as can be seen.
     pub async fn written(&self, container: &str) -> u64 {
         let upper = self.inner.folder.join("containers").join(container).join("upper");
-        let counted = tokio::task::spawn_blocking(move || {
+        let counted = bramble_threads::spawn_blocking(move || {
             let (mut folders, mut bytes) = (vec![upper], 0_u64);
             while let Some(folder) = folders.pop() {
                 for entry in fs::read_dir(folder).into_iter().flatten().flatten() {

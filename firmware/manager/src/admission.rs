@@ -2,7 +2,8 @@
 
 use bramble_cluster::{Command, Rejection};
 use bramble_peering::{AdmissionRequest, JoinMethod, JoinRefusal, Peering};
-use tokio::{sync::mpsc, task::JoinSet};
+use bramble_threads::JoinSet;
+use tokio::sync::mpsc;
 
 use crate::consensus::Consensus;
 

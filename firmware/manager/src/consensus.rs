@@ -216,7 +216,7 @@ impl Consensus {
                 others_room: Mutex::default(),
             }),
         };
-        tokio::spawn(voters::handle_events(Arc::downgrade(&consensus.inner), events));
+        bramble_threads::spawn(voters::handle_events(Arc::downgrade(&consensus.inner), events));
         if let Some(lock) = folder::lock(&consensus.inner.folder)? {
             tracing::warn!("this manager is locked: it takes part when somebody unlocks it");
             *consensus.inner.lifecycle.lock().await = false;
@@ -374,7 +374,7 @@ impl Consensus {
             return Err(StartError::Closing);
         }
         let (folder, node, key) = self.inner.disk();
-        let opened = tokio::task::spawn_blocking(move || {
+        let opened = bramble_threads::spawn_blocking(move || {
             if is_woken {
                 folder::begin_filling(&folder)?;
             }
@@ -406,7 +406,7 @@ impl Consensus {
             elected.map_err(|error| restore(error.to_string()))?;
         }
         let observer = observe::run(Arc::downgrade(&self.inner), raft.clone(), Arc::clone(&log));
-        let observer = AbortOnDropHandle::new(tokio::spawn(observer));
+        let observer = AbortOnDropHandle::new(bramble_threads::spawn(observer));
         let filling = Mutex::new(is_filling.then(Filling::default));
         let running = Arc::new(Running { raft, log, space, filling, _observer: observer });
         self.set_running(Some(Arc::clone(&running)));

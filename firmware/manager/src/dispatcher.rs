@@ -14,10 +14,10 @@ use std::{convert::Infallible, fmt, sync::Arc};
 
 use bramble_cluster::{ClusterState, NodeId, Peer, limits};
 use bramble_peering::PeerStream;
+use bramble_threads::JoinSet;
 use tokio::{
     io::DuplexStream,
     sync::{mpsc, watch},
-    task::JoinSet,
 };
 
 pub(crate) use self::{

@@ -10,10 +10,11 @@ use std::{
 use bramble_cluster::{ClusterState, Command, NodeId, Outcome, Peer, Timestamp, UnlockKey, Vitals};
 use bramble_peering::{Founding, PeerStream, Peering, Protocol};
 use bramble_planner::{Heard, why::Decision};
+use bramble_threads::JoinSet;
 use tokio::{
     io::DuplexStream,
     sync::{mpsc, watch},
-    task::{JoinError, JoinSet},
+    task::JoinError,
 };
 
 use crate::{

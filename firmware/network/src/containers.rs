@@ -9,7 +9,8 @@ use std::{
 };
 
 use bramble_cluster::{NetworkMap, NodeId};
-use tokio::{sync::watch, task::JoinSet, time::sleep};
+use bramble_threads::JoinSet;
+use tokio::{sync::watch, time::sleep};
 
 use crate::{
     blocking::urgently,

@@ -24,11 +24,11 @@ use std::{
 };
 
 use bramble_cluster::{ContainerId, NetworkId, NetworkMap};
+use bramble_threads::JoinSet;
 use domain::base::iana::Rcode;
 use tokio::{
     net::{TcpListener, TcpStream, UdpSocket},
     sync::watch,
-    task::JoinSet,
     time::{sleep, timeout},
 };
 

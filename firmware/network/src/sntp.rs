@@ -17,7 +17,8 @@ use std::{
 };
 
 use bramble_cluster::chain;
-use tokio::{net::UdpSocket, task::JoinSet, time::timeout};
+use bramble_threads::JoinSet;
+use tokio::{net::UdpSocket, time::timeout};
 
 pub use policy::{Policy, Verdict};
 pub use vote::{Disagreement, Sample};

@@ -28,13 +28,14 @@ use std::{
 };
 
 use bramble_cluster::chain;
+use bramble_threads::JoinSet;
 use nlink::{
     Route,
     netlink::{Connection, NetworkEvent, OwnedEventStream, RtnetlinkGroup},
 };
 use tokio::{
     sync::{Notify, watch},
-    task::{Id, JoinError, JoinSet},
+    task::{Id, JoinError},
 };
 
 use crate::wifi;

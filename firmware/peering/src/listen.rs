@@ -8,12 +8,12 @@ use std::{
     time::Instant,
 };
 
+use bramble_threads::JoinSet;
 use bytes::BytesMut;
 use rustls::server::Acceptor;
 use tokio::{
     net::{TcpListener, TcpStream},
     sync::mpsc::{self, OwnedPermit, error::TrySendError},
-    task::JoinSet,
     time::{Duration, sleep, timeout},
 };
 use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};

@@ -12,10 +12,8 @@ use bramble_cluster::{
     Cluster, ClusterId, Digest, JoinSecrets, MappedAuthority, NodeAdmission, NodeDescription,
     NodeId, NodeSpec, Peer, Version, format::Vocabulary,
 };
-use tokio::{
-    sync::{mpsc, oneshot, watch},
-    task::JoinSet,
-};
+use bramble_threads::JoinSet;
+use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::{
     AdmissionRequest, Applicant, Clock, ClusterKey, ConnectError, Directory, DiskKey, Instance,

@@ -10,10 +10,10 @@ use std::{
 };
 
 use bramble_cluster::{NodeDescription, Timestamp};
+use bramble_threads::JoinSet;
 use tokio::{
     net::TcpListener,
     sync::{mpsc, watch},
-    task::JoinSet,
     time::sleep,
 };
 

@@ -34,7 +34,7 @@ impl Feed {
     pub(super) fn listen(&self, states: &States) -> impl Stream<Item = Arc<Written>> + use<> {
         let mut sender = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let sender = sender.get_or_insert_with(|| {
-            tokio::spawn(self.clone().tell(states.clone(), Arc::clone(&states.borrow())));
+            bramble_threads::spawn(self.clone().tell(states.clone(), Arc::clone(&states.borrow())));
             Sender::new(BEHIND)
         });
         let changes = stream::unfold(sender.subscribe(), |mut changes| async move {

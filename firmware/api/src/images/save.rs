@@ -127,7 +127,7 @@ fn archive(api: &Api, contents: Contents) -> Result<Response, ApiError> {
     }
     let (reader, writer) = tokio::io::duplex(PIPE_BYTES);
     let store = api.images.clone();
-    let saving = tokio::task::spawn_blocking(move || {
+    let saving = bramble_threads::spawn_blocking(move || {
         store.save(&images, BufWriter::with_capacity(PIECE_BYTES, SyncIoBridge::new(writer)))
     });
     // An archive that breaks off must not look like a whole one.

@@ -8,8 +8,9 @@ use std::{
 use axum::{body::Bytes, http::StatusCode};
 use bramble_cluster::{NodeId, NodeState, TaskId};
 use bramble_containers::{LogError, LogQuery};
+use bramble_threads::JoinSet;
 use futures_util::{StreamExt, future, stream};
-use tokio::{sync::mpsc, task::JoinSet};
+use tokio::sync::mpsc;
 
 use super::{
     line::Style,

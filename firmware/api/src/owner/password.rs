@@ -27,7 +27,7 @@ pub(crate) fn check(password: &str) -> Result<(), InvalidField> {
 /// Hashes a password, on a thread for work that takes long.
 pub(crate) async fn hash(password: String) -> Result<PasswordHash, ApiError> {
     let salt = random()?;
-    let hashed = tokio::task::spawn_blocking(move || hash_with(&password, salt, ROUNDS)).await;
+    let hashed = bramble_threads::spawn_blocking(move || hash_with(&password, salt, ROUNDS)).await;
     hashed.map_err(|error| ApiError::internal(&error))
 }
 
@@ -37,7 +37,7 @@ pub(crate) async fn is_right(expected: &PasswordHash, password: String) -> Resul
         return Ok(false);
     }
     let expected = expected.clone();
-    let verified = tokio::task::spawn_blocking(move || {
+    let verified = bramble_threads::spawn_blocking(move || {
         let PasswordHash { rounds, salt, hash } = &expected;
         let algorithm = pbkdf2::PBKDF2_HMAC_SHA256;
         pbkdf2::verify(algorithm, at_least_one(*rounds), salt, password.as_bytes(), hash).is_ok()

@@ -82,7 +82,7 @@ pub(super) async fn pass(State(page): State<Page>, mut request: Request) -> Resp
         }
     };
     if let (StatusCode::SWITCHING_PROTOCOLS, Some(end)) = (answer.status(), end) {
-        tokio::spawn(async move {
+        bramble_threads::spawn(async move {
             end.run_until_cancelled(withdrawn).await;
             end.cancel();
         });

@@ -114,7 +114,7 @@ async fn receive(
     let (api, id) = (Arc::clone(api), id.to_owned());
     let repository = repository.to_owned();
     // By itself: whoever waits for the answer may be gone before the bytes are written.
-    let received = tokio::spawn(async move {
+    let received = bramble_threads::spawn(async move {
         match write(upload, body).await {
             Ok((upload, is_whole)) => {
                 let size = upload.size();

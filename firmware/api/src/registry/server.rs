@@ -94,7 +94,9 @@ impl RegistryServer {
         loop {
             let (stream, address) = tls::accept(&listener).await;
             let opening = server.clone().admit(stream, address);
-            tokio::spawn(self.connections.open(Client::at(address.ip()), Box::pin(opening)));
+            bramble_threads::spawn(
+                self.connections.open(Client::at(address.ip()), Box::pin(opening)),
+            );
         }
     }
 
@@ -132,7 +134,7 @@ impl RegistryServer {
             return Ok(Router::new().fallback(needs_tls));
         }
         let (is_trusted, own) = (Arc::clone(&self.is_trusted), stream.local_addr()?);
-        let looked = tokio::task::spawn_blocking(move || is_trusted(address, own)).await;
+        let looked = bramble_threads::spawn_blocking(move || is_trusted(address, own)).await;
         let is_trusted = looked.map_err(io::Error::other)?;
         Ok(if is_trusted { self.registry.clone() } else { self.by_password.clone() })
     }

@@ -99,7 +99,7 @@ impl Uploads {
             return;
         }
         let (uploads, images) = (self.clone(), images.clone());
-        tokio::spawn(async move {
+        bramble_threads::spawn(async move {
             loop {
                 sleep(LOOK).await;
                 if uploads.expire(Instant::now()) {

@@ -44,7 +44,7 @@ const TRY_AGAIN: Duration = Duration::from_secs(600);
 /// it.
 pub async fn look_after_volumes(api: Arc<Api>, report: impl Fn(Vec<String>) + Send) -> Infallible {
     let settled = Arc::clone(&api);
-    tokio::spawn(async move { departure::settle(&settled).await });
+    bramble_threads::spawn(async move { departure::settle(&settled).await });
     let mut rules = Rules::default();
     loop {
         sleep(LOOK_AGAIN).await;

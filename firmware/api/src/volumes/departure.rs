@@ -17,8 +17,9 @@ use axum::{
 use bramble_cluster::{Command, NodeId, Version, chain};
 use bramble_containers::{HeldVolume, UndecidedVolume};
 use bramble_images::{Files, FilesError};
+use bramble_threads::spawn_blocking;
 use futures_util::TryStreamExt;
-use tokio::{sync::mpsc, task::spawn_blocking, time::sleep};
+use tokio::{sync::mpsc, time::sleep};
 
 use super::{
     arrival::{Arrived, Arriving},
@@ -60,7 +61,7 @@ pub(super) async fn depart(
         }
     }
     let (lines, told) = mpsc::channel(progress::LINES);
-    tokio::spawn(async move {
+    bramble_threads::spawn(async move {
         let hostname = together.hostname.clone();
         let last = match move_all(&api, &name, together, &lines).await {
             Ok(()) => MoveProgress::Moved { hostname },

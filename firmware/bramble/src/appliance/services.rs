@@ -17,9 +17,9 @@ use bramble_host::{
 use bramble_manager::Manager;
 use bramble_network::uplink::{Origin, Status};
 use bramble_peering::Peering;
+use bramble_threads::{JoinSet, spawn_blocking};
 use tokio::{
     sync::watch,
-    task::{JoinSet, spawn_blocking},
     time::{sleep, timeout},
 };
 use tracing::warn;

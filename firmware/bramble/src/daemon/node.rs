@@ -30,10 +30,10 @@ use bramble_network::{ContainerLinks, serve_containers_alone};
 use bramble_peering::{
     BoxedStream, ClusterKey, Discovery, PORT, PeerStream, Peering, PeeringConfig, Protocol,
 };
+use bramble_threads::JoinSet;
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::{Notify, mpsc, watch},
-    task::JoinSet,
 };
 use tracing::info;
 
@@ -226,7 +226,7 @@ async fn start(
     let registries = registries(&config.images, problems);
     let options = ImageStoreOptions::new(daemon.layout().images());
     let options = ImageStoreOptions { registries, ..options };
-    let images = tokio::task::spawn_blocking(|| ImageStore::open(options)).await??;
+    let images = bramble_threads::spawn_blocking(|| ImageStore::open(options)).await??;
     // Without a report an appliance cannot know, and says no more than it did.
     let is_trial = report.map_or(daemon.appliance, |report| report.is_trial);
     description.understands = updating::understands(&daemon.data_dir, is_trial);
@@ -252,7 +252,7 @@ async fn start(
     let networks = Networks::open(&daemon.data_dir, &daemon.run_dir, &links, look_around);
     let networks = networks.context("this board's networks cannot be read")?;
     let own = EngineOptions { keeper: keeper.clone(), images: images.clone(), networks };
-    let engine = tokio::task::spawn_blocking(|| Engine::open(own)).await??;
+    let engine = bramble_threads::spawn_blocking(|| Engine::open(own)).await??;
     let power = PowerSwitch::default();
     let flag = if daemon.appliance { services::reboot_flag() } else { None };
     let (data_dir, run_dir) = (&daemon.data_dir, &daemon.run_dir);
@@ -420,7 +420,7 @@ async fn serve_boards(
     loop {
         let stream = incoming.recv().await.context("peering has ended")?;
         let board = Client::Board(stream.peer());
-        tokio::spawn(connections.serve(stream, board, router.clone()));
+        bramble_threads::spawn(connections.serve(stream, board, router.clone()));
     }
 }
 

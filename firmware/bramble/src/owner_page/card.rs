@@ -49,7 +49,7 @@ pub(crate) async fn keep_password(
         sleep(TELL_AGAIN).await;
     };
     if hash != password.text() {
-        let written = tokio::task::spawn_blocking(move || hide(&settings, &hash)).await;
+        let written = bramble_threads::spawn_blocking(move || hide(&settings, &hash)).await;
         match written.context("the settings cannot be written")? {
             Ok(()) => info!("the owner's password gave way to its hash in {FILE}"),
             Err(error) => problems.add(

@@ -17,7 +17,8 @@ pub(crate) async fn watch(data_dir: PathBuf, problems: Problems) -> Result<Infal
     loop {
         let folder = data_dir.clone();
         // A disk may take its time.
-        let shortage = tokio::task::spawn_blocking(move || bramble_host::room::shortage(&folder));
+        let shortage =
+            bramble_threads::spawn_blocking(move || bramble_host::room::shortage(&folder));
         let shortage = shortage.await.context("the disk was not looked at")?;
         problems.set("disk", shortage.into_iter().map(str::to_owned).collect());
         sleep(LOOK_EVERY).await;

@@ -39,7 +39,7 @@ pub(crate) async fn watch(
             sleep(MAKE_ROOM).await;
             texts = kept(&published, &of_containers(&engine));
             let look = move || shadowed(&published, &Sources::default());
-            let looked = tokio::task::spawn_blocking(look).await;
+            let looked = bramble_threads::spawn_blocking(look).await;
             texts.extend(looked.context("the board's ports were not looked at")?);
         }
         problems.set("ports", texts);

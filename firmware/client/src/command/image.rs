@@ -248,7 +248,7 @@ fn layout_archive(folder: &Path) -> Result<DuplexStream> {
     }
     let (reader, writer) = tokio::io::duplex(super::transfer::PIECE_BYTES);
     let folder = folder.to_owned();
-    tokio::task::spawn_blocking(move || {
+    bramble_threads::spawn_blocking(move || {
         let writer = tokio_util::io::SyncIoBridge::new(writer);
         if let Err(error) = bramble_images::archive_folder(&folder, writer) {
             // The board sees a short archive and refuses it; here is why it is short.

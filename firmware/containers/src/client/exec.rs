@@ -8,8 +8,9 @@ use std::{
 };
 
 use bramble_cluster::ContainerId;
+use bramble_threads::spawn_blocking;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};
-use tokio::{net::unix::pipe, sync::oneshot, task::spawn_blocking};
+use tokio::{net::unix::pipe, sync::oneshot};
 
 use super::{CallError, Shared, terminal::Terminal};
 use crate::{

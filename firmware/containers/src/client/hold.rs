@@ -14,10 +14,10 @@ use std::{
 };
 
 use bramble_cluster::{ContainerId, MountKind};
+use bramble_threads::spawn_blocking;
 use rustix::fs::OFlags;
 use tokio::{
     sync::{RwLock, RwLockReadGuard, watch},
-    task::spawn_blocking,
     time::{sleep, timeout},
 };
 

@@ -3,8 +3,8 @@
 use std::{fs, io, path::PathBuf};
 
 use bramble_cluster::ContainerId;
+use bramble_threads::spawn_blocking;
 use serde_json::Value;
-use tokio::task::spawn_blocking;
 
 use super::Keeper;
 use crate::{ContainerRoot, ContainerState, Layout, Process, Usage, processes, root, usage};

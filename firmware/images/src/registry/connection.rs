@@ -106,7 +106,7 @@ async fn connect(registries: &Registries, origin: &Origin) -> io::Result<SendReq
     let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream));
     let (sender, connection) = handshake.await.map_err(io::Error::other)?;
     // It ends with its sender. What goes wrong on it, whoever waits for an answer hears.
-    tokio::spawn(connection);
+    bramble_threads::spawn(connection);
     Ok(sender)
 }
 

@@ -57,7 +57,7 @@ impl Consensus {
         let image = Image { head, state: self.inner.state.borrow().clone() };
         let (folder, node, key) = self.inner.disk();
         let rewritten =
-            tokio::task::spawn_blocking(move || folder::restart(&folder, node, &key, &image));
+            bramble_threads::spawn_blocking(move || folder::restart(&folder, node, &key, &image));
         rewritten.await.map_err(|error| StartError::Restore { reason: error.to_string() })?
     }
 }

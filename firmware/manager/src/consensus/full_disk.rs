@@ -127,7 +127,7 @@ impl Consensus {
             return;
         }
         let (consensus, is_full) = (self.clone(), !running.has_room(LEADERS_ROOM));
-        tokio::spawn(async move {
+        bramble_threads::spawn(async move {
             let room = consensus.ask_for_room().collect().await;
             *consensus.inner.others_room.lock().unwrap_or_else(PoisonError::into_inner) = room;
             if is_full {

@@ -153,7 +153,7 @@ impl Links {
             queue,
             heard: Arc::clone(&heard),
         };
-        tokio::spawn(task.run());
+        bramble_threads::spawn(task.run());
         let link = Link { calls, heard };
         open.insert((node, lane), link.clone());
         link
@@ -227,8 +227,8 @@ impl LinkTask {
         let (read, write) = tokio::io::split(stream);
         let (to_write, outgoing) = mpsc::channel(REQUESTS);
         let (to_read, incoming) = mpsc::channel(REQUESTS);
-        let mut writer = tokio::spawn(write_all(Sender::new(write), outgoing));
-        let mut reader = tokio::spawn(read_all(Receiver::new(read), to_read));
+        let mut writer = bramble_threads::spawn(write_all(Sender::new(write), outgoing));
+        let mut reader = bramble_threads::spawn(read_all(Receiver::new(read), to_read));
         let mut session =
             Session { number: 0, pending: BTreeMap::new(), heard: Instant::now(), to_write };
         session.send(first);

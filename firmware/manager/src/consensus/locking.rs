@@ -9,7 +9,7 @@ use std::sync::PoisonError;
 
 use bramble_cluster::UnlockKey;
 use bramble_peering::{DiskKey, LogSecret};
-use tokio::task::spawn_blocking;
+use bramble_threads::spawn_blocking;
 
 use super::{Consensus, END_PATIENCE, StartError, folder};
 

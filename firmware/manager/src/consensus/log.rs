@@ -274,7 +274,7 @@ impl Log {
             return contents::fetch(stored, &self.key);
         }
         let key = self.key.clone();
-        tokio::task::spawn_blocking(move || contents::fetch(stored, &key))
+        bramble_threads::spawn_blocking(move || contents::fetch(stored, &key))
             .await
             .map_err(io::Error::other)?
     }

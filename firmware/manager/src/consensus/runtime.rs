@@ -30,7 +30,7 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        TokioRuntime::spawn(future)
+        bramble_threads::spawn(future)
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

@@ -65,7 +65,7 @@ impl Consensus {
                         Arc::clone(&room).acquire_owned().await.map_err(io::Error::other)?;
                     let (consensus, answers) = (self.clone(), Arc::downgrade(&answers));
                     let ended = ended.clone();
-                    tokio::spawn(async move {
+                    bramble_threads::spawn(async move {
                         let reply = consensus.reply(peer, request).await;
                         if let Some(answers) = answers.upgrade() {
                             let sent = send(&answers, Answer::Reply(number, reply));
@@ -143,7 +143,8 @@ impl Consensus {
             return Reply::Refused("it begins or ends".to_owned());
         }
         let (folder, node, key) = self.inner.disk();
-        match tokio::task::spawn_blocking(move || folder::holds_log(&folder, node, &key)).await {
+        match bramble_threads::spawn_blocking(move || folder::holds_log(&folder, node, &key)).await
+        {
             Ok(Ok(false)) => Reply::LogLost,
             Ok(Ok(true)) => Reply::Refused("its log is closed".to_owned()),
             Ok(Err(error)) => Reply::Refused(error.to_string()),
@@ -289,7 +290,7 @@ impl Consensus {
         }
         let snapshot = SnapshotFile::received(received);
         let reader = snapshot.clone();
-        let image = match tokio::task::spawn_blocking(move || reader.read()).await {
+        let image = match bramble_threads::spawn_blocking(move || reader.read()).await {
             Ok(Ok(image)) => image,
             Ok(Err(error)) => return Ok(Reply::Refused(error.to_string())),
             Err(error) => return Err(io::Error::other(error)),

@@ -215,5 +215,5 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, SnapshotError> + Send + 'static,
 ) -> io::Result<T> {
-    Ok(tokio::task::spawn_blocking(work).await.map_err(io::Error::other)??)
+    Ok(bramble_threads::spawn_blocking(work).await.map_err(io::Error::other)??)
 }

@@ -264,7 +264,7 @@ async fn transfer(
         .await
         .map_err(|_| stalled())??;
     let reader = file.clone();
-    let bytes = tokio::task::spawn_blocking(move || reader.bytes()).await;
+    let bytes = bramble_threads::spawn_blocking(move || reader.bytes()).await;
     for chunk in bytes.map_err(io::Error::other)??.chunks(CHUNK_BYTES) {
         timeout(SNAPSHOT_PATIENCE, sender.send(&Ask::Chunk(chunk.to_vec())))
             .await

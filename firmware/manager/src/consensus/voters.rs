@@ -209,7 +209,7 @@ impl Consensus {
         let Some(since) = since else { return };
         for node in nodes {
             let links = self.inner.links.clone();
-            tokio::spawn(async move {
+            bramble_threads::spawn(async move {
                 let request = Request::Dismiss(Dismissal { since });
                 let told = timeout(DISMISS_PATIENCE, links.ask(node, Lane::Control, request)).await;
                 if !matches!(told, Ok(Ok(_))) {
@@ -270,7 +270,7 @@ impl Consensus {
         voters.remove(&self.inner.node);
         for voter in voters {
             let (links, view) = (self.inner.links.clone(), self.inner.view.clone());
-            tokio::spawn(async move {
+            bramble_threads::spawn(async move {
                 let question = Candidacy { ballot, last: None, is_handover: false };
                 let asked = links.ask(voter, Lane::Control, Request::PreVote(question));
                 if let Ok(Ok(Reply::NotAVoter(dismissal))) = timeout(DISMISS_PATIENCE, asked).await
@@ -290,7 +290,7 @@ impl Consensus {
         }
         let (folder, node, key) = self.inner.disk();
         let forgotten =
-            tokio::task::spawn_blocking(move || folder::forget_log(&folder, node, &key));
+            bramble_threads::spawn_blocking(move || folder::forget_log(&folder, node, &key));
         forgotten.await.map_err(|error| StartError::Restore { reason: error.to_string() })??;
         self.inner.view.forget();
         self.inner.state.send_replace(Arc::default());
@@ -394,7 +394,7 @@ impl Consensus {
 
     fn begin_change(&self, voters: BTreeSet<NodeId>) {
         let consensus = self.clone();
-        tokio::spawn(async move {
+        bramble_threads::spawn(async move {
             if let Err(error) = consensus.change_voters(voters).await {
                 tracing::debug!(%error, "will be tried again");
             }

@@ -93,7 +93,7 @@ impl Dump {
         let (io, input, output, errors) = piped;
         let started = api.containers.exec(container.id, request, io).await;
         let started = started.map_err(|error| ApiError::internal(&error))?;
-        let complaint = tokio::spawn(read_complaint(errors));
+        let complaint = bramble_threads::spawn(read_complaint(errors));
         let end = End { exit: started.exit, complaint };
         Ok(Self { input: Some(input), output, first: Vec::new(), end, handle: Handle::current() })
     }
@@ -122,7 +122,7 @@ impl Dump {
         let Self { input, mut output, mut end, handle, .. } =
             Self::start(api, volume, command).await?;
         // What it says of its work is of no interest, but it must be able to say it.
-        let listening = tokio::spawn(async move {
+        let listening = bramble_threads::spawn(async move {
             let mut piece = [0; FIRST_BYTES];
             while let Ok(1..) = output.read(&mut piece).await {}
         });

@@ -7,7 +7,8 @@ use std::{
 
 use anyhow::{Result, anyhow};
 use bramble_api::Socket;
-use tokio::{task::JoinSet, time::sleep};
+use bramble_threads::JoinSet;
+use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::{End, Parts};

@@ -6,10 +6,8 @@ use anyhow::Result;
 use bramble_config::Config;
 use bramble_network::uplink::Status;
 use bramble_peering::JoinToken;
-use tokio::{
-    sync::{mpsc, watch},
-    task::JoinSet,
-};
+use bramble_threads::JoinSet;
+use tokio::sync::{mpsc, watch};
 use tracing::info;
 
 use super::{Parts, Unusable};

@@ -88,7 +88,7 @@ async fn ask(uri: &Uri) -> Result<Response<Incoming>> {
     };
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-    tokio::spawn(connection);
+    bramble_threads::spawn(connection);
     let path = uri.path_and_query().map_or("/", |path| path.as_str());
     let authority = uri.authority().map_or(host, |authority| authority.as_str());
     let request = Request::get(path).header(header::HOST, authority);

@@ -37,7 +37,7 @@ pub(super) struct UpdateFile {
 impl UpdateFile {
     pub(super) async fn open(path: &Path) -> Result<Self> {
         let path = path.to_owned();
-        let opened = tokio::task::spawn_blocking(move || {
+        let opened = bramble_threads::spawn_blocking(move || {
             let open = || format!("cannot read {}", path.display());
             let mut file = std::fs::File::open(&path).with_context(open)?;
             let header = peek_head(&mut file).with_context(open)?;

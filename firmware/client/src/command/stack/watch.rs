@@ -23,7 +23,7 @@ const LAST_STEPS: Duration = Duration::from_secs(5);
 pub(super) async fn watch(deploy: &Deploy, client: &Client) -> Result<()> {
     let (disk, end) = (Disk::default(), CancellationToken::new());
     let ending = end.clone();
-    tokio::spawn(async move {
+    bramble_threads::spawn(async move {
         if tokio::signal::ctrl_c().await.is_ok() {
             ending.cancel();
         }

@@ -38,7 +38,7 @@ pub(super) async fn unpack(response: Response<Incoming>, folder: &Path) -> Resul
     let owner = Some((nix::unistd::geteuid().as_raw(), nix::unistd::getegid().as_raw()));
     let (folder, options) = (folder.to_owned(), Unpacking { owner, ..Unpacking::default() });
     let unpack = move || Files::of_volume(&folder)?.unpack("/", archive, options);
-    tokio::task::spawn_blocking(unpack).await?.context("the files cannot be written")
+    bramble_threads::spawn_blocking(unpack).await?.context("the files cannot be written")
 }
 
 /// A file or folder as an archive, written while it is read.
@@ -63,7 +63,7 @@ pub(super) fn pack(path: &Path, name: Option<&str>) -> Result<Body> {
     let files = Files::of_volume(folder)?;
     let (reader, writer) = tokio::io::duplex(PIECE_BYTES);
     let name = name.map(str::to_owned);
-    tokio::task::spawn_blocking(move || {
+    bramble_threads::spawn_blocking(move || {
         let writer = SyncIoBridge::new(writer);
         let packed = match name {
             Some(name) => files.pack_as(&inner, &name, writer),
