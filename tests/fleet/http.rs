@@ -1,7 +1,7 @@
 //! A board's API, asked by its socket, for those who want to know what exactly it answers.
 
 use std::{
-    io::{ErrorKind, Read, Write},
+    io::{BufRead, BufReader, ErrorKind, Read, Write},
     os::unix::net::UnixStream,
     path::Path,
     time::Duration,
@@ -46,6 +46,16 @@ pub fn ask(
         return None;
     }
     parse(&String::from_utf8(answer).ok()?)
+}
+
+/// The first line of a stream of JSON.
+pub fn first_line(socket: &Path, path: &str, patience: Duration) -> Option<Value> {
+    let mut stream = UnixStream::connect(socket).ok()?;
+    stream.set_read_timeout(Some(patience)).ok()?;
+    // Which knows no chunks.
+    write!(stream, "GET {path} HTTP/1.0\r\nHost: board\r\n\r\n").ok()?;
+    let mut lines = BufReader::new(stream).lines().map_while(Result::ok);
+    serde_json::from_str(&lines.find(|line| line.starts_with('{'))?).ok()
 }
 
 fn parse(text: &str) -> Option<Answer> {

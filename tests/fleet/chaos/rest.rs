@@ -7,22 +7,34 @@ use std::{
 };
 
 use super::ledger::{Services, services};
-use crate::{http::ask, lab::Lab};
+use crate::{
+    http::{ask, first_line},
+    lab::Lab,
+};
 
 /// How long all must be well, to count.
 const WELL_FOR: Duration = Duration::from_secs(1);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 const PATIENCE: Duration = Duration::from_secs(5);
+/// How long a task may take to move.
+const MOVE_MILLISECONDS: u64 = 2_000;
 
 /// Waits until all boards say the same and exactly the wanted containers run. Returns how long that took
 /// and what they say; or, after so long, what is wrong.
+///
+/// A cluster that is well moves tasks for balance, each with a second container for a moment. That has to end, but
+/// is no time that it took to be well.
 pub(super) fn wait(lab: &Lab, longest: Duration) -> Result<(Duration, Services), String> {
     let began = Instant::now();
     let mut well = None;
     let mut last = String::new();
     loop {
         match look(lab) {
-            Ok(services) => {
+            Ok((_, Some(moving))) => {
+                well.get_or_insert_with(|| began.elapsed());
+                last = format!("{moving} moves a task for balance");
+            }
+            Ok((services, None)) => {
                 let since = *well.get_or_insert_with(|| began.elapsed());
                 if began.elapsed() > since + WELL_FOR {
                     println!("  at rest after {:.2} s; last: {last}", since.as_secs_f64());
@@ -38,8 +50,8 @@ pub(super) fn wait(lab: &Lab, longest: Duration) -> Result<(Duration, Services),
     }
 }
 
-/// The services, or what is wrong.
-fn look(lab: &Lab) -> Result<Services, String> {
+/// The services, and the one that moves a task for balance; or what is wrong.
+fn look(lab: &Lab) -> Result<(Services, Option<String>), String> {
     let mut agreed = None;
     for board in 1..=lab.boards {
         let get = |path| {
@@ -63,17 +75,31 @@ fn look(lab: &Lab) -> Result<Services, String> {
     }
     let services = agreed.unwrap_or_default();
     let running = containers(lab);
+    let mut moving = None;
     for (name, seen) in &services {
         let count = running.get(&(name.clone(), seen.wanted.revision)).copied().unwrap_or(0);
-        if count != seen.wanted.replicas {
+        if count == seen.wanted.replicas + 1 && moving.is_none() && is_balanced_last(lab, name) {
+            moving = Some(name.clone());
+        } else if count != seen.wanted.replicas {
             return Err(format!("{name} has {count} containers of {}", seen.wanted.replicas));
         }
     }
     let wanted: u64 = services.values().map(|seen| seen.wanted.replicas).sum();
-    match running.values().sum::<u64>() - wanted {
-        0 => Ok(services),
+    match running.values().sum::<u64>() - wanted - u64::from(moving.is_some()) {
+        0 => Ok((services, moving)),
         more => Err(format!("{more} containers too many run")),
     }
+}
+
+/// Whether the newest task of a service was made for balance, and just now.
+fn is_balanced_last(lab: &Lab, service: &str) -> bool {
+    let picture = first_line(&lab.socket(1), "/bramble/live", PATIENCE).unwrap_or_default();
+    let things = picture["put"].as_object().into_iter().flatten();
+    let tasks = things.filter(|(key, it)| key.starts_with("task ") && it["name"] == service);
+    tasks.map(|(_, task)| task).max_by_key(|task| task["created"].as_u64()).is_some_and(|task| {
+        let until = task["created_at"].as_u64().map(|at| at + MOVE_MILLISECONDS);
+        task["cause"] == "balanced" && picture["at"].as_u64() < until
+    })
 }
 
 /// How many containers really run, by service and revision.
