@@ -27,7 +27,7 @@ pub(crate) const WHOLE: &str = "bramble";
 /// What a card carries: the firmware alone.
 pub(crate) const CARD: &str = "bramble-init";
 /// How large a release may be: it is on every card twice, and in the memory of every board.
-const BINARY_BYTES_MAX: u64 = 18_000_000;
+const BINARY_BYTES_MAX: u64 = 16_000_000;
 
 /// What makes a binary static that is not linked with musl.
 const STATIC: &str =
@@ -37,9 +37,10 @@ const STATIC: &str =
 const LONG_NAMES: &str =
     "target.'cfg(target_env = \"musl\")'.rustflags=['-Csymbol-mangling-version=v0']";
 
-/// Instructions that come again and again become functions, as LLVM does unasked for Arm: 1 MB less.
-const OUTLINED: &str =
-    "target.x86_64-unknown-linux-musl.rustflags=['-Cllvm-args=-enable-machine-outliner']";
+/// Instructions that come again and again become functions, as LLVM does unasked for Arm: 2 MB less.
+/// None that uses the stack pointer can, so variables are found by a frame pointer.
+const OUTLINED: &str = "target.x86_64-unknown-linux-musl.rustflags=['-Cllvm-args=-enable-machine-outliner',\
+    '-Cllvm-args=-machine-outliner-reruns=2','-Cforce-frame-pointers=yes']";
 
 /// Builds a program for `arch` (`x86_64`, `aarch64`) and returns the binary's path.
 pub(crate) fn build(program: &str, arch: &str, profile: &str) -> Result<PathBuf> {
@@ -89,6 +90,7 @@ fn cargo(verb: &str, program: &str, targets: &[&str], profile: &str) -> Command 
     cargo.args(["--config", STATIC]);
     if profile == "release" {
         cargo.args(["--config", LONG_NAMES, "--config", OUTLINED]);
+        cargo.args(short_paths().iter().flat_map(|flag| ["--config", flag]));
     }
     cargo.args(targets.iter().flat_map(|target| ["--target", target]));
     cargo.current_dir(crate::root()).stdout(Stdio::null());
@@ -106,6 +108,20 @@ fn cargo(verb: &str, program: &str, targets: &[&str], profile: &str) -> Command 
         cargo.env_remove(name);
     }
     cargo
+}
+
+/// Dependencies name their files without the folder that cargo keeps them in: it differs from one builder to the
+/// next, and is 0.1 MB.
+fn short_paths() -> Vec<String> {
+    let home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
+    let home = home.or_else(|| Some(std::env::home_dir()?.join(".cargo")));
+    let registries = home.and_then(|home| fs::read_dir(home.join("registry/src")).ok());
+    let flag = |registry: fs::DirEntry| {
+        let flag =
+            serde_json::Value::from(format!("--remap-path-prefix={}=", registry.path().display()));
+        format!("target.'cfg(target_env = \"musl\")'.rustflags=[{flag}]")
+    };
+    registries.into_iter().flatten().flatten().map(flag).collect()
 }
 
 /// The path of what was built, if it is as small as promised.
