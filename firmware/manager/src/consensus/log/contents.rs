@@ -273,7 +273,7 @@ impl Contents {
 
 /// Adds what a segment says to what those before it said; `None` if it does not continue them.
 pub(crate) fn replay(before: Option<Contents>, scan: &Scan) -> Option<Contents> {
-    let mut frames = scan.frames.iter();
+    let mut frames = scan.frames();
     let (_, opening) = frames.next()?;
     let [(_, Change::Opened(summary))] = opening.as_slice() else { return None };
     let mut contents = match before {
@@ -291,7 +291,7 @@ pub(crate) fn replay(before: Option<Contents>, scan: &Scan) -> Option<Contents> 
     };
     for (offset, changes) in frames {
         let mut written = Vec::new();
-        for (at, change) in changes {
+        for (at, change) in &changes {
             match change {
                 Change::Opened(_) => return None,
                 Change::Voted(ballot) => contents.summary.vote = Some(*ballot),
@@ -304,7 +304,7 @@ pub(crate) fn replay(before: Option<Contents>, scan: &Scan) -> Option<Contents> 
                 Change::Committed(position) => contents.committed = Some(*position),
             }
         }
-        contents.written(scan.segment.number, *offset, &written);
+        contents.written(scan.segment.number, offset, &written);
     }
     Some(contents)
 }

@@ -43,13 +43,27 @@ pub(crate) struct Segment {
 /// A segment as it was found.
 #[derive(Debug)]
 pub(crate) struct Scan {
-    /// Each frame's offset and changes.
-    pub(crate) frames: Vec<(u64, Vec<(usize, Change)>)>,
+    /// The file, and where its frames begin. Their changes take several times as much memory.
+    bytes: Vec<u8>,
+    offsets: Vec<usize>,
     /// How many bytes after the last sound frame are not zero: the remains of a write that was
     /// never acknowledged.
     pub(crate) torn_bytes: u64,
     /// The segment, ready to be written after its last sound frame.
     pub(crate) segment: Segment,
+}
+
+impl Scan {
+    /// Each frame's offset and changes, read one at a time.
+    pub(crate) fn frames(&self) -> impl Iterator<Item = (u64, Vec<(usize, Change)>)> {
+        let Segment { number, key, .. } = &self.segment;
+        self.offsets.iter().map(move |offset| {
+            let sealed = record::frame_at(&self.bytes, *number, *offset);
+            let body = sealed.and_then(|it| record::open(key, it, *number, *offset as u64));
+            let changes = body.and_then(|body| record::changes(&body));
+            (*offset as u64, changes.expect("the same bytes were read when it was opened"))
+        })
+    }
 }
 
 impl Segment {
@@ -111,14 +125,14 @@ impl Segment {
         };
         let file = File::options().read(true).write(true).open(&path).map_err(failed("open"))?;
         let bytes = fs::read(&path).map_err(failed("read"))?;
-        let mut frames = Vec::new();
+        let mut offsets = Vec::new();
         let mut end = 0;
         while let Some(sealed) = record::frame_at(&bytes, number, end) {
             let body = record::open(key, sealed, number, end as u64)
                 .ok_or_else(|| LogError::Sealed { path: path.clone() })?;
-            let changes = record::changes(&body)
+            record::changes(&body)
                 .ok_or_else(|| LogError::Newer { path: path.clone(), offset: end as u64 })?;
-            frames.push((end as u64, changes));
+            offsets.push(end);
             end += HEAD_BYTES + sealed.len();
         }
         let tail = &bytes[end..];
@@ -129,7 +143,7 @@ impl Segment {
         let allocated = bytes.len() as u64;
         let (file, key) = (Arc::new(file), key.clone());
         let segment = Self { number, file, key, path, end: end as u64, allocated };
-        Ok(Scan { frames, torn_bytes, segment })
+        Ok(Scan { bytes, offsets, torn_bytes, segment })
     }
 
     /// Makes room for a frame of this many bytes, unless the segment or the disk is full.

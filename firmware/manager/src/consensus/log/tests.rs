@@ -327,6 +327,36 @@ fn a_log_that_another_identity_sealed_is_refused_and_tells_nothing() {
     assert!(matches!(opened, Err(LogError::Sealed { .. })));
 }
 
+/// A whole segment was decoded at once, and the daemon kept the 23 MiB that this took.
+#[test]
+fn a_long_log_is_opened_in_little_memory() {
+    let peak_kib = || -> u64 {
+        let status = std::fs::read_to_string("/proc/self/status").expect("the kernel tells it");
+        let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("a line");
+        line.trim().trim_end_matches(" kB").parse().expect("a number")
+    };
+    let folder = TempDir::new().expect("a folder");
+    run(async {
+        let log = Log::open(folder.path(), NODE, &key()).expect("opened");
+        let commands = vec![Command::RemoveTask { id: TaskId::from_random(1) }; 1_000];
+        let entry = Arc::new(Entry { at: Timestamp::from_millis(0), commands });
+        let mut index = 0;
+        while log.contents().live_bytes() < 3_500_000 {
+            let content = Content::Entry(Proposal(Arc::clone(&entry)));
+            append(&log, vec![Item { position: Position { term: 1, index }, content }]).await;
+            index += 1;
+        }
+        drop(log);
+        let before = peak_kib();
+        let log = Log::open(folder.path(), NODE, &key()).expect("opened");
+        let grown = peak_kib() - before;
+        let whole = index * 1_000 * size_of::<Command>() as u64 / 1_024;
+        println!("{grown} KiB more; all commands are {whole} KiB");
+        assert!(grown < whole / 2, "{grown} KiB, of {whole} for all commands");
+        assert_eq!(log.ends().1.map(|last| last.index + 1), Some(index));
+    });
+}
+
 #[test]
 fn appends_that_wait_together_are_flushed_together_and_answered_in_order() {
     let folder = TempDir::new().expect("a folder");
@@ -345,7 +375,8 @@ fn appends_that_wait_together_are_flushed_together_and_answered_in_order() {
         assert_eq!(receiver.iter().collect::<Vec<_>>(), range(0..200));
         drop(log);
         let scan = Segment::open(folder.path(), 1, &key()).expect("scanned");
-        assert!(scan.frames.len() < 150, "{} frames for 200 appends", scan.frames.len());
+        let frames = scan.frames().count();
+        assert!(frames < 150, "{frames} frames for 200 appends");
     });
 }
 
