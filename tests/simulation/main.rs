@@ -5,9 +5,6 @@ use std::{env, process::ExitCode, time::Instant};
 
 use bramble_simulation::{Summary, simulate};
 
-#[global_allocator]
-static ALLOCATOR: bramble_allocator::Allocator = bramble_allocator::Allocator;
-
 const USAGE: &str = "usage: cargo simulate [--seed S] [--hours H] [--worlds N] [--trace]";
 
 fn main() -> ExitCode {
