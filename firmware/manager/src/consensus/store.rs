@@ -7,6 +7,7 @@ use std::{
     sync::Arc,
 };
 
+use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use openraft::{
     LogState, OptionalSend, RaftLogReader,
     storage::{IOFlushed, RaftLogStorage},
@@ -20,6 +21,8 @@ use crate::consensus::{
 /// Bytes of items in one message to a follower, so that a long catch-up leaves room on the
 /// connection for what comes after it.
 const MESSAGE_BYTES: usize = 256 * 1024;
+/// Bytes of items that are read at once to be applied. In memory they are ten times as many, or more.
+const PIECE_BYTES: usize = 32 * 1024;
 
 /// The log of this node, shared by openraft's core and its replication tasks.
 #[derive(Debug, Clone)]
@@ -39,22 +42,40 @@ impl LogStore {
     }
 }
 
+fn indexes(range: &impl RangeBounds<u64>) -> Range<u64> {
+    let start = match range.start_bound() {
+        Bound::Included(index) => *index,
+        Bound::Excluded(index) => index.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let end = match range.end_bound() {
+        Bound::Included(index) => index.saturating_add(1),
+        Bound::Excluded(index) => *index,
+        Bound::Unbounded => u64::MAX,
+    };
+    start..end
+}
+
 impl RaftLogReader<Types> for LogStore {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: R,
     ) -> Result<Vec<RaftEntry>, io::Error> {
-        let start = match range.start_bound() {
-            Bound::Included(index) => *index,
-            Bound::Excluded(index) => index.saturating_add(1),
-            Bound::Unbounded => 0,
-        };
-        let end = match range.end_bound() {
-            Bound::Included(index) => index.saturating_add(1),
-            Bound::Excluded(index) => *index,
-            Bound::Unbounded => u64::MAX,
-        };
-        self.entries(start..end, usize::MAX).await
+        self.entries(indexes(&range), usize::MAX).await
+    }
+
+    /// Piece by piece: a manager that was away has much to apply.
+    async fn entries_stream<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
+        &mut self,
+        range: R,
+    ) -> impl Stream<Item = io::Result<RaftEntry>> + OptionalSend {
+        let store = &*self;
+        let pieces = stream::try_unfold(indexes(&range), move |rest| async move {
+            let piece = store.entries(rest.clone(), PIECE_BYTES).await?;
+            let rest = piece.last().map(|last| last.log_id.index + 1..rest.end);
+            io::Result::Ok(rest.map(|rest| (stream::iter(piece).map(Ok), rest)))
+        });
+        Box::pin(pieces.try_flatten())
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {

@@ -19,7 +19,9 @@ use crate::consensus::{
     types::{Item, Position},
 };
 
-/// The newest items are kept in memory up to this many bytes; replication reads those.
+/// The newest items are kept in memory, up to this many; replication reads those.
+const CACHE_ITEMS: u64 = 128;
+/// And up to this many bytes, as they are written.
 const CACHE_BYTES: usize = 512 * 1024;
 
 /// The log's items and what else it remembers. The same methods serve the running log and its
@@ -259,7 +261,8 @@ impl Contents {
     }
 
     fn shrink_cache(&mut self) {
-        while self.cached_bytes > CACHE_BYTES {
+        let end = self.first + self.slots.len() as u64;
+        while self.cached_bytes > CACHE_BYTES || self.first_cached + CACHE_ITEMS < end {
             let Some(offset) = self.first_cached.checked_sub(self.first) else { break };
             let slot = usize::try_from(offset).ok().and_then(|at| self.slots.get_mut(at));
             let Some(slot) = slot.filter(|slot| slot.place.is_some()) else { break };
@@ -291,17 +294,17 @@ pub(crate) fn replay(before: Option<Contents>, scan: &Scan) -> Option<Contents> 
     };
     for (offset, changes) in frames {
         let mut written = Vec::new();
-        for (at, change) in &changes {
+        for (at, change) in changes {
             match change {
                 Change::Opened(_) => return None,
-                Change::Voted(ballot) => contents.summary.vote = Some(*ballot),
+                Change::Voted(ballot) => contents.summary.vote = Some(ballot),
                 Change::Appended(item) => {
                     let bytes = record::encode(&Change::Appended(item.clone())).ok()?.len();
-                    written.push((*at, contents.append(item.clone(), bytes).ok()?));
+                    written.push((at, contents.append(item, bytes).ok()?));
                 }
-                Change::Truncated(position) => contents.truncate_after(*position),
-                Change::Purged(position) => contents.purge(*position),
-                Change::Committed(position) => contents.committed = Some(*position),
+                Change::Truncated(position) => contents.truncate_after(position),
+                Change::Purged(position) => contents.purge(position),
+                Change::Committed(position) => contents.committed = Some(position),
             }
         }
         contents.written(scan.segment.number, offset, &written);

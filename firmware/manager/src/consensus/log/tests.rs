@@ -417,3 +417,16 @@ proptest::proptest! {
         let _ = record::change_at(&bytes, bytes.len() / 2);
     }
 }
+
+#[test]
+fn of_many_small_items_few_stay_in_memory() {
+    let folder = TempDir::new().expect("a folder");
+    run(async {
+        let log = Log::open(folder.path(), NODE, &key()).expect("opened");
+        append(&log, (0..2_000).map(|index| item(1, index)).collect()).await;
+        let stored = log.contents().stored(0..u64::MAX, usize::MAX);
+        let cached = stored.iter().filter(|it| matches!(it, Stored::Cached(_))).count();
+        assert!((1..200).contains(&cached), "{cached}");
+        assert_eq!(indexes(&log).await, range(0..2_000));
+    });
+}

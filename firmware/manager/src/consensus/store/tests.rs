@@ -1,3 +1,4 @@
+use bramble_cluster::{Command, Entry, TaskId, Timestamp};
 use openraft::{
     StorageError,
     testing::log::{StoreBuilder, Suite},
@@ -10,6 +11,7 @@ use crate::consensus::{
     snapshot::SnapshotFolder,
     space::Space,
     state_machine::{LastInstant, StateMachine},
+    types::{Content, Position, Proposal},
 };
 
 struct Builder;
@@ -38,4 +40,28 @@ fn openraft_accepts_the_store() {
         .expect("a runtime")
         .block_on(Suite::test_all(Builder))
         .expect("openraft's suite is green");
+}
+
+#[tokio::test]
+async fn much_that_is_to_be_applied_comes_in_order_and_is_not_read_at_once() {
+    let (_folder, mut store, _) = Builder.build().await.expect("a store");
+    let command = Command::OrphanTask { id: TaskId::from_random(1), message: "x".repeat(1_000) };
+    let entry = Arc::new(Entry { at: Timestamp::from_millis(0), commands: vec![command] });
+    let position = |index| Position { term: 1, index };
+    let item = |index| Item {
+        position: position(index),
+        content: Content::Entry(Proposal(Arc::clone(&entry))),
+    };
+    let log = Arc::clone(&store.log);
+    log.append((0..300).map(item).collect(), Box::new(drop)).await.expect("appended");
+    let index = |entry: RaftEntry| entry.log_id.index;
+
+    let all = store.entries_stream(10..290).await.map_ok(index).try_collect::<Vec<_>>();
+    assert_eq!(all.await.expect("read"), Vec::from_iter(10..290));
+
+    // What had been read already would come though it is dropped.
+    let mut stream = std::pin::pin!(store.entries_stream(..).await.map_ok(index));
+    assert_eq!(stream.try_next().await.expect("read"), Some(0));
+    log.truncate_after(Some(position(99))).await.expect("truncated");
+    assert_eq!(stream.try_collect::<Vec<_>>().await.expect("read"), Vec::from_iter(1..100));
 }
