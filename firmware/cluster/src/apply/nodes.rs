@@ -194,16 +194,17 @@ impl ClusterState {
         }
     }
 
-    /// Refuses to remove a manager if the managers that are there could not decide without it. A
-    /// manager that is down counts for nothing, so it may always go.
+    /// Refuses to remove a manager if the managers that are there could not decide without it. That
+    /// holds for one that is down, too: it may just have come back, and be what makes the quorum.
     fn check_quorum_without(&self, node: &Node) -> Result<(), Rejection> {
-        if node.role != Role::Manager || node.status.state == NodeState::Down {
+        if node.role != Role::Manager {
             return Ok(());
         }
         let is_manager = |other: &&Arc<Node>| other.role == Role::Manager;
-        let is_there = |other: &&Arc<Node>| other.status.state != NodeState::Down;
+        let stays =
+            |other: &&Arc<Node>| other.id != node.id && other.status.state != NodeState::Down;
         let managers = self.nodes.values().filter(is_manager).count();
-        let remaining = self.nodes.values().filter(is_manager).filter(is_there).count() - 1;
+        let remaining = self.nodes.values().filter(is_manager).filter(stays).count();
         if remaining > managers / 2 {
             return Ok(());
         }

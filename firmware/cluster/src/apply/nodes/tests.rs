@@ -184,3 +184,21 @@ fn a_manager_is_not_removed_if_the_quorum_goes_with_it() {
     assert!(matches!(remove(&mut state, 2, true), Err(Rejection::WouldLoseQuorum { .. })));
     assert_eq!(remove(&mut state, 3, false), Ok(Applied::Done), "it did not count any more");
 }
+
+/// The two that were left could never decide again.
+#[test]
+fn a_manager_that_is_down_is_not_removed_while_the_others_are_too_few() {
+    let mut state = founded();
+    apply_one(&mut state, 2_000, Command::AdmitNode(Box::new(admission(3)))).unwrap();
+    for number in [2, 3] {
+        let id = node_id(number);
+        apply_one(&mut state, 2_000, Command::SetNodeRole { id, role: Role::Manager }).unwrap();
+        set_state(&mut state, number, NodeState::Down).unwrap();
+    }
+    for is_forced in [false, true] {
+        let refusal = remove(&mut state, 2, is_forced);
+        assert!(matches!(refusal, Err(Rejection::WouldLoseQuorum { remaining: 1, .. })));
+    }
+    set_state(&mut state, 2, NodeState::Ready).unwrap();
+    assert_eq!(remove(&mut state, 3, false), Ok(Applied::Done));
+}
