@@ -9,7 +9,7 @@ use std::{
 };
 
 use bramble_cluster::{ContainerId, Labels, Timestamp};
-use bramble_threads::spawn_blocking;
+use bramble_threads::blocking;
 use serde_json::Value;
 
 use crate::{
@@ -201,12 +201,7 @@ impl VolumeStore {
 
     async fn run<T: Send + 'static>(&self, work: impl FnOnce(Layout) -> T + Send + 'static) -> T {
         let layout = self.layout.clone();
-        match spawn_blocking(move || work(layout)).await {
-            Ok(done) => done,
-            Err(ended) if ended.is_panic() => std::panic::resume_unwind(ended.into_panic()),
-            // The daemon ends.
-            Err(_) => std::future::pending().await,
-        }
+        blocking(move || work(layout)).await
     }
 }
 
