@@ -71,6 +71,9 @@ impl RaftLogReader<Types> for LogStore {
     ) -> impl Stream<Item = io::Result<RaftEntry>> + OptionalSend {
         let store = &*self;
         let pieces = stream::try_unfold(indexes(&range), move |rest| async move {
+            if rest.is_empty() {
+                return Ok(None);
+            }
             let piece = store.entries(rest.clone(), PIECE_BYTES).await?;
             let rest = piece.last().map(|last| last.log_id.index + 1..rest.end);
             io::Result::Ok(rest.map(|rest| (stream::iter(piece).map(Ok), rest)))

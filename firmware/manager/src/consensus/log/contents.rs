@@ -294,13 +294,12 @@ pub(crate) fn replay(before: Option<Contents>, scan: &Scan) -> Option<Contents> 
     };
     for (offset, changes) in frames {
         let mut written = Vec::new();
-        for (at, change) in changes {
+        for (bytes, change) in changes {
             match change {
                 Change::Opened(_) => return None,
                 Change::Voted(ballot) => contents.summary.vote = Some(ballot),
                 Change::Appended(item) => {
-                    let bytes = record::encode(&Change::Appended(item.clone())).ok()?.len();
-                    written.push((at, contents.append(item, bytes).ok()?));
+                    written.push((bytes.start, contents.append(item, bytes.len()).ok()?));
                 }
                 Change::Truncated(position) => contents.truncate_after(position),
                 Change::Purged(position) => contents.purge(position),

@@ -10,6 +10,8 @@
 //! bytes that were meant for another place are never taken for a frame. A length of zero is what
 //! pre-allocated space reads as.
 
+use std::ops::Range;
+
 use bramble_cluster::NodeId;
 use bramble_peering::{DiskKey, SEAL_BYTES};
 use serde::{Deserialize, Serialize};
@@ -127,15 +129,15 @@ pub(crate) fn is_sound(head: &[u8; HEAD_BYTES], body: &[u8], segment: u64, offse
     checksum(segment, offset, body) == expected
 }
 
-/// The changes of a sound body, each with where in the body it begins; `None` if they cannot be
+/// The changes of a sound body, each with where in the body it is; `None` if they cannot be
 /// read: since the checksum fits, a newer firmware wrote them.
-pub(crate) fn changes(body: &[u8]) -> Option<Vec<(usize, Change)>> {
+pub(crate) fn changes(body: &[u8]) -> Option<Vec<(Range<usize>, Change)>> {
     let mut rest = body.strip_prefix(&[VERSION])?;
     let mut found = Vec::new();
     while !rest.is_empty() {
         let at = body.len() - rest.len();
         let (change, after) = postcard::take_from_bytes(rest).ok()?;
-        found.push((at, change));
+        found.push((at..body.len() - after.len(), change));
         rest = after;
     }
     Some(found)

@@ -3,6 +3,7 @@
 use std::{
     fs::{self, File},
     io::{self, Write},
+    ops::Range,
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
     sync::Arc,
@@ -55,7 +56,7 @@ pub(crate) struct Scan {
 
 impl Scan {
     /// Each frame's offset and changes, read one at a time.
-    pub(crate) fn frames(&self) -> impl Iterator<Item = (u64, Vec<(usize, Change)>)> {
+    pub(crate) fn frames(&self) -> impl Iterator<Item = (u64, Vec<(Range<usize>, Change)>)> {
         let Segment { number, key, .. } = &self.segment;
         self.offsets.iter().map(move |offset| {
             let sealed = record::frame_at(&self.bytes, *number, *offset);
