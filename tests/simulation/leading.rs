@@ -258,7 +258,7 @@ impl World {
         self.consensus.log.push(Arc::clone(&entry));
         let replica = self.boards[leader].replica.as_mut().expect("a leader has a replica");
         let outcomes = replica.state.apply(&entry);
-        if self.is_traced {
+        if self.options.is_traced {
             for (command, outcome) in entry.commands.iter().zip(&outcomes) {
                 let late = if proposal.is_late { " (late)" } else { "" };
                 self.trace(|| format!("   {}{late} -> {outcome:?}", short(command)));

@@ -50,6 +50,15 @@ const REST: u64 = 70_000;
 /// How long a healed world may take to come to rest.
 const REST_WITHIN: u64 = 20 * MINUTE;
 
+/// How a world is run.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Options {
+    /// Whether everything that happens is printed.
+    pub is_traced: bool,
+    /// Whether answers to heartbeats overtake a changed assignment. The product's do not; this shows why.
+    pub answers_overtake: bool,
+}
+
 /// A run that went well.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Summary {
@@ -95,6 +104,8 @@ pub struct Failure {
     pub seed: u64,
     /// How many hours were asked for.
     pub hours: u64,
+    /// How it was run.
+    pub options: Options,
     /// When it happened, in milliseconds of the world.
     pub at: u64,
     /// What happened.
@@ -103,18 +114,19 @@ pub struct Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { seed, hours, at, breach } = self;
+        let Self { seed, hours, options, at, breach } = self;
+        let overtake = if options.answers_overtake { " --overtake" } else { "" };
         let seconds = *at / 1_000;
         writeln!(formatter, "{} is broken after {seconds} s: {}", breach.invariant, breach.text)?;
-        write!(formatter, "replay: cargo simulate --seed {seed} --hours {hours} --trace")
+        write!(formatter, "replay: cargo simulate --seed {seed} --hours {hours}{overtake} --trace")
     }
 }
 
 impl std::error::Error for Failure {}
 
 /// Simulates one world for so many hours of its time.
-pub fn simulate(seed: u64, hours: u64, is_traced: bool) -> Result<Summary, Failure> {
-    let mut world = World::new(seed, is_traced);
+pub fn simulate(seed: u64, hours: u64, options: Options) -> Result<Summary, Failure> {
+    let mut world = World::new(seed, options);
     let started_at = world.now;
     let mut summary = Summary::default();
     let result = found(&mut world).and_then(|()| {
@@ -134,7 +146,7 @@ pub fn simulate(seed: u64, hours: u64, is_traced: bool) -> Result<Summary, Failu
             checks: world.judges.checks,
             ..summary
         }),
-        Err(breach) => Err(Failure { seed, hours, at: world.now, breach }),
+        Err(breach) => Err(Failure { seed, hours, options, at: world.now, breach }),
     }
 }
 

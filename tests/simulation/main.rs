@@ -1,11 +1,12 @@
-//! `cargo simulate --seed S --hours H [--worlds N] [--trace]`: simulated clusters, see
+//! `cargo simulate --seed S --hours H [--worlds N] [--trace] [--overtake]`: simulated clusters, see
 //! [`bramble_simulation`].
 
 use std::{env, process::ExitCode, time::Instant};
 
-use bramble_simulation::{Summary, simulate};
+use bramble_simulation::{Options, Summary, simulate};
 
-const USAGE: &str = "usage: cargo simulate [--seed S] [--hours H] [--worlds N] [--trace]";
+const USAGE: &str =
+    "usage: cargo simulate [--seed S] [--hours H] [--worlds N] [--trace] [--overtake]";
 
 fn main() -> ExitCode {
     let Some(wish) = wish(env::args().skip(1)) else {
@@ -15,7 +16,7 @@ fn main() -> ExitCode {
     let started_at = Instant::now();
     let mut total = Summary::default();
     for seed in (wish.seed..).take(wish.worlds) {
-        match simulate(seed, wish.hours, wish.is_traced) {
+        match simulate(seed, wish.hours, wish.options) {
             Ok(summary) => total.add(&summary),
             Err(failure) => {
                 eprintln!("{failure}");
@@ -31,17 +32,18 @@ struct Wish {
     seed: u64,
     hours: u64,
     worlds: usize,
-    is_traced: bool,
+    options: Options,
 }
 
 fn wish(mut arguments: impl Iterator<Item = String>) -> Option<Wish> {
-    let mut wish = Wish { seed: 1, hours: 1, worlds: 1, is_traced: false };
+    let mut wish = Wish { seed: 1, hours: 1, worlds: 1, options: Options::default() };
     while let Some(name) = arguments.next() {
         match name.as_str() {
             "--seed" => wish.seed = arguments.next()?.parse().ok()?,
             "--hours" => wish.hours = arguments.next()?.parse().ok()?,
             "--worlds" => wish.worlds = arguments.next()?.parse().ok()?,
-            "--trace" => wish.is_traced = true,
+            "--trace" => wish.options.is_traced = true,
+            "--overtake" => wish.options.answers_overtake = true,
             _ => return None,
         }
     }

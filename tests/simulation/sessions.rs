@@ -35,7 +35,8 @@ impl World {
             return known;
         }
         let contact = &self.consensus.leaderships[&session.term].contacts[&place];
-        if contact.sent.is_none() || contact.is_sending || contact.on_the_way > 0 {
+        let has_news = contact.is_sending || contact.on_the_way > 0;
+        if contact.sent.is_none() || (has_news && !self.options.answers_overtake) {
             return known;
         }
         let since = (self.now - session.opened_at).checked_sub(ROUND_TRIP);

@@ -7,7 +7,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use bramble_simulation::{Summary, simulate};
+use bramble_simulation::{Options, Summary, simulate};
 
 #[global_allocator]
 static ALLOCATOR: bramble_allocator::Allocator = bramble_allocator::Allocator;
@@ -32,11 +32,21 @@ fn fresh_cluster_hours_hold() {
     println!("fresh seeds: {}", run(&worlds));
 }
 
+/// The answer to a heartbeat vouches for the assignment that a board has. The seed is among the committed ones, which
+/// hold; when the simulator draws otherwise, `cargo simulate --overtake --worlds 50` finds another.
+#[test]
+fn an_answer_that_overtakes_a_changed_assignment_lets_a_task_run_twice() {
+    let options = Options { answers_overtake: true, ..Options::default() };
+    let failure = simulate(7, 1, options).expect_err("the world breaks");
+    assert_eq!(failure.breach.invariant, "task_never_runs_on_two_nodes", "{failure}");
+}
+
 /// The same seed is the same world: a failure can be replayed.
 #[test]
 fn a_seed_always_tells_the_same_story() {
     for seed in [5, 36] {
-        let stories = [(); 2].map(|()| simulate(seed, 1, false).expect("it holds").to_string());
+        let stories =
+            [(); 2].map(|()| simulate(seed, 1, Options::default()).expect("it holds").to_string());
         assert_eq!(stories[0], stories[1]);
     }
 }
@@ -45,7 +55,10 @@ fn a_seed_always_tells_the_same_story() {
 fn run(worlds: &[(u64, u64)]) -> Summary {
     let mut total = Summary::default();
     for (seed, hours) in worlds {
-        total.add(&simulate(*seed, *hours, false).unwrap_or_else(|failure| panic!("{failure}")));
+        total.add(
+            &simulate(*seed, *hours, Options::default())
+                .unwrap_or_else(|failure| panic!("{failure}")),
+        );
     }
     total
 }

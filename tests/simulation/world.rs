@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use bramble_cluster::{Assignment, ClusterState, NodeId, Resources, ServiceId, TaskId, TaskReport};
 
 use super::{
+    Options,
     behaviour::{Behaviour, Behaviours},
     board::{Agent, Board, Effect, Place, Process, Round},
     consensus::Consensus,
@@ -91,14 +92,14 @@ pub(super) struct World {
     /// Nothing goes wrong any more.
     pub(super) is_healing: bool,
     pub(super) judges: Judges,
-    pub(super) is_traced: bool,
+    pub(super) options: Options,
     pub(super) events: u64,
     queue: BTreeMap<(u64, u64), Event>,
     queued: u64,
 }
 
 impl World {
-    pub(super) fn new(seed: u64, is_traced: bool) -> Self {
+    pub(super) fn new(seed: u64, options: Options) -> Self {
         let mut random = Random::new(seed);
         let conditions = Conditions {
             boards: random.pick(&[1, 2, 3, 3, 3, 4, 5, 7]),
@@ -118,7 +119,7 @@ impl World {
             behaviours: BTreeMap::new(),
             is_healing: false,
             judges: Judges::default(),
-            is_traced,
+            options,
             events: 0,
             queue: BTreeMap::new(),
             queued: 0,
@@ -150,7 +151,7 @@ impl World {
     }
 
     fn happen(&mut self, event: Event) -> Verdict {
-        if self.is_traced {
+        if self.options.is_traced {
             self.trace_event(&event);
         }
         match event {
@@ -300,7 +301,7 @@ impl World {
     }
 
     pub(super) fn trace(&self, text: impl FnOnce() -> String) {
-        if self.is_traced {
+        if self.options.is_traced {
             eprintln!("{:>10.3} {}", self.now as f64 / 1_000.0, text());
         }
     }
