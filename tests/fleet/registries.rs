@@ -115,4 +115,15 @@ fn an_image_is_pulled_and_a_service_brings_it_to_all_boards_by_one_copy() {
     let missing = as_me(1, &nothing);
     let told = both(&missing);
     assert!(!missing.status.success() && told.contains("manifest unknown"), "{told}");
+
+    // Whichever board is asked, it goes from all.
+    let held = |board| {
+        let own = lab.get(board, &format!("/images/json?node=board{board}")).expect("its images");
+        own.as_array().expect("a list").len()
+    };
+    assert_eq!([1, 2, 3].map(held), [1; 3]);
+    lab.docker(1, &["service", "rm", "web"]);
+    let remove = ["image", "rm", "localhost:5001/whoami:1"];
+    lab.wait("no container uses it", || lab.try_docker(3, &remove).status.success());
+    assert_eq!([1, 2, 3].map(held), [0; 3]);
 }
