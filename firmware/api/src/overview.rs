@@ -132,9 +132,13 @@ fn overview(api: &Api) -> Value {
 }
 
 /// `GET /bramble/state`: every object there is, in Docker's words.
-async fn state(State(api): State<Arc<Api>>) -> Json<Value> {
+async fn state(State(api): State<Arc<Api>>) -> Response {
+    bramble_threads::blocking(move || everything(&api).into_response()).await
+}
+
+fn everything(api: &Api) -> Json<Value> {
     let state = api.cluster.state();
-    let leadership = api.cluster.leadership.borrow();
+    let leadership = api.cluster.leadership.borrow().clone();
     let nodes = state.nodes().values().map(|node| nodes::shown(&state, node, &leadership));
     let services = state.services().values().map(|service| Service {
         service_status: Some(ServiceStatus::of(&state, service)),

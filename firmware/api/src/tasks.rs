@@ -7,6 +7,7 @@ use std::sync::Arc;
 use axum::{
     Json,
     extract::{Path, State},
+    response::{IntoResponse, Response},
     routing::get,
 };
 use bramble_cluster::{ClusterState, DesiredState, Labels, Service, TaskSpec};
@@ -31,15 +32,16 @@ pub(crate) fn routes() -> Routes {
         .read("/tasks/{id}", get(inspect))
 }
 
-async fn list(
-    State(api): State<Arc<Api>>,
-    parameters: Parameters,
-) -> Result<Json<Vec<Task>>, ApiError> {
+async fn list(State(api): State<Arc<Api>>, parameters: Parameters) -> Result<Response, ApiError> {
     let filters = Filters::parse(parameter(&parameters, "filters"), &FILTERS)?;
     filters.check_words("desired-state", &["running", "shutdown", "accepted", "remove"])?;
     let state = api.cluster.state();
-    let tasks = state.tasks().values().filter(|task| is_admitted(&state, &filters, task));
-    Ok(Json(tasks.map(|task| Task::from_cluster(&state, task)).collect()))
+    // Ten thousand take a second.
+    Ok(bramble_threads::blocking(move || {
+        let tasks = state.tasks().values().filter(|task| is_admitted(&state, &filters, task));
+        Json(tasks.map(|task| Task::from_cluster(&state, task)).collect::<Vec<_>>()).into_response()
+    })
+    .await)
 }
 
 async fn inspect(

@@ -2,6 +2,7 @@
 //! child, this command again with `--kept`. On an appliance process 1 is the keeper.
 
 mod node;
+mod runtime;
 
 use std::{ffi::OsString, path::PathBuf};
 
@@ -100,13 +101,7 @@ impl Daemon {
     }
 
     fn run_kept(self, config: Config) -> Result<()> {
-        let runtime = tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(node::WORKERS)
-            .max_blocking_threads(node::BLOCKING_THREADS)
-            .thread_keep_alive(node::BLOCKING_KEEP_ALIVE)
-            .enable_all()
-            .build()
-            .context("cannot start the daemon's runtime")?;
+        let runtime = runtime::start().context("cannot start the daemon's runtime")?;
         match runtime.block_on(node::run(&self, config, Problems::default())) {
             Ok(node::End::Orderly) => end(exit_code::END),
             Ok(node::End::Restart) => end(exit_code::RESTART),

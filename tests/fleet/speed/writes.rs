@@ -96,6 +96,8 @@ fn a_write_costs_the_same_among_ten_thousand_tasks() {
             streams.iter().for_each(|it| it.shutdown(Shutdown::Both).expect("it is open"));
         });
     }
+    let leading = labs.each_ref().map(|lab| lab.leader(1));
+    assert_eq!(leading, leaders.map(Some), "neither lists nor writes cost a leader its lead");
     let [empty, full, follower, heard] = times.map(figures::median);
     println!("a write takes {:.2} ms", empty * 1e3);
     figures::tell("a write among 10,000 tasks, as against none", full / empty, "times");

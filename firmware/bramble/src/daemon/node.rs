@@ -9,7 +9,6 @@ use std::{
     convert::Infallible,
     net::{Ipv4Addr, SocketAddr},
     sync::Arc,
-    time::Duration,
 };
 
 use anyhow::{Context, Result, anyhow};
@@ -54,12 +53,6 @@ use crate::{
     updating::{self, PowerSwitch, Updating},
 };
 
-/// Threads that run the daemon's tasks. Two, so that one that computes delays no heartbeat.
-pub(crate) const WORKERS: usize = 2;
-/// Threads for what blocks: unpacking, file system calls.
-pub(crate) const BLOCKING_THREADS: usize = 16;
-/// An idle board keeps no idle threads.
-pub(crate) const BLOCKING_KEEP_ALIVE: Duration = Duration::from_secs(2);
 /// What people may ask for at a time: a cluster.
 const REQUESTS: usize = 4;
 
