@@ -140,13 +140,18 @@ impl Board {
     }
 
     /// A new daemon finds again what the keeper holds. Whether the crash left its record of the
-    /// leader's last word readable is a matter of chance.
+    /// leader's last word, and of the tasks that it could not start, readable is a matter of chance.
     pub(super) fn start_daemon(&mut self, has_record: bool) {
         self.is_up = true;
         let old = std::mem::take(&mut self.agent);
         if has_record {
             self.agent.confirmed_at = old.confirmed_at;
             self.agent.assignment = old.assignment;
+            let refused = old.observed.tasks.into_iter().filter(|(_, task)| {
+                matches!(task.phase, Phase::Refused { .. } | Phase::Failed { .. })
+            });
+            let untold = |(id, task)| (id, ObservedTask { reported: None, ..task });
+            self.agent.observed.tasks.extend(refused.map(untold));
         }
         let skew = self.skew;
         let clock = |at: u64| Timestamp::from_millis(at + skew);

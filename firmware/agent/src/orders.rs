@@ -18,7 +18,10 @@ use bramble_planner::{
 use tokio::sync::watch;
 
 use self::record::Record;
-use crate::clock::{BoardClock, SystemClock};
+use crate::{
+    clock::{BoardClock, SystemClock},
+    work::Refusal,
+};
 
 /// The orders of the moment.
 #[derive(Debug, Clone, Default)]
@@ -165,6 +168,18 @@ impl Orders {
     /// Who is where, as last heard.
     pub(crate) fn map(&self) -> watch::Receiver<Arc<NetworkMap>> {
         self.0.map.subscribe()
+    }
+
+    /// What an earlier daemon could not carry out.
+    pub(crate) fn refusals(&self) -> Vec<Refusal> {
+        self.0.record.refusals().unwrap_or_default()
+    }
+
+    /// Notes it for the next daemon, before the leader is told: it replaces such tasks, so they must not start after all.
+    pub(crate) fn keep_refusals(&self, refusals: &[Refusal]) {
+        if let Err(error) = self.0.record.keep_refusals(refusals) {
+            tracing::warn!(%error, "tasks that did not start would be forgotten with the daemon");
+        }
     }
 
     /// The leader says that this board may leave.

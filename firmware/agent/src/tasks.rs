@@ -50,12 +50,12 @@ impl Tasks {
         jobs.clean(&assignment).await;
         Self {
             map: orders.map(),
+            work: Work::after(orders.refusals()),
             orders,
             current,
             containers,
             checkups,
             outbox,
-            work: Work::default(),
             jobs,
             session: 0,
             known: None,
@@ -148,6 +148,11 @@ impl Tasks {
         endpoint.is_some_and(|it| !it.ports.is_empty() || !it.addresses.is_empty())
     }
 
+    fn give_up(&mut self, id: TaskId, step: Step) {
+        self.work.set(id, step);
+        self.orders.keep_refusals(&self.work.refusals());
+    }
+
     fn done(&mut self, done: Done) {
         let Done { id, outcome } = done;
         let at = self.orders.now();
@@ -159,13 +164,13 @@ impl Tasks {
             }
             Outcome::Prepared(Err(error)) if is_preparing => {
                 tracing::info!(%id, error, "a task could not be prepared");
-                self.work.set(id, Step::Refused { error, at });
+                self.give_up(id, Step::Refused { error, at });
             }
             // From here on the keeper knows.
             Outcome::Started(Ok(())) if is_starting => self.work.set(id, Step::None),
             Outcome::Started(Err(error)) if is_starting => {
                 tracing::info!(%id, error, "a task could not be started");
-                self.work.set(id, Step::Failed { error, at });
+                self.give_up(id, Step::Failed { error, at });
             }
             Outcome::Removed => self.work.removed(id),
             Outcome::Prepared(_) | Outcome::Started(_) | Outcome::Nothing => {}

@@ -9,6 +9,7 @@ use std::{
 use bramble_cluster::{Assignment, ContainerId, TaskId, TaskReport, TaskSpec, Timestamp};
 use bramble_containers::{Checkups, ContainerState, Containers, Health as Verdict};
 use bramble_planner::node::{Health, Observed, ObservedTask, Phase, Reported, StopReason};
+use serde::{Deserialize, Serialize};
 
 /// The containers of tasks. What the keeper has for others, the agent neither sees nor touches.
 pub(crate) type TaskContainers<'a> = BTreeMap<TaskId, &'a ContainerState>;
@@ -57,6 +58,15 @@ pub(crate) enum Step {
     Removing,
 }
 
+/// A task that has ended without a container, so that the keeper knows nothing of it.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Refusal {
+    id: TaskId,
+    was_prepared: bool,
+    error: String,
+    at: Timestamp,
+}
+
 /// A stop that was asked for.
 #[derive(Debug, Clone, Copy)]
 struct Stop {
@@ -66,6 +76,29 @@ struct Stop {
 }
 
 impl Work {
+    /// Of a daemon whose predecessor left these.
+    pub(crate) fn after(refusals: Vec<Refusal>) -> Self {
+        let mut work = Self::default();
+        for Refusal { id, was_prepared, error, at } in refusals {
+            let step =
+                if was_prepared { Step::Failed { error, at } } else { Step::Refused { error, at } };
+            work.set(id, step);
+        }
+        work
+    }
+
+    /// For [`Self::after`].
+    pub(crate) fn refusals(&self) -> Vec<Refusal> {
+        let refusal = |(id, task): (&TaskId, &InHand)| match &task.step {
+            Step::Refused { error, at } | Step::Failed { error, at } => {
+                let was_prepared = matches!(task.step, Step::Failed { .. });
+                Some(Refusal { id: *id, was_prepared, error: error.clone(), at: *at })
+            }
+            _ => None,
+        };
+        self.tasks.iter().filter_map(refusal).collect()
+    }
+
     /// Takes over what an assignment says of the tasks. Tasks that are neither in it nor here in
     /// any form are forgotten.
     pub(crate) fn know(&mut self, assignment: &Assignment, containers: &TaskContainers<'_>) {

@@ -8,6 +8,8 @@ use std::{
 use bramble_cluster::{Assignment, ClusterId, Content, NetworkMap, Timestamp, format};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
+use crate::work::Refusal;
+
 /// The files of one cluster's orders.
 #[derive(Debug)]
 pub(super) struct Record {
@@ -15,6 +17,7 @@ pub(super) struct Record {
     assignment: PathBuf,
     confirmed_at: PathBuf,
     map: PathBuf,
+    refusals: PathBuf,
 }
 
 /// What is in each file. Orders of another cluster are none.
@@ -40,6 +43,7 @@ impl Record {
             assignment: run.join("assignment"),
             confirmed_at: run.join("confirmed-at"),
             map: run.join("network-map"),
+            refusals: run.join("refusals"),
         }
     }
 
@@ -53,6 +57,14 @@ impl Record {
 
     pub(super) fn map(&self) -> Option<NetworkMap> {
         self.read(&self.map)
+    }
+
+    pub(super) fn refusals(&self) -> Option<Vec<Refusal>> {
+        self.read(&self.refusals)
+    }
+
+    pub(super) fn keep_refusals(&self, refusals: &[Refusal]) -> Result<(), KeepError> {
+        self.write(&self.refusals, &refusals)
     }
 
     pub(super) fn keep_map(&self, map: &NetworkMap) -> Result<(), KeepError> {

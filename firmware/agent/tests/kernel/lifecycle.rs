@@ -141,6 +141,33 @@ async fn a_restarted_daemon_goes_on_with_the_same_containers() {
     assert_eq!(now, pids[..4], "nothing was started again");
 }
 
+/// The leader may have heard of its end, and be starting its successor.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restarted_daemon_does_not_start_what_the_last_one_refused() {
+    let (board, mut door) = Board::start().await;
+    let first = board.agent().await;
+    let mut leader = session(&mut door).await;
+    let mut task = board.sleeper(1);
+    Arc::make_mut(&mut task.spec).container.hostname = "{{.Nosuch}}".to_owned();
+    leader.assign(std::slice::from_ref(&task)).await;
+    let error = leader.until_trouble(&task).await;
+    assert_eq!(leader.status(&task).state, TaskState::Rejected);
+    // Nothing is in its way any more, by the orders that the next daemon finds.
+    let tasks = [board.sleeper(1), board.sleeper(2)];
+    leader.assign(&tasks).await;
+    leader.until(&tasks[1..], TaskState::Running).await;
+    first.shut_down();
+    drop((first, leader));
+
+    let _second = board.agent().await;
+    let mut leader = Leader::welcome_in(&mut door, 2).await;
+    leader.assign(&tasks).await;
+    leader.until(std::slice::from_ref(&task), TaskState::Rejected).await;
+    assert_eq!(leader.status(&task).error.to_string(), error);
+    leader.assign(&[]).await;
+    board.assert_clean().await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_belongs_to_no_task_survives_an_agent_that_has_nothing_to_run() {
     let (board, mut door) = Board::start().await;
