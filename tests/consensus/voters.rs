@@ -7,7 +7,7 @@ use std::{
 
 use bramble_manager::consensus::{ELECTION, VotersError};
 
-use crate::board::{Boards, missing, node, wait_until};
+use crate::board::{Boards, creation, missing, node, wait_until};
 
 #[test]
 fn a_dismissed_manager_forgets_its_log_and_may_come_back() {
@@ -32,12 +32,8 @@ fn a_dismissed_manager_forgets_its_log_and_may_come_back() {
     assert_eq!(boards.leadership(leader).voters.len(), 3);
 }
 
-/// Half-way the old voters and the new ones must both agree, and the old ones are the founder alone. It stayed
-/// so for good if the founder lost the lead for a moment just then.
-#[test]
-fn three_managers_outlive_their_founder_though_it_was_interrupted_while_it_took_them_in() {
-    let boards = Boards::started(3);
-    boards.found(0);
+/// The founder begins to take two boards in, over a slow cable, and gets no further than to count their votes.
+fn interrupt_taking_in(boards: &Boards) {
     boards.fabric.delay(node(0), Duration::from_millis(100));
     let (consensus, runtime) = boards.door(0);
     let mut leadership = consensus.leadership();
@@ -48,6 +44,34 @@ fn three_managers_outlive_their_founder_though_it_was_interrupted_while_it_took_
             done = consensus.change_voters((0..3).map(node).collect()) => panic!("too late: {done:?}"),
         }
     });
+}
+
+/// Their votes counted when they had the beginning of the log, by which they are no managers. So they forgot it
+/// when the founder fell silent, and there was never a quorum again.
+#[test]
+fn new_managers_keep_their_log_though_the_founder_falls_silent_while_it_takes_them_in() {
+    let boards = Boards::started(3);
+    boards.found(0);
+    for service in 0..20 {
+        boards.create(0, service);
+    }
+    interrupt_taking_in(&boards);
+    boards.fabric.cut(node(0));
+    std::thread::sleep(Duration::from_secs(4));
+    assert!((1..3).all(|other| !boards.consensus(other).is_dormant()));
+    boards.fabric.speed_up(node(0));
+    boards.fabric.heal(node(0));
+    wait_until("it takes a change", || boards.propose(0, creation(20)).is_ok());
+    assert!(missing(&boards.await_agreement(0..3), 0..=20).is_empty());
+}
+
+/// Half-way the old voters and the new ones must both agree, and the old ones are the founder alone. It stayed
+/// so for good if the founder lost the lead for a moment just then.
+#[test]
+fn three_managers_outlive_their_founder_though_it_was_interrupted_while_it_took_them_in() {
+    let boards = Boards::started(3);
+    boards.found(0);
+    interrupt_taking_in(&boards);
     boards.fabric.speed_up(node(0));
     wait_until("another leads without it", || {
         boards.fabric.heal(node(0));

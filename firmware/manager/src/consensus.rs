@@ -416,20 +416,31 @@ impl Consensus {
 
     /// Stops openraft, if it runs, and waits until its log is closed; says whether it is.
     async fn end(&self, patience: Duration) -> bool {
-        let Some(running) = self.set_running(None) else { return true };
+        let Some(log) = self.stop().await else { return true };
+        close(log, patience).await
+    }
+
+    /// Stops openraft, if it runs; its log is still open.
+    async fn stop(&self) -> Option<Arc<Log>> {
+        let running = self.set_running(None)?;
         if let Err(error) = running.raft.shutdown().await {
             tracing::warn!(%error, "openraft did not stop in good order");
         }
-        let log = Arc::downgrade(&running.log);
-        drop(running);
-        // Requests that are still being answered hold the log a little longer.
-        let closed = async {
-            while log.strong_count() > 0 {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        tokio::time::timeout(patience, closed).await.is_ok()
+        Some(Arc::clone(&running.log))
     }
+}
+
+/// Waits until a log is closed; says whether it is.
+async fn close(log: Arc<Log>, patience: Duration) -> bool {
+    let others = Arc::downgrade(&log);
+    drop(log);
+    // Requests that are still being answered hold the log a little longer.
+    let closed = async {
+        while others.strong_count() > 0 {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    tokio::time::timeout(patience, closed).await.is_ok()
 }
 
 /// Openraft itself is asked: its metrics name nobody until it has looked at its log for the first

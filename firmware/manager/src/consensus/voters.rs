@@ -1,6 +1,7 @@
 //! Who votes: changing it, and what becomes of those who do not any more.
 //!
-//! New voters first receive the log as learners. Then the old and the new voters agree, with a
+//! New voters first receive the log as learners, at least up to the item that names them: by less they would
+//! believe that they are out, and forget it. Then the old and the new voters agree, with a
 //! quorum of each, and from there on the new ones alone. Whoever leads finishes a change that was
 //! left between the two, and takes back one that was given up before: the log is for managers alone.
 //!
@@ -31,7 +32,7 @@ use tokio::time::{Instant, timeout};
 use crate::{
     Leadership,
     consensus::{
-        Consensus, END_PATIENCE, Events, Inner, Running, StartError, folder,
+        Consensus, END_PATIENCE, Events, Inner, Running, StartError, close, folder,
         link::Lane,
         local_view::Event,
         types::{Ballot, Position, Types, Voter},
@@ -184,7 +185,9 @@ impl Consensus {
         let mut metrics = running.raft.metrics();
         let caught_up = metrics.wait_until(|metrics: &openraft::RaftMetrics<Types>| {
             let Some(replication) = &metrics.replication else { return true };
-            let goal = metrics.last_log_index.unwrap_or(0).saturating_sub(CATCH_UP_ITEMS);
+            let named_at = metrics.membership_config.log_id().map_or(0, |id| id.index);
+            let recent = metrics.last_log_index.unwrap_or(0).saturating_sub(CATCH_UP_ITEMS);
+            let goal = named_at.max(recent);
             newcomers.iter().all(|node| {
                 let matched = replication.get(&Voter(*node)).copied().flatten();
                 matched.is_some_and(|id| id.index >= goal)
@@ -281,12 +284,22 @@ impl Consensus {
         }
     }
 
-    /// Closes the log and forgets it, but not the vote; the node is dormant from then on.
-    async fn retire(&self) -> Result<(), StartError> {
-        let _lifecycle = self.inner.lifecycle.lock().await;
-        if !self.end(END_PATIENCE).await {
+    /// Closes the log and forgets it, but not the vote; the node is dormant from then on. It goes on instead if
+    /// items came after `judged`, the last by which it was found to be out: their leader may count on them.
+    async fn retire(&self, judged: Option<u64>) -> Result<(), StartError> {
+        let lifecycle = self.inner.lifecycle.lock().await;
+        let Some(log) = self.stop().await else { return Ok(()) };
+        let has_grown = log.ends().1.map(|last| last.index) > judged;
+        if !close(log, END_PATIENCE).await {
             let reason = "the log of a node that is no manager any more is still in use".to_owned();
             return Err(StartError::Restore { reason });
+        }
+        if has_grown {
+            drop(lifecycle);
+            return match self.begin(false).await {
+                Ok(_) | Err(StartError::Closing) => Ok(()),
+                Err(error) => Err(error),
+            };
         }
         let (folder, node, key) = self.inner.disk();
         let forgotten =
@@ -337,6 +350,7 @@ pub(crate) async fn handle_events(inner: Weak<Inner>, mut events: Events) {
         consensus.look_for_room(&running);
         consensus.finish_change(&running);
         consensus.dismiss_learners(&running, &mut wanted_at);
+        let judged = running.raft.metrics().borrow_watched().last_log_index;
         let is_out = match event {
             Ok(None) => return,
             Ok(Some(Event::LogLost(node))) => {
@@ -350,7 +364,7 @@ pub(crate) async fn handle_events(inner: Weak<Inner>, mut events: Events) {
             }
         };
         drop(running);
-        if is_out && let Err(error) = consensus.retire().await {
+        if is_out && let Err(error) = consensus.retire(judged).await {
             consensus.inner.failure.send_replace(Some(error.to_string()));
         }
     }
