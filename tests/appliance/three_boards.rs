@@ -8,8 +8,8 @@ use crate::{
     command::wait_for,
     console::Console,
     facts::ask_with,
-    machine::{API_READY, BOOT, Machine},
-    observer::{Node, Observer},
+    machine::{API_READY, BOOT, Machine, Settings},
+    observer::{NAME, Node, Observer},
     one_board::FOUNDING,
     segment::Segment,
 };
@@ -20,6 +20,8 @@ const VOLUME: [&str; 2] = ["--mount", "type=volume,source=kept,target=/data"];
 
 /// What a board prints when it found a cluster of its key.
 pub const JOINED: &str = "joined the cluster";
+/// And when the leader has taken it on.
+const LED: &str = "session opened";
 
 /// Starts machines with the same card at once and waits until all are members.
 pub fn boot_together(segment: &Segment, count: u8) -> Vec<Machine> {
@@ -107,7 +109,11 @@ fn a_cable_that_is_pulled_and_plugged_in_again_changes_nothing() {
 #[test]
 fn boards_that_were_off_for_a_year_are_one_cluster_again() {
     let segment = Segment::new();
-    let mut boards = boot_together(&segment, 3);
+    // By this machine's clock they are ten times slower than any board while their code is new to the emulator, and
+    // too slow to keep a leader.
+    let settings = Settings { counts_instructions: true, ..Settings::default() };
+    let machine = |number| Machine::with(&segment, number, settings.clone());
+    let mut boards = start_together((1..=3).map(machine).collect());
     let observer = Observer::join(&segment, 3);
     let ids = || {
         std::collections::BTreeSet::from_iter(
@@ -115,6 +121,11 @@ fn boards_that_were_off_for_a_year_are_one_cluster_again() {
         )
     };
     let before = ids();
+    // Or the observer, which stays on, is one of those that decide.
+    observer.wait("the machines are the managers", || {
+        observer.try_docker(&["node", "demote", NAME]);
+        observer.nodes().iter().all(|node| node.is_manager == before.contains(&node.id))
+    });
     let later = crate::command::run("date", &["--date", "next year", "+%F"]);
     for knowing in [0, 1, 3] {
         for (number, board) in boards.iter_mut().enumerate() {
@@ -123,13 +134,12 @@ fn boards_that_were_off_for_a_year_are_one_cluster_again() {
         }
         let began = Instant::now();
         for console in boards.iter_mut().map(Machine::start).collect::<Vec<_>>() {
-            console.wait_for(API_READY, BOOT * 3);
+            // That it is Ready says little: a new leader takes nobody for lost at first.
+            console.wait_for(LED, BOOT * 3);
         }
         for id in &before {
             observer.insist(&["node", "update", "--label-add", &format!("knowing={knowing}"), id]);
         }
-        // A new leader takes nobody for lost at first.
-        std::thread::sleep(bramble_planner::timing::LEADER_GRACE);
         assert_eq!(ids(), before);
         figures::tell(
             "three boards, off for a year: power -> one cluster that takes changes",
