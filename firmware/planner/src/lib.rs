@@ -63,6 +63,7 @@ mod assignment;
 mod authority;
 mod cluster;
 mod draft;
+mod grouping;
 mod heard;
 mod history;
 mod liveness;

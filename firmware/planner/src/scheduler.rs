@@ -8,20 +8,21 @@ pub(crate) mod dependency;
 pub(crate) mod filter;
 pub(crate) mod rank;
 pub(crate) mod task_counts;
+pub(crate) mod tournament;
 
 use std::collections::BTreeMap;
 
 use bramble_cluster::{
-    Command, DesiredState, NewTask, NodeId, Service, Slot, Task, TaskCause, TaskId, TaskSpec,
+    Address, Command, DesiredState, NewTask, NodeId, Service, Slot, Task, TaskCause, TaskId,
     TaskState, Version,
 };
 
-use self::{candidates::Candidates, task_counts::TaskCounts};
+use self::{candidates::Candidates, filter::Demand, task_counts::TaskCounts};
 use crate::{
     draft::{Draft, Request},
     plan::Subject,
     timing::EXPLAIN_AGAIN_AFTER,
-    view::{Board, View, index_of, slot_name},
+    view::{View, index_of, slot_name},
 };
 
 /// What is known of a service while its tasks are given places.
@@ -80,23 +81,13 @@ fn give<'a>(
     search: &mut Search<'a>,
     draft: &mut Draft<'a>,
 ) {
-    let missing = search.missing.clone();
-    let place = match missing {
-        None => search.find(&view.boards, service, &task.spec, task.slot),
-        Some(_) => None,
-    };
-    let addresses = place.map(|_| view.addresses.for_task(&task.spec, task.id));
-    let error = match (place, addresses) {
-        (Some(index), Some(Ok(addresses))) => {
-            let node = take(view, service, &task.spec, (index, task.slot), &mut search.task_counts);
-            let (id, version) = (task.id, task.version);
-            draft.command(Command::AssignTask { id, version, node, addresses });
-            return;
+    let demand = Demand::new(view, service, &task.spec, task.slot, &search.task_counts);
+    let error = match search.place(view, &demand, task.id) {
+        Ok((index, addresses)) => {
+            let (id, version, node) = (task.id, task.version, search.take(view, &demand, index));
+            return draft.command(Command::AssignTask { id, version, node, addresses });
         }
-        (_, Some(Err(error))) => error,
-        _ => missing.unwrap_or_else(|| {
-            filter::explain(view, service, &task.spec, task.slot, &search.task_counts)
-        }),
+        Err(error) => error,
     };
     let is_news = task.status.error != error;
     let is_first = task.status.error.is_empty();
@@ -117,21 +108,15 @@ fn create<'a>(
     let service = request.service;
     let spec = &service.spec.task;
     let id = TaskId::derive(service.id, request.slot.number(), view.state.version().0);
-    let missing = search.missing.clone();
-    let place = match missing {
-        None => search.find(&view.boards, service, spec, request.slot),
-        Some(_) => None,
-    };
-    let (place, addresses, error) = match place.map(|_| view.addresses.for_task(spec, id)) {
-        Some(Ok(addresses)) => (place, addresses, None),
-        Some(Err(error)) => (None, Vec::new(), Some(error)),
-        None => (None, Vec::new(), missing),
+    let demand = Demand::new(view, service, spec, request.slot, &search.task_counts);
+    let (place, addresses, error) = match search.place(view, &demand, id) {
+        Ok((index, addresses)) => (Some(index), addresses, String::new()),
+        Err(error) => (None, Vec::new(), error),
     };
     if (place.is_none() && request.is_optional) || !draft.may_create(service.id) {
         return;
     }
-    let node = place
-        .map(|index| take(view, service, spec, (index, request.slot), &mut search.task_counts));
+    let node = place.map(|index| search.take(view, &demand, index));
     draft.command(Command::CreateTask(Box::new(NewTask {
         id,
         service: service.id,
@@ -160,24 +145,9 @@ fn create<'a>(
         draft.reason(Subject::Task(id), text);
         return;
     }
-    let error = error
-        .unwrap_or_else(|| filter::explain(view, service, spec, request.slot, &search.task_counts));
     draft.reason(Subject::Task(id), format!("{name}: {error}"));
     // The version that it gets is not known yet, and nobody else knows of it.
     draft.command(Command::ExplainTask { id, version: Version(0), error });
-}
-
-/// Books a task on a board.
-fn take(
-    view: &mut View<'_>,
-    service: &Service,
-    spec: &TaskSpec,
-    (index, slot): (usize, Slot),
-    task_counts: &mut TaskCounts,
-) -> NodeId {
-    view.boards[index].take(service, &spec.resources);
-    task_counts.add(index, slot);
-    view.boards[index].node.id
 }
 
 impl<'a> Search<'a> {
@@ -186,60 +156,57 @@ impl<'a> Search<'a> {
         Self { task_counts: TaskCounts::after(draft, view, service), missing, candidates: None }
     }
 
-    /// The best board for a task.
-    fn find(
+    /// The best board for a task and its addresses, or what it waits for.
+    fn place(
         &mut self,
-        boards: &[Board<'_>],
-        service: &Service,
-        spec: &'a TaskSpec,
-        slot: Slot,
-    ) -> Option<usize> {
-        let task_counts = &self.task_counts;
-        if matches!(slot, Slot::Node(_)) || !Candidates::are_enough_for(spec) {
-            return find(boards, service, spec, slot, task_counts);
+        view: &mut View<'_>,
+        demand: &Demand<'a>,
+        id: TaskId,
+    ) -> Result<(usize, Vec<Address>), String> {
+        if let Some(missing) = &self.missing {
+            return Err(missing.clone());
         }
-        let known = self.candidates.take().filter(|known| known.are_for(spec));
-        let candidates = known.unwrap_or_else(|| Candidates::new(spec, boards, task_counts));
-        let best = self.candidates.insert(candidates).best(boards, service, slot, task_counts);
-        debug_assert_eq!(best, find(boards, service, spec, slot, task_counts));
-        best
+        Ok((self.find(view, demand)?, view.addresses.for_task(demand.spec, id)?))
     }
-}
 
-/// The best board for a task, by a look at each.
-fn find(
-    boards: &[Board<'_>],
-    service: &Service,
-    spec: &TaskSpec,
-    slot: Slot,
-    task_counts: &TaskCounts,
-) -> Option<usize> {
-    if let Slot::Node(node) = slot {
-        let index = index_of(boards, node)?;
-        return is_fit(&boards[index], service, spec, slot, task_counts.alive(index))
-            .then_some(index);
-    }
-    if let Some(index) = service.volume_node(slot).and_then(|node| index_of(boards, node)) {
-        let is_good = is_fit(&boards[index], service, spec, slot, task_counts.alive(index));
-        if is_good || !service.spec.may_leave_volumes() {
-            return is_good.then_some(index);
+    fn find(&mut self, view: &View<'_>, demand: &Demand<'a>) -> Result<usize, String> {
+        let (boards, counts, service) = (&view.boards, &self.task_counts, demand.service);
+        let (own, is_bound) = match demand.slot {
+            Slot::Node(node) => (index_of(boards, node), true),
+            Slot::Replica(_) => {
+                let own = service.volume_node(demand.slot).and_then(|node| index_of(boards, node));
+                (own, own.is_some() && !service.spec.may_leave_volumes())
+            }
+        };
+        let own = own.filter(|index| demand.fits(boards, *index, counts));
+        if own.is_some() || is_bound {
+            return own.ok_or_else(|| demand.explain(view, counts));
         }
+        // Mostly a service lacks one task: then it does not pay to sort the boards.
+        if self.candidates.is_none() && counts.added.is_empty() {
+            let spread = rank::spread(view, &demand.spec.placement, &counts.claims);
+            if let Some(best) = spread.best(boards, demand, counts) {
+                return Ok(best);
+            }
+        }
+        self.candidates.take_if(|known| !known.are_for(demand.spec));
+        let candidates =
+            self.candidates.get_or_insert_with(|| Candidates::new(demand.spec, view, counts));
+        candidates
+            .best(boards, demand, counts)
+            .ok_or_else(|| candidates.explain(view, demand, counts))
     }
-    let spread = rank::spread(boards, &spec.placement, &task_counts.claims);
-    (0..boards.len())
-        .filter(|index| is_fit(&boards[*index], service, spec, slot, task_counts.alive(*index)))
-        .min_by_key(|index| spread.key(*index, boards, task_counts))
-}
 
-/// Whether a board can take a task.
-pub(crate) fn is_fit(
-    board: &Board<'_>,
-    service: &Service,
-    spec: &TaskSpec,
-    slot: Slot,
-    alive: &[Slot],
-) -> bool {
-    filter::refusal(board, service, spec, slot, alive).is_none()
+    /// Books a task on a board.
+    fn take(&mut self, view: &mut View<'_>, demand: &Demand<'_>, index: usize) -> NodeId {
+        view.boards[index].take(demand.service, &demand.spec.resources);
+        view.placed += 1;
+        self.task_counts.add(index, demand.slot);
+        if let Some(candidates) = &mut self.candidates {
+            candidates.count(index);
+        }
+        view.boards[index].node.id
+    }
 }
 
 #[cfg(test)]

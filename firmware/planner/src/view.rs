@@ -2,18 +2,25 @@
 
 use std::{
     borrow::Cow,
+    cell::RefCell,
     collections::{BTreeMap, BTreeSet},
+    rc::Rc,
     sync::Arc,
 };
 
 use bramble_cluster::{
     Availability, ClusterState, DesiredState, Node, NodeId, NodeState, OnPartition, PortProtocol,
-    PublishMode, ResourceLimits, Resources, Service, ServiceId, Slot, Task, Timestamp,
+    PublishMode, ResourceLimits, Resources, Service, ServiceId, Slot, SpreadPreference, Task,
+    Timestamp,
 };
 
 use crate::{
-    allocator::addresses::Addresses, draft::Draft, heard::Heard, tally::Tally, timing::DOWN_AFTER,
+    allocator::addresses::Addresses, draft::Draft, grouping::Grouping, heard::Heard, tally::Tally,
+    timing::DOWN_AFTER,
 };
+
+/// How many groupings of the boards are kept.
+const GROUPINGS: usize = 8;
 
 /// What a plan is made from.
 #[derive(Debug)]
@@ -29,6 +36,10 @@ pub(crate) struct View<'a> {
     pub(crate) groups: Vec<Group<'a>>,
     /// Those that nobody has.
     pub(crate) addresses: Addresses<'a>,
+    /// How many tasks this plan has given a board so far.
+    pub(crate) placed: usize,
+    /// Those that were made last: services often have the same preferences.
+    groupings: RefCell<Vec<(Vec<SpreadPreference>, Rc<Grouping>)>>,
 }
 
 /// A node, and what of it is left.
@@ -95,7 +106,20 @@ impl<'a> View<'a> {
                 }
             }
         }
-        Self { state, heard, now, boards, tally, groups, addresses: Addresses::new(state) }
+        let (addresses, groupings) = (Addresses::new(state), RefCell::default());
+        Self { state, heard, now, boards, tally, groups, addresses, placed: 0, groupings }
+    }
+
+    /// How preferences divide the boards.
+    pub(crate) fn grouping(&self, preferences: &[SpreadPreference]) -> Rc<Grouping> {
+        let mut known = self.groupings.borrow_mut();
+        if let Some((_, grouping)) = known.iter().find(|(other, _)| other == preferences) {
+            return Rc::clone(grouping);
+        }
+        let grouping = Rc::new(Grouping::new(self.boards.iter().map(|it| it.node), preferences));
+        known.truncate(GROUPINGS - 1);
+        known.insert(0, (preferences.to_vec(), Rc::clone(&grouping)));
+        grouping
     }
 
     /// The tasks of a service that are looked at.

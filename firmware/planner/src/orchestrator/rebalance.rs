@@ -15,7 +15,7 @@ use super::{slot::is_start_first, update::is_going_on};
 use crate::{
     draft::{Draft, Request},
     plan::Subject,
-    scheduler::{self, rank, task_counts::TaskCounts},
+    scheduler::{filter::Demand, rank, task_counts::TaskCounts},
     timing::{REBALANCE_AFTER, REBALANCE_COOL_DOWN},
     view::{Group, View, slot_name},
 };
@@ -112,16 +112,10 @@ fn gains(
     service: &Service,
     task_counts: &TaskCounts,
 ) -> Option<(usize, Vec<Option<rank::Gain>>)> {
-    let spread = rank::spread(&view.boards, &service.spec.task.placement, &task_counts.claims);
+    let spread = rank::spread(view, &service.spec.task.placement, &task_counts.claims);
     // Where the scheduler would put one more; it decides again when the task is created.
-    let slot = Slot::Replica(0);
-    let wanted = &service.spec.task;
-    let is_fit = |index: usize| {
-        scheduler::is_fit(&view.boards[index], service, wanted, slot, task_counts.alive(index))
-    };
-    let to = (0..view.boards.len())
-        .filter(|index| is_fit(*index))
-        .min_by_key(|index| spread.key(*index, &view.boards, task_counts))?;
+    let demand = Demand::new(view, service, &service.spec.task, Slot::Replica(0), task_counts);
+    let to = spread.best(&view.boards, &demand, task_counts)?;
     let gain = |from: usize| {
         spread.gain(from, to, &view.boards, task_counts).filter(|_| task_counts.claims[from] > 0)
     };

@@ -1,14 +1,17 @@
 //! Replicated services: so many slots, numbered from 1, wherever they fit.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cmp::Ordering,
+    collections::{BTreeMap, BTreeSet},
+};
 
-use bramble_cluster::{DesiredState, NodeId, Restarts, Service, Slot, Task, TaskCause, TaskState};
+use bramble_cluster::{DesiredState, Restarts, Service, Slot, Task, TaskCause, TaskState};
 
 use super::slot;
 use crate::{
     draft::Draft,
-    scheduler::rank,
-    view::{Group, View},
+    scheduler::{rank, tournament::Tournament},
+    view::{Group, View, index_of},
 };
 
 /// Sees to the slots of a replicated service.
@@ -55,47 +58,38 @@ fn surplus<'t, 'a>(
 ) -> Vec<&'t [&'a Task]> {
     let mut victims = Vec::new();
     // The last of `slots` goes first.
-    slots.sort_by_key(|tasks| (!is_running(tasks), tasks.first().map(|task| task.slot)));
-    while slots.len() > wanted && slots.last().is_some_and(|tasks| !is_running(tasks)) {
+    slots
+        .sort_by_key(|tasks| (runs_on(view, tasks).is_none(), tasks.first().map(|task| task.slot)));
+    while slots.len() > wanted && slots.last().is_some_and(|tasks| runs_on(view, tasks).is_none()) {
         victims.extend(slots.pop());
     }
     if wanted == 0 {
         victims.append(slots);
         return victims;
     }
-    let mut by_node: BTreeMap<Option<NodeId>, Vec<&[&Task]>> = BTreeMap::new();
-    for tasks in slots.drain(..) {
-        by_node.entry(claim_of(tasks).and_then(|task| task.node)).or_default().push(tasks);
+    let excess = slots.len() - wanted;
+    let mut by_board = vec![Vec::new(); view.boards.len()];
+    slots.retain(|tasks| runs_on(view, tasks).map(|index| by_board[index].push(*tasks)).is_none());
+    let key = |index: usize, here: &[&[&Task]]| {
+        Some((here.len(), view.boards[index].tasks, here.last()?[0].slot))
+    };
+    let counts = by_board.iter().map(|here| u32::try_from(here.len()).unwrap_or(u32::MAX));
+    let spread = rank::spread(view, &service.spec.task.placement, &Vec::from_iter(counts));
+    let keys = by_board.iter().enumerate().map(|(index, here)| key(index, here));
+    let mut fullest = Tournament::new(spread, keys.collect(), Ordering::Greater);
+    for _ in 0..excess {
+        let Some((index, _)) = fullest.winner() else { break };
+        victims.extend(by_board[index].pop());
+        fullest.count(index, -1);
+        fullest.set(index, key(index, &by_board[index]));
     }
-    let mut left: usize = by_node.values().map(Vec::len).sum();
-    while left > wanted {
-        let mut counts = vec![0; view.boards.len()];
-        for (node, tasks) in &by_node {
-            if let Some(index) = node.and_then(|node| crate::view::index_of(&view.boards, node)) {
-                counts[index] = u32::try_from(tasks.len()).unwrap_or(u32::MAX);
-            }
-        }
-        let spread = rank::spread(&view.boards, &service.spec.task.placement, &counts);
-        let fullest =
-            by_node.iter().filter(|(_, tasks)| !tasks.is_empty()).max_by_key(|(node, tasks)| {
-                let index = node.and_then(|node| crate::view::index_of(&view.boards, node));
-                let groups = index.map(|index| spread.groups(index));
-                let total = index.map(|index| view.boards[index].tasks);
-                (groups, tasks.len(), total, tasks.last().map(|tasks| tasks[0].slot))
-            });
-        let Some(node) = fullest.map(|(node, _)| *node) else { break };
-        victims.extend(by_node.get_mut(&node).and_then(Vec::pop));
-        left -= 1;
-    }
-    slots.extend(by_node.into_values().flatten());
+    slots.extend(by_board.into_iter().flatten());
     slots.sort_by_key(|tasks| tasks.first().map(|task| task.slot));
     victims
 }
 
-fn claim_of<'a>(tasks: &[&'a Task]) -> Option<&'a Task> {
-    tasks.iter().rev().find(|task| task.desired == DesiredState::Running).copied()
-}
-
-fn is_running(tasks: &[&Task]) -> bool {
-    claim_of(tasks).is_some_and(|task| task.status.state == TaskState::Running)
+/// The board on which a slot's newest claim runs, if it does.
+fn runs_on(view: &View<'_>, tasks: &[&Task]) -> Option<usize> {
+    let claim = tasks.iter().rev().find(|task| task.desired == DesiredState::Running)?;
+    index_of(&view.boards, claim.node.filter(|_| claim.status.state == TaskState::Running)?)
 }

@@ -4,62 +4,95 @@
 //! While a plan is made, boards are given tasks and lose none. So a board never gets better or fit again: what
 //! was known of it last is good enough to sort by, and is looked up anew when it comes to the front.
 
-use std::{
-    cmp::Reverse,
-    collections::{BinaryHeap, binary_heap::PeekMut},
-};
+use std::cmp::Ordering;
 
-use bramble_cluster::{Service, Slot, TaskSpec};
+use bramble_cluster::TaskSpec;
 
 use super::{
-    is_fit,
-    rank::{OwnKey, own_key},
-    task_counts::{TaskCounts, do_slots_matter},
+    filter::Demand,
+    rank::{self, OwnKey, own_key},
+    task_counts::TaskCounts,
+    tournament::Tournament,
 };
-use crate::view::Board;
+use crate::view::{Board, View};
 
 /// Those for one specification.
 #[derive(Debug)]
 pub(super) struct Candidates<'a> {
     spec: &'a TaskSpec,
-    best_first: BinaryHeap<Reverse<(OwnKey, usize)>>,
+    boards: Tournament<OwnKey>,
+    /// Why there are none, and how many tasks the plan had placed when that was found out.
+    explanation: Option<(usize, String)>,
 }
 
 impl<'a> Candidates<'a> {
-    /// Whether one slot's boards are any other's, and a board's rank depends on that board alone.
-    pub(super) fn are_enough_for(spec: &TaskSpec) -> bool {
-        spec.placement.preferences.is_empty() && !do_slots_matter(spec)
-    }
-
-    pub(super) fn new(spec: &'a TaskSpec, boards: &[Board<'_>], task_counts: &TaskCounts) -> Self {
-        let key = |index| Reverse((own_key(index, boards, task_counts), index));
-        Self { spec, best_first: (0..boards.len()).map(key).collect() }
+    pub(super) fn new(spec: &'a TaskSpec, view: &View<'_>, counts: &TaskCounts) -> Self {
+        let keys = (0..view.boards.len()).map(|index| Some(own_key(index, &view.boards, counts)));
+        let spread = rank::spread(view, &spec.placement, &counts.claims);
+        let boards = Tournament::new(spread, keys.collect(), Ordering::Less);
+        Self { spec, boards, explanation: None }
     }
 
     pub(super) fn are_for(&self, spec: &TaskSpec) -> bool {
         std::ptr::eq(self.spec, spec) || self.spec == spec
     }
 
+    /// A board was given a task of the service.
+    pub(super) fn count(&mut self, index: usize) {
+        self.boards.count(index, 1);
+    }
+
     /// The best board for one more task.
     pub(super) fn best(
         &mut self,
         boards: &[Board<'_>],
-        service: &Service,
-        slot: Slot,
-        task_counts: &TaskCounts,
+        demand: &Demand<'_>,
+        counts: &TaskCounts,
     ) -> Option<usize> {
-        loop {
-            let mut first = self.best_first.peek_mut()?;
-            let index = first.0.1;
-            if !is_fit(&boards[index], service, self.spec, slot, task_counts.alive(index)) {
-                PeekMut::pop(first);
-                continue;
+        let best = self.first_fit(boards, demand, counts);
+        debug_assert_eq!(best, self.boards.spread().best(boards, demand, counts));
+        best
+    }
+
+    fn first_fit(
+        &mut self,
+        boards: &[Board<'_>],
+        demand: &Demand<'_>,
+        counts: &TaskCounts,
+    ) -> Option<usize> {
+        // Where the slot has a task, the answer to it may differ from that to other slots, in either way.
+        let ask_again = |ranked: &mut Tournament<OwnKey>| {
+            for index in &demand.occupied {
+                ranked.set(*index, Some(own_key(*index, boards, counts)));
             }
-            let key = own_key(index, boards, task_counts);
-            if first.0.0 == key {
-                return Some(index);
+        };
+        ask_again(&mut self.boards);
+        let best = loop {
+            let Some((index, known)) = self.boards.winner() else { break None };
+            let key = demand.fits(boards, index, counts).then(|| own_key(index, boards, counts));
+            if key == Some(known) {
+                break Some(index);
             }
-            first.0.0 = key;
+            self.boards.set(index, key);
+        };
+        ask_again(&mut self.boards);
+        best
+    }
+
+    /// Says why there is none. That is the same for all slots without a task, until a board is given anything.
+    pub(super) fn explain(
+        &mut self,
+        view: &View<'_>,
+        demand: &Demand<'_>,
+        counts: &TaskCounts,
+    ) -> String {
+        if !demand.occupied.is_empty() {
+            return demand.explain(view, counts);
         }
+        self.explanation.take_if(|(placed, _)| *placed != view.placed);
+        let (_, text) =
+            self.explanation.get_or_insert_with(|| (view.placed, demand.explain(view, counts)));
+        debug_assert_eq!(*text, demand.explain(view, counts));
+        text.clone()
     }
 }

@@ -1,6 +1,6 @@
 //! Which boards can take a task, and for those that can not, why, in the operator's words.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Range};
 
 use bramble_cluster::{
     Availability, Constraint, ConstraintOperator, Node, NodeState, Platform, PortProtocol,
@@ -8,11 +8,14 @@ use bramble_cluster::{
 };
 
 use super::task_counts::TaskCounts;
-use crate::view::{Board, View, host_ports, index_of};
+use crate::{
+    grouping::label,
+    view::{Board, View, host_ports, index_of},
+};
 
 /// Why a board can not take a task. The order is that of the explanation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Refusal {
+enum Refusal {
     Down,
     NotReady,
     Leaving,
@@ -33,38 +36,112 @@ pub(crate) enum Refusal {
     Port(u16, PortProtocol),
 }
 
-/// Why a board can not take a task of the service; `None` if it can. `alive` are the slots of the
-/// service's tasks there that did not end; a task and its successor count as one.
-pub(crate) fn refusal(
-    board: &Board<'_>,
-    service: &Service,
-    spec: &TaskSpec,
-    slot: Slot,
-    alive: &[Slot],
-) -> Option<Refusal> {
-    if matches!(slot, Slot::Node(node) if node != board.node.id) {
-        return Some(Refusal::NotReady);
-    }
-    condition(board).or_else(|| unfitness(board.node, spec)).or_else(|| {
-        let free = board.free();
-        let limit = usize::try_from(spec.placement.max_replicas_per_node).unwrap_or(usize::MAX);
-        let is_alone = service.spec.update.order == UpdateOrder::StopFirst;
-        if is_barred(board, spec) {
-            Some(Refusal::Encryption)
-        } else if is_alone && spec.local_volume().is_some() && alive.contains(&slot) {
-            Some(Refusal::Volume)
-        } else if spec.resources.reserved_memory_bytes > free.memory_bytes {
-            Some(Refusal::Memory)
-        } else if spec.resources.reserved_nano_cpus > free.nano_cpus {
-            Some(Refusal::Cpu)
-        } else if limit != 0 && alive.iter().filter(|other| **other != slot).count() >= limit {
-            Some(Refusal::TooMany)
-        } else {
-            let mut ports = host_ports(service);
-            let taken = ports.find(|port| board.ports.contains(port));
-            taken.map(|(port, protocol)| Refusal::Port(port, protocol))
+/// A task that wants a board.
+#[derive(Debug)]
+pub(crate) struct Demand<'a> {
+    pub(super) service: &'a Service,
+    pub(super) spec: &'a TaskSpec,
+    pub(super) slot: Slot,
+    /// The board of each task of the slot that has not ended, if a board's answer depends on that.
+    pub(super) occupied: Vec<usize>,
+}
+
+impl<'a> Demand<'a> {
+    pub(crate) fn new(
+        view: &View<'_>,
+        service: &'a Service,
+        spec: &'a TaskSpec,
+        slot: Slot,
+        counts: &TaskCounts,
+    ) -> Self {
+        let mut occupied = Vec::new();
+        if spec.placement.max_replicas_per_node != 0 || spec.local_volume().is_some() {
+            let alive = view.state.tasks_in(service.id, slot).filter(|task| task.is_alive());
+            occupied.extend(alive.filter_map(|task| index_of(&view.boards, task.node?)));
+            occupied.extend(counts.added_in(slot));
         }
-    })
+        Self { service, spec, slot, occupied }
+    }
+
+    /// The boards that the slot may be on: all, or the one that it is named after.
+    pub(super) fn boards(&self, boards: &[Board<'_>]) -> Range<usize> {
+        match self.slot {
+            Slot::Node(node) => index_of(boards, node).map_or(0..0, |index| index..index + 1),
+            Slot::Replica(_) => 0..boards.len(),
+        }
+    }
+
+    /// Whether a board can take it.
+    pub(super) fn fits(&self, boards: &[Board<'_>], index: usize, counts: &TaskCounts) -> bool {
+        self.refusal(boards, index, counts).is_none()
+    }
+
+    /// What a board says to it (`it is drained`); `None` if it can take it.
+    pub(crate) fn objection(
+        &self,
+        boards: &[Board<'_>],
+        index: usize,
+        counts: &TaskCounts,
+    ) -> Option<String> {
+        let refusal = self.refusal(boards, index, counts)?;
+        Some(clause(refusal, None, boards[index].free(), self.spec))
+    }
+
+    /// Says in one line why no board takes it.
+    pub(super) fn explain(&self, view: &View<'_>, counts: &TaskCounts) -> String {
+        let boards = &view.boards;
+        if let Some(node) = view.state.required_node(self.service, self.slot)
+            && let Some(index) = index_of(boards, node.id)
+            && let Some(reason) = self.objection(boards, index, counts)
+        {
+            return self.service.spec.task.waits_for(node, &reason);
+        }
+        let mut refused: BTreeMap<Refusal, (usize, Resources)> = BTreeMap::new();
+        for index in self.boards(boards) {
+            let Some(refusal) = self.refusal(boards, index, counts) else { continue };
+            let (count, free) = refused.entry(refusal).or_default();
+            *count += 1;
+            free.memory_bytes = free.memory_bytes.max(boards[index].free().memory_bytes);
+            free.nano_cpus = free.nano_cpus.max(boards[index].free().nano_cpus);
+        }
+        if refused.is_empty() {
+            return "no suitable board: there is none".to_owned();
+        }
+        let parts: Vec<String> = refused
+            .into_iter()
+            .map(|(refusal, (count, free))| clause(refusal, Some(count), free, self.spec))
+            .collect();
+        format!("no suitable board: {}", parts.join(", "))
+    }
+
+    /// Why a board can not take it; `None` if it can. A task and its successor count as one.
+    fn refusal(&self, boards: &[Board<'_>], index: usize, counts: &TaskCounts) -> Option<Refusal> {
+        let (board, service, spec) = (&boards[index], self.service, self.spec);
+        if matches!(self.slot, Slot::Node(node) if node != board.node.id) {
+            return Some(Refusal::NotReady);
+        }
+        condition(board).or_else(|| unfitness(board.node, spec)).or_else(|| {
+            let free = board.free();
+            let limit = spec.placement.max_replicas_per_node;
+            let in_slot: u32 = self.occupied.iter().map(|it| u32::from(*it == index)).sum();
+            let is_alone = service.spec.update.order == UpdateOrder::StopFirst;
+            if is_barred(board, spec) {
+                Some(Refusal::Encryption)
+            } else if is_alone && in_slot > 0 && spec.local_volume().is_some() {
+                Some(Refusal::Volume)
+            } else if spec.resources.reserved_memory_bytes > free.memory_bytes {
+                Some(Refusal::Memory)
+            } else if spec.resources.reserved_nano_cpus > free.nano_cpus {
+                Some(Refusal::Cpu)
+            } else if limit != 0 && counts.alive[index] - in_slot >= limit {
+                Some(Refusal::TooMany)
+            } else {
+                let mut ports = host_ports(service);
+                let taken = ports.find(|port| board.ports.contains(port));
+                taken.map(|(port, protocol)| Refusal::Port(port, protocol))
+            }
+        })
+    }
 }
 
 /// Whether a board has room for a task once the service's old task is gone from there.
@@ -118,16 +195,6 @@ pub fn meets(node: &Node, spec: &TaskSpec) -> bool {
     unfitness(node, spec).is_none()
 }
 
-/// The value of a label attribute, `node.labels.<name>` or `engine.labels.<name>`.
-pub(crate) fn label<'n>(node: &'n Node, attribute: &str) -> Option<&'n str> {
-    let value = if let Some(name) = attribute.strip_prefix("node.labels.") {
-        node.spec.labels.get(name)
-    } else {
-        node.description.engine_labels.get(attribute.strip_prefix("engine.labels.")?)
-    };
-    value.map(String::as_str)
-}
-
 fn holds(node: &Node, constraint: &Constraint) -> bool {
     let value = constraint.value.as_str();
     let description = &node.description;
@@ -167,56 +234,6 @@ fn architecture(name: &str) -> &str {
         "armv7l" | "armv6l" | "armhf" => "arm",
         _ => name,
     }
-}
-
-/// What a board says to a task of the service (`it is drained`); `None` if it can take it.
-pub(crate) fn objection(
-    board: &Board<'_>,
-    service: &Service,
-    spec: &TaskSpec,
-    slot: Slot,
-    alive: &[Slot],
-) -> Option<String> {
-    let refusal = refusal(board, service, spec, slot, alive)?;
-    Some(clause(refusal, None, board.free(), spec))
-}
-
-/// Says in one line why no board takes a task.
-pub(crate) fn explain(
-    view: &View<'_>,
-    service: &Service,
-    spec: &TaskSpec,
-    slot: Slot,
-    counts: &TaskCounts,
-) -> String {
-    if let Some(node) = view.state.required_node(service, slot)
-        && let Some(index) = index_of(&view.boards, node.id)
-        && let Some(reason) =
-            objection(&view.boards[index], service, spec, slot, counts.alive(index))
-    {
-        return service.spec.task.waits_for(node, &reason);
-    }
-    let mut refused: BTreeMap<Refusal, (usize, Resources)> = BTreeMap::new();
-    for (index, board) in view.boards.iter().enumerate() {
-        if matches!(slot, Slot::Node(node) if node != board.node.id) {
-            continue;
-        }
-        let Some(refusal) = refusal(board, service, spec, slot, counts.alive(index)) else {
-            continue;
-        };
-        let (count, free) = refused.entry(refusal).or_default();
-        *count += 1;
-        free.memory_bytes = free.memory_bytes.max(board.free().memory_bytes);
-        free.nano_cpus = free.nano_cpus.max(board.free().nano_cpus);
-    }
-    if refused.is_empty() {
-        return "no suitable board: there is none".to_owned();
-    }
-    let parts: Vec<String> = refused
-        .into_iter()
-        .map(|(refusal, (count, free))| clause(refusal, Some(count), free, spec))
-        .collect();
-    format!("no suitable board: {}", parts.join(", "))
 }
 
 /// Says that so many boards refuse a task, or that the one refuses it that was named before.

@@ -2,12 +2,18 @@
 //! service, then where the service did not fail of late, then fewest of its tasks, then fewest
 //! tasks at all, then the lowest node id.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{
+    cmp::{Ordering, Reverse},
+    rc::Rc,
+};
 
 use bramble_cluster::Placement;
 
-use super::{filter, task_counts::TaskCounts};
-use crate::view::Board;
+use super::{filter::Demand, task_counts::TaskCounts};
+use crate::{
+    grouping::Grouping,
+    view::{Board, View},
+};
 
 /// This many failures of late make a board worse than others.
 const FAILURES: u32 = 5;
@@ -15,15 +21,12 @@ const FAILURES: u32 = 5;
 /// How the tasks of a service are spread over the groups of its preferences.
 #[derive(Debug)]
 pub(crate) struct Spread {
-    /// For each board, and in it for each preference, which group it is in and how many tasks of
-    /// the service that group has. Groups are counted within those of the preference before.
-    groups: Vec<Vec<(usize, u32)>>,
+    pub(super) grouping: Rc<Grouping>,
+    /// By group.
+    tasks: Vec<u32>,
 }
 
-/// Which of two boards is better; the smaller.
-pub(crate) type Key = (Vec<u32>, OwnKey);
-
-/// The part of a board's [`Key`] that no other board has a share in.
+/// Which of two boards is better if their groups are alike; the smaller.
 pub(crate) type OwnKey = (u32, u32, u32);
 
 /// How much better a move makes things; the greater. First the level at which it does, the
@@ -37,29 +40,11 @@ const SERVICE_LEVEL: usize = usize::MAX - 1;
 const BOARD_LEVEL: usize = usize::MAX;
 
 /// Counts the groups, from how many tasks of the service each board has.
-pub(crate) fn spread(boards: &[Board<'_>], placement: &Placement, claims: &[u32]) -> Spread {
-    if placement.preferences.is_empty() {
-        return Spread { groups: Vec::new() };
-    }
-    let mut groups: Vec<Vec<(usize, u32)>> = vec![Vec::new(); boards.len()];
-    // Each board's group so far; a preference splits each group by the value of its label.
-    let mut group_of = vec![0; boards.len()];
-    for preference in &placement.preferences {
-        let mut found: BTreeMap<(usize, &str), (usize, u32)> = BTreeMap::new();
-        for (index, board) in boards.iter().enumerate() {
-            let label = filter::label(board.node, &preference.attribute).unwrap_or_default();
-            let next = found.len();
-            let group = found.entry((group_of[index], label)).or_insert((next, 0));
-            group.1 += claims[index];
-        }
-        for (index, board) in boards.iter().enumerate() {
-            let label = filter::label(board.node, &preference.attribute).unwrap_or_default();
-            let group = found.get(&(group_of[index], label)).copied().unwrap_or_default();
-            groups[index].push(group);
-            group_of[index] = group.0;
-        }
-    }
-    Spread { groups }
+pub(crate) fn spread(view: &View<'_>, placement: &Placement, claims: &[u32]) -> Spread {
+    let grouping = view.grouping(&placement.preferences);
+    let boards = grouping.ends.iter().map(|[first, last]| &grouping.order[*first..=*last]);
+    let tasks = boards.map(|boards| boards.iter().map(|index| claims[*index]).sum()).collect();
+    Spread { grouping, tasks }
 }
 
 /// What to compare boards by where there are no preferences.
@@ -70,14 +55,40 @@ pub(crate) fn own_key(index: usize, boards: &[Board<'_>], task_counts: &TaskCoun
 
 impl Spread {
     /// How many tasks of the service the groups of a board have.
-    pub(crate) fn groups(&self, index: usize) -> Vec<u32> {
-        let groups = self.groups.get(index).into_iter().flatten();
-        groups.map(|(_, count)| *count).collect()
+    fn groups(&self, index: usize) -> impl Iterator<Item = u32> {
+        self.grouping.of(index).iter().map(|group| self.tasks[*group])
     }
 
-    /// What to compare boards by.
-    pub(crate) fn key(&self, index: usize, boards: &[Board<'_>], task_counts: &TaskCounts) -> Key {
-        (self.groups(index), own_key(index, boards, task_counts))
+    /// Counts a task in (1) or out (-1) of a board's groups.
+    pub(super) fn count(&mut self, index: usize, step: i32) {
+        for group in self.grouping.of(index) {
+            self.tasks[*group] = self.tasks[*group].saturating_add_signed(step);
+        }
+    }
+
+    /// Compares two boards by their groups, then by a key, then by their index.
+    pub(super) fn compare<K: Ord>(
+        &self,
+        one: usize,
+        other: usize,
+        key: impl Fn(usize) -> K,
+    ) -> Ordering {
+        let by_key = || (key(one), one).cmp(&(key(other), other));
+        self.groups(one).cmp(self.groups(other)).then_with(by_key)
+    }
+
+    /// The best board for a task, by a look at each.
+    pub(crate) fn best(
+        &self,
+        boards: &[Board<'_>],
+        demand: &Demand<'_>,
+        counts: &TaskCounts,
+    ) -> Option<usize> {
+        let key = |index| own_key(index, boards, counts);
+        demand.boards(boards).fold(None, |best, index| {
+            let is_better = best.is_none_or(|best| self.compare(index, best, key).is_lt());
+            if is_better && demand.fits(boards, index, counts) { Some(index) } else { best }
+        })
     }
 
     /// How much better it is to have a task on one board instead of another; `None` if it is not.
@@ -91,15 +102,10 @@ impl Spread {
         boards: &[Board<'_>],
         task_counts: &TaskCounts,
     ) -> Option<Gain> {
-        let none = Vec::new();
-        let from_groups = self.groups.get(from).unwrap_or(&none);
-        let to_groups = self.groups.get(to).unwrap_or(&none);
-        let groups = from_groups
-            .iter()
-            .zip(to_groups)
-            .enumerate()
-            .filter(|(_, (here, there))| here.0 != there.0)
-            .map(|(level, (here, there))| (level, here.1, there.1));
+        let groups = self.grouping.of(from).iter().zip(self.grouping.of(to)).enumerate();
+        let groups = groups
+            .filter(|(_, (here, there))| here != there)
+            .map(|(level, (here, there))| (level, self.tasks[*here], self.tasks[*there]));
         let counts = groups.chain([
             (SERVICE_LEVEL, task_counts.claims[from], task_counts.claims[to]),
             (BOARD_LEVEL, boards[from].tasks, boards[to].tasks),

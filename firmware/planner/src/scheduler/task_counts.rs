@@ -1,6 +1,6 @@
 //! How many tasks of a service each board has, and how they fare there.
 
-use bramble_cluster::{DesiredState, Service, Slot, Task, TaskSpec};
+use bramble_cluster::{DesiredState, Service, Slot, Task};
 
 use crate::{
     draft::Draft,
@@ -13,10 +13,12 @@ use crate::{
 pub(crate) struct TaskCounts {
     /// Those that should run.
     pub(crate) claims: Vec<u32>,
-    /// The slots of those that have not ended; no list at all where that does not [matter](do_slots_matter).
-    pub(super) alive: Vec<Vec<Slot>>,
+    /// Those that have not ended.
+    pub(super) alive: Vec<u32>,
     /// Those of today's specification that failed in the last minutes.
     pub(crate) failures: Vec<u32>,
+    /// The slots that this plan has given a board, in their order.
+    pub(super) added: Vec<(Slot, usize)>,
 }
 
 impl TaskCounts {
@@ -35,15 +37,12 @@ impl TaskCounts {
                 && view.now.since(task.status.since) < FAILURE_MEMORY
         });
         failed.filter_map(place).for_each(|index| failures[index] += 1);
-        let mut alive = Vec::new();
-        let mut waiting = view.tasks_of(service.id).iter().filter(|task| task.node.is_none());
-        if do_slots_matter(&service.spec.task) || waiting.any(|task| do_slots_matter(&task.spec)) {
-            alive.resize(boards.len(), Vec::new());
-            for task in view.state.tasks_of(service.id).filter(|task| task.is_alive()) {
-                place(task).inspect(|index| alive[*index].push(task.slot));
-            }
+        let claims: Vec<u32> = claims.collect();
+        let mut alive = claims.clone();
+        for (node, count) in &tally.ending {
+            index_of(boards, *node).inspect(|index| alive[*index] += count);
         }
-        Self { claims: claims.collect(), alive, failures }
+        Self { claims, alive, failures, added: Vec::new() }
     }
 
     /// The same without the claims that a plan has withdrawn so far.
@@ -60,18 +59,13 @@ impl TaskCounts {
 
     pub(crate) fn add(&mut self, index: usize, slot: Slot) {
         self.claims[index] += 1;
-        if let Some(alive) = self.alive.get_mut(index) {
-            alive.push(slot);
-        }
+        self.alive[index] += 1;
+        self.added.insert(self.added.partition_point(|(other, _)| *other <= slot), (slot, index));
     }
 
-    /// The slots on a board of the tasks that have not ended, where that [matters](do_slots_matter).
-    pub(crate) fn alive(&self, index: usize) -> &[Slot] {
-        self.alive.get(index).map_or(&[], Vec::as_slice)
+    /// The boards that this plan has given a task of a slot.
+    pub(super) fn added_in(&self, slot: Slot) -> impl Iterator<Item = usize> {
+        let from = &self.added[self.added.partition_point(|(other, _)| *other < slot)..];
+        from.iter().take_while(move |(other, _)| *other == slot).map(|(_, index)| *index)
     }
-}
-
-/// Whether a board's answer to a task depends on which slots of its service are there.
-pub(super) fn do_slots_matter(spec: &TaskSpec) -> bool {
-    spec.placement.max_replicas_per_node != 0 || spec.local_volume().is_some()
 }

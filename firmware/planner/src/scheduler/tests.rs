@@ -1,9 +1,9 @@
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bramble_cluster::{
     BoardDevice, Command, Constraint, ConstraintOperator, ENCRYPTED_OPTION, NetworkAttachment,
     NetworkId, NetworkSpec, NodeDescription, PortConfig, PortProtocol, PublishMode, ServiceId,
-    TaskSpec, TaskState, UsbDevice,
+    TaskSpec, TaskState, UpdateOrder, UsbDevice,
 };
 
 use crate::world::{MIB, World, id, spec};
@@ -258,4 +258,28 @@ fn a_task_follows_its_device_to_the_board_where_that_is_plugged_in() {
     assert!(world.alive(service).is_empty());
     plug(&mut world, 3, vec![stick]);
     assert_eq!(place(&world), [Some(id(3))]);
+}
+
+#[test]
+fn a_board_at_its_limit_takes_the_successor_of_its_own_task_and_no_other() {
+    let mut world = World::new(4);
+    let service = create(&mut world, "web", 4, |task| task.placement.max_replicas_per_node = 1);
+    // The boards that are asked first are those of the last slots.
+    for (board, replicas) in [(1, 3), (2, 2), (3, 1)] {
+        world.label(board, "room", &board.to_string());
+        create(&mut world, &format!("load{board}"), replicas, |task| {
+            task.placement.constraints.push(room(&board.to_string()));
+        });
+    }
+    let places = |world: &World| {
+        BTreeSet::from_iter(world.claims(service).iter().map(|task| (task.slot, task.node)))
+    };
+    let before = places(&world);
+    world.change(service, |spec| {
+        (spec.update.order, spec.update.parallelism) = (UpdateOrder::StartFirst, 0);
+        Arc::make_mut(&mut spec.task).force_update += 1;
+    });
+    world.step();
+    assert_eq!(world.claims(service).len(), 8);
+    assert_eq!(places(&world), before);
 }

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     heard::Heard,
     orchestrator::restart,
-    scheduler::{filter, task_counts::TaskCounts},
+    scheduler::{filter::Demand, task_counts::TaskCounts},
     view::{Board, View},
 };
 
@@ -189,8 +189,7 @@ pub(super) fn objections<'v, 'a>(
     slot: Slot,
 ) -> impl Iterator<Item = (&'v Board<'a>, Option<String>)> {
     let counts = TaskCounts::of(view, service);
-    view.boards.iter().enumerate().map(move |(index, board)| {
-        let spec = &service.spec.task;
-        (board, filter::objection(board, service, spec, slot, counts.alive(index)))
-    })
+    let demand = Demand::new(view, service, &service.spec.task, slot, &counts);
+    let boards = view.boards.iter().enumerate();
+    boards.map(move |(index, board)| (board, demand.objection(&view.boards, index, &counts)))
 }

@@ -26,7 +26,8 @@ fn by(attributes: &[&str]) -> Placement {
 fn task_counts(claims: &[u32]) -> TaskCounts {
     TaskCounts {
         claims: claims.to_vec(),
-        alive: vec![Vec::new(); claims.len()],
+        alive: claims.to_vec(),
+        added: Vec::new(),
         failures: vec![0; claims.len()],
     }
 }
@@ -41,8 +42,8 @@ fn with_boards(world: &World, check: impl FnOnce(&View<'_>)) {
 #[test]
 fn a_group_is_counted_within_the_groups_before_it() {
     with_boards(&shelves(), |view| {
-        let spread = spread(&view.boards, &by(&["room", "shelf"]), &[1, 2, 3, 4]);
-        let groups: Vec<_> = (0..4).map(|index| spread.groups(index)).collect();
+        let spread = spread(view, &by(&["room", "shelf"]), &[1, 2, 3, 4]);
+        let groups: Vec<_> = (0..4).map(|index| Vec::from_iter(spread.groups(index))).collect();
         assert_eq!(groups, [[3, 1], [3, 2], [7, 7], [7, 7]]);
     });
 }
@@ -52,8 +53,8 @@ fn boards_without_the_label_are_a_group_of_their_own() {
     let mut world = World::new(3);
     world.label(1, "room", "attic");
     with_boards(&world, |view| {
-        let spread = spread(&view.boards, &by(&["room"]), &[5, 1, 1]);
-        assert_eq!([spread.groups(0), spread.groups(1)], [[5], [2]]);
+        let spread = spread(view, &by(&["room"]), &[5, 1, 1]);
+        assert_eq!([0, 1].map(|index| Vec::from_iter(spread.groups(index))), [[5], [2]]);
     });
 }
 
@@ -68,7 +69,7 @@ fn a_move_is_a_gain_only_where_it_makes_a_count_more_even() {
             ([0, 2, 0, 0], 0, 1, false),
             ([2, 2, 0, 0], 0, 0, false),
         ] {
-            let spread = spread(&view.boards, &placement, &claims);
+            let spread = spread(view, &placement, &claims);
             let gain = spread.gain(from, to, &view.boards, &task_counts(&claims));
             assert_eq!(gain.is_some(), is_gain, "{claims:?}");
         }
@@ -80,7 +81,7 @@ fn a_gain_for_a_preference_is_worth_more_than_one_for_the_boards() {
     with_boards(&shelves(), |view| {
         let claims = [3, 0, 1, 0];
         let task_counts = task_counts(&claims);
-        let spread = spread(&view.boards, &by(&["room"]), &claims);
+        let spread = spread(view, &by(&["room"]), &claims);
         let across = spread.gain(0, 3, &view.boards, &task_counts);
         let within = spread.gain(0, 1, &view.boards, &task_counts);
         assert!(across > within && within.is_some());

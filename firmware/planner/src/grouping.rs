@@ -1,0 +1,69 @@
+//! The groups into which the preferences of a service divide the boards.
+
+use bramble_cluster::{Node, SpreadPreference};
+
+/// Boards are named by their index, groups by a number. Each preference splits the groups of the one before it
+/// by the value of its label; boards without the label are a group, too.
+#[derive(Debug)]
+pub(crate) struct Grouping {
+    /// All boards, in an order that keeps each group together.
+    pub(crate) order: Vec<usize>,
+    /// Where each board is in that order.
+    pub(crate) positions: Vec<usize>,
+    /// Where each group begins and ends in it.
+    pub(crate) ends: Vec<[usize; 2]>,
+    /// For each board its groups, one for each preference.
+    groups: Vec<usize>,
+    preferences: usize,
+}
+
+impl Grouping {
+    pub(crate) fn new<'a>(
+        nodes: impl Iterator<Item = &'a Node>,
+        preferences: &[SpreadPreference],
+    ) -> Self {
+        let labels_of = |node| -> Vec<&str> {
+            preferences.iter().map(|it| label(node, &it.attribute).unwrap_or_default()).collect()
+        };
+        let mut sorted: Vec<_> = nodes.map(labels_of).zip(0..).collect();
+        sorted.sort_unstable();
+        let mut grouping = Self {
+            order: sorted.iter().map(|(_, board)| *board).collect(),
+            positions: vec![0; sorted.len()],
+            ends: Vec::new(),
+            groups: vec![0; sorted.len() * preferences.len()],
+            preferences: preferences.len(),
+        };
+        let (mut groups, mut before) = (Vec::new(), &Vec::new());
+        for (position, (labels, board)) in sorted.iter().enumerate() {
+            groups.truncate(
+                labels.iter().zip(before).take_while(|(one, other)| one == other).count(),
+            );
+            groups.resize_with(labels.len(), || {
+                grouping.ends.push([position; 2]);
+                grouping.ends.len() - 1
+            });
+            for (level, group) in groups.iter().enumerate() {
+                grouping.ends[*group][1] = position;
+                grouping.groups[board * preferences.len() + level] = *group;
+            }
+            (grouping.positions[*board], before) = (position, labels);
+        }
+        grouping
+    }
+
+    /// The groups that a board is in, the first preference's first.
+    pub(crate) fn of(&self, board: usize) -> &[usize] {
+        &self.groups[board * self.preferences..][..self.preferences]
+    }
+}
+
+/// The value of a label attribute, `node.labels.<name>` or `engine.labels.<name>`.
+pub(crate) fn label<'n>(node: &'n Node, attribute: &str) -> Option<&'n str> {
+    let value = if let Some(name) = attribute.strip_prefix("node.labels.") {
+        node.spec.labels.get(name)
+    } else {
+        node.description.engine_labels.get(attribute.strip_prefix("engine.labels.")?)
+    };
+    value.map(String::as_str)
+}

@@ -1,0 +1,131 @@
+//! The first of all boards while tasks come or go, without a look at each board for each task.
+//!
+//! Boards are compared in pairs, the winners again, and so on. What changes of one board concerns only the
+//! comparisons on its way up. What changes of a group concerns only those between a board inside and one
+//! outside: groups stand together, so these are on the ways up from its two ends.
+
+use std::cmp::Ordering;
+
+use super::rank::Spread;
+
+/// Boards by the tasks of their groups, then by a key of their own, then by their index.
+#[derive(Debug)]
+pub(crate) struct Tournament<K> {
+    spread: Spread,
+    /// By board; who has none takes no part.
+    keys: Vec<Option<K>>,
+    /// At `n` the winner of those at `2n` and `2n + 1`. The second half are the boards themselves.
+    winners: Vec<Option<usize>>,
+    /// How a winner compares to a loser.
+    winning: Ordering,
+}
+
+impl<K: Ord + Copy> Tournament<K> {
+    pub(crate) fn new(spread: Spread, keys: Vec<Option<K>>, winning: Ordering) -> Self {
+        let half = keys.len().next_power_of_two();
+        let mut winners = vec![None; 2 * half];
+        for (winner, board) in winners[half..].iter_mut().zip(&spread.grouping.order) {
+            *winner = keys[*board].map(|_| *board);
+        }
+        let mut tournament = Self { spread, keys, winners, winning };
+        (1..half).rev().for_each(|pair| tournament.decide(pair));
+        tournament
+    }
+
+    pub(crate) const fn spread(&self) -> &Spread {
+        &self.spread
+    }
+
+    /// The first board, with its key.
+    pub(crate) fn winner(&self) -> Option<(usize, K)> {
+        let board = self.winners[1]?;
+        Some((board, self.keys[board]?))
+    }
+
+    /// Gives a board another key, or takes it out.
+    pub(crate) fn set(&mut self, board: usize, key: Option<K>) {
+        let (half, position) = (self.winners.len() / 2, self.spread.grouping.positions[board]);
+        (self.keys[board], self.winners[half + position]) = (key, key.map(|_| board));
+        self.decide_above(position);
+    }
+
+    /// Counts a task in (1) or out (-1) of a board's groups.
+    pub(crate) fn count(&mut self, board: usize, step: i32) {
+        self.spread.count(board, step);
+        let grouping = self.spread.grouping.clone();
+        for position in grouping.of(board).iter().flat_map(|group| grouping.ends[*group]) {
+            self.decide_above(position);
+        }
+    }
+
+    fn decide_above(&mut self, position: usize) {
+        let mut pair = self.winners.len() / 2 + position;
+        while pair > 1 {
+            pair /= 2;
+            self.decide(pair);
+        }
+    }
+
+    fn decide(&mut self, pair: usize) {
+        self.winners[pair] = match (self.winners[2 * pair], self.winners[2 * pair + 1]) {
+            (Some(one), Some(other)) => {
+                let order = self.spread.compare(one, other, |board| &self.keys[board]);
+                Some(if order == self.winning { one } else { other })
+            }
+            (one, other) => one.or(other),
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use bramble_cluster::{Placement, SpreadPreference};
+    use proptest::{collection::vec, option};
+
+    use super::*;
+    use crate::{scheduler::rank, view::View, world::World};
+
+    proptest::proptest! {
+        #[test]
+        fn the_winner_is_the_board_that_a_look_at_each_finds(
+            labels in vec([0..3_u8, 0..3, 0..2], 1..20),
+            levels in 0..=3_usize,
+            changes in vec((0..20_usize, -1..=1, option::of(0..3_u8)), 0..60),
+            is_least: bool,
+        ) {
+            let mut world = World::new(labels.len() as u128);
+            for (board, labels) in (1..).zip(&labels) {
+                let labels = labels.iter().enumerate().map(|(at, it)| (at.to_string(), it.to_string()));
+                world.change_node(board, |spec| spec.labels.extend(labels));
+            }
+            let by = |level| SpreadPreference { attribute: format!("node.labels.{level}") };
+            let placement = Placement { preferences: (0..levels).map(by).collect(), ..Placement::default() };
+            let view = View::new(&world.state, &world.heard, &BTreeMap::new(), world.now);
+            let (mut claims, mut keys) = (vec![1_u32; labels.len()], vec![Some(1); labels.len()]);
+            let winning = if is_least { Ordering::Less } else { Ordering::Greater };
+            let spread = rank::spread(&view, &placement, &claims);
+            let mut tournament = Tournament::new(spread, keys.clone(), winning);
+            for (board, step, key) in changes {
+                let board = board % labels.len();
+                if let Some(count) = claims[board].checked_add_signed(step).filter(|_| step != 0) {
+                    claims[board] = count;
+                    tournament.count(board, step);
+                } else {
+                    keys[board] = key;
+                    tournament.set(board, key);
+                }
+                let tasks = |board: usize, level| -> u32 {
+                    let all = labels.iter().zip(&claims);
+                    all.filter(|(it, _)| it[..=level] == labels[board][..=level]).map(|it| it.1).sum()
+                };
+                let all = (0..labels.len()).filter_map(|board| {
+                    Some((Vec::from_iter((0..levels).map(|it| tasks(board, it))), keys[board]?, board))
+                });
+                let first = if is_least { all.min() } else { all.max() };
+                assert_eq!(tournament.winner(), first.map(|(_, key, board)| (board, key)));
+            }
+        }
+    }
+}
