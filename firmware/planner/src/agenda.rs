@@ -20,7 +20,7 @@ use crate::{
 pub(crate) struct Agenda {
     /// With the slots that are concerned, if it is among the `filled`.
     due: BTreeMap<ServiceId, BTreeSet<Slot>>,
-    /// Those with as many slots as replicas and no roll-out: each of their slots stands for itself.
+    /// Those without a roll-out that are global, or have as many slots as replicas: each slot stands for itself.
     filled: BTreeSet<ServiceId>,
     /// Those of which no move would spread the tasks better.
     pub(crate) balanced: BTreeSet<ServiceId>,
@@ -62,7 +62,8 @@ impl Agenda {
             state.tasks_in(task.service, task.slot).any(|it| it.desired != DesiredState::Remove)
         };
         self.add_slot_of(task);
-        if self.filled.contains(&task.service)
+        if matches!(task.slot, Slot::Replica(_))
+            && self.filled.contains(&task.service)
             && change.alters(|task| task.desired)
             && has_slot(states[0]) != has_slot(states[1])
         {
@@ -79,8 +80,12 @@ impl Agenda {
             return;
         }
         self.balanced.clear();
-        for service in state.services().keys().filter(|id| !self.filled.contains(id)) {
-            self.due.entry(*service).or_default();
+        for (id, service) in state.services() {
+            if !self.filled.contains(id) {
+                self.due.entry(*id).or_default();
+            } else if service.spec.mode == ServiceMode::Global {
+                self.due.entry(*id).or_default().extend(nodes.iter().copied().map(Slot::Node));
+            }
         }
         if !self.filled.is_empty() {
             let tasks = nodes.iter().flat_map(|node| state.tasks_on(*node));
@@ -100,10 +105,14 @@ impl Agenda {
     /// A plan has found nothing to do about a group.
     pub(crate) fn rest(&mut self, group: &Group<'_>) {
         self.due.remove(&group.id);
-        if let Some(service) = group.service.filter(|it| group.is_whole && !is_going_on(it))
-            && let ServiceMode::Replicated { replicas } = service.spec.mode
-            && u32::try_from(group.kept_slots().count()) == Ok(replicas)
-        {
+        let service = group.service.filter(|it| group.only.is_none() && !is_going_on(it));
+        let is_filled = service.is_some_and(|service| match service.spec.mode {
+            ServiceMode::Replicated { replicas } => {
+                u32::try_from(group.kept_slots().count()) == Ok(replicas)
+            }
+            mode => mode == ServiceMode::Global,
+        });
+        if is_filled {
             self.filled.insert(group.id);
         }
     }

@@ -52,7 +52,7 @@ fn reconcile<'a>(view: &View<'a>, group: &Group<'a>, draft: &mut Draft<'a>) {
         return;
     }
     match service.spec.mode {
-        _ if !group.is_whole => {
+        ServiceMode::Replicated { .. } if group.only.is_some() => {
             group.kept_slots().for_each(|tasks| slot::reconcile(view, service, tasks, draft));
         }
         ServiceMode::Replicated { replicas } => {

@@ -63,8 +63,8 @@ pub(crate) struct Board<'a> {
 #[derive(Debug)]
 pub(crate) struct Group<'a> {
     pub(crate) id: ServiceId,
-    /// Whether all slots are here. If not, there are as many as are wanted, and the others are at rest.
-    pub(crate) is_whole: bool,
+    /// The slots that are looked at, if not all are. The others are at rest, and as many as are wanted.
+    pub(crate) only: Option<BTreeSet<Slot>>,
     /// `None`: it was removed, its tasks are still there.
     pub(crate) service: Option<&'a Service>,
     pub(crate) tasks: Vec<&'a Task>,
@@ -211,12 +211,12 @@ impl Board<'_> {
 
 impl<'a> Group<'a> {
     pub(crate) fn whole(state: &'a ClusterState, id: ServiceId) -> Self {
-        Self { id, is_whole: true, service: state.service(id), tasks: in_order(state.tasks_of(id)) }
+        Self { id, only: None, service: state.service(id), tasks: in_order(state.tasks_of(id)) }
     }
 
     pub(crate) fn of_slots(state: &'a ClusterState, id: ServiceId, slots: &BTreeSet<Slot>) -> Self {
         let tasks = in_order(slots.iter().flat_map(|slot| state.tasks_in(id, *slot)));
-        Self { id, is_whole: false, service: state.service(id), tasks }
+        Self { id, only: Some(slots.clone()), service: state.service(id), tasks }
     }
 
     /// The tasks of each slot, oldest first.

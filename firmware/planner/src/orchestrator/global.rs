@@ -32,11 +32,19 @@ pub(super) fn reconcile<'a>(
             _ => tasks.iter().for_each(|task| draft.discard(task)),
         }
     }
-    for board in view.boards.iter().filter(|board| board.is_open() && is_wanted(service, board)) {
-        let slot = Slot::Node(board.node.id);
-        if !slots.contains_key(&slot) {
-            draft.fill(service, slot, TaskCause::Created, Restarts::default());
-        }
+    let board_of = |slot: &Slot| match slot {
+        Slot::Node(node) => view.board(*node),
+        Slot::Replica(_) => None,
+    };
+    let mut boards: Vec<&Board<'_>> = match &group.only {
+        Some(only) => only.iter().filter_map(board_of).collect(),
+        None => view.boards.iter().collect(),
+    };
+    let slot = |board: &Board<'_>| Slot::Node(board.node.id);
+    boards.retain(|it| !slots.contains_key(&slot(it)) && it.is_open() && is_wanted(service, it));
+    boards.truncate(draft.room_for(boards.len(), service.id));
+    for board in boards {
+        draft.fill(service, slot(board), TaskCause::Created, Restarts::default());
     }
 }
 
