@@ -45,6 +45,8 @@ pub(crate) struct View<'a> {
 /// A node, and what of it is left.
 #[derive(Debug)]
 pub(crate) struct Board<'a> {
+    /// The node's. A search among a thousand boards would fetch each node from memory for it.
+    pub(crate) id: NodeId,
     pub(crate) node: &'a Node,
     /// The verdict of this plan, which the state may not know yet.
     pub(crate) state: NodeState,
@@ -89,6 +91,7 @@ impl<'a> View<'a> {
         (tally, groups): (Cow<'a, Tally>, Vec<Group<'a>>),
     ) -> Self {
         let board = |node: &'a Node| Board {
+            id: node.id,
             node,
             state: verdicts.get(&node.id).copied().unwrap_or(node.status.state),
             is_leaving: heard.contacts.get(&node.id).is_some_and(|contact| contact.is_leaving),
@@ -232,7 +235,7 @@ impl<'a> Group<'a> {
 
 /// The place of a node's board.
 pub(crate) fn index_of(boards: &[Board<'_>], node: NodeId) -> Option<usize> {
-    boards.binary_search_by_key(&node, |board| board.node.id).ok()
+    boards.binary_search_by_key(&node, |board| board.id).ok()
 }
 
 /// The ports that a task of the service takes on its board.

@@ -20,6 +20,7 @@ const PARENT_OPTION: &str = "parent";
 #[derive(Debug)]
 pub(crate) struct Addresses<'a> {
     state: &'a ClusterState,
+    ingress: Option<&'a Network>,
     /// Those that this plan gave away.
     taken: BTreeSet<Address>,
     /// Where a search has found nothing: the next one would look at as many in vain.
@@ -28,29 +29,26 @@ pub(crate) struct Addresses<'a> {
 
 impl<'a> Addresses<'a> {
     pub(crate) fn new(state: &'a ClusterState) -> Self {
-        Self { state, taken: BTreeSet::new(), full: BTreeSet::new() }
+        Self { state, ingress: state.ingress(), taken: BTreeSet::new(), full: BTreeSet::new() }
     }
 
     /// The addresses of a task that gets a board: one of each family on each network that it
     /// names, and on the ingress network. Says why if there is none left.
     pub(crate) fn for_task(&mut self, spec: &TaskSpec, id: TaskId) -> Result<Vec<Address>, String> {
         // There is none while a board is there that knows no networks; tasks share their boards' then.
-        let Some(ingress) = self.state.ingress() else { return Ok(Vec::new()) };
+        let Some(ingress) = self.ingress else { return Ok(Vec::new()) };
         if spec.network() != ContainerNetwork::Own {
             return Ok(Vec::new());
         }
-        let mut given: Vec<Address> = Vec::new();
+        let mut given: Vec<Address> = Vec::with_capacity(spec.networks.len() + 1);
         let named = spec.networks.iter().filter_map(|it| self.state.network(&it.target));
         for network in named.chain([ingress]) {
             if given.iter().any(|address| address.network == network.id) {
                 continue;
             }
-            let subnets = network.subnets.iter();
-            let chosen: Vec<Address> =
-                subnets.filter_map(|subnet| self.choose(network, *subnet, id.bits())).collect();
-            let is_whole = !chosen.is_empty() && chosen.len() == network.subnets.len();
-            given.extend(chosen);
-            if !is_whole {
+            let (before, subnets) = (given.len(), network.subnets.iter());
+            given.extend(subnets.filter_map(|subnet| self.choose(network, *subnet, id.bits())));
+            if network.subnets.is_empty() || given.len() - before < network.subnets.len() {
                 given.iter().for_each(|address| {
                     self.taken.remove(address);
                 });

@@ -30,12 +30,11 @@ pub(super) fn reconcile<'a>(
     draft: &mut Draft<'a>,
 ) {
     let Some(latest) = tasks.last() else { return };
-    let claims: Vec<&Task> = tasks.iter().filter(|task| draft.is_claim(task)).copied().collect();
+    let mut here: Vec<&Task> = tasks.iter().filter(|task| draft.is_claim(task)).copied().collect();
     let is_alive_but_lost = |task: &Task, draft: &mut Draft<'_>| {
         !task.status.state.is_terminal() && view.is_lost(task, draft)
     };
-    let (lost, here): (Vec<&Task>, Vec<&Task>) =
-        claims.into_iter().partition(|task| is_alive_but_lost(task, draft));
+    let lost: Vec<&Task> = here.extract_if(.., |task| is_alive_but_lost(task, draft)).collect();
     for task in &lost {
         draft.withdraw(task);
     }

@@ -26,18 +26,19 @@ impl TaskCounts {
         let (boards, tally) = (&view.boards, view.tally.service(service.id));
         let place = |task: &Task| index_of(boards, task.node?);
         // Both are in the order of the nodes' ids.
-        let mut counted = tally.claims.iter().peekable();
-        let claims = boards.iter().map(|board| {
-            while counted.next_if(|(node, _)| **node < board.node.id).is_some() {}
-            counted.next_if(|(node, _)| **node == board.node.id).map_or(0, |(_, count)| *count)
-        });
+        let (mut claims, mut index) = (vec![0; boards.len()], 0);
+        for (node, count) in &tally.claims {
+            index += boards[index..].iter().take_while(|board| board.id < *node).count();
+            if boards.get(index).is_some_and(|board| board.id == *node) {
+                claims[index] = *count;
+            }
+        }
         let mut failures = vec![0; boards.len()];
         let failed = tally.failed.keys().filter_map(|id| view.state.task(*id)).filter(|task| {
             task.spec_version == service.spec_version
                 && view.now.since(task.status.since) < FAILURE_MEMORY
         });
         failed.filter_map(place).for_each(|index| failures[index] += 1);
-        let claims: Vec<u32> = claims.collect();
         let mut alive = claims.clone();
         for (node, count) in &tally.ending {
             index_of(boards, *node).inspect(|index| alive[*index] += count);
