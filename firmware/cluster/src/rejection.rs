@@ -163,7 +163,8 @@ pub enum Rejection {
     },
     /// Too few managers would remain.
     #[error(
-        "removing manager {hostname} would lose the quorum: {remaining} of {managers} managers would be left"
+        "removing manager {hostname} would lose the quorum: {remaining} of {managers} managers would be left; \
+         first bring back a manager that is down, or `docker node promote` another board"
     )]
     WouldLoseQuorum {
         /// The manager's name.

@@ -174,7 +174,8 @@ fn a_manager_is_not_removed_if_the_quorum_goes_with_it() {
     let error = remove(&mut state, 1, true).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "removing manager pi-1 would lose the quorum: 0 of 1 managers would be left"
+        "removing manager pi-1 would lose the quorum: 0 of 1 managers would be left; \
+         first bring back a manager that is down, or `docker node promote` another board"
     );
     for number in [2, 3] {
         let id = node_id(number);
