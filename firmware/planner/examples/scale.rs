@@ -16,9 +16,10 @@ use std::{
 use bramble_allocator::Allocator;
 use bramble_cluster::{
     CertificateAuthority, Cluster, ClusterId, ClusterSpec, ClusterState, Command, Digest,
-    EndpointSpec, Entry, JoinSecrets, Labels, NetworkId, NetworkSpec, NodeAdmission,
-    NodeDescription, NodeId, NodeSpec, ServiceId, ServiceMode, ServiceSpec, SubnetSpec, TaskReport,
-    TaskSpec, TaskState, TaskStatus, Timestamp, UpdateConfig, Version,
+    EndpointSpec, Entry, JoinSecrets, Labels, Mount, MountKind, NetworkId, NetworkSpec,
+    NodeAdmission, NodeDescription, NodeId, NodeSpec, ServiceId, ServiceMode, ServiceSpec,
+    SpreadPreference, SubnetSpec, TaskReport, TaskSpec, TaskState, TaskStatus, Timestamp,
+    UpdateConfig, Version,
 };
 use bramble_planner::{Contact, Heard, Planner};
 
@@ -54,42 +55,87 @@ struct Leader {
     planned: f64,
 }
 
+const LARGE: &str = "100,000 tasks on 1,000 boards";
+
+/// What makes a plain service one of another kind.
+type Kind = fn(&mut ServiceSpec);
+
+/// Each takes a way of its own through the planner.
+const KINDS: [(&str, Kind); 5] = [
+    ("spread over racks", spread_over_racks),
+    ("at most two on a board", |spec| {
+        Arc::make_mut(&mut spec.task).placement.max_replicas_per_node = 2;
+    }),
+    ("with local volumes", |spec| {
+        let (name, labels, options) = (spec.name.clone(), Labels::new(), Labels::new());
+        let kind = MountKind::Volume { name, labels, is_not_filled: false, options };
+        let mount = Mount { kind, target: "/data".to_owned(), is_read_only: false };
+        Arc::make_mut(&mut spec.task).container.mounts.push(mount);
+    }),
+    ("global", |spec| spec.mode = ServiceMode::Global),
+    ("too large for any board", |spec| {
+        Arc::make_mut(&mut spec.task).resources.reserved_memory_bytes = 1 << 40;
+    }),
+];
+
 fn main() {
-    for (size, boards, services, replicas) in [
-        ("300 tasks on 10 boards", 10, 6, 50),
-        ("100,000 tasks on 1,000 boards", 1_000, 100, 1_000),
-    ] {
-        let mut leader = Leader::of(boards);
-        let (empty, boards_alone, began) = (resident(), leader.state.clone(), Instant::now());
-        leader.apply((0..services).map(|number| service(number, replicas)).collect());
-        leader.planned = 0.0;
-        leader.settle();
-        println!("{size}: planning until all have places|{:.2}|ms", leader.planned);
-        println!(
-            "{size}: the same with applying the plans|{:.2}|ms",
-            began.elapsed().as_secs_f64() * 1e3
-        );
-        let placed = leader.state.tasks().values().filter(|task| task.is_alive()).count();
-        assert_eq!(u32::try_from(placed), Ok(services * replicas));
-        leader.run_all();
-        if placed > 1_000 {
-            println!(
-                "{size}: the leader's memory for a task, RSS|{}|bytes",
-                (resident() - empty) / placed
-            );
-        }
-        leader.heard.contacts.pop_last();
-        leader.planned = 0.0;
-        assert!(leader.step(), "its tasks are replaced");
-        println!("{size}: the plan after a board is lost|{:.2}|ms", leader.planned);
-        if placed > 1_000 {
-            leader.planner = Planner::default();
-            let (tasks, with_tasks) = (leader.state.tasks().len(), HEAP.0.load(Relaxed));
-            leader.state = boards_alone;
-            let bytes = (with_tasks - HEAP.0.load(Relaxed)) / tasks;
-            println!("{size}: a task in the state, with its address and indexes|{bytes}|bytes");
-        }
+    measure_plain("300 tasks on 10 boards", 10, 6, 50);
+    measure_plain(LARGE, 1_000, 100, 1_000);
+    for (name, kind) in KINDS {
+        let (size, mut leader) = (format!("100,000 tasks, {name}"), Leader::of(1_000));
+        leader.create(100, 1_000, kind);
+        println!("{size}: planning them|{:.2}|ms", leader.planned);
+        leader.run_all(1_000);
+        leader.lose_a_board(&size);
     }
+    measure_halving();
+}
+
+fn measure_plain(size: &str, boards: u32, services: u32, replicas: u32) {
+    let mut leader = Leader::of(boards);
+    let (empty, boards_alone, began) = (resident(), leader.state.clone(), Instant::now());
+    leader.create(services, replicas, |_| {});
+    println!("{size}: planning until all have places|{:.2}|ms", leader.planned);
+    println!(
+        "{size}: the same with applying the plans|{:.2}|ms",
+        began.elapsed().as_secs_f64() * 1e3
+    );
+    let placed = leader.state.tasks().values().filter(|task| task.is_alive()).count();
+    assert_eq!(u32::try_from(placed), Ok(services * replicas));
+    leader.run_all(1);
+    if size == LARGE {
+        let bytes = (resident() - empty) / placed;
+        println!("{size}: the leader's memory for a task, RSS|{bytes}|bytes");
+    }
+    leader.lose_a_board(size);
+    if size == LARGE {
+        leader.planner = Planner::default();
+        let (tasks, with_tasks) = (leader.state.tasks().len(), HEAP.0.load(Relaxed));
+        leader.state = boards_alone;
+        let bytes = (with_tasks - HEAP.0.load(Relaxed)) / tasks;
+        println!("{size}: a task in the state, with its address and indexes|{bytes}|bytes");
+    }
+}
+
+fn measure_halving() {
+    let mut leader = Leader::of(1_000);
+    leader.create(1, 1_000, spread_over_racks);
+    leader.run_all(1_000);
+    let service = leader.state.service(ServiceId::from_random(0)).expect("it was created");
+    let mode = ServiceMode::Replicated { replicas: 500 };
+    let spec = Box::new(ServiceSpec { mode, ..service.spec.clone() });
+    leader.apply(vec![Command::UpdateService { id: service.id, version: service.version, spec }]);
+    leader.planned = 0.0;
+    assert!(leader.step(), "tasks are ended");
+    println!(
+        "1,000 replicas, spread over racks: the plan that halves them|{:.2}|ms",
+        leader.planned
+    );
+}
+
+fn spread_over_racks(spec: &mut ServiceSpec) {
+    let racks = SpreadPreference { attribute: "node.labels.rack".to_owned() };
+    Arc::make_mut(&mut spec.task).placement.preferences.push(racks);
 }
 
 impl Leader {
@@ -158,16 +204,34 @@ impl Leader {
         self.settle();
     }
 
-    fn run_all(&mut self) {
+    /// Creates services, and plans until all their tasks are there.
+    fn create(&mut self, services: u32, replicas: u32, kind: Kind) {
+        self.apply((0..services).map(|number| service(number, replicas, kind)).collect());
+        self.planned = 0.0;
+        self.settle();
+        assert_eq!(u32::try_from(self.state.tasks().len()), Ok(services * replicas));
+    }
+
+    /// All boards say that their tasks run, so many in one entry.
+    fn run_all(&mut self, together: usize) {
         let status = TaskStatus { state: TaskState::Running, ..TaskStatus::default() };
-        for node in Vec::from_iter(self.state.nodes().keys().copied()) {
-            let tasks = self.state.tasks_on(node);
-            let reports =
-                tasks.map(|it| TaskReport { id: it.id, status: status.clone() }).collect();
-            self.apply(vec![Command::ReportTasks { node, reports }]);
+        for nodes in Vec::from_iter(self.state.nodes().keys().copied()).chunks(together) {
+            let report = |&node| {
+                let tasks = self.state.tasks_on(node);
+                let reports = tasks.map(|it| TaskReport { id: it.id, status: status.clone() });
+                Command::ReportTasks { node, reports: reports.collect() }
+            };
+            self.apply(nodes.iter().map(report).collect());
             self.settle();
         }
         self.pass_a_minute();
+    }
+
+    fn lose_a_board(&mut self, size: &str) {
+        self.heard.contacts.pop_last();
+        self.planned = 0.0;
+        assert!(self.step(), "its loss is noticed");
+        println!("{size}: the plan after a board is lost|{:.2}|ms", self.planned);
     }
 }
 
@@ -176,7 +240,10 @@ fn board(number: u32) -> Box<NodeAdmission> {
     key[..4].copy_from_slice(&number.to_le_bytes());
     Box::new(NodeAdmission {
         id: NodeId::from_random(number.into()),
-        spec: NodeSpec::default(),
+        spec: NodeSpec {
+            labels: [("rack".to_owned(), (number % 25).to_string())].into(),
+            ..NodeSpec::default()
+        },
         description: NodeDescription {
             hostname: format!("pi-{number}"),
             ..NodeDescription::default()
@@ -185,10 +252,10 @@ fn board(number: u32) -> Box<NodeAdmission> {
     })
 }
 
-fn service(number: u32, replicas: u32) -> Command {
+fn service(number: u32, replicas: u32, kind: Kind) -> Command {
     let mut task = TaskSpec::default();
     "whoami".clone_into(&mut task.container.image.name);
-    let spec = ServiceSpec {
+    let mut spec = ServiceSpec {
         name: format!("web-{number}"),
         labels: Labels::new(),
         mode: ServiceMode::Replicated { replicas },
@@ -198,6 +265,7 @@ fn service(number: u32, replicas: u32) -> Command {
         endpoint: EndpointSpec::default(),
         registry_login: Default::default(),
     };
+    kind(&mut spec);
     Command::CreateService { id: ServiceId::from_random(number.into()), spec: Box::new(spec) }
 }
 
