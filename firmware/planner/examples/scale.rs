@@ -100,8 +100,7 @@ fn measure_plain(size: &str, boards: u32, services: u32, replicas: u32) {
         "{size}: the same with applying the plans|{:.2}|ms",
         began.elapsed().as_secs_f64() * 1e3
     );
-    let placed = leader.state.tasks().values().filter(|task| task.is_alive()).count();
-    assert_eq!(u32::try_from(placed), Ok(services * replicas));
+    let placed = leader.state.tasks().len();
     leader.run_all(1);
     if size == LARGE {
         let bytes = (resident() - empty) / placed;
@@ -204,12 +203,15 @@ impl Leader {
         self.settle();
     }
 
-    /// Creates services, and plans until all their tasks are there.
+    /// Creates services, and plans until all their tasks have boards, or wait because they are too large.
     fn create(&mut self, services: u32, replicas: u32, kind: Kind) {
         self.apply((0..services).map(|number| service(number, replicas, kind)).collect());
         self.planned = 0.0;
         self.settle();
         assert_eq!(u32::try_from(self.state.tasks().len()), Ok(services * replicas));
+        for task in self.state.tasks().values() {
+            assert_eq!(task.is_alive(), task.spec.resources.reserved_memory_bytes == 0);
+        }
     }
 
     /// All boards say that their tasks run, so many in one entry.

@@ -193,7 +193,7 @@ impl<'a> Search<'a> {
         let candidates =
             self.candidates.get_or_insert_with(|| Candidates::new(demand.spec, view, counts));
         candidates
-            .best(boards, demand, counts)
+            .best(view, demand, counts)
             .ok_or_else(|| candidates.explain(view, demand, counts))
     }
 

@@ -45,12 +45,13 @@ impl<'a> Candidates<'a> {
     /// The best board for one more task.
     pub(super) fn best(
         &mut self,
-        boards: &[Board<'_>],
+        view: &View<'_>,
         demand: &Demand<'_>,
         counts: &TaskCounts,
     ) -> Option<usize> {
-        let best = self.first_fit(boards, demand, counts);
-        debug_assert_eq!(best, self.boards.spread().best(boards, demand, counts));
+        let best = self.first_fit(&view.boards, demand, counts);
+        let anew = || rank::spread(view, &self.spec.placement, &counts.claims);
+        debug_assert_eq!(best, anew().best(&view.boards, demand, counts));
         best
     }
 

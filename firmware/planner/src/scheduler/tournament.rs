@@ -32,10 +32,6 @@ impl<K: Ord + Copy> Tournament<K> {
         tournament
     }
 
-    pub(crate) const fn spread(&self) -> &Spread {
-        &self.spread
-    }
-
     /// The first board, with its key.
     pub(crate) fn winner(&self) -> Option<(usize, K)> {
         let board = self.winners[1]?;
