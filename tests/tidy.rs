@@ -40,6 +40,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("telemetry", &["cluster", "agent", "manager"]),
     ("allocator", &[]),
     ("threads", &[]),
+    ("durable", &[]),
     ("config", &[]),
     ("update", &["cluster"]),
     ("compose", &[]),
@@ -70,6 +71,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "client",
             "allocator",
             "threads",
+            "durable",
         ],
     ),
 ];
@@ -88,6 +90,7 @@ const CONFINED: &[(&str, &[&str], &str)] = &[
 const IMPURE: &[&str] = &[
     "tokio",
     "std::fs",
+    "bramble_durable",
     "std::net::Tcp",
     "std::thread",
     "Instant::now",
@@ -121,7 +124,8 @@ fn crates_import_only_what_the_architecture_allows() {
         for import in product.lines().filter_map(|line| line.strip_prefix("bramble-")) {
             let import = import.split(['.', ' ', '=']).next().unwrap_or_default();
             let is_for_tokio = import == "threads" && product.contains("\ntokio");
-            assert!(is_for_tokio || allowed.contains(&import), "{name} must not import {import}");
+            let is_base = is_for_tokio || import == "durable";
+            assert!(is_base || allowed.contains(&import), "{name} must not import {import}");
         }
     }
 }
