@@ -225,7 +225,7 @@ fn given_up(bench: &mut Bench, words: &str, sign: &str, reason: &str) {
     assert_eq!(output.status.code(), Some(1), "{}", both(&output));
     let said = both(&output);
     let told = said.lines().last().unwrap_or_default();
-    assert!(told.contains("did not keep") && told.contains(reason), "{said}");
+    assert!(told.contains("rolled back from") && told.contains(reason), "{said}");
     let status = bench.runs(Slot::A);
     assert!(status["failure"]["reason"].as_str().is_some_and(|it| it.contains(reason)), "{status}");
     assert_eq!(status["staged"], Value::Null, "{status}");
@@ -325,7 +325,7 @@ fn cut_and_given_up(bench: &mut Bench, mut cut: impl FnMut(&mut Machine) -> bool
     let output = bench.roll_out(&good(), |board| was_cut |= cut(board));
     println!("{}", both(&output));
     assert_eq!(output.status.code(), Some(1), "{}", both(&output));
-    assert!(both(&output).contains("did not keep"), "{}", both(&output));
+    assert!(both(&output).contains("rolled back from"), "{}", both(&output));
     let status = bench.runs(Slot::A);
     assert!(status["failure"].is_object(), "{status}");
     was_cut

@@ -120,7 +120,7 @@ def look_at_service(page):
     page.get_by_role("button", name="One more").click()
     expect(page.get_by_text("3 of 3")).to_be_visible()
     page.get_by_role("button", name="Why?").click()
-    expect(page.get_by_text("greeting_hello runs as it should: 3 of 3 tasks.")).to_be_visible()
+    expect(page.get_by_text("greeting_hello is running normally: 3 of 3 tasks.")).to_be_visible()
     expect(page.get_by_text("· healthy")).to_have_count(3)
     page.get_by_label("Image").fill("busybox:newer")
     page.get_by_role("button", name="Update").click()

@@ -361,10 +361,10 @@ fn a_cluster_is_updated_board_by_board_and_learns_new_words_when_all_know_them()
     }
     boards.await_service(&[0, 1, 2], "by-1");
     let refused = boards.at(1).put_lamp().expect_err("board 0 would not understand");
-    assert!(refused.starts_with("update board board-0 first"), "{refused}");
+    assert!(refused.starts_with("update node board-0 first"), "{refused}");
     boards.exchange(0, true);
     let refused = boards.at(1).put_lamp().expect_err("board 3 is a worker, and counts too");
-    assert!(refused.starts_with("update board board-3 first"), "{refused}");
+    assert!(refused.starts_with("update node board-3 first"), "{refused}");
     boards.at(0).tell(3, false, false);
     boards.at(1).put_lamp().expect("who is away blocks nothing");
     for board in 0..3 {

@@ -37,7 +37,7 @@ impl ClusterState {
             if index < limits::COMMANDS {
                 self.apply_command(command, stamp)
             } else {
-                Err(Rejection::over("commands in one entry", limits::COMMANDS))
+                Err(Rejection::over("commands in one log entry", limits::COMMANDS))
             }
         });
         outcomes.collect()
@@ -182,10 +182,10 @@ impl ClusterState {
         }
         if is_visitors && !self.is_first_visit(stamp.at) {
             let reason = match self.owner_password {
-                Some(_) => "somebody has chosen it already",
-                None => "a visitor may choose it in the first hour of a cluster only",
+                Some(_) => "a password is already set",
+                None => "it can be set without signing in only during the cluster's first hour",
             };
-            return Err(Rejection::invalid("owner password", reason));
+            return Err(Rejection::invalid("admin password", reason));
         }
         self.owner_password = Some(password.clone());
         Ok(Applied::Done)
@@ -193,7 +193,7 @@ impl ClusterState {
 }
 
 fn no_cluster() -> Rejection {
-    Rejection::not_found(Kind::Cluster, "(none founded)")
+    Rejection::not_found(Kind::Cluster, "(not initialized)")
 }
 
 #[cfg(test)]

@@ -85,7 +85,8 @@ pub enum DeviceSource {
 /// A text names no device.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "`{0}` is no device: /dev/ttyUSB0, /dev/ttyUSB0:/dev/zigbee or usb:10c4:ea60:/dev/zigbee is"
+    "invalid device `{0}`: expected a form such as /dev/ttyUSB0, /dev/ttyUSB0:/dev/zigbee or \
+     usb:10c4:ea60:/dev/zigbee"
 )]
 pub struct ParseDeviceError(String);
 

@@ -10,7 +10,7 @@ pub struct Digest([u8; 32]);
 
 /// The text is not a digest.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{text}` is not a digest: sha256:<64 hexadecimal digits> is")]
+#[error("invalid digest `{text}`: expected sha256:<64 hexadecimal digits>")]
 pub struct ParseDigestError {
     /// What was given.
     pub text: String,

@@ -38,10 +38,10 @@ pub use self::{
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FormatError {
     /// The bytes end too early, or say what cannot be.
-    #[error("the bytes are damaged: {0}")]
+    #[error("corrupt data: {0}")]
     Malformed(String),
     /// They say something that this firmware has no word for.
-    #[error("it is of a newer firmware: {0}")]
+    #[error("written by newer firmware: {0}")]
     Newer(String),
 }
 

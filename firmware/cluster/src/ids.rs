@@ -9,7 +9,7 @@ const DIGITS: usize = 25;
 
 /// The text is not an id.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{text}` is not an id: 25 characters of 0-9 and a-z are")]
+#[error("invalid ID `{text}`: expected 25 characters of 0-9 and a-z")]
 pub struct ParseIdError {
     /// What was given.
     pub text: String,

@@ -25,7 +25,7 @@ pub struct ImageName {
 
 /// The text does not name an image.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{text}` is not the name of an image: {reason}")]
+#[error("invalid image reference `{text}`: {reason}")]
 pub struct ParseImageNameError {
     /// What was given.
     pub text: String,
@@ -102,7 +102,7 @@ fn shortened(text: &str) -> String {
 fn parse(text: &str) -> Result<ImageName, &'static str> {
     let (name, digest) = match text.split_once('@') {
         Some((name, digest)) => {
-            (name, Some(digest.parse().map_err(|_| "what follows the @ is not a digest")?))
+            (name, Some(digest.parse().map_err(|_| "expected a digest after the @")?))
         }
         None => (text, None),
     };
@@ -119,7 +119,7 @@ fn parse(text: &str) -> Result<ImageName, &'static str> {
         return Err("it is empty");
     }
     if !path.split('/').all(is_path_component) {
-        return Err("a-z, 0-9 and single `.`, `_`, `-` between them are allowed");
+        return Err("expected a-z and 0-9, separated by a single `.`, `_` or `-`");
     }
     let is_official = registry == DEFAULT_REGISTRY && !path.contains('/');
     let folder = if is_official { DEFAULT_FOLDER } else { "" };
@@ -128,7 +128,7 @@ fn parse(text: &str) -> Result<ImageName, &'static str> {
         return Err("it is longer than 255 bytes");
     }
     if tag.is_some_and(|tag| !is_tag(tag)) {
-        return Err("the tag is up to 128 of a-z, A-Z, 0-9, `_`, `.`, `-`");
+        return Err("the tag must be at most 128 characters of a-z, A-Z, 0-9, `_`, `.` and `-`");
     }
     let tag = match (tag, digest) {
         (None, None) => Some(DEFAULT_TAG.to_owned()),

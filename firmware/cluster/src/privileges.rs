@@ -37,7 +37,7 @@ impl TaskPrivileges {
             Some(word) if word == yes => Ok(true),
             Some(word) if word == no || word.is_empty() => Ok(false),
             Some(word) => {
-                Err(Rejection::invalid(label, format!("`{word}` is no word for it: {yes} is")))
+                Err(Rejection::invalid(label, format!("unknown value `{word}`: expected {yes}")))
             }
         };
         self.is_privileged = is_said(PRIVILEGED_LABEL, "true", "false")?;

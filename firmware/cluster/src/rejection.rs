@@ -53,7 +53,7 @@ pub enum Kind {
 impl Kind {
     /// Several of them.
     pub(crate) fn plural(self) -> String {
-        format!("{self}{}", if self == Self::Access { "es" } else { "s" })
+        format!("{self}s")
     }
 }
 
@@ -65,7 +65,7 @@ impl fmt::Display for Kind {
             Self::Service => "service",
             Self::Task => "task",
             Self::Image => "image",
-            Self::Access => "access",
+            Self::Access => "client credential",
             Self::Network => "network",
             Self::Document => "document",
             Self::Secret => "secret",
@@ -83,7 +83,7 @@ impl fmt::Display for Kind {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum Rejection {
     /// There is a cluster already.
-    #[error("the cluster is founded already")]
+    #[error("the cluster is already initialized")]
     AlreadyFounded,
     /// The object does not exist.
     #[error("{kind} {id} not found")]
@@ -94,7 +94,7 @@ pub enum Rejection {
         id: String,
     },
     /// The object exists.
-    #[error("{kind} {id} exists already")]
+    #[error("{kind} {id} already exists")]
     Exists {
         /// What was to be created.
         kind: Kind,
@@ -102,7 +102,7 @@ pub enum Rejection {
         id: String,
     },
     /// Another object of the kind has the name.
-    #[error("the name {name} is taken by {kind} {id}")]
+    #[error("the name {name} is already in use by {kind} {id}")]
     NameTaken {
         /// What was to be created.
         kind: Kind,
@@ -112,7 +112,7 @@ pub enum Rejection {
         id: String,
     },
     /// Another service is published there.
-    #[error("port {port} is taken by service {service}")]
+    #[error("port {port} is already in use by service {service}")]
     PortTaken {
         /// The port and its protocol, `8080/tcp`.
         port: String,
@@ -132,7 +132,7 @@ pub enum Rejection {
         current: Version,
     },
     /// There would be too many, or it would be too big.
-    #[error("too many or too large: {what}, the limit is {limit}")]
+    #[error("limit exceeded for {what}: the limit is {limit}")]
     OverLimit {
         /// Of what.
         what: String,
@@ -163,8 +163,9 @@ pub enum Rejection {
     },
     /// Too few managers would remain.
     #[error(
-        "removing manager {hostname} would lose the quorum: {remaining} of {managers} managers would be left; \
-         first bring back a manager that is down, or `docker node promote` another board"
+        "removing manager {hostname} would lose the quorum: {remaining} of {managers} managers \
+         would be left; first bring back a manager that is down, or `docker node promote` another \
+         node"
     )]
     WouldLoseQuorum {
         /// The manager's name.
@@ -181,7 +182,7 @@ pub enum Rejection {
         service: String,
     },
     /// The node has not what the task reserves.
-    #[error("no room on node {node}: {what}")]
+    #[error("insufficient resources on node {node}: {what}")]
     NoRoom {
         /// Which.
         node: NodeId,
@@ -189,13 +190,13 @@ pub enum Rejection {
         what: String,
     },
     /// A task's desired state only moves forward.
-    #[error("task {id} can not go back")]
+    #[error("task {id} cannot return to an earlier state")]
     Backwards {
         /// Which.
         id: TaskId,
     },
     /// Another board has the node's id.
-    #[error("node {id} ({hostname}) is another board: two boards were given the same identity")]
+    #[error("node ID {id} already belongs to {hostname}: two nodes have the same identity")]
     Impostor {
         /// The id that both claim.
         id: NodeId,
@@ -203,13 +204,13 @@ pub enum Rejection {
         hostname: String,
     },
     /// A task is forgotten only after it ended.
-    #[error("task {id} has not ended")]
+    #[error("task {id} has not stopped")]
     NotEnded {
         /// Which.
         id: TaskId,
     },
     /// A board that is there has a firmware that does not know all of it.
-    #[error("update board {board} first: its firmware does not know {unknown}")]
+    #[error("update node {board} first: its firmware does not support {unknown}")]
     Outdated {
         /// The board, as people call it.
         board: String,
@@ -217,7 +218,7 @@ pub enum Rejection {
         unknown: String,
     },
     /// Another has the address.
-    #[error("the address {address} is taken")]
+    #[error("the address {address} is already in use")]
     AddressTaken {
         /// Which.
         address: IpAddr,

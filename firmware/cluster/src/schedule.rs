@@ -42,14 +42,18 @@ impl Schedule {
         let zone = match labels.get(TIME_ZONE_LABEL).map(String::as_str) {
             None | Some("" | "UTC") => TimeZone::UTC,
             Some(text) => TimeZone::posix(text).map_err(|_| {
-                let reason =
-                    format!("`{text}` is no time zone as POSIX writes it: UTC0, CET-1CEST");
+                let reason = format!(
+                    "`{text}` is not a POSIX time zone: expected a value such as `UTC0` or \
+                         `CET-1CEST,M3.5.0,M10.5.0/3` (names like Europe/Berlin are not supported)"
+                );
                 Rejection::invalid(TIME_ZONE_LABEL, reason)
             })?,
         };
         let invalid = || {
-            let reason =
-                format!("`{text}` is no schedule: `0 3 * * *` is three o'clock each night");
+            let reason = format!(
+                "`{text}` is not a cron schedule: expected five fields, such as `0 3 * * *` \
+                     for 03:00 every day"
+            );
             Rejection::invalid(label, reason)
         };
         Self::parse(text, zone).map(Some).ok_or_else(invalid)
@@ -211,6 +215,20 @@ mod tests {
         {
             let labels: Labels = [(SCHEDULE_LABEL.to_owned(), text.to_owned())].into();
             assert!(Schedule::of(&labels).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn the_time_zone_error_suggests_only_valid_zones() {
+        let parse = |zone: &str| {
+            let labels = [(SCHEDULE_LABEL, "@daily"), (TIME_ZONE_LABEL, zone)];
+            Schedule::of(&labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into())
+        };
+        let error = parse("Mars/Olympus").unwrap_err().to_string();
+        let examples: Vec<&str> = error.split('`').skip(3).step_by(2).collect();
+        assert_eq!(examples.len(), 2, "{error}");
+        for example in examples {
+            assert!(parse(example).is_ok(), "{example}");
         }
     }
 }

@@ -23,7 +23,7 @@ use crate::{
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
     /// They are damaged, or of a newer firmware.
-    #[error("the snapshot cannot be read")]
+    #[error("failed to read the snapshot")]
     Format(#[from] FormatError),
     /// A task names a specification that is not there.
     #[error("the snapshot lacks the specification of task {id}")]

@@ -19,7 +19,7 @@ pub struct Subnet {
 
 /// The text is not a subnet.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("`{text}` is no subnet: 10.0.1.0/24 is")]
+#[error("invalid subnet `{text}`: expected CIDR notation, such as 10.0.1.0/24")]
 pub struct ParseSubnetError {
     /// What was given.
     pub text: String,

@@ -22,10 +22,10 @@ const BUILTIN_NETWORKS: [&str; 3] = ["bridge", "host", "none"];
 /// Where every board listens itself, and for whom. A service that had one of these would take it away on
 /// all boards.
 const OWN_PORTS: [(u16, &str); 4] = [
-    (2_376, "computers with an access to the cluster"),
-    (7_420, "the other boards"),
-    (7_443, "browsers that ask for an access"),
-    (7_500, "whoever pushes and pulls images"),
+    (2_376, "the remote API"),
+    (7_420, "cluster traffic"),
+    (7_443, "the HTTPS dashboard"),
+    (7_500, "the built-in registry"),
 ];
 
 /// Checks what a person wants of a service.
@@ -33,7 +33,7 @@ pub fn service_spec(spec: &ServiceSpec) -> Result<(), Rejection> {
     name("name", &spec.name)?;
     labels("labels", &spec.labels)?;
     if !matches!(spec.labels.get(VOLUME_LABEL).map_or("keep", String::as_str), "keep" | "leave") {
-        return Err(Rejection::invalid(VOLUME_LABEL, "it must be keep or leave"));
+        return Err(Rejection::invalid(VOLUME_LABEL, "must be keep or leave"));
     }
     if let ServiceMode::Replicated { replicas: slots }
     | ServiceMode::ReplicatedJob { completions: slots, .. } = spec.mode
@@ -42,22 +42,25 @@ pub fn service_spec(spec: &ServiceSpec) -> Result<(), Rejection> {
         return Err(Rejection::over("replicas", limits::REPLICAS as usize));
     }
     if spec.mode.is_job() && spec.task.restart.condition == RestartCondition::Any {
-        let reason = "a job's task that ended well is not to run again: use on-failure or none";
+        let reason = "a job cannot restart completed tasks: use on-failure or none";
         return Err(Rejection::invalid("restart condition", reason));
     }
     if Schedule::of(&spec.labels)?.is_some() && !spec.mode.is_job() {
-        return Err(Rejection::invalid(SCHEDULE_LABEL, "only a job runs at certain times"));
+        return Err(Rejection::invalid(
+            SCHEDULE_LABEL,
+            "only jobs can have a schedule: use mode replicated-job or global-job",
+        ));
     }
     task_spec(&spec.task)?;
     update_config("update", &spec.update)?;
     update_config("rollback", &spec.rollback)?;
     endpoint(&spec.endpoint)?;
     if spec.registry_login.len() > limits::LOGIN_BYTES {
-        return Err(Rejection::over("bytes of the log-in at the registry", limits::LOGIN_BYTES));
+        return Err(Rejection::over("registry credentials size in bytes", limits::LOGIN_BYTES));
     }
     let size = format::encode(spec).len();
     if size > limits::SPEC_BYTES {
-        return Err(Rejection::over("bytes of the service's specification", limits::SPEC_BYTES));
+        return Err(Rejection::over("service spec size in bytes", limits::SPEC_BYTES));
     }
     Ok(())
 }
@@ -79,7 +82,7 @@ pub fn node_description(description: &NodeDescription) -> Result<(), Rejection> 
     list("networks", description.networks.len(), limits::NODE_ADDRESSES)?;
     list("devices", description.devices.len(), limits::NODE_DEVICES)?;
     for device in &description.devices {
-        list("names of a device", device.names.len(), limits::DEVICES)?;
+        list("device names", device.names.len(), limits::DEVICES)?;
         let usb = device.usb.iter().map(|usb| &usb.serial);
         let mut texts = device.names.iter().chain([&device.path]).chain(usb);
         texts.try_for_each(|it| text::at_most("device", it, limits::LABEL_BYTES))?;
@@ -90,15 +93,18 @@ pub fn node_description(description: &NodeDescription) -> Result<(), Rejection> 
 /// Checks what a person wants of the cluster.
 pub fn cluster_spec(spec: &ClusterSpec) -> Result<(), Rejection> {
     if spec.task_history_limit > limits::TASK_HISTORY {
-        return Err(Rejection::over("tasks kept as history", limits::TASK_HISTORY as usize));
+        return Err(Rejection::over("task history", limits::TASK_HISTORY as usize));
     }
     list("address pools", spec.address_pools.len(), limits::NODE_ADDRESSES)?;
     if !matches!(spec.subnet_prefix, 0 | 16..=29) {
-        return Err(Rejection::invalid("subnet size", "it must be between 16 and 29 bits"));
+        return Err(Rejection::invalid(
+            "subnet size",
+            "the prefix length must be between 16 and 29",
+        ));
     }
     for pool in &spec.address_pools {
         if !pool.is_ipv4() || pool.prefix() >= limits::INGRESS_PREFIX {
-            let reason = format!("{pool} is too small: it must be IPv4, and a /21 or larger");
+            let reason = format!("{pool} must be an IPv4 subnet of size /21 or larger");
             return Err(Rejection::invalid("address pool", reason));
         }
     }
@@ -117,15 +123,15 @@ fn shared_address(ip: IpAddr) -> Result<(), Rejection> {
     if is_a_hosts {
         return Ok(());
     }
-    let reason = format!("{ip} is not an IPv4 address that a board of the home can have");
-    Err(Rejection::invalid("shared address", reason))
+    let reason = format!("{ip} is not a usable IPv4 host address");
+    Err(Rejection::invalid("floating IP", reason))
 }
 
 /// Checks what a person wants of a network.
 pub fn network_spec(spec: &NetworkSpec) -> Result<(), Rejection> {
     name("name", &spec.name)?;
     if BUILTIN_NETWORKS.contains(&spec.name.as_str()) {
-        let reason = format!("{} is a network that every board has", spec.name);
+        let reason = format!("{} is a predefined network", spec.name);
         return Err(Rejection::invalid("name", reason));
     }
     labels("labels", &spec.labels)?;
@@ -136,7 +142,9 @@ pub fn network_spec(spec: &NetworkSpec) -> Result<(), Rejection> {
     let invalid = |reason: String| Err(Rejection::invalid("subnet", reason));
     for (index, SubnetSpec { subnet, range, gateway }) in spec.subnets.iter().enumerate() {
         if spec.subnets[..index].iter().any(|it| it.subnet.is_ipv4() == subnet.is_ipv4()) {
-            return invalid(format!("{subnet} is one too many: a network has one of each family"));
+            return invalid(format!(
+                "cannot add {subnet}: a network has at most one IPv4 and one IPv6 subnet"
+            ));
         }
         let is_usable = if subnet.is_ipv4() {
             (8..=29).contains(&subnet.prefix())
@@ -147,7 +155,9 @@ pub fn network_spec(spec: &NetworkSpec) -> Result<(), Rejection> {
             return invalid(format!("{subnet} is too large or too small for a network"));
         }
         if spec.is_ingress && subnet.is_ipv4() && subnet.prefix() > limits::INGRESS_PREFIX {
-            return invalid(format!("{subnet} is too small for every task: a /22 is the least"));
+            return invalid(format!(
+                "{subnet} is too small for the ingress network: use a /22 or larger"
+            ));
         }
         if range.is_some_and(|range| !subnet.holds(range)) {
             return invalid(format!("the range is not in {subnet}"));
@@ -162,12 +172,12 @@ pub fn network_spec(spec: &NetworkSpec) -> Result<(), Rejection> {
 /// Checks what only a network of the home must be.
 fn home_network(spec: &NetworkSpec) -> Result<(), Rejection> {
     if spec.is_ingress {
-        let reason = "published ports lead through a network of the boards' own";
+        let reason = "the ingress network must use the overlay driver";
         return Err(Rejection::invalid("driver", reason));
     }
     if !matches!(spec.subnets.as_slice(), [one] if one.subnet.is_ipv4()) {
-        let reason = "this network needs the one that your router gives addresses of, as \
-                      192.168.1.0/24";
+        let reason =
+            "macvlan and ipvlan networks need the IPv4 subnet of your LAN, such as 192.168.1.0/24";
         return Err(Rejection::invalid("subnet", reason));
     }
     Ok(())
@@ -183,7 +193,7 @@ pub fn image(image: &Image) -> Result<(), Rejection> {
 pub fn name(field: &str, name: &str) -> Result<(), Rejection> {
     let invalid = |reason: &str| Err(Rejection::invalid(field, reason));
     if name.is_empty() {
-        return invalid("it is missing");
+        return invalid("must not be empty");
     }
     if name.len() > limits::NAME_BYTES {
         return Err(Rejection::over(format!("characters in the {field}"), limits::NAME_BYTES));
@@ -195,7 +205,7 @@ pub fn name(field: &str, name: &str) -> Result<(), Rejection> {
         || !is_outer(name.chars().next_back())
     {
         return invalid(
-            "it must be letters, digits, - and _, and begin and end with a letter or digit",
+            "must contain only letters, digits, - and _, and begin and end with a letter or digit",
         );
     }
     Ok(())
@@ -222,17 +232,17 @@ fn task_spec(task: &TaskSpec) -> Result<(), Rejection> {
 fn resources(resources: &ResourceLimits) -> Result<(), Rejection> {
     let memory = resources.limit_memory_bytes;
     if memory != 0 && memory < limits::MEMORY_BYTES_MIN {
-        return Err(Rejection::invalid("memory limit", "it must be at least 4 MiB"));
+        return Err(Rejection::invalid("memory limit", "must be at least 4 MiB"));
     }
     let cpus = resources.limit_nano_cpus;
     if cpus != 0 && cpus < limits::NANO_CPUS_MIN {
-        return Err(Rejection::invalid("cpu limit", "it must be at least 0.001"));
+        return Err(Rejection::invalid("cpu limit", "must be at least 0.001"));
     }
     if memory != 0 && resources.reserved_memory_bytes > memory {
-        return Err(Rejection::invalid("memory reservation", "it is over the memory limit"));
+        return Err(Rejection::invalid("memory reservation", "must not exceed the memory limit"));
     }
     if cpus != 0 && resources.reserved_nano_cpus > cpus {
-        return Err(Rejection::invalid("cpu reservation", "it is over the cpu limit"));
+        return Err(Rejection::invalid("cpu reservation", "must not exceed the cpu limit"));
     }
     Ok(())
 }
@@ -248,7 +258,7 @@ fn placement(placement: &Placement) -> Result<(), Rejection> {
     list("platforms", placement.platforms.len(), limits::LIST)?;
     for constraint in &placement.constraints {
         if !is_constrainable(&constraint.attribute) {
-            let reason = format!("there is no attribute {}", constraint.attribute);
+            let reason = format!("unknown attribute {}", constraint.attribute);
             return Err(Rejection::invalid("constraint", reason));
         }
         text("constraint", &constraint.attribute)?;
@@ -257,7 +267,7 @@ fn placement(placement: &Placement) -> Result<(), Rejection> {
     for preference in &placement.preferences {
         if !is_label(&preference.attribute) {
             let reason = format!(
-                "spread is over node.labels.<name> or engine.labels.<name>, not {}",
+                "cannot spread over {}: expected node.labels.<name> or engine.labels.<name>",
                 preference.attribute
             );
             return Err(Rejection::invalid("placement preference", reason));
@@ -290,7 +300,7 @@ fn update_config(field: &str, config: &UpdateConfig) -> Result<(), Rejection> {
     if config.max_failure_millionths > 1_000_000 {
         return Err(Rejection::invalid(
             format!("{field} max failure ratio"),
-            "it must be between 0 and 1",
+            "must be between 0 and 1",
         ));
     }
     Ok(())
@@ -302,10 +312,10 @@ fn endpoint(endpoint: &EndpointSpec) -> Result<(), Rejection> {
     for port in &endpoint.ports {
         text("port name", &port.name)?;
         if port.target == 0 {
-            return Err(Rejection::invalid("target port", "it must be between 1 and 65535"));
+            return Err(Rejection::invalid("target port", "must be between 1 and 65535"));
         }
         if let Some((own, whom)) = OWN_PORTS.iter().find(|(own, _)| *own == port.published) {
-            let reason = format!("every board keeps {own} for {whom}: choose another port");
+            let reason = format!("port {own} is reserved for {whom}: choose another port");
             return Err(Rejection::invalid("published port", reason));
         }
         if port.published != 0 && !published.insert((port.published, port.protocol)) {

@@ -63,7 +63,7 @@ pub(crate) fn check_ports(model: &Value) -> Result<(), ComposeError> {
         all += ports.map(|port| port.as_str().map_or(1, port::count)).sum::<usize>();
         if all > PORTS {
             let place = ["services".to_owned(), name.clone(), "ports".to_owned()];
-            return Err(ComposeError::at(&place, format!("there are more than {PORTS} ports")));
+            return Err(ComposeError::at(&place, format!("too many ports: the limit is {PORTS}")));
         }
     }
     Ok(())
@@ -108,7 +108,7 @@ fn members<'a>(
 }
 
 fn wrong(value: &Value, wanted: &str) -> String {
-    format!("`{value}` is no {wanted}")
+    format!("invalid value `{value}`: expected a {wanted}")
 }
 
 fn list(value: Value) -> Result<Value, String> {
@@ -142,14 +142,14 @@ fn keys(value: Value) -> Result<Value, String> {
 
 fn dependencies(value: Value) -> Result<Value, String> {
     let Value::Object(mut all) = keys(value)? else {
-        return Err("it is a list of services, or a mapping".to_owned());
+        return Err("expected a list of services or a mapping".to_owned());
     };
     for (name, dependency) in &mut all {
         if dependency.is_null() {
             *dependency = json!({});
         }
         let Some(dependency) = dependency.as_object_mut() else {
-            return Err(format!("what it says of `{name}` is no mapping"));
+            return Err(format!("the entry for `{name}` must be a mapping"));
         };
         dependency.entry("condition").or_insert_with(|| "service_started".into());
         dependency.entry("required").or_insert(true.into());

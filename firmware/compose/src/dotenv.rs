@@ -30,7 +30,7 @@ pub fn read(text: &str, outer: &Environment) -> Result<Environment, String> {
         let name = rest[..end].trim_end().to_owned();
         let is_letter = |letter: char| letter.is_alphanumeric() || "_.-[]".contains(letter);
         if name.is_empty() || !name.chars().all(is_letter) {
-            return Err(fail(format!("`{name}` is no name of a variable")));
+            return Err(fail(format!("invalid variable name `{name}`")));
         }
         let has_value = rest[end..].starts_with(['=', ':']);
         if !has_value {
@@ -49,7 +49,7 @@ pub fn read(text: &str, outer: &Environment) -> Result<Environment, String> {
         };
         bytes += value.len();
         if bytes > BYTES {
-            return Err(fail(format!("the values are longer than {BYTES} bytes together")));
+            return Err(fail(format!("the values exceed {BYTES} bytes in total")));
         }
         known.insert(name.clone(), value.clone());
         found.insert(name, value);
@@ -92,7 +92,7 @@ fn value(text: &str) -> Result<(Text, &str), String> {
             None => value.push('\\'),
         }
     }
-    Err("this quote has no end".to_owned())
+    Err("unterminated quote".to_owned())
 }
 
 #[cfg(test)]

@@ -42,7 +42,10 @@ fn whole(
     let place: Place = vec!["services".to_owned(), name.to_owned()];
     let refuse = |reason: String| ComposeError::at(&place, reason);
     let Some(service) = source.services.get(name) else {
-        return Err(refuse(format!("{} has no such service, and another extends it", source.file)));
+        return Err(refuse(format!(
+            "cannot extend this service: it is not defined in {}",
+            source.file
+        )));
     };
     let mut service = service.clone();
     if depth > 0 {
@@ -53,10 +56,10 @@ fn whole(
         return Ok(service);
     };
     if depth > DEPTH {
-        return Err(refuse("it extends itself".to_owned()));
+        return Err(refuse("circular `extends`: the service extends itself".to_owned()));
     }
     let base = extends.as_str().or_else(|| extends["service"].as_str());
-    let base = base.ok_or_else(|| refuse("`extends` names no service".to_owned()))?;
+    let base = base.ok_or_else(|| refuse("`extends` requires a service name".to_owned()))?;
     let base = match extends["file"].as_str() {
         None => whole(loading, source, base, depth + 1)?,
         Some(file) => {

@@ -20,7 +20,7 @@ pub struct NoFiles;
 
 impl Files for NoFiles {
     fn read(&self, _: &Path) -> io::Result<Vec<u8>> {
-        Err(io::Error::new(io::ErrorKind::NotFound, "no files came along"))
+        Err(io::Error::new(io::ErrorKind::NotFound, "no files were sent with the Compose file"))
     }
 }
 
@@ -28,9 +28,9 @@ impl Files for NoFiles {
 pub(crate) fn text(files: &dyn Files, path: &Path) -> io::Result<String> {
     let bytes = files.read(path)?;
     if bytes.len() > BYTES {
-        let reason = format!("it is larger than {BYTES} bytes");
+        let reason = format!("the file is larger than {BYTES} bytes");
         return Err(io::Error::new(io::ErrorKind::FileTooLarge, reason));
     }
     String::from_utf8(bytes)
-        .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "it is not UTF-8"))
+        .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "the file is not valid UTF-8"))
 }

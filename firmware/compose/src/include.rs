@@ -27,14 +27,14 @@ pub(crate) fn apply(
         return Ok(());
     };
     let refuse = |reason: &str| ComposeError::at(&["include".to_owned()], reason);
-    let Value::Array(entries) = entries else { return Err(refuse("it is no list")) };
+    let Value::Array(entries) = entries else { return Err(refuse("expected a list")) };
     if loading.open.len() > DEPTH {
-        return Err(refuse("files include each other too deeply"));
+        return Err(refuse("includes are nested too deeply"));
     }
     for entry in entries {
         let entry = if entry.is_string() { json!({"path": entry}) } else { entry };
         let paths = paths(&entry["path"]);
-        let Some(first) = paths.first() else { return Err(refuse("an entry names no path")) };
+        let Some(first) = paths.first() else { return Err(refuse("an entry has no path")) };
         let its_folder = match entry["project_directory"].as_str() {
             Some(named) => PathBuf::from(named),
             None => first.parent().unwrap_or_else(|| Path::new("")).to_owned(),
@@ -77,7 +77,9 @@ fn one(
             Ok(text) => text,
             Err(_) if environment_files.is_null() => continue,
             Err(error) => {
-                return Err(ComposeError::new(format!("it cannot be read: {error}")).in_file(&name));
+                return Err(
+                    ComposeError::new(format!("failed to read the file: {error}")).in_file(&name)
+                );
             }
         };
         loading.spend(text.len())?;

@@ -89,7 +89,10 @@ fn settle(
     references::keep_used(&mut model)?;
     let mut warnings = loading.warnings;
     warnings.extend(
-        loading.missing.iter().map(|name| format!("variable {name} is not set: it is empty")),
+        loading
+            .missing
+            .iter()
+            .map(|name| format!("variable {name} is not set: using an empty string")),
     );
     let mut json = shape::shape(model, &mut warnings)?;
     json["name"] = name.clone().into();
@@ -111,7 +114,7 @@ fn name(
     plain.retain(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter));
     let plain = plain.trim_start_matches(['-', '_']);
     if plain.is_empty() {
-        return Err(ComposeError::new("the stack needs a name: letters and digits"));
+        return Err(ComposeError::new("the stack needs a name that contains letters or digits"));
     }
     Ok(plain.to_owned())
 }
@@ -126,7 +129,9 @@ fn read(
     let path = folder.join(file);
     let name = file.display().to_string();
     if loading.open.contains(&path) {
-        return Err(ComposeError::new("it leads to itself").in_file(&name));
+        return Err(
+            ComposeError::new("circular reference: the file refers to itself").in_file(&name)
+        );
     }
     loading.open.push(path);
     for mut document in loading.documents(folder, file)? {

@@ -47,7 +47,9 @@ impl<'a> Loading<'a> {
     pub(crate) fn spend(&mut self, bytes: usize) -> Result<(), ComposeError> {
         let left = self.left.checked_sub(bytes);
         self.left = left.ok_or_else(|| {
-            ComposeError::new("`include` and `extends` make too much of it: they repeat too often")
+            ComposeError::new(
+                "`include` and `extends` expand to too much data: reduce the repetition",
+            )
         })?;
         Ok(())
     }
@@ -60,14 +62,15 @@ impl<'a> Loading<'a> {
     ) -> Result<Vec<Document>, ComposeError> {
         let name = file.display().to_string();
         let text = text(self.files, &folder.join(file)).map_err(|error| {
-            ComposeError::new(format!("it cannot be read: {error}")).in_file(&name)
+            ComposeError::new(format!("failed to read the file: {error}")).in_file(&name)
         })?;
         self.spend(text.len()).map_err(|error| error.in_file(&name))?;
         let mut documents = yaml::read(&text).map_err(|error| error.in_file(&name))?;
         documents.retain(|document| !document.root.is_null());
         for document in &mut documents {
             if !document.root.is_object() {
-                return Err(ComposeError::new("it is no mapping of services").in_file(&name));
+                return Err(ComposeError::new("the top level of a Compose file must be a mapping")
+                    .in_file(&name));
             }
             template::fill(&mut document.root, &self.environment, &mut self.missing).map_err(
                 |error| {

@@ -87,7 +87,7 @@ pub(crate) fn merge(earlier: Value, later: Value, place: &Place) -> Result<Value
             Ok(earlier.into())
         }
         (Value::Object(_), _) | (Value::Array(_), _) => {
-            Err(ComposeError::at(place, "two files say things of different kinds here"))
+            Err(ComposeError::at(place, "cannot merge values of different types from two files"))
         }
         (_, later) => Ok(later),
     }

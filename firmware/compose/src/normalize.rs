@@ -19,7 +19,7 @@ use crate::{
 pub(crate) fn check_mappings(model: &Value) -> Result<(), ComposeError> {
     for section in ["services", "networks", "volumes", "secrets", "configs"] {
         let refuse = |place: &[String], value: &Value| {
-            Err(ComposeError::at(place, format!("`{value}` is no mapping")))
+            Err(ComposeError::at(place, format!("invalid value `{value}`: expected a mapping")))
         };
         let all = match &model[section] {
             Value::Null => continue,
@@ -52,7 +52,7 @@ pub(crate) fn choose_services(model: &mut Value, profiles: &[String]) -> Result<
         needed.retain(|other, needed| names.contains(other) || needed["required"] != json!(false));
         if let Some(other) = needed.keys().find(|other| !names.contains(*other)) {
             let place = ["services".to_owned(), name.clone(), "depends_on".to_owned()];
-            return Err(ComposeError::at(&place, format!("there is no service `{other}`")));
+            return Err(ComposeError::at(&place, format!("undefined service `{other}`")));
         }
     }
     Ok(())
@@ -75,7 +75,7 @@ pub(crate) fn read_files(
                 let text = match text(files, &folder.join(path)) {
                     Ok(text) => text,
                     Err(_) if file["required"] == json!(false) => continue,
-                    Err(error) => return Err(fail(format!("it cannot be read: {error}"))),
+                    Err(error) => return Err(fail(format!("failed to read the file: {error}"))),
                 };
                 found.extend(match file["format"].as_str() {
                     Some("raw") => raw(&text),
@@ -123,7 +123,7 @@ pub(crate) fn settle(
     folder: Option<&Path>,
 ) -> Result<(), ComposeError> {
     if model.get("services").is_none_or(Value::is_null) {
-        return Err(ComposeError::new("there are no services"));
+        return Err(ComposeError::new("no services are defined"));
     }
     let named = model["services"].as_object().into_iter().flatten();
     for (name, service) in named {
@@ -131,7 +131,7 @@ pub(crate) fn settle(
             let place = ["services".to_owned(), name.clone()];
             return Err(ComposeError::at(
                 &place,
-                "it has network_mode and networks: one is enough",
+                "network_mode and networks cannot be combined: remove one",
             ));
         }
     }
@@ -198,8 +198,9 @@ fn settle_scale(service: &mut Map<String, Value>) -> Result<(), ComposeError> {
     };
     match deploy.get("replicas").filter(|replicas| !replicas.is_null()) {
         Some(replicas) if *replicas != scale => {
-            let reason =
-                format!("scale is {scale}, and deploy.replicas {replicas}: say one of them");
+            let reason = format!(
+                "scale ({scale}) conflicts with deploy.replicas ({replicas}): set only one"
+            );
             Err(ComposeError::new(reason))
         }
         _ => {

@@ -11,7 +11,7 @@ pub(crate) fn ports(text: &str) -> Result<Vec<Value>, String> {
         None => (text, "tcp".to_owned()),
     };
     if !matches!(protocol.as_str(), "tcp" | "udp" | "sctp") {
-        return Err(format!("`{protocol}` is none of tcp, udp, sctp"));
+        return Err(format!("invalid protocol `{protocol}`: expected tcp, udp or sctp"));
     }
     let (rest, target) = rest.rsplit_once(':').map_or(("", rest), |(rest, target)| (rest, target));
     let (address, published) = match rest.rsplit_once(':') {
@@ -20,10 +20,10 @@ pub(crate) fn ports(text: &str) -> Result<Vec<Value>, String> {
     };
     let address = address.trim_start_matches('[').trim_end_matches(']');
     if !address.is_empty() && address.parse::<IpAddr>().is_err() {
-        return Err(format!("`{address}` is no address"));
+        return Err(format!("invalid IP address `{address}`"));
     }
     if target.is_empty() {
-        return Err(format!("`{text}` names no port of the container"));
+        return Err(format!("`{text}` has no container port"));
     }
     let (first, last) = range(target)?;
     let host = if published.is_empty() { None } else { Some(range(published)?) };
@@ -64,13 +64,20 @@ pub(crate) fn count(text: &str) -> usize {
 }
 
 fn range(text: &str) -> Result<(u32, u32), String> {
-    let port =
-        |text: &str| text.parse::<u16>().map(u32::from).map_err(|_| format!("`{text}` is no port"));
+    let port = |text: &str| {
+        text.parse::<u16>()
+            .map(u32::from)
+            .map_err(|_| format!("invalid port `{text}`: expected a number up to 65535"))
+    };
     let (first, last) = match text.split_once('-') {
         Some((first, last)) => (port(first)?, port(last)?),
         None => (port(text)?, port(text)?),
     };
-    if last < first { Err(format!("`{text}` ends before it begins")) } else { Ok((first, last)) }
+    if last < first {
+        Err(format!("invalid port range `{text}`: the end is lower than the start"))
+    } else {
+        Ok((first, last))
+    }
 }
 
 #[cfg(test)]

@@ -20,7 +20,9 @@ pub(crate) fn keep_used(model: &mut Value) -> Result<(), ComposeError> {
             let names = names(service, kind);
             if let Some(missing) = names.iter().find(|it| model[kind].get(it.as_str()).is_none()) {
                 let place = ["services".to_owned(), name.clone(), kind.to_owned()];
-                let reason = format!("there is no {noun} `{missing}` in the file");
+                let reason = format!(
+                    "undefined {noun} `{missing}`: declare it under the top-level `{noun}s` key"
+                );
                 return Err(ComposeError::at(&place, reason));
             }
             used.extend(names);

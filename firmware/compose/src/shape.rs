@@ -13,7 +13,7 @@ use crate::{
 /// Shapes a whole model.
 pub(crate) fn shape(model: Value, warnings: &mut Vec<String>) -> Result<Value, ComposeError> {
     let Value::Object(mut model) = model else {
-        return Err(ComposeError::new("it says nothing"));
+        return Err(ComposeError::new("the Compose file is empty"));
     };
     // Of the times when files had versions.
     model.remove("version");
@@ -39,7 +39,7 @@ fn object(
     let unknown = values.into_iter().filter(|(key, _)| !key.starts_with("x-"));
     warnings.extend(
         unknown
-            .map(|(key, _)| format!("{} is unknown: it is ignored", next(place, &key).join("."))),
+            .map(|(key, _)| format!("{} is unknown and is ignored", next(place, &key).join("."))),
     );
     Ok(shaped)
 }
@@ -50,8 +50,9 @@ fn one(
     place: &Place,
     warnings: &mut Vec<String>,
 ) -> Result<Option<Value>, ComposeError> {
-    let wrong =
-        |value: &Value, wanted: &str| ComposeError::at(place, format!("`{value}` is no {wanted}"));
+    let wrong = |value: &Value, wanted: &str| {
+        ComposeError::at(place, format!("invalid value `{value}`: expected a {wanted}"))
+    };
     if value.is_null() {
         return match kind {
             Kind::Command => Ok(Some(Value::Null)),
@@ -63,16 +64,16 @@ fn one(
     }
     let time = |value: &Value| {
         let time = units::duration(&text(value)).map(units::write_duration);
-        time.ok_or_else(|| wrong(value, "time: write 10s or 1m30s"))
+        time.ok_or_else(|| wrong(value, "duration, such as 10s or 1m30s"))
     };
     let shaped = match kind {
         Kind::Text => match value {
-            Value::Object(_) | Value::Array(_) => return Err(wrong(&value, "text")),
+            Value::Object(_) | Value::Array(_) => return Err(wrong(&value, "string")),
             other => text(&other).into(),
         },
         Kind::Flag | Kind::OptionalFlag | Kind::OptOut => match value {
             Value::Bool(_) => value,
-            other => return Err(wrong(&other, "boolean: write true or false")),
+            other => return Err(wrong(&other, "boolean (true or false)")),
         },
         Kind::Number | Kind::OptionalNumber => {
             number(&value).ok_or_else(|| wrong(&value, "number"))?
@@ -80,10 +81,10 @@ fn one(
         Kind::Bytes => match units::bytes(&text(&value)) {
             Some(0) => return Ok(None),
             Some(bytes) => bytes.to_string().into(),
-            None => return Err(wrong(&value, "size: write 512k or 50M")),
+            None => return Err(wrong(&value, "size, such as 512k or 50M")),
         },
         Kind::Time | Kind::OptionalTime => time(&value)?.into(),
-        Kind::Mode => mode(&value).ok_or_else(|| wrong(&value, "mode: write 0440"))?,
+        Kind::Mode => mode(&value).ok_or_else(|| wrong(&value, "file mode, such as 0440"))?,
         Kind::Command | Kind::Test => command(value, kind, place)?,
         Kind::Texts => match value {
             Value::Array(list) => list.iter().map(text).collect(),
@@ -175,7 +176,10 @@ fn command(value: Value, kind: Kind, place: &Place) -> Result<Value, ComposeErro
             Ok(words) => Ok(words.into()),
             Err(reason) => Err(ComposeError::at(place, reason)),
         },
-        (other, _) => Err(ComposeError::at(place, format!("`{other}` is no command"))),
+        (other, _) => Err(ComposeError::at(
+            place,
+            format!("invalid command `{other}`: expected a string or a list"),
+        )),
     }
 }
 
@@ -194,11 +198,11 @@ fn hosts(value: Value) -> Result<Value, String> {
                 let text = text(entry);
                 let parts = text.split_once('=').or_else(|| text.split_once(':'));
                 let parts = parts.map(|(name, address)| (name.to_owned(), address.to_owned()));
-                parts.ok_or_else(|| format!("`{text}` has no address: write name=address"))
+                parts.ok_or_else(|| format!("`{text}` has no address: expected name=address"))
             };
             list.iter().map(entry).collect::<Result<_, _>>()?
         }
-        other => return Err(format!("`{other}` is no list of hosts")),
+        other => return Err(format!("invalid value `{other}`: expected a list of hosts")),
     };
     let mut lines: Vec<String> = Vec::new();
     for (name, addresses) in entries {
@@ -214,10 +218,18 @@ fn hosts(value: Value) -> Result<Value, String> {
 
 fn limits(value: Value, place: &Place) -> Result<Value, ComposeError> {
     let Value::Object(all) = value else {
-        return Err(ComposeError::at(place, format!("`{value}` is no mapping")));
+        return Err(ComposeError::at(
+            place,
+            format!("invalid value `{value}`: expected a mapping"),
+        ));
     };
     let limit = |(name, value): (String, Value)| {
-        let wrong = || ComposeError::at(&next(place, &name), format!("`{value}` is no limit"));
+        let wrong = || {
+            ComposeError::at(
+                &next(place, &name),
+                format!("invalid ulimit `{value}`: expected a number, or soft and hard limits"),
+            )
+        };
         let shaped = match &value {
             Value::Object(both) => {
                 let part = |key: &str| {
@@ -241,7 +253,9 @@ fn list(
     let place = next(place, MEMBER);
     let shape = |value: Value| match value {
         Value::Object(values) => object(values, fields, &place, warnings).map(Value::Object),
-        other => Err(ComposeError::at(&place, format!("`{other}` is no mapping"))),
+        other => {
+            Err(ComposeError::at(&place, format!("invalid value `{other}`: expected a mapping")))
+        }
     };
     members.into_iter().map(shape).collect::<Result<Vec<_>, _>>().map(Value::Array)
 }
@@ -253,7 +267,10 @@ fn objects(
     warnings: &mut Vec<String>,
 ) -> Result<Value, ComposeError> {
     let Value::Object(all) = value else {
-        return Err(ComposeError::at(place, format!("`{value}` is no mapping")));
+        return Err(ComposeError::at(
+            place,
+            format!("invalid value `{value}`: expected a mapping"),
+        ));
     };
     let mut shaped = Map::new();
     for (name, value) in all {
@@ -262,7 +279,12 @@ fn objects(
             Value::Object(values) => object(values, fields, &inner, warnings)?.into(),
             // A network that a service is on without saying more.
             Value::Null => Value::Null,
-            other => return Err(ComposeError::at(&inner, format!("`{other}` is no mapping"))),
+            other => {
+                return Err(ComposeError::at(
+                    &inner,
+                    format!("invalid value `{other}`: expected a mapping"),
+                ));
+            }
         };
         shaped.insert(name, value);
     }

@@ -188,11 +188,11 @@ fn content(
         return value.ok_or_else(|| refuse(format!("variable {name} is not set")));
     }
     let Some(file) = object["file"].as_str() else {
-        return Err(refuse("it has no content: write file, environment or content".to_owned()));
+        return Err(refuse("no content: set file, environment or content".to_owned()));
     };
     files
         .read(&folder.join(file))
-        .map_err(|error| refuse(format!("{file} cannot be read: {error}")))
+        .map_err(|error| refuse(format!("failed to read {file}: {error}")))
 }
 
 #[cfg(test)]

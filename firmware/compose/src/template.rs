@@ -95,7 +95,7 @@ impl Cast {
             Self::Integer | Self::Float => "number",
             Self::Flag => "boolean",
         };
-        value.ok_or_else(|| format!("`{text}` is no {wanted}"))
+        value.ok_or_else(|| format!("invalid value `{text}`: expected a {wanted}"))
     }
 }
 
@@ -141,7 +141,7 @@ impl Filling<'_> {
 
     fn fill(&mut self, text: &str) -> Result<String, String> {
         if self.depth > DEPTH {
-            return Err("variables stand in each other too deeply".to_owned());
+            return Err("variables are nested too deeply".to_owned());
         }
         let mut filled = String::with_capacity(text.len());
         let mut rest = text;
@@ -165,11 +165,10 @@ impl Filling<'_> {
                 rest = &rest[name.len()..];
                 self.value(name)
             };
-            self.left = self.left.checked_sub(value.len()).ok_or_else(|| {
-                format!(
-                    "variables make more than {BYTES} bytes of it: one stands in another too often"
-                )
-            })?;
+            self.left = self
+                .left
+                .checked_sub(value.len())
+                .ok_or_else(|| format!("variables expand to more than {BYTES} bytes"))?;
             filled.push_str(&value);
         }
         filled.push_str(rest);
@@ -246,7 +245,7 @@ fn closing(text: &str) -> Option<usize> {
 }
 
 fn invalid(text: &str) -> String {
-    format!("`{text}` has a `$` that is no variable: write `$$` for a dollar")
+    format!("invalid interpolation in `{text}`: use `$$` for a literal dollar sign")
 }
 
 #[cfg(test)]

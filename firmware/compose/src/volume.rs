@@ -6,10 +6,10 @@ use serde_json::{Map, Value, json};
 pub(crate) fn mount(text: &str) -> Result<Value, String> {
     let mut parts = sections(text);
     if text.is_empty() {
-        return Err("it is empty".to_owned());
+        return Err("the volume specification is empty".to_owned());
     }
     if text.len() > 2 && parts.iter().any(|part| part.is_empty()) {
-        return Err(format!("`{text}` has nothing between two colons"));
+        return Err(format!("`{text}` has an empty section between colons"));
     }
     if parts.len() > 3 {
         return Err(format!("`{text}` has too many colons"));

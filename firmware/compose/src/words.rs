@@ -10,7 +10,7 @@ pub(crate) fn split(line: &str) -> Result<Vec<String>, String> {
                 let word = word.get_or_insert_default();
                 loop {
                     match letters.next() {
-                        None => return Err(format!("a quote has no end: {line}")),
+                        None => return Err(format!("unterminated quote: {line}")),
                         Some(end) if end == letter => break,
                         Some('\\') if letter == '"' => word.extend(letters.next()),
                         Some(letter) => word.push(letter),

@@ -46,7 +46,7 @@ impl Document {
 /// Reads all documents of a file.
 pub(crate) fn read(text: &str) -> Result<Vec<Document>, ComposeError> {
     if text.len() > BYTES {
-        return Err(ComposeError::new(format!("it is larger than {BYTES} bytes")));
+        return Err(ComposeError::new(format!("the file is larger than {BYTES} bytes")));
     }
     let parser = Parser::new_from_str(text);
     let mut reader = Reader {
@@ -107,10 +107,7 @@ impl<'a> Reader<'a> {
     fn event(&mut self) -> Result<(Event<'a>, Span), ComposeError> {
         let damaged = |error: &ScanError| {
             let line = error.marker().line();
-            ComposeError {
-                line,
-                ..ComposeError::new(format!("this is not YAML: {}", error.info()))
-            }
+            ComposeError { line, ..ComposeError::new(format!("invalid YAML: {}", error.info())) }
         };
         match self.parser.next_event() {
             Some(event) => event.map_err(|error| damaged(&error)),
@@ -128,14 +125,14 @@ impl<'a> Reader<'a> {
         let line = span.start.line();
         let refuse = |reason: &str| ComposeError { line, ..ComposeError::at(place, reason) };
         if place.len() > DEPTH || place.iter().map(String::len).sum::<usize>() > PLACE {
-            return Err(refuse("this is nested too deeply"));
+            return Err(refuse("the YAML is nested too deeply"));
         }
         let before = self.size;
         self.size.grow(Size { values: 1, text: 0 }).map_err(|reason| refuse(&reason))?;
         let (anchor, tag, value) = match event {
             Event::Alias(anchor) => {
                 let Some(Some((value, size))) = self.anchors.get(&anchor) else {
-                    return Err(refuse("this alias stands for what it is in"));
+                    return Err(refuse("the alias refers to a value that contains it"));
                 };
                 self.size.grow(*size).map_err(|reason| refuse(&reason))?;
                 return Ok(Some(value.clone()));
@@ -158,7 +155,7 @@ impl<'a> Reader<'a> {
                 self.anchors.insert(anchor, None);
                 (anchor, tag, self.mapping(place)?)
             }
-            _ => return Err(refuse("something is missing here")),
+            _ => return Err(refuse("expected a value")),
         };
         if anchor > 0 {
             let size = Size {
@@ -171,7 +168,9 @@ impl<'a> Reader<'a> {
         Ok(match tag.as_deref().filter(|tag| tag.handle == "!").map(|tag| tag.suffix.as_str()) {
             Some(tag @ ("reset" | "override")) => {
                 if self.document.resets.len() >= RESETS {
-                    return Err(refuse(&format!("there are more than {RESETS} tags like this")));
+                    return Err(refuse(&format!(
+                        "more than {RESETS} `!reset` or `!override` tags"
+                    )));
                 }
                 self.document.resets.insert(place.clone());
                 (tag == "override").then_some(value)
@@ -204,7 +203,7 @@ impl<'a> Reader<'a> {
                     self.size.grow(size).map_err(refuse)?;
                     key.into_owned()
                 }
-                _ => return Err(refuse("a key must be a word".to_owned())),
+                _ => return Err(refuse("a key must be a scalar".to_owned())),
             };
             let inner = if key == "<<" { place.clone() } else { next(place, &key) };
             let (event, span) = self.event()?;
@@ -221,7 +220,7 @@ impl<'a> Reader<'a> {
                 (_, None) => {}
                 (_, Some(value)) => {
                     if mapping.insert(key.clone(), value).is_some() {
-                        return Err(refuse(format!("`{key}` is there twice")));
+                        return Err(refuse(format!("duplicate key `{key}`")));
                     }
                     self.document.lines.insert(&inner, line);
                 }
@@ -272,9 +271,9 @@ mod tests {
     #[test]
     fn what_makes_no_sense_is_refused_with_its_line() {
         for (text, line, reason) in [
-            ("a: 1\nb: 2\na: 3\n", 3, "`a` is there twice"),
-            ("a: &x\n  b: *x\n", 2, "stands for what it is in"),
-            ("a: [1, 2\n", 2, "not YAML"),
+            ("a: 1\nb: 2\na: 3\n", 3, "duplicate key `a`"),
+            ("a: &x\n  b: *x\n", 2, "refers to a value that contains it"),
+            ("a: [1, 2\n", 2, "invalid YAML"),
         ] {
             let error = read(text).expect_err(text);
             assert!(error.reason.contains(reason), "{error}");

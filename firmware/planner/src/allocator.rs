@@ -82,10 +82,8 @@ fn settle_networks(state: &ClusterState, draft: &mut Draft<'_>) {
         let ipv4 = choose_subnet(state, network, &taken);
         let ipv6 = choose_ipv6(cluster.id, network, &taken);
         let (Some(subnet), true) = (ipv4, ipv6.is_some() || !network.spec.has_ipv6) else {
-            let text = format!(
-                "network {}: no addresses are left for it in the cluster's pool",
-                network.spec.name
-            );
+            let text =
+                format!("network {}: the cluster's address pool is exhausted", network.spec.name);
             draft.reason(Subject::Cluster, text);
             continue;
         };

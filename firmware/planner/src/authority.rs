@@ -15,7 +15,7 @@ pub(crate) fn settle(state: &ClusterState, draft: &mut Draft<'_>) {
     match nodes.find(|node| node.description.authority != Some(digest)) {
         Some(node) => {
             let name = &node.description.hostname;
-            let text = format!("{name} has no certificate of the new authority yet");
+            let text = format!("{name} has no certificate from the new CA yet");
             draft.reason(Subject::Node(node.id), text);
         }
         None => draft.command(Command::DistrustAuthorities { digest }),

@@ -188,7 +188,7 @@ impl<'a> Draft<'a> {
     /// Whether one more task may be created; says so once if not.
     pub(crate) fn may_create(&mut self, service: ServiceId) -> bool {
         if self.creations_left == 0 {
-            let text = format!("the cluster holds {} tasks, its limit", limits::TASKS);
+            let text = format!("the cluster has reached its limit of {} tasks", limits::TASKS);
             self.reason(Subject::Service(service), text);
             return false;
         }

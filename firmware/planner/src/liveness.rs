@@ -80,7 +80,7 @@ fn silence(node: &Node, heard: &Heard, now: Timestamp) -> String {
     let since = last_heard(node.id, heard).unwrap_or(heard.leading_since);
     let tenths = now.since(since).as_millis() / 100;
     let whose = if last_heard(node.id, heard).is_some() { "" } else { " by the new leader" };
-    format!("not heard of for {}.{} s{whose}", tenths / 10, tenths % 10)
+    format!("no heartbeat received for {}.{} s{whose}", tenths / 10, tenths % 10)
 }
 
 #[cfg(test)]

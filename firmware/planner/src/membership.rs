@@ -60,9 +60,9 @@ pub(crate) fn choose_voters(view: &View<'_>, draft: &mut Draft<'_>) -> Option<BT
     let joined = names(&mut chosen.difference(current)).join(", ");
     let left = names(&mut current.difference(&chosen)).join(", ");
     let text = match (joined.is_empty(), left.is_empty()) {
-        (false, false) => format!("{joined} votes instead of {left}"),
-        (false, true) => format!("{joined} votes, too"),
-        _ => format!("{left} no longer votes"),
+        (false, false) => format!("{joined} replaces {left} as a voter"),
+        (false, true) => format!("{joined} becomes a voter"),
+        _ => format!("{left} is no longer a voter"),
     };
     draft.reason(Subject::Cluster, text);
     Some(chosen)

@@ -86,8 +86,8 @@ fn orphan_lost(view: &View<'_>, draft: &mut Draft<'_>) {
             if view.state.is_kept_by_volume(task) {
                 continue;
             }
-            let message = format!("{} is down since a day", board.name());
-            draft.reason(Subject::Task(task.id), format!("given up: {message}"));
+            let message = format!("{} has been down for a day", board.name());
+            draft.reason(Subject::Task(task.id), format!("orphaned: {message}"));
             draft.command(Command::OrphanTask { id: task.id, message });
         }
     }

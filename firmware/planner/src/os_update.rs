@@ -108,32 +108,35 @@ pub fn next_step(goal: &Goal, boards: &[Board]) -> Decision {
     let targets = || boards.iter().filter(|board| goal.boards.contains(&board.node));
     if let Some((board, reason)) = targets().find_map(|board| Some((board, failure(goal, board)?)))
     {
-        let text = format!("{} did not keep {}: {reason}", board.name, goal.version);
+        let text = format!("{} rolled back from {}: {reason}", board.name, goal.version);
         return decide(Step::Stopped, text);
     }
     let Some(board) = targets().filter(|board| !is_done(goal, board)).min_by_key(|board| {
         (board.is_driver, board.is_leader, board.is_voter, board.name.clone(), board.node)
     }) else {
-        return decide(Step::Finished, format!("all boards run {}", goal.version));
+        return decide(Step::Finished, format!("all nodes run {}", goal.version));
     };
     if goal.is_held {
         return decide(Step::Wait, "updates are on hold");
     }
     if let Some(away) = boards.iter().find(|board| is_away(board)) {
-        return wait_for(away, AWAY_LIMIT, "is away: no board is taken before it is back");
+        return wait_for(away, AWAY_LIMIT, "is unreachable: no node is updated until it returns");
     }
     if board.system.as_ref().and_then(|system| system.staged.as_ref()) != Some(&goal.version) {
-        let text = format!("{} does not hold {}: send it again", board.name, goal.version);
+        let text = format!("{} does not have {} staged: upload it again", board.name, goal.version);
         return decide(Step::Stopped, text);
     }
     if let Err(reason) = may_take(boards, board) {
         return decide(Step::Stopped, reason);
     }
     if boards.len() == 1 {
-        let text = format!("{} is the only board: its tasks stop while it reboots", board.name);
+        let text = format!("{} is the only node: its tasks stop while it reboots", board.name);
         return decide(Step::Try(board.node), text);
     }
-    decide(Step::Drain(board.node), format!("{} is next: its tasks go to other boards", board.name))
+    decide(
+        Step::Drain(board.node),
+        format!("{} is next: moving its tasks to other nodes", board.name),
+    )
 }
 
 /// The one board that was begun with.
@@ -144,12 +147,16 @@ fn go_on(goal: &Goal, boards: &[Board], board: &Board) -> Decision {
         _ => return wait_for(board, AWAY_LIMIT, "reboots"),
     };
     if system.is_trial {
-        return wait_for(board, AWAY_LIMIT, "runs on trial, and is kept when it stays healthy");
+        return wait_for(
+            board,
+            AWAY_LIMIT,
+            "is in a trial boot, which is committed if it stays healthy",
+        );
     }
     // Before whether it is done: the old system may have the version that is wanted.
     if failure(goal, board).is_some() {
         let text = format!(
-            "{name} is back in its old system, in slot {}, and takes tasks again",
+            "{name} rolled back to its previous OS in slot {} and accepts tasks again",
             system.slot
         );
         return decide(Step::Activate(board.node), text);
@@ -159,15 +166,15 @@ fn go_on(goal: &Goal, boards: &[Board], board: &Board) -> Decision {
         return decide(Step::Activate(board.node), text);
     }
     if system.staged.as_ref() != Some(&goal.version) {
-        let text = format!("{name} does not hold {}, and takes tasks again", goal.version);
+        let text = format!("{name} does not have {} staged and accepts tasks again", goal.version);
         return decide(Step::Activate(board.node), text);
     }
     if board.tasks > 0 {
-        return wait_for(board, DRAIN_LIMIT, "gives its tasks away");
+        return wait_for(board, DRAIN_LIMIT, "is draining");
     }
     let others = boards.iter().filter(|other| other.node != board.node);
     if let Some(away) = others.into_iter().find(|other| is_away(other)) {
-        return wait_for(away, AWAY_LIMIT, "is away: no board reboots before it is back");
+        return wait_for(away, AWAY_LIMIT, "is unreachable: no node reboots until it returns");
     }
     match may_take(boards, board) {
         Ok(()) => {
@@ -215,7 +222,8 @@ fn may_take(boards: &[Board], board: &Board) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "without {} only {left} of {voters} managers are left, and the cluster could not decide",
+        "without {}, only {left} of {voters} managers would be left and the cluster would lose \
+         quorum",
         board.name
     ))
 }
@@ -225,7 +233,7 @@ fn wait_for(board: &Board, limit: Duration, what: &str) -> Decision {
         return decide(Step::Wait, format!("{} {what}", board.name));
     }
     let minutes = board.since.as_secs() / 60;
-    decide(Step::Stopped, format!("{} {what}, for {minutes} minutes already", board.name))
+    decide(Step::Stopped, format!("{} {what} (waiting for {minutes} minutes)", board.name))
 }
 
 #[cfg(test)]

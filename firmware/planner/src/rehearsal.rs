@@ -100,7 +100,7 @@ pub fn rehearse(
     let leader = if left.contains(&leader) { Some(leader) } else { left.first().copied() };
     let Some(leader) = leader.filter(|_| rehearsal.has_quorum) else {
         let affected = state.tasks().values().filter(|task| is_on(task, lost));
-        let reason = "nobody can decide where else it may run";
+        let reason = "it cannot be rescheduled without a quorum";
         let wait = |task: &std::sync::Arc<Task>| {
             Some(Wait { place: place(state, task)?, reason: reason.to_owned() })
         };
@@ -129,7 +129,7 @@ impl Rehearsal {
                     Slot::Node(_) => self.ends.push(place),
                     Slot::Replica(_) => {
                         let volume = task.spec.local_volume().unwrap_or_default();
-                        let reason = format!("only its board has its volume {volume}");
+                        let reason = format!("volume {volume} exists only on its node");
                         self.waits.push(Wait { place, reason });
                     }
                 },

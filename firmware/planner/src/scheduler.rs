@@ -132,8 +132,8 @@ fn create<'a>(
     if let Some(index) = place {
         let what = match request.cause {
             TaskCause::Created => " starts on ",
-            TaskCause::Restarted => " starts again on ",
-            TaskCause::Updated => " starts anew on ",
+            TaskCause::Restarted => " restarts on ",
+            TaskCause::Updated => " is recreated on ",
             TaskCause::Moved | TaskCause::Balanced => " moves to ",
         };
         let board = &view.boards[index];

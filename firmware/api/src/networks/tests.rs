@@ -151,7 +151,7 @@ async fn what_networks_cannot_be_is_refused_and_changes_nothing() {
             "board board1's kernel has no WireGuard",
         ),
         (ingress, 501, "lead through has no IPv6 addresses"),
-        (overlay("new", "Driver", json!("macvlan")), 400, "the one that your router gives"),
+        (overlay("new", "Driver", json!("macvlan")), 400, "the IPv4 subnet of your LAN"),
         (overlay("new", "ConfigOnly", json!(true)), 501, "--config-only"),
         (
             ipam(json!({"Subnet": "10.8.0.0/24", "AuxiliaryAddresses": {"a": "10.8.0.2"}})),
@@ -170,7 +170,7 @@ async fn what_networks_cannot_be_is_refused_and_changes_nothing() {
         (ipam(json!({"Subnet": "10.8.0.0/31"})), 400, "too large or too small"),
         (ipam(json!({"Gateway": "10.8.0.1"})), 400, "needs its subnet"),
         (ipam(json!({"Subnet": "10.8.0.0/24", "Gateway": "10.7.0.1"})), 400, "gateway is not in"),
-        (overlay("host", "Internal", json!(true)), 400, "a network that every board has"),
+        (overlay("host", "Internal", json!(true)), 400, "a predefined network"),
         (overlay("", "Internal", json!(true)), 400, "invalid name"),
     ];
     let before = world.state().networks().clone();

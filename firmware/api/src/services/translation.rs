@@ -454,10 +454,9 @@ fn what_is_wrong_is_named_with_the_way_out() {
         refusal("/Mode/Replicated/Replicas", json!(5_000)),
         "invalid Mode.Replicated.Replicas: 5000 are too many: a service has at most 1000"
     );
-    assert!(
-        refusal("/TaskTemplate/ContainerSpec/Image", json!("Bad Name"))
-            .starts_with("invalid TaskTemplate.ContainerSpec.Image: `Bad Name` is not the name")
-    );
+    assert!(refusal("/TaskTemplate/ContainerSpec/Image", json!("Bad Name")).starts_with(
+        "invalid TaskTemplate.ContainerSpec.Image: invalid image reference `Bad Name`"
+    ));
 }
 
 #[test]

@@ -7,7 +7,7 @@ impl ClusterState {
     pub(super) fn add_access(&mut self, access: &Access, stamp: Stamp) -> Outcome {
         validate::name("name", &access.name)?;
         if access.has_expired(stamp.at) {
-            return Err(Rejection::invalid("expiry", "the access would have run out already"));
+            return Err(Rejection::invalid("expiry", "the expiry time is in the past"));
         }
         // Those that ran out make room, and their names are free again.
         let mut accesses = self.accesses.clone();
@@ -42,7 +42,10 @@ mod tests {
         };
         assert!(add(2_000, 1, 5_000).is_ok());
         let taken = add(3_000, 2, 9_000).unwrap_err().to_string();
-        assert!(taken.starts_with("the name laptop is taken by access "), "{taken}");
+        assert!(
+            taken.starts_with("the name laptop is already in use by client credential "),
+            "{taken}"
+        );
         assert!(add(5_000, 2, 9_000).is_ok());
         assert!(add(5_000, 3, 5_000).is_err(), "it would have run out already");
         assert_eq!(state.accesses().len(), 1);

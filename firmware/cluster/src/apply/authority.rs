@@ -19,12 +19,12 @@ impl ClusterState {
         check_version(Kind::Cluster, cluster.id, version, cluster.version)?;
         let longest = [&authority.certificate, &authority.private_key].into_iter().map(Vec::len);
         if longest.chain([successor.len()]).any(|length| length > limits::AUTHORITY_BYTES) {
-            return Err(Rejection::over("bytes of an authority", limits::AUTHORITY_BYTES));
+            return Err(Rejection::over("CA size in bytes", limits::AUTHORITY_BYTES));
         }
         let former = &cluster.former_authorities;
         if former.iter().filter(|former| former.is_trusted).count() >= limits::FORMER_AUTHORITIES {
-            let reason = "boards that are away still need those before: have them back, or remove them, \
-                          before the next change";
+            let reason = "unreachable nodes still depend on earlier CAs: bring them back or remove them \
+                 before rotating again";
             return Err(Rejection::invalid("certificate authority", reason));
         }
         let cluster = Arc::make_mut(cluster);
@@ -127,7 +127,7 @@ mod tests {
             assert_eq!(replace(&mut state, number), Ok(Applied::Done));
         }
         let refused = replace(&mut state, 99).expect_err("a board may be away since the first");
-        assert!(refused.to_string().contains("boards that are away"), "{refused}");
+        assert!(refused.to_string().contains("unreachable nodes still depend"), "{refused}");
     }
 
     #[test]

@@ -89,7 +89,7 @@ impl ClusterState {
         let bytes: usize = others.map(|other| other.size()).sum();
         if bytes + document.size() > limits::DOCUMENTS_BYTES {
             return Err(Rejection::over(
-                "bytes of all secrets and configs",
+                "total bytes of secrets and configs",
                 limits::DOCUMENTS_BYTES,
             ));
         }

@@ -22,7 +22,10 @@ impl ClusterState {
             return Ok(Applied::Unchanged);
         }
         if known.is_none() && self.guests.len() >= limits::GUESTS {
-            return Err(Rejection::over("containers on networks of the cluster", limits::GUESTS));
+            return Err(Rejection::over(
+                "standalone containers on cluster networks",
+                limits::GUESTS,
+            ));
         }
         for place in &wanted.places {
             self.check_attachable(place)?;

@@ -64,7 +64,7 @@ impl ClusterState {
     ) -> Outcome {
         let network = self.networks.to_change(id, version)?;
         if !network.subnets.is_empty() {
-            return Err(Rejection::invalid("subnets", "the network has its addresses already"));
+            return Err(Rejection::invalid("subnets", "the network already has a subnet"));
         }
         for subnet in subnets {
             self.check_subnet(*subnet, id)?;
@@ -97,7 +97,7 @@ impl ClusterState {
         if !(1..=limits::NODE_NUMBER).contains(&number) {
             return Err(Rejection::invalid(
                 "number",
-                format!("it must be between 1 and {}", limits::NODE_NUMBER),
+                format!("must be between 1 and {}", limits::NODE_NUMBER),
             ));
         }
         if let Some(other) = self.nodes.values().find(|node| node.number == number && node.id != id)
@@ -115,7 +115,7 @@ impl ClusterState {
             let network =
                 network.ok_or_else(|| Rejection::not_found(Kind::Network, address.network))?;
             if network.subnet_of(address.ip).is_none() {
-                let reason = format!("{} is none of network {}", address.ip, network.spec.name);
+                let reason = format!("{} is not in network {}", address.ip, network.spec.name);
                 return Err(Rejection::invalid("address", reason));
             }
             if self.is_taken(address) || addresses[..index].contains(address) {
@@ -156,7 +156,7 @@ impl ClusterState {
         for node in self.nodes.values() {
             let theirs = node.description.networks.iter();
             if let Some(other) = theirs.copied().find(|theirs| theirs.overlaps(subnet)) {
-                let holder = format!("the network that board {} is on", node.description.hostname);
+                let holder = format!("the LAN of node {}", node.description.hostname);
                 return Err(Rejection::SubnetTaken { subnet, other, holder });
             }
         }
@@ -170,8 +170,8 @@ impl ClusterState {
             let mut ips = node.description.addresses.iter().map(SocketAddr::ip);
             if let Some(ip) = ips.find(|ip| range.contains(*ip)) {
                 let reason = format!(
-                    "{range} has the address {ip} of board {}: name a part of the subnet that your \
-                     router gives nobody, as {}",
+                    "{range} contains the address {ip} of node {}: choose a range outside your \
+                     router's DHCP pool, such as {}",
                     node.description.hostname,
                     part(wanted.subnet)
                 );

@@ -202,7 +202,7 @@ impl ClusterState {
         let task = self.task(id).ok_or_else(|| Rejection::not_found(Kind::Task, id))?;
         check_version(Kind::Task, id, version, task.version)?;
         if task.status.state > TaskState::Pending {
-            return Err(Rejection::invalid("task", "it has a node already"));
+            return Err(Rejection::invalid("task", "the task is already assigned to a node"));
         }
         Ok(task)
     }
@@ -211,7 +211,7 @@ impl ClusterState {
     /// without the data of its local volumes.
     fn check_place(&self, service: ServiceId, slot: Slot, node: NodeId) -> Result<(), Rejection> {
         if matches!(slot, Slot::Node(slot) if slot != node) {
-            return Err(Rejection::invalid("node", "the slot is of another node"));
+            return Err(Rejection::invalid("node", "the slot belongs to another node"));
         }
         let required = self.service(service).and_then(|service| self.required_node(service, slot));
         if required.is_some_and(|required| required.id != node) {

@@ -298,5 +298,5 @@ fn a_state_without_a_cluster_has_no_settings_to_change() {
     let mut state = ClusterState::default();
     let update = Command::UpdateCluster { version: Version(0), spec: ClusterSpec::default() };
     let error = apply_one(&mut state, 1, update).unwrap_err();
-    assert_eq!(error.to_string(), "cluster (none founded) not found");
+    assert_eq!(error.to_string(), "cluster (not initialized) not found");
 }

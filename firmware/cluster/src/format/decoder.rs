@@ -28,7 +28,7 @@ impl<'a> Decoder<'a> {
         let value = T::deserialize(&mut self)?;
         match self.rest.len() {
             0 => Ok(value),
-            count => Err(malformed(format!("{count} bytes too many"))),
+            count => Err(malformed(format!("{count} trailing bytes"))),
         }
     }
 
@@ -36,13 +36,15 @@ impl<'a> Decoder<'a> {
         if self.is_absent {
             return Ok(0);
         }
-        let (byte, rest) = self.rest.split_first().ok_or_else(|| malformed("it is cut off"))?;
+        let (byte, rest) =
+            self.rest.split_first().ok_or_else(|| malformed("unexpected end of data"))?;
         self.rest = rest;
         Ok(*byte)
     }
 
     fn take(&mut self, count: usize) -> Result<&'a [u8], FormatError> {
-        let taken = self.rest.split_at_checked(count).ok_or_else(|| malformed("it is cut off"))?;
+        let taken =
+            self.rest.split_at_checked(count).ok_or_else(|| malformed("unexpected end of data"))?;
         self.rest = taken.1;
         Ok(taken.0)
     }
@@ -74,13 +76,13 @@ impl<'a> Decoder<'a> {
     fn length(&mut self) -> Result<usize, FormatError> {
         let length = self.number()?;
         if length > self.rest.len() {
-            return Err(malformed("a list is longer than what holds it"));
+            return Err(malformed("a list is longer than the remaining data"));
         }
         Ok(length)
     }
 
     fn text(&mut self) -> Result<&'a str, FormatError> {
-        std::str::from_utf8(self.run()?).map_err(|_| malformed("a text is no UTF-8"))
+        std::str::from_utf8(self.run()?).map_err(|_| malformed("invalid UTF-8"))
     }
 
     fn run(&mut self) -> Result<&'a [u8], FormatError> {
@@ -93,7 +95,7 @@ impl<'a> Decoder<'a> {
         read: impl FnOnce(&mut Self) -> Result<T, FormatError>,
     ) -> Result<T, FormatError> {
         if self.depth == DEPTH {
-            return Err(malformed("it is nested too deep"));
+            return Err(malformed("nested too deeply"));
         }
         self.depth += 1;
         let value = read(self);
@@ -107,7 +109,7 @@ impl<'a> Decoder<'a> {
             let value = visitor.visit_seq(&mut elements)?;
             match elements.left {
                 0 => Ok(value),
-                count => Err(malformed(format!("{count} elements too many"))),
+                count => Err(malformed(format!("{count} trailing elements"))),
             }
         })
     }
@@ -295,7 +297,7 @@ impl<'a> de::Deserializer<'a> for &mut Decoder<'a> {
     }
 
     fn deserialize_any<V: Visitor<'a>>(self, _: V) -> Result<V::Value, FormatError> {
-        Err(malformed("the bytes do not say what they are"))
+        Err(malformed("the format is not self-describing"))
     }
 
     fn deserialize_ignored_any<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, FormatError> {
@@ -310,7 +312,7 @@ impl<'a> de::Deserializer<'a> for &mut Decoder<'a> {
         match self.byte()? {
             0 => visitor.visit_bool(false),
             1 => visitor.visit_bool(true),
-            _ => Err(malformed("neither true nor false")),
+            _ => Err(malformed("invalid boolean")),
         }
     }
 
@@ -323,7 +325,7 @@ impl<'a> de::Deserializer<'a> for &mut Decoder<'a> {
     }
 
     fn deserialize_char<V: Visitor<'a>>(self, visitor: V) -> Result<V::Value, FormatError> {
-        let value = char::from_u32(self.number()?).ok_or_else(|| malformed("no character"))?;
+        let value = char::from_u32(self.number()?).ok_or_else(|| malformed("invalid character"))?;
         visitor.visit_char(value)
     }
 
@@ -331,7 +333,7 @@ impl<'a> de::Deserializer<'a> for &mut Decoder<'a> {
         match self.byte()? {
             0 => visitor.visit_none(),
             1 => visitor.visit_some(self),
-            _ => Err(malformed("neither something nor nothing")),
+            _ => Err(malformed("invalid option tag")),
         }
     }
 

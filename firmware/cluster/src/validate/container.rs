@@ -42,10 +42,10 @@ pub(super) fn container_spec(container: &ContainerSpec) -> Result<(), Rejection>
     let capabilities =
         || container.capabilities_added.iter().chain(&container.capabilities_dropped);
     if let Some(name) = capabilities().find(|name| !is_capability(name)) {
-        return Err(Rejection::invalid("capability", format!("there is none named {name}")));
+        return Err(Rejection::invalid("capability", format!("unknown name {name}")));
     }
     if !(-1000..=1000).contains(&container.oom_score_adjustment) {
-        return Err(Rejection::invalid("OOM score", "it must be between -1000 and 1000"));
+        return Err(Rejection::invalid("OOM score", "must be between -1000 and 1000"));
     }
     optional_duration("stop grace period", container.stop_grace_period)?;
     stop_signal(&container.stop_signal)?;
@@ -58,7 +58,7 @@ pub(super) fn container_spec(container: &ContainerSpec) -> Result<(), Rejection>
 
 fn image_name(name: &str) -> Result<(), Rejection> {
     if name.is_empty() {
-        return Err(Rejection::invalid("image", "it is missing"));
+        return Err(Rejection::invalid("image", "must not be empty"));
     }
     match name.parse::<ImageName>() {
         Ok(_) => Ok(()),
@@ -75,7 +75,10 @@ fn is_capability(name: &str) -> bool {
 fn stop_signal(signal: &str) -> Result<(), Rejection> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'+' || byte == b'-';
     if signal.len() > 16 || !signal.bytes().all(is_plain) {
-        return Err(Rejection::invalid("stop signal", "it must be like SIGTERM or 15"));
+        return Err(Rejection::invalid(
+            "stop signal",
+            "expected a name or number, such as SIGTERM or 15",
+        ));
     }
     Ok(())
 }
@@ -86,7 +89,7 @@ fn mounts(mounts: &[Mount]) -> Result<(), Rejection> {
     for mount in mounts {
         absolute("mount target", &mount.target)?;
         if mount.target.trim_end_matches('/').is_empty() {
-            return Err(Rejection::invalid("mount target", "it can't be /"));
+            return Err(Rejection::invalid("mount target", "must not be /"));
         }
         if !targets.insert(mount.target.trim_end_matches('/')) {
             let reason = format!("{} is mounted twice", mount.target);
@@ -100,7 +103,7 @@ fn mounts(mounts: &[Mount]) -> Result<(), Rejection> {
                 volume_name(name)?;
             }
             MountKind::Tmpfs { mode, .. } if *mode > 0o7777 => {
-                return Err(Rejection::invalid("tmpfs mode", "it must be at most 7777 (octal)"));
+                return Err(Rejection::invalid("tmpfs mode", "must be at most 7777 (octal)"));
             }
             MountKind::Tmpfs { .. } => {}
         }
@@ -115,7 +118,7 @@ fn volume_name(name: &str) -> Result<(), Rejection> {
     if !is_led || !name.bytes().all(is_plain) {
         return Err(Rejection::invalid(
             "volume name",
-            "it must be letters, digits, _, . and -, and begin with a letter or digit",
+            "must contain only letters, digits, _, . and -, and begin with a letter or digit",
         ));
     }
     at_most("volume name", name, 255)
@@ -127,7 +130,7 @@ fn absolute(field: &str, path: &str) -> Result<(), Rejection> {
         return Err(Rejection::invalid(field, format!("`{path}` is not an absolute path")));
     }
     if path.split('/').any(|part| part == "..") {
-        return Err(Rejection::invalid(field, format!("`{path}` goes back with ..")));
+        return Err(Rejection::invalid(field, format!("`{path}` must not contain `..`")));
     }
     Ok(())
 }
@@ -138,7 +141,7 @@ fn devices(devices: &[DeviceUse]) -> Result<(), Rejection> {
         text("device", &device.source.to_string())?;
         text("device", &device.access)?;
         if !device.target.is_empty() {
-            absolute("device in the container", &device.target)?;
+            absolute("device target", &device.target)?;
         }
     }
     Ok(())
@@ -150,7 +153,7 @@ fn ulimits(ulimits: &[Ulimit]) -> Result<(), Rejection> {
         text("ulimit", &ulimit.name)?;
         let (soft, hard) = (ulimit.soft, ulimit.hard);
         if hard != -1 && (soft > hard || soft == -1) {
-            let reason = format!("{}: the soft limit is over the hard limit", ulimit.name);
+            let reason = format!("{}: the soft limit exceeds the hard limit", ulimit.name);
             return Err(Rejection::invalid("ulimit", reason));
         }
     }

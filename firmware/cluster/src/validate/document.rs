@@ -26,7 +26,7 @@ pub fn document_spec(spec: &DocumentSpec) -> Result<(), Rejection> {
     labels("labels", given)?;
     if content.is_empty() || content.len() > kind.limit() {
         let (kind, limit) = (kind.kind(), kind.limit());
-        let reason = format!("it must be larger than 0 and not larger than {limit} bytes");
+        let reason = format!("must be larger than 0 and not larger than {limit} bytes");
         return Err(Rejection::invalid(format!("{kind} data"), reason));
     }
     Ok(())
@@ -44,14 +44,14 @@ pub(super) fn files(files: &[DocumentFile]) -> Result<(), Rejection> {
         let mut parts = path.split('/').filter(|part| !part.is_empty());
         let is_plain = |part: &str| part != ".." && part != "." && !part.contains('\0');
         if file.target.is_empty() || file.target.ends_with('/') || !parts.all(is_plain) {
-            let reason = format!("`{}` is not the path of a file", file.target);
+            let reason = format!("`{}` is not a file path", file.target);
             return Err(Rejection::invalid(field, reason));
         }
         if file.mode > 0o7777 {
-            return Err(Rejection::invalid(field, "its mode must be at most 7777 (octal)"));
+            return Err(Rejection::invalid(field, "the mode must be at most 7777 (octal)"));
         }
         if !paths.insert(path) {
-            return Err(Rejection::invalid(field, "there is another one"));
+            return Err(Rejection::invalid(field, "another secret or config has the same target"));
         }
     }
     Ok(())

@@ -8,16 +8,16 @@ const NAME_BYTES: usize = 255;
 
 /// Checks a guest.
 pub fn guest(guest: &Guest) -> Result<(), Rejection> {
-    at_most("container's id", &guest.container, limits::NAME_BYTES + 1)?;
+    at_most("container ID", &guest.container, limits::NAME_BYTES + 1)?;
     if guest.places.is_empty() {
-        return Err(Rejection::invalid("networks", "there are none"));
+        return Err(Rejection::invalid("networks", "at least one is required"));
     }
-    list("networks of a container", guest.places.len(), limits::GUEST_PLACES)?;
+    list("networks per container", guest.places.len(), limits::GUEST_PLACES)?;
     for place in &guest.places {
-        list("names of a container", place.names.len(), limits::GUEST_NAMES)?;
-        list("addresses of a container", place.ips.len(), 2)?;
+        list("names per container", place.names.len(), limits::GUEST_NAMES)?;
+        list("addresses per container", place.ips.len(), 2)?;
         for name in &place.names {
-            at_most("name of a container", name, NAME_BYTES)?;
+            at_most("container name", name, NAME_BYTES)?;
         }
     }
     Ok(())

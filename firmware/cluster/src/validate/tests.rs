@@ -37,38 +37,38 @@ fn names_are_a_part_of_a_host_name() {
     for bad in ["", "-web", "web-", "_", "we b", "wéb", "a.b", "a/b", &"a".repeat(64)] {
         assert!(name("name", bad).is_err(), "{bad}");
     }
-    assert_eq!(error(|spec| spec.name.clear()), "invalid name: it is missing");
+    assert_eq!(error(|spec| spec.name.clear()), "invalid name: must not be empty");
 }
 
 #[test]
 fn numbers_out_of_range_are_refused() {
     assert_eq!(
         error(|spec| spec.mode = ServiceMode::Replicated { replicas: limits::REPLICAS + 1 }),
-        "too many or too large: replicas, the limit is 1000"
+        "limit exceeded for replicas: the limit is 1000"
     );
     assert_eq!(
         error(|spec| spec.update.max_failure_millionths = 1_000_001),
-        "invalid update max failure ratio: it must be between 0 and 1"
+        "invalid update max failure ratio: must be between 0 and 1"
     );
     assert_eq!(
         error(|spec| spec.rollback.delay = Duration::MAX),
-        "invalid rollback delay: it is longer than a year"
+        "invalid rollback delay: must not exceed one year"
     );
     assert_eq!(
         task_error(|task| task.restart.window = Some(Duration::MAX)),
-        "invalid restart window: it is longer than a year"
+        "invalid restart window: must not exceed one year"
     );
     assert_eq!(
         task_error(|task| task.resources.limit_memory_bytes = 1),
-        "invalid memory limit: it must be at least 4 MiB"
+        "invalid memory limit: must be at least 4 MiB"
     );
     assert_eq!(
         task_error(|task| task.resources.reserved_nano_cpus = 3_000_000_000),
-        "invalid cpu reservation: it is over the cpu limit"
+        "invalid cpu reservation: must not exceed the cpu limit"
     );
     assert_eq!(
         task_error(|task| task.container.oom_score_adjustment = 1_001),
-        "invalid OOM score: it must be between -1000 and 1000"
+        "invalid OOM score: must be between -1000 and 1000"
     );
 }
 
@@ -76,7 +76,7 @@ fn numbers_out_of_range_are_refused() {
 fn ports_have_a_number_and_are_published_once() {
     assert_eq!(
         error(|spec| spec.endpoint.ports = vec![port(0, 80)]),
-        "invalid target port: it must be between 1 and 65535"
+        "invalid target port: must be between 1 and 65535"
     );
     assert_eq!(
         error(|spec| spec.endpoint.ports = vec![port(80, 80), port(81, 80)]),
@@ -88,16 +88,16 @@ fn ports_have_a_number_and_are_published_once() {
 fn no_service_takes_a_port_that_boards_need_themselves() {
     assert_eq!(
         error(|spec| spec.endpoint.ports = vec![port(443, 7_443)]),
-        "invalid published port: every board keeps 7443 for browsers that ask for an access: choose \
-         another port"
+        "invalid published port: port 7443 is reserved for the HTTPS dashboard: choose another \
+         port"
     );
     for own in [2_376, 7_420, 7_500] {
         let error = error(|spec| spec.endpoint.ports = vec![port(80, own)]);
-        assert!(error.contains(&format!("every board keeps {own} for ")), "{error}");
+        assert!(error.contains(&format!("port {own} is reserved for ")), "{error}");
     }
     assert_eq!(
         error(|spec| spec.endpoint.ports = vec![port(7_443, 443), port(0, 1)]),
-        "invalid target port: it must be between 1 and 65535",
+        "invalid target port: must be between 1 and 65535",
         "in its container a service has all ports"
     );
 }
@@ -111,13 +111,13 @@ fn constraints_and_preferences_name_what_there_is() {
     };
     assert_eq!(
         task_error(|task| task.placement.constraints = vec![constraint]),
-        "invalid constraint: there is no attribute node.colour"
+        "invalid constraint: unknown attribute node.colour"
     );
     let preference = SpreadPreference { attribute: "node.hostname".to_owned() };
     assert_eq!(
         task_error(|task| task.placement.preferences = vec![preference]),
-        "invalid placement preference: \
-         spread is over node.labels.<name> or engine.labels.<name>, not node.hostname"
+        "invalid placement preference: cannot spread over node.hostname: expected \
+         node.labels.<name> or engine.labels.<name>"
     );
 }
 
@@ -131,7 +131,7 @@ fn whether_a_volume_may_be_left_is_said_in_one_of_two_words() {
     }
     assert_eq!(
         error(|spec| drop(spec.labels.insert(VOLUME_LABEL.to_owned(), "Leave".to_owned()))),
-        "invalid bramble.volume: it must be keep or leave"
+        "invalid bramble.volume: must be keep or leave"
     );
 }
 
@@ -139,7 +139,7 @@ fn whether_a_volume_may_be_left_is_said_in_one_of_two_words() {
 fn images_have_a_name() {
     assert_eq!(
         task_error(|task| task.container.image.name.clear()),
-        "invalid image: it is missing"
+        "invalid image: must not be empty"
     );
     let message = task_error(|task| "Not an image".clone_into(&mut task.container.image.name));
     assert!(message.starts_with("invalid image: `Not an image` is not"), "{message}");
@@ -165,13 +165,13 @@ fn mounts_are_absolute_go_nowhere_else_and_do_not_overlap() {
     for (mounts, expected) in [
         (vec![bind("/a", "b")], "invalid mount target: `b` is not an absolute path"),
         (vec![bind("a", "/b")], "invalid bind source: `a` is not an absolute path"),
-        (vec![bind("/a", "/b/../c")], "invalid mount target: `/b/../c` goes back with .."),
-        (vec![bind("/a", "/")], "invalid mount target: it can't be /"),
+        (vec![bind("/a", "/b/../c")], "invalid mount target: `/b/../c` must not contain `..`"),
+        (vec![bind("/a", "/")], "invalid mount target: must not be /"),
         (vec![bind("/a", "/b"), bind("/c", "/b/")], "invalid mount target: /b/ is mounted twice"),
         (
             vec![volume("../../etc")],
-            "invalid volume name: \
-             it must be letters, digits, _, . and -, and begin with a letter or digit",
+            "invalid volume name: must contain only letters, digits, _, . and -, and begin with a \
+             letter or digit",
         ),
     ] {
         assert_eq!(task_error(|task| task.container.mounts = mounts), expected);
@@ -186,7 +186,7 @@ fn nothing_holds_a_nul() {
         |task| "\0".clone_into(&mut task.container.user),
         |task| "a\0".clone_into(&mut task.networks[0].target),
     ] {
-        assert!(task_error(change).ends_with("it holds a NUL"));
+        assert!(task_error(change).ends_with("must not contain a NUL byte"));
     }
 }
 
@@ -216,7 +216,7 @@ fn lists_texts_and_the_whole_are_limited() {
         |task| task.container.environment = vec![format!("A={}", "x".repeat(600)); limits::LIST],
     ];
     for change in refused {
-        assert!(task_error(change).starts_with("too many or too large: "));
+        assert!(task_error(change).starts_with("limit exceeded for "));
     }
 }
 

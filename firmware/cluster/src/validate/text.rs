@@ -15,7 +15,7 @@ pub(super) fn at_most(field: &str, value: &str, limit: usize) -> Result<(), Reje
         return Err(Rejection::over(format!("bytes in the {field}"), limit));
     }
     if value.contains('\0') {
-        return Err(Rejection::invalid(field, "it holds a NUL"));
+        return Err(Rejection::invalid(field, "must not contain a NUL byte"));
     }
     Ok(())
 }
@@ -33,7 +33,7 @@ pub(super) fn labels(field: &str, labels: &Labels) -> Result<(), Rejection> {
     list(field, labels.len(), limits::LABELS)?;
     for (key, value) in labels {
         if key.is_empty() {
-            return Err(Rejection::invalid(field, "a name is empty"));
+            return Err(Rejection::invalid(field, "keys must not be empty"));
         }
         at_most(field, key, limits::LABEL_BYTES)?;
         at_most(field, value, limits::LABEL_BYTES)?;
@@ -44,7 +44,7 @@ pub(super) fn labels(field: &str, labels: &Labels) -> Result<(), Rejection> {
 /// Checks a length of time.
 pub(super) fn duration(field: &str, duration: Duration) -> Result<(), Rejection> {
     if duration.as_secs() > limits::SECONDS {
-        return Err(Rejection::invalid(field, "it is longer than a year"));
+        return Err(Rejection::invalid(field, "must not exceed one year"));
     }
     Ok(())
 }

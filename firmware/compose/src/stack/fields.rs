@@ -87,7 +87,7 @@ const FIELDS: &[(&str, &str, Form)] = &[
     ("Labels", "deploy.labels", Form::Plain),
     ("Mode.Replicated.Replicas", "deploy.replicas", Form::Plain),
     ("Mode.ReplicatedJob.TotalCompletions", "deploy.replicas", Form::Plain),
-    ("Mode.ReplicatedJob.MaxConcurrent", "deploy.replicas at a time", Form::Plain),
+    ("Mode.ReplicatedJob.MaxConcurrent", "deploy.replicas (concurrent)", Form::Plain),
     ("TaskTemplate.ContainerSpec", "", Form::Plain),
     ("TaskTemplate.ContainerSpec.Image", "image", Form::Image),
     ("TaskTemplate.ContainerSpec.Labels", "labels", Form::Plain),
@@ -299,7 +299,7 @@ fn mounted_file(file: &Map<String, Value>) -> String {
     let owner = (text(&target["UID"]), text(&target["GID"]));
     let mut words = format!("{} as {}", name.unwrap_or_default(), text(&target["Name"]));
     if owner != ("0".to_owned(), "0".to_owned()) {
-        words.push_str(&format!(" of {}:{}", owner.0, owner.1));
+        words.push_str(&format!(" owned by {}:{}", owner.0, owner.1));
     }
     if mode != 0o444 {
         words.push_str(&format!(" 0{mode:o}"));

@@ -135,7 +135,7 @@ pub fn remarks(stack: &Stack, existing: &Existing, prunes: bool) -> Vec<String> 
     let mut all = Vec::new();
     for (kind, object) in existing.gone(stack).into_iter().filter(|_| !prunes) {
         all.push(format!(
-            "{kind} {} is no longer in the files, and stays: --prune removes it",
+            "{kind} {} is no longer in the Compose files: use --prune to remove it",
             called(object)
         ));
     }
@@ -159,8 +159,8 @@ pub fn remarks(stack: &Stack, existing: &Existing, prunes: bool) -> Vec<String> 
         }
         if !fields.is_empty() {
             all.push(format!(
-                "network {} is there and differs from the files ({}): it stays as it is until it is \
-                 removed",
+                "existing network {} differs from the Compose files ({}): remove it and redeploy \
+                 to apply the change",
                 called(wanted),
                 fields.join(", ").to_lowercase()
             ));
@@ -190,7 +190,7 @@ fn first_difference(old: &Value, new: &Value) -> Option<(String, String)> {
     }
     let text = |value: &Value| {
         let bytes = super::base64::read(value.as_str().unwrap_or_default());
-        String::from_utf8(bytes).unwrap_or_else(|_| "(no text)".to_owned())
+        String::from_utf8(bytes).unwrap_or_else(|_| "(binary)".to_owned())
     };
     let (old, new) = (text(old), text(new));
     let (mut before, mut after) = (old.lines(), new.lines());
@@ -273,6 +273,6 @@ mod tests {
         assert!(!lines(&changes(&stack, &existing, &same, false)).concat().contains("shop_key"));
         let remarks = remarks(&stack, &existing, false);
         assert_eq!(remarks.len(), 3, "{remarks:?}");
-        assert!(remarks[2].contains("shop_back is there and differs"), "{remarks:?}");
+        assert!(remarks[2].contains("existing network shop_back differs"), "{remarks:?}");
     }
 }

@@ -22,7 +22,7 @@ pub(super) fn labels(
             Some("host") => all.push((label, "host".to_owned())),
             None | Some("" | "private" | "shareable") => {}
             Some(other) => warnings.push(format!(
-                "services.{name}.{key}: `{other}` has no meaning in a stack, `host` has: it is ignored"
+                "services.{name}.{key}: `{other}` is ignored: stacks support only `host`"
             )),
         }
     }
@@ -54,7 +54,7 @@ pub(super) fn security(name: &str, service: &Value, warnings: &mut Vec<String>) 
             // No board has such labels.
             ("apparmor" | "label", _) => {}
             _ => warnings.push(format!(
-                "services.{name}.security_opt: `{option}` is not supported: it is ignored"
+                "services.{name}.security_opt: `{option}` is not supported and is ignored"
             )),
         }
     }

@@ -52,13 +52,14 @@ pub(super) fn service(
     let image = service["image"].as_str().unwrap_or_default();
     if image.is_empty() {
         let reason =
-            "it names no image: build one with `docker build -t NAME .` and write `image: NAME`";
+            "no image is set: build one with `docker build -t NAME .` and add `image: NAME`";
         return Err(ComposeError::at(&place, reason));
     }
     let unused = LEFT_OUT.iter().filter(|key| service.get(**key).is_some());
-    warnings.extend(
-        unused.map(|key| format!("services.{name}.{key} has no meaning in a stack: it is ignored")),
-    );
+    warnings
+        .extend(unused.map(|key| {
+            format!("services.{name}.{key} is not supported in a stack and is ignored")
+        }));
     warnings.extend(unheard(service).map(|what| format!("services.{name}: {what}")));
     // Others begin when it has ended: it is a job, whether it says so or not.
     let is_awaited = entries(model, "services").any(|(_, other)| {
@@ -140,14 +141,15 @@ fn unheard(service: &Value) -> impl Iterator<Item = String> {
     let ports = ports.filter(|(address, _)| !matches!(*address, "0.0.0.0" | "::"));
     let ports = ports.map(|(address, port)| {
         let published = port["published"].as_str().unwrap_or_default();
-        format!("port {published} answers on every board, and not at {address} alone")
+        format!("port {published} is published on every node, not only on {address}")
     });
     let fixed = entries(service, "networks").flat_map(|(network, attachment)| {
         let keys = ["ipv4_address", "ipv6_address", "link_local_ips", "mac_address"];
         let keys = keys.into_iter().filter(|key| attachment.get(*key).is_some());
         keys.map(move |key| {
             format!(
-                "networks.{network}.{key} has no meaning in a stack: others find it by its name"
+                "networks.{network}.{key} is not supported in a stack: connect to the service by \
+                 name"
             )
         })
     });
@@ -250,7 +252,11 @@ fn container(stack: &str, service: &Value, model: &Value) -> Result<Value, Strin
 fn storage_size(name: &str, value: &Value) -> Result<i64, String> {
     let bytes = value.as_i64().or_else(|| units::bytes(value.as_str()?));
     let bytes = bytes.filter(|bytes| name == "size" && *bytes >= 0);
-    bytes.ok_or_else(|| format!("`{name}: {value}` is nothing for `storage_opt`: `size: 2g` is"))
+    bytes.ok_or_else(|| {
+        format!(
+            "invalid `storage_opt` entry `{name}: {value}`: expected a size, such as `size: 2g`"
+        )
+    })
 }
 
 fn health(test: &Value) -> Value {
@@ -276,7 +282,9 @@ fn health(test: &Value) -> Value {
 
 fn mounted_file(file: &Value, known: &Value, name: &str) -> Result<Value, String> {
     let source = file["source"].as_str().unwrap_or_default();
-    let object = known.get(source).ok_or_else(|| format!("there is no `{source}` in the file"))?;
+    let object = known.get(source).ok_or_else(|| {
+        format!("undefined secret or config `{source}`: declare it at the top level")
+    })?;
     let mode = file["mode"].as_str().and_then(|mode| u32::from_str_radix(mode, 8).ok());
     // Docker's default, which the engine has too: the file's own name in its folder.
     let target = file["target"]
@@ -306,8 +314,11 @@ fn mounts(stack: &str, service: &Value, model: &Value) -> Result<Value, String> 
             written["Source"] = source.into();
             if kind == "volume" {
                 let known = model["volumes"].get(source);
-                let known =
-                    known.ok_or_else(|| format!("there is no volume `{source}` in the file"))?;
+                let known = known.ok_or_else(|| {
+                    format!(
+                        "undefined volume `{source}`: declare it under the top-level `volumes` key"
+                    )
+                })?;
                 written["Source"] = known["name"].clone();
                 if known["external"] != json!(true) {
                     written["VolumeOptions"] = volume_options(stack, mount, known);
@@ -387,13 +398,15 @@ fn networks(name: &str, service: &Value, model: &Value) -> Result<Value, String>
     if let Some(mode) = service["network_mode"].as_str() {
         return match mode {
             "host" | "none" | "bridge" => Ok(json!([{"Target": mode}])),
-            other => Err(format!("network_mode `{other}` has no meaning on several boards")),
+            other => Err(format!("network_mode `{other}` is not supported in a stack")),
         };
     }
     let mut all = Vec::new();
     for (key, attachment) in entries(service, "networks") {
         let network = model["networks"].get(key);
-        let network = network.ok_or_else(|| format!("there is no network `{key}` in the file"))?;
+        let network = network.ok_or_else(|| {
+            format!("undefined network `{key}`: declare it under the top-level `networks` key")
+        })?;
         let target = network["name"].as_str().unwrap_or_default();
         let mut aliases = attachment["aliases"].as_array().cloned().unwrap_or_default();
         if !matches!(target, "host" | "none" | "bridge") {
@@ -413,7 +426,9 @@ fn mode(service: &Value, is_awaited: bool) -> Result<Value, String> {
     let usual = if ends { "replicated-job" } else { "replicated" };
     let mode = deploy["mode"].as_str().unwrap_or(usual);
     if replicas.is_some() && mode.starts_with("global") {
-        return Err("a global service has no replicas: it has a task on every board".to_owned());
+        return Err(
+            "a global service cannot set replicas: it runs one task on every node".to_owned()
+        );
     }
     let replicas = replicas.unwrap_or(1);
     match mode {
@@ -423,9 +438,9 @@ fn mode(service: &Value, is_awaited: bool) -> Result<Value, String> {
             Ok(json!({"ReplicatedJob": {"MaxConcurrent": replicas, "TotalCompletions": replicas}}))
         }
         "global-job" => Ok(json!({"GlobalJob": {}})),
-        other => {
-            Err(format!("`{other}` is none of replicated, global, replicated-job, global-job"))
-        }
+        other => Err(format!(
+            "invalid mode `{other}`: expected replicated, global, replicated-job or global-job"
+        )),
     }
 }
 
@@ -435,7 +450,10 @@ fn ports(service: &Value) -> Result<Value, String> {
         let text = port["published"].as_str().unwrap_or("0");
         // One computer takes the first free port of several; a cluster publishes them all.
         let (first, last) = text.split_once('-').unwrap_or((text, text));
-        let number = |part: &str| part.parse::<u16>().map_err(|_| format!("`{text}` is no port"));
+        let number = |part: &str| {
+            part.parse::<u16>()
+                .map_err(|_| format!("invalid port `{text}`: expected a number up to 65535"))
+        };
         all.extend((number(first)?..=number(last)?).map(|published| {
             json!({
                 "Protocol": port["protocol"], "TargetPort": port["target"],

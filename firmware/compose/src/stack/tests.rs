@@ -99,18 +99,21 @@ fn what_is_wrong_is_named_with_its_line() {
             "services:\n  web:\n    image: x\n    ports: [\"80:x\"]\n",
             "compose.yml:4: services.web.ports",
         ),
-        ("services:\n  web:\n    build: .\n", "compose.yml:2: services.web: it names no image"),
+        ("services:\n  web:\n    build: .\n", "compose.yml:2: services.web: no image is set"),
         (
             "services:\n  web:\n    image: x\n    deploy:\n      replicas: two\n",
             "compose.yml:5: services.web.deploy.replicas: `two` is no number",
         ),
         (
             "services:\n  web:\n    image: x\n    networks: [none-such]\n",
-            "compose.yml:4: services.web.networks: there is no network `none-such`",
+            "compose.yml:4: services.web.networks: undefined network `none-such`",
         ),
         ("services:\n  web:\n    image: ${X:?say it}\n", "missing a value: say it"),
-        ("- a\n", "no mapping of services"),
-        ("services:\n  web: nginx\n", "compose.yml:2: services.web: `\"nginx\"` is no mapping"),
+        ("- a\n", "Compose file must be a mapping"),
+        (
+            "services:\n  web: nginx\n",
+            "compose.yml:2: services.web: invalid value `\"nginx\"`: expected a mapping",
+        ),
     ] {
         let error = deploy(&[("/lab/compose.yml", text)]).expect_err(text).to_string();
         assert!(error.contains(words), "{error}");
@@ -202,7 +205,7 @@ networks: {back: }
         ..Request::default()
     };
     let model = load(&request, &files).expect("it is sound");
-    assert_eq!(model.warnings, ["services.db.imagee is unknown: it is ignored"]);
+    assert_eq!(model.warnings, ["services.db.imagee is unknown and is ignored"]);
     let stack = deploy(&[("/lab/compose.yml", text)]).expect("it is sound");
     assert_eq!(stack.warnings.len(), 2, "{:?}", stack.warnings);
     assert!(stack.warnings[0].contains("not at 127.0.0.1 alone"), "{:?}", stack.warnings);

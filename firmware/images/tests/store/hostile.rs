@@ -355,7 +355,7 @@ fn strange_entries_of_the_archive_itself_are_refused() {
     let deep = [b"[".repeat(1 << 20), b"]".repeat(1 << 20)].concat();
     refused_archive(&scene, &Tar::new().file("manifest.json", &deep).end(), "not valid");
     let parts = image(&[Tar::new().file("a", b"x").end()], gzip);
-    refused_archive(&scene, &oci(&parts, Some("../Evil Name")), "not the name of an image");
+    refused_archive(&scene, &oci(&parts, Some("../Evil Name")), "invalid image reference");
     // An index in an index in an index, and one that contains itself by no trick at all.
     let mut blobs = parts.blobs.clone();
     let mut root = descriptor(&parts, None);

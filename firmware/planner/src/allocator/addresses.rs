@@ -109,9 +109,9 @@ pub(crate) fn full(network: &Network) -> String {
     let asked = network.spec.subnets.first().and_then(|asked| asked.range);
     match asked.or_else(|| network.subnets.first().copied()) {
         Some(subnet) => {
-            format!("all addresses of network {} are taken: {subnet}", network.spec.name)
+            format!("network {} has no free addresses in {subnet}", network.spec.name)
         }
-        None => format!("network {} has no addresses yet", network.spec.name),
+        None => format!("network {} has no subnet yet", network.spec.name),
     }
 }
 

@@ -114,7 +114,7 @@ fn a_task_waits_for_a_full_network_and_says_so() {
     let claims = world.claims(id);
     let waiting: Vec<_> = claims.iter().filter(|task| task.node.is_none()).collect();
     assert_eq!(waiting.len(), 1);
-    assert_eq!(waiting[0].status.error, "all addresses of network small are taken: 10.9.0.0/29");
+    assert_eq!(waiting[0].status.error, "network small has no free addresses in 10.9.0.0/29");
     let other = claims.iter().find(|task| task.node.is_some()).unwrap();
     world.report(other, bramble_cluster::TaskState::Failed);
     world.live_for(std::time::Duration::from_secs(2));
@@ -308,6 +308,6 @@ fn a_container_hears_that_a_network_is_full() {
         invite(&mut world, number, 1);
     }
     let errors: Vec<_> = world.state.guests().values().map(|guest| guest.error.as_str()).collect();
-    let full = "all addresses of network shop are taken: 10.9.0.0/29";
+    let full = "network shop has no free addresses in 10.9.0.0/29";
     assert_eq!(errors, ["", "", "", "", "", full], "and is not asked for again");
 }

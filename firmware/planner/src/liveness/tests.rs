@@ -36,7 +36,7 @@ fn a_board_is_down_when_it_was_not_heard_of_for_long_enough_and_not_before() {
     world.settle();
     assert_eq!(world.node_state(2), NodeState::Down);
     let message = &world.state.node(id(2)).unwrap().status.message;
-    assert_eq!(message, "not heard of for 1.5 s");
+    assert_eq!(message, "no heartbeat received for 1.5 s");
 }
 
 #[test]

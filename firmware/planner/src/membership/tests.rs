@@ -42,7 +42,7 @@ fn a_voter_that_is_down_is_replaced_once_and_not_put_back() {
     world.lose(2);
     let plan = world.step();
     assert_eq!(plan.voters, Some(ids(&[1, 3, 4])));
-    assert!(plan.reasons.iter().any(|reason| reason.text == "pi-4 votes instead of pi-2"));
+    assert!(plan.reasons.iter().any(|reason| reason.text == "pi-4 replaces pi-2 as a voter"));
     world.settle();
     world.hear(2);
     world.settle();

@@ -36,10 +36,10 @@ fn status(order: &AssignedTask, task: &ObservedTask, now: Timestamp) -> Option<T
     };
     Some(match &task.phase {
         Phase::Nothing if order.desired != DesiredState::Running => {
-            plain(TaskState::Shutdown, now, "stopped before it ran")
+            plain(TaskState::Shutdown, now, "stopped before it started")
         }
         Phase::Nothing if order.status.state >= TaskState::Starting => {
-            let error = "its container was lost when the board restarted".into();
+            let error = "its container was lost when the node restarted".into();
             TaskStatus { error, ..plain(TaskState::Shutdown, now, "lost") }
         }
         Phase::Nothing | Phase::Removing => return None,
@@ -59,7 +59,7 @@ fn status(order: &AssignedTask, task: &ObservedTask, now: Timestamp) -> Option<T
                 // What comes after counts from when it worked.
                 Health::Healthy => plain(TaskState::Running, now, "started"),
                 Health::Starting | Health::Unhealthy { .. } => {
-                    plain(TaskState::Starting, *started_at, "waiting until it is healthy")
+                    plain(TaskState::Starting, *started_at, "waiting for the health check to pass")
                 }
             };
             TaskStatus { pid: Some(*pid), ..running }
@@ -93,7 +93,7 @@ fn ending(
 ) -> (TaskState, &'static str, String) {
     match stopped_for {
         Some(StopReason::CutOff) => {
-            let error = "stopped: its board was cut off from the quorum";
+            let error = "stopped: its node lost contact with the quorum";
             (TaskState::Shutdown, "stopped", error.to_owned())
         }
         Some(StopReason::Unhealthy) => {

@@ -232,7 +232,7 @@ fn endings_are_told_apart() {
     assert_eq!(report(ended(0, Some(StopReason::Ordered)), running).state, TaskState::Shutdown);
     let cut = report(ended(0, Some(StopReason::CutOff)), running);
     assert_eq!(cut.state, TaskState::Shutdown);
-    assert!(cut.error.contains("cut off"), "{}", cut.error);
+    assert!(cut.error.contains("lost contact"), "{}", cut.error);
     let error = "no such image".to_owned();
     assert_eq!(report(Phase::Failed { error, at: NOW }, running).state, TaskState::Failed);
 

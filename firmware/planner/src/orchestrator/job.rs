@@ -63,7 +63,7 @@ pub(super) fn has_begun(service: &Service, group: &Group<'_>, draft: &mut Draft<
         let mut spec = service.spec.clone();
         Arc::make_mut(&mut spec.task).force_update += 1;
         let (id, version) = (service.id, service.version);
-        draft.reason(Subject::Service(id), format!("{}: it is time to run", spec.name));
+        draft.reason(Subject::Service(id), format!("{}: starting a scheduled run", spec.name));
         draft.last_command(Command::UpdateService { id, version, spec: Box::new(spec) });
     }
     service.spec.task.force_update > 0

@@ -59,7 +59,7 @@ pub(crate) fn improve<'a>(
         let name = slot_name(view, &found.service.spec.name, found.task.slot);
         draft.reason(
             Subject::Task(found.task.id),
-            format!("{name} moves from {from} to {to}, which has less to do"),
+            format!("{name} moves from {from} to {to} to rebalance the cluster"),
         );
         draft.request(Request {
             service: found.service,

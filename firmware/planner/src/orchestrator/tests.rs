@@ -184,7 +184,7 @@ fn a_drained_board_becomes_empty_even_if_there_is_no_other() {
     assert_eq!(world.alive(service).len(), 0);
     let waiting = world.claims(service);
     assert_eq!(waiting.len(), 2);
-    assert_eq!(waiting[0].status.error, "no suitable board: 1 drained");
+    assert_eq!(waiting[0].status.error, "no suitable node: 1 drained");
 }
 
 #[test]
@@ -341,7 +341,7 @@ fn a_global_task_without_room_waits_and_says_why() {
         assert!(matches!(task.slot, Slot::Node(_)));
         assert_eq!(
             task.status.error,
-            "no suitable board: memory: 1 board full (needs 2 GiB, 1 GiB free)"
+            "no suitable node: insufficient memory on 1 node (needs 2 GiB, 1 GiB free)"
         );
     }
 }

@@ -82,7 +82,7 @@ fn a_board_that_is_away_holds_everything_and_then_stops_it() {
     let goal = goal(&boards);
     let decision = next_step(&goal, &boards);
     assert_eq!(decision.step, Step::Wait);
-    assert_eq!(decision.reason, "pi-2 is away: no board is taken before it is back");
+    assert_eq!(decision.reason, "pi-2 is unreachable: no node is updated until it returns");
     boards[1].since = Duration::from_secs(1_000);
     assert_eq!(next_step(&goal, &boards).step, Step::Stopped);
 }
@@ -99,7 +99,7 @@ fn a_failed_board_is_activated_and_stops_the_roll_out_with_its_reason() {
     boards[3].is_drained_for_us = false;
     let decision = next_step(&goal, &boards);
     assert_eq!(decision.step, Step::Stopped);
-    assert_eq!(decision.reason, "pi-4 did not keep 0.2.0: slot a came back");
+    assert_eq!(decision.reason, "pi-4 rolled back from 0.2.0: slot a came back");
     system(&mut boards[3]).staged = Some(NEW.to_owned());
     assert_eq!(next_step(&goal, &boards).step, Step::Drain(boards[3].node), "sent again");
 }
@@ -119,10 +119,10 @@ fn an_update_of_the_version_that_runs_is_told_by_its_slot() {
     let old = system(&mut boards[3]);
     old.slot = "a".to_owned();
     old.failure = Some((NEW.to_owned(), "it has no network".to_owned()));
-    let told = "pi-4 is back in its old system, in slot a, and takes tasks again";
+    let told = "pi-4 rolled back to its previous OS in slot a and accepts tasks again";
     assert_eq!(said(&boards), told);
     boards[3].is_drained_for_us = false;
-    assert_eq!(said(&boards), "pi-4 did not keep 0.2.0: it has no network");
+    assert_eq!(said(&boards), "pi-4 rolled back from 0.2.0: it has no network");
 }
 
 #[test]
@@ -130,7 +130,7 @@ fn a_board_without_the_update_is_not_taken() {
     let mut boards: Vec<Board> = (1..=4).map(board).collect();
     system(&mut boards[3]).staged = None;
     let decision = next_step(&goal(&boards), &boards);
-    assert_eq!(decision.reason, "pi-4 does not hold 0.2.0: send it again");
+    assert_eq!(decision.reason, "pi-4 does not have 0.2.0 staged: upload it again");
 }
 
 #[test]
@@ -145,7 +145,7 @@ fn two_voters_are_no_quorum_without_one() {
     boards[0].is_leader = false;
     let decision = next_step(&goal(&boards), &boards);
     assert_eq!(decision.step, Step::Stopped);
-    assert!(decision.reason.contains("could not decide"), "{}", decision.reason);
+    assert!(decision.reason.contains("would lose quorum"), "{}", decision.reason);
 }
 
 /// What may happen between two looks.

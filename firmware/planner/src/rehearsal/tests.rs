@@ -69,7 +69,10 @@ fn what_finds_no_place_says_why() {
     let rehearsal = without(&world, &[2]);
     assert_eq!(rehearsal.waits.len(), 1);
     let reason = &rehearsal.waits[0].reason;
-    assert!(reason.contains("memory: 1 board full (needs 700 MiB, 324 MiB free)"), "{reason}");
+    assert!(
+        reason.contains("insufficient memory on 1 node (needs 700 MiB, 324 MiB free)"),
+        "{reason}"
+    );
 }
 
 #[test]
@@ -84,11 +87,11 @@ fn data_on_a_lost_board_is_named_and_its_service_waits_unless_it_may_leave() {
     // One of two managers is no majority.
     let rehearsal = try_it(&world);
     assert!(!rehearsal.has_quorum && rehearsal.moves.is_empty());
-    assert_eq!(rehearsal.waits[0].reason, "nobody can decide where else it may run");
+    assert_eq!(rehearsal.waits[0].reason, "it cannot be rescheduled without a quorum");
     let other = if node == id(1) { id(2) } else { id(1) };
     let alone = |world: &World| rehearse(&world.state, &[other].into(), other, world.now, &lost);
     let rehearsal = alone(&world);
-    assert_eq!(rehearsal.waits[0].reason, "only its board has its volume data");
+    assert_eq!(rehearsal.waits[0].reason, "volume data exists only on its node");
     let volume = &rehearsal.volumes[0];
     assert_eq!((volume.name.as_str(), volume.service.as_str(), volume.node), ("data", "db", node));
     world.change(service, |spec| {

@@ -17,12 +17,12 @@ pub(super) fn missing(state: &ClusterState, service: &Service) -> Option<String>
     needed.split_whitespace().find_map(|needed| {
         let (name, condition) = needed.split_once('=').unwrap_or((needed, "started"));
         let Some(other) = state.service_by_name(name) else {
-            return Some(format!("waits for {name}, which is not there"));
+            return Some(format!("waits for {name}, which does not exist"));
         };
         let mut tasks = state.tasks_of(other.id);
         // A task that is tested counts as running only when it works.
         let (is_met, what) = match condition {
-            "done" => (is_done(state, other), "to have ended well"),
+            "done" => (is_done(state, other), "to complete successfully"),
             "healthy" => (tasks.any(|task| state.runs(task)), "to be healthy"),
             _ => (tasks.any(|task| task.started_at.is_some()), "to start"),
         };
@@ -69,14 +69,14 @@ mod tests {
         let web = world.create(waiting("web", "db=healthy setup=done"));
         world.live();
         let error = |world: &World| world.claims(web)[0].status.error.clone();
-        assert_eq!(error(&world), "waits for db, which is not there");
+        assert_eq!(error(&world), "waits for db, which does not exist");
         let database = world.create(spec("db", 1));
         let mut setup = spec("setup", 1);
         setup.mode = ServiceMode::ReplicatedJob { completions: 1, concurrent: 1 };
         Arc::make_mut(&mut setup.task).restart.condition = RestartCondition::OnFailure;
         let setup = world.create(setup);
         world.live_for(crate::timing::EXPLAIN_AGAIN_AFTER);
-        assert_eq!(error(&world), "waits for setup to have ended well");
+        assert_eq!(error(&world), "waits for setup to complete successfully");
         let task = world.alive(setup)[0].clone();
         world.report(&task, TaskState::Complete);
         world.live();

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 use bramble_cluster::{
     Availability, Constraint, ConstraintOperator, Node, NodeState, Platform, PortProtocol,
-    Resources, Role, Service, Slot, TaskSpec, UpdateOrder,
+    Resources, Role, Service, Slot, TaskSpec, UpdateOrder, counted,
 };
 
 use super::task_counts::TaskCounts;
@@ -105,13 +105,13 @@ impl<'a> Demand<'a> {
             free.nano_cpus = free.nano_cpus.max(boards[index].free().nano_cpus);
         }
         if refused.is_empty() {
-            return "no suitable board: there is none".to_owned();
+            return "no suitable node: the cluster has no nodes".to_owned();
         }
         let parts: Vec<String> = refused
             .into_iter()
             .map(|(refusal, (count, free))| clause(refusal, Some(count), free, self.spec))
             .collect();
-        format!("no suitable board: {}", parts.join(", "))
+        format!("no suitable node: {}", parts.join(", "))
     }
 
     /// Why a board can not take it; `None` if it can. A task and its successor count as one.
@@ -239,7 +239,7 @@ fn architecture(name: &str) -> &str {
 /// Says that so many boards refuse a task, or that the one refuses it that was named before.
 fn clause(refusal: Refusal, count: Option<usize>, free: Resources, spec: &TaskSpec) -> String {
     let is_one = count.is_none_or(|count| count == 1);
-    let boards = if is_one { "board" } else { "boards" };
+    let nodes = count.map_or_else(|| "this node".to_owned(), |count| counted(count, "node"));
     let at_most = if is_one { "" } else { "at most " };
     let (they, are) = match count {
         Some(count) => (count.to_string(), count.to_string()),
@@ -253,38 +253,36 @@ fn clause(refusal: Refusal, count: Option<usize>, free: Resources, spec: &TaskSp
         Refusal::Paused => format!("{are} paused"),
         Refusal::Constraint(index) => match spec.placement.constraints.get(index) {
             Some(constraint) => format!("{they} {}", unmet(constraint, is_one)),
-            None => format!("{are} unfit"),
+            None => format!("{are} ineligible"),
         },
         Refusal::Platform => {
             let platforms: Vec<String> = spec.placement.platforms.iter().map(platform).collect();
             format!("{are} not {}", platforms.join(" or "))
         }
         Refusal::Device(index) => match spec.container.privileges.devices.get(index) {
-            Some(device) => format!("no {} at {they}", device.source),
-            None => format!("{are} unfit"),
+            Some(device) => format!("device {} is missing on {nodes}", device.source),
+            None => format!("{are} ineligible"),
         },
         Refusal::Encryption => {
-            format!("no WireGuard, which its network needs, in the kernel of {they}")
+            format!("its encrypted network needs WireGuard, which is missing on {nodes}")
         }
-        Refusal::Volume => format!("its volume is still in use on {they}"),
+        Refusal::Volume => format!("its volume is still in use on {nodes}"),
         Refusal::Memory => format!(
-            "memory: {} {boards} full (needs {}, {at_most}{} free)",
-            count.unwrap_or(1),
+            "insufficient memory on {nodes} (needs {}, {at_most}{} free)",
             bytes(spec.resources.reserved_memory_bytes),
             bytes(free.memory_bytes),
         ),
         Refusal::Cpu => format!(
-            "cpu: {} {boards} full (needs {}, {at_most}{} free)",
-            count.unwrap_or(1),
+            "insufficient CPU on {nodes} (needs {}, {at_most}{} free)",
             cores(spec.resources.reserved_nano_cpus),
             cores(free.nano_cpus),
         ),
         Refusal::TooMany => {
             let limit = spec.placement.max_replicas_per_node;
-            format!("{are} at the limit of {limit} a board")
+            format!("{are} at the limit of {limit} per node")
         }
         Refusal::Port(port, protocol) => {
-            format!("port {port}/{protocol} is taken on {they}")
+            format!("port {port}/{protocol} is in use on {nodes}")
         }
     }
 }

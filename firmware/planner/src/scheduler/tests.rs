@@ -54,8 +54,8 @@ fn every_filter_says_in_one_line_what_is_in_the_way() {
     });
     assert_eq!(
         why(&world, service),
-        "no suitable board: 2 drained, 1 does not have label room=kitchen, \
-         memory: 1 board full (needs 512 MiB, 100 MiB free)"
+        "no suitable node: 2 drained, 1 does not have label room=kitchen, insufficient memory on \
+         1 node (needs 512 MiB, 100 MiB free)"
     );
 }
 
@@ -64,7 +64,7 @@ fn a_waiting_task_runs_as_soon_as_a_board_fits() {
     let mut world = World::new(1);
     let service =
         create(&mut world, "web", 1, |task| task.placement.constraints = vec![room("attic")]);
-    assert_eq!(why(&world, service), "no suitable board: 1 does not have label room=attic");
+    assert_eq!(why(&world, service), "no suitable node: 1 does not have label room=attic");
     world.label(1, "room", "attic");
     world.live();
     assert_eq!(world.spread(service), [1]);
@@ -76,14 +76,14 @@ fn an_explanation_follows_the_cluster_but_not_faster_than_once_a_second() {
     let mut world = World::new(2);
     let service =
         create(&mut world, "web", 1, |task| task.placement.constraints = vec![room("attic")]);
-    assert_eq!(why(&world, service), "no suitable board: 2 do not have label room=attic");
+    assert_eq!(why(&world, service), "no suitable node: 2 do not have label room=attic");
     world.drain(2);
     world.settle();
     world.pass(Duration::from_secs(1));
     world.settle();
     assert_eq!(
         why(&world, service),
-        "no suitable board: 1 drained, 1 does not have label room=attic"
+        "no suitable node: 1 drained, 1 does not have label room=attic"
     );
 }
 
@@ -96,7 +96,7 @@ fn reservations_fill_a_board_and_not_more() {
     assert_eq!(world.spread(service), [3, 3]);
     assert_eq!(
         why(&world, service),
-        "no suitable board: memory: 2 boards full (needs 300 MiB, at most 124 MiB free)"
+        "no suitable node: insufficient memory on 2 nodes (needs 300 MiB, at most 124 MiB free)"
     );
 }
 
@@ -109,7 +109,7 @@ fn processor_time_is_reserved_as_memory_is() {
     assert_eq!(world.spread(service), [2]);
     assert_eq!(
         why(&world, service),
-        "no suitable board: cpu: 1 board full (needs 1.75 cores, 0.5 cores free)"
+        "no suitable node: insufficient CPU on 1 node (needs 1.75 cores, 0.5 cores free)"
     );
 }
 
@@ -118,7 +118,7 @@ fn there_are_no_more_replicas_on_a_board_than_allowed() {
     let mut world = World::new(2);
     let service = create(&mut world, "web", 5, |task| task.placement.max_replicas_per_node = 2);
     assert_eq!(world.spread(service), [2, 2]);
-    assert_eq!(why(&world, service), "no suitable board: 2 at the limit of 2 a board");
+    assert_eq!(why(&world, service), "no suitable node: 2 at the limit of 2 per node");
 }
 
 #[test]
@@ -135,7 +135,7 @@ fn tasks_with_the_same_host_port_go_to_different_boards() {
     let service = world.create(web);
     world.live();
     assert_eq!(world.spread(service), [1, 1]);
-    assert_eq!(why(&world, service), "no suitable board: port 8080/tcp is taken on 2");
+    assert_eq!(why(&world, service), "no suitable node: port 8080/tcp is in use on 2 nodes");
 }
 
 #[test]
@@ -218,7 +218,7 @@ fn a_board_whose_kernel_has_no_wireguard_runs_no_task_of_an_encrypted_network() 
     for service in [by_name, by_id] {
         assert_eq!(
             why(&world, service),
-            "no suitable board: no WireGuard, which its network needs, in the kernel of 3"
+            "no suitable node: its encrypted network needs WireGuard, which is missing on 3 nodes"
         );
     }
     let mut description = world.state.node(id(2)).unwrap().description.clone();
@@ -248,7 +248,10 @@ fn a_task_follows_its_device_to_the_board_where_that_is_plugged_in() {
         let device = "usb:10c4:ea60:/dev/zigbee".parse().expect("a device");
         task.container.privileges.devices = vec![device];
     });
-    assert_eq!(why(&world, service), "no suitable board: no usb:10c4:ea60 at 3");
+    assert_eq!(
+        why(&world, service),
+        "no suitable node: device usb:10c4:ea60 is missing on 3 nodes"
+    );
     plug(&mut world, 2, vec![stick.clone()]);
     let place =
         |world: &World| world.claims(service).iter().map(|task| task.node).collect::<Vec<_>>();

@@ -25,29 +25,30 @@ pub fn why_board(state: &ClusterState, now: Timestamp, node: &Node) -> Explanati
     let tasks = counted(running, "task");
     let (is_fine, answer) = match (node.status.state, node.spec.availability) {
         _ if node.has_left => {
-            (false, format!("{name} has left the cluster; `docker node rm {name}` forgets it."))
+            (false, format!("{name} has left the cluster; remove it with `docker node rm {name}`."))
         }
-        (NodeState::Down, _) => (false, format!("{name} is down for {for_long}{message}.")),
-        (NodeState::Unknown, _) => (false, format!("{name} was let in, and not heard of yet.")),
+        (NodeState::Down, _) => (false, format!("{name} has been down for {for_long}{message}.")),
+        (NodeState::Unknown, _) => {
+            (false, format!("{name} has joined but has not sent a heartbeat yet."))
+        }
         (_, Availability::Drain) if node.spec.labels.contains_key(DRAINED_LABEL) => {
-            (true, format!("{name} is drained for an update of its system, and runs {tasks}."))
+            (true, format!("{name} is drained for an OS update and runs {tasks}."))
         }
-        (_, Availability::Drain) => (
-            true,
-            format!("{name} is drained: it gives its tasks away and takes none. It runs {tasks}."),
-        ),
+        (_, Availability::Drain) => {
+            (true, format!("{name} is drained: its tasks move to other nodes. It runs {tasks}."))
+        }
         (_, Availability::Pause) => {
-            (true, format!("{name} is paused: it takes no more tasks. It runs {tasks}."))
+            (true, format!("{name} is paused: it accepts no new tasks. It runs {tasks}."))
         }
-        (_, Availability::Active) => (true, format!("{name} takes tasks, and runs {tasks}.")),
+        (_, Availability::Active) => (true, format!("{name} is active and runs {tasks}.")),
     };
     let mut facts = Vec::new();
     let problems = node.description.engine_labels.get(PROBLEMS_LABEL);
     let has_problems = problems.is_some();
-    facts.extend(problems.map(|problems| fact(&name, format!("has a problem: {problems}"))));
+    facts.extend(problems.map(|problems| fact(&name, format!("has a health warning: {problems}"))));
     let is_new = node.status.state == NodeState::Ready && now < node.status.since + REBALANCE_AFTER;
     if is_new && node.spec.availability == Availability::Active {
-        let text = "is back for a moment only: tasks move to it one by one, later";
+        let text = "became ready recently: tasks will be rebalanced to it one at a time";
         facts.push(fact(&name, text));
     }
     facts.push(fact(&name, vote(state, node)));
@@ -64,12 +65,12 @@ pub fn why_board(state: &ClusterState, now: Timestamp, node: &Node) -> Explanati
 /// Why a node votes, or does not.
 fn vote(state: &ClusterState, node: &Node) -> String {
     let managers = state.nodes().values().filter(|node| node.role == Role::Manager).count();
-    let by_hand = if node.spec.role.is_some() { ", as somebody decided" } else { "" };
-    let boards = counted(state.nodes().len(), "board");
+    let by_hand = if node.spec.role.is_some() { " (set manually)" } else { "" };
+    let boards = counted(state.nodes().len(), "node");
     match node.role {
         Role::Manager => {
-            format!("is a manager{by_hand}: {managers} of {boards} decide by majority")
+            format!("is a manager{by_hand}: the voters are {managers} of {boards}")
         }
-        Role::Worker => format!("is a worker{by_hand}: {managers} of {boards} are managers"),
+        Role::Worker => format!("is a worker{by_hand}: the voters are {managers} of {boards}"),
     }
 }

@@ -39,11 +39,11 @@ pub fn why_service(state: &ClusterState, now: Timestamp, service: &Service) -> E
         (slots.troubles.is_empty(), job(&view, service, replicas.completed, replicas.running))
     } else if replicas.desired == 0 {
         let is_global = service.spec.mode.is_global();
-        let why = if is_global { "no board can have one" } else { "it is scaled to 0" };
+        let why = if is_global { "no node is eligible" } else { "it is scaled to 0" };
         (!is_global, format!("{name} has no tasks: {why}."))
     } else if is_running {
         let tasks = counted(replicas.desired, "task");
-        (true, format!("{name} runs as it should: {} of {tasks}.", replicas.running))
+        (true, format!("{name} is running normally: {} of {tasks}.", replicas.running))
     } else {
         let trouble = (!slots.troubles.is_empty()).then(|| slots.troubles.remove(0));
         let why = trouble.map(|fact| format!(" {} {}.", fact.about, fact.text));
@@ -53,7 +53,7 @@ pub fn why_service(state: &ClusterState, now: Timestamp, service: &Service) -> E
     facts.extend(slots.running.into_iter().map(|(board, tasks)| {
         let text = match tasks.len() {
             ..=NAMED => format!("runs {}", tasks.join(", ")),
-            number => format!("runs {number} of them"),
+            number => format!("runs {number} tasks"),
         };
         fact(board, text)
     }));
@@ -95,11 +95,11 @@ impl Slots {
 fn last_failure(view: &View<'_>, task: &Task) -> String {
     let before = before(view.state, task).filter(|_| task.status.error.is_empty());
     let error = before.map(|before| because(&before.status.error)).unwrap_or_default();
-    if error.is_empty() { error } else { format!("; the one before it ended{error}") }
+    if error.is_empty() { error } else { format!("; the previous task exited{error}") }
 }
 
 fn of_all(replicas: Replicas, name: &str) -> String {
-    format!("Of {} of {name}, {} run.", counted(replicas.desired, "task"), replicas.running)
+    format!("{name} has {} of {} running.", replicas.running, counted(replicas.desired, "task"))
 }
 
 /// How a job stands.
@@ -112,7 +112,7 @@ fn job(view: &View<'_>, service: &Service, completed: usize, running: usize) -> 
         _ => String::new(),
     };
     let next = next.unwrap_or_default();
-    format!("{name} is a job: {completed}{wanted} ended well, {running} at work.{next}")
+    format!("{name} is a job: {completed}{wanted} completed, {running} running.{next}")
 }
 
 /// Why no board has a task of a global service.

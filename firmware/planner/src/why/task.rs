@@ -45,7 +45,7 @@ pub(super) struct Standing {
 pub(super) fn standing(view: &View<'_>, task: &Task) -> Standing {
     let status = &task.status;
     let board = view.board_of(task);
-    let on = board.map_or("a board that was removed", Board::name);
+    let on = board.map_or("a removed node", Board::name);
     let (span, error) = (span(view.now.since(status.since)), because(&status.error));
     let is_wanted = task.desired == DesiredState::Running;
     let is_down = board.is_some_and(|board| board.state == NodeState::Down);
@@ -54,17 +54,17 @@ pub(super) fn standing(view: &View<'_>, task: &Task) -> Standing {
         _ if is_down && !is_wanted => (true, format!("was on {on}, which is down")),
         _ if is_down => (false, kept(view, task, on)),
         _ if !is_wanted => (true, format!("is about to stop on {on}")),
-        TaskState::Running => (true, format!("runs on {on} for {span}")),
+        TaskState::Running => (true, format!("has been running on {on} for {span}")),
         TaskState::New | TaskState::Pending if status.error.is_empty() => {
-            (false, "waits for the leader to find a board".to_owned())
+            (false, "is waiting to be scheduled".to_owned())
         }
-        TaskState::New | TaskState::Pending => (false, format!("has no board{error}")),
+        TaskState::New | TaskState::Pending => (false, format!("is pending{error}")),
         _ => {
             let what = match status.message.as_str() {
-                "" => "is to start",
-                "preparing" => "is being prepared",
-                "starting" => "is starting",
-                _ => "is not ready",
+                "" => "has been waiting to start",
+                "preparing" => "has been preparing",
+                "starting" => "has been starting",
+                _ => "has not been ready",
             };
             (false, format!("{what} on {on} for {span}{error}"))
         }
@@ -77,8 +77,12 @@ fn kept(view: &View<'_>, task: &Task, on: &str) -> String {
     let volume = task.spec.local_volume().filter(|_| view.state.is_kept_by_volume(task));
     match (volume, task.slot) {
         (Some(volume), _) => format!("waits for {on}, which is down and has its volume {volume}"),
-        (None, Slot::Node(_)) => format!("is on {on}, which is down, and goes on there"),
-        (None, Slot::Replica(_)) => format!("is on {on}, which is down: another will replace it"),
+        (None, Slot::Node(_)) => {
+            format!("is on {on}, which is down, and resumes when that node returns")
+        }
+        (None, Slot::Replica(_)) => {
+            format!("is on {on}, which is down: another task will replace it")
+        }
     }
 }
 
@@ -87,11 +91,11 @@ fn ended(view: &View<'_>, task: &Task, on: &str) -> Standing {
     let status = &task.status;
     let is_good = matches!(status.state, TaskState::Complete | TaskState::Shutdown);
     let what = match status.state {
-        TaskState::Complete => "has ended well on",
+        TaskState::Complete => "completed on",
         TaskState::Shutdown => "was stopped on",
-        TaskState::Rejected => "could not be run by",
-        TaskState::Orphaned => "was given up on",
-        _ => "has failed on",
+        TaskState::Rejected => "was rejected by",
+        TaskState::Orphaned => "was orphaned on",
+        _ => "failed on",
     };
     let error = because(&status.error);
     let next = if task.desired != DesiredState::Running {
@@ -99,11 +103,11 @@ fn ended(view: &View<'_>, task: &Task, on: &str) -> Standing {
     } else if let Some(at) = restart::next_at(task) {
         let wait = at.since(view.now);
         let soon = if wait.is_zero() { "now".to_owned() } else { format!("in {}", span(wait)) };
-        format!("; another starts {soon}")
+        format!("; a replacement starts {soon}")
     } else if is_good {
         String::new()
     } else {
-        "; its restart policy wants no other".to_owned()
+        "; its restart policy allows no restart".to_owned()
     };
     Standing { is_fine: is_good, text: format!("{what} {on}{error}{next}") }
 }
@@ -112,19 +116,19 @@ fn ended(view: &View<'_>, task: &Task, on: &str) -> Standing {
 fn origin(view: &View<'_>, task: &Task) -> Option<String> {
     let before = before(view.state, task);
     let from = before.and_then(|before| view.board_of(before));
-    let name = from.map_or("another board", Board::name);
+    let name = from.map_or("another node", Board::name);
     Some(match task.cause {
         TaskCause::Created => return None,
-        TaskCause::Updated => format!("was made anew since {} was changed", task.service_name),
-        TaskCause::Balanced => format!("came from {name}, which had more to do"),
-        TaskCause::Moved => format!("came from {name}{}", from.map(departure).unwrap_or_default()),
+        TaskCause::Updated => format!("was recreated because {} was updated", task.service_name),
+        TaskCause::Balanced => format!("moved from {name} to rebalance the cluster"),
+        TaskCause::Moved => format!("moved from {name}{}", from.map(departure).unwrap_or_default()),
         TaskCause::Restarted => {
             let error = before.map(|before| because(&before.status.error)).unwrap_or_default();
             let in_a_row = match task.restarts.in_a_row {
                 0 | 1 => String::new(),
-                number => format!(", {number} in a row"),
+                number => format!(" ({number} in a row)"),
             };
-            format!("follows one that ended on {name}{in_a_row}{error}")
+            format!("replaces a task that exited on {name}{in_a_row}{error}")
         }
     })
 }
@@ -136,7 +140,7 @@ fn departure(board: &Board<'_>) -> String {
         _ if node.has_left => ", which left the cluster".to_owned(),
         (NodeState::Down, _) => format!(", which is down{}", because(&node.status.message)),
         (_, Availability::Drain) => ", which is drained".to_owned(),
-        _ => ", which could not keep it then".to_owned(),
+        _ => ", which was unavailable at the time".to_owned(),
     }
 }
 
@@ -144,7 +148,7 @@ fn departure(board: &Board<'_>) -> String {
 fn places(view: &View<'_>, service: &Service, task: &Task) -> Vec<Fact> {
     let own = view.board_of(task);
     if let (Slot::Node(_), Some(board)) = (task.slot, own) {
-        let text = format!("has its own, as each board that {} may be on", service.spec.name);
+        let text = format!("runs one task of {}, like every eligible node", service.spec.name);
         return vec![fact(board.name(), text)];
     }
     let mut facts = Vec::new();
@@ -159,7 +163,7 @@ fn places(view: &View<'_>, service: &Service, task: &Task) -> Vec<Fact> {
     });
     for (board, objection) in others {
         could += usize::from(objection.is_none());
-        let text = objection.unwrap_or_else(|| "could take it, too".to_owned());
+        let text = objection.unwrap_or_else(|| "is also eligible".to_owned());
         facts.push(fact(board.name(), text));
     }
     let Some(board) = own else { return facts };
@@ -167,16 +171,16 @@ fn places(view: &View<'_>, service: &Service, task: &Task) -> Vec<Fact> {
     let preferences = &service.spec.task.placement.preferences;
     let text = match (volume, preferences.first()) {
         (Some(volume), _) if view.state.is_kept_by_volume(task) => {
-            format!("has its volume {volume}, so that it stays there")
+            format!("has its volume {volume}, so the task stays there")
         }
         _ if could == 0 && view.boards.len() > 1 => {
-            "is the only one that can have it now".to_owned()
+            "is currently the only eligible node".to_owned()
         }
         (_, Some(preference)) => format!(
             "was best for spreading {} by {}, and then by the number of tasks",
             service.spec.name, preference.attribute
         ),
-        _ => "had the least to do of those that could take it then".to_owned(),
+        _ => "was the least loaded eligible node at the time".to_owned(),
     };
     facts.insert(0, fact(board.name(), text));
     facts

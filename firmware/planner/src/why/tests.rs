@@ -33,7 +33,7 @@ fn a_service_that_runs_says_where() {
     world.live();
     let why = of_service(&world, service);
     assert!(why.is_fine);
-    assert_eq!(why.answer, "web runs as it should: 3 of 3 tasks.");
+    assert_eq!(why.answer, "web is running normally: 3 of 3 tasks.");
     assert_eq!(facts(&why), ["pi-1: runs web.1, web.3", "pi-2: runs web.2"]);
     world.scale(service, 0);
     world.live();
@@ -50,13 +50,17 @@ fn a_task_without_a_place_says_what_each_board_lacks() {
     world.live();
     let why = of_task(&world, service);
     assert!(!why.is_fine);
-    assert!(why.answer.starts_with("large.1 has no board: no suitable board: "), "{}", why.answer);
+    assert!(why.answer.starts_with("large.1 is pending: no suitable node: "), "{}", why.answer);
     assert_eq!(
         facts(&why),
-        ["pi-1: it is drained", "pi-2: memory: 1 board full (needs 2 GiB, 1 GiB free)"]
+        ["pi-1: it is drained", "pi-2: insufficient memory on this node (needs 2 GiB, 1 GiB free)"]
     );
     let why = of_service(&world, service);
-    assert!(why.answer.starts_with("Of 1 task of large, 0 run. large.1 has no"), "{}", why.answer);
+    assert!(
+        why.answer.starts_with("large has 0 of 1 task running. large.1 is pending"),
+        "{}",
+        why.answer
+    );
     assert!(why.facts.is_empty(), "it is said once");
 }
 
@@ -72,12 +76,12 @@ fn a_task_says_where_it_came_from_and_who_else_could_have_it() {
     world.lose(2);
     world.live();
     let why = of_task(&world, service);
-    assert_eq!(why.answer, "web.1 runs on pi-1 for 0 s.");
+    assert_eq!(why.answer, "web.1 has been running on pi-1 for 0 s.");
     assert_eq!(
         facts(&why),
         [
-            "web.1: came from pi-2, which is down: not heard of for 61.5 s",
-            "pi-1: is the only one that can have it now",
+            "web.1: moved from pi-2, which is down: no heartbeat received for 61.5 s",
+            "pi-1: is currently the only eligible node",
             "pi-2: it is down",
             "pi-3: it is drained",
         ]
@@ -121,8 +125,11 @@ fn a_task_that_failed_says_how_and_whether_another_follows() {
     world.settle();
     let why = of_task(&world, once);
     assert!(!why.is_fine);
-    assert_eq!(why.answer, "once.1 has failed on pi-1; its restart policy wants no other.");
-    assert_eq!(of_task(&world, slow).answer, "slow.1 has failed on pi-1; another starts in 90 s.");
+    assert_eq!(why.answer, "once.1 failed on pi-1; its restart policy allows no restart.");
+    assert_eq!(
+        of_task(&world, slow).answer,
+        "slow.1 failed on pi-1; a replacement starts in 90 s."
+    );
 }
 
 #[test]
@@ -138,12 +145,12 @@ fn a_global_service_that_no_board_may_have_says_why() {
     let service = world.create(everywhere);
     world.live();
     let why = of_service(&world, service);
-    assert_eq!(why.answer, "everywhere has no tasks: no board can have one.");
+    assert_eq!(why.answer, "everywhere has no tasks: no node is eligible.");
     assert_eq!(facts(&why), ["pi-1: it does not have label room=attic"]);
     world.label(1, "room", "attic");
     world.live();
     assert!(of_service(&world, service).is_fine);
-    assert_eq!(of_task(&world, service).answer, "everywhere runs on pi-1 for 0 s.");
+    assert_eq!(of_task(&world, service).answer, "everywhere has been running on pi-1 for 0 s.");
 }
 
 #[test]
@@ -153,15 +160,15 @@ fn a_board_says_how_it_stands_and_what_waits_for_it() {
     everywhere.mode = ServiceMode::Global;
     world.create(everywhere);
     world.live();
-    assert_eq!(of_board(&world, 2).answer, "pi-2 takes tasks, and runs 1 task.");
+    assert_eq!(of_board(&world, 2).answer, "pi-2 is active and runs 1 task.");
     world.change_node(2, |spec| spec.availability = Availability::Pause);
-    let paused = "pi-2 is paused: it takes no more tasks. It runs 1 task.";
+    let paused = "pi-2 is paused: it accepts no new tasks. It runs 1 task.";
     assert_eq!(of_board(&world, 2).answer, paused);
     world.lose(2);
     world.live();
     let why = of_board(&world, 2);
     assert!(!why.is_fine);
-    assert_eq!(why.answer, "pi-2 is down for 0 s: not heard of for 61.5 s.");
-    let waiting = "everywhere: is on pi-2, which is down, and goes on there";
+    assert_eq!(why.answer, "pi-2 has been down for 0 s: no heartbeat received for 61.5 s.");
+    let waiting = "everywhere: is on pi-2, which is down, and resumes when that node returns";
     assert!(facts(&why).iter().any(|fact| fact == waiting), "{:?}", facts(&why));
 }

@@ -83,7 +83,7 @@ fn a_subnet_that_somebody_has_is_refused_and_says_who() {
     let id = node_id(2);
     apply_one(&mut state, 2_000, Command::DescribeNode { id, description }).unwrap();
     let refused = create(&mut state, 2, network("front", &["192.168.0.0/16"])).unwrap_err();
-    assert!(refused.to_string().ends_with("of the network that board pi-2 is on"), "{refused}");
+    assert!(refused.to_string().ends_with("of the LAN of node pi-2"), "{refused}");
     create(&mut state, 2, network("front", &[])).unwrap();
     assert!(set_subnet(&mut state, 2, "10.1.0.0/24").is_err());
     assert!(set_subnet(&mut state, 2, "10.2.0.0/24").is_ok());
@@ -162,7 +162,7 @@ fn a_network_of_the_home_has_its_addresses_but_none_of_a_board() {
     };
     for range in [None, Some("192.168.1.8/29")] {
         let error = create(&mut state, 1, home(range)).unwrap_err().to_string();
-        assert!(error.contains("has the address 192.168.1.10 of board "), "{error}");
+        assert!(error.contains("contains the address 192.168.1.10 of node "), "{error}");
         assert!(error.ends_with("gives nobody, as 192.168.1.192/27"), "{error}");
     }
     create(&mut state, 1, home(Some("192.168.1.192/27"))).unwrap();

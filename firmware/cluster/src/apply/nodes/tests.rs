@@ -39,7 +39,7 @@ fn two_boards_with_the_same_identity_are_told_apart_by_their_keys() {
     let mut impostor = admission(2);
     impostor.key = Digest::from_bytes([99; 32]);
     let error = apply_one(&mut state, 2_000, Command::AdmitNode(Box::new(impostor))).unwrap_err();
-    assert!(error.to_string().ends_with("two boards were given the same identity"), "{error}");
+    assert!(error.to_string().ends_with("two nodes have the same identity"), "{error}");
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn a_cluster_has_only_so_many_nodes() {
     }
     let error =
         apply_one(&mut state, 2_000, Command::AdmitNode(Box::new(admission(9_999)))).unwrap_err();
-    assert_eq!(error.to_string(), "too many or too large: nodes, the limit is 2000");
+    assert_eq!(error.to_string(), "limit exceeded for nodes: the limit is 2000");
 }
 
 #[test]
@@ -174,8 +174,8 @@ fn a_manager_is_not_removed_if_the_quorum_goes_with_it() {
     let error = remove(&mut state, 1, true).unwrap_err();
     assert_eq!(
         error.to_string(),
-        "removing manager pi-1 would lose the quorum: 0 of 1 managers would be left; \
-         first bring back a manager that is down, or `docker node promote` another board"
+        "removing manager pi-1 would lose the quorum: 0 of 1 managers would be left; first bring \
+         back a manager that is down, or `docker node promote` another node"
     );
     for number in [2, 3] {
         let id = node_id(number);

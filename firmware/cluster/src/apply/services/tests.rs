@@ -57,7 +57,10 @@ fn set_status(state: &mut ClusterState, to: UpdateState) {
 fn a_name_belongs_to_one_service() {
     let mut state = founded();
     let error = create(&mut state, 8, spec("web")).unwrap_err();
-    assert_eq!(error.to_string(), format!("the name web is taken by service {}", service_id(7)));
+    assert_eq!(
+        error.to_string(),
+        format!("the name web is already in use by service {}", service_id(7))
+    );
     apply_one(&mut state, 2_000, Command::RemoveService { id: service_id(7) }).unwrap();
     assert_eq!(create(&mut state, 8, spec("web")), Ok(Applied::ServiceCreated(service_id(8))));
     assert_eq!(state.service_by_name("web").unwrap().id, service_id(8));
@@ -78,7 +81,7 @@ fn a_port_on_every_board_belongs_to_one_service() {
     let mut state = founded();
     create(&mut state, 8, published("a", 80, PublishMode::Ingress)).unwrap();
     let error = create(&mut state, 9, published("b", 80, PublishMode::Host)).unwrap_err();
-    assert_eq!(error.to_string(), "port 80/tcp is taken by service a");
+    assert_eq!(error.to_string(), "port 80/tcp is already in use by service a");
     assert!(create(&mut state, 9, published("b", 81, PublishMode::Host)).is_ok());
     assert!(create(&mut state, 10, published("c", 81, PublishMode::Host)).is_ok());
     assert!(create(&mut state, 11, published("d", 0, PublishMode::Ingress)).is_ok());

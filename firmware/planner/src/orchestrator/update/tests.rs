@@ -182,7 +182,7 @@ fn start_first_gives_way_where_a_board_has_no_room_for_two() {
     assert_eq!(updated(&world, service), 0);
     assert_eq!(
         world.claims(service)[1].status.error,
-        "no suitable board: memory: 1 board full (needs 600 MiB, 424 MiB free)"
+        "no suitable node: insufficient memory on 1 node (needs 600 MiB, 424 MiB free)"
     );
     world.live_for(Duration::from_secs(6));
     assert_eq!(updated(&world, service), 1);
