@@ -137,7 +137,7 @@ fn start(arguments: &Arguments) -> Result<HelperReport, String> {
         .with_detach(true)
         .as_sibling(true)
         .build()
-        .map_err(chain)?;
+        .map_err(|error| start_failure(&chain(error)).to_owned())?;
     let pid = container.pid().map_or(0, nix_pid);
     let master = console.map(Console::receive).transpose()?;
     report_created(arguments, pid, master)?;
@@ -145,11 +145,17 @@ fn start(arguments: &Arguments) -> Result<HelperReport, String> {
         let cgroup = arguments.layout.container_cgroup(arguments.id);
         let rules = &config["linux"]["resources"]["devices"];
         devices::attach(&cgroup, rules).map_err(|error| {
-            format!("cannot guard the board's devices from the container: {}", chain(error))
+            format!("failed to apply the container's device rules: {}", chain(error))
         })?;
     }
     container.start().map_err(chain)?;
     Ok(HelperReport::Started)
+}
+
+/// Strips libcontainer's wrappers from an error of the container's process, such as a missing
+/// command. libcontainer passes that error between processes as text.
+fn start_failure(message: &str) -> &str {
+    message.split_once("error in executing process : ").map_or(message, |(_, cause)| cause)
 }
 
 fn report_created(arguments: &Arguments, pid: i32, master: Option<OwnedFd>) -> Result<(), String> {

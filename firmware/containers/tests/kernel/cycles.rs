@@ -59,7 +59,7 @@ async fn a_failed_start_says_why_and_leaves_nothing() {
         request.spec.arguments = vec![program.to_owned()];
         keeper.create(request).await.unwrap();
         let error = keeper.start(id).await.unwrap_err().to_string();
-        assert!(error.contains(reason), "{program}: {error}");
+        assert_eq!(error, format!("exec: \"{program}\": {reason}"));
         assert!(matches!(keeper.list()[0].state, ContainerState::NotStarted { .. }));
         keeper.remove(id).await.unwrap();
     }
@@ -73,18 +73,18 @@ async fn what_cannot_be_asked_for_is_refused() {
     let request = board.shell(1, "sleep 1000");
     let id = request.id;
     let text = |error: bramble_containers::CallError| error.to_string();
-    assert!(text(keeper.start(id).await.unwrap_err()).starts_with("no container"));
-    assert!(text(keeper.signal(id, 15).await.unwrap_err()).starts_with("no container"));
+    assert!(text(keeper.start(id).await.unwrap_err()).starts_with("no such container"));
+    assert!(text(keeper.signal(id, 15).await.unwrap_err()).starts_with("no such container"));
     keeper.remove(id).await.unwrap();
     keeper.create(request.clone()).await.unwrap();
     keeper.create(request.clone()).await.unwrap();
     keeper.start(id).await.unwrap();
-    assert!(text(keeper.start(id).await.unwrap_err()).ends_with("was started before"));
-    assert!(keeper.create(request).await.unwrap_err().to_string().ends_with("was started before"));
-    assert!(text(keeper.signal(id, 99).await.unwrap_err()).contains("99 is no signal"));
+    assert!(text(keeper.start(id).await.unwrap_err()).ends_with("was already started"));
+    assert!(keeper.create(request).await.unwrap_err().to_string().ends_with("was already started"));
+    assert!(text(keeper.signal(id, 99).await.unwrap_err()).contains("invalid signal: 99"));
     keeper.signal(id, 9).await.unwrap();
     ended(&keeper, id).await;
-    assert!(text(keeper.signal(id, 9).await.unwrap_err()).ends_with("does not run"));
+    assert!(text(keeper.signal(id, 9).await.unwrap_err()).ends_with("is not running"));
     keeper.remove(id).await.unwrap();
     board.assert_clean().await;
 }
