@@ -29,7 +29,7 @@ fn says_problem(console: &Console, words: &[&str]) {
 }
 
 /// What a board says when it leads its cluster.
-const LEADS: &str = "this node leads";
+const LEADS: &str = "this node is now the leader";
 
 /// The board is a Ready member, with an observer beside it, and runs a container.
 fn works(segment: &Segment, board: &Machine) -> Observer {

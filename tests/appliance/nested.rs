@@ -62,6 +62,6 @@ fn a_daemon_in_a_container_makes_room_for_the_cgroups_of_its_own() {
     assert!(["cpu", "memory", "pids"].iter().all(|name| controllers.contains(name)), "{facts}");
     assert_eq!(line("processes:").map(str::trim), Some(""), "all have moved: {facts}");
     // Its first container got behind its cgroup: what is said of it is not about that.
-    let error = facts.lines().find(|line| line.contains("could not be started"));
+    let error = facts.lines().find(|line| line.contains("failed to start task"));
     assert!(error.is_some_and(|line| line.contains("exec process")), "{facts}");
 }

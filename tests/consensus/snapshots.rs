@@ -89,7 +89,7 @@ fn a_damaged_snapshot_stops_the_node() {
     bytes[middle] ^= 1;
     std::fs::write(&path, &bytes).expect("written");
     let refused = boards.try_start(0).expect_err("it does not guess");
-    assert_eq!(refused.to_string(), "cannot open the snapshot");
+    assert_eq!(refused.to_string(), "cannot open the Raft snapshot");
 }
 
 #[test]

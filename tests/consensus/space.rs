@@ -77,7 +77,7 @@ fn a_full_disk_is_refused_in_clear_words_and_goes_on_when_there_is_room() {
     let full = ProposeError::DiskFull { node: node(0) };
     wait_until("it is noticed", || boards.propose(0, creation(0)) == Err(full.clone()));
     let text = full.to_string();
-    assert!(text.starts_with("the disk of board 0000000000000000000000000 is full"), "{text}");
+    assert!(text.starts_with("the disk of node 0000000000000000000000000 is full"), "{text}");
     assert!(boards.leadership(0).is_leader_here, "it goes on leading");
     // Not even a restart needs room.
     let rest = fill(&folder);

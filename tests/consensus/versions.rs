@@ -382,7 +382,7 @@ fn a_board_that_falls_back_leaves_what_it_does_not_know_as_it_is() {
     let before = contents(&boards.folder(2));
     boards.start(2, false);
     let reason = boards.at(2).outdated().expect("it cannot read its log");
-    assert!(reason.contains("newer firmware"), "{reason}");
+    assert!(reason.contains("newer version"), "{reason}");
     boards.at(0).create("meanwhile").expect("two of three are a quorum");
     assert!(boards.at(2).services().is_empty(), "it takes no part");
     boards.kill(2);

@@ -28,13 +28,13 @@ pub(crate) async fn serve(
                 streams.spawn(async move {
                     let peer = stream.peer();
                     if let Err(error) = images.serve(stream).await {
-                        tracing::debug!(%peer, %error, "a board went while it was served");
+                        tracing::debug!(%peer, %error, "peer disconnected during a blob transfer");
                     }
                 });
             }
             Some(ended) = streams.join_next() => {
                 if let Err(error) = ended {
-                    tracing::error!(%error, "serving a board panicked");
+                    tracing::error!(%error, "blob transfer panicked");
                 }
             }
         }

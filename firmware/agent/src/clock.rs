@@ -30,10 +30,10 @@ enum Stored {
 #[derive(Debug, thiserror::Error)]
 pub enum LoadClockError {
     /// The machine does not tell which boot this is.
-    #[error("the boot id could not be read")]
+    #[error("failed to read the boot ID")]
     BootId(#[source] bramble_host::ReadBoardError),
     /// The file could not be written.
-    #[error("{} could not be written", path.display())]
+    #[error("failed to write {}", path.display())]
     Write {
         /// Which.
         path: PathBuf,

@@ -38,11 +38,11 @@ impl WatchedDevices {
         let thread = thread::Builder::new().name("devices".to_owned()).stack_size(256 * 1024);
         let begun = thread.spawn(move || {
             if let Err(error) = self.listen(names_them) {
-                tracing::warn!(%error, "devices that are plugged in now are not noticed");
+                tracing::warn!(%error, "failed to watch for hotplugged devices");
             }
         });
         if let Err(error) = begun {
-            tracing::warn!(%error, "devices that are plugged in later are not noticed");
+            tracing::warn!(%error, "hotplugged devices will not be detected");
         }
     }
 
@@ -51,7 +51,7 @@ impl WatchedDevices {
         while !self.known.is_closed() {
             let found = Arc::new(devices::devices(&self.places));
             if names_them && let Err(error) = devices::link(&self.places, &found) {
-                tracing::warn!(%error, "devices did not get their lasting names");
+                tracing::warn!(%error, "failed to create persistent device names");
             }
             let is_news =
                 |known: &mut Arc<_>| std::mem::replace(known, Arc::clone(&found)) != found;
@@ -69,7 +69,8 @@ pub(crate) fn privileges(
 ) -> Result<(Privileges, Sharing), String> {
     let device = |used: &DeviceUse| {
         let source = used.source.find(known);
-        let source = source.ok_or_else(|| format!("this board has no {}", used.source))?;
+        let source =
+            source.ok_or_else(|| format!("device {} not found on this node", used.source))?;
         let target = if used.target.is_empty() { source } else { used.target.as_str() };
         Ok(Device { source: source.into(), target: target.into(), access: used.access.clone() })
     };
@@ -121,6 +122,6 @@ mod tests {
         );
         assert_eq!((sharing.processes, sharing.ipc), (Namespace::Board, Namespace::Own));
         let missing = super::privileges(&asked, &[]).unwrap_err();
-        assert_eq!(missing, "this board has no usb:10c4:ea60");
+        assert_eq!(missing, "device usb:10c4:ea60 not found on this node");
     }
 }

@@ -32,7 +32,7 @@ pub(crate) fn files(
 ) -> Result<Vec<ContainerFile>, SpecError> {
     let made = spec.documents.iter().map(|file| {
         let Some(document) = documents.get(&file.source()) else {
-            let (field, reason) = (name_of(file), "it is not here".to_owned());
+            let (field, reason) = (name_of(file), "not available on this node".to_owned());
             return Err(SpecError { field, reason });
         };
         let content = match document.has_templates {
@@ -87,7 +87,7 @@ fn fill(
 }
 
 fn read<'a>(file: &DocumentFile, content: &'a Content) -> Result<&'a str, String> {
-    std::str::from_utf8(content).map_err(|_| format!("{} is not text", name_of(file)))
+    std::str::from_utf8(content).map_err(|_| format!("{} is not valid UTF-8", name_of(file)))
 }
 
 fn variable<'a>(spec: &'a ContainerSpec, name: &str) -> Option<&'a str> {

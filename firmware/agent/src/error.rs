@@ -6,7 +6,7 @@ use crate::clock::LoadClockError;
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The board clock.
-    #[error("the board's clock cannot be set up")]
+    #[error("failed to initialize the node's clock")]
     Clock(#[from] LoadClockError),
 }
 
@@ -14,12 +14,12 @@ pub enum StartError {
 #[derive(Debug, thiserror::Error)]
 pub enum AgentError {
     /// The keeper is gone, and the containers with it.
-    #[error("the keeper is gone")]
+    #[error("lost the connection to the supervisor")]
     KeeperGone,
     /// A part of the agent has ended, which none should.
-    #[error("a part of the agent has ended")]
+    #[error("an agent component exited unexpectedly")]
     Ended,
     /// A part of the agent has panicked.
-    #[error("a part of the agent has failed")]
+    #[error("an agent component failed")]
     Failed(#[from] tokio::task::JoinError),
 }

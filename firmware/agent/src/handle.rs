@@ -298,7 +298,7 @@ impl Agent {
         let mut current = self.0.orders.subscribe();
         let may_leave = current.wait_for(|current: &Current| current.may_leave);
         let left = matches!(timeout(patience, may_leave).await, Ok(Ok(_)));
-        tracing::info!(left, reports_left = !self.0.outbox.is_empty(), "this board leaves");
+        tracing::info!(left, reports_left = !self.0.outbox.is_empty(), "this node is leaving");
         left
     }
 

@@ -85,8 +85,8 @@ impl Images {
             let pause = again_after(failures);
             failures += 1;
             let reason = chain(&error);
-            tracing::info!(name = text, reason, ?pause, "an image does not come");
-            self.tell(task.id, format!("{reason}; tried again in {} s", pause.as_secs()));
+            tracing::info!(name = text, reason, ?pause, "failed to pull image");
+            self.tell(task.id, format!("{reason}; retrying in {} s", pause.as_secs()));
             self.wait(&task, pause).await;
         }
     }
@@ -98,7 +98,7 @@ impl Images {
         }
         let (of, own) = (&image.platform, &self.platform);
         Err(format!(
-            "{name} is for {}/{}, this board is {}/{}",
+            "image {name} is built for {}/{}, but this node is {}/{}",
             of.os, of.architecture, own.os, own.architecture
         ))
     }
@@ -112,7 +112,7 @@ impl Images {
         };
         let names = BTreeSet::from([name.clone()]);
         let holders = &task.image_holders;
-        tracing::info!(%name, %image, holders = holders.len(), "an image is fetched");
+        tracing::info!(%name, %image, holders = holders.len(), "pulling image");
         let rounds = if holders.is_empty() { 0 } else { BOARD_ROUNDS };
         for _ in 0..rounds {
             let sources = holders.iter().map(|holder| self.source(holder)).collect();

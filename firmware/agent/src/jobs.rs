@@ -127,7 +127,7 @@ impl Jobs {
             if let Some(task) = assignment.tasks.iter().find(owner).filter(|_| is_live) {
                 links.keep(id, linked(task));
             } else if !is_live && let Err(error) = links.cut(id).await {
-                tracing::warn!(%id, error = chain(&error), "a container's link is left over");
+                tracing::warn!(%id, error = chain(&error), "failed to remove a container's network interface");
             }
         }
         let live: BTreeSet<String> = live.into_iter().map(rootfs_name).collect();
@@ -136,12 +136,12 @@ impl Jobs {
                 && !live.contains(&name)
                 && let Err(error) = images.unmount(&name).await
             {
-                tracing::warn!(name, error = chain(&error), "a root file system is left over");
+                tracing::warn!(name, error = chain(&error), "failed to remove a root file system");
             }
         }
         for id in keeper.unstarted().into_iter().filter_map(|(_, owner)| owner.task()) {
             if let Err(error) = keeper.remove(id).await {
-                tracing::warn!(%id, error = chain(&error), "a container's files are left over");
+                tracing::warn!(%id, error = chain(&error), "failed to remove a container's files");
             }
         }
     }
@@ -151,7 +151,7 @@ impl Jobs {
         loop {
             match self.running.join_next().await {
                 Some(Ok(done)) => return done,
-                Some(Err(error)) => tracing::error!(%error, "a job panicked"),
+                Some(Err(error)) => tracing::error!(%error, "background job panicked"),
                 None => std::future::pending().await,
             }
         }
@@ -162,7 +162,7 @@ impl Jobs {
         loop {
             match self.running.try_join_next()? {
                 Ok(done) => return Some(done),
-                Err(error) => tracing::error!(%error, "a job panicked"),
+                Err(error) => tracing::error!(%error, "background job panicked"),
             }
         }
     }
@@ -194,7 +194,7 @@ impl Jobs {
             sleep(pause).await;
             match keeper.stop(id, grace).await {
                 Ok(()) | Err(CallError::Refused(Refusal::NotFound { .. })) => {}
-                Err(error) => tracing::warn!(%id, error = chain(&error), "not stopped"),
+                Err(error) => tracing::warn!(%id, error = chain(&error), "failed to stop the task"),
             }
             Done { id, outcome: Outcome::Nothing }
         });
@@ -207,13 +207,13 @@ impl Jobs {
             let _turn = turn.take().await;
             tools.unlink(id).await;
             if let Err(error) = tools.keeper.forget_files(id).await {
-                tracing::warn!(%id, error = chain(&error), "its secrets are left over");
+                tracing::warn!(%id, error = chain(&error), "failed to remove the task's secrets");
             }
             if let Err(error) = tools.images.unmount(&rootfs_name(id)).await {
-                tracing::warn!(%id, error = chain(&error), "its file system is left over");
+                tracing::warn!(%id, error = chain(&error), "failed to remove the task's file system");
             }
             if let Err(error) = tools.keeper.release_volumes(id).await {
-                tracing::warn!(%id, error = chain(&error), "its volumes are mounted still");
+                tracing::warn!(%id, error = chain(&error), "failed to unmount the task's volumes");
             }
             Done { id, outcome: Outcome::Nothing }
         });
@@ -227,11 +227,11 @@ impl Jobs {
         self.running.spawn(async move {
             let _turn = turn.take().await;
             if let Err(error) = tools.keeper.remove(id).await {
-                tracing::warn!(%id, error = chain(&error), "its container is left over");
+                tracing::warn!(%id, error = chain(&error), "failed to remove the task's container");
             }
             tools.unlink(id).await;
             if let Err(error) = tools.images.unmount(&rootfs_name(id)).await {
-                tracing::warn!(%id, error = chain(&error), "its file system is left over");
+                tracing::warn!(%id, error = chain(&error), "failed to remove the task's file system");
             }
             Done { id, outcome: Outcome::Removed }
         });
@@ -258,7 +258,7 @@ impl Tools {
         // Only the download is given up half-way; the rest is short, and is taken away as a whole.
         let image = tokio::select! {
             image = self.supply.get(&task) => image?,
-            () = give_up.cancelled() => return Err("given up".to_owned()),
+            () = give_up.cancelled() => return Err("cancelled".to_owned()),
         };
         // What is local is quick, and does not wait behind downloads.
         let _slot = self.preparing.acquire().await.map_err(|error| chain(&error))?;
@@ -310,7 +310,7 @@ impl Tools {
     /// Gives back the network of a container that has ended.
     async fn unlink(&self, id: TaskId) {
         if let Err(error) = self.links.cut(id.into()).await {
-            tracing::warn!(%id, error = chain(&error), "its link is left over");
+            tracing::warn!(%id, error = chain(&error), "failed to remove the task's network interface");
         }
     }
 }

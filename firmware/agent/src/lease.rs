@@ -20,7 +20,7 @@ pub(crate) async fn renew(orders: Orders, keeper: Keeper) -> Result<Infallible, 
         match keeper.lease(lease.tasks, left).await {
             Ok(()) => {}
             Err(CallError::Refused(refusal)) => {
-                tracing::debug!(%refusal, "a keeper of an older firmware ends nothing by itself");
+                tracing::debug!(%refusal, "the supervisor is too old to enforce task leases");
             }
             Err(_) => return Err(AgentError::KeeperGone),
         }

@@ -136,15 +136,11 @@ impl Orders {
         let current = self.0.current.borrow().assignment.generation;
         let offered = assignment.generation;
         if !is_newer(offered, current) {
-            tracing::warn!(
-                ?offered,
-                ?current,
-                "an assignment older than the current one is refused"
-            );
+            tracing::warn!(?offered, ?current, "ignoring a stale assignment");
             return;
         }
         if let Err(error) = self.0.record.keep_assignment(&assignment) {
-            tracing::warn!(%error, "the assignment would be forgotten with the daemon");
+            tracing::warn!(%error, "failed to save the assignment");
         }
         let is_first = !std::mem::replace(&mut self.word().has_assigned, true);
         self.0.current.send_modify(|current| {
@@ -160,7 +156,7 @@ impl Orders {
             return;
         }
         if let Err(error) = self.0.record.keep_map(&map) {
-            tracing::warn!(%error, "the map of the network would be forgotten with the daemon");
+            tracing::warn!(%error, "failed to save the network map");
         }
         self.0.map.send_replace(map);
     }
@@ -178,7 +174,7 @@ impl Orders {
     /// Notes it for the next daemon, before the leader is told: it replaces such tasks, so they must not start after all.
     pub(crate) fn keep_refusals(&self, refusals: &[Refusal]) {
         if let Err(error) = self.0.record.keep_refusals(refusals) {
-            tracing::warn!(%error, "tasks that did not start would be forgotten with the daemon");
+            tracing::warn!(%error, "failed to save the list of tasks that did not start");
         }
     }
 
@@ -204,7 +200,7 @@ impl Orders {
         if self.renew_lease()
             && let Err(error) = self.0.record.keep_confirmed_at(confirmed_at)
         {
-            tracing::warn!(%error, "the leader's last word would be forgotten with the daemon");
+            tracing::warn!(%error, "failed to save the time of the last lease renewal");
         }
     }
 

@@ -47,10 +47,10 @@ impl Reloads {
             .and_then(|spec| documents::files(task, &self.board, &spec, &documents));
         self.given.insert(id, documents);
         match files {
-            Err(error) => tracing::warn!(%id, %error, "a task keeps the files that it has"),
+            Err(error) => tracing::warn!(%id, %error, "cannot reload the task's secrets and configs"),
             Ok(files) => drop(self.giving.spawn(async move {
                 let error = keeper.renew_files(id, files, signal.into()).await.err()?;
-                tracing::warn!(%id, error = chain(&error), "a task has not got its new files");
+                tracing::warn!(%id, error = chain(&error), "failed to update the task's secrets and configs");
                 sleep(RETRY).await;
                 Some(id)
             })),

@@ -84,7 +84,7 @@ impl Session {
             found = match ended {
                 Ended::Replaced(found) => *found,
                 Ended::Silent(search) => {
-                    tracing::warn!(%leader, "the leader went silent, its session is closed");
+                    tracing::warn!(%leader, "the leader is unreachable; closing the session");
                     search.await
                 }
                 Ended::Closed(reason) => {

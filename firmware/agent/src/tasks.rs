@@ -163,13 +163,13 @@ impl Tasks {
                 self.work.set(id, Step::Prepared { since: at });
             }
             Outcome::Prepared(Err(error)) if is_preparing => {
-                tracing::info!(%id, error, "a task could not be prepared");
+                tracing::info!(%id, error, "failed to prepare task");
                 self.give_up(id, Step::Refused { error, at });
             }
             // From here on the keeper knows.
             Outcome::Started(Ok(())) if is_starting => self.work.set(id, Step::None),
             Outcome::Started(Err(error)) if is_starting => {
-                tracing::info!(%id, error, "a task could not be started");
+                tracing::info!(%id, error, "failed to start task");
                 self.give_up(id, Step::Failed { error, at });
             }
             Outcome::Removed => self.work.removed(id),

@@ -98,13 +98,15 @@ pub(crate) fn fill_placeholders(
                 filled.push_str(&value.map_err(fail)?);
                 if filled.len() > FILLED_BYTES {
                     return Err(fail(format!(
-                        "templates make more than {FILLED_BYTES} bytes of it"
+                        "the expanded template exceeds {FILLED_BYTES} bytes"
                     )));
                 }
             }
             None => {
                 let known = values.each_ref().map(|(known, _)| *known).join(", ");
-                return Err(fail(format!("`{{{{{name}}}}}` is not known; {known} are")));
+                return Err(fail(format!(
+                    "unknown placeholder `{{{{{name}}}}}`: expected one of {known}"
+                )));
             }
         }
         rest = after;
@@ -204,6 +206,6 @@ mod tests {
         let text = "{{secret `a`}}".repeat(1_000);
         let large = |_: &str| Some(Ok("x".repeat(500_000)));
         let error = fill_placeholders(&values, "a", &text, large).unwrap_err();
-        assert!(error.reason.contains("more than"), "{}", error.reason);
+        assert!(error.reason.contains("template exceeds"), "{}", error.reason);
     }
 }

@@ -28,7 +28,7 @@ const UNTOLD: &str = "untold";
 #[derive(Debug, thiserror::Error)]
 pub enum CreateError {
     /// It was started before.
-    #[error("container {id} was started before")]
+    #[error("container {id} was already started")]
     Exists {
         /// Which.
         id: ContainerId,
@@ -49,7 +49,7 @@ pub enum CreateError {
         source: io::Error,
     },
     /// This process is ending.
-    #[error("the daemon is ending")]
+    #[error("the daemon is shutting down")]
     Interrupted,
 }
 

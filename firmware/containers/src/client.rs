@@ -90,7 +90,7 @@ impl Drop for Shared {
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
     /// Nobody listens, or not for us.
-    #[error("cannot connect to the keeper at {path}")]
+    #[error("cannot connect to the supervisor at {path}")]
     Connect {
         /// Its socket.
         path: PathBuf,
@@ -99,7 +99,7 @@ pub enum ConnectError {
         source: io::Error,
     },
     /// It did not greet us.
-    #[error("the keeper at {path} does not answer as a keeper")]
+    #[error("invalid handshake from the supervisor at {path}")]
     Greeting {
         /// Its socket.
         path: PathBuf,
@@ -113,13 +113,13 @@ pub enum ConnectError {
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
     /// The keeper is gone, and its containers with it.
-    #[error("the keeper is gone")]
+    #[error("lost the connection to the supervisor")]
     Gone,
     /// It says why.
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// A file of the bundle could not be written or removed.
-    #[error("cannot use {path}")]
+    #[error("cannot access {path}")]
     File {
         /// Which.
         path: PathBuf,

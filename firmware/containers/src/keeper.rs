@@ -114,13 +114,13 @@ pub enum KeeperEnd {
 #[derive(Debug, thiserror::Error)]
 pub enum KeeperError {
     /// There is one already.
-    #[error("another keeper holds {path}")]
+    #[error("{path} is locked by another supervisor: is Bramble already running?")]
     Taken {
         /// The lock.
         path: PathBuf,
     },
     /// A file or folder of the run directory could not be used.
-    #[error("cannot use {path}")]
+    #[error("cannot access {path}")]
     File {
         /// Which.
         path: PathBuf,

@@ -58,7 +58,7 @@ pub struct LogQuery {
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
     /// The container is not there, or not created by this version.
-    #[error("there is no log at {path}")]
+    #[error("no log found at {path}")]
     NotFound {
         /// Where it should be.
         path: PathBuf,

@@ -92,25 +92,25 @@ pub(crate) enum Answer {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     /// There is no such container.
-    #[error("no container {id}")]
+    #[error("no such container: {id}")]
     NotFound {
         /// Which.
         id: ContainerId,
     },
     /// There is no such exec.
-    #[error("no exec {exec}")]
+    #[error("no such exec: {exec}")]
     ExecNotFound {
         /// Which.
         exec: ExecId,
     },
     /// It was started before.
-    #[error("container {id} was started before")]
+    #[error("container {id} was already started")]
     Exists {
         /// Which.
         id: ContainerId,
     },
     /// It does not run.
-    #[error("container {id} does not run")]
+    #[error("container {id} is not running")]
     NotRunning {
         /// Which.
         id: ContainerId,
@@ -122,7 +122,7 @@ pub enum Refusal {
         reason: String,
     },
     /// A limit of the keeper is reached.
-    #[error("the keeper has {limit} {what} already")]
+    #[error("the supervisor has reached its limit of {limit} {what}")]
     OverLimit {
         /// Of what.
         what: String,
@@ -130,10 +130,10 @@ pub enum Refusal {
         limit: u64,
     },
     /// The keeper is ending and starts nothing.
-    #[error("this board is shutting down")]
+    #[error("this node is shutting down")]
     Ending,
     /// The request makes no sense to this keeper.
-    #[error("the keeper does not understand: {reason}")]
+    #[error("invalid request to the supervisor: {reason}")]
     Malformed {
         /// Why.
         reason: String,

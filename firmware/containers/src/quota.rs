@@ -32,8 +32,9 @@ struct Attributes {
 /// The file system does not keep a container to a size.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "a container's size cannot be limited on this board: leave out the storage option `size`, or keep \
-     Bramble's data on ext4 or XFS that is mounted with `prjquota`, as a newly flashed card's is"
+    "this node cannot limit a container's size: remove the storage option `size`, or put \
+     Bramble's data directory on ext4 or XFS mounted with `prjquota` (the default on a newly \
+     flashed SD card)"
 )]
 pub struct QuotaError(#[from] io::Error);
 
@@ -71,7 +72,7 @@ fn limit(folders: &[PathBuf], bytes: u64) -> io::Result<()> {
     let seen = fstatvfs(first)?;
     match seen.f_blocks.saturating_mul(seen.f_frsize) <= bytes {
         true => Ok(()),
-        false => Err(io::Error::other("the file system counts, and does not refuse")),
+        false => Err(io::Error::other("the file system does not enforce project quotas")),
     }
 }
 

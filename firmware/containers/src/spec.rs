@@ -142,7 +142,12 @@ fn order(request: &ContainerRequest) -> Result<OrderV1, SpecError> {
     let stop_signal = match spec.stop_signal.as_str() {
         "" => nix::libc::SIGTERM,
         text => signal::parse(text).ok_or_else(|| {
-            SpecError::new("stop_signal", format!("`{text}` is no signal: SIGTERM or 15 is"))
+            SpecError::new(
+                "stop_signal",
+                format!(
+                    "invalid signal `{text}`: expected a name or number, such as SIGTERM or 15"
+                ),
+            )
         })?,
     };
     let grace = spec
@@ -171,13 +176,16 @@ fn ring(driver: Option<&LogDriver>) -> Result<(u64, u32), SpecError> {
     let bytes = match option("max-size") {
         None => SEGMENT_BYTES * u64::from(SEGMENTS),
         Some(text) => bramble_cluster::parse_size(text).ok_or_else(|| {
-            SpecError::new("log_driver.max-size", format!("`{text}` is no size: 512k or 10m is"))
+            SpecError::new(
+                "log_driver.max-size",
+                format!("invalid size `{text}`: expected a value such as 512k or 10m"),
+            )
         })?,
     };
     let files = match option("max-file") {
         None => 1,
         Some(text) => text.parse().ok().filter(|files| *files > 0).ok_or_else(|| {
-            SpecError::new("log_driver.max-file", format!("`{text}` is no number of files"))
+            SpecError::new("log_driver.max-file", format!("invalid number of files `{text}`"))
         })?,
     };
     let total = bytes.saturating_mul(files).clamp(4 * 1024, RING_BYTES);

@@ -48,8 +48,8 @@ pub struct VolumeStore {
 pub enum CreateVolumeError {
     /// No volume can have that name.
     #[error(
-        "{name:?} is no name for a volume: letters, digits, `_`, `.` and `-` are allowed, and a letter \
-         or a digit comes first"
+        "invalid volume name {name:?}: use letters, digits, `_`, `.` and `-`, starting with a \
+         letter or digit"
     )]
     Name {
         /// What was asked for.

@@ -53,7 +53,7 @@ pub(crate) struct NewVolume {
 #[derive(Debug, thiserror::Error)]
 pub enum VolumeError {
     /// Files could not be written, or read from the image.
-    #[error("cannot make volume {name} at {path}")]
+    #[error("cannot create volume {name} at {path}")]
     File {
         /// Its name.
         name: String,
@@ -64,7 +64,7 @@ pub enum VolumeError {
         source: io::Error,
     },
     /// It went to another board, where its tasks are to run.
-    #[error("volume {name} has just moved to another board")]
+    #[error("volume {name} has just moved to another node")]
     Gone {
         /// Its name.
         name: String,

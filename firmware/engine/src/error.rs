@@ -61,19 +61,19 @@ pub enum EngineError {
         reason: String,
     },
     /// What the image says of itself cannot be read.
-    #[error("the image cannot be read")]
+    #[error("failed to read the image")]
     Image(#[from] ConfigError),
     /// Its root file system cannot be had.
-    #[error("the container has no root file system")]
+    #[error("failed to prepare the container's root file system")]
     Rootfs(#[from] RootfsError),
     /// Its files cannot be made.
-    #[error("the container cannot be made")]
+    #[error("failed to create the container")]
     Files(#[source] CreateError),
     /// The keeper did not do it.
-    #[error("the keeper did not do it")]
+    #[error("supervisor request failed")]
     Keeper(#[from] CallError),
     /// A volume of it cannot be removed.
-    #[error("a volume of the container is left over")]
+    #[error("failed to remove a volume of the container")]
     Volume(#[from] bramble_containers::VolumeError),
     /// It cannot have the network that it wants.
     #[error(transparent)]
@@ -82,7 +82,7 @@ pub enum EngineError {
     #[error("{0}")]
     Forbidden(String),
     /// A record could not be read or written.
-    #[error("cannot use {}", path.display())]
+    #[error("cannot access {}", path.display())]
     File {
         /// Which.
         path: PathBuf,

@@ -10,7 +10,7 @@ pub struct Id([u8; 32]);
 
 /// The text is no such id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("an id has 64 hex digits")]
+#[error("invalid ID: expected 64 hex digits")]
 pub struct ParseIdError;
 
 impl Id {
@@ -19,7 +19,7 @@ impl Id {
         let mut bytes = [0; 32];
         if getrandom::fill(&mut bytes).is_err() {
             // Without randomness the kernel is not up; nothing could run.
-            tracing::error!("the kernel has no random numbers");
+            tracing::error!("failed to get random bytes from the kernel");
         }
         Self(bytes)
     }

@@ -87,7 +87,7 @@ pub enum CreateNetworkError {
     #[error(transparent)]
     Subnet(#[from] SubnetError),
     /// The disk refused.
-    #[error("network {name} cannot be written down")]
+    #[error("failed to save network {name}")]
     Store {
         /// Its name.
         name: String,
@@ -109,7 +109,7 @@ pub enum RemoveNetworkError {
         users: String,
     },
     /// The disk refused.
-    #[error("the removal of a network cannot be written down")]
+    #[error("failed to save the removal of the network")]
     Store(#[source] std::io::Error),
 }
 
@@ -124,8 +124,8 @@ pub enum JoinError {
     },
     /// It is the home's, where the cluster gives addresses to services' containers.
     #[error(
-        "network {name} is one of the home, and containers of a service alone can be on it: `docker \
-         service create --network {name}` starts some"
+        "network {name} is a macvlan or ipvlan network, which only services can use: run `docker \
+         service create --network {name}`"
     )]
     Home {
         /// Its name.
@@ -135,7 +135,7 @@ pub enum JoinError {
     #[error(transparent)]
     Refused(Rejection),
     /// The cluster gave it no address.
-    #[error("container {container} has no address on its network: {reason}")]
+    #[error("failed to assign an address to container {container}: {reason}")]
     NoAddress {
         /// The container's name.
         container: String,
@@ -373,7 +373,7 @@ impl Networks {
             Ok(()) => self.0.store.forget(run),
             Err(error) => {
                 let error = bramble_cluster::chain(&error);
-                tracing::warn!(%run, error, "a container's link is left over");
+                tracing::warn!(%run, error, "failed to remove a container's network interface");
             }
         }
     }
@@ -386,7 +386,7 @@ impl Networks {
         let spec = NetworkSpec { name: BRIDGE.to_owned(), ..NetworkSpec::default() };
         if let Err(error) = self.create(spec) {
             let error = bramble_cluster::chain(&error);
-            tracing::warn!(error, "this board has no network `{BRIDGE}`");
+            tracing::warn!(error, "network `{BRIDGE}` not found on this node");
         }
     }
 

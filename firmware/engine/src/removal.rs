@@ -92,7 +92,7 @@ impl Engine {
                 }
                 Err(error) => {
                     let (id, error) = (container.id, chain(&error));
-                    tracing::warn!(%id, error, "a container was not removed");
+                    tracing::warn!(%id, error, "failed to remove a container");
                 }
             }
         }

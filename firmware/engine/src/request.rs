@@ -113,7 +113,9 @@ pub(crate) fn storage_bytes(host: &HostConfig) -> Result<u64, EngineError> {
         let bytes =
             bramble_cluster::parse_size(value).filter(|_| name.eq_ignore_ascii_case("size"));
         bytes.ok_or_else(|| {
-            EngineError::invalid(format!("`{name}={value}` is no storage option: `size=2g` is"))
+            EngineError::invalid(format!(
+                "invalid storage option `{name}={value}`: expected a size, such as `size=2g`"
+            ))
         })
     })
 }

@@ -188,7 +188,7 @@ impl Engine {
     pub(crate) async fn clear(&self, run: ContainerId) {
         let (removed, ()) = tokio::join!(self.inner.keeper.remove(run), self.networks().leave(run));
         if let Err(error) = removed {
-            tracing::warn!(%run, error = chain(&error), "a container's run is left over");
+            tracing::warn!(%run, error = chain(&error), "failed to clean up after a container exited");
         }
     }
 
@@ -225,7 +225,7 @@ impl Engine {
         if timeout(grace, &mut ended).await.is_err() {
             gone_is_fine(self.inner.keeper.signal(run, KILL).await)?;
             if timeout(KILLING, &mut ended).await.is_err() {
-                let reason = format!("container {id} was killed and does not end");
+                let reason = format!("container {id} was killed but has not exited");
                 return Err(EngineError::Conflict(reason));
             }
         }

@@ -57,7 +57,7 @@ impl Engine {
                 Some(done) = jobs.join_next(), if !jobs.is_empty() => match done {
                     Ok(id) => drop(at_work.remove(&id)),
                     Err(error) => {
-                        tracing::error!(%error, "a container was not looked at");
+                        tracing::error!(%error, "container supervision failed");
                         at_work.clear();
                     }
                 },
@@ -96,7 +96,8 @@ impl Engine {
         let mark = self.inner.keeper.layout().bundles().join(MARK);
         let is_new_board = !mark.is_dir();
         if let Err(error) = fs::create_dir_all(&mark) {
-            tracing::warn!(%error, "the next daemon will take this for a new board");
+            tracing::warn!(%error, "failed to write the boot marker; the next daemon start will be treated as a \
+                 reboot");
         }
         let live: BTreeSet<ContainerId> = self
             .list()
@@ -159,7 +160,7 @@ impl Engine {
             }
         };
         if let Err(error) = begun.await {
-            tracing::warn!(%id, error = chain(&error), "a container did not start with its board");
+            tracing::warn!(%id, error = chain(&error), "failed to start a container at boot");
         }
     }
 
@@ -169,7 +170,7 @@ impl Engine {
             self.take_away(id, true).await
         };
         if let Err(error) = removed.await {
-            tracing::warn!(%id, error = chain(&error), "a container is left over");
+            tracing::warn!(%id, error = chain(&error), "failed to clean up a container");
         }
     }
 
@@ -221,7 +222,9 @@ impl Engine {
         };
         match looked.await {
             Ok(()) | Err(EngineError::NotFound { .. }) => {}
-            Err(error) => tracing::warn!(%id, error = chain(&error), "a container's end"),
+            Err(error) => {
+                tracing::warn!(%id, error = chain(&error), "failed to handle a container's exit")
+            }
         }
     }
 
@@ -276,7 +279,7 @@ impl Engine {
             match started.await {
                 Ok(()) | Err(EngineError::NotFound { .. }) => {}
                 Err(error) => {
-                    tracing::warn!(%id, error = chain(&error), "a container did not start again");
+                    tracing::warn!(%id, error = chain(&error), "failed to restart a container");
                 }
             }
         });

@@ -31,7 +31,7 @@ pub(crate) async fn run(
 async fn admit(consensus: Consensus, peering: Peering, request: AdmissionRequest) {
     let node = request.node.id;
     if let Err(refusal) = commit(&consensus, &request).await {
-        tracing::info!(%node, from = %request.from, %refusal, "a board was turned away");
+        tracing::info!(%node, from = %request.from, %refusal, "join request rejected");
         request.refuse(refusal);
         return;
     }
@@ -42,7 +42,7 @@ async fn admit(consensus: Consensus, peering: Peering, request: AdmissionRequest
     };
     match request.sign(cluster, peering.clock().now()) {
         Ok(admission) => {
-            tracing::info!(%node, from = %request.from, "a board was let in");
+            tracing::info!(%node, from = %request.from, "join request accepted");
             request.admit(admission);
         }
         Err(error) => request.refuse(JoinRefusal::Failed(error.to_string())),
@@ -79,6 +79,6 @@ async fn change(consensus: &Consensus, command: Command) -> Result<(), JoinRefus
         Some(Ok(_)) => Ok(()),
         Some(Err(Rejection::NodeRemoved { .. })) => Err(JoinRefusal::Removed),
         Some(Err(rejection)) => Err(JoinRefusal::Failed(rejection.to_string())),
-        None => Err(JoinRefusal::Failed("the cluster did not answer".to_owned())),
+        None => Err(JoinRefusal::Failed("the cluster did not respond".to_owned())),
     }
 }

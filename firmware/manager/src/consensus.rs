@@ -218,7 +218,7 @@ impl Consensus {
         };
         bramble_threads::spawn(voters::handle_events(Arc::downgrade(&consensus.inner), events));
         if let Some(lock) = folder::lock(&consensus.inner.folder)? {
-            tracing::warn!("this manager is locked: it takes part when somebody unlocks it");
+            tracing::warn!("this manager is locked: run `docker swarm unlock`");
             *consensus.inner.lifecycle.lock().await = false;
             consensus.inner.locked.send_replace(Some(lock));
             return Ok(consensus);
@@ -242,7 +242,7 @@ impl Consensus {
     /// can still be reached, to be updated.
     async fn stand_aside(&self, error: &StartError) {
         let reason = chain(error);
-        tracing::error!(error = reason, "this board takes no part in the consensus");
+        tracing::error!(error = reason, "this node is not a Raft member");
         *self.inner.lifecycle.lock().await = false;
         // It is set here alone, once.
         let _ = self.inner.outdated.set(reason);
@@ -336,7 +336,7 @@ impl Consensus {
         self.hand_over_to_anybody().await;
         *self.inner.lifecycle.lock().await = false;
         if !self.end(SHUTDOWN_PATIENCE).await {
-            tracing::debug!("somebody still holds the log");
+            tracing::debug!("the Raft log is still in use");
         }
         self.inner.links.close();
     }
@@ -410,7 +410,7 @@ impl Consensus {
         let filling = Mutex::new(is_filling.then(Filling::default));
         let running = Arc::new(Running { raft, log, space, filling, _observer: observer });
         self.set_running(Some(Arc::clone(&running)));
-        tracing::info!(node = %node, "takes part in the consensus");
+        tracing::info!(node = %node, "Raft started");
         Ok(running)
     }
 
@@ -424,7 +424,7 @@ impl Consensus {
     async fn stop(&self) -> Option<Arc<Log>> {
         let running = self.set_running(None)?;
         if let Err(error) = running.raft.shutdown().await {
-            tracing::warn!(%error, "openraft did not stop in good order");
+            tracing::warn!(%error, "Raft did not shut down cleanly");
         }
         Some(Arc::clone(&running.log))
     }

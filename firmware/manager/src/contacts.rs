@@ -48,8 +48,8 @@ struct Known {
 /// A second board shows the identity of one that has a live session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a board with the identity {node} has a session already: two cards were copied from one \
-     another after their first boot; erase the data partition of one of them"
+    "a node with ID {node} is already connected: an SD card was cloned after its first boot; \
+     erase the data partition of one of the two cards"
 )]
 pub(crate) struct CopiedIdentity {
     node: NodeId,

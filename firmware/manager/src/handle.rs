@@ -52,7 +52,7 @@ pub struct ManagerConfig {
 #[derive(Debug, thiserror::Error)]
 pub enum FoundingError {
     /// The consensus did not accept it.
-    #[error("cannot begin the cluster's log")]
+    #[error("cannot initialize the Raft log")]
     Consensus(#[from] FoundError),
     /// The first command was rejected.
     #[error("the cluster's first command was rejected")]
@@ -236,7 +236,7 @@ impl Manager {
             },
             ended = self.ended() => match ended {
                 Err(error) => error.to_string(),
-                Ok(()) => "a part of the manager ended".to_owned(),
+                Ok(()) => "a manager component exited unexpectedly".to_owned(),
             },
         }
     }
@@ -309,13 +309,13 @@ async fn converse(consensus: Consensus, mut incoming: mpsc::Receiver<PeerStream>
                 let (consensus, peer) = (consensus.clone(), stream.peer());
                 conversations.spawn(async move {
                     if let Err(error) = consensus.serve(peer, Box::new(stream)).await {
-                        tracing::debug!(%peer, %error, "a conversation broke");
+                        tracing::debug!(%peer, %error, "peer connection failed");
                     }
                 });
             }
             Some(ended) = conversations.join_next() => {
                 if let Err(error) = ended {
-                    tracing::error!(%error, "a conversation panicked");
+                    tracing::error!(%error, "peer connection handler panicked");
                 }
             }
         }

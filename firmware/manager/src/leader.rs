@@ -67,12 +67,12 @@ impl Leader {
     pub(crate) async fn run(mut self) -> Infallible {
         loop {
             let (term, former_leader) = self.until_leading().await;
-            tracing::info!(term, ?former_leader, "this node leads");
+            tracing::info!(term, ?former_leader, "this node is now the leader");
             self.contacts.begin(term, self.consensus.now(), former_leader);
             self.lead(term).await;
             self.contacts.end(term);
             self.voters_change = None;
-            tracing::info!(term, "this node leads no more");
+            tracing::info!(term, "this node is no longer the leader");
         }
     }
 
@@ -116,7 +116,7 @@ impl Leader {
             }
             let pause = (!is_idle).then_some(PAUSE);
             if rounds == ROUNDS {
-                tracing::warn!("planning does not come to an end, it is slowed down");
+                tracing::warn!("planning is not converging; throttling it");
             }
             self.wait(wake_at, pause).await;
         }
@@ -134,11 +134,11 @@ impl Leader {
         let outcomes = match proposed {
             Ok(Ok(outcomes)) => outcomes,
             Ok(Err(error)) => {
-                tracing::debug!(%error, "a plan could not be proposed");
+                tracing::debug!(%error, "failed to propose a plan");
                 return false;
             }
             Err(_) => {
-                tracing::warn!("a plan was not agreed on in time");
+                tracing::warn!("timed out committing a plan");
                 return false;
             }
         };
@@ -157,7 +157,7 @@ impl Leader {
         if wanted == *voters || !is_due {
             return;
         }
-        tracing::info!(?voters, ?wanted, "the voters change");
+        tracing::info!(?voters, ?wanted, "changing the voters");
         let change = (self.consensus.change_voters)(wanted.clone());
         self.voters_change = Some(Box::pin(async move { (wanted, change.await) }));
     }
@@ -191,7 +191,7 @@ impl Leader {
             (wanted, result) = voters => {
                 self.voters_change = None;
                 if let Err(error) = result {
-                    tracing::warn!(?wanted, %error, "the voters could not be changed");
+                    tracing::warn!(?wanted, %error, "failed to change the voters");
                     self.voters_again_at = Instant::now() + VOTERS_PAUSE;
                 }
             }

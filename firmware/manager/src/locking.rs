@@ -67,15 +67,12 @@ fn wanted(consensus: &Consensus) -> Option<Option<UnlockKey>> {
 async fn set(consensus: &Consensus, wanted: Option<&UnlockKey>) -> bool {
     match consensus.set_lock(wanted).await {
         Ok(()) => {
-            tracing::info!(
-                is_locked = wanted.is_some(),
-                "the lock of this manager's log has changed"
-            );
+            tracing::info!(is_locked = wanted.is_some(), "updated this manager's autolock state");
             true
         }
         Err(error) => {
             let error = chain(&error);
-            tracing::warn!(error, "this manager's log is not locked as it should be");
+            tracing::warn!(error, "failed to update this manager's autolock state");
             false
         }
     }

@@ -50,9 +50,9 @@ fn is_alone(member: &Member, node: NodeId) -> bool {
 /// A board that gives up its own, unused cluster enters the other one first. If it was stopped in
 /// between, it still holds the log of what it gave up, and would lead that for ever.
 async fn end_dissolving(consensus: &Consensus, member: &Member) {
-    tracing::info!(into = %member.cluster, "the unused cluster's log is forgotten");
+    tracing::info!(into = %member.cluster, "discarded the unused cluster's Raft log");
     if let Err(error) = consensus.leave().await {
-        tracing::error!(%error, "cannot forget the unused cluster's log");
+        tracing::error!(%error, "failed to discard the unused cluster's Raft log");
     }
 }
 
@@ -65,18 +65,20 @@ async fn end_founding(
     peering: &Peering,
 ) -> Result<(), StartError> {
     if !consensus.is_sole_voter().await {
-        tracing::error!("this board holds the log of a cluster of several and is no member of it");
+        tracing::error!(
+            "this node has the Raft log of a multi-node cluster but is not a member of it"
+        );
         return Ok(());
     }
     if let Some(cluster) = cluster_in_log(patience, consensus).await? {
         if let Err(error) = peering.adopt(&cluster) {
-            tracing::error!(%error, "cannot become a member of the cluster in this board's log");
+            tracing::error!(%error, "failed to restore cluster membership from this node's Raft log");
         }
         return Ok(());
     }
-    tracing::info!("a founding was interrupted; it begins anew");
+    tracing::info!("cluster bootstrap was interrupted; starting it again");
     if let Err(error) = consensus.leave().await {
-        tracing::error!(%error, "cannot forget the interrupted founding");
+        tracing::error!(%error, "failed to discard the interrupted bootstrap");
     }
     Ok(())
 }
@@ -94,7 +96,7 @@ async fn cluster_in_log(
         tokio::select! { known = is_found => known, known = is_applied => known }
     };
     if !timeout(patience, known).await.unwrap_or(false) {
-        let reason = format!("the log was not applied within {patience:?}");
+        let reason = format!("the Raft log was not applied within {patience:?}");
         return Err(StartError::Restore { reason });
     }
     Ok(consensus.state().borrow().cluster().cloned())

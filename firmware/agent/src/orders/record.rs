@@ -29,7 +29,7 @@ struct Stored<T> {
 
 /// A record could not be written.
 #[derive(Debug, thiserror::Error)]
-#[error("{} could not be written", path.display())]
+#[error("failed to write {}", path.display())]
 pub(super) struct KeepError {
     path: PathBuf,
     #[source]
@@ -89,7 +89,7 @@ impl Record {
             Ok(Stored { cluster, value }) if cluster == self.cluster => Some(value),
             Ok(_) => None,
             Err(error) => {
-                tracing::warn!(path = %path.display(), %error, "a damaged record is ignored");
+                tracing::warn!(path = %path.display(), %error, "ignoring a corrupt record");
                 None
             }
         }

@@ -90,7 +90,7 @@ impl<'a> Open<'a> {
             let outcome = match event {
                 Event::Found(found) => return Ended::Replaced(found),
                 Event::Received(Ok(Some(message))) => self.received(message),
-                Event::Received(Ok(None)) => Err(closed("the leader hung up")),
+                Event::Received(Ok(None)) => Err(closed("the leader closed the connection")),
                 Event::Received(Err(error)) => Err(closed(error)),
                 Event::Heartbeat(Ok(())) => self.beat().await,
                 Event::Heartbeat(Err(error)) => Err(closed(error)),
@@ -147,13 +147,13 @@ impl<'a> Open<'a> {
         match message {
             LeaderMessage::Assignment(change) => {
                 let told = self.assignment.changed(*change);
-                let told = told.ok_or_else(|| closed("the leader left out an assignment"))?;
+                let told = told.ok_or_else(|| closed("missed an assignment from the leader"))?;
                 self.assignment = Arc::new(told);
                 self.session.orders.take(Arc::clone(&self.assignment));
             }
             LeaderMessage::NetworkMap(change) => {
                 let told = self.map.changed(&change);
-                let told = told.ok_or_else(|| closed("the leader left out a map"))?;
+                let told = told.ok_or_else(|| closed("missed a network map from the leader"))?;
                 self.map = Arc::new(told);
                 self.session.orders.take_map(Arc::clone(&self.map));
             }
@@ -172,13 +172,13 @@ impl<'a> Open<'a> {
             LeaderMessage::Managers(managers) => learn(&self.session.managers, None, managers),
             LeaderMessage::NotLeader { leader, managers } => {
                 learn(&self.session.managers, leader, managers);
-                return Err(closed("it leads no more"));
+                return Err(closed("the manager is no longer the leader"));
             }
             LeaderMessage::Refused { reason } => {
                 tracing::warn!(reason, "the leader refused the session");
                 return Err(closed(reason));
             }
-            LeaderMessage::Welcome(_) => return Err(closed("welcomed twice")),
+            LeaderMessage::Welcome(_) => return Err(closed("duplicate welcome message")),
         }
         Ok(())
     }
@@ -200,7 +200,7 @@ impl<'a> Open<'a> {
     async fn beat(&mut self) -> Result<(), Ended> {
         let silence = self.answered_at.elapsed();
         if silence >= UNANSWERED && self.search.is_none() {
-            tracing::info!(leader = %self.welcome.leader, "the leader does not answer, asking others");
+            tracing::info!(leader = %self.welcome.leader, "the leader is not responding; trying other managers");
             self.search = Some(self.session.search());
         }
         if silence >= SILENT
@@ -262,7 +262,7 @@ impl<'a> Open<'a> {
         match timeout(SEND, self.sender.send(message)).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(error)) => Err(closed(error)),
-            Err(_) => Err(closed("a message could not be sent in time")),
+            Err(_) => Err(closed("timed out sending a message")),
         }
     }
 }

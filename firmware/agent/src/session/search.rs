@@ -114,7 +114,7 @@ impl Asking {
         self.in_flight.push(Box::pin(async move {
             let answer = match timeout(ATTEMPT, ask(dial, peer, hello)).await {
                 Ok(answer) => answer,
-                Err(_) => Answer::Failed { reason: "no answer".to_owned() },
+                Err(_) => Answer::Failed { reason: "no response".to_owned() },
             };
             (id, answer)
         }));
@@ -146,7 +146,7 @@ impl Asking {
                 asked.pause = (asked.pause * 2).min(PAUSE_MOST);
             }
             Answer::Failed { reason } => {
-                tracing::debug!(%board, reason, "a manager could not be asked");
+                tracing::debug!(%board, reason, "failed to contact a manager");
                 asked.pause = (asked.pause * 2).min(PAUSE_MOST);
             }
         }
@@ -168,8 +168,8 @@ async fn ask(dial: Dial, peer: Peer, hello: Hello) -> Answer {
             Answer::Elsewhere { leader, managers }
         }
         Ok(Some(LeaderMessage::Refused { reason })) => Answer::Refused { reason },
-        Ok(Some(_)) => Answer::Failed { reason: "it does not begin with a welcome".to_owned() },
-        Ok(None) => Answer::Failed { reason: "it hung up".to_owned() },
+        Ok(Some(_)) => Answer::Failed { reason: "expected a welcome message".to_owned() },
+        Ok(None) => Answer::Failed { reason: "the manager closed the connection".to_owned() },
         Err(error) => Answer::Failed { reason: error.to_string() },
     }
 }

@@ -249,7 +249,7 @@ async fn an_image_that_nobody_gives_is_waited_for_and_the_task_says_why() {
     leader.assign(&[pinned.clone(), unpinned.clone()]).await;
     for task in [&pinned, &unpinned] {
         let error = leader.until_trouble(task).await;
-        assert!(error.contains("localhost:1") && error.contains("; tried again in "), "{error}");
+        assert!(error.contains("localhost:1") && error.contains("; retrying in "), "{error}");
         assert_eq!(leader.status(task).state, TaskState::Preparing);
     }
     leader.assign(&[]).await;

@@ -43,7 +43,7 @@ impl NetlinkDeserializable for RouteNetlinkMessage {
     type Error = DecodeError;
 
     fn deserialize(_: &NetlinkHeader, _: &[u8]) -> Result<Self, DecodeError> {
-        Err("this program moves no network devices into containers".into())
+        Err("moving network devices into containers is not supported".into())
     }
 }
 

@@ -85,7 +85,7 @@ impl Hierarchies {
                 return fs::write(path, value);
             }
         }
-        Err(io::Error::new(io::ErrorKind::NotFound, "its control group is not there"))
+        Err(io::Error::new(io::ErrorKind::NotFound, "the container's cgroup does not exist"))
     }
 }
 

@@ -68,5 +68,7 @@ fn cgroup_of(process: &OwnedFd, within: &Path) -> io::Result<PathBuf> {
     let text = fs::read_to_string(format!("/proc/{}/cgroup", number.trim()))?;
     let cgroup = text.lines().find_map(|line| line.strip_prefix("0::")).map(PathBuf::from);
     let is_within = |cgroup: &PathBuf| cgroup.starts_with(within);
-    cgroup.filter(is_within).ok_or_else(|| io::Error::other("its first process has left it"))
+    cgroup
+        .filter(is_within)
+        .ok_or_else(|| io::Error::other("PID 1 has left the container's cgroup"))
 }

@@ -138,7 +138,7 @@ pub(super) fn volumes_of(request: &ContainerRequest) -> BTreeSet<String> {
 #[derive(Debug, thiserror::Error)]
 pub enum HoldError {
     /// Somebody else holds it.
-    #[error("volume {name} is being copied, restored or moved: try again when that is over")]
+    #[error("volume {name} is being copied, restored or moved: try again when that has finished")]
     Busy {
         /// Its name.
         name: String,
@@ -230,7 +230,7 @@ impl VisitedVolume {
 impl Drop for VisitedVolume {
     fn drop(&mut self) {
         if let Err(error) = volumes::release(&self.layout, self.visitor) {
-            tracing::warn!(name = self.name, %error, "a volume is mounted still");
+            tracing::warn!(name = self.name, %error, "failed to unmount a volume");
         }
     }
 }

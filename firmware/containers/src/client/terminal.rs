@@ -26,7 +26,8 @@ impl Terminal {
     /// The terminal, once the exec runs.
     pub fn open(self) -> io::Result<TerminalStream> {
         let master = receive_file(&self.socket);
-        let master = master.ok_or_else(|| io::Error::other("no terminal has arrived"))?;
+        let master =
+            master.ok_or_else(|| io::Error::other("the supervisor did not return a terminal"))?;
         fcntl(&master, FcntlArg::F_SETFL(OFlag::O_RDWR | OFlag::O_NONBLOCK))?;
         let interest = Interest::READABLE | Interest::WRITABLE;
         // SAFETY: the descriptor is owned, and so stays open as long as it is registered.

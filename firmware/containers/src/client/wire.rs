@@ -108,7 +108,7 @@ impl Reader {
                 }
                 Ok(Message::Event(event)) => self.take(event),
                 Err(error) => {
-                    tracing::warn!(%error, "the keeper sent what this daemon cannot read")
+                    tracing::warn!(%error, "invalid message from the supervisor")
                 }
             }
         }

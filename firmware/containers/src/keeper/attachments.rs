@@ -53,7 +53,9 @@ impl State {
         mut files: Vec<OwnedFd>,
     ) -> Result<Answer, Refusal> {
         let Some(socket) = files.pop().filter(|_| files.is_empty()) else {
-            return Err(Refusal::Malformed { reason: "an attachment needs one socket".to_owned() });
+            return Err(Refusal::Malformed {
+                reason: "attach requires exactly one socket".to_owned(),
+            });
         };
         if self.attachments.len() >= ATTACHMENTS {
             let limit = ATTACHMENTS as u64;
@@ -66,7 +68,7 @@ impl State {
         }
         let token = self.token();
         if let Err(error) = self.poller.add(socket.as_fd(), token) {
-            return Err(Refusal::Malformed { reason: format!("the socket: {error}") });
+            return Err(Refusal::Malformed { reason: format!("invalid socket: {error}") });
         }
         let attachment =
             Attachment { container: id, socket, backlog: VecDeque::new(), has_ended: false };
@@ -205,7 +207,9 @@ impl State {
         // SAFETY: the terminal is open, and the size lives through the call.
         match unsafe { libc::ioctl(terminal.as_raw_fd(), libc::TIOCSWINSZ, &raw const size) } {
             0 => Ok(Answer::Done),
-            _ => Err(Refusal::Malformed { reason: format!("the size: {}", Errno::last().desc()) }),
+            _ => Err(Refusal::Malformed {
+                reason: format!("failed to resize the terminal: {}", Errno::last().desc()),
+            }),
         }
     }
 }

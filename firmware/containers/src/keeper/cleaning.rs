@@ -41,7 +41,7 @@ impl State {
         let is_gone = self.hierarchies.remove(&cgroup);
         if is_gone || tries >= TRIES {
             if !is_gone {
-                tracing::error!(cgroup = %cgroup.display(), "a cgroup cannot be removed");
+                tracing::error!(cgroup = %cgroup.display(), "failed to remove a cgroup");
             }
             container.cleaning = None;
             self.finish_removal(id);

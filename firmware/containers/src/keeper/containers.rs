@@ -92,7 +92,7 @@ impl Container {
         let unfinished = path.with_extension("new");
         let saved = fs::write(&unfinished, bytes).and_then(|()| fs::rename(&unfinished, &path));
         if let Err(error) = saved {
-            tracing::warn!(path = %path.display(), %error, "a status could not be written");
+            tracing::warn!(path = %path.display(), %error, "failed to write the container status");
         }
     }
 
@@ -131,8 +131,9 @@ impl State {
         }
         let order =
             fs::read(self.options.layout.order(id)).map_err(|_| Refusal::NotFound { id })?;
-        let Order::V1(order) = postcard::from_bytes(&order)
-            .map_err(|error| Refusal::Malformed { reason: format!("the order: {error}") })?;
+        let Order::V1(order) = postcard::from_bytes(&order).map_err(|error| {
+            Refusal::Malformed { reason: format!("invalid start request: {error}") }
+        })?;
         let log = order.log.clone().unwrap_or_else(|| self.options.layout.log(id));
         let mut container = Container::new(log, order);
         container.ring.go_on();
@@ -156,7 +157,7 @@ impl State {
         match container.state {
             ContainerState::Starting => {
                 container.stop_wish = Some(grace);
-                self.forget_queued_start(id, "it was stopped before it started");
+                self.forget_queued_start(id, "the container was stopped before it started");
             }
             ContainerState::Running { .. } => {
                 container.signal(container.order.stop_signal);
@@ -171,7 +172,7 @@ impl State {
     pub(super) fn signal(&mut self, id: ContainerId, signal: i32) -> Result<Answer, Refusal> {
         let container = self.containers.get(&id).ok_or(Refusal::NotFound { id })?;
         if !(1..=libc::SIGRTMAX()).contains(&signal) {
-            return Err(Refusal::Malformed { reason: format!("{signal} is no signal") });
+            return Err(Refusal::Malformed { reason: format!("invalid signal: {signal}") });
         }
         if !matches!(container.state, ContainerState::Running { .. }) {
             return Err(Refusal::NotRunning { id });
@@ -195,7 +196,7 @@ impl State {
         container.removers.push(asker);
         container.signal(libc::SIGKILL);
         container.stop_wish = Some(Duration::ZERO);
-        self.forget_queued_start(id, "it was removed before it started");
+        self.forget_queued_start(id, "the container was removed before it started");
         self.finish_removal(id);
         Ok(None)
     }

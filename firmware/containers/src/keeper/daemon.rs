@@ -93,7 +93,7 @@ impl State {
                 self.life.begins(now);
             }
             Err(error) => {
-                tracing::error!(program = %program.display(), %error, "the daemon does not start");
+                tracing::error!(program = %program.display(), %error, "failed to start the daemon");
                 self.daemon.started_at = None;
                 self.daemon.retry(now, self.options.longest_restart_delay);
             }
@@ -115,10 +115,10 @@ impl State {
             exit_code::REFUSED => self.begin_end(KeeperEnd::Refused),
             exit_code::RESTART => self.daemon.start_at = Some(now),
             code => {
-                tracing::warn!(code, "the daemon ended and is started again");
+                tracing::warn!(code, "the daemon exited; restarting it");
                 self.daemon.retry(now, self.options.longest_restart_delay);
                 if self.options.failures_max.is_some_and(|most| self.daemon.failures >= most) {
-                    tracing::error!("the daemon does not get well, the board reboots");
+                    tracing::error!("the daemon keeps failing; rebooting the node");
                     self.begin_end(KeeperEnd::Reboot);
                 }
             }

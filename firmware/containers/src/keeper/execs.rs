@@ -44,14 +44,14 @@ impl State {
             return Err(Refusal::NotRunning { id });
         }
         let Ok(files) = <[OwnedFd; 3]>::try_from(files) else {
-            return Err(Refusal::Malformed { reason: "an exec needs three streams".to_owned() });
+            return Err(Refusal::Malformed { reason: "exec requires three streams".to_owned() });
         };
         if self.execs.len() >= EXECS {
             let limit = EXECS as u64;
             return Err(Refusal::OverLimit { what: "execs".to_owned(), limit });
         }
         if self.execs.contains_key(&exec) {
-            return Err(Refusal::Malformed { reason: format!("exec {exec} was used before") });
+            return Err(Refusal::Malformed { reason: format!("exec {exec} was already started") });
         }
         let record = Exec { pid: None, early_end: None, starter: Some(asker) };
         self.execs.insert(exec, record);
@@ -63,7 +63,7 @@ impl State {
         let running = self.execs.get(&exec).and_then(Exec::pid);
         let pid = running.ok_or(Refusal::ExecNotFound { exec })?;
         if !(1..=libc::SIGRTMAX()).contains(&signal) {
-            return Err(Refusal::Malformed { reason: format!("{signal} is no signal") });
+            return Err(Refusal::Malformed { reason: format!("invalid signal: {signal}") });
         }
         // SAFETY: sends a signal to a child that is not reaped, so the number is still its.
         unsafe { libc::kill(pid.as_raw(), signal) };

@@ -38,7 +38,7 @@ impl Executable {
                 Self { path, arguments, _file: Some(file) }
             }
             Err(error) => {
-                tracing::warn!(%error, "helpers run from a file that containers may reach");
+                tracing::warn!(%error, "failed to protect the runtime helper's executable from containers");
                 Self { path: program, arguments, _file: None }
             }
         }

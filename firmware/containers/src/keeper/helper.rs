@@ -61,7 +61,10 @@ impl State {
     /// Gives a job to a helper, now or when one of those at work is done.
     pub(super) fn enqueue(&mut self, job: Job) {
         if self.queue.len() >= QUEUE {
-            return self.job_failed(&job, "too many helpers are at work".to_owned());
+            return self.job_failed(
+                &job,
+                "too many runtime helpers are running: try again later".to_owned(),
+            );
         }
         self.queue.push_back(job);
         self.start_helpers();
@@ -71,7 +74,7 @@ impl State {
         while self.helpers.len() < self.options.helpers.max(1) {
             let Some(job) = self.queue.pop_front() else { return };
             if let Err(error) = self.start_helper(&job) {
-                self.job_failed(&job, format!("cannot start a helper: {error}"));
+                self.job_failed(&job, format!("failed to start the runtime helper: {error}"));
             }
         }
     }
@@ -137,7 +140,7 @@ impl State {
     /// The first process of a container. It is not reaped yet, so its number is still its.
     fn first_process(&self, id: ContainerId) -> io::Result<OwnedFd> {
         let pid = self.containers.get(&id).and_then(|container| container.pid);
-        let pid = pid.ok_or_else(|| io::Error::other("the container has ended"))?;
+        let pid = pid.ok_or_else(|| io::Error::other("the container has exited"))?;
         // SAFETY: takes numbers, and returns a descriptor.
         let process = unsafe { libc::syscall(libc::SYS_pidfd_open, pid.as_raw(), 0) };
         let process = i32::try_from(Errno::result(process)?).map_err(io::Error::other)?;
@@ -171,7 +174,7 @@ impl State {
         }
         match (write_ends.pop(), write_ends.pop()) {
             (Some(error), Some(output)) => Ok([stdin, output, error]),
-            _ => Err(io::Error::other("no streams")),
+            _ => Err(io::Error::other("standard streams are missing")),
         }
     }
 
@@ -195,7 +198,7 @@ impl State {
                     helper.has_reported = true;
                     self.not_started(subject, reason);
                 }
-                Err(error) => tracing::error!(%error, "a helper reported nonsense"),
+                Err(error) => tracing::error!(%error, "invalid message from a runtime helper"),
             }
         }
     }
@@ -223,7 +226,7 @@ impl State {
                     }
                     self.offer_input(id, None);
                     if let Err(error) = self.add_output(id, LogStream::Output, file) {
-                        tracing::error!(%error, "a terminal cannot be read");
+                        tracing::error!(%error, "failed to read from a terminal");
                     }
                 }
             }
@@ -248,7 +251,10 @@ impl State {
         if let Some(helper) = self.helpers.remove(&token)
             && !helper.has_reported
         {
-            self.not_started(helper.subject, format!("the helper ended with code {code}"));
+            self.not_started(
+                helper.subject,
+                format!("the runtime helper exited with status {code}"),
+            );
         }
         self.start_helpers();
         if self.helpers.is_empty() {

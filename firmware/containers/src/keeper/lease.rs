@@ -49,7 +49,7 @@ impl State {
         let leased = self.containers.iter().filter(|(_, container)| is_leased(container));
         let leased: Vec<ContainerId> = leased.map(|(id, _)| *id).collect();
         for id in leased {
-            tracing::warn!(%id, "nobody says that it may run on, and it must not run twice: it is killed");
+            tracing::warn!(%id, "lease expired; killing the task so that it cannot run on two nodes");
             // There is no time to ask it.
             drop(self.stop(id, Some(Duration::ZERO)));
         }

@@ -83,7 +83,7 @@ impl State {
     /// ends in order it is alive: everything in that has its own deadline.
     pub(super) fn watch_life(&mut self, now: Instant) {
         if self.ending.is_none() && self.life.hung_at().is_some_and(|at| at <= now) {
-            tracing::error!("the daemon gives no sign of life and is killed");
+            tracing::error!("the daemon is unresponsive; killing it");
             self.daemon.signal(nix::sys::signal::Signal::SIGKILL);
             // It is dead now; asked again only if even that takes long.
             self.life.begins(now);

@@ -205,7 +205,7 @@ impl State {
         let Ok(packet) = postcard::to_stdvec(message) else { return };
         session.backlog.push_back(packet);
         if session.backlog.len() > BACKLOG {
-            tracing::warn!("a daemon does not listen and is disconnected");
+            tracing::warn!("disconnecting a daemon that stopped reading");
             self.sessions.remove(&token);
             return;
         }

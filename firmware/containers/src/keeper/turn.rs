@@ -102,7 +102,7 @@ impl State {
         }
         raise_file_limit();
         if let Err(error) = cgroups::make_room(layout.cgroup()) {
-            tracing::warn!(%error, "a container that Bramble runs in has to be privileged");
+            tracing::warn!(%error, "to run Bramble in a container, start the container with --privileged");
         }
         let hierarchies = Hierarchies::find().map_err(system("find the cgroups"))?;
         let containers = previous::clean(layout, &hierarchies);
@@ -190,7 +190,7 @@ impl State {
         match sessions::accept(&self.listener) {
             Ok(Some((stream, peer))) => self.open_session(stream, peer),
             Ok(None) => {}
-            Err(error) => tracing::warn!(%error, "a daemon could not connect"),
+            Err(error) => tracing::warn!(%error, "failed to accept a daemon connection"),
         }
     }
 

@@ -48,7 +48,7 @@ impl Ring {
         self.number = last;
         // At once, so that whoever reads sees that the last end was not the end.
         if let Err(error) = self.open_next() {
-            tracing::warn!(folder = %self.folder.display(), %error, "a log does not go on");
+            tracing::warn!(folder = %self.folder.display(), %error, "failed to reopen a container log");
         }
     }
 
@@ -71,7 +71,7 @@ impl Ring {
             self.file = None;
             self.remove_segments_before(self.number + 1);
             if let Err(error) = self.write(&buffer) {
-                tracing::warn!(folder = %self.folder.display(), %error, "a log lost lines");
+                tracing::warn!(folder = %self.folder.display(), %error, "container log lines were dropped");
                 self.file = None;
             }
         }

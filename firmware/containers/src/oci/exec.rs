@@ -136,7 +136,7 @@ impl Order<'_> {
 }
 
 fn entering(error: Errno) -> String {
-    format!("the container cannot be entered: {}", error.desc().to_lowercase())
+    format!("failed to enter the container: {}", error.desc().to_lowercase())
 }
 
 /// In Docker's words.

@@ -23,7 +23,7 @@ impl Executor for ProgramExecutor {
     }
 
     fn validate(&self, spec: &Spec) -> Result<(), ExecutorValidationError> {
-        let missing = || ExecutorValidationError::ArgValidationError("there is no process".into());
+        let missing = || ExecutorValidationError::ArgValidationError("no process specified".into());
         let process = spec.process().as_ref().ok_or_else(missing)?;
         program::check(process).map_err(ExecutorValidationError::ArgValidationError)
     }

@@ -45,10 +45,10 @@ pub(super) struct Guards {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ExecuteError {
     /// It cannot be passed to a program.
-    #[error("an argument or a variable of the environment holds a zero byte")]
+    #[error("an argument or environment variable contains a NUL byte")]
     ZeroByte(#[from] NulError),
     /// The kernel refused something.
-    #[error("the process cannot be prepared for its program: {0}")]
+    #[error("failed to set up the container process: {0}")]
     System(#[from] Errno),
     /// The kernel refused the filter of system calls.
     #[error("seccomp: {0}")]

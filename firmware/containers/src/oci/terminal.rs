@@ -39,7 +39,7 @@ impl Console {
     /// wait.
     pub(super) fn receive(self) -> Result<OwnedFd, String> {
         let (stream, _) = self.listener.accept().map_err(chain)?;
-        receive_file(&stream.into()).ok_or_else(|| "no terminal was made".to_owned())
+        receive_file(&stream.into()).ok_or_else(|| "no terminal was allocated".to_owned())
     }
 }
 
@@ -57,7 +57,7 @@ pub(super) fn open(socket: &OwnedFd) -> io::Result<()> {
     let master = File::options().read(true).write(true).open("/dev/pts/ptmx")?;
     // The container could have put something else there.
     if i128::from(fstatfs(&master)?.filesystem_type().0) != TERMINALS {
-        return Err(io::Error::other("/dev/pts/ptmx makes no terminals"));
+        return Err(io::Error::other("/dev/pts/ptmx is not a pseudoterminal multiplexer"));
     }
     let unlocked: libc::c_int = 0;
     // SAFETY: the kernel reads a number that lives through the call.

@@ -79,7 +79,7 @@ pub(super) fn effective(
     let (added, adds_all) = read("capabilities_added", added)?;
     let (dropped, drops_all) = read("capabilities_dropped", dropped)?;
     if let Some(name) = added.iter().find(|name| !has(name)) {
-        let reason = format!("{name} is not this board's to give");
+        let reason = format!("capability {name} is not available on this node");
         return Err(SpecError::new("capabilities_added", reason));
     }
     let is_given = |name: &&str| match (adds_all, drops_all) {
@@ -125,7 +125,10 @@ fn read(field: &str, names: &[String]) -> Result<(Vec<&'static str>, bool), Spec
         }
         let found = ALL.iter().find(|known| known.strip_prefix("CAP_") == Some(short));
         known.push(*found.ok_or_else(|| {
-            SpecError::new(field, format!("`{name}` is no capability: CAP_NET_ADMIN is"))
+            SpecError::new(
+                field,
+                format!("unknown capability `{name}`: expected a name such as CAP_NET_ADMIN"),
+            )
         })?);
     }
     Ok((known, is_all))
@@ -156,7 +159,7 @@ mod tests {
         let error = effective(u64::MAX, &["CAP_FLY".to_owned()], &[]).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "capabilities_added: `CAP_FLY` is no capability: CAP_NET_ADMIN is"
+            "capabilities_added: unknown capability `CAP_FLY`: expected a name such as CAP_NET_ADMIN"
         );
     }
 
@@ -164,7 +167,7 @@ mod tests {
     fn nobody_gives_what_he_does_not_have() {
         let own = !(1 << 24);
         let error = effective(own, &["SYS_RESOURCE".to_owned()], &[]).unwrap_err();
-        assert!(error.reason.contains("CAP_SYS_RESOURCE is not this board's"), "{error}");
+        assert!(error.reason.contains("CAP_SYS_RESOURCE is not available on this node"), "{error}");
         assert_eq!(effective(own, &["ALL".to_owned()], &[]).unwrap().len(), ALL.len() - 1);
     }
 

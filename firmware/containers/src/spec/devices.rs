@@ -37,7 +37,10 @@ pub(super) fn write(privileges: &Privileges) -> Result<Devices, SpecError> {
     for (index, rule) in privileges.device_rules.iter().enumerate() {
         let field = format!("device_rules[{index}]");
         let rule = read_rule(rule).ok_or_else(|| {
-            SpecError::new(field, format!("`{rule}` is no rule: `c 189:* rwm` is"))
+            SpecError::new(
+                field,
+                format!("invalid device rule `{rule}`: expected a rule such as `c 189:* rwm`"),
+            )
         })?;
         devices.rules.push(rule);
     }
@@ -49,14 +52,22 @@ impl Devices {
         let Device { source, target, access } = device;
         let is_known = |byte: u8| b"rwm".contains(&byte);
         if access.is_empty() || !access.bytes().all(is_known) {
-            return Err(SpecError::new(field, format!("`{access}` is no access: rwm is")));
+            return Err(SpecError::new(
+                field,
+                format!(
+                    "invalid device permissions `{access}`: expected a combination of r, w and m"
+                ),
+            ));
         }
         if !target.starts_with("/dev") {
-            let reason = format!("{} is not below /dev", target.display());
+            let reason = format!("{} is not under /dev", target.display());
             return Err(SpecError::new(field, reason));
         }
         let missing = |error: io::Error| {
-            SpecError::new(field, format!("this board has no {}: {error}", source.display()))
+            SpecError::new(
+                field,
+                format!("device {} not found on this node: {error}", source.display()),
+            )
         };
         // Links lead to where a device is today: `/dev/serial/by-id/…`.
         let path = fs::canonicalize(source).map_err(missing)?;
@@ -71,7 +82,7 @@ impl Devices {
                 self.rules.push(rule);
                 Ok(())
             }
-            None => Err(SpecError::new(field, format!("{} is no device", source.display()))),
+            None => Err(SpecError::new(field, format!("{} is not a device", source.display()))),
         }
     }
 

@@ -85,7 +85,7 @@ fn resources(limits: &ResourceLimits, share: &Share, has_swap: bool) -> Result<V
     let mut resources = json!({});
     if limits.limit_memory_bytes != 0 {
         if limits.limit_memory_bytes < LEAST_MEMORY {
-            let reason = format!("{} is below 6 MiB", limits.limit_memory_bytes);
+            let reason = format!("{} is below the minimum of 6 MiB", limits.limit_memory_bytes);
             return Err(SpecError::new("resources.limit_memory_bytes", reason));
         }
         let limit = i64::try_from(limits.limit_memory_bytes).unwrap_or(i64::MAX);
@@ -137,17 +137,20 @@ fn sysctls(asked: &Labels, has_network: bool) -> Result<Value, SpecError> {
         let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
         let is_known = IPC.contains(&name.as_str()) || name.starts_with("fs.mqueue.");
         if !name.bytes().all(is_plain) || name.contains("..") {
-            return Err(SpecError::new(field, "is no kernel parameter"));
+            return Err(SpecError::new(field, "invalid kernel parameter name"));
         }
         if name.starts_with("net.") && !has_network {
             let reason = "belongs to the board's network, which this container shares";
             return Err(SpecError::new(field, reason));
         }
         if !is_known && !name.starts_with("net.") {
-            return Err(SpecError::new(field, "belongs to the board, not to a container"));
+            return Err(SpecError::new(
+                field,
+                "applies to the whole node and cannot be set for a container",
+            ));
         }
         if value.contains('\0') {
-            return Err(SpecError::new(field, "holds a zero byte"));
+            return Err(SpecError::new(field, "contains a NUL byte"));
         }
     }
     let mut sysctls = Labels::new();

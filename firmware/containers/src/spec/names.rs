@@ -31,7 +31,7 @@ pub(super) fn hostname(spec: &ContainerSpec, id: ContainerId) -> Result<String, 
     }
     let is_good = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'.';
     if hostname.len() > HOSTNAME_BYTES || !hostname.bytes().all(is_good) {
-        return Err(SpecError::new("hostname", format!("`{hostname}` is no host name")));
+        return Err(SpecError::new("hostname", format!("invalid hostname `{hostname}`")));
     }
     Ok(hostname.clone())
 }
@@ -59,7 +59,9 @@ pub(super) fn files(
                 let _ = writeln!(hosts, "{address}\t{}", names.join(" "));
             }
             _ => {
-                let reason = format!("`{line}` is no line of hosts: `10.0.0.1 name` is");
+                let reason = format!(
+                    "invalid hosts entry `{line}`: expected an entry such as `10.0.0.1 name`"
+                );
                 return Err(SpecError::new("hosts", reason));
             }
         }
@@ -83,7 +85,7 @@ fn resolv_conf(
     let mut text = String::new();
     for server in &spec.dns_servers {
         if server.parse::<IpAddr>().is_err() {
-            return Err(SpecError::new("dns_servers", format!("`{server}` is no address")));
+            return Err(SpecError::new("dns_servers", format!("invalid IP address `{server}`")));
         }
         if resolver.is_none() {
             let _ = writeln!(text, "nameserver {server}");
@@ -100,7 +102,7 @@ fn resolv_conf(
         [("dns_search", "search", &spec.dns_search), ("dns_options", "options", &spec.dns_options)]
     {
         if let Some(bad) = list.iter().find(|item| item.contains(char::is_whitespace)) {
-            return Err(SpecError::new(field, format!("`{bad}` holds white space")));
+            return Err(SpecError::new(field, format!("`{bad}` contains whitespace")));
         }
         if !list.is_empty() {
             let _ = writeln!(text, "{word} {}", list.join(" "));

@@ -29,7 +29,8 @@ pub(super) fn write(
         identity.further_groups.push(group);
     }
     if !(-1000..=1000).contains(&spec.oom_score_adjustment) {
-        let reason = format!("{} is not in -1000 to 1000", spec.oom_score_adjustment);
+        let reason =
+            format!("{} is out of range: expected -1000 to 1000", spec.oom_score_adjustment);
         return Err(SpecError::new("oom_score_adjustment", reason));
     }
     let mut process = json!({
@@ -58,7 +59,7 @@ fn own_oom_score_adjustment() -> i32 {
 /// An exec's process: the container's, with what the request says.
 pub(super) fn write_exec(config: &Value, request: &ExecRequest) -> Result<Value, SpecError> {
     if request.command.is_empty() {
-        return Err(SpecError::new("command", "is empty"));
+        return Err(SpecError::new("command", "must not be empty"));
     }
     let mut process = config["process"].clone();
     process["terminal"] = json!(request.has_terminal);
@@ -120,7 +121,7 @@ fn arguments(spec: &ContainerSpec) -> Result<Vec<String>, SpecError> {
     all.extend(checked("arguments", &spec.arguments)?);
     match all.first() {
         Some(program) if !program.is_empty() => Ok(all),
-        _ => Err(SpecError::new("arguments", "neither the service nor the image names a command")),
+        _ => Err(SpecError::new("arguments", "no command specified in the service or the image")),
     }
 }
 
@@ -183,17 +184,17 @@ fn limits(ulimits: &[Ulimit]) -> Result<Value, SpecError> {
     for (index, ulimit) in ulimits.iter().enumerate() {
         let field = || format!("ulimits[{index}]");
         if !NAMES.contains(&ulimit.name.as_str()) {
-            return Err(SpecError::new(field(), format!("`{}` is no limit", ulimit.name)));
+            return Err(SpecError::new(field(), format!("unknown ulimit `{}`", ulimit.name)));
         }
         // -1 is without limit, which the kernel writes as all bits set.
         let bound = |value: i64| match value {
             -1 => Ok(u64::MAX),
             value => u64::try_from(value)
-                .map_err(|_| SpecError::new(field(), format!("{value} is no bound"))),
+                .map_err(|_| SpecError::new(field(), format!("invalid limit {value}"))),
         };
         let (soft, hard) = (bound(ulimit.soft)?, bound(ulimit.hard)?);
         if soft > hard {
-            return Err(SpecError::new(field(), "its soft bound is above its hard bound"));
+            return Err(SpecError::new(field(), "the soft limit exceeds the hard limit"));
         }
         let name = format!("RLIMIT_{}", ulimit.name.to_ascii_uppercase());
         all.retain(|limit| limit["type"] != json!(name));
@@ -209,14 +210,14 @@ fn absolute(field: &str, directory: &str) -> Result<String, SpecError> {
         directory if directory.starts_with('/') && !directory.contains('\0') => {
             Ok(directory.to_owned())
         }
-        directory => Err(SpecError::new(field, format!("`{directory}` is not absolute"))),
+        directory => Err(SpecError::new(field, format!("`{directory}` is not an absolute path"))),
     }
 }
 
 /// Texts that can be passed to a program: without zero bytes.
 fn checked(field: &str, texts: &[String]) -> Result<Vec<String>, SpecError> {
     match texts.iter().position(|text| text.contains('\0')) {
-        Some(index) => Err(SpecError::new(format!("{field}[{index}]"), "holds a zero byte")),
+        Some(index) => Err(SpecError::new(format!("{field}[{index}]"), "contains a NUL byte")),
         None => Ok(texts.to_vec()),
     }
 }

@@ -25,7 +25,7 @@ pub(super) fn tree(source: &OwnedFd, target: &OwnedFd) -> io::Result<()> {
 
 fn directory(source: BorrowedFd<'_>, target: BorrowedFd<'_>, depth: usize) -> io::Result<()> {
     if depth == 0 {
-        return Err(io::Error::other("directories lie too deep inside each other"));
+        return Err(io::Error::other("directories are nested too deeply"));
     }
     for entry in Dir::read_from(source)? {
         let entry = entry?;

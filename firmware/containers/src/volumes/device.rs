@@ -58,7 +58,7 @@ pub(crate) struct Device {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OptionError {
     /// Nobody knows it.
-    #[error("invalid option: {name:?}: the driver `local` has `type`, `device` and `o`")]
+    #[error("invalid option: {name:?}: the `local` driver supports `type`, `device` and `o`")]
     Unknown {
         /// Its name.
         name: String,
@@ -79,7 +79,7 @@ pub enum MountError {
     #[error(transparent)]
     Options(#[from] OptionError),
     /// The name of the server means nobody.
-    #[error("cannot find the server {host}")]
+    #[error("cannot resolve the server name {host}")]
     Server {
         /// Its name.
         host: String,
@@ -88,7 +88,7 @@ pub enum MountError {
         source: io::Error,
     },
     /// The kernel does not know the file system.
-    #[error("this board's kernel has no file system `{kind}`")]
+    #[error("this node's kernel does not support the file system `{kind}`")]
     Kind {
         /// Its name.
         kind: String,
@@ -103,7 +103,7 @@ pub enum MountError {
         source: io::Error,
     },
     /// Somebody uses it.
-    #[error("cannot unmount it")]
+    #[error("cannot unmount the volume")]
     Busy(#[source] io::Error),
 }
 

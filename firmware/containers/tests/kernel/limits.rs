@@ -62,7 +62,10 @@ async fn a_limit_that_makes_no_sense_is_refused_by_field() {
     let keeper = board.connect().await;
     let resources = ResourceLimits { limit_memory_bytes: 4_096, ..ResourceLimits::default() };
     let error = keeper.create(limited(&board, 1, "true", resources)).await.unwrap_err();
-    assert_eq!(error.to_string(), "resources.limit_memory_bytes: 4096 is below 6 MiB");
+    assert_eq!(
+        error.to_string(),
+        "resources.limit_memory_bytes: 4096 is below the minimum of 6 MiB"
+    );
 }
 
 #[tokio::test]

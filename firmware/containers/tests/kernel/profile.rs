@@ -242,7 +242,7 @@ async fn a_container_has_the_limits_that_were_asked_for() {
     assert_eq!(output(&keeper, request).await.1, "12345\n");
     let request = with(board.shell(3, ""), |spec| spec.sysctls = sysctl("vm.swappiness", "1"));
     let error = keeper.create(request).await.unwrap_err().to_string();
-    assert!(error.starts_with("sysctls.vm.swappiness: belongs to the board"), "{error}");
+    assert!(error.starts_with("sysctls.vm.swappiness: applies to the whole node"), "{error}");
 }
 
 #[tokio::test]

@@ -27,8 +27,8 @@ pub enum SubnetError {
     },
     /// None is left.
     #[error(
-        "could not find an available, non-overlapping IPv4 address pool among the defaults to assign to \
-         the network: name one with `--subnet`"
+        "could not find an available, non-overlapping IPv4 address pool among the defaults to \
+         assign to the network: specify one with `--subnet`"
     )]
     Full,
 }

@@ -97,7 +97,7 @@ impl Networks {
                 self.0.store.remember(run, &container);
                 if let Err(error) = self.0.links.change(run, container).await {
                     let error = bramble_cluster::chain(&error);
-                    tracing::warn!(%run, error, "a container has not the address that it should");
+                    tracing::warn!(%run, error, "failed to update a container's address");
                 }
             }
             if heard.changed().await.is_err() {

@@ -104,7 +104,7 @@ impl Guests {
             Ok(answer) => answer,
             Err(_) => {
                 let reason = match self.heard.borrow().silence.as_str() {
-                    "" => "the cluster did not answer in time".to_owned(),
+                    "" => "timed out waiting for the cluster".to_owned(),
                     reason => reason.to_owned(),
                 };
                 Err(JoinError::NoAddress { container: asked.name().to_owned(), reason })

@@ -27,8 +27,8 @@ pub enum PortError {
     },
     /// A program of the board listens there.
     #[error(
-        "failed to bind host port {ip}:{port}/{protocol}: address already in use by a program of this \
-         board"
+        "failed to bind host port {ip}:{port}/{protocol}: address already in use by a process on \
+         this node"
     )]
     Listening {
         /// At which address.

@@ -17,13 +17,16 @@ use super::{
 #[derive(Debug, thiserror::Error)]
 pub enum AloneError {
     /// It holds no log.
-    #[error("this board does not vote, so it holds no copy of what the cluster agreed on")]
+    #[error(
+        "this node is not a voter and has no copy of the cluster state: run the command on a \
+         manager"
+    )]
     NoLog,
     /// There is a leader: nothing is lost.
-    #[error("the cluster has a leader, and more than half of its managers")]
+    #[error("the cluster still has a leader and a quorum")]
     Led,
     /// Log or snapshot cannot be written.
-    #[error("the log cannot be begun anew")]
+    #[error("failed to reinitialize the Raft log")]
     Log(#[source] StartError),
 }
 
@@ -40,7 +43,7 @@ impl Consensus {
         let last = running.log.ends().1.unwrap_or_default();
         let applied = Position { term: last.term, index: last.index + 1 };
         drop(running);
-        tracing::warn!(node = %self.inner.node, "goes on alone, as a person has decided");
+        tracing::warn!(node = %self.inner.node, "forcing a new cluster with this node as its only manager");
         self.rewrite(applied).await.map_err(AloneError::Log)?;
         self.begin(false).await.map(drop).map_err(AloneError::Log)
     }
@@ -48,7 +51,7 @@ impl Consensus {
     async fn rewrite(&self, applied: Position) -> Result<(), StartError> {
         let _lifecycle = self.inner.lifecycle.lock().await;
         if !self.end(END_PATIENCE).await {
-            return Err(StartError::Restore { reason: "the log is still in use".to_owned() });
+            return Err(StartError::Restore { reason: "the Raft log is still in use".to_owned() });
         }
         let voters =
             VoterSets { sets: vec![BTreeSet::from([self.inner.node])], learners: BTreeSet::new() };

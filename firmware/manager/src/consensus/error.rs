@@ -6,31 +6,31 @@ use super::{log::LogError, propose::ProposeError, snapshot::SnapshotError};
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The log is unusable.
-    #[error("cannot open the log")]
+    #[error("cannot open the Raft log")]
     Log(#[from] LogError),
     /// The snapshot is unusable.
-    #[error("cannot open the snapshot")]
+    #[error("cannot open the Raft snapshot")]
     Snapshot(#[from] SnapshotError),
     /// Log and snapshot do not fit together.
     #[error(
-        "the log and the snapshot before it do not fit together: one of them was lost or is of \
-         another time; remove this board from the cluster and let it join again"
+        "the Raft log does not match its snapshot: one of them is missing or outdated; remove \
+         this node from the cluster and join it again"
     )]
     Apart,
     /// openraft does not start. Log and snapshot were read and are sound, so it may the next time.
-    #[error("cannot restore the state: {reason}")]
+    #[error("cannot restore the cluster state: {reason}")]
     Restore {
         /// What openraft says.
         reason: String,
     },
     /// There is no log, and nobody else could have one.
     #[error(
-        "this board was its cluster's only manager, and the cluster's log is gone; remove `peering` \
-         from the data folder to make it a new board"
+        "this node was the cluster's only manager and its Raft log is missing; remove `peering` \
+         from the data directory to start as a new node"
     )]
     Lost,
     /// The node is being shut down.
-    #[error("the node shuts down")]
+    #[error("the node is shutting down")]
     Closing,
 }
 
@@ -56,18 +56,18 @@ impl StartError {
 #[derive(Debug, thiserror::Error)]
 pub enum FoundError {
     /// The consensus cannot begin.
-    #[error("cannot begin the consensus")]
+    #[error("cannot start Raft")]
     Start(#[from] StartError),
     /// This node is in a cluster.
-    #[error("this node is a member of a cluster already")]
+    #[error("this node is already a member of a cluster")]
     AlreadyMember,
     /// The founder could not make itself leader.
-    #[error("the founder did not become leader: {reason}")]
+    #[error("the bootstrap node did not become leader: {reason}")]
     Leaderless {
         /// Why.
         reason: String,
     },
     /// The first entry was not accepted.
-    #[error("the first entry was not accepted")]
+    #[error("the first log entry was rejected")]
     Propose(#[from] ProposeError),
 }

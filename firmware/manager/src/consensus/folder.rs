@@ -71,7 +71,7 @@ pub(super) fn holds_log(folder: &Path, node: NodeId, key: &DiskKey) -> Result<bo
 
 /// Whether there is such a file or folder. What cannot be looked at is not a lost one.
 fn is_there(path: &Path) -> Result<bool, LogError> {
-    let refused = |source| LogError::File { action: "look for", path: path.to_owned(), source };
+    let refused = |source| LogError::File { action: "check for", path: path.to_owned(), source };
     path.try_exists().map_err(refused)
 }
 

@@ -152,7 +152,7 @@ impl Consensus {
         let Some((successor, _)) = successor else {
             return Refusal::DiskFull(self.inner.node);
         };
-        tracing::warn!(%successor, "the disk is full: a manager with room takes over");
+        tracing::warn!(%successor, "the disk is full: transferring leadership to a manager with free space");
         last.note();
         self.hand_over_and_wait(successor).await;
         Refusal::NotLeader(Some(successor))

@@ -52,7 +52,7 @@ pub(crate) enum Lane {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum LinkError {
     /// It was never sent.
-    #[error("{node} cannot be reached: {reason}")]
+    #[error("{node} is unreachable: {reason}")]
     Unreachable {
         /// The peer.
         node: NodeId,
@@ -60,7 +60,7 @@ pub(crate) enum LinkError {
         reason: String,
     },
     /// It was perhaps received.
-    #[error("the connection to {node} broke: {reason}")]
+    #[error("lost the connection to {node}: {reason}")]
     Broken {
         /// The peer.
         node: NodeId,
@@ -113,8 +113,8 @@ impl Links {
         self.link(node, lane)
             .calls
             .try_send(Call { request, reply })
-            .map_err(|_| unreachable("too many requests wait"))?;
-        answer.await.unwrap_or_else(|_| Err(unreachable("the link was closed")))
+            .map_err(|_| unreachable("too many pending requests"))?;
+        answer.await.unwrap_or_else(|_| Err(unreachable("the connection was closed")))
     }
 
     /// A connection that is not shared.
@@ -169,7 +169,7 @@ async fn dial(dial: &Dial, node: NodeId, patience: Duration) -> Result<BoxedStre
     match timeout(patience, dial(peer)).await {
         Ok(Ok(stream)) => Ok(stream),
         Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!("no answer within {patience:?}")),
+        Err(_) => Err(format!("no response within {patience:?}")),
     }
 }
 
@@ -191,7 +191,7 @@ impl LinkTask {
                 Ok(stream) => {
                     pause = FIRST_PAUSE;
                     let reason = self.serve(stream, first).await.unwrap_or_else(|it| it);
-                    tracing::debug!(peer = %self.node, reason, "link closed");
+                    tracing::debug!(peer = %self.node, reason, "connection closed");
                 }
                 Err(reason) => {
                     self.refuse(first, &reason);
@@ -296,7 +296,7 @@ impl Session {
         self.pending.insert(self.number, call.reply);
         if self.to_write.try_send(Ask::Request(self.number, call.request)).is_err() {
             // The writer is stuck or gone; the caller is answered when the connection is cut.
-            tracing::debug!("a request could not be handed to the connection");
+            tracing::debug!("failed to send a request");
         }
     }
 
@@ -315,7 +315,7 @@ impl Session {
         }
         let silence = self.heard.elapsed();
         if silence >= SILENCE {
-            return Err(format!("silent for {silence:?}"));
+            return Err(format!("no data received for {silence:?}"));
         }
         if silence >= PING_AFTER {
             // A full queue means that the writer is stuck, which silence will tell.
@@ -349,7 +349,7 @@ async fn read_all(
 
 fn ending(ended: Result<io::Result<()>, tokio::task::JoinError>) -> String {
     match ended {
-        Ok(Ok(())) => "the other side hung up".to_owned(),
+        Ok(Ok(())) => "the peer closed the connection".to_owned(),
         Ok(Err(error)) => error.to_string(),
         Err(error) => error.to_string(),
     }

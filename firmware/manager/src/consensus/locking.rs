@@ -26,13 +26,13 @@ pub(super) struct Seal {
 #[derive(Debug, thiserror::Error)]
 pub enum UnlockError {
     /// It is not locked.
-    #[error("it is not locked")]
+    #[error("this manager is not locked")]
     Open,
     /// The key is another.
-    #[error("the key is another")]
+    #[error("invalid unlock key")]
     WrongKey,
     /// It cannot take part.
-    #[error("it cannot take part")]
+    #[error("failed to start Raft")]
     Start(#[from] StartError),
 }
 
@@ -97,12 +97,13 @@ impl Consensus {
     async fn seal_anew(&self, wanted: Option<&UnlockKey>) -> Result<(), StartError> {
         let restore = |reason: &str| StartError::Restore { reason: reason.to_owned() };
         let draw = |key: &UnlockKey| {
-            let secret = LogSecret::draw().ok_or_else(|| restore("there are no random numbers"))?;
+            let secret =
+                LogSecret::draw().ok_or_else(|| restore("failed to generate random bytes"))?;
             Ok::<_, StartError>((secret, key.clone()))
         };
         let lock = wanted.map(draw).transpose()?;
         if self.running().is_some_and(|running| running.is_filling()) {
-            return Err(restore("a leader still fills the log"));
+            return Err(restore("this manager is still catching up with the leader"));
         }
         self.hand_over_to_anybody().await;
         let (was_running, sealed) = {
@@ -113,7 +114,7 @@ impl Consensus {
             let was_running = self.running().is_some();
             let sealed = match self.end(END_PATIENCE).await {
                 true => self.write_sealed(lock).await,
-                false => Err(restore("the log is still in use")),
+                false => Err(restore("the Raft log is still in use")),
             };
             (was_running, sealed)
         };

@@ -65,8 +65,8 @@ pub enum LogError {
     },
     /// A frame that was once sound is not, and later ones are.
     #[error(
-        "the log is damaged at byte {offset} of {}: acknowledged changes follow the damage, so \
-         nothing was cut; remove this board from the cluster and let it join again",
+        "the Raft log is corrupt at byte {offset} of {}: it was not truncated because \
+         acknowledged entries follow; remove this node from the cluster and join it again",
         path.display()
     )]
     Damaged {
@@ -77,7 +77,8 @@ pub enum LogError {
     },
     /// A frame is sound and says what this firmware does not know.
     #[error(
-        "{} is of a newer firmware from byte {offset} on, and was left as it is: update this board",
+        "{} was written by a newer version from byte {offset} and was left unchanged: update \
+         this node",
         path.display()
     )]
     Newer {
@@ -88,8 +89,8 @@ pub enum LogError {
     },
     /// A segment does not begin where the one before it ended.
     #[error(
-        "the log is damaged: {} does not continue what is before it; remove this board from the \
-         cluster and let it join again",
+        "the Raft log is corrupt: {} does not continue the previous segment; remove this node \
+         from the cluster and join it again",
         path.display()
     )]
     Discontinuous {
@@ -97,13 +98,13 @@ pub enum LogError {
         path: PathBuf,
     },
     /// Another node's key sealed it, or this node's before it got a new identity.
-    #[error("{} was sealed by another identity than this board has", path.display())]
+    #[error("{} was encrypted with a different node identity", path.display())]
     Sealed {
         /// The segment.
         path: PathBuf,
     },
     /// The folder was copied from another node.
-    #[error("the log in {} belongs to node {owner}, and this is node {node}", path.display())]
+    #[error("the Raft log in {} belongs to node {owner}, but this is node {node}", path.display())]
     Foreign {
         /// The folder.
         path: PathBuf,
@@ -142,7 +143,7 @@ impl Log {
             .name("raft-log".to_owned())
             .spawn(move || writer.run(queue))
             .map_err(|source| LogError::File {
-                action: "start the writer of",
+                action: "start the writer for",
                 path: folder.to_owned(),
                 source,
             })?;
@@ -342,7 +343,7 @@ fn load(folder: &Path, node: NodeId, key: &DiskKey) -> Result<(Contents, Segment
             tracing::warn!(
                 segment = %path.display(),
                 bytes = scan.torn_bytes,
-                "cut the torn tail of the log: a write that was never acknowledged"
+                "truncated an incomplete, unacknowledged write at the end of the Raft log"
             );
             scan.segment.cut()?;
         }
@@ -387,12 +388,12 @@ fn encode(change: &Change) -> io::Result<Vec<u8>> {
     if bytes.len() + SEAL_BYTES >= record::BODY_BYTES {
         return Err(io::Error::new(
             io::ErrorKind::InvalidInput,
-            format!("{} bytes are too many for one change of the log", bytes.len()),
+            format!("a Raft log record of {} bytes is too large", bytes.len()),
         ));
     }
     Ok(bytes)
 }
 
 fn stopped() -> io::Error {
-    io::Error::other("the log's writer has stopped")
+    io::Error::other("the Raft log writer has stopped")
 }

@@ -74,7 +74,7 @@ pub(crate) async fn run(inner: Weak<Inner>, raft: Raft, log: Arc<Log>) {
         if let Some(reason) = failed {
             let is_wanted = inner.running.read().is_ok_and(|running| running.is_some());
             if is_wanted {
-                tracing::error!(reason, "the consensus has failed");
+                tracing::error!(reason, "Raft failed");
                 inner.failure.send_replace(Some(reason));
             }
             return;
@@ -82,7 +82,7 @@ pub(crate) async fn run(inner: Weak<Inner>, raft: Raft, log: Arc<Log>) {
         if observer.should_snapshot(&log)
             && let Err(error) = raft.trigger().snapshot().await
         {
-            tracing::debug!(%error, "openraft has stopped");
+            tracing::debug!(%error, "Raft has stopped");
         }
     }
 }

@@ -43,13 +43,13 @@ pub enum ProposeError {
         may_apply: bool,
     },
     /// This board belongs to no cluster, or does not know its managers yet.
-    #[error("no manager is known")]
+    #[error("no known manager")]
     NoManager,
     /// The answer was lost with the leader.
-    #[error("the leader was lost before it answered")]
+    #[error("the leader was lost before it responded")]
     Uncertain,
     /// There are too many commands.
-    #[error("{commands} commands are too many at once, the limit is {}", limits::COMMANDS)]
+    #[error("too many commands in one change: {commands}, the limit is {}", limits::COMMANDS)]
     TooMany {
         /// How many.
         commands: usize,
@@ -62,15 +62,15 @@ pub enum ProposeError {
     },
     /// There is no room for more.
     #[error(
-        "the disk of board {node} is full, and too few other managers have room: make some, or \
-         remove something"
+        "the disk of node {node} is full, and too few other managers have free space: free some \
+         disk space or remove unused objects"
     )]
     DiskFull {
         /// A manager without room.
         node: NodeId,
     },
     /// The consensus on the leader, or here, has failed.
-    #[error("the consensus has stopped: {reason}")]
+    #[error("Raft has stopped: {reason}")]
     Stopped {
         /// Why.
         reason: String,

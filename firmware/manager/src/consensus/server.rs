@@ -70,7 +70,7 @@ impl Consensus {
                         if let Some(answers) = answers.upgrade() {
                             let sent = send(&answers, Answer::Reply(number, reply));
                             if let Some(Err(error)) = ended.run_until_cancelled(sent).await {
-                                tracing::debug!(%peer, %error, "a reply was not sent");
+                                tracing::debug!(%peer, %error, "failed to send a reply");
                                 ended.cancel();
                             }
                         }
@@ -78,7 +78,10 @@ impl Consensus {
                     });
                 }
                 Ask::Chunk(_) => {
-                    return Err(io::Error::new(io::ErrorKind::InvalidData, "a stray chunk"));
+                    return Err(io::Error::new(
+                        io::ErrorKind::InvalidData,
+                        "unexpected snapshot chunk",
+                    ));
                 }
             }
         }
@@ -92,7 +95,7 @@ impl Consensus {
             Request::PreVote(candidacy) => self.candidacy(peer, candidacy, false).await,
             Request::Lead(handover) => self.lead(peer, handover).await,
             Request::Propose(_) if !(self.inner.trusts)(peer) => {
-                Reply::Refused(format!("{peer} is no member, or joined just now"))
+                Reply::Refused(format!("{peer} is not a member, or has only just joined"))
             }
             Request::Propose(commands) => Reply::Proposed(match format::decode_whole(&commands) {
                 Ok(commands) => self.propose_here(commands).await,
@@ -112,7 +115,7 @@ impl Consensus {
                 Some(running) => Reply::Room(running.space.free()),
                 None => Reply::Dormant,
             },
-            Request::Snapshot(_) => Reply::Refused("a snapshot out of turn".to_owned()),
+            Request::Snapshot(_) => Reply::Refused("unexpected snapshot".to_owned()),
         }
     }
 
@@ -124,7 +127,7 @@ impl Consensus {
         is_voter: bool,
     ) -> Result<Arc<Running>, Reply> {
         if leader != peer || !(self.inner.trusts)(peer) {
-            return Err(Reply::Refused(format!("{peer} is not the leader it speaks for")));
+            return Err(Reply::Refused(format!("{peer} is not the leader named in its request")));
         }
         if let Some(running) = self.running() {
             return Ok(running);
@@ -140,13 +143,13 @@ impl Consensus {
     async fn why_no_log(&self) -> Reply {
         let may_begin = self.inner.lifecycle.lock().await;
         if !*may_begin || self.running().is_some() {
-            return Reply::Refused("it begins or ends".to_owned());
+            return Reply::Refused("Raft is starting or stopping".to_owned());
         }
         let (folder, node, key) = self.inner.disk();
         match bramble_threads::spawn_blocking(move || folder::holds_log(&folder, node, &key)).await
         {
             Ok(Ok(false)) => Reply::LogLost,
-            Ok(Ok(true)) => Reply::Refused("its log is closed".to_owned()),
+            Ok(Ok(true)) => Reply::Refused("the peer's Raft log is closed".to_owned()),
             Ok(Err(error)) => Reply::Refused(error.to_string()),
             Err(error) => Reply::Refused(error.to_string()),
         }
@@ -158,7 +161,7 @@ impl Consensus {
             Err(refusal) => return refusal,
         };
         if !append.items.is_empty() && !running.has_room_to_follow(&append.items) {
-            return Reply::Refused("its disk is full".to_owned());
+            return Reply::Refused("the peer's disk is full".to_owned());
         }
         let entries: io::Result<Vec<RaftEntry>> =
             append.items.into_iter().map(RaftEntry::try_from).collect();
@@ -193,7 +196,7 @@ impl Consensus {
 
     async fn candidacy(&self, peer: NodeId, candidacy: Candidacy, is_real: bool) -> Reply {
         if candidacy.ballot.candidate != peer || !(self.inner.trusts)(peer) {
-            return Reply::Refused(format!("{peer} is not the candidate it speaks for"));
+            return Reply::Refused(format!("{peer} is not the candidate named in its request"));
         }
         let Some(running) = self.running() else { return Reply::Dormant };
         if let Some(dismissal) = self.not_a_voter(&running, peer) {
@@ -234,7 +237,7 @@ impl Consensus {
 
     async fn lead(&self, peer: NodeId, handover: Handover) -> Reply {
         if handover.ballot.candidate != peer || !(self.inner.trusts)(peer) {
-            return Reply::Refused(format!("{peer} is not the leader it speaks for"));
+            return Reply::Refused(format!("{peer} is not the leader named in its request"));
         }
         let Some(running) = self.running() else { return Reply::Dormant };
         let request = TransferLeaderRequest::new(
@@ -270,10 +273,10 @@ impl Consensus {
             Err(refusal) => return Ok(refusal),
         };
         if !running.space.has(FOLLOWERS_ROOM.saturating_add(offer.bytes.saturating_mul(2))) {
-            return Ok(Reply::Refused("its disk is full".to_owned()));
+            return Ok(Reply::Refused("the peer's disk is full".to_owned()));
         }
         if offer.bytes > SNAPSHOT_BYTES {
-            return Ok(Reply::Refused(format!("a snapshot of {} bytes", offer.bytes)));
+            return Ok(Reply::Refused(format!("a snapshot of {} bytes is too large", offer.bytes)));
         }
         // In memory: the cluster's secrets are in it.
         let mut received = Vec::new();

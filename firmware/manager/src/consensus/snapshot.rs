@@ -77,10 +77,10 @@ pub enum SnapshotError {
         source: io::Error,
     },
     /// It says what this firmware does not know.
-    #[error("the snapshot is of a newer firmware, and was left as it is: update this board")]
+    #[error("the snapshot was written by a newer version and was left unchanged: update this node")]
     Newer,
     /// The bytes are not those of a snapshot.
-    #[error("the snapshot is damaged: {reason}")]
+    #[error("the snapshot is corrupt: {reason}")]
     Damaged {
         /// What is wrong.
         reason: String,
@@ -133,7 +133,7 @@ impl SnapshotFile {
     /// All of its bytes. A disk that does not answer says nothing of what is on it: that is no damage.
     pub(crate) fn bytes(&self) -> Result<Arc<[u8]>, SnapshotError> {
         if self.bytes > SNAPSHOT_BYTES {
-            let reason = format!("{} bytes are too many", self.bytes);
+            let reason = format!("{} bytes exceeds the size limit", self.bytes);
             return Err(SnapshotError::Damaged { reason });
         }
         let (file, path, key) = match &self.source {
@@ -147,9 +147,9 @@ impl SnapshotFile {
             path: path.clone(),
             source,
         })?;
-        let opened = key.open(KIND, &sealed).ok_or_else(|| SnapshotError::Damaged {
-            reason: "it is not as this board sealed it".to_owned(),
-        })?;
+        let opened = key
+            .open(KIND, &sealed)
+            .ok_or_else(|| SnapshotError::Damaged { reason: "decryption failed".to_owned() })?;
         Ok(opened.into())
     }
 
@@ -287,14 +287,18 @@ fn frame(body: &Body) -> Result<Vec<u8>, SnapshotError> {
 fn decode(bytes: &[u8]) -> Result<Image, SnapshotError> {
     let damaged = |reason: &str| SnapshotError::Damaged { reason: reason.to_owned() };
     let (head, body) =
-        bytes.split_at_checked(HEAD_BYTES).ok_or_else(|| damaged("it is too short"))?;
+        bytes.split_at_checked(HEAD_BYTES).ok_or_else(|| damaged("the file is truncated"))?;
     let (magic, checksum) = head.split_at(MAGIC.len());
     if magic != MAGIC {
         let is_newer = magic.starts_with(KIND);
-        return Err(if is_newer { SnapshotError::Newer } else { damaged("it is of another kind") });
+        return Err(if is_newer {
+            SnapshotError::Newer
+        } else {
+            damaged("unrecognized file format")
+        });
     }
     if checksum != crc32fast::hash(body).to_le_bytes() {
-        return Err(damaged("its checksum does not fit"));
+        return Err(damaged("checksum mismatch"));
     }
     let body: Body = postcard::from_bytes(body).map_err(|error| damaged(&error.to_string()))?;
     let state = decode_state(&body.state)?;

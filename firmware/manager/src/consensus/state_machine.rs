@@ -155,7 +155,9 @@ impl RaftStateMachine<Types> for StateMachine {
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
         let last = self.snapshots.current().map_or(0, |(_, file)| file.len());
         if !force && !self.space.has(FOLLOWERS_ROOM + 2 * last) {
-            tracing::warn!("the disk is full: the log grows until there is room for a snapshot");
+            tracing::warn!(
+                "the disk is full: the Raft log will grow until there is space for a snapshot"
+            );
             return None;
         }
         Some(self.get_snapshot_builder().await)

@@ -96,13 +96,13 @@ impl Client {
         match reply {
             Reply::NotAVoter(dismissal) => {
                 self.view.report(Event::Dismissed(dismissal));
-                Err(unreachable("it says this node is not a voter"))
+                Err(unreachable("the peer reports that this node is not a voter"))
             }
             Reply::LogLost => {
                 self.view.report(Event::LogLost(self.peer));
-                Err(unreachable("it has lost its log"))
+                Err(unreachable("the peer has lost its Raft log"))
             }
-            Reply::Dormant => Err(unreachable("it takes no part in the consensus")),
+            Reply::Dormant => Err(unreachable("the peer is not a Raft member")),
             Reply::Refused(reason) => Err(unreachable(&reason)),
             reply => Ok(reply),
         }
@@ -146,7 +146,7 @@ impl Client {
             Ok(Reply::Installed(ballot)) => Ok(SnapshotResponse::new(ballot.into())),
             Ok(Reply::LogLost) => {
                 self.view.report(Event::LogLost(self.peer));
-                Err(Unreachable::from_string("it has lost its log").into())
+                Err(Unreachable::from_string("the peer has lost its Raft log").into())
             }
             Ok(other) => Err(NetworkError::from_string(format!("{other:?}")).into()),
             Err(error) => Err(NetworkError::new(&error).into()),
@@ -165,7 +165,7 @@ impl RaftNetworkV2<Types> for Client {
         let (lane, patience) = if rpc.entries.is_empty() {
             let without_quorum = self.view.quorum_age().unwrap_or_default();
             if without_quorum.as_millis() / QUIET.as_millis() % 2 == 1 {
-                return Err(unreachable("this leader lets the others elect another"));
+                return Err(unreachable("no quorum: heartbeats are paused to allow an election"));
             }
             (Lane::Control, option.hard_ttl())
         } else {
@@ -259,7 +259,7 @@ async fn transfer(
     offer: Offer,
     file: &SnapshotFile,
 ) -> io::Result<Reply> {
-    let stalled = || io::Error::new(io::ErrorKind::TimedOut, "the receiver makes no progress");
+    let stalled = || io::Error::new(io::ErrorKind::TimedOut, "the snapshot transfer stalled");
     timeout(SNAPSHOT_PATIENCE, sender.send(&Ask::Request(0, Request::Snapshot(offer))))
         .await
         .map_err(|_| stalled())??;
@@ -299,5 +299,5 @@ fn broken(reason: &str) -> RPCError<Types> {
 }
 
 fn unexpected(reply: &Reply) -> RPCError<Types> {
-    broken(&format!("an answer to another question: {reply:?}"))
+    broken(&format!("unexpected reply: {reply:?}"))
 }

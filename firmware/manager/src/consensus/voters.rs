@@ -71,19 +71,19 @@ pub enum VotersError {
     #[error("this node is not the leader")]
     NotLeader,
     /// There must be voters.
-    #[error("a cluster without managers cannot change any more")]
+    #[error("a cluster needs at least one manager")]
     Nobody,
     /// An earlier change is under way.
-    #[error("the managers are being changed already")]
+    #[error("a change of managers is already in progress")]
     Busy,
     /// New voters did not receive the log in time.
-    #[error("{} did not catch up with the log in time", list(nodes))]
+    #[error("{} did not catch up with the Raft log in time", list(nodes))]
     Lagging {
         /// Who.
         nodes: BTreeSet<NodeId>,
     },
     /// The managers did not agree in time, or not at all.
-    #[error("the managers did not agree to the change: {reason}")]
+    #[error("failed to commit the change of managers: {reason}")]
     NotAgreed {
         /// What openraft says.
         reason: String,
@@ -158,7 +158,7 @@ impl Consensus {
             let handed =
                 leadership.wait_for(|it| it.leader.is_some_and(|it| it != self.inner.node));
             if timeout(HAND_OVER_PATIENCE, handed).await.is_err() {
-                tracing::debug!(%successor, "did not take over in time");
+                tracing::debug!(%successor, "leadership transfer timed out");
             }
         }
     }
@@ -173,7 +173,9 @@ impl Consensus {
                 Err(VotersError::NotLeader)
             }
             Ok(Err(error)) => Err(VotersError::NotAgreed { reason: error.to_string() }),
-            Err(_) => Err(VotersError::NotAgreed { reason: "no quorum in time".to_owned() }),
+            Err(_) => {
+                Err(VotersError::NotAgreed { reason: "timed out waiting for a quorum".to_owned() })
+            }
         }
     }
 
@@ -216,7 +218,7 @@ impl Consensus {
                 let request = Request::Dismiss(Dismissal { since });
                 let told = timeout(DISMISS_PATIENCE, links.ask(node, Lane::Control, request)).await;
                 if !matches!(told, Ok(Ok(_))) {
-                    tracing::debug!(%node, "could not be told that it is no manager any more");
+                    tracing::debug!(%node, "failed to notify a node of its demotion");
                 }
             });
         }
@@ -254,7 +256,7 @@ impl Consensus {
     fn end_filling(&self, running: &Running, filling: &mut Option<Filling>) {
         *filling = None;
         if let Err(error) = folder::end_filling(&self.inner.folder) {
-            tracing::debug!(%error, "the log will count as incomplete at the next start");
+            tracing::debug!(%error, "the Raft log will be treated as incomplete at the next start");
         }
         running.raft.runtime_config().elect(true);
     }
@@ -308,7 +310,7 @@ impl Consensus {
         self.inner.view.forget();
         self.inner.state.send_replace(Arc::default());
         self.inner.leadership.send_replace(Leadership::default());
-        tracing::info!(%node, "is no manager any more");
+        tracing::info!(%node, "this node is no longer a manager");
         Ok(())
     }
 
@@ -379,7 +381,7 @@ impl Consensus {
         if !voters.remove(&node) || voters.is_empty() {
             return;
         }
-        tracing::warn!(%node, "a manager has lost its log and ceases to be one");
+        tracing::warn!(%node, "demoting a manager that has lost its Raft log");
         self.begin_change(voters);
     }
 
@@ -389,7 +391,7 @@ impl Consensus {
         if let Some(voters) = unfinished(running)
             && self.inner.voting.try_lock().is_ok()
         {
-            tracing::info!(?voters, "a change of the voters is finished");
+            tracing::info!(?voters, "completing an interrupted voter change");
             self.begin_change(voters);
         }
     }
@@ -401,7 +403,7 @@ impl Consensus {
         if learners.is_empty() || is_changing {
             *wanted_at = Instant::now();
         } else if wanted_at.elapsed() >= GIVEN_UP {
-            tracing::info!(?learners, "a change of the voters is given up");
+            tracing::info!(?learners, "abandoning a voter change");
             self.begin_change(voters);
         }
     }
@@ -410,7 +412,7 @@ impl Consensus {
         let consensus = self.clone();
         bramble_threads::spawn(async move {
             if let Err(error) = consensus.change_voters(voters).await {
-                tracing::debug!(%error, "will be tried again");
+                tracing::debug!(%error, "voter change failed; will retry");
             }
         });
     }

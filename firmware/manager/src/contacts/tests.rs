@@ -73,7 +73,7 @@ fn a_second_board_with_the_same_identity_is_told_so() {
     let contacts = contacts();
     let (entry, mut replaced) = contacts.open(1, (NODE, 7), at(1_100)).expect("opens");
     let error = contacts.open(1, (NODE, 8), at(1_400)).expect_err("refused");
-    assert!(error.to_string().contains("copied"), "{error}");
+    assert!(error.to_string().contains("cloned"), "{error}");
     assert!(replaced.try_recv().is_err_and(|error| error == oneshot::error::TryRecvError::Empty));
     // A board that came back after a power cut takes over once the old session is silent.
     let (_new, _) = contacts.open(1, (NODE, 8), at(1_700)).expect("opens");

@@ -65,14 +65,14 @@ async fn propose(
     match timeout(PROPOSAL, (consensus.propose)(commands)).await {
         Ok(Ok(outcomes)) => {
             for rejection in outcomes.iter().filter_map(|outcome| outcome.as_ref().err()) {
-                tracing::debug!(%rejection, "what a node said was rejected");
+                tracing::debug!(%rejection, "node report rejected");
             }
             for (session, what) in taken {
                 // A session that is full or gone says it again.
                 let _ = session.try_send(what);
             }
         }
-        Ok(Err(error)) => tracing::debug!(%error, "what nodes said could not be proposed"),
-        Err(_) => tracing::warn!("what nodes said was not agreed on in time"),
+        Ok(Err(error)) => tracing::debug!(%error, "failed to propose node reports"),
+        Err(_) => tracing::warn!("timed out committing node reports"),
     }
 }

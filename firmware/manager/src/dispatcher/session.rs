@@ -80,7 +80,7 @@ where
     let hello = match timeout(HELLO, receiver.receive()).await {
         Ok(Ok(Some(NodeMessage::Hello(hello)))) => hello,
         other => {
-            tracing::debug!(%node, ?other, "a connection that does not begin with a hello");
+            tracing::debug!(%node, ?other, "connection did not start with a hello message");
             return;
         }
     };
@@ -105,11 +105,11 @@ where
                 silent_at: Instant::now() + SILENCE,
             };
             let Over(reason) = session.run(hello.description).await;
-            tracing::info!(%node, reason, "session over");
+            tracing::info!(%node, reason, "session ended");
         }
         Err(answer) => {
             if let Err(error) = sender.send(answer).await {
-                tracing::debug!(%node, %error, "a node did not wait for its answer");
+                tracing::debug!(%node, %error, "node disconnected before the response");
             }
         }
     }
@@ -131,14 +131,14 @@ async fn admit(
     if state.node(node).is_none() {
         let reason = match state.removed_nodes().contains_key(&node) {
             true => "this node was removed from the cluster",
-            false => "this node is no member of the cluster",
+            false => "this node is not a member of the cluster",
         };
         return Err(refused(reason.to_owned()));
     }
     if let Some(unknown) = unknown_to(&state, &hello.description) {
         let reason = format!(
-            "this board has an older firmware that does not know {unknown}, which the cluster uses: \
-             update it"
+            "this node runs an older version that does not support {unknown}, which the cluster \
+             uses: update this node"
         );
         return Err(refused(reason));
     }
@@ -214,7 +214,7 @@ impl Session {
             match self.next().await {
                 Event::Received(received) => match *received {
                     Ok(Some(message)) => self.received(message).await?,
-                    Ok(None) => return Err(over("the node hung up")),
+                    Ok(None) => return Err(over("the node closed the connection")),
                     Err(error) => return Err(over(error)),
                 },
                 Event::StateChanged => self.state_changed().await?,
@@ -229,9 +229,9 @@ impl Session {
                 Event::Replaced => {
                     // The end of the leadership has the same effect, and may be seen here first.
                     self.leadership_changed().await?;
-                    return Err(over("a newer session took its place"));
+                    return Err(over("replaced by a newer session"));
                 }
-                Event::Silent => return Err(over("nothing was heard of the node")),
+                Event::Silent => return Err(over("the node missed its heartbeats")),
             }
         }
     }
@@ -285,7 +285,7 @@ impl Session {
                 let state = self.context.consensus.state();
                 self.let_leave(&state).await?;
             }
-            NodeMessage::Hello(_) => return Err(over("the node said hello twice")),
+            NodeMessage::Hello(_) => return Err(over("duplicate hello message")),
         }
         Ok(())
     }
@@ -316,7 +316,7 @@ impl Session {
         let leader = leadership.leader.filter(|leader| *leader != self.context.consensus.me);
         let leader = leader.and_then(|leader| peer(&state, leader));
         self.send(LeaderMessage::NotLeader { leader, managers }).await?;
-        Err(over("this node leads no more"))
+        Err(over("this node is no longer the leader"))
     }
 
     /// Hands the node what is new in its assignment, if anything is.
@@ -399,14 +399,14 @@ impl Session {
     }
 
     async fn change(&mut self, batch: Batch) -> Result<(), Over> {
-        self.context.batches.send(batch).await.map_err(|_| over("the manager stops"))
+        self.context.batches.send(batch).await.map_err(|_| over("the manager is shutting down"))
     }
 
     async fn send(&mut self, message: LeaderMessage) -> Result<(), Over> {
         match timeout(SEND, self.sender.send(message)).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(error)) => Err(over(error)),
-            Err(_) => Err(over("a message could not be sent in time")),
+            Err(_) => Err(over("timed out sending a message")),
         }
     }
 }

@@ -360,7 +360,7 @@ async fn a_stranger_and_a_removed_node_are_refused() {
     let mut node = board.session(2).await;
     let mut stranger = board.call(9, 9, description(9)).await;
     let LeaderMessage::Refused { reason } = stranger.receive().await else { panic!("let in") };
-    assert!(reason.contains("no member"), "{reason}");
+    assert!(reason.contains("not a member"), "{reason}");
     board.cluster.apply(vec![Command::RemoveNode { id: id(2), is_forced: true }]);
     loop {
         match node.receive_or_end().await {
@@ -383,7 +383,7 @@ async fn two_boards_with_one_identity_are_told_apart() {
     let _node = board.session(2).await;
     let mut copy = board.call(2, 77, description(2)).await;
     let LeaderMessage::Refused { reason } = copy.receive().await else { panic!("let in") };
-    assert!(reason.contains("copied"), "{reason}");
+    assert!(reason.contains("cloned"), "{reason}");
 }
 
 /// Plays a board on which everything runs at once; says when it may leave.

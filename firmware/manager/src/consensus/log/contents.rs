@@ -142,7 +142,10 @@ impl Contents {
         } else if position.index != expected {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidInput,
-                format!("item {position} would leave a hole in the log after {}", expected - 1),
+                format!(
+                    "entry {position} would leave a gap in the Raft log after {}",
+                    expected - 1
+                ),
             ));
         }
         self.tickets += 1;
@@ -360,6 +363,9 @@ fn read_body(file: &File, place: Place, key: &DiskKey) -> io::Result<Vec<u8>> {
 fn damaged(place: Place) -> io::Error {
     io::Error::new(
         io::ErrorKind::InvalidData,
-        format!("the log is damaged at byte {} of segment {:016x}", place.frame, place.segment),
+        format!(
+            "the Raft log is corrupt at byte {} of segment {:016x}",
+            place.frame, place.segment
+        ),
     )
 }

@@ -33,7 +33,7 @@ pub(super) fn keep(folder: &Path, bytes: u64) -> bool {
     };
     let made = File::create(&path).and_then(allocate);
     if let Err(error) = &made {
-        tracing::debug!(%error, "the log has no reserve");
+        tracing::debug!(%error, "failed to reserve disk space for the Raft log");
         // Without its whole size it is none, and is made anew.
         let _ = fs::remove_file(&path);
     }

@@ -93,7 +93,7 @@ impl Writer {
             if self.failure.is_none()
                 && let Err(error) = self.write()
             {
-                tracing::error!(error = %Chain(&error), "the log cannot be written");
+                tracing::error!(error = %Chain(&error), "failed to write the Raft log");
                 self.failure = Some(Chain(&error).to_string());
             }
             for done in done {
