@@ -77,7 +77,7 @@ fn looks_on(lab: &Lab, computer: &Computer) {
     let access = format!("--host tcp://10.67.0.3:2376 --cert-path {}", bundle.display());
     let top = format!("{} {access} top", program.display());
     let printed = computer.command("sh").args(["-c", &top]).output().expect("sh starts");
-    assert!(both(&printed).starts_with("BOARD") && both(&printed).contains("board4"));
+    assert!(both(&printed).starts_with("NODE") && both(&printed).contains("board4"));
     let mut terminal = computer.command("script");
     terminal.args(["-qec", &format!("stty rows 30 cols 100; {top}"), "/dev/null"]);
     terminal.env("TERM", "xterm").stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -89,6 +89,28 @@ fn looks_on(lab: &Lab, computer: &Computer) {
     let shown = looking.wait_with_output().expect("it has ended");
     let text = String::from_utf8_lossy(&shown.stdout);
     assert!(shown.status.success() && text.contains("board4") && text.contains("web"), "{text}");
+}
+
+#[test]
+fn the_cli_explains_read_only_and_revoked_credentials() {
+    let lab = Lab::with_whoami(1);
+    let computer = Computer::beside(&lab);
+    computer.gets(&lab, "guest", &["--read-only"]);
+    lab.wait("the node accepts the credential", || computer.gets_in(1, "guest"));
+    let run = |arguments: &[&str]| {
+        let mut bramble = computer.command(crate::lab::binary().to_str().expect("a path"));
+        bramble.args(["--host", "tcp://10.67.0.1", "--cert-path"]).arg(computer.bundle("guest"));
+        both(&bramble.args(arguments).output().expect("bramble starts"))
+    };
+    let output = run(&["cluster", "join-token", "worker"]);
+    assert!(output.contains("this client credential is read-only"), "{output}");
+    let output = run(&["cluster", "update"]);
+    assert!(output.starts_with("Nothing was changed"), "{output}");
+
+    lab.bramble(&["cluster", "access", "rm", "guest"]);
+    lab.wait("the node rejects the credential", || !computer.gets_in(1, "guest"));
+    let output = run(&["node", "ls"]);
+    assert!(output.starts_with("bramble: this client credential was revoked"), "{output}");
 }
 
 /// Four boards: three managers, and a worker that holds no log.

@@ -98,7 +98,7 @@ fn follows_its_file(lab: &Lab, file: &str) {
     runs_as("1000");
     write("services: [broken".to_owned());
     lab.wait("what is broken is reported", || {
-        fs::read_to_string(&said).is_ok_and(|said| said.contains("The stack stays as it is."))
+        fs::read_to_string(&said).is_ok_and(|said| said.contains("The stack was not changed."))
     });
     runs_as("1001");
     let process = watching.id().to_string();

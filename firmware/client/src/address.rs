@@ -54,7 +54,7 @@ impl Address {
         let host = host.filter(|host| !host.is_empty()).unwrap_or(DEFAULT_SOCKET);
         if let Some(board) = host.strip_prefix("tcp://") {
             let (host, port) = split(board.trim_end_matches('/'))
-                .with_context(|| format!("`{host}` is no address: tcp://HOST:{PORT} is one"))?;
+                .with_context(|| format!("invalid host `{host}`: expected tcp://HOST:{PORT}"))?;
             let usual = || std::env::home_dir().map(|home| home.join(".docker"));
             let folder = certificates.map(Path::to_owned).or_else(usual).unwrap_or_default();
             let config = Arc::new(read_certificates(&folder)?);
@@ -63,10 +63,7 @@ impl Address {
         match host.strip_prefix("unix://") {
             Some(path) => Ok(Self::Socket(path.into())),
             None if host.starts_with('/') => Ok(Self::Socket(host.into())),
-            None => bail!(
-                "cannot use `{host}` as the board's address: unix:///path and tcp://HOST:{PORT} are \
-                 supported"
-            ),
+            None => bail!("invalid host `{host}`: expected unix:///path or tcp://HOST:{PORT}"),
         }
     }
 
@@ -75,15 +72,15 @@ impl Address {
         match self {
             #[cfg(unix)]
             Self::Socket(path) => {
-                let failed = || {
-                    format!("cannot reach the board at {self} (does `bramble daemon` run there?)")
-                };
-                Ok(Box::new(tokio::net::UnixStream::connect(path).await.with_context(failed)?))
+                let stream = tokio::net::UnixStream::connect(path).await;
+                Ok(Box::new(stream.map_err(|error| self.socket_error(&error))?))
             }
             #[cfg(not(unix))]
-            Self::Socket(_) => bail!("{self} is not to be had here: say --host tcp://BOARD:{PORT}"),
+            Self::Socket(_) => {
+                bail!("{self} is not supported on this platform: use --host tcp://HOST:{PORT}")
+            }
             Self::Board { host, port, config } => {
-                let failed = || format!("cannot reach the board at {self}");
+                let failed = || format!("cannot connect to the node at {self}");
                 let name = ServerName::try_from(host.clone()).with_context(failed)?;
                 let open = async {
                     let stream = TcpStream::connect((host.as_str(), *port)).await?;
@@ -94,6 +91,17 @@ impl Address {
                 Ok(Box::new(opened.with_context(failed)?))
             }
         }
+    }
+
+    /// Describes a failure to connect to the local socket, with the next step.
+    #[cfg(unix)]
+    fn socket_error(&self, error: &io::Error) -> anyhow::Error {
+        let advice = if error.kind() == io::ErrorKind::PermissionDenied {
+            "use sudo, or connect with --host and a credential from `bramble cluster access add`"
+        } else {
+            "is `bramble daemon` running?"
+        };
+        anyhow::anyhow!("cannot connect to the node at {self}: {error}; {advice}")
     }
 }
 
@@ -122,7 +130,8 @@ fn read_certificates(folder: &Path) -> Result<ClientConfig> {
     let advice = |name: &str| {
         let path = folder.join(name);
         format!(
-            "cannot use {}: `bramble cluster access add` writes it; --cert-path says where",
+            "cannot load {}: create credentials with `bramble cluster access add` and pass their \
+             directory with --cert-path",
             path.display()
         )
     };
@@ -158,6 +167,16 @@ mod tests {
         let nowhere = Address::parse(Some("tcp://10.0.0.1:2376"), Some(Path::new("/nowhere")));
         let error = nowhere.expect_err("there are no certificates").to_string();
         assert!(error.contains("/nowhere/ca.pem"), "{error}");
+    }
+
+    #[test]
+    fn a_socket_permission_error_suggests_sudo() {
+        let address = Address::Socket("/x.sock".into());
+        let message = |kind: io::ErrorKind| address.socket_error(&kind.into()).to_string();
+        let denied = message(io::ErrorKind::PermissionDenied);
+        assert!(denied.contains("use sudo") && !denied.contains("daemon"), "{denied}");
+        let missing = message(io::ErrorKind::NotFound);
+        assert!(missing.ends_with("is `bramble daemon` running?"), "{missing}");
     }
 
     #[test]

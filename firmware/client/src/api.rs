@@ -17,7 +17,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
 pub(crate) use self::outcome::read;
-use crate::address::Address;
+use crate::{address::Address, disconnect};
 
 /// What a request carries.
 pub(crate) type Body = BoxBody<Bytes, std::io::Error>;
@@ -74,7 +74,7 @@ impl Query {
         for filter in filters {
             let (key, value) = filter
                 .split_once('=')
-                .ok_or_else(|| anyhow!("invalid filter `{filter}`: write key=value"))?;
+                .ok_or_else(|| anyhow!("invalid filter `{filter}`: expected key=value"))?;
             map.entry(key.trim()).or_default().insert(value.trim(), true);
         }
         Ok(self.with("filters", serde_json::to_string(&map)?))
@@ -157,10 +157,15 @@ impl Client {
         body: Body,
     ) -> Result<T> {
         let response = self.send(method, path, query, body).await?;
-        let bytes = response.into_body().collect().await.context("the answer broke off")?;
+        let bytes = response
+            .into_body()
+            .collect()
+            .await
+            .map_err(disconnect::explain)
+            .context("the response was interrupted")?;
         let bytes = bytes.to_bytes();
         let text: &[u8] = if bytes.is_empty() { b"null" } else { &bytes };
-        serde_json::from_slice(text).context("the board's answer is not understood")
+        serde_json::from_slice(text).context("invalid response from the node")
     }
 
     /// Sends a request; an answer that is an error becomes one.
@@ -174,7 +179,7 @@ impl Client {
         let stream = self.address.connect().await?;
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
             .await
-            .context("the board does not answer")?;
+            .context("the node did not respond")?;
         bramble_threads::spawn(connection);
         let content_type =
             if path == "/images/load" { "application/x-tar" } else { "application/json" };
@@ -184,8 +189,9 @@ impl Client {
             .header(header::HOST, "bramble")
             .header(header::CONTENT_TYPE, content_type)
             .body(body)
-            .context("the request cannot be written")?;
-        let response = sender.send_request(request).await.context("the board does not answer")?;
+            .context("failed to build the request")?;
+        let response = sender.send_request(request).await;
+        let response = response.context("the node did not respond").map_err(disconnect::explain)?;
         let status = response.status();
         let is_uncertain = response.headers().contains_key("bramble-uncertain");
         if status.is_success() {
@@ -196,7 +202,7 @@ impl Client {
         let message = serde_json::from_slice::<Value>(&bytes)
             .ok()
             .and_then(|body| body.get("message")?.as_str().map(str::to_owned))
-            .unwrap_or_else(|| format!("the board answered {status}"));
+            .unwrap_or_else(|| format!("the node returned {status}"));
         Err(Refused { status, message, is_uncertain }.into())
     }
 }

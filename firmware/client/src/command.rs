@@ -50,7 +50,7 @@ use crate::{api::Client, context};
 /// Which board is talked to.
 #[derive(Debug, Clone, Default, Args)]
 pub struct Connection {
-    /// The board, as unix:///path, /path or tcp://HOST:2376
+    /// Node to connect to: unix:///path, /path or tcp://HOST:2376
     #[arg(
         short = 'H',
         long,
@@ -60,7 +60,7 @@ pub struct Connection {
         hide_env_values = true
     )]
     host: Option<String>,
-    /// For tcp://: the folder that `cluster access add` wrote; by default ~/.docker
+    /// Directory with client credentials for tcp://, from `cluster access add` (default ~/.docker)
     #[arg(
         long,
         global = true,
@@ -69,7 +69,8 @@ pub struct Connection {
         hide_env_values = true
     )]
     cert_path: Option<PathBuf>,
-    /// A context of the docker client; without --host the one in use, if it leads to a board
+    /// Docker context to use (default: the current context, if it points to a node and --host is
+    /// not set)
     #[arg(
         long,
         global = true,
@@ -99,58 +100,58 @@ impl Connection {
 /// What a client can ask for.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Boards of the cluster
+    /// Manage nodes
     #[command(subcommand)]
     Node(node::Node),
-    /// Services: what the cluster runs
+    /// Manage services
     #[command(subcommand)]
     Service(service::Service),
-    /// Stacks: whole applications from Compose files
+    /// Manage stacks deployed from Compose files
     #[command(subcommand)]
     Stack(stack::Stack),
-    /// Tasks: the runs of services on boards
+    /// List and inspect tasks
     #[command(subcommand)]
     Task(task::Task),
-    /// Networks: what containers reach each other by
+    /// Manage networks
     #[command(subcommand)]
     Network(network::Network),
-    /// Volumes: files that outlive their containers, each on its board
+    /// Manage volumes
     #[command(subcommand)]
     Volume(volume::Volume),
-    /// Secrets: what containers alone may read
+    /// Manage secrets
     #[command(subcommand)]
     Secret(document::Document),
-    /// Configs: files for containers
+    /// Manage configs
     #[command(subcommand)]
     Config(document::Document),
-    /// Images on the board
+    /// Manage images
     #[command(subcommand)]
     Image(image::Image),
-    /// The cluster itself
+    /// Manage the cluster
     #[command(subcommand, alias = "swarm")]
     Cluster(cluster::Cluster),
-    /// The boards' operating system, and updates of it
+    /// Manage operating system updates
     #[command(subcommand)]
     Os(os::Os),
-    /// List what runs in the cluster
+    /// List the tasks running in the cluster
     Ps(ps::Ps),
-    /// Show boards, services and tasks as they change
+    /// Show a live view of nodes, services and tasks
     Top(top::Top),
     /// Show the logs of a service or a task
     Logs(logs::Logs),
-    /// Say why a service, a task or a board is as it is
+    /// Explain the state of a service, task or node
     Why(why::Why),
-    /// Say what would happen if boards were lost; nothing is changed
+    /// Simulate the loss of nodes without changing anything
     Rehearse(rehearse::Rehearse),
-    /// Show the board itself: its problems, and how it started
+    /// Show this node's hardware, health warnings and boot times
     Board(board::Board),
-    /// Change the settings on a card, in a card image, or in a bramble.toml
+    /// Edit the settings on an SD card, in a disk image or in a bramble.toml
     Card(Box<Card>),
-    /// Write a card image to a card, and read it back
+    /// Write a disk image to an SD card and verify it
     Flash(Flash),
-    /// Show what the board and its cluster are
+    /// Show information about the node and its cluster
     Info(system::Info),
-    /// Show the versions of the client and of the board's firmware
+    /// Show the client and firmware versions
     Version(system::Version),
 }
 

@@ -32,14 +32,15 @@ pub(crate) fn find(folder: &Path, name: Option<&str>) -> Result<Option<DockerCon
             continue;
         }
         let host = said["Endpoints"]["docker"]["Host"].as_str();
-        let host = host.with_context(|| format!("the context {wanted} names no board"))?.to_owned();
+        let host =
+            host.with_context(|| format!("context {wanted} has no Docker endpoint"))?.to_owned();
         let certificates = contexts.join("tls").join(entry.file_name()).join("docker");
         let is_meant = name.is_some() || host.starts_with("tcp://");
         return Ok(is_meant.then_some(DockerContext { host, certificates }));
     }
     match name {
         Some(name) => {
-            bail!("there is no context {name}: `docker context ls` shows those there are")
+            bail!("context {name} not found: list contexts with `docker context ls`")
         }
         None => Ok(None),
     }

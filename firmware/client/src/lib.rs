@@ -22,6 +22,7 @@ mod api;
 mod card;
 mod command;
 mod context;
+mod disconnect;
 
 pub use api::{Client, Query};
 #[cfg(target_os = "linux")]

@@ -6,6 +6,8 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use serde::de::DeserializeOwned;
 
+use crate::disconnect;
+
 /// The lines of an answer.
 #[derive(Debug)]
 pub(crate) struct Lines {
@@ -30,14 +32,15 @@ impl Lines {
                 if line.len() == 1 {
                     continue;
                 }
-                return serde_json::from_slice(&line).context("the answer is not understood");
+                return serde_json::from_slice(&line).context("invalid response from the node");
             }
             searched = self.unread.len();
             if searched > self.longest {
-                bail!("the answer is not understood: a line of it has no end");
+                bail!("invalid response from the node: a line is too long");
             }
             let Some(frame) = self.body.frame().await else { return Ok(None) };
-            let frame = frame.context("the answer broke off")?;
+            let frame =
+                frame.map_err(disconnect::explain).context("the response was interrupted")?;
             self.unread.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
         }
     }

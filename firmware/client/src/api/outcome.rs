@@ -56,7 +56,8 @@ impl Client {
     ) -> Result<Value> {
         let Some((object, sign)) = sign(&method, path, query, body) else { return Err(lost) };
         eprintln!(
-            "bramble: the managers did not answer; waiting for them to see what became of it"
+            "bramble: the managers did not respond; waiting to check whether the change was \
+             applied"
         );
         let started = Instant::now();
         // A list is refused as long as nobody leads.
@@ -100,8 +101,7 @@ fn is_missing(error: &Error) -> bool {
 /// An answer as what is expected of it.
 pub(crate) fn read<T: serde::de::DeserializeOwned>(answer: &Value) -> Result<T> {
     // From bytes, as all other answers: a second reader for each type would be in the binary, too.
-    serde_json::from_slice(answer.to_string().as_bytes())
-        .context("the board's answer is not understood")
+    serde_json::from_slice(answer.to_string().as_bytes()).context("invalid response from the node")
 }
 
 #[cfg(test)]

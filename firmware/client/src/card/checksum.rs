@@ -24,13 +24,16 @@ pub(crate) enum ChecksumError {
         source: io::Error,
     },
     /// The checksum's file holds something else.
-    #[error("{path} holds no SHA-256 sum")]
+    #[error("{path} contains no SHA-256 checksum")]
     NoSum {
         /// Which.
         path: PathBuf,
     },
     /// The sums differ.
-    #[error("{path} is damaged or another image: its SHA-256 sum is {found}, not {expected}")]
+    #[error(
+        "{path} is corrupt or a different image: its SHA-256 checksum is {found}, expected \
+         {expected}"
+    )]
     Differs {
         /// The image.
         path: PathBuf,

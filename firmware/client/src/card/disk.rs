@@ -51,7 +51,7 @@ pub(crate) struct Disk {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RefusedError {
     /// It cannot be looked at.
-    #[error("cannot look at {path}")]
+    #[error("cannot access {path}")]
     Look {
         /// Which.
         path: PathBuf,
@@ -60,13 +60,15 @@ pub(crate) enum RefusedError {
         source: io::Error,
     },
     /// It is no disk.
-    #[error("{path} is not a block device: give a disk, as /dev/sdX; `bramble flash` lists them")]
+    #[error(
+        "{path} is not a block device: specify a disk such as /dev/sdX; `bramble flash` lists them"
+    )]
     NoDevice {
         /// Which.
         path: PathBuf,
     },
     /// It is a part of a disk.
-    #[error("{path} is a partition: give the whole disk, /dev/{disk}")]
+    #[error("{path} is a partition: specify the whole disk, /dev/{disk}")]
     Partition {
         /// Which.
         path: PathBuf,
@@ -74,7 +76,7 @@ pub(crate) enum RefusedError {
         disk: String,
     },
     /// It is in use.
-    #[error("{path} is in use and was left alone: {uses}")]
+    #[error("{path} is in use and was not modified: {uses}")]
     InUse {
         /// Which.
         path: PathBuf,
@@ -82,7 +84,7 @@ pub(crate) enum RefusedError {
         uses: String,
     },
     /// It is write-protected.
-    #[error("{path} is write-protected: look for a small switch on the card or its adapter")]
+    #[error("{path} is write-protected: check the lock switch on the SD card or its adapter")]
     ReadOnly {
         /// Which.
         path: PathBuf,
@@ -178,7 +180,7 @@ impl Disks {
         for mount in &self.mounts {
             if mount.device == device.trim() || is_same(&mount.source) {
                 uses.insert(match mount.at.as_str() {
-                    "/" => format!("{name} holds this machine's system"),
+                    "/" => format!("{name} contains this machine's operating system"),
                     at => format!("{name} is mounted at {at}"),
                 });
             }
@@ -190,7 +192,7 @@ impl Disks {
             return uses;
         }
         for holder in entries(&place.join("holders")) {
-            uses.insert(format!("{name} is a part of {holder}"));
+            uses.insert(format!("{name} is part of {holder}"));
             uses.extend(self.uses(&self.sys.join("block").join(holder), layers - 1));
         }
         for part in entries(place) {

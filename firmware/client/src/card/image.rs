@@ -33,7 +33,7 @@ pub(crate) enum ImageError {
         source: io::Error,
     },
     /// It is something else.
-    #[error("{path} is no card image: {reason}")]
+    #[error("{path} is not a disk image: {reason}")]
     NoImage {
         /// Which.
         path: PathBuf,
@@ -76,7 +76,10 @@ impl Image {
         let mut file = File::open(path).map_err(failed)?;
         let metadata = file.metadata().map_err(failed)?;
         if !metadata.is_file() {
-            return Err(ImageError::NoImage { path: path.to_owned(), reason: "it is no file" });
+            return Err(ImageError::NoImage {
+                path: path.to_owned(),
+                reason: "it is not a regular file",
+            });
         }
         let is_compressed = is_compressed(&mut file).map_err(failed)?;
         let consumed = Rc::new(Cell::new(0));

@@ -45,7 +45,7 @@ pub(crate) enum MediumError {
         source: io::Error,
     },
     /// It is no card.
-    #[error("{path} is no card: {reason}")]
+    #[error("{path} is not a Bramble SD card or disk image: {reason}")]
     NoCard {
         /// Which.
         path: PathBuf,
@@ -128,7 +128,7 @@ impl Medium {
             first_partition(&sector).map_err(no_card)?
         };
         if start + length > self.disk.bytes() {
-            return Err(no_card("it ends within its first partition"));
+            return Err(no_card("its first partition is truncated"));
         }
         Volume::open(&mut self.disk, start, length)
             .map_err(|source| MediumError::Volume { path: self.path.clone(), source })
@@ -145,7 +145,7 @@ pub(crate) fn first_partition(sector: &[u8; 512]) -> Result<(u64, u64), &'static
         u64::from(u32::from_le_bytes(bytes))
     };
     if !FAT32_TYPES.contains(&sector[450]) {
-        return Err("its first partition is not one with FAT32");
+        return Err("its first partition is not FAT32");
     }
     match (number(454) * SECTOR, number(458) * SECTOR) {
         (0, _) | (_, 0) => Err("its first partition is empty"),

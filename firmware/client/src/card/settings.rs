@@ -7,18 +7,21 @@ use toml::{Table, Value, de::DeTable};
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EditError {
     /// The file is no text.
-    #[error("bramble.toml is no text (UTF-8); --reset begins it anew")]
+    #[error("bramble.toml is not valid UTF-8: use --reset to recreate it")]
     NoText,
     /// The file is not TOML.
     #[error(
-        "bramble.toml, line {line} is not understood; mend it, or --reset begins the file anew"
+        "syntax error in bramble.toml, line {line}: fix it, or use --reset to recreate the file"
     )]
     NoToml {
         /// Where.
         line: usize,
     },
     /// The file is written in a way that this editor does not master.
-    #[error("[{section}] {key} stands in bramble.toml in an unusual way; change it by hand")]
+    #[error(
+        "cannot edit [{section}] {key} in bramble.toml because of its formatting: edit the file \
+         manually"
+    )]
     Unusual {
         /// The section.
         section: String,

@@ -27,15 +27,15 @@ pub(crate) enum SignatureError {
     },
     /// There is no signature.
     #[error(
-        "{path} is missing: the image is not signed, or it was changed after it was signed, as \
-         `bramble card --out` does; check the image that it was made of, or leave --trust out"
+        "{path} is missing: the image is not signed, or was modified after signing (for example \
+         by `bramble card --out`); verify the original image, or omit --trust"
     )]
     Missing {
         /// Where it should be.
         path: PathBuf,
     },
     /// A file is no key.
-    #[error("{path} is no minisign public key")]
+    #[error("{path} is not a minisign public key")]
     Key {
         /// Which.
         path: PathBuf,
@@ -44,7 +44,7 @@ pub(crate) enum SignatureError {
         source: minisign_verify::Error,
     },
     /// A file is no signature.
-    #[error("{path} is no minisign signature")]
+    #[error("{path} is not a minisign signature")]
     Signature {
         /// Which.
         path: PathBuf,
@@ -53,13 +53,13 @@ pub(crate) enum SignatureError {
         source: minisign_verify::Error,
     },
     /// Another key made the signature.
-    #[error("{path} was made by none of the keys that --trust names")]
+    #[error("{path} was not signed by any key given with --trust")]
     Untrusted {
         /// The signature.
         path: PathBuf,
     },
     /// The signature is of another file.
-    #[error("{path} is damaged or another image: its signature is not of these bytes")]
+    #[error("{path} is corrupt or a different image: its signature does not match")]
     Differs {
         /// The image.
         path: PathBuf,

@@ -36,7 +36,7 @@ pub(crate) enum WriteError {
         source: io::Error,
     },
     /// The disk is too small.
-    #[error("{path} is too small: it has {size} bytes, the image {needed}")]
+    #[error("{path} is too small: it has {size} bytes, the image needs {needed}")]
     TooSmall {
         /// Which.
         path: PathBuf,
@@ -46,7 +46,7 @@ pub(crate) enum WriteError {
         needed: u64,
     },
     /// The disk took no more.
-    #[error("{path} failed at byte {at}; it does not hold the image")]
+    #[error("failed to write {path} at byte {at}; the image is incomplete")]
     Write {
         /// Which.
         path: PathBuf,
@@ -57,7 +57,7 @@ pub(crate) enum WriteError {
         source: io::Error,
     },
     /// It cannot be read back.
-    #[error("{path} cannot be read back at byte {at}; it is worn out or was taken out")]
+    #[error("failed to read back {path} at byte {at}; the SD card is worn out or was removed")]
     ReadBack {
         /// Which.
         path: PathBuf,
@@ -68,7 +68,7 @@ pub(crate) enum WriteError {
         source: io::Error,
     },
     /// What is read is not what was written.
-    #[error("{path} does not hold what was written to it: it is worn out or a counterfeit")]
+    #[error("verification of {path} failed: the SD card is worn out or counterfeit")]
     Differs {
         /// Which.
         path: PathBuf,

@@ -49,7 +49,7 @@ fn describe(board: &Value) -> String {
     let is_member = board["is_member"] == true;
     lines.push(format!("Cluster: {}", if is_member { "member" } else { "seeking" }));
     if board.pointer("/boot/data_is_temporary") == Some(&true.into()) {
-        lines.push("Data: in memory, lost at the next start".to_owned());
+        lines.push("Data: in memory, lost at the next reboot".to_owned());
     }
     let problems = board["problems"].as_array().map(Vec::as_slice).unwrap_or_default();
     match problems {
@@ -106,8 +106,8 @@ mod tests {
         });
         assert_eq!(
             describe(&board),
-            "Board: pi-1\nModel: rpi4\nNode: n\nSlot: a\nCluster: member\nData: in memory, lost at \
-             the next start\nProblems:\n there is no network cable\n"
+            "Board: pi-1\nModel: rpi4\nNode: n\nSlot: a\nCluster: member\nData: in memory, lost \
+             at the next reboot\nProblems:\n there is no network cable\n"
         );
         let table = phases(&board["boot"]).map(|table| table.render(&ListFormat::default()));
         assert_eq!(

@@ -44,26 +44,26 @@ const HIDDEN: &str = "(set)";
 /// would refuse are refused here.
 #[derive(Debug, Args)]
 pub struct Card {
-    /// The image, the card's device (/dev/sdX), or a bramble.toml
+    /// Disk image, SD card device (/dev/sdX) or bramble.toml
     #[arg(value_name = "FILE|DEVICE")]
     file: PathBuf,
     #[command(flatten)]
     changes: Changes,
-    /// Begin with the settings as they are on a new card
+    /// Start from the default settings
     #[arg(long)]
     reset: bool,
-    /// Leave the image as it is and write a changed copy of it, uncompressed
+    /// Write an uncompressed, modified copy to this path instead of editing the image
     #[arg(short, long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// With --out: a minisign public key that the image must be signed by, in FILE.minisig; may be
-    /// given several times. The changed copy is not signed
+    /// With --out, verify FILE.minisig against this minisign public key (repeatable). The modified
+    /// copy is not signed
     #[arg(long, value_name = "PUB", requires = "out")]
     trust: Vec<PathBuf>,
-    /// Show the settings; secrets only as `(set)`
+    /// Show the settings, with secrets masked as `(set)`
     #[arg(long)]
     show: bool,
-    /// With --show: `table`, `json`, or text with fields: '{{.Section}} {{.Key}}'. `json` also tells
-    /// of changes
+    /// Output format for --show: `table`, `json` or a template such as '{{.Section}} {{.Key}}'.
+    /// `json` also reports changes
     #[arg(long, value_name = "FORMAT")]
     format: Option<String>,
 }
@@ -80,7 +80,7 @@ impl Card {
     pub(super) fn run(mut self) -> Result<()> {
         let is_changing = self.reset || !self.changes.is_empty();
         if !is_changing && !self.show && self.out.is_none() {
-            bail!("nothing is to be changed: see `bramble card --help`, or give --show");
+            bail!("no changes specified: see `bramble card --help`, or use --show");
         }
         let mut place = self.place(is_changing)?;
         let content = place.read()?;
@@ -103,7 +103,7 @@ impl Card {
     fn place(&self, is_changing: bool) -> Result<Place> {
         if self.file.extension().is_some_and(|extension| extension == "toml") {
             if self.out.is_some() {
-                bail!("--out is for images");
+                bail!("--out applies only to disk images");
             }
             return Ok(Place::Text(self.file.clone()));
         }
@@ -111,15 +111,12 @@ impl Card {
             let failed = || format!("cannot read {}", self.file.display());
             let is_file = self.file.metadata().with_context(failed)?.is_file();
             if is_file && is_compressed(&mut File::open(&self.file).with_context(failed)?)? {
-                bail!(
-                    "{} is compressed: name with --out where the changed image goes",
-                    self.file.display()
-                );
+                bail!("{} is compressed: use --out to write a modified copy", self.file.display());
             }
             return Ok(Place::Medium(Medium::open(&self.file, is_changing)?));
         };
         if out.exists() && out.canonicalize().ok() == self.file.canonicalize().ok() {
-            bail!("--out must be another file than the image");
+            bail!("--out must differ from the input image");
         }
         let image = Image::open(&self.file)?;
         checksum::verify(&self.file, |_| {})?;
@@ -156,10 +153,10 @@ impl Card {
             }
         }
         if let Some(key) = &outcome.drawn_key {
-            print(&format!("The cluster's key, for every other card of it: {key}\n"))?;
+            print(&format!("Cluster key (use it on every SD card of this cluster): {key}\n"))?;
         }
         for problem in problems {
-            eprintln!("bramble: a board would say: {problem}");
+            eprintln!("bramble: warning: a node would report: {problem}");
         }
         Ok(())
     }

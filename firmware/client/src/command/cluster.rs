@@ -15,65 +15,69 @@ use super::{
     human::{binary_size, capitalized, duration},
     output::{InspectFormat, ListFormat, Table, fill, print, print_objects},
 };
-use crate::api::{Client, Query, no_body};
+use crate::{
+    api::{Client, Query, no_body},
+    disconnect,
+};
 
 /// The cluster itself.
 #[derive(Debug, Subcommand)]
 pub enum Cluster {
-    /// Show who leads, who votes and how the boards are
+    /// Show the leader, the managers and the status of each node
     Info {
         #[command(flatten)]
         format: InspectFormat,
     },
-    /// Draw a new cluster key and print it: the same key on every board makes them one cluster
+    /// Generate and print a cluster key; nodes with the same key form one cluster
     Key {
-        /// Let it take the place of the cluster's, with new join tokens and another certificate authority:
-        /// whoever knew those before is out. Its boards go on, and learn it by themselves
+        /// Replace the cluster's key, join tokens and CA, invalidating the old ones. Current nodes
+        /// keep running and receive the new ones automatically
         #[arg(long)]
         rotate: bool,
     },
-    /// Show what happens as it happens, one line of JSON each time
+    /// Stream cluster events, one JSON object per line
     Watch,
-    /// Show the cluster as `docker swarm` knows it
+    /// Show the cluster's Swarm object
     Inspect {
         #[command(flatten)]
         format: InspectFormat,
     },
-    /// Show or replace what a machine needs to join over a routed network
+    /// Show or rotate the token for joining over a routed network
     JoinToken {
-        /// As what it joins
+        /// Role of the joining node
         role: Role,
-        /// Replace the token; the old one is refused from now on
+        /// Rotate the token, invalidating the old one
         #[arg(long)]
         rotate: bool,
         /// Print only the token
         #[arg(short, long)]
         quiet: bool,
     },
-    /// Change the cluster's settings
+    /// Update the cluster's settings
     Update {
-        /// How many ended tasks of a slot are kept
+        /// Number of stopped tasks to keep per replica slot
         #[arg(long, value_name = "COUNT")]
         task_history_limit: Option<i64>,
-        /// Where new networks get their addresses from; several are asked in order
+        /// Address pool for new networks, in CIDR notation (repeatable, used in order)
         #[arg(long = "default-addr-pool", value_name = "SUBNET")]
         address_pools: Vec<String>,
-        /// How many bits the addresses of a new network share
+        /// Subnet prefix length for new networks
         #[arg(long = "default-addr-pool-mask-length", value_name = "BITS")]
         subnet_size: Option<u8>,
-        /// The address that always one board has, for your router to forward ports to; "" removes it
+        /// Floating IP, held by one node at a time, for your router's port forwarding ("" removes
+        /// it)
         #[arg(long, value_name = "ADDRESS")]
         shared_address: Option<String>,
-        /// Whether updates of services and of boards' systems wait until this is `false` again
+        /// Pause service and OS updates until this is set to `false`
         #[arg(long, value_name = "BOOL")]
         hold_updates: Option<bool>,
     },
-    /// Computers that are no boards and may use the cluster
+    /// Manage client credentials
     #[command(subcommand)]
     Access(access::Access),
-    /// Take the board out of its cluster
+    /// Remove this node from its cluster
     Leave {
-        /// Even if it is a manager
+        /// Leave even if this node is a manager
         #[arg(short, long)]
         force: bool,
     },
@@ -84,7 +88,7 @@ pub enum Cluster {
 pub enum Role {
     /// Runs tasks
     Worker,
-    /// May vote and lead
+    /// Also votes and can become the leader
     Manager,
 }
 
@@ -108,6 +112,15 @@ impl Cluster {
                 join_token(client, role, rotate, quiet).await
             }
             Self::Update {
+                task_history_limit: None,
+                address_pools,
+                subnet_size: None,
+                shared_address: None,
+                hold_updates: None,
+            } if address_pools.is_empty() => {
+                print("Nothing was changed: see `bramble cluster update --help` for options.\n")
+            }
+            Self::Update {
                 task_history_limit,
                 address_pools,
                 subnet_size,
@@ -129,7 +142,7 @@ impl Cluster {
             Self::Leave { force } => {
                 let query = Query::new().with_flag("force", force);
                 let _: Value = client.post("/swarm/leave", &query, &Value::Null).await?;
-                print("The board left its cluster.\n")
+                print("The node left the cluster.\n")
             }
         }
     }
@@ -138,15 +151,16 @@ impl Cluster {
 /// 32 random bytes as `bramble.toml` takes them.
 fn draw_key() -> Result<String> {
     let mut key = [0; 32];
-    getrandom::fill(&mut key).map_err(|error| anyhow!("cannot draw a cluster key: {error}"))?;
+    getrandom::fill(&mut key)
+        .map_err(|error| anyhow!("failed to generate a cluster key: {error}"))?;
     Ok(hex::encode(key))
 }
 
 async fn replace_keys(client: &Client, key: &str) -> Result<()> {
     let _: Value = client.post("/bramble/keys", &Query::new(), &json!({"Key": key})).await?;
     eprintln!(
-        "The cluster has a new key, new join tokens and another certificate authority. Put the key into the \
-         bramble.toml of its boards: a card needs it when its board has forgotten the cluster."
+        "Rotated the cluster key, join tokens and CA. Put the new key in each node's \
+         bramble.toml: a node needs it to rejoin after losing its data."
     );
     Ok(())
 }
@@ -167,7 +181,9 @@ async fn join_token(client: &Client, role: Role, rotate: bool, quiet: bool) -> R
         update(client, &swarm, Query::new().with(parameter, "true")).await?;
         swarm = client.get("/swarm", &Query::new()).await?;
     }
-    let tokens = swarm.join_tokens.context("the board did not say the tokens")?;
+    let tokens = swarm.join_tokens.context(
+        "permission denied: this client credential is read-only and cannot read join tokens",
+    )?;
     let token = match role {
         Role::Worker => tokens.worker,
         Role::Manager => tokens.manager,
@@ -181,7 +197,7 @@ async fn join_token(client: &Client, role: Role, rotate: bool, quiet: bool) -> R
     let address = leader.and_then(|node| node["addresses"][0].as_str()).unwrap_or("ADDRESS:7420");
     let role = if role == Role::Worker { "worker" } else { "manager" };
     print(&format!(
-        "To let a board join as a {role}, put this into its bramble.toml:\n\n    [cluster]\n    \
+        "To add a {role} to this cluster, put this in its bramble.toml:\n\n    [cluster]\n    \
          token = \"{token}\"\n    join = [\"{address}\"]\n\n"
     ))
 }
@@ -190,7 +206,11 @@ async fn watch(client: &Client) -> Result<()> {
     let response = client.send(Method::GET, "/bramble/events", &Query::new(), no_body()).await?;
     let mut body = response.into_body();
     while let Some(piece) = body.frame().await {
-        if let Ok(bytes) = piece.context("the stream broke off")?.into_data() {
+        if let Ok(bytes) = piece
+            .map_err(disconnect::explain)
+            .context("the event stream was interrupted")?
+            .into_data()
+        {
             print(&String::from_utf8_lossy(&bytes))?;
             std::io::stdout().flush()?;
         }
@@ -226,7 +246,7 @@ fn headline(overview: &Value) -> String {
     let nodes = overview["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
     let hostname = |id: &Value| {
         let node = nodes.iter().find(|node| node["id"] == *id);
-        node.and_then(|node| node["hostname"].as_str()).unwrap_or("nobody").to_owned()
+        node.and_then(|node| node["hostname"].as_str()).unwrap_or("none").to_owned()
     };
     let count = |list: &Value| list.as_array().map_or(0, Vec::len);
     let mut text = format!(
@@ -240,7 +260,7 @@ fn headline(overview: &Value) -> String {
     if consensus["has_quorum"] == false {
         let age = consensus["state_age_seconds"].as_f64().unwrap_or_default();
         let age = duration(std::time::Duration::try_from_secs_f64(age).unwrap_or_default());
-        text.push_str(&format!("No quorum. What follows is {} old.\n", age.to_lowercase()));
+        text.push_str(&format!("No quorum. The state below is {} old.\n", age.to_lowercase()));
     }
     text.push('\n');
     text
@@ -248,7 +268,7 @@ fn headline(overview: &Value) -> String {
 
 fn boards(overview: &Value) -> Table {
     let mut table = Table::new(&[
-        ("BOARD", "Hostname"),
+        ("NODE", "Hostname"),
         ("STATUS", "Status"),
         ("ROLE", "Role"),
         ("AVAILABILITY", "Availability"),
@@ -306,8 +326,8 @@ mod tests {
         });
         assert_eq!(
             headline(&overview),
-            "Cluster: c\nLeader: pi-1 (term 4)\nManagers: 3, 1 of them reachable\nNo quorum. What \
-             follows is about a minute old.\n\n"
+            "Cluster: c\nLeader: pi-1 (term 4)\nManagers: 3, 1 of them reachable\nNo quorum. The \
+             state below is about a minute old.\n\n"
         );
         let format = ListFormat {
             format: Some("{{.Hostname}} {{.Role}} {{.Tasks}} {{.Cpu}} {{.Temperature}}".into()),

@@ -40,37 +40,37 @@ impl fmt::Display for Kind {
 /// Secrets and configs: what containers get as files.
 #[derive(Debug, Subcommand)]
 pub enum Document {
-    /// Create one from a file or the standard input
+    /// Create from a file or standard input
     Create(Create),
-    /// List them
+    /// List secrets or configs
     #[command(alias = "list")]
     Ls {
-        /// Narrow the list: id, name, label (key=value)
+        /// Filter by id, name, label (key=value)
         #[arg(short, long = "filter", value_name = "FILTER")]
         filters: Vec<String>,
         #[command(flatten)]
         format: ListFormat,
     },
-    /// Show everything about them, but not what is in a secret
+    /// Show detailed information, except the content of secrets
     Inspect {
-        /// Names or ids
+        /// Names or IDs
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
         #[command(flatten)]
         format: InspectFormat,
     },
-    /// Replace what is in one: the services that use it get it, task by task
+    /// Replace the content and roll it out to the services that use it
     Update {
-        /// Name or id
+        /// Name or ID
         name: String,
-        /// Where the new content is; `-` is the standard input
+        /// File with the new content (`-` for standard input)
         #[arg(default_value = "-")]
         file: String,
     },
-    /// Remove some that no service uses
+    /// Remove secrets or configs that no service uses
     #[command(alias = "remove")]
     Rm {
-        /// Names or ids
+        /// Names or IDs
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
     },
@@ -79,15 +79,15 @@ pub enum Document {
 /// Create one from a file or the standard input.
 #[derive(Debug, Args)]
 pub struct Create {
-    /// Its name
+    /// Name of the secret or config
     name: String,
-    /// Where its content is; `-` is the standard input
+    /// File with the content (`-` for standard input)
     #[arg(default_value = "-")]
     file: String,
-    /// Label
+    /// Set a label
     #[arg(short, long = "label", value_name = "KEY=VALUE")]
     labels: Vec<String>,
-    /// Fill in templates in it ({{.Node.Hostname}}): golang
+    /// Template driver for placeholders such as {{.Node.Hostname}}: golang
     #[arg(long, value_name = "DRIVER")]
     template_driver: Option<String>,
 }
@@ -139,7 +139,7 @@ fn read(file: &str) -> Result<Vec<u8>> {
     let mut content = Vec::new();
     let read = match file {
         "-" if io::stdin().is_terminal() => {
-            bail!("the standard input is a terminal: name a file, or pipe the content in");
+            bail!("standard input is a terminal: specify a file, or pipe the content in");
         }
         "-" => io::stdin().lock().take(CONTENT_BYTES).read_to_end(&mut content),
         file => std::fs::File::open(file)

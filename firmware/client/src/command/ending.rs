@@ -6,7 +6,7 @@ use anyhow::{Error, Result};
 
 /// The end of a program with an exit code of its own.
 #[derive(Debug, thiserror::Error)]
-#[error("it ends with {code}")]
+#[error("exit status {code}")]
 pub(super) struct Ending {
     code: u8,
     /// What went wrong; without it all was said.

@@ -35,21 +35,21 @@ const REDRAW: Duration = Duration::from_millis(100);
 /// board should know, `bramble card` writes onto the card or into the image.
 #[derive(Debug, Args)]
 pub struct Flash {
-    /// The image: .img or .img.zst
+    /// Disk image (.img or .img.zst)
     file: Option<PathBuf>,
-    /// The card's device, as /dev/sdX or /dev/mmcblkN: everything on it is lost
+    /// SD card device, such as /dev/sdX or /dev/mmcblkN. All data on it is erased
     #[arg(requires = "file")]
     device: Option<PathBuf>,
-    /// A minisign public key: the image must be signed by it, or by another that is given so
+    /// Require a signature by this minisign public key (repeatable; one must match)
     #[arg(long, value_name = "PUB", requires = "file")]
     trust: Vec<PathBuf>,
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(short, long)]
     yes: bool,
-    /// Do not show the progress
+    /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
-    /// `table`, `json`, or text with fields: '{{.Device}}'
+    /// Output format: `table`, `json` or a template such as '{{.Device}}'
     #[arg(long, value_name = "FORMAT")]
     format: Option<String>,
 }
@@ -79,7 +79,7 @@ impl Flash {
         let written = write(image, device, &disk, |step| match step {
             Step::Written(at) => bar.set_position(at),
             Step::ReadBack(at, length) => {
-                bar.set_message("reading back");
+                bar.set_message("verifying");
                 bar.set_length(length);
                 bar.set_position(at);
             }
@@ -95,11 +95,11 @@ impl Flash {
                 print(&format!("{outcome}\n"))
             }
             _ => print(&format!(
-                "{} holds the image: {} written, read back and compared{}{}\n",
+                "Flashed {}: {} written and verified{}{}\n",
                 device.display(),
                 decimal_size(written),
-                if is_verified { "; its checksum is right" } else { "" },
-                if is_signed { "; its signature is right" } else { "" },
+                if is_verified { "; checksum OK" } else { "" },
+                if is_signed { "; signature OK" } else { "" },
             )),
         }
     }
@@ -116,7 +116,7 @@ pub(super) fn check_signature(file: &Path, trusted: &[PathBuf], is_quiet: bool) 
         let beside = signature::beside(file);
         if beside.exists() {
             eprintln!(
-                "bramble: {} was not checked: --trust PUB does, with the public key of whoever made the image",
+                "bramble: {} was not verified: pass the publisher's public key with --trust PUB",
                 beside.display()
             );
         }
@@ -132,9 +132,9 @@ pub(super) fn check_signature(file: &Path, trusted: &[PathBuf], is_quiet: bool) 
 
 /// What is asked before a disk is overwritten.
 fn question(device: &Path, disk: &Disk) -> String {
-    let model = if disk.model.is_empty() { "a disk without a name" } else { &disk.model };
+    let model = if disk.model.is_empty() { "unknown model" } else { &disk.model };
     let (device, size) = (device.display(), decimal_size(disk.size));
-    format!("{device}: {model}, {size}. Everything on it will be lost. Write?")
+    format!("{device}: {model}, {size}. All data on it will be erased. Continue?")
 }
 
 fn list(disks: &[Disk], format: Option<String>) -> Result<()> {
@@ -159,7 +159,7 @@ fn list(disks: &[Disk], format: Option<String>) -> Result<()> {
         ]);
     }
     if disks.is_empty() && format.is_none() {
-        return print("There is no removable disk: put the card in.\n");
+        return print("No removable disk found: insert the SD card.\n");
     }
     table.print(&ListFormat { format, ..ListFormat::default() })
 }

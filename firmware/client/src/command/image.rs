@@ -22,36 +22,39 @@ use super::{
     question::is_agreed,
     transfer::{Reader, body, open, progress},
 };
-use crate::api::{Client, Query, escape};
+use crate::{
+    api::{Client, Query, escape},
+    disconnect,
+};
 
 /// Images of the cluster, or on one board.
 #[derive(Debug, Subcommand)]
 pub enum Image {
-    /// List the images, and what they take on each board
+    /// List images and their disk usage on each node
     #[command(alias = "list")]
     Ls {
-        /// Only those that this board holds
-        #[arg(long, value_name = "BOARD")]
+        /// List only the images on this node
+        #[arg(long, value_name = "NODE")]
         node: Option<String>,
         #[command(flatten)]
         format: ListFormat,
     },
-    /// Load images from an archive (docker save, or OCI) or an OCI layout folder
+    /// Load images from an archive (docker save or OCI) or an OCI layout directory
     Load {
-        /// The archive or folder; `-` is an archive on the standard input
+        /// Archive or directory (`-` for an archive on standard input)
         file: PathBuf,
-        /// Do not show the progress
+        /// Suppress progress output
         #[arg(short, long)]
         quiet: bool,
     },
-    /// Write the image of the built-in service, made of this very binary, as an archive
+    /// Write the built-in whoami image, built from this binary, to an archive
     #[cfg(target_os = "linux")]
     Whoami {
-        /// Where to
+        /// Output file
         #[arg(short, long, value_name = "FILE")]
         output: PathBuf,
     },
-    /// Show everything about images
+    /// Show detailed information on images
     Inspect {
         /// Names or digests
         #[arg(required = true, value_name = "IMAGE")]
@@ -59,31 +62,31 @@ pub enum Image {
         #[command(flatten)]
         format: InspectFormat,
     },
-    /// Remove images from all boards
+    /// Remove images from all nodes
     #[command(alias = "remove")]
     Rm {
         /// Names or digests
         #[arg(required = true, value_name = "IMAGE")]
         images: Vec<String>,
-        /// Only from this board
-        #[arg(long, value_name = "BOARD")]
+        /// Remove only from this node
+        #[arg(long, value_name = "NODE")]
         node: Option<String>,
-        /// Even if stopped containers use them
+        /// Remove images even if stopped containers use them
         #[arg(short, long)]
         force: bool,
     },
-    /// Remove images that nothing uses from all boards
+    /// Remove unused images from all nodes
     Prune {
-        /// Those with a name, too
+        /// Remove all unused images, not just dangling ones
         #[arg(short, long)]
         all: bool,
-        /// Only from this board
-        #[arg(long, value_name = "BOARD")]
+        /// Remove only from this node
+        #[arg(long, value_name = "NODE")]
         node: Option<String>,
-        /// Only some: label, label! (key=value), until (24h: older than a day)
+        /// Filter by label, label! (key=value) or until (24h: older than a day)
         #[arg(long = "filter", value_name = "FILTER")]
         filters: Vec<String>,
-        /// Do not ask
+        /// Do not prompt for confirmation
         #[arg(short, long)]
         force: bool,
     },
@@ -115,10 +118,10 @@ impl Image {
                 Ok(())
             }
             Self::Prune { all, node, mut filters, force } => {
-                let which = if all { "that nothing uses" } else { "without a name" };
-                let place = node.as_ref().map_or_else(|| "all boards".to_owned(), Clone::clone);
+                let which = if all { "unused" } else { "dangling" };
+                let place = node.as_ref().map_or_else(|| "all nodes".to_owned(), Clone::clone);
                 let question =
-                    format!("All images {which} will be removed from {place}. Remove them?");
+                    format!("All {which} images will be removed from {place}. Continue?");
                 if !force && !is_agreed(&question, "--force")? {
                     return Ok(());
                 }
@@ -158,7 +161,7 @@ async fn list(client: &Client, node: Option<&str>, format: &ListFormat) -> Resul
         ("CREATED", "CreatedSince"),
         ("SIZE", "Size"),
         ("SHARED", "SharedSize"),
-        ("BOARDS", "Boards"),
+        ("NODES", "Boards"),
     ]);
     let disks = match format.quiet || format.format.is_some() {
         true => String::new(),
@@ -211,7 +214,7 @@ async fn disks(client: &Client, images: &[ImageSummary]) -> Result<String> {
     disks.sort_unstable();
     Ok(match disks.is_empty() {
         true => String::new(),
-        false => format!("\nOn disk, shared layers once: {}\n", disks.join(", ")),
+        false => format!("\nDisk usage (shared layers counted once): {}\n", disks.join(", ")),
     })
 }
 
@@ -236,7 +239,12 @@ async fn load(client: &Client, file: &Path, is_quiet: bool) -> Result<Vec<String
         }
     };
     bar.finish_and_clear();
-    let answer = response.into_body().collect().await.context("the answer broke off")?;
+    let answer = response
+        .into_body()
+        .collect()
+        .await
+        .map_err(disconnect::explain)
+        .context("the response was interrupted")?;
     report(&answer.to_bytes())
 }
 
@@ -244,7 +252,7 @@ async fn load(client: &Client, file: &Path, is_quiet: bool) -> Result<Vec<String
 #[cfg(target_os = "linux")]
 fn layout_archive(folder: &Path) -> Result<DuplexStream> {
     if !folder.join("index.json").exists() {
-        bail!("{} is no OCI layout: it has no index.json", folder.display());
+        bail!("{} is not an OCI layout: it has no index.json", folder.display());
     }
     let (reader, writer) = tokio::io::duplex(super::transfer::PIECE_BYTES);
     let folder = folder.to_owned();
@@ -260,7 +268,10 @@ fn layout_archive(folder: &Path) -> Result<DuplexStream> {
 
 #[cfg(not(target_os = "linux"))]
 fn layout_archive(folder: &Path) -> Result<DuplexStream> {
-    bail!("{} is a folder, which only Linux sends: name an archive", folder.display())
+    bail!(
+        "{} is a directory, which can be loaded only on Linux: specify an archive",
+        folder.display()
+    )
 }
 
 /// What Docker's stream of messages says; an error among them is one.
@@ -268,7 +279,7 @@ fn report(answer: &[u8]) -> Result<Vec<String>> {
     let messages = serde_json::Deserializer::from_slice(answer).into_iter::<Value>();
     let mut lines = Vec::new();
     for message in messages {
-        let message = message.context("the board's answer is not understood")?;
+        let message = message.context("invalid response from the node")?;
         if let Some(error) = message.get("error").and_then(Value::as_str) {
             bail!("{error}");
         }

@@ -16,7 +16,10 @@ use http_body_util::BodyExt;
 use hyper::{Method, StatusCode};
 
 use super::{human::short_id, ps::Names, values::duration};
-use crate::api::{Client, Query, Refused, escape, no_body};
+use crate::{
+    api::{Client, Query, Refused, escape, no_body},
+    disconnect,
+};
 
 /// Bytes in a frame at most: what says more is not a log.
 const FRAME_BYTES: u32 = 16 * 1_024 * 1_024;
@@ -24,7 +27,7 @@ const FRAME_BYTES: u32 = 16 * 1_024 * 1_024;
 /// Show the logs of a service or a task.
 #[derive(Debug, Args)]
 pub struct Logs {
-    /// A service's name or id, or a task's id
+    /// Service name or ID, or task ID
     #[arg(value_name = "SERVICE|TASK")]
     name: String,
     #[command(flatten)]
@@ -34,28 +37,28 @@ pub struct Logs {
 /// Which part of a log, and how it is printed.
 #[derive(Debug, Clone, Default, Args)]
 pub struct LogOptions {
-    /// Go on with what comes
+    /// Follow log output
     #[arg(short, long)]
     follow: bool,
-    /// Only so many lines of each task, from the end
+    /// Number of lines to show from the end of each task's log
     #[arg(short = 'n', long, value_name = "LINES", default_value = "all")]
     tail: String,
-    /// Only what came after an instant (2026-01-31T12:00:00Z) or within a duration (10m)
+    /// Show logs since a timestamp (2026-01-31T12:00:00Z) or a relative time (10m)
     #[arg(long, value_name = "WHEN")]
     since: Option<String>,
-    /// Begin each line with its time
+    /// Show timestamps
     #[arg(short, long)]
     timestamps: bool,
-    /// Do not say which task and board a line is from
+    /// Do not prefix lines with their task and node
     #[arg(long)]
     raw: bool,
-    /// Print ids instead of names
+    /// Print IDs instead of names
     #[arg(long)]
     no_resolve: bool,
-    /// Leave the tasks' ids out
+    /// Omit task IDs
     #[arg(long)]
     no_task_ids: bool,
-    /// Print ids in full
+    /// Do not truncate output
     #[arg(long)]
     no_trunc: bool,
 }
@@ -74,7 +77,7 @@ impl Logs {
         let options = &self.options;
         let is_all = options.tail == "all";
         if !is_all && options.tail.parse::<u64>().is_err() {
-            bail!("invalid --tail `{}`: a number, or `all`", options.tail);
+            bail!("invalid --tail `{}`: expected a number or `all`", options.tail);
         }
         let mut query = Query::new()
             .with("stdout", "1")
@@ -92,7 +95,8 @@ impl Logs {
         let mut body = response.into_body();
         let mut buffer = BytesMut::new();
         while let Some(piece) = body.frame().await {
-            let piece = piece.context("the log broke off")?;
+            let piece =
+                piece.map_err(disconnect::explain).context("the log stream was interrupted")?;
             let Ok(bytes) = piece.into_data() else { continue };
             buffer.extend_from_slice(&bytes);
             while let Some((channel, content)) = next_frame(&mut buffer)? {
@@ -139,8 +143,12 @@ fn instant(text: &str) -> Result<String> {
     if text.parse::<f64>().is_ok() {
         return Ok(text.to_owned());
     }
-    let back = duration(text)
-        .map_err(|_| anyhow::anyhow!("invalid --since `{text}`: 10m or 2026-01-31T12:00:00Z"))?;
+    let back = duration(text).map_err(|_| {
+        anyhow::anyhow!(
+            "invalid --since `{text}`: expected a duration (10m) or a timestamp \
+             (2026-01-31T12:00:00Z)"
+        )
+    })?;
     let at = jiff::Timestamp::now() - jiff::SignedDuration::from_nanos(back);
     Ok(format!("{}.{:09}", at.as_second(), at.subsec_nanosecond()))
 }
@@ -148,9 +156,9 @@ fn instant(text: &str) -> Result<String> {
 /// The next whole frame, if there is one.
 fn next_frame(buffer: &mut BytesMut) -> Result<Option<(Channel, BytesMut)>> {
     let Some(head) = buffer.first_chunk::<HEADER_BYTES>() else { return Ok(None) };
-    let header = Header::parse(*head).context("the board's answer is not a log")?;
+    let header = Header::parse(*head).context("the node returned an invalid log stream")?;
     if header.length > FRAME_BYTES {
-        bail!("the board's answer is not a log");
+        bail!("the node returned an invalid log stream");
     }
     let length = usize::try_from(header.length)?;
     if buffer.len() < HEADER_BYTES + length {

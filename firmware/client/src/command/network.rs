@@ -23,23 +23,23 @@ use crate::api::{Client, Query, Refused, escape};
 /// Networks: what containers reach each other by.
 #[derive(Debug, Subcommand)]
 pub enum Network {
-    /// Create a network over all boards
+    /// Create a cluster-wide network
     Create(Create),
-    /// List the networks
+    /// List networks
     #[command(alias = "list")]
     Ls {
-        /// Narrow the list: id, name, driver, scope, type, dangling, label (key=value)
+        /// Filter by id, name, driver, scope, type, dangling, label (key=value)
         #[arg(short, long = "filter", value_name = "FILTER")]
         filters: Vec<String>,
         #[command(flatten)]
         format: ListFormat,
     },
-    /// Show everything about networks, and who is on them
+    /// Show detailed information on networks and their containers
     Inspect {
-        /// Names or ids
+        /// Names or IDs
         #[arg(required = true, value_name = "NETWORK")]
         networks: Vec<String>,
-        /// The services on them, too
+        /// Include attached services
         #[arg(short, long)]
         verbose: bool,
         #[command(flatten)]
@@ -48,59 +48,59 @@ pub enum Network {
     /// Remove networks that no service uses
     #[command(alias = "remove")]
     Rm {
-        /// Names or ids
+        /// Names or IDs
         #[arg(required = true, value_name = "NETWORK")]
         networks: Vec<String>,
-        /// One that does not exist is no error
+        /// Do not fail if a network does not exist
         #[arg(short, long)]
         force: bool,
     },
-    /// Remove all networks that nobody uses
+    /// Remove all unused networks
     Prune {
-        /// Only some: label, label! (key=value), until (24h: older than a day)
+        /// Filter by label, label! (key=value) or until (24h: older than a day)
         #[arg(long = "filter", value_name = "FILTER")]
         filters: Vec<String>,
-        /// Do not ask
+        /// Do not prompt for confirmation
         #[arg(short, long)]
         force: bool,
     },
-    /// Follow a request to a service, and say where it stops and why
+    /// Trace a request to a service and report where and why it fails
     Trace(trace::Trace),
 }
 
 /// Create a network over all boards.
 #[derive(Debug, Args)]
 pub struct Create {
-    /// Its name
+    /// Network name
     name: String,
-    /// What makes it
+    /// Network driver
     #[arg(short, long, default_value = "overlay")]
     driver: String,
-    /// Label
+    /// Set a label
     #[arg(long = "label", value_name = "KEY=VALUE")]
     labels: Vec<String>,
-    /// Its addresses (some that are free): 10.1.0.0/24
+    /// Subnet in CIDR notation, such as 10.1.0.0/24 (default: from the address pool)
     #[arg(long, value_name = "SUBNET")]
     subnet: Option<String>,
-    /// The part of them that containers get: 10.1.0.128/25
+    /// Allocate container addresses from this range, such as 10.1.0.128/25
     #[arg(long, value_name = "SUBNET", requires = "subnet")]
     ip_range: Option<String>,
-    /// An address that is left free for a gateway (the first)
+    /// Address reserved for the gateway (default: the first in the subnet)
     #[arg(long, value_name = "ADDRESS", requires = "subnet")]
     gateway: Option<String>,
-    /// Give it no way out of the cluster
+    /// Block traffic from the network to destinations outside the cluster
     #[arg(long)]
     internal: bool,
-    /// Let containers of no service be attached
+    /// Allow standalone containers to attach
     #[arg(long)]
     attachable: bool,
-    /// Lead published ports through it, in place of the network that does
+    /// Use as the ingress network for published ports
     #[arg(long)]
     ingress: bool,
-    /// Give it IPv6 addresses, too
+    /// Enable IPv6
     #[arg(long)]
     ipv6: bool,
-    /// Option of the driver
+    /// Set a driver option
     #[arg(short, long = "opt", value_name = "KEY=VALUE")]
     options: Vec<String>,
 }
@@ -143,7 +143,7 @@ impl Network {
                 Ok(())
             }
             Self::Prune { filters, force } => {
-                let question = "All networks that nobody uses will be removed. Remove them?";
+                let question = "All unused networks will be removed. Continue?";
                 if !force && !is_agreed(question, "--force")? {
                     return Ok(());
                 }

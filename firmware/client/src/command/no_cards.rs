@@ -6,7 +6,7 @@ use clap::Args;
 /// A verb that says why it does nothing.
 #[derive(Debug, Args)]
 pub struct NoCards {
-    /// What Linux would understand
+    /// Arguments (supported only on Linux)
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     words: Vec<String>,
 }
@@ -14,8 +14,8 @@ pub struct NoCards {
 impl NoCards {
     pub(super) fn run(self) -> Result<()> {
         bail!(
-            "only on Linux does Bramble write to cards. Here, any program that writes images to cards \
-             takes bramble.img.zst, and the settings are in bramble.toml on the drive BRAMBLE"
+            "writing SD cards is supported only on Linux: flash bramble.img.zst with any imaging \
+             tool, then edit bramble.toml on the BRAMBLE drive"
         )
     }
 }

@@ -17,39 +17,39 @@ use crate::api::{Client, Query, escape, no_body};
 /// Boards of the cluster.
 #[derive(Debug, Subcommand)]
 pub enum Node {
-    /// List the boards
+    /// List nodes
     #[command(alias = "list")]
     Ls {
-        /// Narrow the list: id, name, role, membership, label, node.label (key=value)
+        /// Filter by id, name, role, membership, label, node.label (key=value)
         #[arg(short, long = "filter", value_name = "FILTER")]
         filters: Vec<String>,
         #[command(flatten)]
         format: ListFormat,
     },
-    /// Show everything about boards
+    /// Show detailed information on nodes
     Inspect {
-        /// Ids or host names; `self` is the board that is talked to
+        /// IDs or hostnames (`self` for the connected node)
         #[arg(required = true, value_name = "NODE")]
         nodes: Vec<String>,
         #[command(flatten)]
         format: InspectFormat,
     },
-    /// List the tasks on boards
+    /// List the tasks on nodes
     Ps {
-        /// Ids or host names; without one, the board that is talked to
+        /// IDs or hostnames (default: the connected node)
         #[arg(value_name = "NODE", default_value = "self")]
         nodes: Vec<String>,
         #[command(flatten)]
         format: TaskFormat,
     },
-    /// Change a board's labels, availability or role
+    /// Change a node's labels, availability or role
     Update {
-        /// Id or host name
+        /// ID or hostname
         node: String,
-        /// Whether it takes tasks
+        /// Availability of the node
         #[arg(long)]
         availability: Option<Availability>,
-        /// Pin its role
+        /// Pin the node's role
         #[arg(long)]
         role: Option<Role>,
         /// Add or change a label
@@ -59,45 +59,45 @@ pub enum Node {
         #[arg(long = "label-rm", value_name = "KEY")]
         labels_removed: Vec<String>,
     },
-    /// Let in boards that have no key and want to join; without a name, list them
+    /// Approve pending nodes that have no cluster key, or list them if none is specified
     Admit {
-        /// Host names or addresses
-        #[arg(value_name = "BOARD")]
+        /// Hostnames or addresses
+        #[arg(value_name = "NODE")]
         boards: Vec<String>,
         #[command(flatten)]
         format: ListFormat,
     },
-    /// Pin boards as managers
+    /// Pin nodes as managers
     Promote {
-        /// Ids or host names
+        /// IDs or hostnames
         #[arg(required = true, value_name = "NODE")]
         nodes: Vec<String>,
     },
-    /// Pin boards as workers
+    /// Pin nodes as workers
     Demote {
-        /// Ids or host names
+        /// IDs or hostnames
         #[arg(required = true, value_name = "NODE")]
         nodes: Vec<String>,
     },
-    /// Start boards again, in order: their tasks find another board first
+    /// Reboot nodes gracefully, moving their tasks to other nodes first
     Reboot {
-        /// Ids or host names; `self` is the board that is talked to
+        /// IDs or hostnames (`self` for the connected node)
         #[arg(required = true, value_name = "NODE")]
         nodes: Vec<String>,
     },
-    /// Switch boards off, in order: their tasks find another board first
+    /// Power off nodes gracefully, moving their tasks to other nodes first
     PowerOff {
-        /// Ids or host names; `self` is the board that is talked to
+        /// IDs or hostnames (`self` for the connected node)
         #[arg(required = true, value_name = "NODE")]
         nodes: Vec<String>,
     },
-    /// Remove boards from the cluster for ever
+    /// Remove nodes from the cluster permanently
     #[command(alias = "remove")]
     Rm {
-        /// Ids or host names
+        /// IDs or hostnames
         #[arg(required = true, value_name = "NODE")]
         nodes: Vec<String>,
-        /// Even if they are not down
+        /// Remove nodes even if they are not down
         #[arg(short, long)]
         force: bool,
     },
@@ -106,20 +106,20 @@ pub enum Node {
 /// Whether a board takes tasks.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub enum Availability {
-    /// Takes tasks
+    /// Accepts tasks
     Active,
-    /// Keeps its tasks and takes no more
+    /// Keeps its tasks but accepts no new ones
     Pause,
-    /// Gives its tasks away
+    /// Moves its tasks to other nodes
     Drain,
 }
 
 /// What a board is in the consensus.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub enum Role {
-    /// Runs tasks, holds no log
+    /// Runs tasks and does not vote
     Worker,
-    /// Votes and may lead
+    /// Also votes and can become the leader
     Manager,
 }
 

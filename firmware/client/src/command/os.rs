@@ -20,16 +20,16 @@ use crate::api::{Client, Query, no_body};
 /// The boards' operating system.
 #[derive(Debug, Subcommand)]
 pub enum Os {
-    /// List what the boards run, try, and hold ready
+    /// List each node's active, trial and staged OS versions
     Status {
         #[command(flatten)]
         format: ListFormat,
     },
-    /// Send an update to the boards, and let one after the other try it
+    /// Upload an OS update and roll it out one node at a time
     Update(Update),
-    /// Keep what a board runs on trial without waiting until it has proven healthy
+    /// Commit a node's trial boot without waiting for its health checks
     Commit {
-        /// Id or host name; without one, the board that is talked to
+        /// ID or hostname (default: the connected node)
         #[arg(value_name = "NODE", default_value = "self")]
         node: String,
     },
@@ -38,13 +38,13 @@ pub enum Os {
 /// Send an update to the boards, and let one after the other try it.
 #[derive(Debug, Args)]
 pub struct Update {
-    /// The update file (*.bup), or where it is: http://… or https://…
+    /// Path or HTTP(S) URL of the update file (*.bup)
     #[arg(value_name = "FILE|URL")]
     source: String,
-    /// Only this board; may be given several times
+    /// Update only this node (repeatable)
     #[arg(short, long = "board", value_name = "NODE")]
     boards: Vec<String>,
-    /// Send it, and let no board try it yet
+    /// Stage the update without rebooting any node
     #[arg(long)]
     send_only: bool,
 }
@@ -100,8 +100,8 @@ async fn status(client: &Client, format: &ListFormat) -> Result<()> {
         ("SLOT", "Slot"),
         ("VERSION", "Version"),
         ("TRIAL", "Trial"),
-        ("READY", "Staged"),
-        ("TRIED BY", "Backend"),
+        ("STAGED", "Staged"),
+        ("BOOT METHOD", "Backend"),
         ("NOTE", "Note"),
     ]);
     for entry in entries(client).await? {
@@ -182,17 +182,17 @@ impl Update {
             match &entry.system {
                 Ok(system) if system.is_appliance => targets.push(entry),
                 Ok(system) => {
-                    let problem = system.problem.as_deref().unwrap_or("it has no slots");
+                    let problem = system.problem.as_deref().unwrap_or("it has no A/B slots");
                     if is_named {
                         bail!("{}: {problem}", entry.name());
                     }
-                    eprintln!("{}: left alone: {problem}", entry.name());
+                    eprintln!("{}: skipped: {problem}", entry.name());
                 }
-                Err(error) => bail!("{}: {error:#}; no board is updated", entry.name()),
+                Err(error) => bail!("{}: {error:#}; no node was updated", entry.name()),
             }
         }
         if targets.is_empty() {
-            bail!("no board of this cluster is an appliance");
+            bail!("no node in this cluster runs the appliance image");
         }
         Ok(targets)
     }

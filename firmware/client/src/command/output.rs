@@ -14,13 +14,13 @@ const GAP: usize = 3;
 /// How a list is printed.
 #[derive(Debug, Clone, Default, Args)]
 pub struct ListFormat {
-    /// `table`, `json`, or text with fields: '{{.Name}}: {{.ID}}'
+    /// Output format: `table`, `json` or a template such as '{{.Name}}: {{.ID}}'
     #[arg(long, value_name = "FORMAT")]
     pub(super) format: Option<String>,
-    /// Print only ids
+    /// Print only IDs
     #[arg(short, long)]
     pub(super) quiet: bool,
-    /// Print everything in full
+    /// Do not truncate output
     #[arg(long)]
     pub(super) no_trunc: bool,
 }
@@ -28,7 +28,7 @@ pub struct ListFormat {
 /// How an object is printed.
 #[derive(Debug, Clone, Default, Args)]
 pub struct InspectFormat {
-    /// `json`, or text with fields: '{{.Spec.Name}}', '{{json .Spec}}'
+    /// Output format: `json` or a template such as '{{.Spec.Name}}', '{{json .Spec}}'
     #[arg(short, long, value_name = "FORMAT")]
     pub(super) format: Option<String>,
 }
@@ -157,7 +157,9 @@ fn evaluate(expression: &str, object: &Value) -> Result<String> {
         None => (false, expression),
     };
     let Some(path) = path.strip_prefix('.') else {
-        bail!("invalid format `{{{{{expression}}}}}`: write {{{{.Field}}}} or {{{{json .Field}}}}");
+        bail!(
+            "invalid format `{{{{{expression}}}}}`: expected {{{{.Field}}}} or {{{{json .Field}}}}"
+        );
     };
     let mut value = object;
     for name in path.split('.').filter(|name| !name.is_empty()) {
@@ -166,7 +168,7 @@ fn evaluate(expression: &str, object: &Value) -> Result<String> {
                 .as_object()
                 .map(|fields| fields.keys().map(String::as_str).collect())
                 .unwrap_or_default();
-            bail!("there is no field `{name}`: {} are", names.join(", "));
+            bail!("unknown field `{name}`: expected one of {}", names.join(", "));
         };
         value = next;
     }

@@ -20,10 +20,10 @@ const ERROR_WIDTH: usize = 60;
 /// How a list of tasks is narrowed and printed.
 #[derive(Debug, Clone, Default, Args)]
 pub struct TaskFormat {
-    /// Narrow the list: id, name, node, service, desired-state (key=value)
+    /// Filter by id, name, node, service, desired-state (key=value)
     #[arg(short, long = "filter", value_name = "FILTER")]
     filters: Vec<String>,
-    /// Print ids instead of names
+    /// Print IDs instead of names
     #[arg(long)]
     no_resolve: bool,
     #[command(flatten)]
@@ -33,7 +33,7 @@ pub struct TaskFormat {
 /// List what runs in the cluster.
 #[derive(Debug, Args)]
 pub struct Ps {
-    /// Ended tasks, too
+    /// Include stopped tasks
     #[arg(short, long)]
     all: bool,
     #[command(flatten)]

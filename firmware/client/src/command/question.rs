@@ -7,11 +7,11 @@ use anyhow::{Context, Result, bail};
 /// Asks the person at the terminal; without one nobody can agree, but by `flag` beforehand.
 pub(super) fn is_agreed(question: &str, flag: &str) -> Result<bool> {
     if !io::stdin().is_terminal() {
-        bail!("nobody can be asked here: {question} Give {flag} to agree");
+        bail!("cannot prompt without a terminal: {question} Use {flag} to confirm");
     }
     eprint!("{question} [y/N] ");
     io::stderr().flush()?;
     let mut answer = String::new();
-    io::stdin().read_line(&mut answer).context("cannot read the answer")?;
+    io::stdin().read_line(&mut answer).context("failed to read from the terminal")?;
     Ok(["y", "yes"].contains(&answer.trim().to_ascii_lowercase().as_str()))
 }

@@ -16,7 +16,7 @@ use crate::api::{Client, Query};
 /// would be out of reach. Nothing is changed.
 #[derive(Debug, Args)]
 pub struct Rehearse {
-    /// A board that is taken for lost; several are lost at the same moment
+    /// Node whose loss to simulate (repeat for simultaneous failures)
     #[arg(long, value_name = "NODE", required = true)]
     lose: Vec<String>,
     #[command(flatten)]
@@ -50,17 +50,13 @@ fn describe(rehearsal: &Rehearsal, now: Timestamp) -> String {
         lines.push(("waits", &wait.task, wait.reason.clone()));
     }
     for task in &rehearsal.ends {
-        lines.push(("ends", task, "with its board; others have their own".to_owned()));
+        lines.push(("ends", task, "with its node; other nodes run their own task".to_owned()));
     }
     for volume in &rehearsal.volumes {
         lines.push(("data", &volume.name, data(volume, now)));
     }
     for image in &rehearsal.images {
-        lines.push((
-            "image",
-            image,
-            "no other board has it: it would have to be pulled".to_owned(),
-        ));
+        lines.push(("image", image, "no other node has it: it would have to be pulled".to_owned()));
     }
     let width = lines.iter().map(|(_, name, _)| name.chars().count()).max().unwrap_or(0);
     let mut text = format!("{}\n", rehearsal.answer);
@@ -77,7 +73,7 @@ fn data(volume: &Volume, now: Timestamp) -> String {
         services => format!(", used by {}", services.join(", ")),
     };
     let backup = match ago(&volume.backup, now) {
-        age if age.is_empty() => "no backup is known".to_owned(),
+        age if age.is_empty() => "no known backup".to_owned(),
         age => format!("last backup {age}"),
     };
     format!("{size}on {}{services}; {backup}", volume.board)
@@ -115,12 +111,11 @@ mod tests {
         let now = "2026-01-01T03:00:00Z".parse().expect("an instant");
         assert_eq!(
             describe(&rehearsal, now),
-            "Without pi-3 much would change.\n  \
-             moves  web.2          pi-3 -> pi-1\n  \
-             waits  db.1           only its board has its volume\n  \
-             ends   agent on pi-3  with its board; others have their own\n  \
-             data   data           12.3MB on pi-3, used by db; last backup 3 hours ago\n  \
-             image  whoami         no other board has it: it would have to be pulled\n"
+            "Without pi-3 much would change.\n  moves  web.2          pi-3 -> pi-1\n  waits  \
+             db.1           only its board has its volume\n  ends   agent on pi-3  with its node; \
+             other nodes run their own task\n  data   data           12.3MB on pi-3, used by db; \
+             last backup 3 hours ago\n  image  whoami         no other node has it: it would have \
+             to be pulled\n"
         );
     }
 }

@@ -26,10 +26,10 @@ use crate::api::{Client, Query, escape};
 pub enum Service {
     /// Create a service
     Create(Box<create::Create>),
-    /// List the services
+    /// List services
     #[command(alias = "list")]
     Ls {
-        /// Narrow the list: id, name, mode, label (key=value)
+        /// Filter by id, name, mode, label (key=value)
         #[arg(short, long = "filter", value_name = "FILTER")]
         filters: Vec<String>,
         #[command(flatten)]
@@ -37,52 +37,52 @@ pub enum Service {
     },
     /// List the tasks of services
     Ps {
-        /// Names or ids
+        /// Names or IDs
         #[arg(required = true, value_name = "SERVICE")]
         services: Vec<String>,
         #[command(flatten)]
         format: TaskFormat,
     },
-    /// Show everything about services
+    /// Show detailed information on services
     Inspect {
-        /// Names or ids
+        /// Names or IDs
         #[arg(required = true, value_name = "SERVICE")]
         services: Vec<String>,
         #[command(flatten)]
         format: InspectFormat,
     },
-    /// Change how many replicas services have
+    /// Scale replicated services
     Scale {
-        /// How many of which
+        /// Services and their replica counts
         #[arg(required = true, value_name = "SERVICE=REPLICAS")]
         scales: Vec<String>,
-        /// Do not wait for the tasks
+        /// Exit immediately instead of waiting for tasks to converge
         #[arg(short, long)]
         detach: bool,
     },
-    /// Change a service
+    /// Update a service
     Update(Box<update::Update>),
-    /// Go back to what a service was before its last change
+    /// Roll back a service to its previous specification
     Rollback {
-        /// Name or id
+        /// Name or ID
         service: String,
-        /// Do not wait for the tasks
+        /// Exit immediately instead of waiting for tasks to converge
         #[arg(short, long)]
         detach: bool,
-        /// Do not show the progress
+        /// Suppress progress output
         #[arg(short, long)]
         quiet: bool,
     },
     /// Remove services
     #[command(alias = "remove")]
     Rm {
-        /// Names or ids
+        /// Names or IDs
         #[arg(required = true, value_name = "SERVICE")]
         services: Vec<String>,
     },
-    /// Show the log of a service or a task
+    /// Show the logs of a service or a task
     Logs {
-        /// A service's name or id, or a task's id
+        /// Service name or ID, or task ID
         #[arg(value_name = "SERVICE|TASK")]
         name: String,
         #[command(flatten)]
@@ -172,7 +172,7 @@ async fn scale(client: &Client, scales: &[String], is_detached: bool) -> Result<
     for text in scales {
         let (name, replicas) = text
             .split_once('=')
-            .ok_or_else(|| anyhow!("invalid scale `{text}`: write service=replicas"))?;
+            .ok_or_else(|| anyhow!("invalid scale `{text}`: expected service=replicas"))?;
         let replicas: u64 = replicas
             .parse()
             .with_context(|| format!("invalid scale `{text}`: `{replicas}` is not a number"))?;
@@ -182,7 +182,7 @@ async fn scale(client: &Client, scales: &[String], is_detached: bool) -> Result<
     for (name, replicas) in wanted {
         let mut service = fetch(client, name).await?;
         let Some(mode) = &mut service.spec.mode.replicated else {
-            anyhow::bail!("service {name} is no replicated service: only those can be scaled");
+            anyhow::bail!("cannot scale service {name}: only replicated services can be scaled");
         };
         mode.replicas = Some(replicas);
         submit(client, &service, Query::new()).await?;

@@ -26,25 +26,25 @@ use crate::api::Client;
 /// Stacks: whole applications from Compose files.
 #[derive(Debug, Subcommand)]
 pub enum Stack {
-    /// Create a stack, or make it what its files say now
+    /// Deploy a new stack or update an existing one
     #[command(alias = "up")]
     Deploy(Deploy),
-    /// Print what a deployment would change; ends with 1 if that is anything, with 2 if it fails
+    /// Show what a deployment would change; exit with status 1 if there are changes, or 2 on error
     Diff {
-        /// The stack's name (what the file says, or the folder's name)
+        /// Stack name (default: `name` in the Compose file, or the directory name)
         #[arg(value_name = "STACK")]
         name: Option<String>,
         #[command(flatten)]
         sources: Sources,
-        /// As if what the files no longer have were removed
+        /// Include the objects that `deploy --prune` would remove
         #[arg(long)]
         prune: bool,
         #[command(flatten)]
         format: PlanFormat,
     },
-    /// Print what the files say together
+    /// Print the merged and interpolated Compose configuration
     Config(Sources),
-    /// List the stacks
+    /// List stacks
     #[command(alias = "list")]
     Ls {
         #[command(flatten)]
@@ -52,7 +52,7 @@ pub enum Stack {
     },
     /// List the tasks of a stack
     Ps {
-        /// Its name
+        /// Stack name
         #[arg(value_name = "STACK")]
         name: String,
         #[command(flatten)]
@@ -60,16 +60,16 @@ pub enum Stack {
     },
     /// List the services of a stack
     Services {
-        /// Its name
+        /// Stack name
         #[arg(value_name = "STACK")]
         name: String,
         #[command(flatten)]
         format: ListFormat,
     },
-    /// Remove stacks: their services, networks, secrets and configs; volumes stay
+    /// Remove stacks with their services, networks, secrets and configs; volumes are kept
     #[command(alias = "remove", alias = "down")]
     Rm {
-        /// Their names
+        /// Stack names
         #[arg(required = true, value_name = "STACK")]
         names: Vec<String>,
     },
@@ -78,29 +78,29 @@ pub enum Stack {
 /// Create a stack, or make it what its files say now.
 #[derive(Debug, Args)]
 pub struct Deploy {
-    /// Its name (what the file says, or the folder's name)
+    /// Stack name (default: `name` in the Compose file, or the directory name)
     #[arg(value_name = "STACK")]
     name: Option<String>,
     #[command(flatten)]
     sources: Sources,
-    /// Remove what the files no longer have: services, networks, secrets, configs
+    /// Remove services, networks, secrets and configs that are no longer in the Compose files
     #[arg(long)]
     prune: bool,
-    /// Print what would change, and change nothing
+    /// Show the changes without applying them
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
     format: PlanFormat,
-    /// Go on, and deploy again whenever one of the files has changed, until Ctrl-C
+    /// Redeploy whenever a file changes, until Ctrl-C
     #[arg(short, long, conflicts_with_all = ["detach", "dry_run"])]
     watch: bool,
-    /// Go back to what was there before if a service does not get going
+    /// Roll back if a service fails to converge
     #[arg(long, conflicts_with = "detach")]
     rollback: bool,
-    /// Do not wait for the tasks
+    /// Exit immediately instead of waiting for tasks to converge
     #[arg(short, long)]
     detach: bool,
-    /// Do not show the progress
+    /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
 }
@@ -137,7 +137,7 @@ impl Stack {
                 for name in &names {
                     let steps = removal(&existing(client, name).await?);
                     if steps.is_empty() {
-                        bail!("there is no stack {name}");
+                        bail!("no such stack: {name}");
                     }
                     for step in &steps {
                         print(&format!("{}\n", step.text))?;

@@ -44,24 +44,24 @@ fn describe(info: &Value) -> String {
     let memory = info["MemTotal"].as_u64().unwrap_or(0);
     let state = text("/Swarm/LocalNodeState");
     let mut lines = vec![
-        format!("Board: {}", text("/Name")),
+        format!("Name: {}", text("/Name")),
         format!("Firmware: {}", text("/OperatingSystem")),
         format!("Kernel: {} ({})", text("/KernelVersion"), text("/Architecture")),
-        format!("Processors: {}", text("/NCPU")),
+        format!("CPUs: {}", text("/NCPU")),
         format!("Memory: {}", binary_size(memory)),
         format!("Data: {}", text("/DockerRootDir")),
         format!("Images: {}", text("/Images")),
         format!(
-            "Containers: {} running, {} ended",
+            "Containers: {} running, {} stopped",
             text("/ContainersRunning"),
             text("/ContainersStopped")
         ),
         format!("Cluster: {state}"),
     ];
     if state == "active" {
-        lines.push(format!(" Id: {}", text("/Swarm/Cluster/ID")));
+        lines.push(format!(" ID: {}", text("/Swarm/Cluster/ID")));
         lines.push(format!(" Node: {} at {}", text("/Swarm/NodeID"), text("/Swarm/NodeAddr")));
-        lines.push(format!(" Boards: {}", text("/Swarm/Nodes")));
+        lines.push(format!(" Nodes: {}", text("/Swarm/Nodes")));
         lines.push(format!(" Managers: {}", text("/Swarm/Managers")));
     }
     let error = text("/Swarm/Error");
@@ -86,7 +86,7 @@ impl Version {
                 if let Ok(board) = &board {
                     let text = |key: &str| board[key].as_str().unwrap_or_default().to_owned();
                     print(&format!(
-                        "Board:  Bramble {}\n API version: {} (minimum {})\n OS/Arch: {}/{}\n \
+                        "Server: Bramble {}\n API version: {} (minimum {})\n OS/Arch: {}/{}\n \
                          Kernel: {}\n",
                         text("Version"),
                         text("ApiVersion"),

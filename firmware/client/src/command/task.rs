@@ -14,23 +14,23 @@ use crate::api::{Client, Query, escape};
 /// Tasks: the runs of services on boards.
 #[derive(Debug, Subcommand)]
 pub enum Task {
-    /// List all tasks, history included
+    /// List all tasks, including stopped ones
     #[command(alias = "list")]
     Ls {
         #[command(flatten)]
         format: TaskFormat,
     },
-    /// Show everything about tasks
+    /// Show detailed information on tasks
     Inspect {
-        /// Ids
+        /// Task IDs
         #[arg(required = true, value_name = "TASK")]
         tasks: Vec<String>,
         #[command(flatten)]
         format: InspectFormat,
     },
-    /// Show a task's log
+    /// Show the logs of a task
     Logs {
-        /// Id
+        /// Task ID
         task: String,
         #[command(flatten)]
         options: LogOptions,

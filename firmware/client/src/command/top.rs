@@ -78,13 +78,13 @@ impl Top {
 async fn open(client: &Client) -> Result<Lines> {
     let query = Query::new();
     let answer = timeout(SILENCE, client.send(Method::GET, "/bramble/live", &query, no_body()));
-    let answer = answer.await.context("the board does not answer")??;
+    let answer = answer.await.context("the node did not respond")??;
     Ok(Lines::of(answer.into_body(), LINE_BYTES_MAX))
 }
 
 async fn next(lines: &mut Lines) -> Result<Change> {
-    let change = timeout(SILENCE, lines.next()).await.context("the board does not answer")??;
-    change.context("the board ended the answer")
+    let change = timeout(SILENCE, lines.next()).await.context("the node did not respond")??;
+    change.context("the node closed the stream")
 }
 
 /// Passes on what the board tells, and asks it again whenever it falls silent.
@@ -122,7 +122,7 @@ async fn show(mut cluster: Cluster, mut news: mpsc::Receiver<News>) -> Result<()
         let elapsed = u64::try_from(heard.elapsed().as_millis()).unwrap_or(u64::MAX);
         let lists = view.lists(&cluster, cluster.at.saturating_add(elapsed));
         let summary = match &lost {
-            Some(error) => (format!("{error:#}. Trying again \u{2026}"), false),
+            Some(error) => (format!("{error:#}. Retrying \u{2026}"), false),
             None => cluster.summary(),
         };
         let summary = (summary.0.as_str(), summary.1);
@@ -156,14 +156,14 @@ async fn show(mut cluster: Cluster, mut news: mpsc::Receiver<News>) -> Result<()
 /// The boards, for who has no terminal.
 fn table(cluster: &Cluster) -> Table {
     let mut table = Table::new(&[
-        ("BOARD", "Name"),
+        ("NODE", "Name"),
         ("ROLE", "Role"),
         ("CPU", "CPU"),
         ("MEMORY", "Memory"),
         ("TEMP", "Temperature"),
         ("DISK", "Disk"),
         ("TASKS", "Tasks"),
-        ("ON FOR", "Uptime"),
+        ("UPTIME", "Uptime"),
         ("STATE", "State"),
     ]);
     for row in lists::boards(cluster, cluster.at, 0).rows {

@@ -54,7 +54,7 @@ pub(super) fn progress(length: Option<u64>, is_quiet: bool) -> ProgressBar {
 pub(super) async fn open(file: &Path) -> Result<(Reader, Option<u64>)> {
     if file == Path::new("-") {
         if io::stdin().is_terminal() {
-            bail!("the standard input is a terminal: pipe an archive in, or name a file");
+            bail!("standard input is a terminal: pipe an archive in, or specify a file");
         }
         return Ok((Box::new(tokio::io::stdin()), None));
     }
@@ -88,7 +88,7 @@ pub(super) async fn save(response: Response<Incoming>, file: &Path) -> Result<()
     if file == Path::new("-") {
         return receive(response, tokio::io::stdout()).await;
     }
-    let name = file.file_name().context("a file is wanted, not a folder")?;
+    let name = file.file_name().context("expected a file, not a directory")?;
     let unfinished = [OsString::from("."), name.to_owned(), ".unfinished".into()];
     let unfinished = file.with_file_name(unfinished.into_iter().collect::<OsString>());
     let failed = || format!("cannot write {}", file.display());
@@ -123,7 +123,7 @@ pub(super) async fn follow<L: DeserializeOwned, T>(
 /// Refuses to write bytes to a screen.
 pub(super) fn check_output(file: &Path) -> Result<()> {
     if file == Path::new("-") && io::stdout().is_terminal() {
-        bail!("the standard output is a terminal: name a file, or pipe the archive on");
+        bail!("standard output is a terminal: specify a file, or redirect the output");
     }
     Ok(())
 }
@@ -132,7 +132,7 @@ async fn receive(response: Response<Incoming>, mut target: impl AsyncWrite + Unp
     let (mut body, bar) = (response.into_body(), progress(None, false));
     while let Some(frame) = body.frame().await {
         let broken =
-            "the board broke off: `bramble logs` of what uses it, and the board's own log, say why";
+            "the transfer was interrupted: check the node's log and `bramble logs` for the service";
         let frame = frame.context(broken)?;
         let data = frame.data_ref().map_or(&[][..], |data| data);
         target.write_all(data).await?;

@@ -21,7 +21,8 @@ const UNITS: [(&str, i64); 7] = [
 
 /// Nanoseconds of a duration as Go writes it: `1m30s`, `1.5h`, `0`.
 pub(super) fn duration(text: &str) -> Result<i64, String> {
-    let wrong = || format!("`{text}` is not a duration: 10s, 1m30s, 500ms are");
+    let wrong =
+        || format!("invalid duration `{text}`: expected a value such as 10s, 1m30s or 500ms");
     if text == "0" {
         return Ok(0);
     }
@@ -43,12 +44,15 @@ pub(super) fn duration(text: &str) -> Result<i64, String> {
 /// Bytes of a size as Docker writes it: `64m`, `1.5g`, `512k`; powers of 1024.
 pub(super) fn bytes(text: &str) -> Result<i64, String> {
     let bytes = bramble_cluster::parse_size(text).and_then(|bytes| bytes.try_into().ok());
-    bytes.ok_or_else(|| format!("`{text}` is not a size: 64m, 1.5g, 1048576 are"))
+    bytes.ok_or_else(|| {
+        format!("invalid size `{text}`: expected a value such as 64m, 1.5g or 1048576")
+    })
 }
 
 /// Billionths of a core: `0.5`.
 pub(super) fn cpus(text: &str) -> Result<i64, String> {
-    decimal(text, 1_000_000_000).ok_or_else(|| format!("`{text}` is not a number of cores: 0.5 is"))
+    decimal(text, 1_000_000_000)
+        .ok_or_else(|| format!("invalid CPU count `{text}`: expected a number such as 0.5"))
 }
 
 /// A decimal number times `unit`, without floating point; `None` if it is none or does not fit.
@@ -116,17 +120,17 @@ pub(super) fn host(text: &str) -> Result<String> {
     let (name, address) = text
         .split_once('=')
         .or_else(|| text.split_once(':'))
-        .ok_or_else(|| anyhow!("invalid host `{text}`: write name:address"))?;
+        .ok_or_else(|| anyhow!("invalid host `{text}`: expected name:address"))?;
     let address = address.trim_start_matches('[').trim_end_matches(']');
     address
         .parse::<std::net::IpAddr>()
-        .with_context(|| format!("invalid host `{text}`: `{address}` is not an address"))?;
+        .with_context(|| format!("invalid host `{text}`: `{address}` is not an IP address"))?;
     Ok(format!("{address} {name}"))
 }
 
 /// `nofile=1024:2048`, or one number for both.
 pub(super) fn ulimit(text: &str) -> Result<bramble_api_json::types::container::Ulimit> {
-    let wrong = || anyhow!("invalid ulimit `{text}`: write name=soft[:hard]");
+    let wrong = || anyhow!("invalid ulimit `{text}`: expected name=soft[:hard]");
     let (name, limits) = text.split_once('=').ok_or_else(wrong)?;
     let (soft, hard) = limits.split_once(':').unwrap_or((limits, limits));
     let number = |text: &str| text.parse::<i64>().map_err(|_| wrong());
@@ -140,7 +144,7 @@ pub(super) fn ulimit(text: &str) -> Result<bramble_api_json::types::container::U
 /// `spread=node.labels.room`.
 pub(super) fn preference(text: &str) -> Result<bramble_api_json::types::task_spec::Preference> {
     let Some(descriptor) = text.strip_prefix("spread=") else {
-        bail!("invalid placement preference `{text}`: write spread=node.labels.<name>");
+        bail!("invalid placement preference `{text}`: expected spread=node.labels.<name>");
     };
     Ok(bramble_api_json::types::task_spec::Preference {
         spread: bramble_api_json::types::task_spec::Spread {
@@ -162,7 +166,7 @@ pub(super) fn network(
         match part.split_once('=') {
             Some(("name", name)) => attachment.target = name.to_owned(),
             Some(("alias", alias)) => attachment.aliases.push(alias.to_owned()),
-            _ => bail!("invalid network `{text}`: name and alias are known, not `{part}`"),
+            _ => bail!("invalid network `{text}`: unknown option `{part}`, expected name or alias"),
         }
     }
     Ok(attachment)
@@ -189,7 +193,7 @@ pub(super) fn words(text: &str) -> Result<Vec<String>> {
         }
     }
     if let Some(open) = quote {
-        bail!("`{text}` has a {open} that is not closed");
+        bail!("unterminated {open} in `{text}`");
     }
     words.extend(word);
     Ok(words)

@@ -15,8 +15,8 @@ use crate::api::{Client, Query};
 /// Say why a service, a task or a board is as it is: why it runs there, waits or has failed.
 #[derive(Debug, Args)]
 pub struct Why {
-    /// A service, a task of one, or a board: web, web.2, pi-1, self
-    #[arg(value_name = "SERVICE|TASK|BOARD")]
+    /// Service, task or node, such as web, web.2, pi-1 or self
+    #[arg(value_name = "SERVICE|TASK|NODE")]
     name: String,
     #[command(flatten)]
     format: InspectFormat,
@@ -42,7 +42,7 @@ fn describe(why: &Told, now: Timestamp) -> String {
         text.push_str(&format!("  {:<width$}  {}\n", fact.about, fact.text));
     }
     if !why.decisions.is_empty() {
-        text.push_str("Decided lately:\n");
+        text.push_str("Recent decisions:\n");
     }
     for decision in &why.decisions {
         text.push_str(&format!("  {}: {}\n", ago(&decision.at, now), decision.text));
@@ -71,8 +71,8 @@ mod tests {
         assert_eq!(
             describe(&why, now),
             format!(
-                "{answer}  web.2  came from pi-2\n  pi-10  is drained\nDecided lately:\n  12 seconds \
-                 ago: web.2 moves to pi-1\n"
+                "{answer}  web.2  came from pi-2\n  pi-10  is drained\nRecent decisions:\n  12 \
+                 seconds ago: web.2 moves to pi-1\n"
             )
         );
         why.facts.clear();

@@ -59,7 +59,11 @@ fn the_system_disk_is_known_through_what_is_built_upon_it() {
     let uses: Vec<_> = disk.uses.iter().map(String::as_str).collect();
     assert_eq!(
         uses,
-        ["dm-0 is a part of dm-1", "dm-1 holds this machine's system", "sda1 is a part of dm-0"]
+        [
+            "dm-0 is part of dm-1",
+            "dm-1 contains this machine's operating system",
+            "sda1 is part of dm-0"
+        ]
     );
 }
 
@@ -84,5 +88,5 @@ fn what_is_no_disk_is_refused_in_words() {
     let error = disks.writable(Path::new("/dev/null")).expect_err("it is no disk").to_string();
     assert!(error.contains("is not a block device"), "{error}");
     let error = disks.writable(Path::new("/dev/nothing")).expect_err("it is not there");
-    assert_eq!(error.to_string(), "cannot look at /dev/nothing");
+    assert_eq!(error.to_string(), "cannot access /dev/nothing");
 }

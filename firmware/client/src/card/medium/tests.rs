@@ -20,9 +20,9 @@ fn table(kind: u8, start: u32, length: u32) -> Vec<u8> {
 fn what_is_no_card_is_refused_in_words() {
     assert!(refused(b"").contains("is too short"));
     assert!(refused(&[0; 4_096]).contains("no partition table"));
-    assert!(refused(&table(0x83, 8_192, 1)).contains("not one with FAT32"));
+    assert!(refused(&table(0x83, 8_192, 1)).contains("not FAT32"));
     assert!(refused(&table(0x0c, 8_192, 0)).contains("partition is empty"));
-    assert!(refused(&table(0x0c, 8_192, u32::MAX)).contains("ends within its first partition"));
+    assert!(refused(&table(0x0c, 8_192, u32::MAX)).contains("first partition is truncated"));
     assert!(refused(&[table(0x0c, 1, 1), vec![0; 512]].concat()).contains("cannot be used"));
 }
 

@@ -58,7 +58,7 @@ fn what_cannot_be_edited_is_left_alone() {
         let mut settings = settings(text);
         let before = settings.clone();
         if let Err(error) = settings.set("cluster", "key", "ab".into()) {
-            assert!(error.to_string().contains("by hand"), "{error}");
+            assert!(error.to_string().contains("manually"), "{error}");
             assert_eq!(settings, before);
         } else {
             assert_eq!(settings.get("cluster", "key"), Some(&"ab".into()), "{text}");

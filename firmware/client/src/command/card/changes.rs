@@ -10,68 +10,69 @@ use crate::card::settings::Settings;
 /// Settings to change.
 #[derive(Debug, Default, Args)]
 pub(super) struct Changes {
-    /// The cluster's key: @FILE, `-` (standard input), `new` to draw one, or 64 hexadecimal digits
-    /// (which others on this machine may see)
+    /// Cluster key: @FILE, `-` (standard input), `new` to generate one, or 64 hexadecimal digits
+    /// (visible to other users of this machine)
     #[arg(long, value_name = "KEY", help_heading = "Cluster")]
     key: Option<String>,
-    /// A token that lets the board join over a routed network: @FILE, `-`, or the token
+    /// Join token for joining over a routed network: @FILE, `-` or the token
     #[arg(long, help_heading = "Cluster")]
     token: Option<String>,
-    /// Where to present the token: a manager's address; may be repeated
+    /// Address of a manager to join (repeatable)
     #[arg(long, value_name = "ADDRESS:PORT", help_heading = "Cluster")]
     join: Vec<String>,
-    /// The board's name
-    #[arg(long, value_name = "NAME", help_heading = "Board")]
+    /// Hostname of the node
+    #[arg(long, value_name = "NAME", help_heading = "Node")]
     hostname: Option<String>,
-    /// A label for placement; may be repeated, and is added to those that are there
-    #[arg(long, value_name = "KEY=VALUE", help_heading = "Board")]
+    /// Add a node label for placement (repeatable)
+    #[arg(long, value_name = "KEY=VALUE", help_heading = "Node")]
     label: Vec<String>,
-    /// The board's address with its prefix, or `dhcp`
+    /// IP address in CIDR notation, or `dhcp`
     #[arg(long, value_name = "ADDRESS/PREFIX", help_heading = "Network")]
     address: Option<String>,
-    /// The router's address
+    /// Default gateway
     #[arg(long, value_name = "ADDRESS", help_heading = "Network")]
     gateway: Option<String>,
-    /// A name server; may be repeated
+    /// DNS server (repeatable)
     #[arg(long, value_name = "ADDRESS", help_heading = "Network")]
     dns: Vec<String>,
-    /// The number of the tagged virtual network
+    /// VLAN ID
     #[arg(long, value_name = "NUMBER", help_heading = "Network")]
     vlan: Option<i64>,
-    /// The interface to use
+    /// Network interface
     #[arg(long, value_name = "NAME", help_heading = "Network")]
     interface: Option<String>,
-    /// A time server; may be repeated
+    /// NTP server (repeatable)
     #[arg(long, value_name = "SERVER", help_heading = "Network")]
     time_server: Vec<String>,
-    /// The wireless network's name; its password is asked for unless it is given or --wifi-open
+    /// Wi-Fi network name (SSID); prompts for the password unless --wifi-password-file or
+    /// --wifi-open is set
     #[arg(long, value_name = "SSID", help_heading = "Wi-Fi")]
     wifi: Option<String>,
-    /// A file with the wireless network's password; `-` is the standard input
+    /// Read the Wi-Fi password from a file (`-` for standard input)
     #[arg(long, value_name = "FILE", help_heading = "Wi-Fi", conflicts_with = "wifi_open")]
     wifi_password_file: Option<String>,
-    /// The wireless network has no password
+    /// Connect to a Wi-Fi network that has no password
     #[arg(long, help_heading = "Wi-Fi")]
     wifi_open: bool,
-    /// The country where the board is, by two letters
+    /// Two-letter Wi-Fi country code
     #[arg(long, value_name = "COUNTRY", help_heading = "Wi-Fi")]
     wifi_country: Option<String>,
-    /// The wireless network does not announce its name
+    /// Connect to a hidden Wi-Fi network
     #[arg(long, help_heading = "Wi-Fi")]
     wifi_hidden: bool,
-    /// The broker to report to, as mqtt://HOST:PORT or mqtts://HOST:PORT
+    /// MQTT broker: mqtt://HOST:PORT or mqtts://HOST:PORT
     #[arg(long, value_name = "URL", help_heading = "MQTT")]
     mqtt: Option<String>,
-    /// Who logs in at the broker
+    /// MQTT username
     #[arg(long, value_name = "NAME", help_heading = "MQTT")]
     mqtt_username: Option<String>,
-    /// A file with the password for it; `-` is the standard input
+    /// Read the MQTT password from a file (`-` for standard input)
     #[arg(long, value_name = "FILE", help_heading = "MQTT")]
     mqtt_password_file: Option<String>,
-    /// Where on the board the PEM file of the broker's authority is, as /card/ca.pem
+    /// Path of the broker's CA certificate (PEM) on the node, such as /card/ca.pem
     #[arg(long, value_name = "PATH", help_heading = "MQTT")]
     mqtt_ca: Option<String>,
-    /// Remove a setting, as network.gateway; may be repeated
+    /// Remove a setting, such as network.gateway (repeatable)
     #[arg(long, value_name = "SECTION.KEY")]
     unset: Vec<String>,
 }
@@ -115,8 +116,9 @@ impl Changes {
     pub(super) fn apply(self, settings: &mut Settings) -> Result<Outcome> {
         let mut editor = Editor { settings, secrets: Secrets, outcome: Outcome::default() };
         for name in &self.unset {
-            let (section, key) =
-                name.split_once('.').with_context(|| format!("--unset {name}: SECTION.KEY is"))?;
+            let (section, key) = name
+                .split_once('.')
+                .with_context(|| format!("invalid --unset {name}: expected SECTION.KEY"))?;
             editor.unset(section, key)?;
         }
         self.apply_cluster(&mut editor)?;
@@ -132,7 +134,7 @@ impl Changes {
         if self.key.as_deref() == Some("new") {
             let mut key = [0; 32];
             getrandom::fill(&mut key)
-                .map_err(|error| anyhow!("cannot draw a cluster key: {error}"))?;
+                .map_err(|error| anyhow!("failed to generate a cluster key: {error}"))?;
             let key = hex::encode(key);
             editor.outcome.drawn_key = Some(key.clone());
             editor.secret("cluster", "key", key)?;
@@ -178,9 +180,12 @@ impl Changes {
             editor.secret("wifi", "password", password)?;
         } else if let Some(ssid) = &self.wifi {
             if !is_terminal() {
-                bail!("give --wifi-password-file FILE, or --wifi-open for a network without one");
+                bail!(
+                    "specify --wifi-password-file FILE, or --wifi-open for a network without a \
+                     password"
+                );
             }
-            let password = editor.secrets.ask(&format!("Password of the network {ssid}: "))?;
+            let password = editor.secrets.ask(&format!("Wi-Fi password for {ssid}: "))?;
             editor.secret("wifi", "password", password)?;
         }
         editor.text("wifi", "country", self.wifi_country.as_deref())?;
@@ -197,8 +202,7 @@ impl Changes {
             let password = editor.secrets.read_file("--mqtt-password-file", file)?;
             editor.secret("mqtt", "password", password)?;
         } else if let Some(username) = self.mqtt_username.as_ref().filter(|_| is_terminal()) {
-            let password =
-                editor.secrets.ask(&format!("Password of {username} at the broker: "))?;
+            let password = editor.secrets.ask(&format!("MQTT password for {username}: "))?;
             editor.secret("mqtt", "password", password)?;
         }
         editor.text("mqtt", "ca", self.mqtt_ca.as_deref())
@@ -261,7 +265,8 @@ impl Editor<'_> {
         };
         for label in added {
             let pair = label.split_once('=');
-            let (key, value) = pair.with_context(|| format!("--label {label}: KEY=VALUE is"))?;
+            let (key, value) =
+                pair.with_context(|| format!("invalid --label {label}: expected KEY=VALUE"))?;
             labels.insert(key.to_owned(), value.into());
         }
         self.set("board", "labels", labels.into())

@@ -33,14 +33,14 @@ impl Secrets {
             io::stdin()
                 .lock()
                 .read_line(&mut line)
-                .with_context(|| format!("{argument}: cannot read the standard input"))?;
+                .with_context(|| format!("{argument}: cannot read standard input"))?;
             line
         } else {
             fs::read_to_string(file).with_context(|| format!("{argument}: cannot read {file}"))?
         };
         let secret = text.lines().next().unwrap_or_default().trim_end_matches('\r');
         if secret.is_empty() || secret.len() > SECRET_MAX {
-            bail!("{argument}: there must be one line with the secret");
+            bail!("{argument}: expected one line with the secret");
         }
         Ok(secret.to_owned())
     }
@@ -50,17 +50,17 @@ impl Secrets {
         eprint!("{question}");
         io::stderr().flush()?;
         let input = io::stdin();
-        let usual = tcgetattr(input.as_fd()).context("cannot hide what is typed")?;
+        let usual = tcgetattr(input.as_fd()).context("failed to disable terminal echo")?;
         let mut hidden = usual.clone();
         hidden.local_flags.remove(LocalFlags::ECHO);
         tcsetattr(input.as_fd(), SetArg::TCSAFLUSH, &hidden)
-            .context("cannot hide what is typed")?;
+            .context("failed to disable terminal echo")?;
         let mut line = String::new();
         let read = input.lock().read_line(&mut line);
         tcsetattr(input.as_fd(), SetArg::TCSAFLUSH, &usual)
-            .context("the terminal still hides what is typed: enter `reset`")?;
+            .context("failed to restore terminal echo: run `reset`")?;
         eprintln!();
-        read.context("cannot read the answer")?;
+        read.context("failed to read from the terminal")?;
         match line.trim_end_matches(['\r', '\n']) {
             "" => bail!("nothing was entered"),
             secret => Ok(secret.to_owned()),

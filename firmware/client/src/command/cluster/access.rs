@@ -28,30 +28,30 @@ const REGISTRY: &str = "registry";
 /// Computers that are no boards and may use the cluster.
 #[derive(Debug, Subcommand)]
 pub enum Access {
-    /// Let a computer use the cluster: writes a folder for it, as `docker` takes it
+    /// Issue a client credential and write it to a directory for `docker` and `bramble`
     Add {
-        /// What to call the access: letters, digits, - and _
+        /// Name of the credential: letters, digits, - and _
         name: String,
-        /// The folder to write. Whoever has it can use the cluster
+        /// Output directory. Keep it private: its files grant access to the cluster
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
-        /// It may look and change nothing
+        /// Grant read-only access
         #[arg(long)]
         read_only: bool,
-        /// How long it lasts
+        /// Validity in days
         #[arg(long, value_name = "DAYS", default_value_t = 365)]
         days: u32,
     },
-    /// List the accesses
+    /// List client credentials
     #[command(alias = "list")]
     Ls {
         #[command(flatten)]
         format: ListFormat,
     },
-    /// Withdraw accesses at once, and end their connections
+    /// Revoke client credentials and close their connections
     #[command(alias = "remove")]
     Rm {
-        /// Names or ids
+        /// Names or IDs
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
     },
@@ -88,7 +88,10 @@ async fn add(client: &Client, wanted: &NewAccess, folder: &Path) -> Result<()> {
     }
     write(folder, &asked?).with_context(|| {
         let name = &wanted.name;
-        format!("the access is of no use: `bramble cluster access rm {name}` withdraws it")
+        format!(
+            "the credential was issued but not saved: revoke it with `bramble cluster access rm \
+             {name}`"
+        )
     })?;
     let board: Value = client.get("/bramble/board", &Query::new()).await.unwrap_or_default();
     let address = board["address"].as_str().filter(|address| !address.is_empty());
@@ -99,7 +102,7 @@ async fn add(client: &Client, wanted: &NewAccess, folder: &Path) -> Result<()> {
 fn prepare(folder: &Path) -> Result<bool> {
     let names = Bundle::default().files().map(|(name, _)| name);
     if let Some(file) = names.iter().map(|name| folder.join(name)).find(|file| file.exists()) {
-        bail!("{} is there already: choose another folder", file.display());
+        bail!("{} already exists: choose another directory", file.display());
     }
     if folder.is_dir() {
         return Ok(false);
@@ -114,7 +117,7 @@ fn make(folder: &Path) -> Result<()> {
     let mut builder = DirBuilder::new();
     #[cfg(unix)]
     std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-    builder.create(folder).with_context(|| format!("cannot make {}", folder.display()))
+    builder.create(folder).with_context(|| format!("cannot create {}", folder.display()))
 }
 
 fn write(folder: &Path, bundle: &Bundle) -> Result<()> {
@@ -136,22 +139,20 @@ fn write(folder: &Path, bundle: &Bundle) -> Result<()> {
 /// What the person does next.
 fn instructions(wanted: &NewAccess, folder: &Path, address: &str) -> String {
     let NewAccess { name, is_read_only, days } = wanted;
-    let may = if *is_read_only { "look at the cluster" } else { "use the cluster" };
+    let may = if *is_read_only { "read-only access" } else { "full access" };
     let folder = folder.display();
     let host = if address.contains(':') { format!("[{address}]") } else { address.to_owned() };
     format!(
-        "Whoever has {folder} may {may} for {days} days.\n\nOn this computer, or on another one with \
-         a copy of that folder and its path there:\n\n    \
+        "The credentials in {folder} grant {may} to the cluster for {days} days.\n\nOn this \
+         computer, or on another one with a copy of that directory (adjust the paths):\n\n    \
          docker context create {name} --docker \
          \"host=tcp://{host}:2376,ca={folder}/ca.pem,cert={folder}/cert.pem,key={folder}/key.pem\"\n    \
-         docker context use {name}\n    \
-         docker node ls\n\nWithout a context:\n\n    \
-         export DOCKER_HOST=tcp://{host}:2376 DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH={folder}\n\n\
-         To push and pull images as {host}:5000/NAME (7500 if a service has that port) with this \
-         computer's own docker:\n\n    \
-         sudo cp -r {folder}/{REGISTRY} /etc/docker/certs.d/{host}:5000\n\n\
-         skopeo takes --cert-dir {folder}/{REGISTRY}; what shows no certificate logs in with any name \
-         and the password in {folder}/token.\n"
+         docker context use {name}\n    docker node ls\n\nWithout a context:\n\n    export \
+         DOCKER_HOST=tcp://{host}:2376 DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH={folder}\n\nTo push \
+         and pull images as {host}:5000/NAME (7500 if a service uses port 5000) with this \
+         computer's Docker daemon:\n\n    sudo cp -r {folder}/{REGISTRY} \
+         /etc/docker/certs.d/{host}:5000\n\nskopeo takes --cert-dir {folder}/{REGISTRY}. Clients \
+         without a certificate can log in with any username and the password in {folder}/token.\n"
     )
 }
 

@@ -11,7 +11,7 @@ use bramble_images::{FileContent, ImageBuilder};
 /// # Errors
 /// If this binary cannot be read or the archive not written.
 pub fn write(archive: &Path) -> Result<()> {
-    let binary = std::env::current_exe().context("cannot find this program's own file")?;
+    let binary = std::env::current_exe().context("cannot locate the bramble executable")?;
     let name: ImageName = "whoami".parse().context("`whoami` is an image's name")?;
     let file =
         File::create(archive).with_context(|| format!("cannot write {}", archive.display()))?;

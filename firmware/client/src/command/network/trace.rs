@@ -18,10 +18,10 @@ use crate::api::{Client, Query, escape};
 /// Follow a request to a service, and say where it stops.
 #[derive(Debug, Args)]
 pub struct Trace {
-    /// A service, or a port that one publishes: web, 8080, 53/udp
+    /// Service or published port, such as web, 8080 or 53/udp
     #[arg(value_name = "SERVICE|PORT")]
     target: String,
-    /// The board that the request starts from (the one that is talked to)
+    /// Node to trace from (default: the connected node)
     #[arg(long, value_name = "NODE", default_value = "self", hide_default_value = true)]
     from: String,
     #[command(flatten)]
@@ -52,7 +52,7 @@ impl Trace {
 
 /// What was found, a line each. A verdict that is an error is printed as one.
 fn describe(trace: &Traced) -> String {
-    let mut text = format!("From board {}:\n", trace.board);
+    let mut text = format!("From node {}:\n", trace.board);
     for step in &trace.steps {
         text.push_str(&line(step));
     }

@@ -47,7 +47,7 @@ pub(super) fn is_url(source: &str) -> bool {
 
 /// Fetches an update.
 pub(super) async fn fetch(url: &str) -> Result<Downloaded> {
-    let mut uri: Uri = url.parse().with_context(|| format!("`{url}` is not an address"))?;
+    let mut uri: Uri = url.parse().with_context(|| format!("invalid URL `{url}`"))?;
     for _ in 0..=REDIRECTIONS_MAX {
         let response = ask(&uri).await.with_context(|| format!("cannot fetch {uri}"))?;
         let status = response.status();
@@ -57,15 +57,15 @@ pub(super) async fn fetch(url: &str) -> Result<Downloaded> {
         let next = response.headers().get(header::LOCATION).and_then(|next| next.to_str().ok());
         match next.filter(|_| status.is_redirection()) {
             Some(next) => uri = follow(&uri, next)?,
-            None => bail!("cannot fetch {uri}: the server answered {status}"),
+            None => bail!("cannot fetch {uri}: the server returned {status}"),
         }
     }
-    bail!("cannot fetch {url}: more than {REDIRECTIONS_MAX} redirections")
+    bail!("cannot fetch {url}: more than {REDIRECTIONS_MAX} redirects")
 }
 
 /// Where a redirection leads; never from TLS to none.
 fn follow(from: &Uri, next: &str) -> Result<Uri> {
-    let next: Uri = next.parse().with_context(|| format!("`{next}` is not an address"))?;
+    let next: Uri = next.parse().with_context(|| format!("invalid redirect URL `{next}`"))?;
     if next.scheme().is_none() {
         let mut parts = from.clone().into_parts();
         parts.path_and_query = next.into_parts().path_and_query;
@@ -78,7 +78,7 @@ fn follow(from: &Uri, next: &str) -> Result<Uri> {
 }
 
 async fn ask(uri: &Uri) -> Result<Response<Incoming>> {
-    let host = uri.host().context("the address names no host")?;
+    let host = uri.host().context("the URL has no host")?;
     let is_secure = uri.scheme_str() == Some("https");
     let port = uri.port_u16().unwrap_or(if is_secure { 443 } else { 80 });
     let plain = TcpStream::connect((host.trim_matches(['[', ']']), port)).await?;
@@ -111,11 +111,11 @@ async fn save(response: Response<Incoming>) -> Result<Downloaded> {
     let (mut file, downloaded) = create()?;
     let (mut body, mut bytes) = (response.into_body(), 0);
     while let Some(frame) = body.frame().await {
-        let frame = frame.context("the server broke off")?;
+        let frame = frame.context("the download was interrupted")?;
         let data = frame.data_ref().map_or(&[][..], |data| data);
         bytes += data.len() as u64;
         if bytes > BYTES_MAX {
-            bail!("it is larger than {} MiB, which no update is", BYTES_MAX >> 20);
+            bail!("the file exceeds the update size limit of {} MiB", BYTES_MAX >> 20);
         }
         file.write_all(data).with_context(|| format!("cannot write {}", downloaded.0.display()))?;
     }

@@ -24,7 +24,7 @@ const SILENCE: Duration = Duration::from_secs(180);
 
 /// Lets the boards try a version until all of them run it, or something is wrong.
 pub(super) async fn run(client: &Client, version: &str, nodes: &[String]) -> Result<()> {
-    let boards = nodes.iter().map(|id| id.parse::<NodeId>().context("a node's id"));
+    let boards = nodes.iter().map(|id| id.parse::<NodeId>().context("invalid node ID"));
     let boards = boards.collect::<Result<_>>()?;
     let mut goal = Goal { version: version.to_owned(), boards, is_held: false };
     let (mut clock, mut told) = (Clock::default(), String::new());
@@ -36,7 +36,7 @@ pub(super) async fn run(client: &Client, version: &str, nodes: &[String]) -> Res
                 boards
             }
             Err(error) if heard.elapsed() < SILENCE => {
-                told = tell(told, format!("the cluster does not answer: {error:#}"))?;
+                told = tell(told, format!("the cluster did not respond: {error:#}"))?;
                 tokio::time::sleep(LOOK_AGAIN).await;
                 continue;
             }
@@ -117,7 +117,7 @@ async fn look(client: &Client) -> Result<(Vec<Board>, bool)> {
 fn board(entry: Entry) -> Result<Board> {
     let manager = entry.node.manager_status.as_ref();
     Ok(Board {
-        node: entry.node.id.parse().context("a node's id")?,
+        node: entry.node.id.parse().context("invalid node ID")?,
         name: entry.name().to_owned(),
         is_ready: entry.node.status.state == "ready",
         is_voter: manager.is_some(),

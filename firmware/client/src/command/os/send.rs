@@ -56,10 +56,10 @@ impl UpdateFile {
     ) -> Result<()> {
         let version = self.header.version.to_string();
         if system.is_some_and(|system| self.is_held(system, &version)) {
-            return print(&format!("{name}: holds {version} already\n"));
+            return print(&format!("{name}: {version} is already staged\n"));
         }
         if system.is_some_and(|system| self.runs(system, &version)) {
-            return print(&format!("{name}: runs {version} already\n"));
+            return print(&format!("{name}: already runs {version}\n"));
         }
         let file = File::open(&self.path).await;
         let file = file.with_context(|| format!("cannot read {}", self.path.display()))?;
@@ -68,7 +68,7 @@ impl UpdateFile {
         let response = response.with_context(|| name.to_owned())?;
         let staged = self.follow(name, response.into_body()).await;
         let staged = staged.with_context(|| name.to_owned())?;
-        print(&format!("{name}: holds {staged}, checked\n"))
+        print(&format!("{name}: {staged} staged and verified\n"))
     }
 
     /// Another update may have the same version, and is another one all the same.
@@ -98,7 +98,7 @@ impl UpdateFile {
         });
         let ended = ended.await;
         bar.finish_and_clear();
-        ended?.context("the board was lost while it wrote the update: send it again")
+        ended?.context("lost the connection while the node was writing the update: upload it again")
     }
 }
 

@@ -115,7 +115,7 @@ impl Way {
         let bar = bars.add(ProgressBar::new(0));
         bar.set_style(
             ProgressStyle::with_template(
-                "{spinner} {prefix}  {pos} of {len} tasks run  {wide_msg}",
+                "{spinner} {prefix}  {pos} of {len} tasks running  {wide_msg}",
             )
             .unwrap_or_else(|_| ProgressStyle::default_spinner()),
         );
@@ -181,7 +181,7 @@ impl Way {
             self.trouble
         } else {
             self.failing_since?;
-            format!("service {} does not get going: {}", self.name, self.trouble)
+            format!("service {} failed to converge: {}", self.name, self.trouble)
         };
         Some(Stuck { service: self.name, reason })
     }
@@ -198,7 +198,7 @@ async fn look(client: &Client, id: &str) -> Result<(String, Progress)> {
     // Read last: if it says that a roll-out is over, the tasks above are as it left them.
     let query = Query::new().with_flag("status", true).with_filters(&[format!("id={id}")])?;
     let services: Vec<types::service::Service> = client.get("/services", &query).await?;
-    let service = services.first().with_context(|| format!("service {id} is gone"))?;
+    let service = services.first().with_context(|| format!("service {id} was removed"))?;
     Ok((service.spec.name.clone(), judge(service, &tasks, &current)))
 }
 
@@ -265,7 +265,7 @@ fn judge_job(
         _ if done == all && done > 0 => Progress::There { wanted: all },
         Some(reason) if counted.desired_tasks == 0 => Progress::Stuck {
             reason: format!(
-                "job {} has ended, {done} of {all} tasks well: {reason}",
+                "job {} stopped with {done} of {all} tasks completed: {reason}",
                 service.spec.name
             ),
         },

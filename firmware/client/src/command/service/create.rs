@@ -31,31 +31,31 @@ use crate::{
 /// Create a service.
 #[derive(Debug, Args)]
 pub struct Create {
-    /// The image that its tasks run
+    /// Image to run
     image: String,
-    /// Replaces the image's command
+    /// Override the image's command
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     args: Vec<String>,
-    /// Its name (one is made up)
+    /// Service name (default: generated)
     #[arg(long)]
     name: Option<String>,
-    /// How many tasks, and where
+    /// Service mode
     #[arg(long, value_enum, default_value_t = Mode::Replicated)]
     mode: Mode,
-    /// Label of the service
+    /// Set a service label
     #[arg(short, long = "label", value_name = "KEY=VALUE")]
     labels: Vec<String>,
-    /// When a job runs, as cron writes it: "0 3 * * *"; by this computer's time zone
+    /// Cron schedule for a job, such as "0 3 * * *", in this computer's time zone
     #[arg(long, value_name = "SCHEDULE")]
     schedule: Option<String>,
     #[command(flatten)]
     lists: Lists,
     #[command(flatten)]
     options: Options,
-    /// Do not wait for the tasks
+    /// Exit immediately instead of waiting for tasks to converge
     #[arg(short, long)]
     detach: bool,
-    /// Do not show the progress
+    /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
 }
@@ -69,74 +69,74 @@ fn time_zone() -> Option<String> {
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum Mode {
-    /// So many tasks, wherever they fit
+    /// Run a fixed number of tasks
     Replicated,
-    /// One task on every board
+    /// Run one task on every node
     Global,
-    /// A job: so many tasks run to their end
+    /// Run a fixed number of tasks to completion
     ReplicatedJob,
-    /// A job: one task runs to its end on every board
+    /// Run one task to completion on every node
     GlobalJob,
 }
 
 /// What can be said several times.
 #[derive(Debug, Default, Args)]
 struct Lists {
-    /// Label of its containers
+    /// Set a container label
     #[arg(long = "container-label", value_name = "KEY=VALUE")]
     container_labels: Vec<String>,
-    /// Environment variable
+    /// Set an environment variable
     #[arg(short, long = "env", value_name = "NAME=VALUE")]
     environment: Vec<String>,
     /// Read environment variables from a file
     #[arg(long = "env-file", value_name = "FILE")]
     environment_files: Vec<PathBuf>,
-    /// Further group in the container
+    /// Add a supplementary group
     #[arg(long = "group", value_name = "GROUP")]
     groups: Vec<String>,
     /// Mount: type=volume|bind|tmpfs,source=…,target=…,readonly
     #[arg(long = "mount", value_name = "MOUNT")]
     mounts: Vec<String>,
-    /// Give it a secret: its name, or source=…,target=…,uid=…,gid=…,mode=0400
+    /// Mount a secret: its name, or source=…,target=…,uid=…,gid=…,mode=0400
     #[arg(long = "secret", value_name = "SECRET")]
     secrets: Vec<String>,
-    /// Give it a config: its name, or source=…,target=…,uid=…,gid=…,mode=0444
+    /// Mount a config: its name, or source=…,target=…,uid=…,gid=…,mode=0444
     #[arg(long = "config", value_name = "CONFIG")]
     configs: Vec<String>,
     /// Publish a port: published:target[/protocol], or published=…,target=…,mode=host
     #[arg(short, long = "publish", value_name = "PORT")]
     ports: Vec<String>,
-    /// Attach to a network; `host` is the board's own
+    /// Attach to a network (`host` for the node's network)
     #[arg(long = "network", value_name = "NETWORK")]
     networks: Vec<String>,
-    /// Where its tasks may go: node.labels.room==kitchen
+    /// Placement constraint, such as node.labels.room==kitchen
     #[arg(long = "constraint", value_name = "CONSTRAINT")]
     constraints: Vec<String>,
-    /// Spread its tasks: spread=node.labels.room
+    /// Placement preference, such as spread=node.labels.room
     #[arg(long = "placement-pref", value_name = "PREFERENCE")]
     preferences: Vec<String>,
-    /// Line for /etc/hosts: name:address
+    /// Add an /etc/hosts entry (name:address)
     #[arg(long = "host-add", alias = "add-host", value_name = "NAME:ADDRESS")]
     hosts: Vec<String>,
-    /// Name server
+    /// DNS server
     #[arg(long = "dns", value_name = "ADDRESS")]
     dns: Vec<String>,
-    /// Resolver option
+    /// DNS resolver option
     #[arg(long = "dns-option", value_name = "OPTION")]
     dns_options: Vec<String>,
-    /// Search domain
+    /// DNS search domain
     #[arg(long = "dns-search", value_name = "DOMAIN")]
     dns_search: Vec<String>,
-    /// Kernel parameter
+    /// Kernel parameter (sysctl)
     #[arg(long = "sysctl", value_name = "KEY=VALUE")]
     sysctls: Vec<String>,
-    /// Resource limit of its processes: nofile=soft:hard
+    /// Process resource limit, such as nofile=soft:hard
     #[arg(long = "ulimit", value_name = "LIMIT")]
     ulimits: Vec<String>,
     /// Add a capability
     #[arg(long = "cap-add", value_name = "CAPABILITY")]
     capabilities_added: Vec<String>,
-    /// Take a capability away
+    /// Drop a capability
     #[arg(long = "cap-drop", value_name = "CAPABILITY")]
     capabilities_dropped: Vec<String>,
 }

@@ -26,16 +26,16 @@ pub(super) struct Options {
     update: UpdateOptions,
     #[command(flatten, next_help_heading = "Rollback")]
     rollback: RollbackOptions,
-    #[command(flatten, next_help_heading = "Placement and access")]
+    #[command(flatten, next_help_heading = "Placement and networking")]
     placement: PlacementOptions,
 }
 
 #[derive(Debug, Clone, Default, Args)]
 struct ContainerOptions {
-    /// Replace the image's entrypoint
+    /// Override the image's entrypoint
     #[arg(long, value_name = "COMMAND")]
     entrypoint: Option<String>,
-    /// Host name in the container
+    /// Container hostname
     #[arg(long, value_name = "NAME")]
     hostname: Option<String>,
     /// User, or user:group, in the container
@@ -44,154 +44,154 @@ struct ContainerOptions {
     /// Working directory in the container
     #[arg(short, long, value_name = "PATH")]
     workdir: Option<String>,
-    /// Signal that asks the container to stop
+    /// Signal to stop the container
     #[arg(long, value_name = "SIGNAL")]
     stop_signal: Option<String>,
-    /// How long the container has to stop (10s)
+    /// Time to wait before killing the container (default 10s)
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     stop_grace_period: Option<i64>,
-    /// Give it a terminal
+    /// Allocate a pseudo-TTY
     #[arg(short, long, num_args = 0..=1, default_missing_value = "true", require_equals = true)]
     tty: Option<bool>,
-    /// Make its root file system read-only
+    /// Mount the root file system read-only
     #[arg(long, num_args = 0..=1, default_missing_value = "true", require_equals = true)]
     read_only: Option<bool>,
-    /// Run a tiny init as its first process
+    /// Run an init process as PID 1
     #[arg(long, num_args = 0..=1, default_missing_value = "true", require_equals = true)]
     init: Option<bool>,
-    /// How willing the kernel is to kill it for memory (-1000 to 1000)
+    /// OOM score adjustment (-1000 to 1000)
     #[arg(long, value_name = "SCORE", allow_hyphen_values = true)]
     oom_score_adj: Option<i64>,
-    /// Size of /dev/shm (64m)
+    /// Size of /dev/shm (default 64m)
     #[arg(long, value_name = "BYTES", value_parser = bytes)]
     shm_size: Option<i64>,
-    /// How much each container may write outside its volumes: 2g
+    /// Size limit for each container's writable layer, such as 2g
     #[arg(long, value_name = "BYTES", value_parser = bytes)]
     storage_size: Option<i64>,
-    /// Where its log goes
+    /// Logging driver
     #[arg(long, value_name = "DRIVER")]
     log_driver: Option<String>,
-    /// Option of the log's driver
+    /// Logging driver option
     #[arg(long = "log-opt", value_name = "KEY=VALUE")]
     log_options: Vec<String>,
 }
 
 #[derive(Debug, Clone, Default, Args)]
 struct HealthOptions {
-    /// Command that tells whether it works
+    /// Health check command
     #[arg(long, value_name = "COMMAND")]
     health_cmd: Option<String>,
-    /// Between two checks (30s)
+    /// Time between health checks (default 30s)
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     health_interval: Option<i64>,
-    /// For one check (30s)
+    /// Timeout for one health check (default 30s)
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     health_timeout: Option<i64>,
-    /// How many failures in a row mean it does not work (3)
+    /// Consecutive failures before a container is unhealthy (default 3)
     #[arg(long, value_name = "COUNT")]
     health_retries: Option<u32>,
-    /// After the start, failures do not count for so long
+    /// Time after startup during which failed checks are ignored
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     health_start_period: Option<i64>,
-    /// Between two checks meanwhile
+    /// Time between health checks during the start period
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     health_start_interval: Option<i64>,
-    /// Ignore the image's check
+    /// Disable the image's health check
     #[arg(long)]
     no_healthcheck: bool,
 }
 
 #[derive(Debug, Clone, Default, Args)]
 struct ResourceOptions {
-    /// Cores at most (0.5)
+    /// CPU limit in cores, such as 0.5
     #[arg(long, value_name = "CORES", value_parser = cpus)]
     limit_cpu: Option<i64>,
-    /// Memory at most (64m)
+    /// Memory limit, such as 64m
     #[arg(long, value_name = "BYTES", value_parser = bytes)]
     limit_memory: Option<i64>,
-    /// Processes at most
+    /// Maximum number of processes
     #[arg(long, value_name = "COUNT")]
     limit_pids: Option<i64>,
-    /// Cores that a board must have free
+    /// CPU reservation in cores
     #[arg(long, value_name = "CORES", value_parser = cpus)]
     reserve_cpu: Option<i64>,
-    /// Memory that a board must have free
+    /// Memory reservation, such as 64m
     #[arg(long, value_name = "BYTES", value_parser = bytes)]
     reserve_memory: Option<i64>,
 }
 
 #[derive(Debug, Clone, Default, Args)]
 struct RestartOptions {
-    /// After which endings it starts again
+    /// Condition for restarting a task
     #[arg(long, value_name = "CONDITION")]
     restart_condition: Option<Condition>,
-    /// How long to wait before (0.1s, then longer)
+    /// Delay between restart attempts (default 0.1s, with backoff)
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     restart_delay: Option<i64>,
-    /// How many times at most (without limit)
+    /// Maximum number of restart attempts (default unlimited)
     #[arg(long, value_name = "COUNT")]
     restart_max_attempts: Option<u64>,
-    /// Endings longer ago do not count
+    /// Time window for counting restart attempts
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     restart_window: Option<i64>,
 }
 
 #[derive(Debug, Clone, Default, Args)]
 struct UpdateOptions {
-    /// How many tasks change at a time; 0 is all (1)
+    /// Number of tasks to update at once, 0 for all (default 1)
     #[arg(long, value_name = "COUNT")]
     update_parallelism: Option<u64>,
-    /// Between two batches (0s)
+    /// Delay between batches (default 0s)
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     update_delay: Option<i64>,
-    /// What to do when too many new tasks fail (pause)
+    /// Action on update failure (default pause)
     #[arg(long, value_name = "ACTION")]
     update_failure_action: Option<UpdateFailure>,
-    /// How long a new task's failure counts (5s)
+    /// Time to monitor each new task for failure (default 5s)
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     update_monitor: Option<i64>,
-    /// Which part of the tasks may fail (0)
+    /// Fraction of tasks that may fail (default 0)
     #[arg(long, value_name = "RATIO")]
     update_max_failure_ratio: Option<f64>,
-    /// Whether the new task starts before the old one stops (stop-first)
+    /// Update order (default stop-first)
     #[arg(long, value_name = "ORDER")]
     update_order: Option<Order>,
 }
 
 #[derive(Debug, Clone, Default, Args)]
 struct RollbackOptions {
-    /// How many tasks go back at a time; 0 is all (1)
+    /// Number of tasks to roll back at once, 0 for all (default 1)
     #[arg(long, value_name = "COUNT")]
     rollback_parallelism: Option<u64>,
-    /// Between two batches (0s)
+    /// Delay between batches (default 0s)
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     rollback_delay: Option<i64>,
-    /// What to do when too many tasks fail (pause)
+    /// Action on rollback failure (default pause)
     #[arg(long, value_name = "ACTION")]
     rollback_failure_action: Option<RollbackFailure>,
-    /// How long a task's failure counts (5s)
+    /// Time to monitor each new task for failure (default 5s)
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     rollback_monitor: Option<i64>,
-    /// Which part of the tasks may fail (0)
+    /// Fraction of tasks that may fail (default 0)
     #[arg(long, value_name = "RATIO")]
     rollback_max_failure_ratio: Option<f64>,
-    /// Whether the old task starts before the new one stops (stop-first)
+    /// Rollback order (default stop-first)
     #[arg(long, value_name = "ORDER")]
     rollback_order: Option<Order>,
 }
 
 #[derive(Debug, Clone, Default, Args)]
 struct PlacementOptions {
-    /// How many tasks
+    /// Number of tasks
     #[arg(long, value_name = "COUNT")]
     replicas: Option<u64>,
-    /// How many tasks of a job at a time (all)
+    /// Number of job tasks to run concurrently (default all)
     #[arg(long, value_name = "COUNT")]
     max_concurrent: Option<u64>,
-    /// How many tasks on one board at most
+    /// Maximum number of tasks per node
     #[arg(long, value_name = "COUNT")]
     replicas_max_per_node: Option<u64>,
-    /// What the service's name resolves to (vip)
+    /// Endpoint mode for service discovery (default vip)
     #[arg(long, value_name = "MODE")]
     endpoint_mode: Option<Endpoint>,
 }
@@ -392,12 +392,13 @@ impl PlacementOptions {
             return Ok(());
         }
         if self.max_concurrent.is_some() {
-            bail!("--max-concurrent is for jobs: --mode replicated-job");
+            bail!("--max-concurrent requires --mode replicated-job");
         }
         if self.replicas.is_some() {
             if spec.mode.global.is_some() || spec.mode.global_job.is_some() {
                 bail!(
-                    "--replicas is for replicated services: a global one has a task on every board"
+                    "--replicas requires a replicated service: a global service runs one task on \
+                     every node"
                 );
             }
             spec.mode.replicated.get_or_insert_default().replicas = self.replicas;

@@ -28,18 +28,18 @@ use crate::{
 /// Change a service.
 #[derive(Debug, Args)]
 pub struct Update {
-    /// Name or id
+    /// Name or ID
     service: String,
-    /// The image that its tasks run
+    /// Image to run
     #[arg(long)]
     image: Option<String>,
-    /// Replaces the image's command
+    /// Override the image's command
     #[arg(long, value_name = "COMMAND", allow_hyphen_values = true)]
     args: Option<String>,
-    /// Start every task anew, even if nothing changed
+    /// Recreate all tasks even if nothing changed
     #[arg(long)]
     force: bool,
-    /// Go back to what it was before its last change
+    /// Roll back to the previous specification
     #[arg(long)]
     rollback: bool,
     #[command(flatten, next_help_heading = "Add")]
@@ -48,10 +48,10 @@ pub struct Update {
     removed: Removed,
     #[command(flatten)]
     options: Options,
-    /// Do not wait for the tasks
+    /// Exit immediately instead of waiting for tasks to converge
     #[arg(short, long)]
     detach: bool,
-    /// Do not show the progress
+    /// Suppress progress output
     #[arg(short, long)]
     quiet: bool,
 }
@@ -59,10 +59,10 @@ pub struct Update {
 /// What is added; what has the same key is replaced.
 #[derive(Debug, Clone, Default, Args)]
 struct Added {
-    /// Add or change a label of the service
+    /// Add or change a service label
     #[arg(id = "label-add", long = "label-add", value_name = "KEY=VALUE")]
     labels: Vec<String>,
-    /// Add or change a label of its containers
+    /// Add or change a container label
     #[arg(id = "container-label-add", long = "container-label-add", value_name = "KEY=VALUE")]
     container_labels: Vec<String>,
     /// Add or change an environment variable
@@ -74,13 +74,13 @@ struct Added {
     /// Add or change a mount (see `service create`)
     #[arg(id = "mount-add", long = "mount-add", value_name = "MOUNT")]
     mounts: Vec<String>,
-    /// Give it a secret, or give it as another file (see `service create`)
+    /// Add or change a secret (see `service create`)
     #[arg(id = "secret-add", long = "secret-add", value_name = "SECRET")]
     secrets: Vec<String>,
-    /// Give it a config, or give it as another file
+    /// Add or change a config
     #[arg(id = "config-add", long = "config-add", value_name = "CONFIG")]
     configs: Vec<String>,
-    /// Publish a port, or publish it elsewhere
+    /// Add or change a published port
     #[arg(id = "publish-add", long = "publish-add", value_name = "PORT")]
     ports: Vec<String>,
     /// Attach to a network
@@ -92,10 +92,10 @@ struct Added {
     /// Add a spread preference
     #[arg(id = "placement-pref-add", long = "placement-pref-add", value_name = "PREFERENCE")]
     preferences: Vec<String>,
-    /// Add a line for /etc/hosts
+    /// Add an /etc/hosts entry
     #[arg(id = "host-add", long = "host-add", value_name = "NAME:ADDRESS")]
     hosts: Vec<String>,
-    /// Add a name server
+    /// Add a DNS server
     #[arg(id = "dns-add", long = "dns-add", value_name = "ADDRESS")]
     dns: Vec<String>,
     /// Add a resolver option
@@ -113,7 +113,7 @@ struct Added {
     /// Add a capability
     #[arg(id = "cap-add", long = "cap-add", value_name = "CAPABILITY")]
     capabilities_added: Vec<String>,
-    /// Take a capability away
+    /// Drop a capability
     #[arg(id = "cap-drop", long = "cap-drop", value_name = "CAPABILITY")]
     capabilities_dropped: Vec<String>,
 }
@@ -121,10 +121,10 @@ struct Added {
 /// What is removed, by its key.
 #[derive(Debug, Clone, Default, Args)]
 struct Removed {
-    /// Remove a label of the service
+    /// Remove a service label
     #[arg(id = "label-rm", long = "label-rm", value_name = "KEY")]
     labels: Vec<String>,
-    /// Remove a label of its containers
+    /// Remove a container label
     #[arg(id = "container-label-rm", long = "container-label-rm", value_name = "KEY")]
     container_labels: Vec<String>,
     /// Remove an environment variable
@@ -133,16 +133,16 @@ struct Removed {
     /// Remove a group
     #[arg(id = "group-rm", long = "group-rm", value_name = "GROUP")]
     groups: Vec<String>,
-    /// Remove a mount, by where it is in the container
+    /// Remove a mount by its target path
     #[arg(id = "mount-rm", long = "mount-rm", value_name = "TARGET")]
     mounts: Vec<String>,
-    /// Take a secret away
+    /// Remove a secret
     #[arg(id = "secret-rm", long = "secret-rm", value_name = "SECRET")]
     secrets: Vec<String>,
-    /// Take a config away
+    /// Remove a config
     #[arg(id = "config-rm", long = "config-rm", value_name = "CONFIG")]
     configs: Vec<String>,
-    /// Stop publishing a port, by the one in the container
+    /// Remove a published port by its target port
     #[arg(id = "publish-rm", long = "publish-rm", value_name = "TARGET")]
     ports: Vec<String>,
     /// Detach from a network
@@ -154,10 +154,10 @@ struct Removed {
     /// Remove a spread preference
     #[arg(id = "placement-pref-rm", long = "placement-pref-rm", value_name = "PREFERENCE")]
     preferences: Vec<String>,
-    /// Remove a line for /etc/hosts
+    /// Remove an /etc/hosts entry
     #[arg(id = "host-rm", long = "host-rm", value_name = "NAME:ADDRESS")]
     hosts: Vec<String>,
-    /// Remove a name server
+    /// Remove a DNS server
     #[arg(id = "dns-rm", long = "dns-rm", value_name = "ADDRESS")]
     dns: Vec<String>,
     /// Remove a resolver option

@@ -13,10 +13,10 @@ const VALUE_WIDTH: usize = 40;
 /// How a plan is printed.
 #[derive(Debug, Clone, Default, Args)]
 pub struct PlanFormat {
-    /// Print the plan as `table`, `json`, or text with fields: '{{.Action}} {{.Name}}'
+    /// Output format: `table`, `json` or a template such as '{{.Action}} {{.Name}}'
     #[arg(long, value_name = "FORMAT")]
     format: Option<String>,
-    /// Print everything in full
+    /// Do not truncate output
     #[arg(long)]
     no_trunc: bool,
 }

@@ -22,10 +22,10 @@ const BYTES: u64 = 1 << 20;
 /// The files of a stack.
 #[derive(Debug, Clone, Args)]
 pub struct Sources {
-    /// A Compose file, or a folder with one; later ones add to earlier ones; - reads standard input
+    /// Compose file or its directory (`-` for standard input); repeat to merge files in order
     #[arg(short = 'c', short_alias = 'f', long = "compose-file", value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Let the services of a profile count, too
+    /// Enable a Compose profile
     #[arg(long = "profile", value_name = "PROFILE")]
     profiles: Vec<String>,
 }
@@ -46,7 +46,7 @@ impl Sources {
     }
 
     fn load(&self, name: &str, disk: &Disk) -> Result<(Model, Request)> {
-        let here = std::env::current_dir().context("there is no current folder")?;
+        let here = std::env::current_dir().context("cannot determine the current directory")?;
         let named = if self.files.is_empty() { &[PathBuf::new()][..] } else { &self.files };
         let is_input = named.iter().any(|file| file.as_os_str() == "-");
         let files = named.iter().map(|file| match file.as_os_str() == "-" {
@@ -76,7 +76,7 @@ fn usual(path: &Path) -> Result<PathBuf> {
     }
     let found = USUAL.iter().map(|name| path.join(name)).find(|file| file.exists());
     found.with_context(|| {
-        format!("there is no {} in {}: name a file with -c", USUAL[0], path.display())
+        format!("no {} found in {}: specify a file with -c", USUAL[0], path.display())
     })
 }
 
@@ -124,7 +124,7 @@ impl Files for Disk {
         let mut bytes = Vec::new();
         std::fs::File::open(path)?.take(BYTES + 1).read_to_end(&mut bytes)?;
         match bytes.len() as u64 > BYTES {
-            true => Err(io::Error::new(io::ErrorKind::FileTooLarge, "it is too large")),
+            true => Err(io::Error::new(io::ErrorKind::FileTooLarge, "the file is too large")),
             false => Ok(bytes),
         }
     }
@@ -174,6 +174,6 @@ mod tests {
     fn a_folder_without_a_compose_file_is_named() {
         let sources = Sources { files: vec!["/proc".into()], profiles: Vec::new() };
         let error = sources.model("", &Disk::default()).expect_err("there is none").to_string();
-        assert_eq!(error, "there is no compose.yaml in /proc: name a file with -c");
+        assert_eq!(error, "no compose.yaml found in /proc: specify a file with -c");
     }
 }

@@ -77,16 +77,16 @@ impl Deployment {
         }
         let stays = match new.as_slice() {
             [] => String::new(),
-            new => format!("; {} new, and stayed", new.join(", ")),
+            new => format!("; new services were kept: {}", new.join(", ")),
         };
         if changed.is_empty() {
-            return Ok(format!("there is nothing to go back to{stays}"));
+            return Ok(format!("no previous version to roll back to{stays}"));
         }
         let stuck = wait_for_all(client, &changed, self.is_quiet).await?;
         if let Some(stuck) = stuck.first() {
-            bail!("what was there before does not run, either: {}", stuck.reason);
+            bail!("the previous version also failed to converge: {}", stuck.reason);
         }
-        Ok(format!("went back to what was there before{stays}"))
+        Ok(format!("rolled back to the previous version{stays}"))
     }
 }
 
@@ -114,8 +114,8 @@ async fn show_last_lines(client: &Client, service: &str) {
     let newest =
         tasks.filter(has_failed).max_by(|one, other| one.created_at.cmp(&other.created_at));
     let Some(task) = newest else { return };
-    eprintln!("the last lines of {}:", task.name);
+    eprintln!("last log lines of {}:", task.name);
     if let Err(error) = Logs::last_lines(task.id, LAST_LINES).run(client).await {
-        eprintln!("warning: they cannot be read: {error:#}");
+        eprintln!("warning: failed to read the logs: {error:#}");
     }
 }

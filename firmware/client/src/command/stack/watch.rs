@@ -34,7 +34,7 @@ pub(super) async fn watch(deploy: &Deploy, client: &Client) -> Result<()> {
             () = long_after(&end) => break,
         };
         if !disk.has_changed() && !end.is_cancelled() {
-            eprintln!("Waiting for changes of the files. Ctrl-C ends this, and the stack stays.");
+            eprintln!("Watching for file changes. Press Ctrl-C to stop; the stack keeps running.");
         }
         tokio::select! {
             () = changed(&disk) => settle(&disk).await,
@@ -56,7 +56,7 @@ async fn deploy_once(
     let wanted = match deploy.read(disk) {
         Ok(wanted) => wanted,
         Err(error) => {
-            eprintln!("bramble: {error:#}\nThe stack stays as it is.");
+            eprintln!("bramble: {error:#}\nThe stack was not changed.");
             return true;
         }
     };

@@ -31,7 +31,7 @@ impl Cluster {
         self.at = change.at;
         for key in &change.gone {
             match split(key) {
-                ("board", id) => drop(self.boards.remove(id)),
+                ("node", id) => drop(self.boards.remove(id)),
                 ("readings", id) => drop(self.readings.remove(id)),
                 ("service", id) => drop(self.services.remove(id)),
                 ("task", id) => drop(self.tasks.remove(id)),
@@ -41,7 +41,7 @@ impl Cluster {
         for (key, value) in change.put {
             match split(&key) {
                 ("cluster", _) => self.has_quorum = read::<live::Cluster>(&value)?.has_quorum,
-                ("board", id) => drop(self.boards.insert(id.to_owned(), read(&value)?)),
+                ("node", id) => drop(self.boards.insert(id.to_owned(), read(&value)?)),
                 ("readings", id) => drop(self.readings.insert(id.to_owned(), read(&value)?)),
                 ("service", id) => drop(self.services.insert(id.to_owned(), read(&value)?)),
                 ("task", id) => drop(self.tasks.insert(id.to_owned(), read(&value)?)),
@@ -70,18 +70,18 @@ impl Cluster {
         let lacking: Vec<_> = lacking.map(|service| service.name.as_str()).collect();
         let mut wrong = Vec::new();
         if !self.has_quorum {
-            wrong.push("nobody leads, changes wait".to_owned());
+            wrong.push("no leader, changes are blocked".to_owned());
         }
         if !away.is_empty() {
-            wrong.push(format!("{} away", away.join(", ")));
+            wrong.push(format!("{} unreachable", away.join(", ")));
         }
         if !lacking.is_empty() {
-            wrong.push(format!("{} incomplete", lacking.join(", ")));
+            wrong.push(format!("{} degraded", lacking.join(", ")));
         }
         let is_well = wrong.is_empty();
-        let how = if is_well { "all is well".to_owned() } else { wrong.join("; ") };
+        let how = if is_well { "healthy".to_owned() } else { wrong.join("; ") };
         let (boards, services) =
-            (counted(boards.count(), "board"), counted(self.services.len(), "service"));
+            (counted(boards.count(), "node"), counted(self.services.len(), "service"));
         (format!("{boards}, {services}: {how}"), is_well)
     }
 }

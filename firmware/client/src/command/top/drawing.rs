@@ -11,7 +11,7 @@ use super::{
     view::View,
 };
 
-const KEYS: &str = " Tab next list  \u{2191}\u{2193} move  s order  q quit";
+const KEYS: &str = " Tab next list  \u{2191}\u{2193} move  s sort  q quit";
 /// Lines below which one list has the screen for itself.
 const LINES_FOR_ALL: u16 = 10;
 

@@ -15,14 +15,14 @@ const fn column(title: &'static str, expendable: u8, has_order: bool) -> Column 
 }
 
 const BOARDS: &[Column] = &[
-    column("BOARD", 0, false),
+    column("NODE", 0, false),
     column("ROLE", 6, false),
     column("CPU", 2, true),
     column("MEMORY", 4, true),
     column("TEMP", 3, true),
     column("DISK", 7, true),
     column("TASKS", 5, true),
-    column("ON FOR", 8, true),
+    column("UPTIME", 8, true),
     column("STATE", 1, false),
 ];
 
@@ -38,7 +38,7 @@ const TASKS: &[Column] = &[
     column("TASK", 0, false),
     column("STATE", 1, false),
     column("FOR", 4, true),
-    column("BOARD", 2, false),
+    column("NODE", 2, false),
     column("WHY", 3, false),
 ];
 
@@ -63,7 +63,7 @@ pub(super) fn boards(cluster: &Cluster, now: u64, order: usize) -> List {
         let cells = vec![name, role, cpu, memory, temperature, disk, tasks, uptime, state];
         Row { id: board.id.clone(), cells }
     });
-    List::new("BOARD", BOARDS, rows.collect(), order)
+    List::new("NODE", BOARDS, rows.collect(), order)
 }
 
 fn meters(readings: &Readings) -> [Cell; 5] {
@@ -101,12 +101,12 @@ fn number(number: usize) -> Cell {
 fn state(board: &Board, now: u64) -> Cell {
     if board.state != "ready" {
         let silence = short_duration(since(board.since, now));
-        return Cell::new(format!("silent {silence}")).toned(Tone::Bad);
+        return Cell::new(format!("down {silence}")).toned(Tone::Bad);
     }
     let mut said = Vec::new();
     match board.availability.as_str() {
         "drain" => said.push("drained"),
-        "pause" => said.push("takes nothing new"),
+        "pause" => said.push("paused"),
         _ => {}
     }
     said.extend(board.problems.as_deref());

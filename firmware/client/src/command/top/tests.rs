@@ -74,23 +74,23 @@ fn lines(buffer: &Buffer) -> Vec<String> {
 #[test]
 fn everything_is_on_the_screen_at_once() {
     let expected = [
-        " Bramble  3 boards, 2 services: pi-3 away; web incomplete",
+        " Bramble  3 nodes, 2 services: pi-3 unreachable; web degraded",
         "",
-        " BOARD   ROLE     CPU   MEMORY        TEMP   DISK           TASKS   ON FOR   STATE",
-        " pi-2    leader     7%   25% of 4GiB  48°C    97% of 30GiB  2       2 d      ready",
-        " pi-3    manager                                            0                silent 2 min",
-        " pi-10   manager   93%   25% of 4GiB  81°C    97% of 30GiB  1       2 d      the power supply is t…",
+        " NODE   ROLE     CPU   MEMORY        TEMP   DISK           TASKS   UPTIME   STATE",
+        " pi-2   leader     7%   25% of 4GiB  48°C    97% of 30GiB  2       2 d      ready",
+        " pi-3   manager                                            0                down 2 min",
+        " pi-10  manager   93%   25% of 4GiB  81°C    97% of 30GiB  1       2 d      the power supply is to…",
         "",
         " SERVICE   RUNS    PORTS   UPDATE   IMAGE",
         " dns       2 of 2",
         " web       1 of 2  8080             whoami:2",
         "",
-        " TASK ON pi-2   STATE    FOR    BOARD   WHY",
-        " dns.pi-2       running  1 min  pi-2    started",
-        " web.1          running  1 min  pi-2    started",
+        " TASK ON pi-2   STATE    FOR    NODE   WHY",
+        " dns.pi-2       running  1 min  pi-2   started",
+        " web.1          running  1 min  pi-2   started",
         "",
         "",
-        " Tab next list  ↑↓ move  s order  q quit",
+        " Tab next list  ↑↓ move  s sort  q quit",
     ];
     assert_eq!(lines(&draw(&home(), &View::default(), 100, 17)), expected);
 }
@@ -98,18 +98,18 @@ fn everything_is_on_the_screen_at_once() {
 #[test]
 fn a_narrow_terminal_shows_what_matters_most() {
     let expected = [
-        " Bramble  3 boards, 2 services: pi",
+        " Bramble  3 nodes, 2 services: pi-",
         "",
-        " BOARD   CPU   STATE",
-        " pi-2      7%  ready",
-        " pi-3          silent 2 min",
+        " NODE   CPU   STATE",
+        " pi-2     7%  ready",
+        " pi-3         down 2 min",
         " SERVICE   RUNS    IMAGE",
         " dns       2 of 2",
         " web       1 of 2  whoami:2",
-        " TASK ON pi-2   STATE    BOARD",
+        " TASK ON pi-2   STATE    NODE",
         " dns.pi-2       running  pi-2",
         " web.1          running  pi-2",
-        " Tab next list  ↑↓ move  s order",
+        " Tab next list  ↑↓ move  s sort",
     ];
     assert_eq!(lines(&draw(&home(), &View::default(), 34, 12)), expected);
 }
@@ -152,7 +152,7 @@ fn keys_move_order_and_end() {
 #[test]
 fn who_sees_no_colours_sees_what_is_wrong() {
     let buffer = draw(&home(), &View::default(), 100, 17);
-    let row = lines(&buffer).iter().position(|line| line.contains("silent")).expect("a row");
+    let row = lines(&buffer).iter().position(|line| line.contains("down")).expect("a row");
     let line = &buffer.content()[row * 100..][..100];
     assert!(line.iter().any(|cell| cell.modifier.contains(Modifier::BOLD)));
 }
@@ -161,9 +161,9 @@ fn who_sees_no_colours_sees_what_is_wrong() {
 fn without_a_terminal_there_is_one_table() -> Result<()> {
     let text = table(&home()).render(&ListFormat::default())?;
     let expected = [
-        "BOARD     ROLE      CPU       MEMORY         TEMP      DISK            TASKS     ON FOR    STATE",
+        "NODE      ROLE      CPU       MEMORY         TEMP      DISK            TASKS     UPTIME    STATE",
         "pi-2      leader      7%       25% of 4GiB   48°C       97% of 30GiB   2         2 d       ready",
-        "pi-3      manager                                                      0                   silent 2 min",
+        "pi-3      manager                                                      0                   down 2 min",
         "pi-10     manager    93%       25% of 4GiB   81°C       97% of 30GiB   1         2 d       the power supply is too weak",
     ];
     assert_eq!(text.lines().collect::<Vec<_>>(), expected);

@@ -37,10 +37,11 @@ fn file(text: &str) -> Result<(String, FileTarget)> {
             "gid" => value.clone_into(&mut file.gid),
             "mode" => {
                 let mode = u32::from_str_radix(value, 8);
-                file.mode =
-                    Some(mode.with_context(|| format!("invalid `{part}`: 0400 is a mode"))?);
+                file.mode = Some(mode.with_context(|| {
+                    format!("invalid `{part}`: expected an octal mode, such as 0400")
+                })?);
             }
-            _ => bail!("invalid `{text}`: there is no option `{key}`"),
+            _ => bail!("invalid `{text}`: unknown option `{key}`"),
         }
     }
     if source.is_empty() {

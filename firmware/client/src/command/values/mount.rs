@@ -24,8 +24,9 @@ pub(in crate::command) fn mount(text: &str) -> Result<Mount> {
             }
             "tmpfs-size" => tmpfs.size_bytes = bytes(value).map_err(|error| anyhow!(error))?,
             "tmpfs-mode" => {
-                tmpfs.mode = u32::from_str_radix(value, 8)
-                    .with_context(|| format!("invalid `{part}`: octal digits make a mode"))?;
+                tmpfs.mode = u32::from_str_radix(value, 8).with_context(|| {
+                    format!("invalid `{part}`: expected an octal mode, such as 1777")
+                })?;
             }
             "bind-propagation" => {
                 mount.bind_options = Some(BindOptions { propagation: value.to_owned() });
@@ -34,7 +35,7 @@ pub(in crate::command) fn mount(text: &str) -> Result<Mount> {
             | "bind-nonrecursive" | "bind-recursive" => {
                 bail!("mount option `{key}` is not supported by Bramble");
             }
-            _ => bail!("invalid mount `{text}`: there is no option `{key}`"),
+            _ => bail!("invalid mount `{text}`: unknown option `{key}`"),
         }
     }
     if mount.target.is_empty() {
@@ -55,13 +56,13 @@ fn check_kind(
     let is_volume = mount.kind == "volume";
     let is_tmpfs = mount.kind == "tmpfs";
     if !is_volume && *volume != VolumeOptions::default() {
-        bail!("invalid mount `{text}`: volume-* options are for type=volume");
+        bail!("invalid mount `{text}`: volume-* options require type=volume");
     }
     if !is_tmpfs && *tmpfs != TmpfsOptions::default() {
-        bail!("invalid mount `{text}`: tmpfs-* options are for type=tmpfs");
+        bail!("invalid mount `{text}`: tmpfs-* options require type=tmpfs");
     }
     if mount.kind == "bind" && mount.source.is_empty() {
-        bail!("invalid mount `{text}`: source=<path on the board> is missing");
+        bail!("invalid mount `{text}`: source=<path on the node> is missing");
     }
     Ok(())
 }
@@ -70,7 +71,7 @@ fn claim(part: &str, value: &str) -> Result<bool> {
     match value {
         "true" | "1" => Ok(true),
         "false" | "0" => Ok(false),
-        _ => bail!("invalid `{part}`: true or false"),
+        _ => bail!("invalid `{part}`: expected true or false"),
     }
 }
 

@@ -28,7 +28,7 @@ fn long(text: &str) -> Result<Port> {
                 value.clone_into(&mut port.publish_mode)
             }
             Some(("name", value)) => value.clone_into(&mut port.name),
-            _ => bail!("invalid port `{text}`: `{part}` is not understood"),
+            _ => bail!("invalid port `{text}`: unrecognized option `{part}`"),
         }
     }
     if port.target_port == 0 {
@@ -42,7 +42,10 @@ fn short(text: &str) -> Result<Vec<Port>> {
     let protocol = protocol(text, name)?;
     let (published, target) = ports.split_once(':').unwrap_or(("", ports));
     if target.contains(':') {
-        bail!("invalid port `{text}`: a service is published on all addresses, give none");
+        bail!(
+            "invalid port `{text}`: services are published on all addresses, so omit the IP \
+             address"
+        );
     }
     let targets = range(text, target)?;
     let publisheds = if published.is_empty() { 0..=0 } else { range(text, published)? };
@@ -67,7 +70,7 @@ fn range(text: &str, part: &str) -> Result<std::ops::RangeInclusive<u64>> {
     let (first, last) = part.split_once('-').unwrap_or((part, part));
     let (first, last) = (number(text, first)?, number(text, last)?);
     if first > last {
-        bail!("invalid port `{text}`: the range runs backwards");
+        bail!("invalid port `{text}`: the end of the range is lower than its start");
     }
     Ok(first..=last)
 }
@@ -77,13 +80,13 @@ fn number(text: &str, part: &str) -> Result<u64> {
         .ok()
         .filter(|port| *port != 0)
         .map(u64::from)
-        .ok_or_else(|| anyhow!("invalid port `{text}`: `{part}` is not from 1 to 65535"))
+        .ok_or_else(|| anyhow!("invalid port `{text}`: `{part}` must be between 1 and 65535"))
 }
 
 fn protocol(text: &str, name: &str) -> Result<String> {
     match name {
         "tcp" | "udp" | "sctp" => Ok(name.to_owned()),
-        _ => bail!("invalid port `{text}`: `{name}` is none of tcp, udp, sctp"),
+        _ => bail!("invalid port `{text}`: unknown protocol `{name}`, expected tcp, udp or sctp"),
     }
 }
 
