@@ -21,6 +21,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("agent", &["cluster", "planner", "peering", "containers", "images", "network", "host"]),
     ("build", &["cluster", "containers", "images", "engine"]),
     ("engine", &["cluster", "planner", "containers", "images", "network"]),
+    ("storage", &["cluster", "planner", "containers", "images", "engine"]),
     ("manager", &["cluster", "planner", "peering"]),
     // The API shows a board's containers and images as they are, without a copy of their types.
     (
@@ -33,6 +34,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "agent",
             "engine",
             "build",
+            "storage",
             "manager",
             "compose",
         ],
@@ -62,6 +64,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "agent",
             "engine",
             "build",
+            "storage",
             "manager",
             "api",
             "telemetry",

@@ -45,6 +45,7 @@ const NOUNS: &[fn() -> Routes] = &[
     tasks::routes,
     trace::routes,
     volumes::routes,
+    volumes::backup_routes::routes,
     why::routes,
 ];
 

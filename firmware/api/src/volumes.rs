@@ -3,6 +3,7 @@
 
 mod arrival;
 mod backup;
+pub(crate) mod backup_routes;
 mod departure;
 pub(crate) mod everywhere;
 mod files;
@@ -22,7 +23,7 @@ use axum::{
     body::Body,
     extract::{Path, State},
     http::{HeaderMap, StatusCode},
-    routing::{delete, get, post, put},
+    routing::{delete, get, post},
 };
 use bramble_containers::{ANONYMOUS_LABEL, CreateVolumeError, VolumeError};
 use bramble_engine::Event;
@@ -57,17 +58,12 @@ pub(crate) fn routes() -> Routes {
         .and_by(Answerer::NamedBoard)
         .read("/bramble/volumes", get(everywhere::list))
         .change("/bramble/volumes/{name}", delete(remove))
-        .change("/bramble/volumes/{name}/archive", get(files::copy_out).put(files::copy_in))
-        .change("/bramble/volumes/{name}/file", get(files::look))
-        .change("/bramble/volumes/{name}/restore", post(files::restore))
         .change("/bramble/volumes/{name}/move", post(departure::depart))
         .change(
             "/bramble/volumes/{name}/arrival",
             post(arrival::receive).delete(arrival::send_back),
         )
-        .change("/bramble/volumes/{name}/backups", put(backup::receive))
         .and_by(Answerer::Leader)
-        .read("/bramble/backups", get(backup::tell_rules))
         .read("/bramble/volumes/{name}/together", get(together::together))
         .read("/bramble/volumes/{name}/places", get(together::places))
 }
