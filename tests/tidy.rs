@@ -293,6 +293,14 @@ fn the_lock_file_has_one_tls_provider() {
     }
 }
 
+/// A retry gives a randomized test a new seed, which hides the failure.
+#[test]
+fn no_test_is_retried() {
+    let config = fs::read_to_string(root().join(".config/nextest.toml")).expect("it exists");
+    let retries: Vec<_> = config.lines().filter(|line| line.starts_with("retries")).collect();
+    assert_eq!(retries, ["retries = 0"]);
+}
+
 #[test]
 fn links_in_documents_lead_somewhere() {
     for_each_file(&root(), "md", &mut |path, text| {

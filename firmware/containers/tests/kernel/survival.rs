@@ -26,7 +26,7 @@ const KILLS: u32 = 50;
 async fn a_daemon_killed_fifty_times_loses_no_container_line_or_exit_code() {
     let board = Board::start_as_daemon(CONTAINERS, LINES);
     let keeper = board.connect().await;
-    let mut random = Random::from_clock();
+    let mut random = Random::seeded();
     let mut followers = BTreeMap::new();
     for _ in 0..KILLS {
         follow_new(&keeper, &mut followers);
@@ -265,10 +265,11 @@ async fn a_second_keeper_is_refused() {
 struct Random(u64);
 
 impl Random {
-    fn from_clock() -> Self {
+    fn seeded() -> Self {
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
-        let seed = u64::from(now.subsec_nanos());
-        println!("seed {seed}");
+        let given = std::env::var("BRAMBLE_UNIT_SEED").ok().map(|seed| seed.parse().unwrap());
+        let seed = given.unwrap_or_else(|| u64::from(now.subsec_nanos()));
+        println!("replay with: tests/run unit --seed {seed}");
         Self(seed)
     }
 
