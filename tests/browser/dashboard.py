@@ -54,7 +54,7 @@ def main():
         # Browsers log a refused password as one.
         faults.clear()
         let_boards_in(page)
-        expect(page.get_by_text("Nothing runs here yet.")).to_be_visible()
+        expect(page.get_by_text("No services yet.")).to_be_visible()
         deploy(page)
         look_at_service(page)
         use_terminals(page)
@@ -82,11 +82,11 @@ def sign_in(page):
     page.fill("input[name=again]", PASSWORD)
     picture(page, "first-password")
     with page.expect_navigation():
-        page.get_by_text("Choose this password").click()
+        page.get_by_text("Set password").click()
     form = page.locator("#sign-in")
     form.get_by_label("password").fill("open barley")
     form.get_by_role("button").click()
-    expect(form.get_by_role("alert")).to_have_text("this is not the owner's password")
+    expect(form.get_by_role("alert")).to_have_text("incorrect admin password")
     form.get_by_label("password").fill(PASSWORD)
     picture(page, "sign-in")
     form.get_by_role("button").click()
@@ -97,7 +97,7 @@ def let_boards_in(page):
     expect(page.locator(".board")).to_have_count(1)
     picture(page, "wants-to-join")
     for name in ["board2", "board3"]:
-        page.get_by_role("button", name=f"Let {name} in").click()
+        page.get_by_role("button", name=f"Approve {name}").click()
     expect(page.locator(".board:not(.away)", has_text="manager")).to_have_count(2)
     expect(page.get_by_text("wants to join")).to_have_count(0)
 
@@ -106,18 +106,18 @@ def deploy(page):
     page.get_by_role("link", name="Deploy").click()
     file = {"name": "greeting.yaml", "mimeType": "text/yaml", "buffer": COMPOSE.encode()}
     page.set_input_files("input[type=file]", file)
-    page.get_by_role("button", name="Show what changes").click()
-    expect(page.get_by_text("greeting_hello is new")).to_be_visible()
+    page.get_by_role("button", name="Preview changes").click()
+    expect(page.get_by_text("greeting_hello will be created")).to_be_visible()
     picture(page, "deploy")
     page.get_by_role("button", name="Deploy").click()
-    page.get_by_role("link", name="See it start").click()
+    page.get_by_role("link", name="View services").click()
     expect(page.locator(".tasks a.running")).to_have_count(2)
 
 
 def look_at_service(page):
     page.get_by_role("cell").get_by_role("link", name="greeting_hello").click()
     expect(page.get_by_role("log", name="Log")).to_contain_text("good <b>morning</b>")
-    page.get_by_role("button", name="One more").click()
+    page.get_by_role("button", name="Scale up").click()
     expect(page.get_by_text("3 of 3")).to_be_visible()
     page.get_by_role("button", name="Why?").click()
     expect(page.get_by_text("greeting_hello is running normally: 3 of 3 tasks.")).to_be_visible()
@@ -199,7 +199,7 @@ def lose_a_board(page):
     page.evaluate(WATCH)
     subprocess.run([*shlex.split(os.environ["CUT"]), name.removeprefix("board")], check=True)
     expect(page.locator(".board.away")).to_contain_text(f"{name}")
-    expect(page.get_by_text(re.compile(f"moved from {name} to board.: {name} does not answer")).first).to_be_visible()
+    expect(page.get_by_text(re.compile(f"moved from {name} to board.: {name} is unreachable")).first).to_be_visible()
     expect(page.locator(".board:not(.away) .tasks a.running")).to_have_count(3)
     print(page.evaluate("delay"))
     picture(page, "shelf")
@@ -209,11 +209,11 @@ def look_everywhere(page):
     page.set_viewport_size({"width": 390, "height": 800})
     page.emulate_media(color_scheme="dark")
     picture(page, "phone")
-    for link in ["board1", "Computers"]:
+    for link in ["board1", "Credentials"]:
         page.get_by_role("link", name=link).first.click()
         expect(page.get_by_role("heading", level=2).first).to_be_visible()
         if link == "board1":
-            page.get_by_role("button", name="What if this board is lost?").click()
+            page.get_by_role("button", name="What if this node is lost?").click()
             expect(page.get_by_text(re.compile("^Without board1 "))).to_be_visible()
         page.wait_for_timeout(500)
         assert page.evaluate("document.documentElement.scrollWidth <= innerWidth"), link
@@ -230,8 +230,8 @@ def sign_out(page):
     open_shell(other, 0)
     other.route("**/live", lambda route: route.abort())
     page.get_by_role("button", name="Sign out").click()
-    expect(other.get_by_text("The shell has ended.")).to_be_visible()
-    expect(other.get_by_text("Trying again")).to_be_visible()
+    expect(other.get_by_text("The shell has exited.")).to_be_visible()
+    expect(other.get_by_text("Retrying")).to_be_visible()
     expect(page.locator("#sign-in")).to_be_visible()
     status = "fetch('/api/nodes', {headers: {authorization: `Bearer ${token}`}}).then(it => it.status)"
     assert page.evaluate(f"token => {status}", token) == 401

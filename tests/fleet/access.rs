@@ -171,7 +171,11 @@ fn nobody_without_an_access_gets_further_than_the_handshake() {
         let read = computer.try_docker(board, "guest", &["service", "ls"]);
         assert!(read.status.success() && both(&read).contains("web"), "{}", both(&read));
         let refused = computer.try_docker(board, "guest", &["service", "rm", "web"]);
-        assert!(both(&refused).contains("may look and change nothing"), "{}", both(&refused));
+        assert!(
+            both(&refused).contains("this client credential is read-only"),
+            "{}",
+            both(&refused)
+        );
         let token = computer.try_docker(board, "guest", &["swarm", "join-token", "manager"]);
         assert!(!both(&token).contains("BRMTKN"), "a token would let it in as a board");
     }

@@ -62,7 +62,7 @@ fn boards_that_know_nothing_of_each_other_become_a_cluster_by_hand_and_part_agai
         &["swarm", "join", "--token", "SWMTKN-1-a-b", "10.67.0.1"],
         "invalid join token",
     );
-    refused(&lab, 2, &["swarm", "join", "--token", token.trim(), "10.67.0.9"], "could not join");
+    refused(&lab, 2, &["swarm", "join", "--token", token.trim(), "10.67.0.9"], "failed to join");
     let rotated = lab.docker(1, &["swarm", "join-token", "--rotate", "manager"]);
     refused(&lab, 2, &command, "A valid join token is necessary to join this cluster");
     assert_eq!(join(&lab, 2, &rotated).trim(), "This node joined a swarm as a manager.");

@@ -174,7 +174,7 @@ fn a_service_that_reloads_gets_a_new_secret_by_a_signal_and_runs_on() {
         let rest = ["--label", &format!("bramble.reload={signal}"), "busybox", "sh", "-c", line];
         lab.try_docker(1, &[&create[..], &rest].concat())
     };
-    assert!(both(&create("SIGHOP")).contains("`SIGHOP` is none of SIGHUP"));
+    assert!(both(&create("SIGHOP")).contains("`SIGHOP` is not one of SIGHUP"));
     assert!(create("SIGHUP").status.success());
     let has_read = |all: &[&str]| {
         let logs = || both(&lab.try_docker(1, &["service", "logs", "--raw", "web"]));

@@ -8,10 +8,10 @@ use crate::error::ApiError;
 pub(crate) async fn unknown(method: Method, uri: Uri) -> ApiError {
     let path = uri.path();
     let advice = match path.split('/').nth(1).unwrap_or_default() {
-        "containers" => "Bramble has no such command for containers yet",
-        "images" => "`docker pull` and `docker load` bring images in",
-        "volumes" => "volumes cannot be changed: remove it, and create another one",
-        "plugins" | "swarm" => "Bramble does not support this",
+        "containers" => "Bramble does not implement this container operation",
+        "images" => "use `docker pull` or `docker load` to add images",
+        "volumes" => "a volume cannot be updated: remove and recreate it",
+        "plugins" | "swarm" => "Bramble does not support this endpoint",
         _ => return ApiError::Missing(format!("page not found: {method} {path}")),
     };
     ApiError::Unsupported(format!("{method} {path} is not supported: {advice}"))

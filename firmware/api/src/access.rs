@@ -63,7 +63,7 @@ pub(crate) async fn issue(
 async fn give(api: &Api, wanted: NewAccess) -> Result<Bundle, ApiError> {
     let NewAccess { name, is_read_only, days } = wanted;
     if !(1..=DAYS_MAX).contains(&days) {
-        let reason = format!("an access lasts between 1 and {DAYS_MAX} days");
+        let reason = format!("a client credential must be valid for 1 to {DAYS_MAX} days");
         return Err(InvalidField::new("days", reason).into());
     }
     let state = api.cluster.state();
@@ -123,7 +123,7 @@ async fn withdraw(
     let access = state.access_by_name(&name).map(|access| access.id);
     let by_id = || name.parse().ok().filter(|id| state.accesses().contains_key(id));
     let Some(id) = access.or_else(by_id) else {
-        return Err(ApiError::NotFound { kind: "access", name });
+        return Err(ApiError::NotFound { kind: "client credential", name });
     };
     api.cluster.change(Command::RemoveAccess { id }).await?;
     Ok(StatusCode::NO_CONTENT)

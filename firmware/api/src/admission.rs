@@ -46,7 +46,7 @@ async fn admit(
     let is_no_site =
         |origin: &HeaderValue| origin == "http://localhost" && websocket::is_asked_for(headers);
     if headers.get(header::ORIGIN).is_some_and(|origin| !is_no_site(origin)) {
-        let message = "web sites cannot use this API".to_owned();
+        let message = "cross-origin browser requests to this API are not allowed".to_owned();
         return ApiError::Refused { status: StatusCode::FORBIDDEN, message }.into_response();
     }
     if right == Right::Change && request.headers().contains_key(READ_ONLY) {

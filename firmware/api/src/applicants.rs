@@ -48,14 +48,14 @@ async fn admit(
         |it: &Applicant| [&it.hostname, &it.address.to_string(), &it.key.hex()].contains(&&name);
     match waiting(&api).filter(is_meant).collect::<Vec<_>>().as_slice() {
         [one] if api.membership.consent(one.key) => {
-            tracing::info!(name = one.hostname, address = %one.address, "the owner lets a board in");
+            tracing::info!(name = one.hostname, address = %one.address, "the administrator approved a pending node");
             Ok(StatusCode::ACCEPTED)
         }
         [] | [_] => Err(ApiError::Missing(format!(
-            "no board {name} wants to join: `bramble node admit` lists those that do"
+            "no pending node named {name}: list pending nodes with `bramble node admit`"
         ))),
         _ => Err(ApiError::Conflict(format!(
-            "several boards call themselves {name}: name yours by its address"
+            "several pending nodes are named {name}: specify one by its address"
         ))),
     }
 }

@@ -25,7 +25,10 @@ pub(crate) async fn json_within(
 ) -> Result<Value, ApiError> {
     let declared = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
     if declared.is_some_and(|declared| !declared.starts_with("application/json")) {
-        let message = format!("the body is {}: application/json is needed", declared.unwrap_or(""));
+        let message = format!(
+            "unsupported content type {}: expected application/json",
+            declared.unwrap_or("")
+        );
         return Err(ApiError::BadRequest(message));
     }
     let bytes = axum::body::to_bytes(body, bytes_max).await.map_err(|_| {
@@ -34,13 +37,13 @@ pub(crate) async fn json_within(
     })?;
     serde_json::from_slice(&bytes)
         .map(without_nulls)
-        .map_err(|error| ApiError::BadRequest(format!("the body is not JSON: {error}")))
+        .map_err(|error| ApiError::BadRequest(format!("invalid JSON in the request body: {error}")))
 }
 
 /// Reads JSON as what an endpoint understands.
 pub(crate) fn read<T: DeserializeOwned>(body: Value) -> Result<T, ApiError> {
     serde_json::from_value(body)
-        .map_err(|error| ApiError::BadRequest(format!("the body has another shape: {error}")))
+        .map_err(|error| ApiError::BadRequest(format!("invalid request body: {error}")))
 }
 
 /// JSON without its nulls: to Go's programs they are what is not there.

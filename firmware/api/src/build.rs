@@ -52,8 +52,8 @@ pub(crate) fn routes() -> Routes {
 /// Whoever wants BuildKit asks for this first. It then starts BuildKit in a container by itself.
 async fn no_buildkit() -> ApiError {
     ApiError::Unsupported(
-        "this board has no BuildKit: buildx starts one in a container, and without buildx \
-         `docker build` needs none"
+        "this node has no built-in BuildKit: use buildx, which runs it in a container, or the \
+         classic `docker build`"
             .to_owned(),
     )
 }
@@ -160,7 +160,9 @@ async fn run(api: Arc<Api>, build: Build, find: FindImage, names: Vec<ImageName>
             }
             Told::Text(text)
         }
-        Err(BuildError::Gone(_)) => return tracing::info!("a build ends: its client went away"),
+        Err(BuildError::Gone(_)) => {
+            return tracing::info!("build cancelled: the client disconnected");
+        }
         Err(error) => Told::Failure { message: chain(&error), code: error.exit_code() },
     };
     // A client that is gone has what it wants.

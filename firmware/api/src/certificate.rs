@@ -119,7 +119,9 @@ impl ServerCertificate {
                         self.0.send_replace(Some(Arc::new(certified)));
                         last = Some((wanted, signer, now));
                     }
-                    Err(error) => tracing::debug!(%error, "this board gets no certificate yet"),
+                    Err(error) => {
+                        tracing::debug!(%error, "cannot obtain a certificate for this node yet")
+                    }
                 }
             }
             sleep(LOOK_AGAIN).await;

@@ -107,7 +107,7 @@ impl Cluster {
         match outcomes.into_iter().next() {
             Some(Ok(applied)) => Ok(applied),
             Some(Err(rejection)) => Err(rejection.into()),
-            None => Err(ApiError::Internal("the leader answered nothing".to_owned())),
+            None => Err(ApiError::Internal("the leader returned an empty response".to_owned())),
         }
     }
 }

@@ -201,10 +201,10 @@ impl Connections {
         tokio::select! {
             ended = conversing => {
                 if let Err(error) = ended {
-                    tracing::debug!("an API connection broke off: {error}");
+                    tracing::debug!("API connection interrupted: {error}");
                 }
             }
-            () = end.cancelled() => tracing::debug!("an idle API connection gave way"),
+            () = end.cancelled() => tracing::debug!("closed an idle API connection at the connection limit"),
             () = silence(first) => tracing::debug!("an API connection sent no request"),
         }
     }
@@ -324,7 +324,7 @@ async fn silence(first: oneshot::Receiver<Infallible>) {
 async fn tracked(place: Place, router: Router, request: Request) -> Result<Response, Infallible> {
     let doing = if is_stream(&request) { Doing::Streaming } else { Doing::Answering };
     if place.begin(doing).is_err() {
-        return Ok(full("streams of events, logs and terminals").into_response());
+        return Ok(full("event, log and terminal streams").into_response());
     }
     let response = answer(router, request).await?;
     Ok(response.map(|body| Body::new(Tracked::new(body, place, doing))))
@@ -332,7 +332,7 @@ async fn tracked(place: Place, router: Router, request: Request) -> Result<Respo
 
 fn full(what: &str) -> ApiError {
     ApiError::Unavailable(format!(
-        "too many {what} are open at this board: close some, or try again later"
+        "too many {what} are open on this node: close some, or try again later"
     ))
 }
 

@@ -25,7 +25,7 @@ pub enum ApiError {
         name: String,
     },
     /// The beginning of an id, or a host name, that several things have.
-    #[error("{kind} {name} is ambiguous: {count} match; give more of the id")]
+    #[error("{kind} {name} is ambiguous: {count} matches; use a longer ID")]
     Ambiguous {
         /// `service`, `node`, …
         kind: &'static str,
@@ -66,8 +66,8 @@ pub enum ApiError {
     Unavailable(String),
     /// A change went to the managers, and nobody knows whether they have made it.
     #[error(
-        "{0}; the change may have been made, or be made when the managers are back: look before you \
-         repeat it"
+        "{0}; the change may have been applied, or may be applied when the managers recover: \
+         check before retrying"
     )]
     Uncertain(String),
     /// The board is in no cluster. Docker's words: clients look for them.
@@ -78,8 +78,8 @@ pub enum ApiError {
     Apart,
     /// The board is in no cluster yet, and looks for one.
     #[error(
-        "This node is not a swarm manager. It looks for its cluster: boards whose bramble.toml carries \
-         the same cluster key find each other. Or use \"docker swarm init\" or \"docker swarm join\"."
+        "This node is not a swarm manager. It is discovering nodes with the same cluster key in \
+         their bramble.toml. Wait, or use \"docker swarm init\" or \"docker swarm join\"."
     )]
     Seeking,
     /// Refused, by this board or by another that was asked.
@@ -92,12 +92,12 @@ pub enum ApiError {
     },
     /// A change, by an access that may only read.
     #[error(
-        "this access may look and change nothing: `bramble cluster access add` without --read-only \
-         gives one that may"
+        "permission denied: this client credential is read-only; issue another with `bramble \
+         cluster access add` without --read-only"
     )]
     ReadOnly,
     /// A request that reached a board that does not lead (any more). The sender tries again.
-    #[error("this board does not lead the cluster")]
+    #[error("this node is not the leader")]
     Misdirected,
     /// Something is broken here.
     #[error("{0}")]
@@ -270,8 +270,8 @@ mod tests {
         let lost = |may_apply| ProposeError::NoQuorum { reachable: 1, managers: 3, may_apply };
         let (error, certain) = (ApiError::from(lost(true)), ApiError::from(lost(false)));
         assert!(error.to_string().starts_with("The swarm does not have a leader."), "{error}");
-        assert!(error.to_string().contains("may have been made"), "{error}");
-        assert!(!certain.to_string().contains("may have been made"), "{certain}");
+        assert!(error.to_string().contains("may have been applied"), "{error}");
+        assert!(!certain.to_string().contains("may have been applied"), "{certain}");
         assert_eq!(error.into_response().headers()["bramble-uncertain"], "true");
         assert!(certain.into_response().headers().get("bramble-uncertain").is_none());
     }

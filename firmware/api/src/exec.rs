@@ -222,7 +222,7 @@ async fn resize(
 ) -> Result<StatusCode, ApiError> {
     let side = |name| {
         let text = parameter(&parameters, name).unwrap_or_default();
-        let message = || format!("invalid {name} `{text}`: a number of characters is expected");
+        let message = || format!("invalid {name} `{text}`: expected a number");
         text.parse::<u16>().map_err(|_| ApiError::BadRequest(message()))
     };
     api.execs.find(&id)?.set_size(Some([side("h")?, side("w")?]));

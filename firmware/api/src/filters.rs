@@ -29,7 +29,7 @@ impl Filters {
         for (key, values) in read {
             if !known.contains(&key.as_str()) {
                 let known = known.join(", ");
-                let message = format!("invalid filter `{key}`: this list knows {known}");
+                let message = format!("invalid filter `{key}`: expected one of {known}");
                 return Err(ApiError::BadRequest(message));
             }
             let values: BTreeSet<String> = match values {
@@ -71,7 +71,7 @@ impl Filters {
             None => Ok(()),
             Some(value) => {
                 let words = words.join(", ");
-                let message = format!("invalid filter `{key}={value}`: it is none of {words}");
+                let message = format!("invalid filter `{key}={value}`: expected one of {words}");
                 Err(ApiError::BadRequest(message))
             }
         }
@@ -106,7 +106,7 @@ mod tests {
         let error = Filters::parse(Some(r#"{"nmae":["web"]}"#), &["name", "id"]);
         assert_eq!(
             error.expect_err("unknown").to_string(),
-            "invalid filter `nmae`: this list knows name, id"
+            "invalid filter `nmae`: expected one of name, id"
         );
         assert!(Filters::parse(Some("{"), &[]).is_err());
         assert!(Filters::parse(Some("[1]"), &[]).is_err());

@@ -76,7 +76,7 @@ pub(crate) async fn forward(
         () = &mut lost => return Err(Lost::NotSent),
     };
     let mut sender = dialled.map_err(|error| {
-        tracing::debug!(%node, %error, "a request was not passed on");
+        tracing::debug!(%node, %error, "failed to forward a request");
         Lost::NotSent
     })?;
     let mut request = Request::new(body);

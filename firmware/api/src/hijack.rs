@@ -149,7 +149,7 @@ where
                     hold.iter().for_each(Hold::note);
                     converse(Box::new(Held { stream: TokioIo::new(stream), hold })).await;
                 }
-                Err(error) => tracing::debug!("a connection was not upgraded: {error}"),
+                Err(error) => tracing::debug!("failed to upgrade a connection: {error}"),
             }
         };
         tokio::select! {

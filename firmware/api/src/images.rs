@@ -137,7 +137,7 @@ async fn act(
         return push::push(api, name, &parameters, headers).await;
     }
     let Some(name) = without_suffix(&path, "/tag") else {
-        let advice = "`docker load` or `bramble image load` brings images in";
+        let advice = "use `docker load` or `bramble image load` to add images";
         let message = format!("POST /images/{path} is not supported: {advice}");
         return Err(ApiError::Unsupported(message));
     };
@@ -169,7 +169,7 @@ async fn disk_usage(
     let kinds = every(&query.unwrap_or_default(), "type");
     let known = ["container", "image", "volume", "build-cache"];
     if let Some(kind) = kinds.iter().find(|kind| !known.contains(&kind.as_str())) {
-        let message = format!("unknown object type: {kind}: {} are known", known.join(", "));
+        let message = format!("unknown object type: {kind}: expected one of {}", known.join(", "));
         return Err(ApiError::BadRequest(message));
     }
     let is_wanted = |kind: &str| kinds.is_empty() || kinds.iter().any(|wanted| wanted == kind);

@@ -67,7 +67,7 @@ pub(crate) fn optional_duration(
 
 /// An amount that JSON may give as any integer, and that cannot be negative.
 pub(crate) fn amount(field: &str, value: i64) -> Result<u64, InvalidField> {
-    u64::try_from(value).map_err(|_| InvalidField::new(field, "it cannot be negative"))
+    u64::try_from(value).map_err(|_| InvalidField::new(field, "must not be negative"))
 }
 
 /// An amount as JSON carries it; JSON's integers end at 2⁶³ - 1.

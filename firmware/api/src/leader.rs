@@ -142,10 +142,10 @@ pub(crate) fn has_one(api: &Api) -> Result<(), ApiError> {
 /// In Docker's words, with what this board knows of it.
 fn quorum_lost(leadership: &Leadership) -> ApiError {
     let known = match leadership.voters.len() {
-        0 => "no manager answers this board, which is a worker".to_owned(),
+        0 => "this node is a worker and cannot reach a manager".to_owned(),
         voters => format!(
-            "no quorum: {} of {voters} managers reachable; if the others are lost for good, `docker \
-             swarm init --force-new-cluster` goes on with what this board knows",
+            "no quorum: {} of {voters} managers reachable; if the others are permanently lost, \
+             `docker swarm init --force-new-cluster` recovers from this node's state",
             leadership.reachable.len()
         ),
     };
@@ -215,7 +215,7 @@ pub(crate) async fn success(response: Response) -> Result<Bytes, ApiError> {
     let message = serde_json::from_slice::<Value>(&answer)
         .ok()
         .and_then(|answer| answer.get("message")?.as_str().map(str::to_owned))
-        .unwrap_or_else(|| format!("the leader answered {status}"));
+        .unwrap_or_else(|| format!("the leader returned {status}"));
     Err(ApiError::Refused { status, message })
 }
 

@@ -109,8 +109,9 @@ async fn of_this_board(
 pub(crate) fn query(parameters: &Parameters) -> Result<LogQuery, ApiError> {
     let tail = parameter(parameters, "tail").filter(|tail| !matches!(*tail, "" | "all"));
     let tail = tail.map(|tail| {
-        tail.parse()
-            .map_err(|_| ApiError::BadRequest(format!("invalid tail `{tail}`: a number, or `all`")))
+        tail.parse().map_err(|_| {
+            ApiError::BadRequest(format!("invalid tail `{tail}`: expected a number or `all`"))
+        })
     });
     Ok(LogQuery {
         follow: flag(parameters, "follow"),

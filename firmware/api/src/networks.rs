@@ -133,21 +133,22 @@ async fn inspect(
     }
     let path = format!("/{}{}", encoded(&name), query(&parameters));
     match ask::<Network>(&api, Right::Read, Method::GET, &path, &Value::Null).await {
-        Err(error) if error.status() == StatusCode::NOT_FOUND => {
-            Err(own::find(&api, &name).map_or(error, |_| {
+        Err(error) if error.status() == StatusCode::NOT_FOUND => Err(own::find(&api, &name)
+            .map_or(error, |_| {
                 ApiError::Missing(format!(
-                    "network {name} not found among those that span the cluster: it is this board's \
-                     alone, and services need one that is created with `--driver overlay`"
+                    "network {name} not found in the cluster: it is local to this node, and \
+                     services need a network created with `--driver overlay`"
                 ))
-            }))
-        }
+            })),
         // Where it spans the cluster it is of no board alone; only `host` is of both kinds.
         Ok(network)
             if parameter(&parameters, "scope") == Some("local")
                 && network.scope == "swarm"
                 && network.name != "host" =>
         {
-            Err(ApiError::Missing(format!("network {name} not found: it is none of this board alone")))
+            Err(ApiError::Missing(format!(
+                "network {name} not found among this node's local networks"
+            )))
         }
         answered => answered.map(Json),
     }

@@ -54,7 +54,7 @@ pub async fn start_system(api: &Router, node: NodeId, file: Archive) -> Result<(
                 .await
         }
         Some(OsProgress::Failed(reason)) => Err(ApiError::BadRequest(reason)),
-        _ => Err(ApiError::Unavailable("the board broke off".to_owned())),
+        _ => Err(ApiError::Unavailable("the node aborted the update".to_owned())),
     }
 }
 

@@ -33,7 +33,7 @@ pub(crate) async fn ask_all<T: DeserializeOwned>(api: &Api, path: &str) -> Vec<(
 pub(crate) async fn ask_one<T: DeserializeOwned>(api: &Api, node: NodeId, path: &str) -> Option<T> {
     let answer = timeout(PATIENCE, ask(api, node, path)).await.ok().flatten();
     if answer.is_none() {
-        tracing::info!(%node, path, "a board did not answer");
+        tracing::info!(%node, path, "a node did not respond");
     }
     answer
 }

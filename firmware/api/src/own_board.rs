@@ -53,6 +53,7 @@ pub(crate) async fn send(
         return Ok(answer);
     }
     let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
-    let message = answer["message"].as_str().unwrap_or("the board could not do it").to_owned();
+    let message =
+        answer["message"].as_str().unwrap_or("the operation failed on this node").to_owned();
     Err(ApiError::Refused { status, message })
 }

@@ -81,13 +81,13 @@ async fn choose(
     let attempt: Attempt = body::read(body::json(&headers, body).await?)?;
     password::check(&attempt.password)?;
     if !api.cluster.state().is_first_visit((api.cluster.now)()) {
-        let message = "the password cannot be chosen here any more";
+        let message = "the password can no longer be set on this page";
         return Err(ApiError::Conflict(message.to_owned()));
     }
     let password = api.owner.hash(attempt.password).await?;
     // Two visitors may be first; the log knows which of them was.
     api.cluster.change(Command::SetOwnerPassword { password, is_visitors: true }).await?;
-    tracing::warn!(client = %attempt.client, "a visitor of the page chose the owner's password");
+    tracing::warn!(client = %attempt.client, "the admin password was set from the dashboard");
     Ok(StatusCode::CREATED)
 }
 
@@ -117,7 +117,7 @@ async fn set(
     };
     let text = password::to_text(&password);
     api.cluster.change(Command::SetOwnerPassword { password, is_visitors: false }).await?;
-    tracing::info!("the owner's password is that of a card");
+    tracing::info!("the admin password was set from bramble.toml");
     Ok(Json(text))
 }
 
@@ -149,7 +149,7 @@ async fn recognise(
     let state = api.cluster.state();
     let expected = state
         .owner_password()
-        .ok_or_else(|| ApiError::Conflict("the owner has no password yet".to_owned()))?;
+        .ok_or_else(|| ApiError::Conflict("no admin password is set yet".to_owned()))?;
     api.owner.recognise(expected, attempt.password.clone(), &attempt.client).await?;
     Ok(attempt)
 }
@@ -162,11 +162,12 @@ async fn give_access(
 ) -> Result<Json<Bundle>, ApiError> {
     let Attempt { client, name, days, .. } = recognise(&api, &headers, body).await?;
     if api.cluster.state().access_by_name(&name).is_some() {
-        let message = format!("another computer is called {name} already: choose another name");
+        let message =
+            format!("a client credential named {name} already exists: choose another name");
         return Err(ApiError::Conflict(message));
     }
     let bundle = access::issue(&api, &name, false, days.unwrap_or(ACCESS_DAYS)).await?;
-    tracing::info!(%client, %name, "the owner was given an access by the page");
+    tracing::info!(%client, %name, "issued a client credential from the dashboard");
     Ok(Json(bundle))
 }
 

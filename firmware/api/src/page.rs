@@ -164,7 +164,7 @@ impl Page {
     async fn choose(&self, client: &Client, body: Body) -> Result<(), ApiError> {
         let form = Form::read(body).await?;
         if form.field("password") != form.field("again") {
-            return Err(ApiError::BadRequest("the two passwords are not the same".to_owned()));
+            return Err(ApiError::BadRequest("the passwords do not match".to_owned()));
         }
         let attempt = form.attempt(client);
         self.ask(Method::POST, "/bramble/owner/password", json!(attempt)).await
@@ -216,7 +216,9 @@ impl Form {
     async fn read(body: Body) -> Result<Self, ApiError> {
         let bytes = tokio::time::timeout(FORM_WITHIN, axum::body::to_bytes(body, FORM_BYTES)).await;
         let Ok(Ok(bytes)) = bytes else {
-            return Err(ApiError::BadRequest("the form did not arrive whole".to_owned()));
+            return Err(ApiError::BadRequest(
+                "the form data is incomplete: submit it again".to_owned(),
+            ));
         };
         Ok(Self(form_urlencoded::parse(&bytes).into_owned().collect()))
     }

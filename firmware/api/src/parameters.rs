@@ -32,7 +32,8 @@ pub(crate) fn every(query: &str, name: &str) -> Vec<String> {
 pub(crate) fn version(parameters: &Parameters) -> Result<Version, ApiError> {
     let text = parameter(parameters, "version").unwrap_or_default();
     text.parse().map(Version).map_err(|_| {
-        let reason = format!("`{text}` is not the version of an object: its Version.Index is");
+        let reason =
+            format!("`{text}` is not an object version: expected the object's Version.Index");
         InvalidField::new("version", reason).into()
     })
 }
@@ -49,7 +50,7 @@ pub(crate) fn instant(parameters: &Parameters, name: &str) -> Result<Option<u64>
         return Ok(None);
     }
     nanoseconds(text).map(Some).ok_or_else(|| {
-        let message = format!("invalid {name} `{text}`: seconds since 1970 are expected");
+        let message = format!("invalid {name} `{text}`: expected a Unix timestamp");
         ApiError::BadRequest(message)
     })
 }
@@ -63,7 +64,7 @@ pub(crate) fn moment(name: &str, text: &str, now: Timestamp) -> Result<Timestamp
     let ago = ago.and_then(|ago| u64::try_from(ago.as_millis()).ok());
     ago.map(|ago| Timestamp::from_millis(now.as_millis().saturating_sub(ago))).ok_or_else(|| {
         let message =
-            format!("invalid {name} `{text}`: an instant, or 24h for a day ago, is expected");
+            format!("invalid {name} `{text}`: expected a timestamp or a duration, such as 24h");
         ApiError::BadRequest(message)
     })
 }

@@ -6,6 +6,6 @@ use crate::error::ApiError;
 pub(crate) fn random<const N: usize>() -> Result<[u8; N], ApiError> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes)
-        .map_err(|error| ApiError::Internal(format!("no random numbers: {error}")))?;
+        .map_err(|error| ApiError::Internal(format!("failed to generate random bytes: {error}")))?;
     Ok(bytes)
 }

@@ -93,7 +93,9 @@ async fn answer(
             let (place, headers) = ((repository, id), &parts.headers);
             receiving::go_on(&api, place, &method, &parameters, headers, body).await
         }
-        _ => Err(Refusal::new(Code::Unsupported, format!("{method} is not for /v2/{path}"))),
+        _ => {
+            Err(Refusal::new(Code::Unsupported, format!("{method} is not allowed for /v2/{path}")))
+        }
     }
 }
 
@@ -122,10 +124,10 @@ async fn blob(
             let mut was_there = api.images.forget_blob(&digest).await?;
             let others = elsewhere::from_all(api, parts).await;
             was_there |= others.iter().any(|(_, answer)| answer.status().is_success());
-            let unknown = || Refusal::new(Code::BlobUnknown, format!("{digest} is not here"));
+            let unknown = || Refusal::new(Code::BlobUnknown, format!("{digest} not found"));
             if was_there { Ok(StatusCode::ACCEPTED.into_response()) } else { Err(unknown()) }
         }
-        _ => Err(Refusal::new(Code::Unsupported, "a blob takes GET and DELETE")),
+        _ => Err(Refusal::new(Code::Unsupported, "blobs support only GET and DELETE")),
     }
 }
 

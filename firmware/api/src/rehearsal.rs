@@ -46,7 +46,7 @@ async fn answer(
         names.iter().map(|name| lookup::node(&state, name).map(|node| node.id)).collect();
     let lost = lost?;
     if lost.is_empty() {
-        let message = "`lose` is missing: the name of a board that is taken for lost";
+        let message = "`lose` is missing: specify the node whose loss to simulate";
         return Err(ApiError::BadRequest(message.to_owned()));
     }
     let leadership = api.cluster.leadership.borrow().clone();
@@ -133,8 +133,8 @@ fn sum_up(rehearsal: &Rehearsal) -> String {
     );
     if !rehearsal.has_quorum {
         return format!(
-            "Without {lost} nobody could decide: {managers}. What runs on other boards would run on, \
-             but nothing would be moved, started or changed."
+            "Without {lost} the cluster would lose quorum: {managers}. Tasks on other nodes would \
+             keep running, but nothing could be moved, started or changed."
         );
     }
     let mut parts = Vec::new();
@@ -143,12 +143,15 @@ fn sum_up(rehearsal: &Rehearsal) -> String {
             parts.push(format!("{} {text}", counted(number, noun)));
         }
     };
-    add(rehearsal.moves.len(), "task", "would run elsewhere");
-    add(rehearsal.waits.len(), "task", "would run nowhere");
-    add(rehearsal.volumes.len(), "volume", "would be out of reach");
-    let what =
-        if parts.is_empty() { "nothing would be missed".to_owned() } else { parts.join(", ") };
-    format!("Without {lost} {what}. {managers}, which is enough to decide.")
+    add(rehearsal.moves.len(), "task", "would be rescheduled");
+    add(rehearsal.waits.len(), "task", "could not be rescheduled");
+    add(rehearsal.volumes.len(), "volume", "would be unavailable");
+    let what = if parts.is_empty() {
+        "no workload would be affected".to_owned()
+    } else {
+        parts.join(", ")
+    };
+    format!("Without {lost} {what}. {managers}, which is enough for a quorum.")
 }
 
 #[cfg(test)]

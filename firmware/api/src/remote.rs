@@ -64,7 +64,7 @@ impl Remote {
     async fn admit(self, stream: TcpStream) -> io::Result<Opened> {
         let stream = self.acceptor.accept(stream).await?;
         // It was there a moment ago, during the handshake.
-        let unknown = || io::Error::other("there is no such access");
+        let unknown = || io::Error::other("unknown client credential");
         let (access, end) = shown(&stream, &self.maps, &self.clock).ok_or_else(unknown)?;
         let router = if access.is_read_only { self.read_only } else { self.router };
         Ok(Opened { stream: Box::new(stream), client: Client::Access(access.id), router, end })
@@ -82,8 +82,9 @@ pub(crate) fn shown(
     let access = certificate.find(&maps.borrow().accesses, clock.now())?.clone();
     let name = access.name.clone();
     let ended = ended(certificate, maps.clone(), clock.clone());
-    let end =
-        ended.inspect(move |()| tracing::info!(name, "an access has ended, and its connection"));
+    let end = ended.inspect(move |()| {
+        tracing::info!(name, "closed a connection whose client credential expired or was revoked")
+    });
     Some((access, end.boxed()))
 }
 

@@ -93,7 +93,7 @@ impl Socket {
                 }
                 Err(error) => {
                     tracing::warn!(
-                        "{}: a connection was not accepted: {error}",
+                        "{}: failed to accept a connection: {error}",
                         self.path.display()
                     );
                     tokio::time::sleep(ACCEPT_PAUSE).await;

@@ -153,7 +153,8 @@ async fn update(
     let (command, warnings) = match parameter(&parameters, "rollback") {
         Some("previous") if service.previous_spec.is_none() => {
             let message = format!(
-                "service {name} has no previous specification to go back to: it was never updated"
+                "service {name} has no previous specification to roll back to: it was never \
+                 updated"
             );
             return Err(ApiError::BadRequest(message));
         }
@@ -164,7 +165,7 @@ async fn update(
         None | Some("") => {
             let (mut spec, mut warnings) = request::translate(request, Some(&service.spec))?;
             if spec.name != *name {
-                let reason = format!("a service cannot be renamed: it is `{name}`");
+                let reason = format!("a service cannot be renamed: its name is `{name}`");
                 return Err(InvalidField::new("Name", reason).into());
             }
             // Who pulls is who did, unless it is said anew.

@@ -118,13 +118,13 @@ async fn update(
 fn check_shared_address(state: &ClusterState, address: IpAddr) -> Result<(), ApiError> {
     let boards = || state.nodes().values().map(|node| &node.description);
     if let Some(own) = boards().find(|it| it.addresses.iter().any(|it| it.ip() == address)) {
-        let message = format!("{address} is {}'s own address", own.hostname);
-        return Err(ApiError::BadRequest(message + ": choose one that no machine has"));
+        let message = format!("{address} is already used by node {}", own.hostname);
+        return Err(ApiError::BadRequest(message + ": choose an unused address"));
     }
     if boards().flat_map(|board| &board.networks).any(|network| network.contains(address)) {
         return Ok(());
     }
-    Err(ApiError::BadRequest(format!("no board is on the network of {address}")))
+    Err(ApiError::BadRequest(format!("no node is on the same subnet as {address}")))
 }
 
 /// Has the boards share an address, unless they share one already. Returns the one that they share.

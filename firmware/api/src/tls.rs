@@ -27,7 +27,7 @@ pub(crate) async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     loop {
         match listener.accept().await {
             Ok(accepted) => return accepted,
-            Err(error) => tracing::warn!("a connection was not accepted: {error}"),
+            Err(error) => tracing::warn!("failed to accept a connection: {error}"),
         }
         sleep(ACCEPT_PAUSE).await;
     }

@@ -85,7 +85,7 @@ async fn trace(
 
 fn target(parameters: &Parameters) -> Result<&str, ApiError> {
     parameter(parameters, "to").filter(|target| !target.is_empty()).ok_or_else(|| {
-        ApiError::BadRequest("`to` is missing: the name of a service, or a port".to_owned())
+        ApiError::BadRequest("`to` is missing: specify a service name or a port".to_owned())
     })
 }
 

@@ -36,7 +36,7 @@ pub(crate) async fn on_thread<T: Send + 'static>(
     act: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ApiError> {
     let permit = TRANSFERS.try_acquire().map_err(|_| {
-        let message = "too many files are copied at this board now: try again later";
+        let message = "too many file transfers on this node: try again later";
         ApiError::Unavailable(message.to_owned())
     })?;
     let (told, result) = tokio::sync::oneshot::channel();
@@ -74,7 +74,7 @@ pub(crate) fn written<E: Error + 'static>(
         };
         // An answer that has begun can say that it failed by breaking off alone.
         if errors.send(Err(io::Error::other(error.clone()))).await.is_ok() {
-            tracing::warn!("an archive breaks off: {error}");
+            tracing::warn!("archive transfer interrupted: {error}");
         }
     });
     let pieces = futures_util::stream::poll_fn(move |context| written.poll_recv(context));

@@ -64,7 +64,7 @@ where
 {
     let key = request.headers().get(header::SEC_WEBSOCKET_KEY);
     let Some(key) = key.filter(|_| is_asked_for(request.headers())) else {
-        let message = "this path speaks by WebSocket: `Upgrade: websocket` is needed";
+        let message = "this endpoint requires a WebSocket connection (`Upgrade: websocket`)";
         return Err(ApiError::BadRequest(message.to_owned()));
     };
     let accepted = accept(key.as_bytes())?;

@@ -34,7 +34,7 @@ async fn explain(
     parameters: Parameters,
 ) -> Result<Json<Why>, ApiError> {
     let name = parameter(&parameters, "of").filter(|name| !name.is_empty()).ok_or_else(|| {
-        ApiError::BadRequest("`of` is missing: the name of a service, a task or a board".to_owned())
+        ApiError::BadRequest("`of` is missing: specify a service, task or node".to_owned())
     })?;
     let (state, now) = (api.cluster.state(), (api.cluster.now)());
     let named = Named::find(&state, name)?;
@@ -65,7 +65,7 @@ async fn explain(
     // Whatever else there is to say: nothing is decided any more.
     if let Err(lost) = leader::has_one(&api) {
         why.is_fine = false;
-        why.answer = format!("Nobody leads the cluster. Before that: {}", why.answer);
+        why.answer = format!("The cluster has no leader. Last known state: {}", why.answer);
         why.facts.insert(0, Fact { about: "cluster".to_owned(), text: lost.to_string() });
     }
     Ok(Json(why))
@@ -100,7 +100,7 @@ impl<'a> Named<'a> {
         let id = name.rsplit('.').next().unwrap_or(name);
         match lookup::task(state, id) {
             Err(error) if is_unknown(&error) => {
-                Err(ApiError::NotFound { kind: "service, task or board", name: name.to_owned() })
+                Err(ApiError::NotFound { kind: "service, task or node", name: name.to_owned() })
             }
             found => found.map(|task| Self::Task(task)),
         }

@@ -30,7 +30,7 @@ pub(crate) fn parse_word<T: Word + Default>(field: &str, text: &str) -> Result<T
         .map(|(choice, _)| *choice)
         .ok_or_else(|| {
             let words: Vec<_> = T::WORDS.iter().map(|(_, word)| *word).collect();
-            InvalidField::new(field, format!("`{text}` is none of {}", words.join(", ")))
+            InvalidField::new(field, format!("`{text}` is not one of {}", words.join(", ")))
         })
 }
 
@@ -76,7 +76,7 @@ mod tests {
         }
         assert_eq!(parse_word::<T>("field", ""), Ok(T::default()));
         let error = parse_word::<T>("Spec.Field", "bogus").expect_err("no such word");
-        assert!(error.to_string().starts_with("invalid Spec.Field: `bogus` is none of "));
+        assert!(error.to_string().starts_with("invalid Spec.Field: `bogus` is not one of "));
     }
 
     #[test]

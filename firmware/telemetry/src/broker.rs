@@ -49,13 +49,13 @@ impl fmt::Debug for BrokerConfig {
 #[derive(Debug, thiserror::Error)]
 pub enum BrokerConfigError {
     /// The address is not one.
-    #[error("[mqtt] url: `{url}` is not mqtt://host[:port] or mqtts://host[:port]")]
+    #[error("[mqtt] url: invalid URL `{url}`: expected mqtt://host[:port] or mqtts://host[:port]")]
     Url {
         /// What was given.
         url: String,
     },
     /// The authority's certificate cannot be read.
-    #[error("[mqtt] ca: no certificate can be read from {path}")]
+    #[error("[mqtt] ca: failed to read a certificate from {path}")]
     Authority {
         /// Which file.
         path: PathBuf,
@@ -64,7 +64,7 @@ pub enum BrokerConfigError {
         source: Option<rustls::pki_types::pem::Error>,
     },
     /// TLS cannot be set up.
-    #[error("[mqtt] TLS cannot be set up")]
+    #[error("[mqtt] failed to set up TLS")]
     Tls(#[source] rustls::Error),
 }
 
@@ -163,7 +163,8 @@ impl Broker {
                 ))) => {
                     self.is_flooded = true;
                     return Signal::Lost(format!(
-                        "somebody sent {bytes} bytes: this board listens to nobody until it starts again"
+                        "received an oversized MQTT message ({bytes} bytes): subscriptions are \
+                         disabled until this node restarts"
                     ));
                 }
                 Err(error) => return Signal::Lost(chain(&error)),

@@ -180,7 +180,7 @@ impl Reporter {
             Signal::Confirmed => self.outbox.confirm(),
             Signal::Received(received) => self.take(&received),
             Signal::Lost(reason) => {
-                warn!(%url, %reason, dropped = self.outbox.dropped(), "no MQTT broker");
+                warn!(%url, %reason, dropped = self.outbox.dropped(), "cannot connect to the MQTT broker");
             }
         }
     }
@@ -229,7 +229,7 @@ impl Reporter {
     /// Somebody took back what this board said: the leader, as it was removed, or whoever may write to the
     /// broker. It is silent for a while. The leader takes it back again if it is still no member then.
     fn withdraw(&mut self) {
-        info!("this board was removed from its cluster, and says nothing by MQTT for a while");
+        info!("this node was removed from its cluster: pausing MQTT reports");
         for topic in leading::of_gone_board(self.sources.node) {
             self.outbox.clear_state(&topic);
         }
@@ -261,7 +261,7 @@ impl Reporter {
         let sent = asked.and_then(|order| orders.try_send(order).map_err(|_| Refusal::TooMany));
         if let Err(reason) = sent {
             let topic: String = topic.chars().take(TOPIC_SHOWN).collect();
-            warn!(topic, %reason, "a command by MQTT is refused");
+            warn!(topic, %reason, "rejected an MQTT command");
         }
     }
 

@@ -32,21 +32,21 @@ pub enum Order {
 /// Why a message is not followed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Refusal {
-    #[error("the broker had kept it, and a command counts once: publish it without `retain`")]
+    #[error("retained commands are ignored: publish without `retain`")]
     Retained,
-    #[error("its payload must be {0}")]
+    #[error("the payload must be {0}")]
     Payload(&'static str),
-    #[error("there is no such service")]
+    #[error("no such service")]
     NoService,
-    #[error("this board is in no cluster")]
+    #[error("this node is not in a cluster")]
     NoCluster,
-    #[error("there is no such board")]
+    #[error("no such node")]
     NoBoard,
-    #[error("the service is {0}: it has no number of replicas")]
+    #[error("the service is {0} and cannot be scaled")]
     NotReplicated(&'static str),
-    #[error("there is nothing newer")]
+    #[error("no newer version is available")]
     NoOffer,
-    #[error("too much was asked for at once")]
+    #[error("too many pending commands: try again later")]
     TooMany,
 }
 
@@ -106,7 +106,7 @@ fn restart(state: &ClusterState, id: ServiceId) -> Result<Order, Refusal> {
     let mut spec = service.spec.clone();
     let task = Arc::make_mut(&mut spec.task);
     task.force_update = task.force_update.wrapping_add(1);
-    Ok(update(service, spec, format!("service {} is restarted", service.spec.name)))
+    Ok(update(service, spec, format!("restarting service {}", service.spec.name)))
 }
 
 /// No message says which image: whoever writes to the broker runs nothing of his own.
@@ -115,7 +115,7 @@ fn renew(state: &ClusterState, id: ServiceId, offers: &Offers) -> Result<Order, 
     let newest = offers.image_for(service).ok_or(Refusal::NoOffer)?;
     let mut spec = service.spec.clone();
     Arc::make_mut(&mut spec.task).container.image.digest = Some(newest);
-    Ok(update(service, spec, format!("service {} gets the image {newest}", service.spec.name)))
+    Ok(update(service, spec, format!("updating service {} to image {newest}", service.spec.name)))
 }
 
 fn scale(state: &ClusterState, id: ServiceId, to: u32) -> Result<Order, Refusal> {
@@ -125,7 +125,7 @@ fn scale(state: &ClusterState, id: ServiceId, to: u32) -> Result<Order, Refusal>
         ServiceMode::Replicated { replicas } => *replicas = to,
         other => return Err(Refusal::NotReplicated(other.name())),
     }
-    Ok(update(service, spec, format!("service {} is scaled to {to}", service.spec.name)))
+    Ok(update(service, spec, format!("scaling service {} to {to}", service.spec.name)))
 }
 
 fn update(service: &Service, spec: ServiceSpec, what: String) -> Order {
@@ -136,7 +136,7 @@ fn update(service: &Service, spec: ServiceSpec, what: String) -> Order {
 fn go_ahead(state: &ClusterState, go_ahead: bool) -> Result<Order, Refusal> {
     let cluster = state.cluster().ok_or(Refusal::NoCluster)?;
     let spec = ClusterSpec { holds_updates: !go_ahead, ..cluster.spec.clone() };
-    let what = if go_ahead { "updates go ahead" } else { "updates are on hold" };
+    let what = if go_ahead { "updates are resumed" } else { "updates are on hold" };
     let command = Command::UpdateCluster { version: cluster.version, spec };
     Ok(Order::Change(Box::new(command), what.to_owned()))
 }
@@ -146,8 +146,8 @@ fn take(state: &ClusterState, id: NodeId, takes_tasks: bool) -> Result<Order, Re
     let mut spec = node.spec.clone();
     let name = &node.description.hostname;
     let what = match takes_tasks {
-        true => format!("board {name} takes tasks again"),
-        false => format!("board {name} is drained"),
+        true => format!("node {name} is active again"),
+        false => format!("node {name} is drained"),
     };
     spec.availability = if takes_tasks { Availability::Active } else { Availability::Drain };
     Ok(Order::Change(Box::new(Command::UpdateNode { id, version: node.version, spec }), what))
@@ -170,7 +170,7 @@ mod tests {
             other => panic!("{other:?}"),
         };
         let (scaled, what) = change(Subject::Replicas(CLUSTER, service()), "5");
-        assert_eq!(what, "service web is scaled to 5");
+        assert_eq!(what, "scaling service web to 5");
         let web = scaled.service(service()).unwrap();
         assert_eq!(web.spec.mode, ServiceMode::Replicated { replicas: 5 });
         let (restarted, _) = change(Subject::Restart(CLUSTER, service()), PRESS);

@@ -75,7 +75,11 @@ async fn who_may_only_read_reads_and_changes_nothing() {
         ] {
             let refused = ask(method, path).await;
             assert_eq!(refused.status, 403, "{method} {path}");
-            assert!(refused.message().contains("change nothing"), "{}", refused.message());
+            assert!(
+                refused.message().contains("this client credential is read-only"),
+                "{}",
+                refused.message()
+            );
         }
     }
     assert_eq!(world.state().services().len(), 1);

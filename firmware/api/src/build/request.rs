@@ -47,7 +47,7 @@ pub(super) fn read(query: &str) -> Result<Asked, ApiError> {
         match &*name {
             "version" if value == CLASSIC => {}
             "version" => {
-                let message = "this board has no BuildKit: set DOCKER_BUILDKIT=0";
+                let message = "this node has no BuildKit: set DOCKER_BUILDKIT=0";
                 return Err(ApiError::Unsupported(message.to_owned()));
             }
             "q" => asked.is_quiet = is_on(&value),
@@ -122,12 +122,12 @@ fn is_on(value: &str) -> bool {
 }
 
 fn number(name: &str, value: &str) -> Result<u64, ApiError> {
-    let failed = |_| InvalidField::new(name, format!("`{value}` is no number"));
+    let failed = |_| InvalidField::new(name, format!("`{value}` is not a number"));
     Ok(value.parse().map_err(failed)?)
 }
 
 fn json<T: DeserializeOwned>(name: &str, value: &str) -> Result<T, ApiError> {
-    let failed = |error| InvalidField::new(name, format!("it is not what it should be: {error}"));
+    let failed = |error| InvalidField::new(name, format!("failed to parse the value: {error}"));
     Ok(serde_json::from_str(value).map_err(failed)?)
 }
 
@@ -137,6 +137,9 @@ fn host(value: &str) -> Result<String, ApiError> {
     let address = address.trim_matches(['[', ']']);
     match address.parse::<std::net::IpAddr>() {
         Ok(address) if !name.is_empty() => Ok(format!("{address} {name}")),
-        _ => Err(InvalidField::new("extrahosts", format!("`{value}` is no name:address")).into()),
+        _ => {
+            Err(InvalidField::new("extrahosts", format!("expected name:address, got `{value}`"))
+                .into())
+        }
     }
 }

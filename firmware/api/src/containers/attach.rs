@@ -78,7 +78,7 @@ impl View {
         let container = match Subject::find(api, name)? {
             Subject::Own(container) => container,
             Subject::Task(_) => {
-                let advice = "runs a task of a service: `docker service logs` shows what it writes";
+                let advice = "belongs to a service: use `docker service logs` to see its output";
                 return Err(ApiError::Conflict(format!("container {name} {advice}")));
             }
         };
@@ -230,7 +230,9 @@ pub(super) async fn resize(
     let run = Subject::find(&api, &name)?.running(&api)?;
     let size = |name: &str| {
         let text = parameter(&parameters, name).unwrap_or_default();
-        text.parse().map_err(|_| ApiError::BadRequest(format!("invalid {name} `{text}`: a number")))
+        text.parse().map_err(|_| {
+            ApiError::BadRequest(format!("invalid {name} `{text}`: expected a number"))
+        })
     };
     let resized = api.engine.keeper().resize(run, size("h")?, size("w")?).await;
     resized

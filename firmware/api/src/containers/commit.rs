@@ -67,7 +67,7 @@ pub(super) async fn commit(
     if let Some(run) = run
         && let Err(error) = keeper.pause(run, false).await
     {
-        tracing::warn!(%run, %error, "a container was paused for a commit, and does not go on");
+        tracing::warn!(%run, %error, "failed to unpause a container after a commit");
     }
     let image = image.map_err(|error| ApiError::internal(&error))?;
     api.board.images_listed().await;
@@ -112,7 +112,7 @@ fn configuration(sources: [Value; 3]) -> Value {
 
 /// The same with what `docker commit --change` says.
 fn changed(run: Value, changes: &[String]) -> Result<Value, ApiError> {
-    let invalid = |error| format!("the body is no configuration of a container: {error}");
+    let invalid = |error| format!("invalid container configuration: {error}");
     let mut read = RunConfig::read(run.clone()).map_err(invalid).map_err(ApiError::BadRequest)?;
     if changes.iter().all(|change| change.trim().is_empty()) {
         return Ok(run);

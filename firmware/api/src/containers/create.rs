@@ -42,7 +42,7 @@ pub(super) async fn create(
 ) -> Result<(StatusCode, Json<Value>), ApiError> {
     let body = body::json(&headers, body).await?;
     let Value::Object(mut body) = body else {
-        return Err(ApiError::BadRequest("the body is no object".to_owned()));
+        return Err(ApiError::BadRequest("the request body must be a JSON object".to_owned()));
     };
     let mut take = |name: &str| body.remove(name).unwrap_or_else(|| json!({}));
     let host: HostConfig = read(take("HostConfig"))?;
@@ -100,7 +100,7 @@ pub(super) fn unused(prefix: &str, rest: &Map<String, Value>) -> Vec<String> {
     };
     let rest = rest.iter().filter(is_news).map(|(name, value)| (name.clone(), value.clone()));
     let left = leftovers(&Value::Object(rest.collect()), &json!({}));
-    left.iter().map(|name| format!("{prefix}{name} is not supported and was left out")).collect()
+    left.iter().map(|name| format!("{prefix}{name} is not supported and was ignored")).collect()
 }
 
 #[cfg(test)]
@@ -133,8 +133,8 @@ mod tests {
         assert_eq!(
             warnings,
             [
-                "HostConfig.BlkioWeight is not supported and was left out",
-                "HostConfig.Isolation is not supported and was left out",
+                "HostConfig.BlkioWeight is not supported and was ignored",
+                "HostConfig.Isolation is not supported and was ignored",
             ]
         );
     }

@@ -66,8 +66,8 @@ async fn elsewhere(api: &Api, name: &str) -> Result<Option<NodeId>, ApiError> {
             let hostname = |node| map.boards.get(node).map(|board| board.hostname.as_str());
             let names: Vec<&str> = several.iter().filter_map(hostname).collect();
             let message = format!(
-                "there is a container {name} on each of the boards {}: ask one of them, or give \
-                 its id",
+                "container name {name} is ambiguous: it exists on nodes {}; connect to one of \
+                 them, or use the container ID",
                 names.join(", ")
             );
             Err(ApiError::BadRequest(message))

@@ -27,14 +27,14 @@ const STATES: [(&str, &str); 4] =
 
 /// Counters of interfaces, in the order in which they are read.
 const TRAFFIC: [(&str, &str); 8] = [
-    ("receive_bytes", "Bytes that the container received."),
-    ("receive_packets", "Packets that the container received."),
-    ("receive_errors", "Damaged packets that the container received."),
-    ("receive_packets_dropped", "Packets to the container that were thrown away."),
-    ("transmit_bytes", "Bytes that the container sent."),
-    ("transmit_packets", "Packets that the container sent."),
-    ("transmit_errors", "Packets of the container that could not be sent."),
-    ("transmit_packets_dropped", "Packets of the container that were thrown away."),
+    ("receive_bytes", "Bytes received."),
+    ("receive_packets", "Packets received."),
+    ("receive_errors", "Errors while receiving."),
+    ("receive_packets_dropped", "Packets dropped while receiving."),
+    ("transmit_bytes", "Bytes transmitted."),
+    ("transmit_packets", "Packets transmitted."),
+    ("transmit_errors", "Errors while transmitting."),
+    ("transmit_packets_dropped", "Packets dropped while transmitting."),
 ];
 
 /// What each container that runs uses now, and has used.
@@ -86,13 +86,17 @@ fn of_container(
     let traffic = |of: fn(&bramble_containers::Traffic) -> u64| usage.disks.values().map(of).sum();
     let seconds = |at: bramble_cluster::Timestamp| whole(at.as_millis()) / 1_000.0;
     let counters = [
-        ("cpu_usage_seconds", "Seconds that it computed.", usage.cpu.as_secs_f64()),
-        ("cpu_user_seconds", "Those in its programs.", usage.cpu_in_programs.as_secs_f64()),
-        ("cpu_system_seconds", "Those in the kernel.", usage.cpu_in_kernel.as_secs_f64()),
-        ("cpu_cfs_periods", "Periods with a share of processors.", whole(usage.periods)),
-        ("cpu_cfs_throttled_periods", "Those that it used up.", whole(usage.throttled_periods)),
-        ("fs_reads", "Reads from disks.", whole(traffic(|it| it.reads))),
-        ("fs_writes", "Writes to disks.", whole(traffic(|it| it.writes))),
+        ("cpu_usage_seconds", "Total CPU time in seconds.", usage.cpu.as_secs_f64()),
+        ("cpu_user_seconds", "User CPU time in seconds.", usage.cpu_in_programs.as_secs_f64()),
+        ("cpu_system_seconds", "System CPU time in seconds.", usage.cpu_in_kernel.as_secs_f64()),
+        ("cpu_cfs_periods", "Elapsed CPU quota periods.", whole(usage.periods)),
+        (
+            "cpu_cfs_throttled_periods",
+            "Throttled CPU quota periods.",
+            whole(usage.throttled_periods),
+        ),
+        ("fs_reads", "Disk read operations.", whole(traffic(|it| it.reads))),
+        ("fs_writes", "Disk write operations.", whole(traffic(|it| it.writes))),
         ("fs_reads_bytes", "Bytes read from disks.", whole(traffic(|it| it.read_bytes))),
         ("fs_writes_bytes", "Bytes written to disks.", whole(traffic(|it| it.written_bytes))),
     ]
@@ -101,27 +105,27 @@ fn of_container(
     });
     let limit = usage.memory_limit_bytes;
     let gauges = [
-        ("memory_usage_bytes", "Memory, cached files included.", whole(usage.memory_bytes)),
+        (
+            "memory_usage_bytes",
+            "Memory usage in bytes, including cache.",
+            whole(usage.memory_bytes),
+        ),
         (
             "memory_working_set_bytes",
-            "Memory that it needs.",
+            "Working set in bytes.",
             whole(usage.memory_bytes.saturating_sub(idle)),
         ),
-        (
-            "memory_rss",
-            "Bytes of memory of its programs alone.",
-            whole(memory(["anon", "total_rss"])),
-        ),
-        ("memory_cache", "Bytes of memory that cache files.", whole(cached)),
-        ("spec_memory_limit_bytes", "Memory that it may have.", whole(limit)),
+        ("memory_rss", "Anonymous memory in bytes.", whole(memory(["anon", "total_rss"]))),
+        ("memory_cache", "Page cache in bytes.", whole(cached)),
+        ("spec_memory_limit_bytes", "Memory limit in bytes.", whole(limit)),
         ("processes", "Processes and threads.", whole(usage.pids)),
-        ("start_time_seconds", "When it started.", seconds(listed.since)),
-        ("last_seen", "When it was there, which is now.", seconds(now())),
+        ("start_time_seconds", "Start time in Unix seconds.", seconds(listed.since)),
+        ("last_seen", "Time last seen in Unix seconds.", seconds(now())),
     ]
     .map(|(name, help, value)| {
         Metric::gauge(format!("container_{name}"), help).with(&labels, value)
     });
-    let mut states = Metric::gauge("container_tasks_state", "Processes by what they do.");
+    let mut states = Metric::gauge("container_tasks_state", "Number of processes by state.");
     for (word, letters) in STATES {
         let count = processes.iter().filter(|process| letters.contains(process.state)).count();
         states.add(&with("state", word), whole(u64::try_from(count).unwrap_or(u64::MAX)));

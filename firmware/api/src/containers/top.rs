@@ -81,8 +81,8 @@ fn columns(arguments: &str) -> Result<Vec<Column>, ApiError> {
 
 fn unknown(word: &str) -> ApiError {
     let message = format!(
-        "ps: `{word}` is not understood here: -ef, aux and -o with pid, ppid, user, comm, cmd, time, \
-         etime, stat, tty, vsz, rss, %cpu, %mem, ni, nlwp are"
+        "ps: unsupported option `{word}`: expected -ef, aux or -o with pid, ppid, user, comm, \
+         cmd, time, etime, stat, tty, vsz, rss, %cpu, %mem, ni, nlwp"
     );
     ApiError::BadRequest(message)
 }

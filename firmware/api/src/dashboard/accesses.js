@@ -16,14 +16,14 @@ export class Computers extends Component {
   }
 
   render(_, { accesses }) {
-    return html`<h2>Who may use this cluster</h2>
+    return html`<h2>Client credentials</h2>
       <table>
-        <thead><tr><th>Name</th><th class="wide">May</th><th>Until</th><th><span class="unseen">Withdraw</span></th></tr></thead>
+        <thead><tr><th>Name</th><th class="wide">Access</th><th>Expires</th><th><span class="unseen">Revoke</span></th></tr></thead>
         <tbody>${accesses.map((access) => html`<tr key=${access.id}>
           <td>${access.name}</td>
-          <td class="wide">${access.is_read_only ? 'look' : 'do everything'}</td>
-          <td>${access.has_expired ? 'has ended' : new Date(access.expires_at).toLocaleDateString()}</td>
-          <td><${Action} label="Withdraw" question=${`${access.name} will be locked out at once. Withdraw its access?`} act=${() => this.withdraw(access)} /></td>
+          <td class="wide">${access.is_read_only ? 'read-only' : 'full'}</td>
+          <td>${access.has_expired ? 'expired' : new Date(access.expires_at).toLocaleDateString()}</td>
+          <td><${Action} label="Revoke" question=${`${access.name} will lose access immediately. Revoke its credential?`} act=${() => this.withdraw(access)} /></td>
         </tr>`)}</tbody>
       </table>`;
   }

@@ -17,18 +17,18 @@ class Question extends Component {
 export const Why = ({ id }) => html`<${Question} key=${`why ${id}`} label="Why?" path=${`/bramble/why?of=${id}`}
   tell=${({ facts }) => facts.map(({ about, text }) => [about, text])} />`;
 
-export const WhatIf = ({ id }) => html`<${Question} key=${`if ${id}`} label="What if this board is lost?"
+export const WhatIf = ({ id }) => html`<${Question} key=${`if ${id}`} label="What if this node is lost?"
   path=${`/bramble/rehearsal?lose=${id}`} tell=${consequences} />`;
 
 function consequences({ moves, waits, volumes, images }) {
   return [
     ...moves.map(({ task, to, without }) => [task, `would run on ${to}${without ? `, without its volume ${without}` : ''}`]),
-    ...waits.map(({ task, reason }) => [task, `would run nowhere: ${reason}`]),
+    ...waits.map(({ task, reason }) => [task, `could not be rescheduled: ${reason}`]),
     ...volumes.map(({ name, size, backup }) => [name, [
-      'data out of reach',
+      'data unavailable',
       size != null && bytes(size),
-      backup ? `last backup ${new Date(backup).toLocaleString()}` : 'no backup is known',
+      backup ? `last backup ${new Date(backup).toLocaleString()}` : 'no known backup',
     ].filter(Boolean).join(', ')]),
-    ...images.map((image) => [image, 'no other board has this image']),
+    ...images.map((image) => [image, 'no other node has this image']),
   ];
 }

@@ -7,7 +7,7 @@ import { ask, board as known, called, get, history, lines, tasks, vitals } from 
 
 export function Board({ id }) {
   const board = known(id);
-  if (!board) return html`<${Notice} title="There is no such board.">It may have been removed.</${Notice}>`;
+  if (!board) return html`<${Notice} title="Node not found.">It may have been removed.</${Notice}>`;
   const [readings, past] = [vitals(id), history(id)];
   const chart = (name, field, top, say) => readings[field] != null && html`<${Chart} ...${{ name, field, top, say, past }} />`;
   const isActive = board.availability === 'active';
@@ -15,25 +15,25 @@ export function Board({ id }) {
   return html`
     <h2>${board.name}</h2>
     <p class="quiet">${board.role} · ${board.architecture} · Bramble ${board.version} · ${[...new Set(board.addresses)].join(', ')}</p>
-    ${board.problems && html`<${Notice} title="This board needs you.">${board.problems}</${Notice}>`}
+    ${board.problems && html`<${Notice} title="This node needs attention.">${board.problems}</${Notice}>`}
     ${readings && board.state === 'ready' && html`<dl class="readings" key=${id}>
-      ${chart('Processor', 'cpu_percent', 100, (it) => `${Math.round(it)} %`)}
+      ${chart('CPU', 'cpu_percent', 100, (it) => `${Math.round(it)} %`)}
       ${chart('Memory', 'memory_used_bytes', readings.memory_total_bytes, bytes)}
       ${chart('Temperature', 'temperature_celsius', 100, (it) => `${Math.round(it)} °C`)}
       ${chart('Disk', 'disk_used_bytes', readings.disk_total_bytes, bytes)}
-      <div><dt>On for</dt><dd>${duration(1000 * readings.uptime_seconds)}</dd></div>
+      <div><dt>Uptime</dt><dd>${duration(1000 * readings.uptime_seconds)}</dd></div>
     </dl>`}
     <p class="actions">
       ${isActive
-        ? html`<${Action} label="Drain" question=${`Move everything from ${board.name} to the other boards?`} act=${() => setAvailability(id, 'drain')} />`
-        : html`<${Action} label="Take tasks again" act=${() => setAvailability(id, 'active')} />`}
-      <${Action} label="Restart the board" kind="danger" question=${`Restart ${board.name}?`}
+        ? html`<${Action} label="Drain" question=${`Move all tasks from ${board.name} to other nodes?`} act=${() => setAvailability(id, 'drain')} />`
+        : html`<${Action} label="Activate" act=${() => setAvailability(id, 'active')} />`}
+      <${Action} label="Reboot" kind="danger" question=${`Reboot ${board.name}?`}
         act=${() => ask(`/bramble/power/reboot?node=${id}`, { method: 'POST' })} />
     </p>
-    <h3>What runs here</h3>
+    <h3>Tasks</h3>
     ${own.length ? html`<ul class="tasks">${own.map((task) => html`
       <li key=${task.id} style=${hue(task.name)}><a class=${task.state} href=${`#/service/${task.service}`}>${called(task)}</a></li>`)}</ul>`
-      : html`<p class="quiet">Nothing.</p>`}
+      : html`<p class="quiet">No tasks.</p>`}
     <${Why} id=${id} />
     ${board.state === 'ready' && html`<${WhatIf} id=${id} />`}
     ${board.state === 'ready' && html`<${System} key=${id} id=${id} name=${board.name} />`}`;
@@ -63,21 +63,21 @@ class System extends Component {
       if (failed) throw new Error(failed);
       const share = ({ bytes, total }) => Math.round((100 * bytes) / total);
       if (written) this.setState({ progress: `written: ${share(written)} %` });
-      if (checked) this.setState({ progress: `checked: ${share(checked)} %` });
-      if (staged) this.setState({ progress: `${staged.version} is ready` });
+      if (checked) this.setState({ progress: `verified: ${share(checked)} %` });
+      if (staged) this.setState({ progress: `${staged.version} is staged` });
     }
     await this.look();
   }
 
   render({ id, name }, { status, progress }) {
     if (!status?.is_appliance) return null;
-    return html`<h3>System</h3>
-      <p>Version ${status.version}${status.is_trial ? ', on trial' : ''}. ${status.problem}</p>
-      ${status.failure && html`<p class="error">${status.failure.version} was not kept: ${status.failure.reason}</p>`}
+    return html`<h3>Operating system</h3>
+      <p>Version ${status.version}${status.is_trial ? ' (trial boot)' : ''}. ${status.problem}</p>
+      ${status.failure && html`<p class="error">${status.failure.version} was rolled back: ${status.failure.reason}</p>`}
       <p><label>Update file <input type="file" accept=".bup" onChange=${(event) => this.setState({ file: event.target.files[0] })} /></label></p>
       <p class="actions">
         <${Action} label="Install" disabled=${!this.state.file} act=${() => this.install(this.state.file)} />
-        ${status.staged && html`<${Action} label=${`Restart into ${status.staged}`} question=${`Restart ${name} into the new system? If it does not work, the old one comes back.`}
+        ${status.staged && html`<${Action} label=${`Reboot into ${status.staged}`} question=${`Reboot ${name} into the new OS version? If it fails, the node rolls back automatically.`}
           act=${() => ask(`/bramble/os/try?node=${id}`, { method: 'POST' })} />`}
         <span role="status">${progress}</span>
       </p>`;

@@ -39,16 +39,16 @@ export class Deploy extends Component {
       this.take(event.dataTransfer.files);
     };
     return html`<section class="deploy" onDragOver=${(event) => event.preventDefault()} onDrop=${drop}>
-      <h2>Deploy an application</h2>
-      <p>Drop a Compose file here, with the files that it names, or <label class="choose">choose them
+      <h2>Deploy a stack</h2>
+      <p>Drop a Compose file here, with the files it references, or <label class="choose">choose them
         <input type="file" class="unseen" multiple onChange=${(event) => this.take(event.target.files)} /></label>.</p>
-      <label>Its name <input value=${name} pattern="[a-z0-9][a-z0-9_-]*" autocapitalize="none" spellcheck="false"
+      <label>Stack name <input value=${name} pattern="[a-z0-9][a-z0-9_-]*" autocapitalize="none" spellcheck="false"
         onInput=${(event) => this.change({ name: event.target.value })} /></label>
-      <label>Its Compose file <textarea rows="16" spellcheck="false" value=${text}
+      <label>Compose file <textarea rows="16" spellcheck="false" value=${text}
         onInput=${(event) => this.change({ text: event.target.value })}></textarea></label>
-      ${Object.keys(files).length > 0 && html`<p class="quiet">With ${Object.keys(files).join(', ')}</p>`}
+      ${Object.keys(files).length > 0 && html`<p class="quiet">Attached files: ${Object.keys(files).join(', ')}</p>`}
       <p class="actions">
-        <${Action} label="Show what changes" disabled=${!name || !text} act=${() => this.send(true)} />
+        <${Action} label="Preview changes" disabled=${!name || !text} act=${() => this.send(true)} />
         ${plan && !done && plan.Changes.length > 0 && html`<${Action} label="Deploy" act=${() => this.send(false)} />`}
       </p>
       ${plan && html`<${Plan} plan=${plan} done=${done} />`}
@@ -62,15 +62,15 @@ const named = (file) => (/compose/.test(file) ? '' : file.replace(/\.ya?ml$/, ''
 function Plan({ plan, done }) {
   const words = done
     ? { create: 'created', change: 'changed', remove: 'removed' }
-    : { create: 'is new', change: 'changes', remove: 'goes' };
+    : { create: 'will be created', change: 'will be changed', remove: 'will be removed' };
   return html`<div role="status">
     ${plan.Warnings.map((warning) => html`<p class="notice">${warning}</p>`)}
-    ${plan.Changes.length === 0 && html`<p>All is as the file says.</p>`}
+    ${plan.Changes.length === 0 && html`<p>No changes: the stack is up to date.</p>`}
     <ul>${plan.Changes.map((change) => html`<li key=${change.Kind + change.Name}>
       ${change.Kind} <strong>${change.Name}</strong> ${words[change.Action]}
       ${change.Differences.length > 0 && html`<ul>${change.Differences.map((it) => html`
         <li><code>${it.Field}</code>: ${it.Old || 'nothing'} → ${it.New || 'nothing'}</li>`)}</ul>`}
     </li>`)}</ul>
-    ${done && html`<p><a href="#">See it start</a></p>`}
+    ${done && html`<p><a href="#">View services</a></p>`}
   </div>`;
 }

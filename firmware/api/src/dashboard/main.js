@@ -27,22 +27,22 @@ function App() {
     <header class="top">
       <h1><a href="#"><span aria-hidden="true">❧</span> Bramble</a></h1>
       <p role="status">${summary()}</p>
-      <nav><a href="#/deploy">Deploy</a> <a href="#/computers">Computers</a> <button type="button" class="link" onClick=${signOut}>Sign out</button></nav>
+      <nav><a href="#/deploy">Deploy</a> <a href="#/computers">Credentials</a> <button type="button" class="link" onClick=${signOut}>Sign out</button></nav>
     </header>
     <main>${shown()}</main>`;
 }
 
 function summary() {
-  if (connection.value !== 'open') return connection.value === 'failed' ? 'This board does not answer. Trying again …' : 'Looking …';
+  if (connection.value !== 'open') return connection.value === 'failed' ? 'This node is not responding. Retrying …' : 'Connecting …';
   const [all, known] = [boards(), services()];
   const away = all.filter((board) => board.state !== 'ready');
   const lacking = known.filter((service) => service.running < service.desired && !service.mode.endsWith('job'));
   const wrong = [
-    away.length && `${away.map((board) => board.name).join(', ')} away`,
-    lacking.length && `${lacking.map((service) => service.name).join(', ')} incomplete`,
+    away.length && `${away.map((board) => board.name).join(', ')} unreachable`,
+    lacking.length && `${lacking.map((service) => service.name).join(', ')} degraded`,
   ].filter(Boolean);
   const count = (list, word) => `${list.length} ${word}${list.length === 1 ? '' : 's'}`;
-  return `${count(all, 'board')}, ${count(known, 'service')}: ${wrong.join('; ') || 'all is well'}`;
+  return `${count(all, 'node')}, ${count(known, 'service')}: ${wrong.join('; ') || 'healthy'}`;
 }
 
 async function signOut() {
@@ -71,7 +71,7 @@ async function signIn(event) {
   const answer = await fetch('/sign-in', { method: 'POST', body: new URLSearchParams(new FormData(form)) });
   const told = await answer.json().catch(() => ({}));
   if (!answer.ok) {
-    form.querySelector('[role=alert]').textContent = told.message ?? 'That did not work.';
+    form.querySelector('[role=alert]').textContent = told.message ?? 'Sign-in failed.';
     return;
   }
   localStorage.setItem('bramble-name', told.name);
@@ -88,7 +88,7 @@ function begin() {
   // There is one main part, and that is the dashboard's now.
   const section = document.createElement('section');
   section.className = 'page';
-  section.setAttribute('aria-label', 'Another computer');
+  section.setAttribute('aria-label', 'New client credential');
   section.append(...page.childNodes);
   page.replaceWith(section);
   page = section;

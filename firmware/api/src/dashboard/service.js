@@ -10,7 +10,7 @@ const HEALTH_EVERY = 10000;
 
 export function Service({ id }) {
   const service = known(id);
-  if (!service) return html`<${Notice} title="There is no such service.">It may have been removed.</${Notice}>`;
+  if (!service) return html`<${Notice} title="Service not found.">It may have been removed.</${Notice}>`;
   const current = tasksOf(id).filter((task) => task.desired === 'running');
   const isScaled = service.mode === 'replicated';
   return html`
@@ -20,24 +20,24 @@ export function Service({ id }) {
       <${Notice} title=${`Update: ${service.update.state.replace('_', ' ')}.`}>${service.update.message}</${Notice}>`}
     <p class="actions">
       ${isScaled && html`
-        <${Action} label="One less" disabled=${service.desired === 0} act=${() => change(id, (spec) => { spec.Mode.Replicated.Replicas -= 1; })} />
-        <${Action} label="One more" act=${() => change(id, (spec) => { spec.Mode.Replicated.Replicas += 1; })} />`}
+        <${Action} label="Scale down" disabled=${service.desired === 0} act=${() => change(id, (spec) => { spec.Mode.Replicated.Replicas -= 1; })} />
+        <${Action} label="Scale up" act=${() => change(id, (spec) => { spec.Mode.Replicated.Replicas += 1; })} />`}
       <${Action} label="Restart" act=${() => change(id, (spec) => {
         spec.TaskTemplate.ForceUpdate = (spec.TaskTemplate.ForceUpdate ?? 0) + 1;
       })} />
       ${service.can_roll_back && html`
-        <${Action} label="Roll back" question=${`Back to what ${service.name} was before its last update?`} act=${() => change(id, () => {}, '&rollback=previous')} />`}
-      <${Action} label="Remove" kind="danger" question=${`Remove ${service.name}? Its volumes stay.`} act=${async () => {
+        <${Action} label="Roll back" question=${`Roll back ${service.name} to its previous version?`} act=${() => change(id, () => {}, '&rollback=previous')} />`}
+      <${Action} label="Remove" kind="danger" question=${`Remove ${service.name}? Its volumes are kept.`} act=${async () => {
         await ask(`/services/${id}`, { method: 'DELETE' });
         location.hash = '';
       }} />
     </p>
     <${Update} key=${`update ${id}`} service=${service} />
     <table>
-      <thead><tr><th>Task</th><th>Board</th><th>State</th></tr></thead>
+      <thead><tr><th>Task</th><th>Node</th><th>State</th></tr></thead>
       <tbody>${current.map((task) => html`<tr key=${task.id}>
         <td>${called(task)}</td>
-        <td>${board(task.board)?.name ?? 'none yet'}</td>
+        <td>${board(task.board)?.name ?? 'unassigned'}</td>
         <td>${task.state} for ${duration(now() - task.since)} ${task.error && html`<span class="error">${task.error}</span>`}
           ${task.state === 'running' ? html`<${Health} task=${task} />` : html`<span class="quiet">${task.message}</span>`}</td>
       </tr>`)}</tbody>
@@ -122,7 +122,7 @@ class Log extends Component {
 
   render(_, { lines, error }) {
     if (error) return html`<p class="error" role="alert">${error}</p>`;
-    return html`<${Scroll} label="Log" text=${lines.join('\n') || 'Nothing was written yet.'} />`;
+    return html`<${Scroll} label="Log" text=${lines.join('\n') || 'No log output yet.'} />`;
   }
 }
 
@@ -143,7 +143,7 @@ class Health extends Component {
 
   render(_, { health }) {
     if (!health?.FailingStreak) return health && `· ${health.Status}`;
-    return html`<span class="error">· its check fails: ${health.Log.at(-1)?.Output.slice(0, 200)}</span>`;
+    return html`<span class="error">· health check failed: ${health.Log.at(-1)?.Output.slice(0, 200)}</span>`;
   }
 }
 

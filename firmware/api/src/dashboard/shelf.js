@@ -8,20 +8,20 @@ export function Shelf() {
   const known = services();
   const waiting = running.get(null) ?? [];
   return html`
-    ${cluster()?.has_quorum === false && html`<${Notice} title="Nobody leads.">
-      Too few managers answer. What runs goes on; changes wait.</${Notice}>`}
+    ${cluster()?.has_quorum === false && html`<${Notice} title="No quorum.">
+      Too few managers are reachable. Running tasks continue, but changes are blocked.</${Notice}>`}
     ${applicants().map(({ id, name, address, is_admitted }) => html`
       <${Notice} key=${id} title=${`${name} wants to join.`}>
-        It asks from ${address}. A board can do all that you can: let in only your own.${' '}
-        <${Action} label=${is_admitted ? 'It is coming …' : `Let ${name} in`} disabled=${is_admitted}
+        The request comes from ${address}. Every node has full access to the cluster: approve only your own.${' '}
+        <${Action} label=${is_admitted ? 'Joining …' : `Approve ${name}`} disabled=${is_admitted}
           act=${() => ask(`/bramble/applicants/${id}/admit`, { method: 'POST' })} />
       </${Notice}>`)}
     <section aria-labelledby="boards">
-      <h2 id="boards">Boards</h2>
+      <h2 id="boards">Nodes</h2>
       <ul class="shelf">${boards().map((board) => html`
         <${Board} key=${board.id} board=${board} tasks=${running.get(board.id) ?? []} />`)}
       </ul>
-      ${waiting.length > 0 && html`<p>Waiting for a board:</p><${Tasks} tasks=${waiting} />`}
+      ${waiting.length > 0 && html`<p>Pending tasks:</p><${Tasks} tasks=${waiting} />`}
     </section>
     <section aria-labelledby="services">
       <h2 id="services">Services</h2>
@@ -35,8 +35,8 @@ function Board({ board, tasks }) {
   const isThere = board.state === 'ready';
   const note = [
     board.role,
-    board.availability !== 'active' && { drain: 'drained', pause: 'takes nothing new' }[board.availability],
-    !isThere && `${board.state === 'down' ? 'silent' : 'not heard'} for ${duration(now() - board.since)}`,
+    board.availability !== 'active' && { drain: 'drained', pause: 'paused' }[board.availability],
+    !isThere && `${board.state === 'down' ? 'down' : 'unreachable'} for ${duration(now() - board.since)}`,
   ].filter(Boolean).join(' · ');
   return html`<li class=${`board ${isThere ? '' : 'away'}`}>
     <header>
@@ -47,7 +47,7 @@ function Board({ board, tasks }) {
       <p class="quiet">${note}</p>
     </header>
     ${isThere && readings && html`<dl class="meters">
-      <${Meter} name="Processor" share=${readings.cpu_percent / 100} />
+      <${Meter} name="CPU" share=${readings.cpu_percent / 100} />
       <${Meter} name="Memory" share=${readings.memory_used_bytes / readings.memory_total_bytes} />
       <${Meter} name="Disk" share=${readings.disk_used_bytes / readings.disk_total_bytes} />
     </dl>`}
@@ -74,7 +74,7 @@ function Tasks({ tasks }) {
 
 function Services({ services }) {
   return html`<table>
-    <thead><tr><th>Name</th><th>Runs</th><th>Open at</th><th class="wide">Image</th></tr></thead>
+    <thead><tr><th>Name</th><th>Replicas</th><th>Ports</th><th class="wide">Image</th></tr></thead>
     <tbody>${services.map((service) => html`<tr key=${service.id}>
       <td><span class="dot" style=${hue(service.name)}></span><a href=${`#/service/${service.id}`}>${service.name}</a></td>
       <td class=${service.running < service.desired ? 'lacking' : ''}>${replicas(service)}</td>
@@ -99,7 +99,7 @@ export function Ports({ ports }) {
 
 export function Story({ events }) {
   return events.length > 0 && html`<section aria-labelledby="story">
-    <h2 id="story">What happened</h2>
+    <h2 id="story">Recent events</h2>
     <ol class="story">${events.map((event) => html`
       <li key=${`${event.order} ${event.text}`} class=${event.isBad ? 'bad' : ''}>
         <time>${duration(now() - event.at)} ago</time> ${event.text}
@@ -112,9 +112,9 @@ const EXAMPLE = 'services: {web: {image: nginx, ports: ["8080:80"]}}';
 
 function FirstSteps() {
   return html`<div class="notice">
-    <p><strong>Nothing runs here yet.</strong> Let <a href="#/computers">your computer</a> use the cluster, then type there:</p>
+    <p><strong>No services yet.</strong> Download <a href="#/computers">client credentials</a> to your computer, then run:</p>
     <pre>docker --context bramble service create --name hello --publish 8080:80 nginx</pre>
-    <p>It appears here, and at port 8080 of every board. Or without typing:${' '}
+    <p>The service appears here and on port 8080 of every node. Or start it from this page:${' '}
       <${Action} label="Run this example" act=${() => ask('/bramble/stacks/hello', { method: 'POST', body: { Compose: EXAMPLE } })} /></p>
   </div>`;
 }

@@ -31,7 +31,7 @@ export async function ask(path, { method = 'GET', body, file, signal } = {}) {
   if (answer.status === 401) session.end();
   if (answer.ok) return answer;
   const told = await answer.json().catch(() => ({}));
-  throw new Error(told.message ?? `the board answered ${answer.status}`);
+  throw new Error(told.message ?? `the node returned ${answer.status}`);
 }
 
 export const get = async (path) => (await ask(path)).json();
@@ -123,13 +123,13 @@ export function story(limit, service) {
 function began(task, before) {
   const [name, place] = [called(task), board(task.board)?.name];
   const from = board(before?.board);
-  if (!place) return `${name} waits for a board`;
+  if (!place) return `${name} is waiting to be scheduled`;
   if (!before) return `${name} started on ${place}`;
   if (task.cause === 'updated') return `${name} was updated on ${place}`;
-  if (!from || from.name === place) return `${name} was started again on ${place}`;
+  if (!from || from.name === place) return `${name} restarted on ${place}`;
   const why = {
-    moved: from.state === 'down' ? `${from.name} does not answer` : `${from.name} gave it away`,
-    balanced: `${from.name} had more to do`,
+    moved: from.state === 'down' ? `${from.name} is unreachable` : `${from.name} became unavailable`,
+    balanced: `${from.name} had a higher load`,
   }[task.cause];
   return `${name} moved from ${from.name} to ${place}${why ? `: ${why}` : ''}`;
 }

@@ -40,7 +40,7 @@ function line(length, cellAt, cursor, key) {
 }
 
 export class Terminal extends Component {
-  state = { lines: [], note: 'Shift and Tab lead out of it.' };
+  state = { lines: [], note: 'Press Shift+Tab to leave the terminal.' };
   // The lines that have left the screen, by their number: they do not change.
   past = new Map();
 
@@ -63,14 +63,14 @@ export class Terminal extends Component {
     const socket = this.socket = new WebSocket(`wss://${location.host}/api/bramble/exec/${Id}/ws`, ['bramble', session.token]);
     const send = (text) => socket.readyState === WebSocket.OPEN && socket.send(text);
     socket.binaryType = 'arraybuffer';
-    socket.onclose = () => this.setState({ note: 'The shell has ended.' });
+    socket.onclose = () => this.setState({ note: 'The shell has exited.' });
     socket.onmessage = ({ data }) => {
       core.writeRaw(new Uint8Array(data), () => { for (let answer; (answer = core.getResponse());) send(answer); });
       this.drawing ??= requestAnimationFrame(() => this.draw(screen));
     };
     this.input = new InputHandler(keys, send, () => core);
     this.input.textarea.removeAttribute('aria-hidden');
-    this.input.textarea.setAttribute('aria-label', 'Type into the terminal');
+    this.input.textarea.setAttribute('aria-label', 'Terminal input');
     this.input.focus();
     frame.addEventListener('keydown', (event) => event.key === 'Tab' && event.shiftKey && event.stopPropagation(), true);
     frame.addEventListener('click', () => getSelection().isCollapsed && this.input.focus());

@@ -123,12 +123,13 @@ impl DocumentSpec {
         previous: Option<&ClusterDocumentSpec>,
     ) -> Result<ClusterDocumentSpec, InvalidField> {
         if let Some(driver) = self.driver.filter(|driver| !driver.name.is_empty()) {
-            let reason = format!("`{}` is not supported: the cluster keeps secrets", driver.name);
+            let reason =
+                format!("`{}` is not supported: secrets are stored in the cluster", driver.name);
             return Err(InvalidField::new("Driver", reason));
         }
         let templating = self.templating.filter(|driver| !driver.name.is_empty());
         if let Some(driver) = templating.as_ref().filter(|driver| driver.name != TEMPLATES) {
-            let reason = format!("`{}` is not supported: `{TEMPLATES}` is", driver.name);
+            let reason = format!("`{}` is not supported: use `{TEMPLATES}`", driver.name);
             return Err(InvalidField::new("Templating", reason));
         }
         let content = match previous {

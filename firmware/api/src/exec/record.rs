@@ -70,7 +70,7 @@ impl Execs {
             let is_unused = |exec: &Arc<Exec>| exec.progress() == Progress::Created;
             let oldest = all.iter().position(has_ended).or_else(|| all.iter().position(is_unused));
             let Some(oldest) = oldest else {
-                let message = "too many programs run in this board's containers: end some first";
+                let message = "too many exec processes on this node: stop some first";
                 return Err(ApiError::Unavailable(message.to_owned()));
             };
             all.remove(oldest);
@@ -102,7 +102,7 @@ impl Exec {
         });
         match is_first {
             true => Ok(()),
-            false => Err(ApiError::Conflict(format!("Exec {} was started before", self.id))),
+            false => Err(ApiError::Conflict(format!("Exec {} has already been started", self.id))),
         }
     }
 

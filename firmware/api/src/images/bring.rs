@@ -32,7 +32,7 @@ pub(crate) async fn bring(api: &Api, name: &str) -> Option<Digest> {
         return own;
     }
     if let Err(error) = fetch(api, image, digest, own).await {
-        tracing::warn!(name, error = chain(&error), "an image of another board did not come");
+        tracing::warn!(name, error = chain(&error), "failed to fetch an image from another node");
         return own;
     }
     api.board.images_listed().await;
@@ -56,7 +56,7 @@ async fn fetch(
     if let Some(older) = older
         && let Err(error) = api.images.give_up(older, &tags, false).await
     {
-        tracing::warn!(error = chain(&error), "an older image keeps its names");
+        tracing::warn!(error = chain(&error), "failed to untag an older image");
     }
     // All is here now: this names it.
     fetch(tags.iter().filter_map(|tag| tag.parse().ok()).collect()).await.map(drop)

@@ -78,7 +78,8 @@ fn check_platform(name: &ImageName, wanted: &str) -> Result<(), ApiError> {
         return Ok(());
     }
     Err(ApiError::BadRequest(format!(
-        "{} is wanted for {wanted}, and this board is {}/{}: pull it on a board that can run it",
+        "{} was requested for {wanted}, but this node is {}/{}: pull it on a node with that \
+         platform",
         name.familiar(),
         own.os,
         own.architecture
@@ -113,7 +114,10 @@ async fn tags(
     name: &ImageName,
     credentials: Option<Credentials>,
 ) -> Result<Vec<String>, ApiError> {
-    let mut failed = ApiError::Missing(format!("no registry has {}", name.familiar_repository()));
+    let mut failed = ApiError::Missing(format!(
+        "{} is not available from a registry",
+        name.familiar_repository()
+    ));
     for mut session in api.images.registries().sessions(name, credentials) {
         match session.tags().await {
             Ok(tags) => return Ok(tags),

@@ -85,7 +85,7 @@ pub(super) async fn log_in(
 ) -> Result<Json<Value>, ApiError> {
     let registry = config.server_address.clone();
     let credentials = config.credentials().ok_or_else(|| {
-        ApiError::BadRequest("a username and a password are needed to log in".to_owned())
+        ApiError::BadRequest("a username and a password are required to log in".to_owned())
     })?;
     let mut session = api.images.registries().login(&registry, credentials);
     session.check_log_in().await.map_err(|error| {

@@ -35,7 +35,9 @@ pub(super) async fn create(
         None => return create::create(State(api), parameters, headers).await,
         Some("-") => {}
         Some(source) => {
-            let message = format!("{source} is not fetched: download it, and import the file");
+            let message = format!(
+                "importing from {source} is not supported: download it and import the file"
+            );
             return Err(ApiError::Unsupported(message));
         }
     }

@@ -77,7 +77,7 @@ fn warning(image: &StoredImage, boards: &[Platform]) -> Option<Value> {
     let shown = |platform: &Platform| format!("{}/{}", platform.os, platform.architecture);
     let boards: BTreeSet<String> = boards.iter().map(shown).collect();
     Some(json!({"stream": format!(
-        "Warning: {name} is for {}, your boards are {}: none of them can run it\n",
+        "Warning: {name} is for {}, but your nodes are {}: none of them can run it\n",
         shown(&image.platform),
         Vec::from_iter(boards).join(" and ")
     )}))

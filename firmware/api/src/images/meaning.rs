@@ -78,7 +78,7 @@ pub(crate) async fn of(
             })
         }
         (Err(_), None) => Err(ApiError::Unavailable(format!(
-            "no such image: {}: no board has it, and its registry does not answer",
+            "no such image: {}: no node has it, and its registry is unreachable",
             parsed.familiar()
         ))),
     }
@@ -113,7 +113,7 @@ pub(crate) async fn pin(
         let meaning = match of(api, name, Credentials::read(&spec.registry_login)).await {
             Ok(meaning) => meaning,
             Err(ApiError::Unavailable(reason)) => {
-                return Ok(Some(format!("{reason}; each board asks for it until it comes")));
+                return Ok(Some(format!("{reason}; each node will keep retrying the pull")));
             }
             Err(error) => return Err(error),
         };

@@ -75,7 +75,7 @@ pub(super) async fn push(
     if !is_own && !has_all(&api.cluster.node) {
         let holder = first.holders.iter().find(|node| has_all(node)).copied();
         let holder = holder.ok_or_else(|| {
-            ApiError::Conflict("no board has all of these images: push them one by one".to_owned())
+            ApiError::Conflict("no node has all of these images: push them one by one".to_owned())
         })?;
         let tag = tag.map(|tag| format!("&tag={tag}")).unwrap_or_default();
         let mut request = Request::post(format!("/images/{name}/push?node={holder}{tag}"));
@@ -174,7 +174,7 @@ fn outcome(name: &ImageName, published: &Published) -> Vec<Value> {
     let tag = name.tag().unwrap_or_default();
     let mut lines = Vec::new();
     if *is_partial {
-        let status = "Only this board's platform of the image is here, and was pushed";
+        let status = "Only the image for this node's platform is available and was pushed";
         lines.push(json!({"status": status}));
     }
     lines.push(json!({"status": format!("{tag}: digest: {digest} size: {size}")}));

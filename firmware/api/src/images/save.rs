@@ -51,7 +51,7 @@ pub(super) async fn save(
     names: &[String],
 ) -> Result<Response, ApiError> {
     if names.is_empty() {
-        return Err(ApiError::BadRequest("no image is named: names=… names one".to_owned()));
+        return Err(ApiError::BadRequest("missing required parameter: names".to_owned()));
     }
     let images = known(api, parameters).await;
     let map = api.board.network_map();
@@ -69,14 +69,14 @@ pub(super) async fn save(
     }
     let Some(holder) = wanted.iter().flat_map(|image| &image.holders).find(|node| has_all(node))
     else {
-        let message = "no board has all of these images: save them one by one".to_owned();
+        let message = "no node has all of these images: save them one by one".to_owned();
         return Err(ApiError::Conflict(message));
     };
     let contents = serde_json::to_string(&contents).map_err(|error| ApiError::internal(&error))?;
     let query: String =
         form_urlencoded::Serializer::new(String::new()).append_pair("images", &contents).finish();
     let path = format!("{HELD}/archive?{query}").parse();
-    let path = path.map_err(|_| ApiError::BadRequest("there are too many names".to_owned()))?;
+    let path = path.map_err(|_| ApiError::BadRequest("too many image names".to_owned()))?;
     forward::fetch(api, *holder, path).await
 }
 

@@ -29,14 +29,14 @@ pub(super) async fn search(
     repositories.dedup();
     if repositories.is_empty() {
         return Err(ApiError::Unsupported(format!(
-            "no image of this cluster is called like {term:?}, and Bramble does not search Docker Hub: \
-             look at https://hub.docker.com, then `docker pull` what you found"
+            "no image in this cluster matches {term:?}, and Bramble does not search Docker Hub: \
+             search https://hub.docker.com, then use `docker pull`"
         )));
     }
     let found = |name: &String| {
         json!({
             "name": name,
-            "description": "an image of this cluster",
+            "description": "an image in this cluster",
             "star_count": 0,
             "is_official": false,
             "is_automated": false,

@@ -34,7 +34,7 @@ async fn archives_are_loaded_or_refused() {
     let other = board.send("POST", "/images/load?quiet=1", archive_for("s390x")).await;
     let text = String::from_utf8_lossy(&other.body).into_owned();
     let expected =
-        "whoami:latest is for linux/s390x, your boards are linux/arm64: none of them can run it";
+        "whoami:latest is for linux/s390x, but your nodes are linux/arm64: none of them can run it";
     assert!(text.contains(expected), "{text}");
     let refused = board.send("POST", "/images/load", b"this is none".to_vec()).await;
     // Docker's SDKs look for what is wrong in the answer itself.

@@ -233,7 +233,7 @@ async fn open(api: &Arc<Api>, batch: &Batch, query: LogQuery) -> Result<Entries,
     let response = forward::fetch(api, batch.node, uri(batch, query)?).await?;
     match response.status() {
         StatusCode::OK => Ok(relay::entries(response.into_body())),
-        status => Err(ApiError::Unavailable(format!("node {} answered {status}", batch.node))),
+        status => Err(ApiError::Unavailable(format!("node {} returned {status}", batch.node))),
     }
 }
 

@@ -24,7 +24,7 @@ pub(super) fn entries(body: Body) -> Entries {
             Ok(None) => None,
             Ok(Some(entry)) => Some((Ok(entry), Some(relay))),
             Err(reason) => {
-                let message = format!("a log broke off: {reason}");
+                let message = format!("log stream interrupted: {reason}");
                 Some((Err(ApiError::Unavailable(message)), None))
             }
         }
@@ -51,7 +51,7 @@ impl Relay {
                 Some(Ok(piece)) => self.buffer.extend_from_slice(&piece),
                 Some(Err(error)) => return Err(error.to_string()),
                 None if self.buffer.is_empty() => return Ok(None),
-                None => return Err("it ends within a line".to_owned()),
+                None => return Err("the stream ended in the middle of a line".to_owned()),
             }
         }
     }
@@ -59,10 +59,10 @@ impl Relay {
     fn whole_frame(&mut self) -> Result<Option<Entry>, String> {
         let unread = &self.buffer[self.used..];
         let Some(head) = unread.first_chunk::<HEADER_BYTES>() else { return Ok(None) };
-        let header = Header::parse(*head).ok_or("it is not one")?;
+        let header = Header::parse(*head).ok_or("invalid frame header")?;
         let length = usize::try_from(header.length).unwrap_or(usize::MAX);
         if length > FRAME_BYTES {
-            return Err(format!("it has a line of {length} bytes"));
+            return Err(format!("a line of {length} bytes exceeds the limit"));
         }
         let Some(content) = unread.get(HEADER_BYTES..HEADER_BYTES + length) else {
             return Ok(None);
@@ -70,7 +70,8 @@ impl Relay {
         if header.channel == Channel::Engine {
             return Err(String::from_utf8_lossy(content).into_owned());
         }
-        let entry = received(header.channel, content).ok_or("a line lacks its task and time")?;
+        let entry =
+            received(header.channel, content).ok_or("a line has no task ID or timestamp")?;
         self.used += HEADER_BYTES + length;
         Ok(Some(entry))
     }

@@ -22,14 +22,14 @@ pub(super) fn of_member(api: &Api) -> Vec<Metric> {
     let (running, paused, stopped) = containers::count(api);
     let mut states = Metric::gauge(
         "engine_daemon_container_states_containers",
-        "Containers of the board by what they are.",
+        "Containers on this node by state.",
     );
     for (state, count) in [("running", running), ("paused", paused), ("stopped", stopped)] {
         states.add(&[("state", state)], number(count));
     }
     let mut metrics = vec![
         states,
-        Metric::gauge("node_meta", "The board as the cluster knows it.").with(
+        Metric::gauge("node_meta", "Swarm identity of this node.").with(
             &[
                 ("node_id", &node),
                 ("node_name", hostname),
@@ -37,9 +37,9 @@ pub(super) fn of_member(api: &Api) -> Vec<Metric> {
             ],
             1.0,
         ),
-        Metric::gauge("swarm_node_info", "The board and its cluster.")
+        Metric::gauge("swarm_node_info", "Node and cluster information.")
             .with(&[("node_id", &node), ("swarm_id", &cluster)], 1.0),
-        Metric::gauge("engine_daemon_engine_info", "The firmware, and what it runs on.").with(
+        Metric::gauge("engine_daemon_engine_info", "Firmware and platform information.").with(
             &[
                 ("version", &description.engine_version),
                 ("architecture", &facts.machine),
@@ -51,9 +51,9 @@ pub(super) fn of_member(api: &Api) -> Vec<Metric> {
             ],
             1.0,
         ),
-        Metric::gauge("engine_daemon_engine_cpus_cpus", "Processors of the board.")
+        Metric::gauge("engine_daemon_engine_cpus_cpus", "Number of CPUs.")
             .with(&[], whole(resources.nano_cpus) / 1e9),
-        Metric::gauge("engine_daemon_engine_memory_bytes", "Memory of the board.")
+        Metric::gauge("engine_daemon_engine_memory_bytes", "Total memory in bytes.")
             .with(&[], whole(resources.memory_bytes)),
     ];
     metrics.extend(of_consensus(api, &api.cluster.leadership.borrow()));
@@ -64,29 +64,26 @@ fn of_consensus(api: &Api, leadership: &Leadership) -> Vec<Metric> {
     let is_manager = leadership.is_voter(api.cluster.node);
     let claim = |is_so: bool| f64::from(u8::from(is_so));
     let mut metrics = vec![
-        Metric::gauge("swarm_node_manager", "Whether the board is a manager.")
+        Metric::gauge("swarm_node_manager", "Whether this node is a manager.")
             .with(&[], claim(is_manager)),
-        Metric::gauge("swarm_manager_leader", "Whether the board leads its cluster.")
+        Metric::gauge("swarm_manager_leader", "Whether this node is the leader.")
             .with(&[], claim(leadership.is_leader_here)),
     ];
     if is_manager {
         let age = leadership.state_age().as_secs_f64();
         metrics.extend([
-            Metric::gauge("bramble_raft_term", "The number of the leadership.")
+            Metric::gauge("bramble_raft_term", "Current Raft term.")
                 .with(&[], whole(leadership.term)),
-            Metric::gauge("bramble_raft_voters", "Managers of the cluster.")
+            Metric::gauge("bramble_raft_voters", "Number of managers.")
                 .with(&[], number(leadership.voters.len())),
-            Metric::gauge("bramble_raft_voters_reachable", "Managers that the board hears of.")
+            Metric::gauge("bramble_raft_voters_reachable", "Managers reachable from this node.")
                 .with(&[], number(leadership.reachable.len())),
-            Metric::gauge("bramble_raft_quorum", "Whether enough managers are there to decide.")
+            Metric::gauge("bramble_raft_quorum", "Whether the cluster has a quorum.")
                 .with(&[], claim(leadership.quorum_lost.is_none())),
-            Metric::gauge("bramble_raft_state_age_seconds", "How old the board's state may be.")
+            Metric::gauge("bramble_raft_state_age_seconds", "Maximum age of this node's state.")
                 .with(&[], age),
-            Metric::counter(
-                "bramble_raft_applied_entries_total",
-                "Entries of the log that took effect.",
-            )
-            .with(&[], whole(api.cluster.state().version().0)),
+            Metric::counter("bramble_raft_applied_entries_total", "Applied Raft log entries.")
+                .with(&[], whole(api.cluster.state().version().0)),
         ]);
     }
     metrics
@@ -97,13 +94,13 @@ pub(super) fn of_leader(state: &ClusterState) -> Vec<Metric> {
     let mut metrics = vec![
         by_word(
             "swarm_manager_nodes",
-            "Boards by what the leader hears of them.",
+            "Number of nodes by state.",
             &[NodeState::Ready, NodeState::Down, NodeState::Unknown].map(word),
             state.nodes().values().map(|node| word(node.status.state)),
         ),
         by_word(
             "swarm_manager_tasks_total",
-            "Tasks by how far they are, those that ended and are remembered included.",
+            "Number of tasks by state, including task history.",
             &[TaskState::Running, TaskState::Pending, TaskState::Failed].map(word),
             state.tasks().values().map(|task| word(task.status.state)),
         ),
@@ -117,27 +114,27 @@ pub(super) fn of_leader(state: &ClusterState) -> Vec<Metric> {
             ("configs", documents(DocumentKind::Config)),
         ]
         .map(|(what, count)| {
-            let help = format!("How many {what} there are.");
+            let help = format!("Number of {what}.");
             Metric::untyped(format!("swarm_manager_{what}_total"), &help).with(&[], number(count))
         }),
     );
     let wanted = state.tasks().values().filter(|task| task.desired == DesiredState::Running);
     let waiting = wanted.filter(|task| task.node.is_none()).count();
-    let mut ready = Metric::gauge("bramble_board_ready", "Whether the leader hears of the board.");
+    let mut ready = Metric::gauge("bramble_board_ready", "Whether the node is ready.");
     for node in state.nodes().values().filter(|node| !node.has_left) {
         // Several may have one name.
         let (id, name) = (node.id.to_string(), node.description.hostname.as_str());
         let is_ready = node.status.state == NodeState::Ready;
         ready.add(&[("node_id", &*id), ("node_name", name)], f64::from(u8::from(is_ready)));
     }
-    let mut desired = Metric::gauge("bramble_service_tasks_desired", "Tasks that there should be.");
-    let mut running = Metric::gauge("bramble_service_tasks_running", "Tasks that run.");
+    let mut desired = Metric::gauge("bramble_service_tasks_desired", "Desired tasks.");
+    let mut running = Metric::gauge("bramble_service_tasks_running", "Running tasks.");
     for service in state.services().values() {
         let (replicas, labels) = (state.replicas(service), [("service_name", &*service.spec.name)]);
         desired.add(&labels, number(replicas.desired));
         running.add(&labels, number(replicas.running));
     }
-    let help = "Tasks for which no board was found yet.";
+    let help = "Tasks waiting to be scheduled.";
     let waiting = Metric::gauge("bramble_scheduler_waiting_tasks", help).with(&[], number(waiting));
     metrics.extend([ready, desired, running, waiting]);
     metrics

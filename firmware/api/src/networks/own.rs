@@ -114,7 +114,7 @@ pub(super) fn create(
     warnings: Vec<String>,
 ) -> Result<NetworkCreated, ApiError> {
     if spec.name.is_empty() || spec.name.contains(['/', ' ']) {
-        return Err(ApiError::BadRequest(format!("invalid name {:?} of a network", spec.name)));
+        return Err(ApiError::BadRequest(format!("invalid network name {:?}", spec.name)));
     }
     if super::builtin::find(&spec.name).is_some() {
         let message = format!("operation is not permitted on predefined {} network", spec.name);

@@ -39,12 +39,13 @@ pub(super) fn translate(request: Value) -> Result<Wanted, ApiError> {
         }
         "" | "default" | "bridge" => asked.scope != "swarm",
         name @ ("host" | "null" | "none") => {
-            let message = format!("every board has its one `{name}` network: there are no others");
+            let message =
+                format!("only one `{name}` network is allowed per node, and it is predefined");
             return Err(ApiError::Refused { status: StatusCode::FORBIDDEN, message });
         }
         other => {
             let message = format!(
-                "there is no network driver `{other}`: bridge, `{OVERLAY}`, macvlan and ipvlan are"
+                "unknown network driver `{other}`: expected bridge, `{OVERLAY}`, macvlan or ipvlan"
             );
             return Err(ApiError::Missing(message));
         }
@@ -88,7 +89,7 @@ pub(super) fn translate(request: Value) -> Result<Wanted, ApiError> {
 fn check_mode(asked: &NewNetwork) -> Result<(), ApiError> {
     for (option, usual) in [("macvlan_mode", "bridge"), ("ipvlan_mode", "l2")] {
         if let Some(mode) = asked.options.get(option).filter(|mode| *mode != usual) {
-            let message = format!("{option} `{mode}` is not supported: `{usual}` is");
+            let message = format!("{option} `{mode}` is not supported: use `{usual}`");
             return Err(ApiError::Unsupported(message));
         }
     }
@@ -106,9 +107,8 @@ pub(super) fn check_boards(state: &ClusterState, spec: &NetworkSpec) -> Result<(
     };
     match nodes.find(is_unfit).filter(|_| spec.is_encrypted()) {
         Some(node) => Err(ApiError::Unsupported(format!(
-            "board {}'s kernel has no WireGuard, and network {} can not be encrypted without: drain \
-             the board, or leave the option `encrypted` out if you trust the network that your boards \
-             are on",
+            "node {}'s kernel has no WireGuard, which encrypted network {} requires: drain the \
+             node, or omit the `encrypted` option if you trust your LAN",
             node.description.hostname, spec.name
         ))),
         None => Ok(()),
@@ -125,23 +125,19 @@ fn check_supported(asked: &NewNetwork) -> Result<(), ApiError> {
     let missing = [
         (
             asked.ingress && asked.enable_ipv6 == Some(true),
-            "the network that published ports lead through has no IPv6 addresses: a service that is \
-             to be reached by IPv6 needs a network of its own with `--ipv6`",
+            "the ingress network does not support IPv6: attach the service to its own network \
+             created with `--ipv6`",
         ),
         (asked.enable_ipv4 == Some(false), "networks without IPv4 addresses are not supported"),
         (
             has_free_addresses,
-            "addresses that are left free (`--aux-address`) are not supported: `--ip-range` names \
-             the part of the subnet that containers get theirs from",
+            "`--aux-address` is not supported: use `--ip-range` to limit the addresses that \
+             containers get",
         ),
-        (
-            has_other_addresses,
-            "only the `default` driver gives networks their addresses, and it has no options",
-        ),
+        (has_other_addresses, "only the `default` IPAM driver is supported, without options"),
         (
             asked.config_only || !asked.config_from.network.is_empty(),
-            "networks that are settings for others (`--config-only`, `--config-from`) are not \
-             supported",
+            "configuration networks (`--config-only`, `--config-from`) are not supported",
         ),
     ];
     match missing.iter().find(|(is_asked_for, _)| *is_asked_for) {
@@ -156,7 +152,9 @@ fn subnet(field: &str, config: &IpamConfig) -> Result<Option<SubnetSpec>, Invali
     if config.subnet.is_empty() {
         return match config.ip_range.is_empty() && config.gateway.is_empty() {
             true => Ok(None),
-            false => Err(InvalidField::new(at("Subnet"), "a range or a gateway needs its subnet")),
+            false => {
+                Err(InvalidField::new(at("Subnet"), "an IP range or a gateway requires a subnet"))
+            }
         };
     }
     let subnet = config.subnet.parse().map_err(|error| InvalidField::new(at("Subnet"), error))?;
@@ -166,7 +164,10 @@ fn subnet(field: &str, config: &IpamConfig) -> Result<Option<SubnetSpec>, Invali
         subnet,
         range: range.map_err(|error| InvalidField::new(at("IPRange"), error))?,
         gateway: gateway.map_err(|_| {
-            let reason = format!("`{}` is no address: 10.0.1.1 is", config.gateway);
+            let reason = format!(
+                "`{}` is not an IP address: expected a value such as 10.0.1.1",
+                config.gateway
+            );
             InvalidField::new(at("Gateway"), reason)
         })?,
     }))

@@ -132,8 +132,8 @@ async fn create(
     };
     if !until(&api, ADDRESSES_WAIT, is_settled).await {
         warnings.push(format!(
-            "network {name} has no addresses yet, and tasks on it wait: give it some of your own with \
-             `--subnet`, or remove networks that nobody uses"
+            "network {name} has no subnet yet, so its tasks will stay pending: recreate it with \
+             `--subnet`, or remove unused networks"
         ));
     }
     let created = NetworkCreated { id: id.to_string(), warning: warnings.join("; ") };
@@ -195,7 +195,7 @@ async fn connect(State(api): State<Arc<Api>>, Path(name): Path<String>) -> ApiEr
         return error;
     }
     ApiError::Unsupported(format!(
-        "containers of services cannot be connected to networks one by one: `docker service update \
+        "service containers cannot be connected to networks individually: `docker service update \
          --network-add {name} SERVICE` attaches a service, `--network-rm` detaches it"
     ))
 }

@@ -131,7 +131,7 @@ async fn a_network_of_the_home_is_made_as_docker_makes_it() {
     request["Options"] = json!({"macvlan_mode": "vepa"});
     let answer = board.post("/networks/create", &request).await;
     assert_eq!(answer.status, 501);
-    assert_eq!(answer.message(), "macvlan_mode `vepa` is not supported: `bridge` is");
+    assert_eq!(answer.message(), "macvlan_mode `vepa` is not supported: use `bridge`");
 }
 
 #[tokio::test]
@@ -150,7 +150,7 @@ async fn what_networks_cannot_be_is_refused_and_changes_nothing() {
             501,
             "board board1's kernel has no WireGuard",
         ),
-        (ingress, 501, "lead through has no IPv6 addresses"),
+        (ingress, 501, "ingress network does not support IPv6"),
         (overlay("new", "Driver", json!("macvlan")), 400, "the IPv4 subnet of your LAN"),
         (overlay("new", "ConfigOnly", json!(true)), 501, "--config-only"),
         (
@@ -159,7 +159,7 @@ async fn what_networks_cannot_be_is_refused_and_changes_nothing() {
             "--ip-range",
         ),
         (overlay("new", "Driver", json!("weave")), 404, "no network driver `weave`"),
-        (overlay("new", "Driver", json!("host")), 403, "every board has its one `host` network"),
+        (overlay("new", "Driver", json!("host")), 403, "only one `host` network is allowed"),
         (overlay("back", "Internal", json!(true)), 409, "network back already exists"),
         (ipam(json!({"Subnet": "10.9.0.128/25"})), 409, "overlaps 10.9.0.0/24 of network back"),
         (
@@ -168,7 +168,7 @@ async fn what_networks_cannot_be_is_refused_and_changes_nothing() {
             "IPAM.Config[0].Subnet: `10.8.0.0` is no subnet",
         ),
         (ipam(json!({"Subnet": "10.8.0.0/31"})), 400, "too large or too small"),
-        (ipam(json!({"Gateway": "10.8.0.1"})), 400, "needs its subnet"),
+        (ipam(json!({"Gateway": "10.8.0.1"})), 400, "requires a subnet"),
         (ipam(json!({"Subnet": "10.8.0.0/24", "Gateway": "10.7.0.1"})), 400, "gateway is not in"),
         (overlay("host", "Internal", json!(true)), 400, "a predefined network"),
         (overlay("", "Internal", json!(true)), 400, "invalid name"),

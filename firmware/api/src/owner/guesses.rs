@@ -35,7 +35,7 @@ impl GuessCounter {
         guesses.begin(client, Instant::now()).map_err(|wait| ApiError::Refused {
             status: StatusCode::TOO_MANY_REQUESTS,
             message: format!(
-                "too many wrong passwords: try again in {} minutes",
+                "too many failed login attempts: try again in {} minutes",
                 wait.as_secs().div_ceil(60)
             ),
         })

@@ -18,10 +18,14 @@ const PREFIX: &str = "pbkdf2-sha256";
 
 /// Whether a text may be a password.
 pub(crate) fn check(password: &str) -> Result<(), InvalidField> {
-    let is_sound = password.chars().count() >= LENGTH_MIN && password.len() <= LENGTH_MAX;
-    is_sound.then_some(()).ok_or_else(|| {
-        InvalidField::new("password", format!("it needs at least {LENGTH_MIN} characters"))
-    })
+    let invalid = |reason: String| Err(InvalidField::new("password", reason));
+    if password.len() > LENGTH_MAX {
+        return invalid(format!("must be at most {LENGTH_MAX} bytes"));
+    }
+    if password.chars().count() < LENGTH_MIN {
+        return invalid(format!("must be at least {LENGTH_MIN} characters"));
+    }
+    Ok(())
 }
 
 /// Hashes a password, on a thread for work that takes long.
@@ -75,6 +79,14 @@ pub(crate) fn from_text(text: &str) -> Option<PasswordHash> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn short_and_long_passwords_get_different_errors() {
+        let error = |password: String| check(&password).unwrap_err().to_string();
+        assert_eq!(error("ä".repeat(7)), "invalid password: must be at least 8 characters");
+        assert_eq!(error("a".repeat(257)), "invalid password: must be at most 256 bytes");
+        assert!(check(&"a".repeat(8)).is_ok() && check(&"a".repeat(256)).is_ok());
+    }
 
     /// From RFC 7914, section 11.
     #[test]

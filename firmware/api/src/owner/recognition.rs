@@ -46,8 +46,8 @@ impl Owner {
             self.guesses.forget(client);
             return Ok(());
         }
-        tracing::warn!(%client, "a wrong password for the owner");
-        let message = "this is not the owner's password".to_owned();
+        tracing::warn!(%client, "failed admin login attempt");
+        let message = "incorrect admin password".to_owned();
         Err(ApiError::Refused { status: StatusCode::FORBIDDEN, message })
     }
 }

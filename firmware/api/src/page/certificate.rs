@@ -24,13 +24,13 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, thiserror::Error)]
 pub enum PageCertificateError {
     /// It cannot be signed.
-    #[error("cannot make a certificate for the page")]
+    #[error("failed to generate the dashboard certificate")]
     Sign(#[from] rcgen::Error),
     /// It cannot be read.
-    #[error("cannot read the page's certificate")]
+    #[error("failed to read the dashboard certificate")]
     Read(#[from] pem::Error),
     /// It cannot be used for TLS.
-    #[error("cannot use the page's certificate")]
+    #[error("invalid dashboard certificate")]
     Use(#[from] rustls::Error),
 }
 
@@ -95,7 +95,10 @@ impl PageCertificate {
         let text = serde_json::to_vec(&kept).unwrap_or_default();
         // What cannot be read now may be whole: it stays.
         if let Err(error) = read.and_then(|_| private_file::write(path, &text)) {
-            tracing::warn!("the page has another certificate after the next start: {error}");
+            tracing::warn!(
+                "failed to save the dashboard certificate, so it will change after a restart: \
+                 {error}"
+            );
         }
         Self::load(&kept)
     }

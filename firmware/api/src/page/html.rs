@@ -33,23 +33,23 @@ pub(super) struct View<'a> {
 
 /// The whole page.
 pub(super) fn page(view: &View<'_>) -> String {
-    let error = view.error.as_deref().map(|error| notice("That did not work", error));
+    let error = view.error.as_deref().map(|error| notice("The request failed", error));
     let has_owner = view.situation.as_ref().is_ok_and(|it| it.has_password);
     let form = match &view.situation {
         Ok(Situation { has_password: true, .. }) => DOWNLOAD.to_owned() + &commands(view),
         Ok(Situation { is_first_visit: true, .. }) => CHOOSE.to_owned(),
         Ok(_) => LATE.to_owned(),
-        Err(error) => notice("The cluster does not answer", error),
+        Err(error) => notice("The cluster is not responding", error),
     };
     format!(
         r#"{HEAD}{error}{sign_in}<h1>Use this cluster from your computer</h1>
-<p class="quiet">With an access, the <code>docker</code> command on your computer works on all boards.</p>
+<p class="quiet">With client credentials, the <code>docker</code> command on your computer works with every node.</p>
 {form}
-<h2>Why does the browser warn?</h2>
-<p>It does not know this board yet. The certificate that it shows must have this SHA-256 fingerprint:</p>
+<h2>Why does the browser show a warning?</h2>
+<p>This node's certificate is self-signed. It must have this SHA-256 fingerprint:</p>
 <pre class="fingerprint">{fingerprint}</pre>
-<p>Compare it with what the board says itself: on its screen when it starts, in its log, and by MQTT.
-If they differ, somebody is between you and the board: type no password.</p>
+<p>Compare it with the fingerprint on the node's console at boot, in its log or in MQTT.
+If they differ, the connection may be intercepted: do not enter your password.</p>
 </main>
 </body>
 </html>
@@ -65,7 +65,7 @@ pub(super) fn tables(nodes: &[Value], services: &[Value]) -> String {
     let boards = table(
         nodes,
         [
-            ("Board", "/Description/Hostname"),
+            ("Node", "/Description/Hostname"),
             ("State", "/Status/State"),
             ("Role", "/Spec/Role"),
             ("Problems", "/Description/Engine/Labels/board.problems"),
@@ -104,8 +104,8 @@ fn table(objects: &[Value], columns: [(&str, &str); 4]) -> String {
 
 /// The dashboard's script takes it over, where scripts run.
 const SIGN_IN: &str = r#"<form id="sign-in" method="post" action="/look">
-<h1>Look at your cluster</h1>
-<label>The owner's password
+<h1>Sign in to your cluster</h1>
+<label>Admin password
 <input name="password" type="password" required autocomplete="current-password">
 </label>
 <button>Open the dashboard</button>
@@ -115,36 +115,36 @@ const SIGN_IN: &str = r#"<form id="sign-in" method="post" action="/look">
 
 const DOWNLOAD: &str = r#"<form method="post" action="/access">
 <label>A name for your computer
-<small>Letters, digits and hyphens. Each computer has its own, so that you can withdraw one access.</small>
+<small>Letters, digits and hyphens. Use one name per computer, so that you can revoke each separately.</small>
 <input name="name" required maxlength="63" pattern="[A-Za-z0-9]([A-Za-z0-9_\-]*[A-Za-z0-9])?" autocapitalize="none" autocomplete="off" spellcheck="false">
 </label>
-<label>The owner's password
+<label>Admin password
 <input name="password" type="password" required autocomplete="current-password">
 </label>
-<button>Download the access</button>
+<button>Download credentials</button>
 </form>
-<p class="quiet">Whoever has the file can do everything on this cluster. Keep it to yourself.</p>
+<p class="quiet">The file grants full access to this cluster. Keep it private.</p>
 "#;
 
 const CHOOSE: &str = r#"<div class="notice">
-<p>This cluster is new and has no owner yet. Choose a password now: in an hour this is no longer possible here.</p>
+<p>This cluster has no admin password yet. Set one now: this form works only during the cluster's first hour.</p>
 </div>
 <form method="post" action="/password">
-<label>The owner's password
-<small>At least 8 characters. You need it to let a computer use the cluster.</small>
+<label>Admin password
+<small>At least 8 characters. You need it to sign in and to download client credentials.</small>
 <input name="password" type="password" required minlength="8" autocomplete="new-password">
 </label>
-<label>The same again
+<label>Confirm password
 <input name="again" type="password" required minlength="8" autocomplete="new-password">
 </label>
-<button>Choose this password</button>
+<button>Set password</button>
 </form>
 "#;
 
 const LATE: &str = r#"<div class="notice">
-<p>This cluster has no owner's password, and it is too late to choose one here: that is possible only in
-the first hour.</p>
-<p>Write one into <code>bramble.toml</code> on the card of any board, and start that board again:</p>
+<p>This cluster has no admin password. This page can set one only during
+the cluster's first hour.</p>
+<p>Add one to <code>bramble.toml</code> on the SD card of any node, then reboot that node:</p>
 <pre>[owner]
 password = "at least 8 characters"</pre>
 </div>
@@ -174,7 +174,7 @@ docker --context bramble node ls</pre>
 <pre>mkdir -Force $HOME\.bramble; tar -xf $HOME\Downloads\bramble-access.tar -C $HOME\.bramble
 {windows}
 docker --context bramble node ls</pre>
-<p class="quiet">It needs Docker's command line, not Docker Desktop. To use this cluster without
+<p class="quiet">You need only the Docker CLI, not Docker Desktop. To use this cluster without
 <code>--context</code>: <code>docker context use bramble</code>.</p>
 "#
     )

@@ -15,7 +15,9 @@ pub(super) fn check(method: &Method, headers: &HeaderMap) -> Result<(), &'static
     let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     let host = text(header::HOST).unwrap_or_default();
     if !is_ours(without_port(host)) {
-        return Err("use this page by https://bramble.local or by the board's address\n");
+        return Err(
+            "unrecognized host name: open https://bramble.local or the node's IP address\n",
+        );
     }
     if matches!(*method, Method::GET | Method::HEAD) && !headers.contains_key(header::UPGRADE) {
         return Ok(());
@@ -28,7 +30,7 @@ pub(super) fn check(method: &Method, headers: &HeaderMap) -> Result<(), &'static
         // No browser sends this.
         (None, None) => true,
     };
-    if is_own { Ok(()) } else { Err("another web site sent this\n") }
+    if is_own { Ok(()) } else { Err("cross-origin request rejected\n") }
 }
 
 /// By which browsers say where a request comes from.

@@ -58,7 +58,7 @@ pub(super) async fn pass(State(page): State<Page>, mut request: Request) -> Resp
     };
     let token = take_token(request.headers_mut());
     let Some((is_read_only, token)) = token.and_then(|it| Some((page.right_of(&it)?, it))) else {
-        let message = "sign in: this browser's access has ended".to_owned();
+        let message = "this session has ended: sign in again".to_owned();
         let status = StatusCode::UNAUTHORIZED;
         return ApiError::Refused { status, message }.into_response();
     };

@@ -111,7 +111,7 @@ async fn the_first_visitor_chooses_the_password_and_downloads_an_access() {
     let visit = Visit::begin(&world, 2).await;
     let first = visit.get("/").await;
     assert_eq!(first.status, 200, "{}", first.text());
-    assert!(first.text().contains("Choose this password"), "{}", first.text());
+    assert!(first.text().contains("Set password"), "{}", first.text());
     assert!(first.head.contains("default-src 'none'"), "{}", first.head);
     let differ = visit.post("/password", "password=open+sesame&again=open+sesam").await;
     assert_eq!(differ.status, 400);
@@ -123,7 +123,7 @@ async fn the_first_visitor_chooses_the_password_and_downloads_an_access() {
     assert_eq!(second.status, 409, "there is an owner");
 
     let page = visit.get("/").await.text();
-    assert!(page.contains("Download the access") && page.contains("tcp://bramble.local:2376"));
+    assert!(page.contains("Download credentials") && page.contains("tcp://bramble.local:2376"));
     let wrong = visit.post("/access", "name=laptop&password=open+barley").await;
     assert_eq!(wrong.status, 403);
     assert!(wrong.text().contains("not the owner&#39;s password"), "{}", wrong.text());
@@ -225,7 +225,7 @@ async fn after_an_hour_the_password_comes_from_a_card() {
     // The first entry is of the second after the founding.
     world.pass_an_hour();
     let visit = Visit::begin(&world, 1).await;
-    assert!(visit.get("/").await.text().contains("too late"));
+    assert!(visit.get("/").await.text().contains("can set one only during"));
     let late = visit.post("/password", "password=open+sesame&again=open+sesame").await;
     assert_eq!(late.status, 409, "{}", late.text());
     assert_eq!(visit.post("/access", "name=laptop&password=open+sesame").await.status, 409);

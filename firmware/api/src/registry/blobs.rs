@@ -38,7 +38,7 @@ pub(super) async fn give(
 ) -> Result<Response, Refusal> {
     let (_, size) = match api.images.open_blob(digest, 0).await {
         Err(BlobError::Missing { .. }) => {
-            return Err(Refusal::new(Code::BlobUnknown, format!("{digest} is not here")));
+            return Err(Refusal::new(Code::BlobUnknown, format!("{digest} not found")));
         }
         opened => opened?,
     };

@@ -123,7 +123,7 @@ fn page(
     let rest = all.into_iter().filter(|it| it.as_str() > last);
     let Some(count) = parameter(&parameters, "n") else { return Ok((rest.collect(), None)) };
     let count: usize = count.parse().map_err(|_| {
-        Refusal::new(Code::NameInvalid, format!("n={count}: a number of entries is expected"))
+        Refusal::new(Code::NameInvalid, format!("invalid n={count}: expected a number of entries"))
     })?;
     let mut rest = rest.peekable();
     let page: BTreeSet<String> = rest.by_ref().take(count).collect();

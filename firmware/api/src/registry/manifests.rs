@@ -44,7 +44,7 @@ pub(super) async fn give(
         return Ok(answer(found));
     }
     let unknown =
-        || Refusal::new(Code::ManifestUnknown, format!("there is no {repository}:{reference}"));
+        || Refusal::new(Code::ManifestUnknown, format!("{repository}:{reference} not found"));
     from_another(api, parts).await.ok_or_else(unknown)
 }
 
@@ -110,7 +110,7 @@ pub(super) async fn take(
     }
     if let Some(flaw) = flaw {
         let flaw = flaw.replace(['"', '\\'], "'");
-        add(header::WARNING, format!("299 - \"no board can run this image: {flaw}\""));
+        add(header::WARNING, format!("299 - \"no node can run this image: {flaw}\""));
     }
     if reference.contains(':') {
         tags.into_iter().for_each(|tag| add(TAG, tag));
@@ -129,11 +129,11 @@ pub(super) async fn take_out(
     for (node, answer) in from_all(api, parts).await {
         was_there |= answer.status().is_success();
         if !answer.status().is_success() && answer.status() != StatusCode::NOT_FOUND {
-            tracing::warn!(%node, repository, reference, "a board keeps what was deleted");
+            tracing::warn!(%node, repository, reference, "failed to delete a manifest on a node");
         }
     }
     if !was_there {
-        let message = format!("there is no {repository}:{reference}");
+        let message = format!("{repository}:{reference} not found");
         return Err(Refusal::new(Code::ManifestUnknown, message));
     }
     api.board.images_listed().await;

@@ -52,7 +52,7 @@ pub(super) async fn manifest(
     match timeout(PATIENCE, api.images.mirror_manifest(&name)).await {
         Ok(Ok(found)) => Ok(manifests::answer(found)),
         Ok(Err(error)) => {
-            tracing::info!(%name, error = chain(&error), "a mirror was asked for what it cannot get");
+            tracing::info!(%name, error = chain(&error), "the mirror failed to fetch a manifest");
             here.map_err(|refusal| Refusal::new(refusal.code, chain(&error)))
         }
         Err(_) => here,

@@ -71,8 +71,10 @@ pub(super) async fn go_on(
         Method::DELETE if api.uploads.end(repository, id) => {
             Ok(StatusCode::NO_CONTENT.into_response())
         }
-        Method::DELETE => Err(Refusal::new(Code::BlobUploadUnknown, "there is no such upload")),
-        _ => Err(Refusal::new(Code::Unsupported, "an upload takes PATCH, PUT, GET and DELETE")),
+        Method::DELETE => Err(Refusal::new(Code::BlobUploadUnknown, "upload not found")),
+        _ => {
+            Err(Refusal::new(Code::Unsupported, "uploads support only PATCH, PUT, GET and DELETE"))
+        }
     }
 }
 
@@ -108,7 +110,7 @@ async fn receive(
     let size = upload.size();
     if begins_at(headers).is_some_and(|begin| begin != size) {
         api.uploads.give_back(id, upload);
-        let message = format!("{size} bytes of this blob are here: go on from there");
+        let message = format!("{size} bytes of this blob were received: resume from that offset");
         return Err(Refusal::new(Code::BlobUploadInvalid, message));
     }
     let (api, id) = (Arc::clone(api), id.to_owned());
@@ -119,7 +121,9 @@ async fn receive(
             Ok((upload, is_whole)) => {
                 let size = upload.size();
                 api.uploads.give_back(&id, upload);
-                let cut = || Refusal::new(Code::Unknown, format!("cut off after {size} bytes"));
+                let cut = || {
+                    Refusal::new(Code::Unknown, format!("upload interrupted after {size} bytes"))
+                };
                 if is_whole { Ok(size) } else { Err(cut()) }
             }
             Err(refusal) => {

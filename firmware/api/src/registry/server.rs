@@ -142,7 +142,7 @@ impl RegistryServer {
 
 async fn needs_tls() -> Refusal {
     let message =
-        "this registry is reached by https: the folder of an access says how it is trusted";
+        "this registry requires https: its CA certificate is in your client credentials directory";
     Refusal::new(Code::Denied, message)
 }
 
@@ -150,12 +150,12 @@ async fn needs_tls() -> Refusal {
 async fn narrow(request: Request, next: Next) -> Response {
     let path = request.uri().path();
     if path != "/v2" && !path.starts_with("/v2/") {
-        let message = "this is a registry: its paths begin with /v2/";
+        let message = "not found: registry paths begin with /v2/";
         return Refusal::new(Code::NameInvalid, message).into_response();
     }
     let is_read = [Method::GET, Method::HEAD].contains(request.method());
     if !is_read && request.headers().contains_key(READ_ONLY) {
-        let message = "this access may pull and not push";
+        let message = "this client credential is read-only and cannot push";
         return Refusal::new(Code::Denied, message).into_response();
     }
     next.run(request).await
@@ -171,7 +171,8 @@ async fn log_in(
         token::find(&maps.borrow().accesses, &token, clock.now()).map(|it| it.is_read_only)
     });
     let Some(is_read_only) = access else {
-        let message = "log in: `docker login` with the token of an access as the password";
+        let message = "authentication required: run `docker login` with a client credential's token as the \
+             password";
         let mut refused = Refusal::new(Code::Unauthorized, message).into_response();
         let challenge = HeaderValue::from_static("Basic realm=\"bramble\"");
         refused.headers_mut().insert(header::WWW_AUTHENTICATE, challenge);

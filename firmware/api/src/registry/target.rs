@@ -39,7 +39,7 @@ pub(super) enum Target<'a> {
 impl<'a> Target<'a> {
     /// Reads a path.
     pub(super) fn parse(path: &'a str) -> Result<Self, Refusal> {
-        let unknown = || Refusal::new(Code::NameInvalid, format!("there is no /v2/{path}"));
+        let unknown = || Refusal::new(Code::NameInvalid, format!("/v2/{path} not found"));
         if path == "_catalog" {
             return Ok(Self::Catalog);
         }

@@ -465,7 +465,7 @@ async fn an_image_that_is_pushed_is_one_of_the_cluster() {
     registry.blob("a", b"no layer").await;
     let pushed = registry.put("a", "broken", MANIFEST, &broken).await;
     assert_eq!(pushed.status, 201);
-    assert!(header(&pushed, "warning").starts_with("299 - \"no board can run this image"));
+    assert!(header(&pushed, "warning").starts_with("299 - \"no node can run this image"));
     assert_eq!(board.get("/images/localhost:5000/a:broken/json").await.status, 404);
 }
 

@@ -53,7 +53,8 @@ impl Uploads {
         self.watch(images);
         let mut open = self.lock();
         if open.uploads.len() >= UPLOADS {
-            let message = format!("{UPLOADS} uploads are under way: try again when one has ended");
+            let message =
+                format!("{UPLOADS} uploads are in progress: try again when one has finished");
             return Err(Refusal::new(Code::TooManyRequests, message));
         }
         let (repository, since) = (repository.to_owned(), Instant::now());
@@ -66,8 +67,10 @@ impl Uploads {
         let mut open = self.lock();
         let waiting = open.uploads.get_mut(id).filter(|it| it.repository == repository);
         let unknown =
-            || Refusal::new(Code::BlobUploadUnknown, "there is no such upload: begin anew");
-        let busy = || Refusal::new(Code::TooManyRequests, "a piece of this upload still comes");
+            || Refusal::new(Code::BlobUploadUnknown, "upload not found: restart the upload");
+        let busy = || {
+            Refusal::new(Code::TooManyRequests, "another chunk of this upload is still in progress")
+        };
         waiting.ok_or_else(unknown)?.upload.take().ok_or_else(busy)
     }
 

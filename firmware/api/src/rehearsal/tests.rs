@@ -19,8 +19,8 @@ async fn a_loss_is_rehearsed_and_changes_nothing() {
     assert_eq!(told["moves"], json!([{"task": "web.2", "from": "board2", "to": "board3"}]));
     assert_eq!(
         told["answer"],
-        "Without board2 1 task would run elsewhere. 2 of 3 managers would be left, which is enough to \
-         decide."
+        "Without board2 1 task would be rescheduled. 2 of 3 managers would be left, which is \
+         enough for a quorum."
     );
     let told = ask("?lose=board2&lose=board3").await.json();
     assert_eq!((&told["has_quorum"], &told["is_fine"]), (&json!(false), &json!(false)), "{told}");

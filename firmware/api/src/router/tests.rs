@@ -88,7 +88,11 @@ async fn bodies_are_bounded_and_json() {
     assert_eq!(large.status, 400);
     assert!(large.message().contains("longer than"), "{}", large.message());
     let broken = board.send("POST", "/services/create", b"{\"Name\":".to_vec()).await;
-    assert!(broken.message().starts_with("the body is not JSON"), "{}", broken.message());
+    assert!(
+        broken.message().starts_with("invalid JSON in the request body"),
+        "{}",
+        broken.message()
+    );
     let request = axum::http::Request::post("/services/create")
         .header("Content-Type", "text/plain")
         .body(axum::body::Body::from("{}"))

@@ -209,7 +209,7 @@ impl ContainerSpec {
         let image =
             read_image(&self.image).map_err(|error| InvalidField::new(at("Image"), error))?;
         if !matches!(self.isolation.as_str(), "" | "default") {
-            return Err(InvalidField::new(at("Isolation"), "only `default` exists on Linux"));
+            return Err(InvalidField::new(at("Isolation"), "only `default` is supported on Linux"));
         }
         let mounts = self.mounts.into_iter().enumerate();
         let oom_score = i32::try_from(self.oom_score_adj).ok();
@@ -254,13 +254,15 @@ impl ContainerSpec {
                 .collect(),
             ulimits: self.ulimits.into_iter().map(Ulimit::into_cluster).collect(),
             shared_memory_bytes: u64::try_from(self.shm_size)
-                .map_err(|_| InvalidField::new(at("ShmSize"), "it is not negative"))?,
+                .map_err(|_| InvalidField::new(at("ShmSize"), "must not be negative"))?,
             storage_bytes: self.storage_size,
             documents,
             privileges: self.privileges.into_cluster(&at("Privileges"))?,
             oom_score_adjustment: oom_score
                 .filter(|score| (-1_000..=1_000).contains(score))
-                .ok_or_else(|| InvalidField::new(at("OomScoreAdj"), "it is from -1000 to 1000"))?,
+                .ok_or_else(|| {
+                    InvalidField::new(at("OomScoreAdj"), "must be between -1000 and 1000")
+                })?,
         })
     }
 }

@@ -103,7 +103,7 @@ impl FileTarget {
         let number = |part: &str, text: &str| match text {
             "" => Ok(0),
             text => text.parse().map_err(|_| {
-                let reason = format!("`{text}` is not a number: names mean others in each image");
+                let reason = format!("`{text}` is not a number: use a numeric user or group ID");
                 InvalidField::new(format!("{field}.File.{part}"), reason)
             }),
         };

@@ -113,7 +113,7 @@ impl Port {
         let number = |name: &str, value: u64, is_needed: bool| {
             let port = u16::try_from(value).ok().filter(|port| !is_needed || *port != 0);
             port.ok_or_else(|| {
-                let reason = format!("{value} is out of range: ports go from 1 to 65535");
+                let reason = format!("{value} is out of range: expected a port from 1 to 65535");
                 InvalidField::new(format!("{field}.{name}"), reason)
             })
         };

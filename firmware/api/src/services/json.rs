@@ -351,7 +351,7 @@ fn read_signal(name: &str) -> Result<u8, InvalidField> {
         "USR2" => Ok(12),
         "WINCH" => Ok(28),
         _ => {
-            let reason = format!("`{name}` is none of SIGHUP, SIGUSR1, SIGUSR2, SIGWINCH");
+            let reason = format!("`{name}` is not one of SIGHUP, SIGUSR1, SIGUSR2, SIGWINCH");
             Err(InvalidField::new(format!("Labels.{RELOAD_LABEL}"), reason))
         }
     }
@@ -362,7 +362,7 @@ fn read_on_partition(labels: &BTreeMap<String, String>) -> Result<OnPartition, I
         None | Some("keep") => Ok(OnPartition::Keep),
         Some("stop") => Ok(OnPartition::Stop),
         Some(other) => {
-            let reason = format!("`{other}` is none of keep, stop");
+            let reason = format!("`{other}` is not one of keep, stop");
             Err(InvalidField::new(format!("Labels.{ON_PARTITION_LABEL}"), reason))
         }
     }
@@ -407,7 +407,7 @@ impl ServiceMode {
                 let replicas = slots("Mode.Replicated.Replicas", asked)?;
                 Ok(ClusterServiceMode::Replicated { replicas })
             }
-            _ => Err(InvalidField::new("Mode", "a service has one mode, not several")),
+            _ => Err(InvalidField::new("Mode", "only one service mode can be set")),
         }
     }
 }
@@ -415,7 +415,7 @@ impl ServiceMode {
 /// How many slots a service asks for.
 fn slots(field: &str, asked: u64) -> Result<u32, InvalidField> {
     u32::try_from(asked).ok().filter(|count| *count <= limits::REPLICAS).ok_or_else(|| {
-        let reason = format!("{asked} are too many: a service has at most {}", limits::REPLICAS);
+        let reason = format!("{asked} exceeds the per-service limit of {}", limits::REPLICAS);
         InvalidField::new(field, reason)
     })
 }
@@ -438,12 +438,13 @@ impl UpdateConfig {
         let monitor = self.monitor.unwrap_or(0);
         Ok(ClusterUpdateConfig {
             parallelism: u32::try_from(self.parallelism)
-                .map_err(|_| InvalidField::new(at("Parallelism"), "it is far too large"))?,
+                .map_err(|_| InvalidField::new(at("Parallelism"), "the value is too large"))?,
             delay: duration(&at("Delay"), self.delay)?,
             failure_action: parse_word(&at("FailureAction"), &self.failure_action)?,
             monitor: duration(&at("Monitor"), monitor)?,
-            max_failure_millionths: millionths(self.max_failure_ratio)
-                .ok_or_else(|| InvalidField::new(at("MaxFailureRatio"), "it is from 0 to 1"))?,
+            max_failure_millionths: millionths(self.max_failure_ratio).ok_or_else(|| {
+                InvalidField::new(at("MaxFailureRatio"), "must be between 0 and 1")
+            })?,
             order: parse_word(&at("Order"), &self.order)?,
         })
     }

@@ -129,7 +129,7 @@ impl Mount {
             return Err(InvalidField::new(format!("{field}.Target"), reason));
         }
         if self.kind != "bind" && self.bind_options.as_ref().is_some_and(|it| !is_default(it)) {
-            let reason = "only a path of the board has some";
+            let reason = "allowed only for bind mounts";
             return Err(InvalidField::new(format!("{field}.BindOptions"), reason));
         }
         let kind = match self.kind.as_str() {
@@ -145,7 +145,7 @@ impl Mount {
                 MountKind::Bind { source: self.source, propagation }
             }
             "bind" => {
-                let reason = format!("`{}` is not an absolute path of the board", self.source);
+                let reason = format!("`{}` is not an absolute path on the node", self.source);
                 return Err(InvalidField::new(format!("{field}.Source"), reason));
             }
             "volume" => {
@@ -166,7 +166,10 @@ impl Mount {
                 }
             }
             "tmpfs" if !self.source.is_empty() => {
-                return Err(InvalidField::new(format!("{field}.Source"), "a tmpfs has none"));
+                return Err(InvalidField::new(
+                    format!("{field}.Source"),
+                    "must be empty for a tmpfs mount",
+                ));
             }
             "tmpfs" => {
                 let options = self.tmpfs_options.unwrap_or_default();
@@ -177,7 +180,7 @@ impl Mount {
                 }
             }
             other => {
-                let reason = format!("`{other}` is none of bind, volume, tmpfs");
+                let reason = format!("`{other}` is not one of bind, volume, tmpfs");
                 return Err(InvalidField::new(format!("{field}.Type"), reason));
             }
         };

@@ -41,7 +41,7 @@ impl Privileges {
             "" | "default" => false,
             "unconfined" => true,
             other => {
-                let reason = format!("`{other}` is none of default, unconfined");
+                let reason = format!("`{other}` is not one of default, unconfined");
                 return Err(InvalidField::new(format!("{field}.Seccomp.Mode"), reason));
             }
         };

@@ -112,8 +112,8 @@ fn pin_networks(
             NamedNetwork::Builtin(network) => network.name.to_owned(),
             NamedNetwork::Created(network) if network.spec.is_ingress => {
                 let message = format!(
-                    "a service cannot be attached to the ingress network {target}: publishing a port \
-                     leads through it by itself"
+                    "a service cannot be attached to the ingress network {target}: publishing a \
+                     port attaches it automatically"
                 );
                 return Err(ApiError::BadRequest(message));
             }
@@ -163,7 +163,8 @@ fn log_warning(spec: &ServiceSpec) -> Option<String> {
     let is_kept = matches!(name.as_str(), "" | "json-file" | "local" | "none");
     (!is_kept).then(|| {
         format!(
-            "log driver {name} is not supported: the board keeps the log, `service logs` shows it"
+            "log driver {name} is not supported: logs stay on the node; read them with `service \
+             logs`"
         )
     })
 }
@@ -174,18 +175,18 @@ fn port_warnings(spec: &ServiceSpec) -> Vec<String> {
     let warning = |PortConfig { target, published, mode, .. }: &PortConfig| match network {
         ContainerNetwork::Own => None,
         ContainerNetwork::Nothing => {
-            Some(format!("port {target} answers nowhere: the service has no network"))
+            Some(format!("port {target} is unreachable: the service has no network"))
         }
         ContainerNetwork::Board if *published == 0 => Some(format!(
-            "port {target} gets no published port of its own: containers have their board's network, \
-             it answers on {target} there"
+            "port {target} is not assigned a published port: the service uses the host network \
+             and listens on {target} directly"
         )),
         ContainerNetwork::Board if published != target => Some(format!(
-            "port {published} is not mapped to {target}: containers have their board's network, what \
-             the service listens on answers there"
+            "port {published} is not mapped to {target}: the service uses the host network, so \
+             connect to the port it listens on"
         )),
         ContainerNetwork::Board => (*mode == PublishMode::Ingress).then(|| {
-            format!("port {published} answers only on the boards that run a task of the service")
+            format!("port {published} is reachable only on nodes that run a task of the service")
         }),
     };
     spec.endpoint.ports.iter().filter_map(warning).collect()

@@ -171,7 +171,7 @@ impl TaskSpec {
     /// As the cluster knows it; what a cut-off node does with it is a label of the service.
     pub fn into_cluster(self, field: &str) -> Result<ClusterTaskSpec, InvalidField> {
         if !matches!(self.runtime.as_str(), "" | "container") {
-            let reason = format!("`{}` is not supported: `container` is", self.runtime);
+            let reason = format!("`{}` is not supported: use `container`", self.runtime);
             return Err(InvalidField::new(format!("{field}.Runtime"), reason));
         }
         Ok(ClusterTaskSpec {
@@ -264,7 +264,7 @@ impl Placement {
                 .map(|(index, text)| {
                     read_constraint(text).ok_or_else(|| {
                         let reason = format!(
-                            "`{text}` is not a constraint: write `<attribute>==<value>` or \
+                            "`{text}` is not a constraint: expected `<attribute>==<value>` or \
                              `<attribute>!=<value>`"
                         );
                         InvalidField::new(format!("{field}.Constraints[{index}]"), reason)
@@ -278,7 +278,7 @@ impl Placement {
                 .collect(),
             platforms: self.platforms.into_iter().map(Platform::into_cluster).collect(),
             max_replicas_per_node: u32::try_from(self.max_replicas).map_err(|_| {
-                InvalidField::new(format!("{field}.MaxReplicas"), "no node runs that many")
+                InvalidField::new(format!("{field}.MaxReplicas"), "the value is too large")
             })?,
         })
     }

@@ -44,14 +44,14 @@ async fn what_cannot_be_is_refused_by_name_and_changes_nothing() {
         (
             with("/EndpointSpec", json!({"Ports": [{"TargetPort": 80, "PublishedPort": 99_999}]})),
             400,
-            "99999 is out of range: ports go from 1 to 65535",
+            "99999 is out of range: expected a port from 1 to 65535",
         ),
         (
             with("/TaskTemplate/Placement", json!({"Constraints": ["node.colour==red"]})),
             400,
             "node.colour",
         ),
-        (with("/Mode/Replicated/Replicas", json!(100_000)), 400, "at most 1000"),
+        (with("/Mode/Replicated/Replicas", json!(100_000)), 400, "limit of 1000"),
         (
             with(&format!("{container}/Secrets"), json!([{"SecretName": "key"}])),
             404,
@@ -67,7 +67,7 @@ async fn what_cannot_be_is_refused_by_name_and_changes_nothing() {
         (
             with("/Mode", json!({"ReplicatedJob": {}, "Global": {}})),
             400,
-            "a service has one mode, not several",
+            "only one service mode can be set",
         ),
     ];
     for (mut spec, status, words) in cases {

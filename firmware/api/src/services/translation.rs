@@ -430,29 +430,30 @@ fn refusal(pointer: &str, value: serde_json::Value) -> String {
 fn what_is_wrong_is_named_with_the_way_out() {
     assert_eq!(
         refusal("/EndpointSpec/Ports/0/PublishedPort", json!(70_000)),
-        "invalid EndpointSpec.Ports[0].PublishedPort: 70000 is out of range: ports go from 1 to \
-         65535"
+        "invalid EndpointSpec.Ports[0].PublishedPort: 70000 is out of range: expected a port from \
+         1 to 65535"
     );
     assert_eq!(
         refusal("/EndpointSpec/Ports/0/TargetPort", json!(0)),
-        "invalid EndpointSpec.Ports[0].TargetPort: 0 is out of range: ports go from 1 to 65535"
+        "invalid EndpointSpec.Ports[0].TargetPort: 0 is out of range: expected a port from 1 to \
+         65535"
     );
     assert_eq!(
         refusal("/TaskTemplate/Placement/Constraints/0", json!("node.role=manager")),
         "invalid TaskTemplate.Placement.Constraints[0]: `node.role=manager` is not a constraint: \
-         write `<attribute>==<value>` or `<attribute>!=<value>`"
+         expected `<attribute>==<value>` or `<attribute>!=<value>`"
     );
     assert_eq!(
         refusal("/UpdateConfig/Order", json!("sideways")),
-        "invalid UpdateConfig.Order: `sideways` is none of stop-first, start-first"
+        "invalid UpdateConfig.Order: `sideways` is not one of stop-first, start-first"
     );
     assert_eq!(
         refusal("/Mode/ReplicatedJob", json!({"MaxConcurrent": 1})),
-        "invalid Mode: a service has one mode, not several"
+        "invalid Mode: only one service mode can be set"
     );
     assert_eq!(
         refusal("/Mode/Replicated/Replicas", json!(5_000)),
-        "invalid Mode.Replicated.Replicas: 5000 are too many: a service has at most 1000"
+        "invalid Mode.Replicated.Replicas: 5000 exceeds the per-service limit of 1000"
     );
     assert!(refusal("/TaskTemplate/ContainerSpec/Image", json!("Bad Name")).starts_with(
         "invalid TaskTemplate.ContainerSpec.Image: invalid image reference `Bad Name`"

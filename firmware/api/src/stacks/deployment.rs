@@ -196,7 +196,7 @@ async fn is_same_secret<R: Requests>(
             Ok(serde_json::from_value::<Comparison>(found).is_ok_and(|found| found.is_same))
         }
         Err(error) if R::is_refusal(&error) => {
-            remarks.push(format!("nobody knows whether secret {name} would change: {error}"));
+            remarks.push(format!("cannot determine whether secret {name} would change: {error}"));
             Ok(true)
         }
         Err(error) => Err(error),

@@ -45,9 +45,9 @@ impl Sent {
         for (path, content) in self.files {
             let refuse = |reason: &str| InvalidField::new(format!("Files.{path}"), reason);
             let place = inside(Path::new(&path))
-                .ok_or_else(|| refuse("its path leads out of the folder of the Compose file"))?;
+                .ok_or_else(|| refuse("the path is outside the Compose file's directory"))?;
             let content = BASE64_STANDARD.decode(content);
-            let content = content.map_err(|_| refuse("this is not base64"))?;
+            let content = content.map_err(|_| refuse("invalid base64"))?;
             files.0.insert(folder.join(place), content);
         }
         files.0.insert(folder.join(COMPOSE), self.compose.into_bytes());
@@ -62,7 +62,7 @@ impl Sent {
         let model = load(&request, &files)?;
         if model.name != name {
             let message = format!(
-                "`{name}` is no name of a stack: small letters, digits, - and _ are allowed, as in `{}`",
+                "invalid stack name `{name}`: use lowercase letters, digits, - and _, such as `{}`",
                 model.name
             );
             return Err(ApiError::BadRequest(message));
@@ -83,7 +83,7 @@ impl Files for Folder {
         let place = path.strip_prefix("/").ok().and_then(inside);
         let found = place.and_then(|place| self.0.get(&Path::new("/").join(place)));
         found.cloned().ok_or_else(|| {
-            io::Error::new(io::ErrorKind::NotFound, "it did not come along in `Files`")
+            io::Error::new(io::ErrorKind::NotFound, "the file is missing from `Files`")
         })
     }
 }

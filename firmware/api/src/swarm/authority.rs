@@ -44,6 +44,6 @@ pub(super) async fn replace(api: &Api) -> Result<(), ApiError> {
     let (digest, successor) = (next.digest, next.link);
     let command = Command::ReplaceAuthority { version, authority, digest, successor };
     api.cluster.change(command).await?;
-    tracing::info!("another certificate authority takes the place of the cluster's");
+    tracing::info!("rotating the cluster's certificate authority");
     Ok(())
 }

@@ -88,7 +88,7 @@ pub(super) async fn init(
         advertise = asked.advertise_addr,
         data = asked.data_path_addr,
         port = asked.data_path_port,
-        "boards know their addresses, and listen where they always do"
+        "ignoring the requested addresses: nodes detect their addresses and use fixed ports"
     );
     let (spec, availability) = (asked.spec(&ClusterSpec::default())?, asked.availability()?);
     let founded = match api.membership.standing() {
@@ -144,7 +144,7 @@ async fn claim_by(api: &Api, node: NodeId, asked: Beginning) -> Result<(), ApiEr
     members::pin(api, &state, node, Role::Manager, availability).await?;
     tracing::info!(
         cluster = %cluster.id, boards = state.nodes().len(),
-        "`docker swarm init`: these boards had become a cluster by themselves, and it is this one"
+        "`docker swarm init`: using the cluster that these nodes already formed automatically"
     );
     Ok(())
 }

@@ -53,7 +53,7 @@ pub(super) async fn join(
     let token = parse(&asked.join_token)?;
     let was_member = api.membership.standing() == Standing::Member;
     if was_member && recognise_by(&api, &asked.join_token).await? == Recognition::Own {
-        tracing::info!("this board was a member already, before it was told to join");
+        tracing::info!("join requested, but this node is already a member");
     } else {
         let managers = resolve(&asked.remote_addrs).await?;
         api.membership.join(token, managers).await.map_err(|error| explain(&error))?;
@@ -73,13 +73,11 @@ pub(super) async fn join(
 fn parse(token: &str) -> Result<JoinToken, ApiError> {
     token.parse().map_err(|error| {
         let what = match token {
-            _ if token.starts_with("SWMTKN-") => {
-                "it is of a swarm of Docker's own engine".to_owned()
-            }
-            "" => "there is none".to_owned(),
+            _ if token.starts_with("SWMTKN-") => "it belongs to a Docker Engine swarm".to_owned(),
+            "" => "it is empty".to_owned(),
             _ => format!("{error}"),
         };
-        let advice = "`docker swarm join-token worker` shows one on a manager";
+        let advice = "run `docker swarm join-token worker` on a manager to get one";
         ApiError::BadRequest(format!("invalid join token: {what}; {advice}"))
     })
 }
@@ -91,19 +89,17 @@ async fn resolve(managers: &[String]) -> Result<Vec<SocketAddr>, ApiError> {
         let (host, port) = split(manager)?;
         let found = timeout(LOOK_UP, lookup_host((host, port))).await;
         let unknown = |reason: String| {
-            let advice = "its address always does, as `docker swarm join-token` shows it";
-            ApiError::Unavailable(format!(
-                "no manager is found by the name {host}: {reason}; {advice}"
-            ))
+            let advice = "use the IP address that `docker swarm join-token` shows";
+            ApiError::Unavailable(format!("failed to resolve manager {host}: {reason}; {advice}"))
         };
         match found {
             Ok(Ok(found)) => addresses.extend(found),
             Ok(Err(error)) => return Err(unknown(error.to_string())),
-            Err(_) => return Err(unknown("no name server answers".to_owned())),
+            Err(_) => return Err(unknown("the DNS lookup timed out".to_owned())),
         }
     }
     match addresses.is_empty() {
-        true => Err(ApiError::BadRequest("at least one manager's address is needed".to_owned())),
+        true => Err(ApiError::BadRequest("at least one manager address is required".to_owned())),
         false => Ok(addresses),
     }
 }
@@ -117,7 +113,7 @@ fn split(manager: &str) -> Result<(&str, u16), ApiError> {
         Ok(0 | DOCKERS_PORT) => PORT,
         Ok(port) => port,
         Err(_) => {
-            let message = format!("invalid address {manager}: `{port}` is no port");
+            let message = format!("invalid address {manager}: `{port}` is not a port number");
             return Err(ApiError::BadRequest(message));
         }
     };
@@ -196,7 +192,7 @@ async fn judge(api: &Api, node: NodeId, question: &Question) -> Result<Recogniti
 fn wrong_token() -> ApiError {
     ApiError::BadRequest(
         "A valid join token is necessary to join this cluster: this one is wrong, or was rotated; \
-         `docker swarm join-token worker` shows the one that holds on a manager"
+         run `docker swarm join-token worker` on a manager to get the current one"
             .to_owned(),
     )
 }
@@ -206,11 +202,11 @@ fn explain(error: &JoinError) -> ApiError {
     match error {
         JoinError::Refused { refusal: JoinRefusal::NotProven, .. } => wrong_token(),
         _ if error.is_of_another_cluster() => ApiError::BadRequest(
-            "remote CA does not match fingerprint: the token is of another cluster than the manager \
-             at this address"
+            "remote CA does not match fingerprint: the token belongs to a different cluster than \
+             the manager at this address"
                 .to_owned(),
         ),
-        _ => ApiError::Unavailable(format!("this board could not join: {}", chain(error))),
+        _ => ApiError::Unavailable(format!("failed to join the cluster: {}", chain(error))),
     }
 }
 

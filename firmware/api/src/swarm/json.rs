@@ -173,13 +173,13 @@ impl SwarmSpec {
     /// As the cluster knows it; `previous` is what it changes.
     pub fn into_cluster(self, previous: &ClusterSpec) -> Result<ClusterSpec, InvalidField> {
         if !matches!(self.name.as_str(), "" | NAME) {
-            return Err(InvalidField::new("Name", "the swarm is called `default`"));
+            return Err(InvalidField::new("Name", "the swarm must be named `default`"));
         }
         let asked = self.orchestration.task_history_retention_limit;
         let asked = asked.unwrap_or_else(|| i64::from(limits::TASK_HISTORY_DEFAULT));
         let limit = u32::try_from(asked).ok().filter(|limit| *limit <= limits::TASK_HISTORY);
         let task_history_limit = limit.ok_or_else(|| {
-            let reason = format!("{asked} is not from 0 to {}", limits::TASK_HISTORY);
+            let reason = format!("{asked} is not between 0 and {}", limits::TASK_HISTORY);
             InvalidField::new("Orchestration.TaskHistoryRetentionLimit", reason)
         })?;
         let pools = self.default_addr_pool.map(|pools| {

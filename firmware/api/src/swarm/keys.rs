@@ -30,7 +30,7 @@ pub(super) async fn replace(
     let asked: NextKey = body::read(body::json(&headers, body).await?)?;
     let mut key = [0; 32];
     hex::decode_to_slice(&asked.key, &mut key)
-        .map_err(|_| InvalidField::new("Key", "64 hexadecimal digits are one"))?;
+        .map_err(|_| InvalidField::new("Key", "expected 64 hexadecimal digits"))?;
     // First what may be refused: a board that is away may need the authorities before.
     authority::replace(&api).await?;
     let state = api.cluster.state();

@@ -105,7 +105,7 @@ fn check(api: &Api, nodes: &[Node]) -> Result<(), ApiError> {
 async fn part(api: &Api) {
     let node = api.cluster.node;
     if let Err(error) = api.cluster.change(Command::LetNodeGo { id: node }).await {
-        tracing::warn!(%error, "this board leaves its cluster, and could not tell it");
+        tracing::warn!(%error, "failed to notify the cluster that this node is leaving");
         return;
     }
     let state = api.cluster.state();

@@ -119,8 +119,8 @@ async fn until_kept(api: &Api) -> Result<(), ApiError> {
         tokio::time::sleep(ASK_AGAIN).await;
     }
     Err(ApiError::Unavailable(
-        "too few managers have written down the new unlock key yet: `docker swarm unlock-key` shows it; keep \
-         the former one as well, until all managers are there"
+        "too few managers have stored the new unlock key yet: `docker swarm unlock-key` shows it; \
+         keep the previous key until all managers are reachable"
             .to_owned(),
     ))
 }

@@ -62,7 +62,7 @@ pub(super) async fn settle(api: &Api) {
         }
         sleep(LOOK_AGAIN).await;
     }
-    tracing::warn!("this board is a member, and its cluster does not count it ready yet");
+    tracing::warn!("this node has joined, but the cluster does not report it as ready yet");
 }
 
 /// This board's node, as the leader sees it.

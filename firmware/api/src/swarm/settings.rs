@@ -17,11 +17,14 @@ const LIFETIME_MIN: Duration = Duration::from_secs(3_600);
 
 /// Why nobody can bring one.
 const OWN_AUTHORITY: &str =
-    "the cluster makes its certificate authority itself: `docker swarm ca --rotate` makes another";
+    "a custom CA is not supported: use `docker swarm ca --rotate` to generate a new one";
 
 /// What Docker keeps elsewhere, and Bramble has no place for.
 const UNSUPPORTED: [(&str, &str); 3] = [
-    ("CAConfig.ExternalCAs", "the cluster signs its nodes' certificates itself"),
+    (
+        "CAConfig.ExternalCAs",
+        "external CAs are not supported: the cluster signs its own node certificates",
+    ),
     ("CAConfig.SigningCACert", OWN_AUTHORITY),
     ("CAConfig.SigningCAKey", OWN_AUTHORITY),
 ];
@@ -87,9 +90,9 @@ pub(super) fn take_over(
 
 fn lifetime(value: &Value) -> Result<Duration, InvalidField> {
     let lifetime = value.as_u64().map(Duration::from_nanos);
-    lifetime
-        .filter(|lifetime| *lifetime >= LIFETIME_MIN)
-        .ok_or_else(|| InvalidField::new(LIFETIME, "certificates hold for an hour at least"))
+    lifetime.filter(|lifetime| *lifetime >= LIFETIME_MIN).ok_or_else(|| {
+        InvalidField::new(LIFETIME, "certificates must be valid for at least one hour")
+    })
 }
 
 fn says_nothing(value: &Value) -> bool {
@@ -137,7 +140,7 @@ mod tests {
         assert!(error.to_string().contains("CAConfig.ExternalCAs"), "{error}");
         let brief = json!({"CAConfig": {"NodeCertExpiry": 1_000_000_000}});
         let error = take_over(&asked(brief), &mut spec).expect_err("a second is too short");
-        assert!(error.to_string().contains("an hour at least"), "{error}");
+        assert!(error.to_string().contains("at least one hour"), "{error}");
         assert_eq!(spec, ClusterSpec::default());
     }
 }

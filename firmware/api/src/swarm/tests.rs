@@ -72,7 +72,7 @@ async fn the_certificate_authority_is_replaced_and_clients_see_how_far_that_is()
     spec["CAConfig"]["SigningCACert"] = json!("-----BEGIN CERTIFICATE-----");
     let refused = board.post(&path, &spec).await;
     assert_eq!(refused.status, 400);
-    assert!(refused.message().contains("makes its certificate authority itself"));
+    assert!(refused.message().contains("a custom CA is not supported"));
 }
 
 #[tokio::test]
@@ -296,7 +296,7 @@ async fn a_wrong_token_is_refused_in_words() {
     let board = world.board(2);
     let join = |token: &str| json!({"RemoteAddrs": ["10.0.0.1"], "JoinToken": token});
     for (token, words) in
-        [("", "there is none"), ("SWMTKN-1-a-b", "Docker's own engine"), ("x", "BRMTKN")]
+        [("", "it is empty"), ("SWMTKN-1-a-b", "a Docker Engine swarm"), ("x", "BRMTKN")]
     {
         let refused = board.post("/swarm/join", &join(token)).await;
         assert_eq!(refused.status, 400);
@@ -343,9 +343,10 @@ fn settings_survive_an_update_that_does_not_name_them() {
 async fn a_boards_settings_name_the_shared_address_of_a_cluster_that_has_none() {
     let world = World::new(2);
     let router = world.router(2);
-    for (address, reason) in
-        [([10, 0, 0, 1], "board1's own address"), ([192, 168, 7, 50], "no board is on the network")]
-    {
+    for (address, reason) in [
+        ([10, 0, 0, 1], "board1's own address"),
+        ([192, 168, 7, 50], "no node is on the same subnet"),
+    ] {
         let refused = offer_shared_address(&router, address.into()).await.unwrap_err().to_string();
         assert!(refused.contains(reason), "{refused}");
     }

@@ -55,13 +55,16 @@ impl<'a> Findings<'a> {
         let is_through = |step: &&Step| step.part == "task" && step.finding == Finding::Fine;
         let verdict = match self.steps.iter().find(is_broken) {
             None if self.way.is_on_boards => {
-                format!("Requests for {} go to its boards, past Bramble.", self.way.service)
+                format!(
+                    "Requests for {} go directly to its nodes, bypassing the routing mesh.",
+                    self.way.service
+                )
             }
-            None => format!("Requests for {} get through.", self.way.service),
+            None => format!("Requests for {} succeed.", self.way.service),
             Some(step) if self.steps.iter().any(|step| is_through(&step)) => {
                 format!("Some requests fail: {}", step.text)
             }
-            Some(step) => format!("Requests stop here: {}", step.text),
+            Some(step) => format!("Requests fail: {}", step.text),
         };
         let is_working = !self.steps.iter().any(|step| is_broken(&step));
         Trace { board: self.board.to_owned(), steps: self.steps, is_working, verdict }
@@ -82,8 +85,8 @@ impl<'a> Findings<'a> {
         let Way { service, ports, .. } = self.way;
         if self.way.is_on_boards {
             let text = format!(
-                "service {service} uses the network of its boards: its program answers at their \
-                 addresses, at the ports that it opens itself"
+                "service {service} uses the host network: it is reachable at its nodes' \
+                 addresses, on the ports it listens on"
             );
             return self.add("service", Finding::Fine, text);
         }
@@ -96,8 +99,8 @@ impl<'a> Findings<'a> {
         for port in ports {
             let PortConfig { published, target, protocol, .. } = port;
             let text = format!(
-                "service {service} publishes port {published}/{protocol}, which is {target} in its \
-                 containers"
+                "service {service} publishes port {published}/{protocol} to container port \
+                 {target}"
             );
             self.add("service", Finding::Fine, text);
         }
@@ -111,33 +114,36 @@ impl<'a> Findings<'a> {
         let id = self.map.services.iter().find(|(_, name)| *name == service).map(|(id, _)| *id);
         let Some(id) = id else {
             let text = format!(
-                "board {} has not heard of service {service}: is it cut off from the others?",
+                "node {} has no record of service {service}: check its connection to the cluster",
                 self.board
             );
             return self.add("name", Finding::Broken, text);
         };
         if names.is_empty() {
             let text = format!(
-                "containers do not find {service} by its name: it is on no network of its own, \
-                 `docker service update --network-add NETWORK {service}` gives it one"
+                "containers cannot resolve {service} by name: attach it to a network with `docker \
+                 service update --network-add NETWORK {service}`"
             );
             return self.add("name", Finding::Noted, text);
         }
         let known = self.map.endpoints.get(&id);
         for (network, ip) in names {
             let Some(ip) = ip else {
-                let text = format!("on network {network}, {service} means each of its tasks");
+                let text = format!("on network {network}, {service} resolves to each of its tasks");
                 self.add("name", Finding::Fine, text);
                 continue;
             };
             let is_known =
                 known.is_some_and(|it| it.addresses.iter().any(|address| address.ip == *ip));
             let (finding, text) = match is_known {
-                true => (Finding::Fine, format!("on network {network}, {service} means {ip}")),
+                true => {
+                    (Finding::Fine, format!("on network {network}, {service} resolves to {ip}"))
+                }
                 false => (
                     Finding::Broken,
                     format!(
-                        "board {} has not heard that {service} means {ip} on network {network}",
+                        "node {} has no DNS record that resolves {service} to {ip} on network \
+                         {network}",
                         self.board
                     ),
                 ),
@@ -150,8 +156,8 @@ impl<'a> Findings<'a> {
         let tasks = &self.way.tasks;
         if tasks.is_empty() {
             let text = format!(
-                "service {0} has no tasks: is it scaled to 0 (`docker service scale {0}=1`), or does \
-                 no board meet its constraints?",
+                "service {0} has no tasks: is it scaled to 0 (`docker service scale {0}=1`), or \
+                 does no node meet its constraints?",
                 self.way.service
             );
             return self.add("task", Finding::Broken, text);
@@ -160,11 +166,12 @@ impl<'a> Findings<'a> {
         for task in tasks {
             if !task.is_serving {
                 let finding = if is_any_serving { Finding::Noted } else { Finding::Broken };
-                let on = if task.board.is_empty() { "" } else { " on board " };
-                let text = format!("{}{on}{} does not run: {}", task.name, task.board, task.state);
+                let on = if task.board.is_empty() { "" } else { " on node " };
+                let text =
+                    format!("{}{on}{} is not running: {}", task.name, task.board, task.state);
                 self.add("task", finding, text);
             } else if self.way.is_on_boards {
-                let text = format!("{} runs on board {}", task.name, task.board);
+                let text = format!("{} runs on node {}", task.name, task.board);
                 self.add("task", Finding::Fine, text);
             } else {
                 self.task(task, tried);
@@ -176,7 +183,7 @@ impl<'a> Findings<'a> {
         let Place { name, board, .. } = task;
         let is_known = task.id.parse().is_ok_and(|id: TaskId| self.map.tasks.contains_key(&id));
         if !is_known {
-            let text = format!("board {} has not heard that {name} runs on {board}", self.board);
+            let text = format!("node {} has no record that {name} runs on {board}", self.board);
             return self.add("task", Finding::Broken, text);
         }
         let mut is_tried = false;
@@ -189,7 +196,7 @@ impl<'a> Findings<'a> {
             let is_refused = |error: &io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
             match (outcome, port) {
                 (Ok(took), Some(port)) => {
-                    let text = format!("board {board}: {name} accepts connections at port {port}");
+                    let text = format!("node {board}: {name} accepts connections on port {port}");
                     self.add_tried("task", *took, text);
                 }
                 (Ok(_), None) => self.add("task", Finding::Fine, there(task)),
@@ -198,8 +205,8 @@ impl<'a> Findings<'a> {
                 }
                 (Err(error), Some(port)) if is_refused(error) => {
                     let text = format!(
-                        "board {board}: {name} does not accept connections at port {port}: is the \
-                         program listening there, and not at 127.0.0.1 alone?"
+                        "node {board}: {name} does not accept connections on port {port}: check \
+                         that the program listens on that port, and not only on 127.0.0.1"
                     );
                     self.add("task", Finding::Broken, text);
                 }
@@ -210,7 +217,7 @@ impl<'a> Findings<'a> {
             }
         }
         if !is_tried {
-            let text = format!("{name} runs on board {board}; it was not tried");
+            let text = format!("{name} runs on node {board}; it was not probed");
             self.add("task", Finding::Noted, text);
         }
     }
@@ -224,27 +231,26 @@ impl<'a> Findings<'a> {
             };
             match tried.iter().find(is_its) {
                 Some((_, Ok(took))) => {
-                    let text = format!("board {board} answers at port {published}");
+                    let text = format!("node {board} responds on port {published}");
                     self.add_tried("port", *took, text);
                 }
                 Some((_, Err(error))) => {
                     let text = format!(
-                        "board {board} does not answer at port {published}: {}",
+                        "node {board} does not respond on port {published}: {}",
                         reason(error)
                     );
                     self.add("port", Finding::Broken, text);
                 }
                 None if !Way::is_connected(port) => {
                     let text = format!(
-                        "port {published}/{protocol} was not tried: only the program's own clients \
-                         know what to say there"
+                        "port {published}/{protocol} was not probed: only TCP ports can be tested"
                     );
                     self.add("port", Finding::Noted, text);
                 }
                 None if port.mode == PublishMode::Host => {
                     let text = format!(
-                        "port {published} answers on the boards that run a task of {} alone \
-                         (`mode=host`); board {board} runs none",
+                        "port {published} is reachable only on nodes that run a task of {} \
+                         (`mode=host`); node {board} runs none",
                         self.way.service
                     );
                     self.add("port", Finding::Noted, text);
@@ -256,24 +262,24 @@ impl<'a> Findings<'a> {
 }
 
 fn there(task: &Place) -> String {
-    format!("board {}: {} is there", task.board, task.name)
+    format!("node {}: {} is reachable", task.board, task.name)
 }
 
 fn unreachable(from: &str, task: &Place, error: &io::Error) -> String {
     let Place { name, board, .. } = task;
     let reason = reason(error);
     if from == board {
-        return format!("board {board}: {name} does not answer: {reason}");
+        return format!("node {board}: {name} does not respond: {reason}");
     }
     format!(
-        "board {from} does not reach {name} on board {board}: {reason}; does anything between them \
-         block UDP port 7420?"
+        "node {from} cannot reach {name} on node {board}: {reason}; check that UDP port 7420 is \
+         open between them"
     )
 }
 
 fn reason(error: &io::Error) -> String {
     match error.kind() {
-        io::ErrorKind::TimedOut => "there was no answer in time".to_owned(),
+        io::ErrorKind::TimedOut => "the connection timed out".to_owned(),
         io::ErrorKind::ConnectionRefused => "the connection was refused".to_owned(),
         _ => error.to_string(),
     }

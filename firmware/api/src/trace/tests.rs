@@ -37,7 +37,7 @@ async fn a_request_gets_through_by_service_and_by_port() {
     world.run_task(service, 2, 2);
     for to in ["web", "8080", "8080/tcp"] {
         let (trace, verdict, is_working) = trace(&world.board(2), to).await;
-        assert_eq!((verdict.as_str(), is_working), ("Requests for web get through.", true));
+        assert_eq!((verdict.as_str(), is_working), ("Requests for web succeed.", true));
         assert_eq!(trace["board"], "board2");
         let steps = trace["steps"].as_array().expect("steps").iter();
         let parts: Vec<&str> = steps.filter_map(|step| step["part"].as_str()).collect();
@@ -56,8 +56,8 @@ async fn a_program_that_does_not_listen_is_named_with_its_board() {
     let (_, verdict, is_working) = trace(&world.board(2), "web").await;
     assert_eq!(
         verdict,
-        "Some requests fail: board board2: web.2 does not accept connections at port 80: is the \
-         program listening there, and not at 127.0.0.1 alone?"
+        "Some requests fail: node board2: web.2 does not accept connections on port 80: check \
+         that the program listens on that port, and not only on 127.0.0.1"
     );
     assert!(!is_working);
     // The other board sees no fault: it is asked by its id.
@@ -71,12 +71,12 @@ async fn a_task_that_waits_says_why() {
     let world = World::new(1);
     let service = create(&world.board(1), &published()).await;
     let (_, verdict, is_working) = trace(&world.board(1), "web").await;
-    assert!(verdict.starts_with("Requests stop here: service web has no tasks"), "{verdict}");
+    assert!(verdict.starts_with("Requests fail: service web has no tasks"), "{verdict}");
     assert!(!is_working);
     let task = world.run_task(service, 1, 1);
     world.report(task, 1, TaskState::Failed);
     let (_, verdict, _) = trace(&world.board(1), "web").await;
-    assert!(verdict.contains("web.1 on board board1 does not run: failed"), "{verdict}");
+    assert!(verdict.contains("web.1 on node board1 is not running: failed"), "{verdict}");
 }
 
 #[tokio::test]
@@ -84,9 +84,9 @@ async fn what_is_not_there_is_said() {
     let world = World::new(1);
     create(&world.board(1), &published()).await;
     for (to, expected) in [
-        ("wbe", "Requests stop here: there is no service wbe; there is web"),
-        ("81", "Requests stop here: no service publishes port 81: "),
-        ("8080/udp", "Requests stop here: no service publishes port 8080/udp: "),
+        ("wbe", "Requests fail: service wbe not found; available services: web"),
+        ("81", "Requests fail: no service publishes port 81: "),
+        ("8080/udp", "Requests fail: no service publishes port 8080/udp: "),
     ] {
         let (_, verdict, is_working) = trace(&world.board(1), to).await;
         assert!(verdict.starts_with(expected) && !is_working, "{verdict}");

@@ -69,7 +69,7 @@ impl Way {
                 let names = state.services().values().map(|service| service.spec.name.as_str());
                 let names: Vec<&str> = names.take(NAMES).collect();
                 let there = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
-                Ok(Self::none(format!("there is no service {target}; there is {there}")))
+                Ok(Self::none(format!("service {target} not found; available services: {there}")))
             }
             Err(error) => Err(error),
         }
@@ -91,8 +91,8 @@ impl Way {
         }
         let slash = if protocol.is_empty() { "" } else { "/" };
         Self::none(format!(
-            "no service publishes port {number}{slash}{protocol}: `docker service update \
-             --publish-add {number}:80 SERVICE` does, for a program that listens at port 80"
+            "no service publishes port {number}{slash}{protocol}: run `docker service update \
+             --publish-add {number}:80 SERVICE` for a program that listens on port 80"
         ))
     }
 
@@ -103,7 +103,7 @@ impl Way {
     fn to(state: &ClusterState, service: &Service, ports: Vec<PortConfig>) -> Self {
         let spec = &service.spec;
         if spec.task.network() == ContainerNetwork::Nothing {
-            let reason = "has no network (`--network none`): nobody reaches it";
+            let reason = "has no network (`--network none`) and is unreachable";
             return Self::none(format!("service {} {reason}", spec.name));
         }
         let named = spec.task.networks.iter().filter_map(|it| state.network(&it.target));
@@ -163,7 +163,7 @@ fn explanation(task: &Task, slot: &[&Arc<Task>]) -> String {
     }
     let failed = slot.iter().find(|other| other.id != task.id && !other.status.error.is_empty());
     match failed {
-        Some(other) => format!("{state}; before, it failed: {}", other.status.error),
+        Some(other) => format!("{state}; the previous task failed: {}", other.status.error),
         None => state.to_owned(),
     }
 }
