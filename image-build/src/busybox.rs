@@ -20,7 +20,7 @@ pub(crate) fn path(kind: Kind) -> Result<PathBuf> {
     let locked = lock.find("busybox-static", kind.debian_arch())?;
     let tree = packages::unpack(&[locked])?;
     let folder = firmware::target_folder().join("busybox");
-    fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
+    fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     let path = folder.join(kind.debian_arch());
     let partial = folder.join(format!("{}.{}", kind.debian_arch(), std::process::id()));
     fs::write(&partial, tree.expect("usr/bin/busybox")?)?;

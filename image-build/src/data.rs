@@ -47,7 +47,7 @@ const CONFIGURATION: &str = "\
 /// The file system's bytes.
 pub(crate) fn empty() -> Result<Vec<u8>> {
     let mke2fs = tools::find("mke2fs", "e2fsprogs")?;
-    let folder = tempfile::tempdir().context("cannot make a temporary folder")?;
+    let folder = tempfile::tempdir().context("cannot create a temporary directory")?;
     let path = folder.path().join("data.ext4");
     File::create(&path)?.set_len(SIZE as u64)?;
     let configuration = folder.path().join("mke2fs.conf");
@@ -63,7 +63,7 @@ pub(crate) fn empty() -> Result<Vec<u8>> {
     if !made.status.success() {
         bail!("mke2fs: {}", String::from_utf8_lossy(&made.stderr).trim());
     }
-    fs::read(&path).context("cannot read what mke2fs made")
+    fs::read(&path).context("cannot read the output of mke2fs")
 }
 
 #[cfg(test)]

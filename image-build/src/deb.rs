@@ -35,7 +35,7 @@ impl Tree {
             Some("zst") => Box::new(zstd::Decoder::with_buffer(Cursor::new(data))?),
             Some("gz") => Box::new(flate2::read::GzDecoder::new(Cursor::new(data))),
             Some("tar") => Box::new(Cursor::new(data)),
-            _ => bail!("{}: {name} is compressed in an unknown way", path.display()),
+            _ => bail!("{}: {name} uses an unsupported compression format", path.display()),
         };
         self.add_tar(data).with_context(|| format!("cannot unpack {}", path.display()))
     }
@@ -97,17 +97,17 @@ impl Tree {
 
 /// The name and content of the member `data.tar.*`.
 fn data_member(bytes: &[u8]) -> Result<(&str, &[u8])> {
-    let mut rest = bytes.strip_prefix(b"!<arch>\n").context("no `ar` archive")?;
+    let mut rest = bytes.strip_prefix(b"!<arch>\n").context("not an `ar` archive")?;
     while let Some((header, after)) = rest.split_at_checked(60) {
         let name = str::from_utf8(&header[..16])?.trim_end().trim_end_matches('/');
         let size: usize = str::from_utf8(&header[48..58])?.trim_end().parse()?;
-        let (content, after) = after.split_at_checked(size).context("it is cut short")?;
+        let (content, after) = after.split_at_checked(size).context("the file is truncated")?;
         if name.starts_with("data.tar") {
             return Ok((name, content));
         }
         rest = after.get(size % 2..).unwrap_or_default();
     }
-    bail!("it has no data.tar")
+    bail!("data.tar is missing")
 }
 
 /// A path as archives write it, without the `./` or `/` before it.

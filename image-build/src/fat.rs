@@ -93,7 +93,7 @@ impl Geometry {
                 return Ok(Self { sectors, cluster_sectors, reserved, table_sectors, clusters });
             }
         }
-        bail!("{} MiB are too few for FAT32", size / MEBIBYTE)
+        bail!("{} MiB is too small for FAT32", size / MEBIBYTE)
     }
 
     fn cluster_bytes(&self) -> usize {
@@ -153,13 +153,13 @@ impl<'a> Writer<'a> {
 
         let mut shorts = shorts.into_iter();
         for (name, files) in &folders {
-            let (short, long) = shorts.next().context("a name for every folder")?;
+            let (short, long) = shorts.next().context("a directory has no name")?;
             let cluster = self.folder(name, files)?;
             root.extend(long.concat());
             root.extend(entry(short, FOLDER, cluster, 0)?);
         }
         for (_, content) in &in_root {
-            let (short, long) = shorts.next().context("a name for every file")?;
+            let (short, long) = shorts.next().context("a file has no name")?;
             let cluster = self.store(content)?;
             root.extend(long.concat());
             root.extend(entry(short, ARCHIVE, cluster, content.len())?);
@@ -178,13 +178,13 @@ impl<'a> Writer<'a> {
         let mut named = Vec::new();
         for (name, content) in files {
             if name.contains('/') {
-                bail!("{name}: a folder in a folder");
+                bail!("{name}: nested directories are not supported");
             }
             named.push((names::entries(name, &mut numbers)?, *content));
         }
         let entries = 2 + named.iter().map(|((_, long), _)| long.len() + 1).sum::<usize>();
         let cluster =
-            self.allocate(entries * ENTRY_BYTES).with_context(|| format!("folder {name}"))?;
+            self.allocate(entries * ENTRY_BYTES).with_context(|| format!("directory {name}"))?;
         let mut bytes = Vec::new();
         bytes.extend(entry(*b".          ", FOLDER, cluster, 0)?);
         bytes.extend(entry(*b"..         ", FOLDER, 0, 0)?);

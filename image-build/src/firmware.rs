@@ -69,7 +69,7 @@ fn target(arch: &str) -> Result<String> {
         return Ok(musl);
     }
     if arch != std::env::consts::ARCH {
-        bail!("the Rust target {musl} is not installed: `rustup target add {musl}` installs it");
+        bail!("the Rust target {musl} is not installed: run `rustup target add {musl}`");
     }
     Ok(format!("{arch}-unknown-linux-gnu"))
 }
@@ -78,7 +78,10 @@ fn cargo_build(program: &str, targets: &[&str], profile: &str) -> Result<()> {
     let mut cargo = cargo("build", program, targets, profile);
     let status = cargo.status().context("cannot start cargo")?;
     if !status.success() {
-        bail!("the firmware for {} was not built: cargo ended with {status}", targets.join(", "));
+        bail!(
+            "failed to build the firmware for {}: cargo failed with {status}",
+            targets.join(", ")
+        );
     }
     Ok(())
 }
@@ -128,7 +131,8 @@ fn short_paths() -> Vec<String> {
 fn binary(program: &str, target: &str, profile: &str) -> Result<PathBuf> {
     let folder = if profile == "dev" { "debug" } else { profile };
     let path = target_folder().join(target).join(folder).join(program);
-    let bytes = fs::metadata(&path).with_context(|| format!("no {}", path.display()))?.len();
+    let bytes =
+        fs::metadata(&path).with_context(|| format!("cannot find {}", path.display()))?.len();
     if profile == "release" && std::env::var_os("CARGO_PROFILE_RELEASE_STRIP").is_none() {
         limit(&format!("the firmware for {target}"), bytes, BINARY_BYTES_MAX)?;
     }
@@ -142,7 +146,7 @@ pub(crate) fn write_manual(folder: &Path) -> Result<()> {
     cargo.args(["--features", "manual"]).env(MANUAL, folder);
     let status = cargo.status().context("cannot start cargo")?;
     if !status.success() {
-        bail!("the manual was not written: cargo ended with {status}");
+        bail!("failed to generate the manual: cargo failed with {status}");
     }
     Ok(())
 }
@@ -152,7 +156,7 @@ pub(crate) fn source_time() -> Result<Timestamp> {
     let stated = std::env::var(BUILD_TIME).ok().or_else(|| Some(commit_time()?.to_string()));
     let Some(seconds) = stated else { return Ok(Timestamp::now()) };
     let seconds = seconds.parse().ok().and_then(|seconds| Timestamp::from_second(seconds).ok());
-    seconds.with_context(|| format!("{BUILD_TIME} is no time in seconds since 1970"))
+    seconds.with_context(|| format!("invalid {BUILD_TIME}: expected seconds since the Unix epoch"))
 }
 
 /// When the source was committed, in seconds since 1970: the same for everybody who builds it.

@@ -79,7 +79,7 @@ pub(crate) fn features(folder: &Path) -> Result<BTreeMap<String, Feature>> {
 fn parse<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T> {
     let text =
         fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
-    toml::from_str(&text).with_context(|| format!("{} is not as it should be", path.display()))
+    toml::from_str(&text).with_context(|| format!("cannot parse {}", path.display()))
 }
 
 #[cfg(test)]

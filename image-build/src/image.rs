@@ -80,8 +80,8 @@ pub(crate) fn build(order: &Order) -> Result<()> {
     let mut lines = vec![
         Line { what: format!("firmware {}", order.version), bytes: binary.len() },
         Line { what: format!("{} kernel modules", weights.modules), bytes: weights.module_bytes },
-        Line { what: "firmware of radios".to_owned(), bytes: weights.firmware_bytes },
-        Line { what: "initramfs with all of that".to_owned(), bytes: initramfs_bytes },
+        Line { what: "Wi-Fi firmware".to_owned(), bytes: weights.firmware_bytes },
+        Line { what: "initramfs (total)".to_owned(), bytes: initramfs_bytes },
     ];
     lines.extend(slot.files().map(|(path, bytes)| Line { what: format!("slot: {path}"), bytes }));
     println!("{kind}: Linux {}, {} boards", modules.release, boards.len());

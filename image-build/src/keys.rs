@@ -17,10 +17,10 @@ use minisign::{KeyPair, SecretKey, SecretKeyBox};
 /// The pairs, by the names of their files.
 const NAMES: [&str; 2] = ["current", "recovery"];
 
-/// Make the keys that updates are signed with
+/// Generate signing keys for OS updates
 #[derive(Debug, Args)]
 pub(crate) struct UpdateKeys {
-    /// The folder they are put into; keys that are there already are kept
+    /// Output directory; existing keys are kept
     #[arg(long, value_name = "DIR")]
     out: PathBuf,
 }
@@ -29,23 +29,27 @@ impl UpdateKeys {
     /// Makes what is not there yet.
     pub(crate) fn run(&self) -> Result<()> {
         fs::create_dir_all(&self.out)
-            .with_context(|| format!("cannot make {}", self.out.display()))?;
+            .with_context(|| format!("cannot create {}", self.out.display()))?;
         for name in NAMES {
             let secret = self.out.join(format!("{name}.key"));
             let public = self.out.join(format!("{name}.pub"));
             if secret.exists() {
-                println!("{} is kept", secret.display());
+                println!("keeping the existing {}", secret.display());
                 continue;
             }
-            let pair = KeyPair::generate_unencrypted_keypair().context("cannot make a key")?;
+            let pair = KeyPair::generate_unencrypted_keypair().context("cannot generate a key")?;
             let comment = format!("Bramble updates, {name} key");
             let box_of = pair.sk.to_box(Some(&comment)).context("cannot write a key")?;
             write(&secret, &box_of.into_string(), 0o600)?;
             let box_of = pair.pk.to_box().context("cannot write a key")?;
             write(&public, &box_of.into_string(), 0o644)?;
-            println!("{} goes into images, {} signs", public.display(), secret.display());
+            println!(
+                "public key for images: {}, signing key: {}",
+                public.display(),
+                secret.display()
+            );
         }
-        println!("keep recovery.key elsewhere: it is for when current.key is lost or stolen");
+        println!("store recovery.key separately: you need it if current.key is lost or stolen");
         Ok(())
     }
 }
@@ -55,9 +59,7 @@ pub(crate) fn read_secret(path: &Path) -> Result<SecretKey> {
     let text =
         fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
     let key = SecretKeyBox::from_string(&text).and_then(SecretKeyBox::into_unencrypted_secret_key);
-    key.with_context(|| {
-        format!("{} is not a minisign private key without password", path.display())
-    })
+    key.with_context(|| format!("{} is not an unencrypted minisign private key", path.display()))
 }
 
 fn write(path: &Path, text: &str, mode: u32) -> Result<()> {

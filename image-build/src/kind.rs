@@ -7,11 +7,11 @@ use clap::ValueEnum;
 /// What an image is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Kind {
-    /// Raspberry Pi 3, 4, 5, Zero 2 W and Compute Module 4: one card for all
+    /// Raspberry Pi 3, 4, 5, Zero 2 W and Compute Module 4
     Rpi,
     /// QEMU's 64-bit ARM machine
     QemuArm64,
-    /// QEMU's PC
+    /// QEMU's x86-64 machine
     #[value(name = "qemu-x86_64")]
     QemuX86,
 }

@@ -40,7 +40,7 @@ use clap::{Args, Parser, Subcommand};
 
 use crate::kind::Kind;
 
-/// Builds Bramble's firmware and the images of cards that carry it
+/// Build Bramble's firmware and SD card images
 #[derive(Debug, Parser)]
 // Its verbs are aliases of cargo's: `.cargo/config.toml`.
 #[command(bin_name = "cargo")]
@@ -53,23 +53,23 @@ struct CommandLine {
 enum Verb {
     /// Build the firmware as one static binary and print its path
     Firmware {
-        /// For which architecture; by default this machine's. May be given several times
+        /// Target architecture (repeatable)
         #[arg(long, default_value = std::env::consts::ARCH)]
         arch: Vec<String>,
-        /// Cargo's profile: `release`, or `quick`, which builds sooner and is larger
+        /// Cargo profile: `release`, or `quick` for a faster build and a larger binary
         #[arg(long, default_value = "release")]
         profile: String,
-        /// Build what a card carries: the firmware without the command line
+        /// Build the appliance binary, which omits the CLI
         #[arg(long)]
         card: bool,
     },
-    /// Build the image of a card
+    /// Build an SD card image
     Image(Box<ImageArguments>),
-    /// Make the keys that updates are signed with
+    /// Generate signing keys for OS updates
     UpdateKeys(keys::UpdateKeys),
-    /// Make a signed update of a slot
+    /// Create a signed OS update from a slot image
     UpdateFile(update::UpdateFile),
-    /// Make everything that people download
+    /// Build all release artifacts
     Release(release::Release),
 }
 
@@ -84,11 +84,11 @@ struct ImageArguments {
 
 #[derive(Debug, Subcommand)]
 enum ImageVerb {
-    /// Renew the list of Debian packages that images are made of
+    /// Update the lock file of Debian packages used in images
     Lock,
-    /// Print the path of a static busybox for a board: a test's container can be made of it
+    /// Print the path of a static BusyBox binary for use in test containers
     Busybox {
-        /// The board it is for
+        /// Target board
         #[arg(long)]
         board: Kind,
     },
@@ -97,31 +97,31 @@ enum ImageVerb {
 /// What image is wanted.
 #[derive(Debug, Clone, Args)]
 struct Order {
-    /// The board it is for
+    /// Target board
     #[arg(long)]
     board: Kind,
-    /// The file to write: the card's image, compressed with zstd unless --raw
+    /// Output file for the SD card image, compressed with zstd unless --raw is set
     #[arg(long, value_name = "FILE", required_unless_present = "slot")]
     out: Option<PathBuf>,
     /// Write the image as a plain sparse file
     #[arg(long)]
     raw: bool,
-    /// Write the image of one slot, which is what an update brings
+    /// Output file for a slot image, the payload of an OS update
     #[arg(long, value_name = "FILE")]
     slot: Option<PathBuf>,
-    /// Take this static binary as the firmware instead of building it
+    /// Use this static binary instead of building the firmware
     #[arg(long, value_name = "BINARY")]
     firmware: Option<PathBuf>,
-    /// Cargo's profile of the firmware; the image of any but `release` is compressed quickly
+    /// Cargo profile for the firmware; profiles other than `release` use faster compression
     #[arg(long, default_value = "release")]
     profile: String,
-    /// The version that the image says it is
+    /// Version recorded in the image
     #[arg(long, default_value = env!("CARGO_PKG_VERSION"))]
     version: String,
-    /// A minisign public key that boards accept updates from; may be given several times
+    /// Minisign public key to trust for OS updates (repeatable)
     #[arg(long, value_name = "PUB")]
     trust: Vec<PathBuf>,
-    /// Sign what is written with this private key: FILE.minisig
+    /// Sign the output with this private key, writing FILE.minisig
     #[arg(long, value_name = "KEY", conflicts_with = "raw")]
     sign: Option<PathBuf>,
 }
@@ -164,7 +164,9 @@ fn image(arguments: ImageArguments) -> Result<()> {
             Ok(())
         }
         None => {
-            let order = arguments.order.context("which board? `cargo image --help` lists them")?;
+            let order = arguments
+                .order
+                .context("--board is required: see `cargo image --help` for the choices")?;
             image::build(&order)
         }
     }

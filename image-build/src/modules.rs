@@ -121,7 +121,7 @@ impl<'a> Modules<'a> {
         }
         for need in &module.needs {
             if !self.paths.contains_key(need) {
-                bail!("{path} needs {need}, which kernel {} has not", self.release);
+                bail!("{path} depends on {need}, which is missing from kernel {}", self.release);
             }
         }
         Ok(Some(module))

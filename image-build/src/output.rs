@@ -68,7 +68,7 @@ pub(crate) fn card(path: &Path, card: &Card, key: Option<&SecretKey>, profile: &
 /// Refuses what is larger than promised.
 pub(crate) fn limit(what: &str, bytes: u64, max: u64) -> Result<()> {
     if bytes > max {
-        bail!("{what} has {}, and may have {}", size(bytes), size(max));
+        bail!("{what} is {}, over the limit of {}", size(bytes), size(max));
     }
     Ok(())
 }
@@ -100,7 +100,7 @@ fn describe(path: &Path, key: Option<&SecretKey>) -> Result<()> {
     if let Some(signature) = sign(path, &bytes, key)? {
         lines += &format!("  signature {}\n", signature.display());
     }
-    io::stdout().write_all(lines.as_bytes()).context("cannot print")
+    io::stdout().write_all(lines.as_bytes()).context("cannot write to standard output")
 }
 
 /// Writes the signature of a file beside it, if there is a key, and says where.
@@ -199,6 +199,6 @@ mod tests {
     fn an_image_that_is_larger_than_promised_is_refused() {
         limit("it", 36_000_000, IMAGE_BYTES_MAX).unwrap();
         let refused = limit("it", 36_100_000, IMAGE_BYTES_MAX).unwrap_err().to_string();
-        assert_eq!(refused, "it has 36.1 MB, and may have 36.0 MB");
+        assert_eq!(refused, "it is 36.1 MB, over the limit of 36.0 MB");
     }
 }

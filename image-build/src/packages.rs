@@ -42,7 +42,7 @@ impl Lock {
         let path = file();
         let text =
             fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?;
-        toml::from_str(&text).with_context(|| format!("{} is damaged", path.display()))
+        toml::from_str(&text).with_context(|| format!("{} is corrupt", path.display()))
     }
 
     /// The package for `architecture` whose name is `name` or begins with it and a version.
@@ -54,7 +54,7 @@ impl Lock {
         };
         self.package.iter().find(matches).with_context(|| {
             format!(
-                "packages.lock has no {name} for {architecture}: renew it with `cargo image lock`"
+                "packages.lock has no {name} for {architecture}: update it with `cargo image lock`"
             )
         })
     }
@@ -91,13 +91,14 @@ fn fetch(locked: &Locked) -> Result<PathBuf> {
                 fs::rename(&partial, &path)?;
                 return Ok(path);
             }
-            Ok(()) => failures.push("what came has another sha256".to_owned()),
+            Ok(()) => failures.push("SHA-256 checksum mismatch".to_owned()),
             Err(error) => failures.push(format!("{error:#}")),
         }
         let _ = fs::remove_file(&partial);
     }
     bail!(
-        "cannot fetch {} {} ({}): {}\nif the mirror has dropped this version, `cargo image lock` renews image-build/packages.lock; the suites backports and sid keep few old ones",
+        "cannot fetch {} {} ({}): {}\nif the mirror has dropped this version, run `cargo image \
+         lock` to update image-build/packages.lock; backports and sid keep few old versions",
         locked.name,
         locked.version,
         locked.architecture,
@@ -115,7 +116,7 @@ fn download(url: &str, to: &Path, locked: &Locked, progress: &Progress) -> Resul
         .stdout(std::process::Stdio::null())
         .stderr(std::process::Stdio::piped())
         .spawn()
-        .context("cannot start apt-helper: images are built on Debian or Ubuntu")?;
+        .context("cannot start apt-helper: building images requires Debian or Ubuntu")?;
     let status = loop {
         if let Some(status) = apt.try_wait()? {
             break status;
@@ -153,7 +154,7 @@ fn cache() -> Result<PathBuf> {
         || crate::firmware::target_folder().join("packages"),
         |cache| PathBuf::from(cache).join("bramble/packages"),
     );
-    fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
+    fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
     Ok(folder)
 }
 
@@ -170,7 +171,8 @@ fn mirrors() -> Result<Vec<String>> {
     }
     if mirrors.is_empty() {
         bail!(
-            "this machine's apt names no mirror of Debian: `apt-get update` as root may help, or name one by BRAMBLE_DEBIAN_MIRROR=URL"
+            "no Debian mirror found in this host's apt sources: run `apt-get update` as root, or \
+             set BRAMBLE_DEBIAN_MIRROR=URL"
         );
     }
     Ok(mirrors)

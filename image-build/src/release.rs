@@ -26,28 +26,28 @@ use crate::{
 /// The architectures that are released, as Rust calls them.
 const ARCHITECTURES: [&str; 2] = ["x86_64", "aarch64"];
 
-/// Make everything that people download: cards, binaries, Debian packages, and what is known of them
+/// Build all release artifacts: SD card images, binaries, Debian packages and metadata
 #[derive(Debug, Args)]
 pub(crate) struct Release {
-    /// The folder that it goes into
+    /// Output directory
     #[arg(long, value_name = "DIR", default_value = "dist")]
     out: PathBuf,
-    /// The folder that `cargo update-keys` made: its current key signs, and cards trust both
+    /// Key directory from `cargo update-keys`; the current key signs, and images trust both keys
     #[arg(long, value_name = "DIR")]
     keys: Option<PathBuf>,
-    /// Where people will download the files from; by default they stay in the folder
+    /// Base URL for downloads (default: the output directory)
     #[arg(long, value_name = "URL")]
     url: Option<String>,
-    /// Cargo's profile for the firmware
+    /// Cargo profile for the firmware
     #[arg(long, default_value = "release")]
     profile: String,
-    /// The version that it has to be: that of Cargo.toml
+    /// Release version; must match Cargo.toml
     #[arg(long, default_value = env!("CARGO_PKG_VERSION"))]
     version: String,
-    /// The architectures that binaries and packages are made for; by default both
+    /// Architecture to build binaries and packages for (repeatable)
     #[arg(long = "arch", default_values = ARCHITECTURES, value_parser = ARCHITECTURES)]
     archs: Vec<String>,
-    /// The cards that are made; by default all. May be given several times
+    /// Board to build an image for (repeatable; default: all)
     #[arg(long = "board")]
     boards: Vec<Kind>,
 }
@@ -58,10 +58,10 @@ impl Release {
         let own = env!("CARGO_PKG_VERSION");
         anyhow::ensure!(
             self.version == own,
-            "the firmware will say that it is {own}, not {}: Cargo.toml has its version",
+            "the version in Cargo.toml is {own}, not {}: update Cargo.toml or --version",
             self.version
         );
-        let cannot = || format!("cannot make {}", self.out.display());
+        let cannot = || format!("cannot create {}", self.out.display());
         fs::create_dir_all(&self.out).with_context(cannot)?;
         let out = self.out.canonicalize().with_context(cannot)?;
         let made_at = firmware::source_time()?;
@@ -92,7 +92,7 @@ impl Release {
     /// The binaries as they are, and as Debian packages.
     fn binaries(&self, out: &Path, made_at: Timestamp) -> Result<Vec<String>> {
         // Before the binaries: what writes it is called as one of them is.
-        let manual = tempfile::tempdir().context("cannot make a folder")?;
+        let manual = tempfile::tempdir().context("cannot create a directory")?;
         firmware::write_manual(manual.path())?;
         let binaries = firmware::build_all(WHOLE, &self.archs, &self.profile)?;
         let mut names = Vec::new();
@@ -116,7 +116,7 @@ impl Release {
 
     /// A card's image, and the update that makes older cards the same.
     fn card(&self, out: &Path, board: Kind) -> Result<Vec<String>> {
-        let folder = tempfile::tempdir().context("cannot make a folder")?;
+        let folder = tempfile::tempdir().context("cannot create a directory")?;
         let slot = folder.path().join("slot.img");
         let mut names = vec![self.card_name(board)];
         let key = |name: &str| self.keys.as_ref().map(|keys| keys.join(name));

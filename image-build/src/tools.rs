@@ -28,7 +28,7 @@ pub(crate) fn find(program: &str, packages: &str) -> Result<PathBuf> {
             return Ok(path);
         }
     }
-    bail!("{program} is missing: `apt-get install {packages}` as root installs it")
+    bail!("{program} is missing: run `apt-get install {packages}` as root")
 }
 
 fn in_path(program: &str) -> Option<PathBuf> {

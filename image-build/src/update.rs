@@ -23,25 +23,25 @@ const SLOT_BYTES_MAX: usize = 128 << 20;
 /// The boards that updates are for.
 const BOARDS: [&str; 3] = ["rpi", "qemu-arm64", "qemu-x86_64"];
 
-/// Make a signed update of a slot
+/// Create a signed OS update from a slot image
 #[derive(Debug, Args)]
 pub(crate) struct UpdateFile {
-    /// The slot's file system, or a whole card's image, whose first slot is taken
+    /// Slot image, or an SD card image whose first slot is used
     #[arg(long, value_name = "FILE")]
     slot: PathBuf,
-    /// The boards that it is for
+    /// Target board
     #[arg(long, value_parser = BOARDS)]
     board: String,
-    /// The firmware's version
+    /// Firmware version
     #[arg(long)]
     version: Version,
-    /// Grows with each update that is published; by default the seconds since 1970
+    /// Anti-rollback counter; must increase with each update (default: the current Unix time)
     #[arg(long)]
     counter: Option<u64>,
-    /// The private key
+    /// Private signing key
     #[arg(long, value_name = "FILE")]
     key: PathBuf,
-    /// Where the update goes
+    /// Output file
     #[arg(long, value_name = "FILE.bup")]
     out: PathBuf,
 }
@@ -55,7 +55,7 @@ impl UpdateFile {
         key: PathBuf,
         out: PathBuf,
     ) -> Result<Self> {
-        let version = version.parse().with_context(|| format!("`{version}` is no version"))?;
+        let version = version.parse().with_context(|| format!("invalid version `{version}`"))?;
         Ok(Self { slot, board: board.to_string(), version, counter: None, key, out })
     }
 
@@ -115,11 +115,15 @@ fn slot_of(mut bytes: Vec<u8>) -> Result<Vec<u8>> {
         let (start, length) = (number(SLOT_ENTRY + 8), number(SLOT_ENTRY + 12));
         let end = start.zip(length).and_then(|(start, length)| start.checked_add(length));
         let slot = start.zip(end).and_then(|(start, end)| bytes.get(start..end));
-        bytes = slot.context("the card's image ends before its first slot does")?.to_vec();
+        bytes =
+            slot.context("the disk image is truncated before the end of its first slot")?.to_vec();
     }
     let is_fat = bytes.get(510..512) == Some(&[0x55, 0xaa]);
     if bytes.len() > SLOT_BYTES_MAX || !bytes.len().is_multiple_of(512) || !is_fat {
-        bail!("this is not a slot: a FAT of at most {} MiB is", SLOT_BYTES_MAX >> 20);
+        bail!(
+            "invalid slot image: expected a FAT file system of at most {} MiB",
+            SLOT_BYTES_MAX >> 20
+        );
     }
     Ok(bytes)
 }

@@ -176,11 +176,11 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let (reader, mut writer) = std::io::pipe().expect("a pipe");
         let console = Console::read("board", reader, &folder.path().join("console"));
-        writer.write_all(b"bramble: process 1 sta").expect("it is read");
-        console.wait_for("process 1", Duration::from_secs(5));
+        writer.write_all(b"bramble: PID 1 sta").expect("it is read");
+        console.wait_for("PID 1", Duration::from_secs(5));
         writer.write_all(b"rted after 812 ms\r\n$ ").expect("it is read");
         console.wait_for("$", Duration::from_secs(5));
-        assert_eq!(console.number("process 1 started after"), Some(812.0));
+        assert_eq!(console.number("PID 1 started after"), Some(812.0));
         assert_eq!(console.mark(), 2);
         drop(writer);
     }

@@ -42,7 +42,7 @@ fn a_system_that_is_offered_is_installed_unless_a_stranger_has_signed_it() {
 
     observer.wait("it is offered", || says("\"latest_version\":\"9."));
     client("mosquitto_pub", &["-t", &topic, "-m", "press"]);
-    observer.wait("it is refused", || says("not signed by a key that this board trusts"));
+    observer.wait("it is refused", || says("not signed by a key that this node trusts"));
     publish(our_key());
     client("mosquitto_pub", &["-t", &topic, "-m", "press"]);
     observer.wait("it is being installed", || says("\"in_progress\":true"));

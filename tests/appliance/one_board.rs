@@ -27,7 +27,7 @@ pub const PHASES: &[&str] = &[
     "log",
 ];
 /// What a board prints when it found no cluster of its key.
-pub const FOUNDING: &str = "founding a cluster";
+pub const FOUNDING: &str = "bootstrapping a cluster";
 /// How long a board rests before it counts as idle: the kernel tidies up a disk that is new to it.
 const REST: Duration = Duration::from_secs(75);
 
@@ -42,10 +42,10 @@ fn a_board_boots_to_a_ready_cluster_of_one_within_four_seconds() {
     console.wait_for(FOUNDING, BOOT);
     println!("{}", phase_table(&console));
     assert_eq!(console.problems(), Vec::<String>::new(), "a sound board has no problems");
-    let kernel = console.number("process 1 started after").expect("the kernel's time is told");
-    println!("kernel -> process 1: {:.3} s", kernel / 1e3);
+    let kernel = console.number("PID 1 started after").expect("the kernel's time is told");
+    println!("kernel -> PID 1: {:.3} s", kernel / 1e3);
     let ready = console.number("API ready after").expect("the API's time is told");
-    figures::tell("process 1 started -> API ready, guest", ready / 1e3, "s");
+    figures::tell("PID 1 started -> API ready, guest", ready / 1e3, "s");
     assert!(ready <= 4000.0, "it took {ready} ms");
     let observer = Observer::join(&segment, 1);
     let node = observer.machine_at(&board.address());

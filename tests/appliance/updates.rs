@@ -146,7 +146,7 @@ fn a_good_update_is_kept_after_a_healthy_minute_and_no_strange_or_older_one_is_w
     assert!(output.status.success(), "{}", both(&output));
     let strange = bench.path("strange.bup");
     good_with(&strange, &strangers_key(), |header| header.version.patch += 1);
-    refuses(&bench, &strange, "not signed by a key that this board trusts");
+    refuses(&bench, &strange, "not signed by a key that this node trusts");
 
     let mut tried = None;
     let output = bench.roll_out(&good(), |board| {
@@ -174,13 +174,13 @@ fn a_good_update_is_kept_after_a_healthy_minute_and_no_strange_or_older_one_is_w
         header.version = semver::Version::new(0, 0, 1);
         header.counter = later;
     });
-    refuses(&bench, &old, "the update is older than what runs: version 0.0.1");
+    refuses(&bench, &old, "the update is older than the running OS: version 0.0.1");
     let earlier = bench.path("earlier.bup");
     good_with(&earlier, &our_key(), |header| {
         header.version.patch += 1;
         header.counter -= 1;
     });
-    refuses(&bench, &earlier, "boards never go back");
+    refuses(&bench, &earlier, "downgrades are not allowed");
 
     bench.board.cut_power();
     bench.board.boot();
@@ -205,10 +205,10 @@ fn a_system_that_panics_or_stays_sick_is_given_up_and_the_roll_out_says_why() {
     let mut bench = Bench::new(Settings::default());
     // No program to begin with and no disk to find one on.
     let words = "console=ttyAMA0 panic=1 quiet rdinit=/none";
-    given_up(&mut bench, words, "Kernel panic", "came back");
+    given_up(&mut bench, words, "Kernel panic", "fell back");
     // Its daemon runs, and nobody can reach it.
     let words = format!("{WORDS} module_blacklist=virtio_net bramble.trial=20");
-    given_up(&mut bench, &words, API_READY, "it has no network");
+    given_up(&mut bench, &words, API_READY, "the network was unavailable");
 }
 
 /// The roll-out of a system with these words for its kernel fails after `sign` stood on the console,

@@ -16,7 +16,11 @@ fn main() -> Result<(), Box<dyn Error>> {
         "power" => Reset::Power,
         "reboot" => Reset::Reboot,
         "watchdog" => Reset::Watchdog,
-        other => return Err(format!("{other} is no reset: power, reboot or watchdog is").into()),
+        other => {
+            return Err(
+                format!("invalid reset type {other}: expected power, reboot or watchdog").into()
+            );
+        }
     };
     let boot = FakeFirmware::new(Path::new(image)).boot(reset, Path::new(folder))?;
     println!("{}", serde_json::to_string(&boot)?);

@@ -138,7 +138,7 @@ fn a_computer_with_an_access_uses_the_cluster_until_it_is_withdrawn() {
     assert!(created.status.success(), "{}", both(&created));
     lab.wait("its log is read from elsewhere", || {
         let logs = computer.try_docker(4, "laptop", &["service", "logs", "web"]);
-        both(&logs).contains("listening at 0.0.0.0:8000")
+        both(&logs).contains("listening on 0.0.0.0:8000")
     });
     let mut bramble = computer.command(crate::lab::binary().to_str().expect("a path"));
     bramble.args(["--host", "tcp://10.67.0.3:2376", "--cert-path"]).arg(computer.bundle("laptop"));

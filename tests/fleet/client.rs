@@ -84,7 +84,7 @@ fn the_docker_client_manages_services_from_any_board() {
         "[A=1]"
     );
     let logs = lab.docker(2, &["service", "logs", "web"]);
-    assert!(logs.contains("listening at 0.0.0.0:8000"), "{logs}");
+    assert!(logs.contains("listening on 0.0.0.0:8000"), "{logs}");
     let tasks = lab.docker(
         1,
         &[

@@ -91,8 +91,8 @@ impl fmt::Display for Summary {
         let hours = *simulated / HOUR;
         write!(
             formatter,
-            "{hours} cluster-hours: {events} events, {entries} entries, {checks} checks, at rest \
-             {rests} times"
+            "{hours} cluster-hours: {events} events, {entries} entries, {checks} checks, \
+             converged {rests} times"
         )
     }
 }
@@ -117,7 +117,11 @@ impl fmt::Display for Failure {
         let Self { seed, hours, options, at, breach } = self;
         let overtake = if options.answers_overtake { " --overtake" } else { "" };
         let seconds = *at / 1_000;
-        writeln!(formatter, "{} is broken after {seconds} s: {}", breach.invariant, breach.text)?;
+        writeln!(
+            formatter,
+            "{} was violated after {seconds} s: {}",
+            breach.invariant, breach.text
+        )?;
         write!(formatter, "replay: cargo simulate --seed {seed} --hours {hours}{overtake} --trace")
     }
 }
@@ -156,7 +160,7 @@ fn found(world: &mut World) -> Verdict {
     let mut state = ClusterState::default();
     let entry = Arc::new(Entry { at: Timestamp::from_millis(world.now), commands: vec![command] });
     let outcomes = state.apply(&entry);
-    assert!(outcomes.iter().all(Result::is_ok), "founding a cluster: {outcomes:?}");
+    assert!(outcomes.iter().all(Result::is_ok), "bootstrapping a cluster: {outcomes:?}");
     world.consensus.log.push(entry);
     world.consensus.voters = BTreeSet::from([world.boards[0].id]);
     world.boards[0].replica = Some(Replica { state, is_applying: false });
@@ -206,7 +210,8 @@ fn come_to_rest(world: &mut World) -> Verdict {
     let (_, _, state) = world.leader().expect("it converged");
     for replica in world.boards.iter().filter_map(|board| board.replica.as_ref()) {
         if replica.state.version() != state.version() {
-            let text = format!("a voter at rest is at version {}", replica.state.version());
+            let text =
+                format!("a voter is at version {} after convergence", replica.state.version());
             return Err(Breach { invariant: "replicas_agree", text });
         }
         replicas_agree::check_bytes(&replica.state, state)?;

@@ -312,7 +312,7 @@ impl World {
             Event::Dispatch { .. } | Event::Acknowledged { .. } | Event::Connect(_) => {}
             Event::Assigned { place, assignment, .. } => self.trace(|| {
                 format!(
-                    "board {place}: assigned {:?}, {} tasks",
+                    "node {place}: assigned {:?}, {} tasks",
                     assignment.generation,
                     assignment.tasks.len()
                 )
@@ -320,7 +320,7 @@ impl World {
             Event::Reported { place, reports, .. } => self.trace(|| {
                 let states: Vec<_> =
                     reports.iter().map(|report| (report.id, report.status.state)).collect();
-                format!("board {place}: reports {states:?}")
+                format!("node {place}: reports {states:?}")
             }),
             other => self.trace(|| format!("{other:?}")),
         }

@@ -40,7 +40,7 @@ fn an_older_version_or_counter_is_refused() {
     let bench = Bench::new();
     let mut now = running(Slot::A, 2);
     let error = refused(&bench, &bench.update(1), &now);
-    assert!(error.to_string().contains("boards never go back"), "{error}");
+    assert!(error.to_string().contains("downgrades are not allowed"), "{error}");
     now.counter = 21;
     let error = refused(&bench, &bench.update(2), &now);
     assert!(matches!(error, InstallError::Older { running_counter: 21, .. }), "{error}");
@@ -53,7 +53,7 @@ fn an_update_for_other_boards_is_refused() {
     let bench = Bench::new();
     let file = bench.update_with(2, |header| "rpi".clone_into(&mut header.board));
     let error = refused(&bench, &file, &running(Slot::A, 1));
-    assert_eq!(error.to_string(), "the update is for rpi and this board is qemu-arm64");
+    assert_eq!(error.to_string(), "the update is for rpi, but this node is qemu-arm64");
 }
 
 #[test]

@@ -27,6 +27,6 @@ pub(crate) async fn follow(agent: CurrentAgent, peering: Peering) -> Result<Infa
         if let Some(key) = key {
             peering.set_cluster_key(ClusterKey::from_bytes(key.0));
         }
-        maps.changed().await.context("the agent has ended")?;
+        maps.changed().await.context("the agent has stopped")?;
     }
 }

@@ -86,7 +86,7 @@ impl Board for ThisBoard {
         let mut metrics = bramble_threads::spawn_blocking(read).await.unwrap_or_default();
         let vitals = self.agent.get().map(Agent::vitals).unwrap_or_default();
         if let Some(degrees) = vitals.temperature_millicelsius {
-            let help = "The processor's temperature.";
+            let help = "CPU temperature.";
             let sensor = [("chip", "cpu_thermal"), ("sensor", "temp1")];
             let metric = Metric::gauge("node_hwmon_temp_celsius", help);
             metrics.push(metric.with(&sensor, f64::from(degrees) / 1_000.0));

@@ -57,17 +57,17 @@ pub(crate) fn finish(data_dir: &Path) -> Result<()> {
             forget_identity(&data_dir.join("peering"))?;
             durable::write(&data_dir.join(LEFT), b"")?;
             remove(fs::remove_file(data_dir.join(LEAVING)))?;
-            tracing::info!("this board has left its cluster");
+            tracing::info!("this node has left its cluster");
         }
         Ok(())
     };
-    forget().context("this board cannot forget the cluster that it left")
+    forget().context("failed to remove the state of the cluster that this node left")
 }
 
 /// The board is in a cluster again.
 pub(crate) fn is_over(data_dir: &Path) {
     if let Err(error) = remove(fs::remove_file(data_dir.join(LEFT))) {
-        tracing::warn!(%error, "this board would not look for its cluster if it lost it");
+        tracing::warn!(%error, "failed to re-enable automatic cluster discovery");
     }
 }
 
@@ -81,7 +81,7 @@ pub(crate) async fn stop_tasks(keeper: &Keeper) {
     });
     for stopped in join_all(stops).await {
         if let Err(error) = stopped {
-            tracing::warn!(%error, "a container was left behind");
+            tracing::warn!(%error, "failed to remove a container");
         }
     }
 }

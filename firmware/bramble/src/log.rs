@@ -10,7 +10,7 @@ const LOG: &str = "info,openraft=off,mdns_sd=error,nlink=error";
 pub(crate) fn start() {
     let wanted = std::env::var("BRAMBLE_LOG").unwrap_or_else(|_| LOG.to_owned());
     let targets = wanted.parse::<Targets>().unwrap_or_else(|error| {
-        eprintln!("bramble: BRAMBLE_LOG: {error}; `{LOG}` is used");
+        eprintln!("bramble: BRAMBLE_LOG: {error}; using `{LOG}`");
         Targets::new().with_default(tracing::Level::INFO)
     });
     let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).compact();

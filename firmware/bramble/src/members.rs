@@ -34,8 +34,8 @@ pub(crate) async fn follow(
             told = Some(known);
         }
         tokio::select! {
-            changed = states.changed() => changed.context("the manager has ended")?,
-            changed = maps.changed(), if has_agent => changed.context("the agent has ended")?,
+            changed = states.changed() => changed.context("the manager has stopped")?,
+            changed = maps.changed(), if has_agent => changed.context("the agent has stopped")?,
             agent = agent.wait(), if !has_agent => (maps, has_agent) = (agent.network_map(), true),
         }
     }

@@ -76,7 +76,9 @@ impl Membership for OwnMembership {
         let (done, answer) = oneshot::channel();
         // Without a seeker nobody answers.
         let _ = self.requests.send(Request::Found { spec, availability, done }).await;
-        answer.await.unwrap_or_else(|_| Err(BoardError::Failed("this board ends".to_owned())))
+        answer
+            .await
+            .unwrap_or_else(|_| Err(BoardError::Failed("this node is shutting down".to_owned())))
     }
 
     async fn join(&self, token: JoinToken, managers: Vec<SocketAddr>) -> Result<(), JoinError> {

@@ -39,7 +39,7 @@ pub(crate) async fn run(
     let logged = status.subscribe();
     let asked = status.subscribe();
     tokio::select! {
-        ended = uplink::run(settings, status) => ended.context("the board has lost its network"),
+        ended = uplink::run(settings, status) => ended.context("the node's network service stopped"),
         never = log(logged) => match never {},
         never = keep_time(&servers, asked, set_clock) => match never {},
     }
@@ -51,7 +51,7 @@ async fn log(mut status: watch::Receiver<Status>) -> Infallible {
     loop {
         let current = status.borrow_and_update().clone();
         for gone in known.addresses.iter().filter(|address| !current.addresses.contains(address)) {
-            info!(interface = %gone.interface, address = %gone.address, "address gone");
+            info!(interface = %gone.interface, address = %gone.address, "address removed");
         }
         for new in current.addresses.iter().filter(|address| !known.addresses.contains(address)) {
             let origin = describe(new.origin);
@@ -70,10 +70,10 @@ async fn log(mut status: watch::Receiver<Status>) -> Infallible {
 
 fn describe(origin: Origin) -> &'static str {
     match origin {
-        Origin::Static => "as configured",
+        Origin::Static => "configured statically",
         Origin::Dhcp => "from DHCP",
-        Origin::LinkLocal => "chosen, as no DHCP server answers",
-        Origin::Autoconfiguration => "from a router",
+        Origin::LinkLocal => "self-assigned (no DHCP server responded)",
+        Origin::Autoconfiguration => "from a router advertisement",
     }
 }
 
@@ -106,7 +106,7 @@ async fn keep_time(
             // Said once: a home without a way out is no fault.
             Err(error) if !is_known_wrong => {
                 is_known_wrong = true;
-                info!(%error, "no time from the network yet");
+                info!(%error, "clock not yet synchronized with NTP");
             }
             Err(_) => {}
         }
@@ -128,8 +128,8 @@ async fn keep_time(
 fn step(to: SystemTime, ahead_ns: i128, set_clock: &impl Fn(SystemTime) -> io::Result<()>) {
     let seconds = ahead_ns / 1_000_000_000;
     match set_clock(to) {
-        Ok(()) => info!(seconds, "clock set by the network's time"),
-        Err(error) => warn!(%error, seconds, "the clock is wrong and cannot be set"),
+        Ok(()) => info!(seconds, "clock synchronized with NTP"),
+        Err(error) => warn!(%error, seconds, "failed to correct the clock"),
     }
 }
 

@@ -38,7 +38,10 @@ pub(crate) async fn run(
     port: u16,
 ) -> Result<Infallible> {
     let fingerprint = certificate.fingerprint();
-    info!("the page at https://bramble.local and port {PORT} has the certificate {fingerprint}");
+    info!(
+        "the dashboard at https://bramble.local and on port {PORT} uses the certificate \
+         {fingerprint}"
+    );
     let page = Page {
         router: bramble_api::page(board, api, fingerprint, port),
         certificate,
@@ -68,7 +71,7 @@ impl Page {
         let listener = loop {
             match TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await {
                 Ok(listener) => break listener,
-                Err(error) => info!("the page is not at port {port} yet: {error}"),
+                Err(error) => info!("the dashboard cannot listen on port {port} yet: {error}"),
             }
             sleep(LISTEN_AGAIN).await;
         };
@@ -83,7 +86,7 @@ impl Page {
         &self,
         mut states: watch::Receiver<Arc<ClusterState>>,
     ) -> Result<Infallible> {
-        let ended = "the manager has ended";
+        let ended = "the manager has stopped";
         loop {
             states
                 .wait_for(|state| !wanted_ports(state).contains(&USUAL_PORT))

@@ -79,7 +79,7 @@ impl Problems {
             before != problems.len()
         });
         if is_changed {
-            info!(%source, "what was wrong is right again");
+            info!(%source, "health warning cleared");
         }
     }
 
@@ -95,7 +95,7 @@ impl Problems {
             *counts.entry(problem.source).or_default() += 1;
         }
         let metric =
-            Metric::gauge("bramble_board_problems", "What is wrong with the board, by kind.");
+            Metric::gauge("bramble_board_problems", "Active health warnings on the node, by kind.");
         let add =
             |metric: Metric, (source, count)| metric.with(&[("kind", source)], f64::from(count));
         counts.into_iter().fold(metric, add)
@@ -128,7 +128,7 @@ pub(crate) async fn show(problems: Problems, peering: Peering) -> Result<Infalli
             told = label;
             sleep(LABEL_EVERY).await;
         }
-        watch.changed().await.context("nobody finds problems any more")?;
+        watch.changed().await.context("health warning channel closed")?;
     }
 }
 

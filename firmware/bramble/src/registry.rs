@@ -20,7 +20,7 @@ pub(crate) async fn run(
     mut maps: watch::Receiver<Arc<NetworkMap>>,
 ) -> Result<Infallible> {
     let usual = async {
-        let ended = "nobody draws the map any more";
+        let ended = "network map channel closed";
         loop {
             maps.wait_for(|map| !is_wanted(map)).await.context(ended)?;
             tokio::select! {
@@ -39,7 +39,7 @@ async fn serve_at(server: &RegistryServer, port: u16) -> Infallible {
     let listener = loop {
         match TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).await {
             Ok(listener) => break listener,
-            Err(error) => info!("the registry is not at port {port} yet: {error}"),
+            Err(error) => info!("the registry cannot listen on port {port} yet: {error}"),
         }
         sleep(LISTEN_AGAIN).await;
     };

@@ -40,15 +40,15 @@ impl Computers {
     pub(crate) async fn serve(self) -> Result<Infallible> {
         let agent = self.agent.wait().await;
         let member = self.peering.membership().borrow().member().cloned();
-        let member = member.context("this board is no member any more")?;
+        let member = member.context("this node is no longer a cluster member")?;
         let maps = watch::Sender::new(Arc::default());
         let clock = self.peering.clock().clone();
         let certificate = Arc::new(self.certificate.clone());
         let config = server_config(&member, clock.clone(), maps.subscribe(), certificate)
-            .context("the API cannot be served over TLS")?;
+            .context("failed to serve the API over TLS")?;
         let certificate = Arc::new(self.certificate.clone());
         let open = optional_server_config(&member, clock.clone(), maps.subscribe(), certificate)
-            .context("the registry cannot be served over TLS")?;
+            .context("failed to serve the registry over TLS")?;
         let is_trusted = |peer, own| is_of_the_machine(peer, own, &Sources::default());
         let registry = RegistryServer::new(
             Arc::new(open),
@@ -65,7 +65,7 @@ impl Computers {
         tokio::select! {
             never = serve => match never {},
             ended = self.certificate.keep(&self.api, maps.subscribe()) => {
-                ended.context("the API has no key")
+                ended.context("the API has no TLS key")
             }
             ended = follow(agent, &self.manager, &maps) => ended,
             ended = registry::run(registry, maps.subscribe()) => ended,
@@ -81,7 +81,7 @@ async fn listen(address: SocketAddr, problems: &Problems) -> TcpListener {
                 return listener;
             }
             Err(error) => {
-                let what = "no computer but this one can use the API";
+                let what = "remote API access is unavailable";
                 problems.set("api", vec![format!("{what}: {address}: {}", chain(&error))]);
             }
         }
@@ -105,8 +105,8 @@ async fn follow(
         }
         maps.send_replace(map);
         tokio::select! {
-            changed = told.changed() => changed.context("the agent has ended")?,
-            changed = states.changed(), if !is_told => changed.context("the manager has ended")?,
+            changed = told.changed() => changed.context("the agent has stopped")?,
+            changed = states.changed(), if !is_told => changed.context("the manager has stopped")?,
         }
     }
 }

@@ -72,7 +72,7 @@ impl Reporting {
         let (_never, goodbye) = oneshot::channel::<Infallible>();
         tokio::select! {
             ended = Reporter::new(broker, sources).run(goodbye) => {
-                let Err(error) = ended else { anyhow::bail!("telemetry has ended") };
+                let Err(error) = ended else { anyhow::bail!("telemetry has stopped") };
                 problems.add("telemetry", chain(&error));
                 std::future::pending().await
             }
@@ -99,7 +99,7 @@ impl Reporting {
             problems,
         };
         loop {
-            leadership.wait_for(|it| it.is_leader_here).await.context("the manager has ended")?;
+            leadership.wait_for(|it| it.is_leader_here).await.context("the manager has stopped")?;
             let me = self.peering.node_id();
             tokio::select! {
                 ended = updates.run() => return ended,
@@ -151,15 +151,15 @@ async fn follow_orders(
     mut orders: mpsc::Receiver<Order>,
 ) -> Result<Infallible> {
     loop {
-        let order = orders.recv().await.context("telemetry has ended")?;
+        let order = orders.recv().await.context("telemetry has stopped")?;
         let (what, refused) = match order {
             Order::Reboot => {
                 let ended = updating.end(EndBy::Reboot);
-                ("this board starts again".to_owned(), ended.err().map(|error| chain(&error)))
+                ("rebooting this node".to_owned(), ended.err().map(|error| chain(&error)))
             }
             Order::UpdateSystem(node) => {
                 offers.send_if_modified(|offers| offers.installing.insert(node));
-                (format!("board {node} gets its new system"), None)
+                (format!("updating the OS of node {node}"), None)
             }
             Order::Change(command, what) => {
                 let outcomes = manager.propose(vec![*command]).await;
@@ -172,8 +172,8 @@ async fn follow_orders(
             }
         };
         match refused {
-            None => info!("by MQTT: {what}"),
-            Some(reason) => warn!(wanted = %what, %reason, "a command by MQTT is refused"),
+            None => info!("MQTT command: {what}"),
+            Some(reason) => warn!(wanted = %what, %reason, "MQTT command rejected"),
         }
     }
 }
@@ -182,7 +182,7 @@ async fn follow_orders(
 async fn follow_problems(problems: Problems, news: Arc<Notify>) -> Result<Infallible> {
     let mut watch = problems.watch();
     loop {
-        watch.changed().await.context("the list of problems has ended")?;
+        watch.changed().await.context("health warning channel closed")?;
         news.notify_one();
     }
 }
@@ -193,6 +193,6 @@ async fn follow_leader(manager: Manager, leads: watch::Sender<bool>) -> Result<I
     loop {
         let now = leadership.borrow_and_update().is_leader_here;
         leads.send_if_modified(|told| std::mem::replace(told, now) != now);
-        leadership.changed().await.context("the manager has ended")?;
+        leadership.changed().await.context("the manager has stopped")?;
     }
 }

@@ -161,14 +161,16 @@ impl Seeker {
             FoundingStep::Wait { until } => Ok(until.saturating_sub(began.elapsed())),
             FoundingStep::Join { via, cluster } => self.join(via, cluster, found).await,
             FoundingStep::Found => {
-                let draft = self.peering.draft_founding().context("cannot found a cluster")?;
+                let draft =
+                    self.peering.draft_founding().context("failed to bootstrap a cluster")?;
                 self.found(draft).await?;
                 Ok(LOOK_AGAIN)
             }
             FoundingStep::Stay { rivals } => {
                 if rivals != self.rivals {
                     for rival in &rivals {
-                        warn!(%rival, "another cluster with our key is in use too; neither gives way: erase one of them");
+                        warn!(%rival, "another active cluster uses the same cluster key and cannot be \
+                             merged: erase one of the two");
                     }
                     self.rivals = rivals;
                 }
@@ -179,10 +181,10 @@ impl Seeker {
     }
 
     async fn found(&self, draft: Founding) -> Result<()> {
-        info!(cluster = %draft.cluster.id, "founding a cluster");
+        info!(cluster = %draft.cluster.id, "bootstrapping a cluster");
         let cluster = draft.cluster.clone();
-        self.manager.found(draft).await.context("cannot found a cluster")?;
-        self.peering.adopt(&cluster).context("cannot found a cluster")
+        self.manager.found(draft).await.context("failed to bootstrap a cluster")?;
+        self.peering.adopt(&cluster).context("failed to bootstrap a cluster")
     }
 
     async fn join(
@@ -220,9 +222,9 @@ impl Seeker {
                 return Ok(ASK_AGAIN);
             }
         };
-        info!(%into, %via, "our cluster was never used; it dissolves into the other");
-        self.peering.take_place(place).context("cannot enter the other cluster")?;
-        self.manager.dissolve().await.context("cannot give up the unused cluster")?;
+        info!(%into, %via, "this cluster is unused; merging into the other cluster");
+        self.peering.take_place(place).context("failed to join the other cluster")?;
+        self.manager.dissolve().await.context("failed to discard the unused cluster")?;
         Ok(LOOK_AGAIN)
     }
 
@@ -231,7 +233,7 @@ impl Seeker {
         let Some(hearing) = self.heard.get_mut(&via) else { return };
         let is_waiting = matches!(error, JoinError::Refused { refusal: JoinRefusal::Waiting, .. });
         if !is_waiting || hearing.refusals == 0 {
-            info!(%cluster, %via, error = %chain(error), "not let in yet");
+            info!(%cluster, %via, error = %chain(error), "not admitted yet");
         }
         // All others are asked before this one is again, however long they have refused.
         hearing.refusals = most.saturating_add(1);
@@ -241,8 +243,8 @@ impl Seeker {
     async fn join_by_token(&mut self, invitation: &Invitation) {
         while !self.is_member() {
             match self.peering.join_with_token(&invitation.token, &invitation.addresses).await {
-                Ok(()) => return info!("joined the cluster by token"),
-                Err(error) => warn!(error = %chain(&error), "the token was not accepted"),
+                Ok(()) => return info!("joined the cluster with a join token"),
+                Err(error) => warn!(error = %chain(&error), "the join token was not accepted"),
             }
             if let Ok(Some(request)) = timeout(TOKEN_AGAIN, self.requests.recv()).await {
                 self.serve(request).await;
@@ -306,8 +308,8 @@ pub(crate) async fn announce(peering: Peering, manager: Manager) -> Result<Infal
         peering.set_status(situation(&known, &leading, peering.node_id()));
         peering.set_join_secrets(known.cluster().map(|cluster| cluster.join_secrets.clone()));
         tokio::select! {
-            changed = state.changed() => changed.context("the manager has ended")?,
-            changed = leadership.changed() => changed.context("the manager has ended")?,
+            changed = state.changed() => changed.context("the manager has stopped")?,
+            changed = leadership.changed() => changed.context("the manager has stopped")?,
         }
     }
 }

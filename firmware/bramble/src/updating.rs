@@ -166,7 +166,7 @@ impl Updating {
         progress: mpsc::Sender<OsProgress>,
     ) -> Result<String, BoardError> {
         let Ok(_busy) = self.0.busy.try_lock() else {
-            return Err(BoardError::InUse("another update is being written".to_owned()));
+            return Err(BoardError::InUse("another update is being installed".to_owned()));
         };
         let this = self.clone();
         let mut file = SyncIoBridge::new(file);
@@ -223,7 +223,7 @@ impl Updating {
         ledger.installed(&installed);
         ledger.write(&self.0.data_dir).map_err(|error| failed(&error))?;
         let version = installed.header.version.to_string();
-        info!(version, slot = %installed.slot, written = installed.written, "an update is ready");
+        info!(version, slot = %installed.slot, written = installed.written, "update staged");
         Ok(version)
     }
 
@@ -232,20 +232,20 @@ impl Updating {
         self.changing(|this| {
             let (appliance, mut card) = this.open()?;
             if card.default_slot().map_err(|error| failed(&error))? != appliance.slot {
-                return Err(BoardError::InUse("this board runs on trial already".to_owned()));
+                return Err(BoardError::InUse("this node is already in a trial boot".to_owned()));
             }
             let mut ledger = Ledger::read(&this.0.data_dir);
             let now = now();
             let Some(staged) = ledger.begin_trial(now) else {
-                return Err(BoardError::InUse("no update was sent to this board".to_owned()));
+                return Err(BoardError::InUse("no update is staged on this node".to_owned()));
             };
             if staged.slot == appliance.slot {
-                return Err(BoardError::InUse("the update is the slot that runs".to_owned()));
+                return Err(BoardError::InUse("the staged update is in the active slot".to_owned()));
             }
             ledger.write(&this.0.data_dir).map_err(|error| failed(&error))?;
             let mut way = choose_try_boot(&mut card, &Sources::default(), this.mailbox());
             let reboot = way.arm(&mut card, staged.slot).map_err(|error| failed(&error))?;
-            info!(version = %staged.version, slot = %staged.slot, way = way.name(), "trying");
+            info!(version = %staged.version, slot = %staged.slot, way = way.name(), "starting a trial boot");
             this.reboot(reboot)
         })
         .await
@@ -261,7 +261,7 @@ impl Updating {
             let mut ledger = Ledger::read(&this.0.data_dir);
             ledger.kept();
             ledger.write(&this.0.data_dir).map_err(|error| failed(&error))?;
-            info!(slot = %appliance.slot, "the running system is kept");
+            info!(slot = %appliance.slot, "committed the running OS");
             Ok(())
         })
         .await
@@ -290,7 +290,8 @@ impl Updating {
     pub(crate) fn end(&self, power: Power) -> Result<(), BoardError> {
         if self.0.appliance.is_none() {
             return Err(BoardError::Unsupported(
-                "this board is not an appliance: its machine is switched off by other means"
+                "this node is not an appliance: use the host's own tools to reboot it or power \
+                 it off"
                     .to_owned(),
             ));
         }
@@ -305,7 +306,8 @@ impl Updating {
     fn open(&self) -> Result<(Appliance, Card), BoardError> {
         let Some(appliance) = self.0.appliance.clone() else {
             return Err(BoardError::Unsupported(
-                "this board is not an appliance: its operating system is updated by other means"
+                "this node is not an appliance: use the host's own tools to update its operating \
+                 system"
                     .to_owned(),
             ));
         };

@@ -73,7 +73,7 @@ impl Builder {
         let names = self.images.containers().into_iter();
         for name in names.filter(|name| name.starts_with(ROOTFS)) {
             if let Err(error) = self.images.unmount(&name).await {
-                tracing::warn!(name, %error, "a build's root file system is left over");
+                tracing::warn!(name, %error, "failed to remove a build's root file system");
             }
         }
     }
@@ -357,7 +357,9 @@ pub fn parse_platform(text: &str) -> Result<Platform, BuildError> {
         _ => {
             // Docker's words, and an example.
             let reason = "unknown operating system or architecture: invalid argument";
-            return Err(BuildError::NoImage(format!("\"{text}\": {reason}: linux/arm64 is one")));
+            return Err(BuildError::NoImage(format!(
+                "\"{text}\": {reason}: expected a platform such as linux/arm64"
+            )));
         }
     };
     let architecture = match architecture {

@@ -87,7 +87,7 @@ impl Building {
             return Ok(());
         }
         let (image, board) = (shown(&image), shown(&board));
-        Err(BuildError::Platform { what: "what RUN is to run".to_owned(), image, board })
+        Err(BuildError::Platform { what: "the image used by RUN".to_owned(), image, board })
     }
 }
 

@@ -69,7 +69,7 @@ pub enum RunCommandError {
     #[error(transparent)]
     Keeper(#[from] CallError),
     /// What it says could not be read.
-    #[error("its output cannot be read")]
+    #[error("failed to read the command's output")]
     Output(#[source] io::Error),
     /// It could not be started.
     #[error("{0}")]
@@ -184,7 +184,7 @@ async fn pass_on(attachment: &mut Attachment, output: &Output) -> Result<(), Run
 
 async fn remove(keeper: &Keeper, id: ContainerId) {
     if let Err(error) = keeper.remove(id).await {
-        tracing::warn!(%id, error = chain(&error), "a build's container is left over");
+        tracing::warn!(%id, error = chain(&error), "failed to remove a build container");
     }
 }
 

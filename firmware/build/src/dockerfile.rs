@@ -69,13 +69,13 @@ impl Dockerfile {
     /// If it is none. The first line that is wrong is named.
     pub(crate) fn parse(text: &str) -> Result<Self, DockerfileError> {
         if text.len() > DOCKERFILE_BYTES {
-            let reason = format!("it is longer than {DOCKERFILE_BYTES} bytes");
+            let reason = format!("the Dockerfile exceeds {DOCKERFILE_BYTES} bytes");
             return Err(DockerfileError { line: 1, reason });
         }
         let Lines { escape, lines } = lines::read(text)?;
         let mut file = Self { escape, arguments: Vec::new(), stages: Vec::new() };
         if let Some(line) = lines.get(STEPS) {
-            let reason = format!("there are more than {STEPS} instructions");
+            let reason = format!("the Dockerfile has more than {STEPS} instructions");
             return Err(DockerfileError { line: line.number, reason });
         }
         for line in lines {
@@ -105,7 +105,7 @@ impl Dockerfile {
         if keyword == "FROM" {
             let stage = instruction::stage(rest, self.escape, line.text.clone())?;
             if !stage.name.is_empty() && self.stages.iter().any(|it| it.name == stage.name) {
-                return Err(format!("there are two stages named {}", stage.name));
+                return Err(format!("duplicate stage name {}", stage.name));
             }
             self.stages.push(stage);
             return Ok(());

@@ -13,7 +13,7 @@ use crate::{
 #[derive(Debug, thiserror::Error)]
 pub enum BuildError {
     /// The context cannot be unpacked.
-    #[error("the build context cannot be used")]
+    #[error("invalid build context")]
     Context(#[source] MaterialError),
     /// There is no Dockerfile where it should be.
     #[error("Cannot locate specified Dockerfile: {0}")]
@@ -35,8 +35,7 @@ pub enum BuildError {
     NoImage(String),
     /// It is for another processor.
     #[error(
-        "{what} is for {image} and this board is {board}: it would need emulation, which Bramble \
-         does not do"
+        "{what} is built for {image}, but this node is {board}: Bramble does not support emulation"
     )]
     Platform {
         /// What is.
@@ -70,13 +69,13 @@ pub enum BuildError {
     #[error(transparent)]
     Files(#[from] SelectError),
     /// An archive cannot be unpacked.
-    #[error("an archive cannot be unpacked")]
+    #[error("failed to extract an archive")]
     Archive(#[from] MaterialError),
     /// A file cannot be fetched.
     #[error(transparent)]
     Download(#[from] DownloadError),
     /// It is not what it should be.
-    #[error("{address} has the digest {found} and not {checksum}")]
+    #[error("checksum mismatch for {address}: got {found}, expected {checksum}")]
     Checksum {
         /// What was fetched.
         address: String,
@@ -87,12 +86,12 @@ pub enum BuildError {
     },
     /// Only git could fetch it.
     #[error(
-        "{0} is a git repository that only git can fetch, which boards do not have: `git clone` it, and \
-         build in its folder"
+        "fetching {0} requires git, which nodes do not have: `git clone` it and build from the \
+         local directory"
     )]
     Repository(String),
     /// A context is neither sent nor somewhere.
-    #[error("`{0}` is no build context: an address that begins with https:// is")]
+    #[error("invalid build context `{0}`: expected an https:// URL")]
     Remote(String),
     /// `COPY` copies what is there.
     #[error("COPY failed: source can't be a URL for COPY")]

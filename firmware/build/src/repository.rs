@@ -69,7 +69,7 @@ fn below(root: &Path, folder: &str) -> io::Result<(PathBuf, String)> {
         path.push(name);
         let is_folder = fs::symlink_metadata(&path).is_ok_and(|found| found.is_dir());
         if name == ".." || !is_folder {
-            return Err(io::Error::other(format!("the repository has no folder `{folder}`")));
+            return Err(io::Error::other(format!("the repository has no directory `{folder}`")));
         }
     }
     Ok((parent, names.pop().unwrap_or_default()))

@@ -116,7 +116,8 @@ impl RunConfig {
                 Instruction::Arg(_) | Instruction::Maintainer(_) | Instruction::Shell(_)
             );
             if is_for_builds || self.apply(&instruction, &mut has_command)?.is_none() {
-                let reason = format!("`{}` is not a valid change: {CHANGES} are", step.text);
+                let reason =
+                    format!("`{}` is not a valid change: expected one of {CHANGES}", step.text);
                 return Err(ChangeConfigError::Invalid(reason));
             }
         }
@@ -260,7 +261,8 @@ impl RunConfig {
 
     /// Notes `80`, `53/udp` or `8000-8010/tcp`.
     fn expose(&mut self, text: &str) -> Result<(), String> {
-        let failed = || format!("invalid containerPort: {text}: 80 is one, and 53/udp");
+        let failed =
+            || format!("invalid containerPort: {text}: expected a port such as 80 or 53/udp");
         let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
         let protocol = protocol.to_ascii_lowercase();
         let (first, last) = ports.split_once('-').unwrap_or((ports, ports));

@@ -156,7 +156,7 @@ impl Origin {
             let stat = rustix::fs::fstat(&file)?;
             self.describe(&mut hasher, path.as_bytes(), &stat);
             if !matches!(kind(&stat), FileType::Directory | FileType::RegularFile) {
-                return Err(io::Error::other("it is neither a file nor a folder"));
+                return Err(io::Error::other("not a regular file or directory"));
             }
             if kind(&stat) != FileType::Directory {
                 let flags = OFlags::RDONLY | OFlags::NONBLOCK;
@@ -221,7 +221,7 @@ impl Origin {
 }
 
 pub(crate) fn too_deep(depth: usize) -> io::Error {
-    io::Error::other(format!("there are more than {depth} folders in each other"))
+    io::Error::other(format!("directories are nested more than {depth} levels deep"))
 }
 
 /// Whether a path holds a character that stands for others.

@@ -435,7 +435,11 @@ fn place(
     copier.mode = match mode {
         "" => None,
         mode => Some(u32::from_str_radix(mode, 8).ok().filter(|mode| *mode <= 0o7777).ok_or_else(
-            || io::Error::other(format!("--chmod={mode} is not supported: 644 is, and 0755")),
+            || {
+                io::Error::other(format!(
+                    "--chmod={mode} is not supported: expected an octal mode such as 644 or 0755"
+                ))
+            },
         )?),
     };
     for batch in batches {

@@ -77,7 +77,7 @@ impl Reader<'_> {
                 _ => text.push(character),
             }
             if text.len() > TEXT_BYTES {
-                return Err(format!("it becomes longer than {TEXT_BYTES} bytes"));
+                return Err(format!("the result exceeds {TEXT_BYTES} bytes"));
             }
         }
         match end {
@@ -91,14 +91,14 @@ impl Reader<'_> {
             match self.rest.next() {
                 Some('\'') => return Ok(()),
                 Some(character) => text.push(character),
-                None => return Err("a single quote is not closed".to_owned()),
+                None => return Err("unterminated single quote".to_owned()),
             }
         }
     }
 
     fn double_quoted(&mut self, text: &mut String) -> Result<(), String> {
         loop {
-            match self.rest.next().ok_or("a double quote is not closed")? {
+            match self.rest.next().ok_or("unterminated double quote")? {
                 '"' => return Ok(()),
                 '$' => text.push_str(&self.variable()?),
                 character if character == self.with.escape => {
@@ -109,7 +109,7 @@ impl Reader<'_> {
                 character => text.push(character),
             }
             if text.len() > TEXT_BYTES {
-                return Err(format!("it becomes longer than {TEXT_BYTES} bytes"));
+                return Err(format!("the result exceeds {TEXT_BYTES} bytes"));
             }
         }
     }
@@ -126,7 +126,7 @@ impl Reader<'_> {
         }
         self.depth += 1;
         if self.depth > DEPTH {
-            return Err(format!("there are more than {DEPTH} substitutions within each other"));
+            return Err(format!("substitutions are nested more than {DEPTH} levels deep"));
         }
         let name = self.name();
         if name.is_empty() {
@@ -227,7 +227,7 @@ fn replace(value: &str, pattern: &str, other: &str, is_all: bool) -> Result<Stri
             }
         }
         if text.len() > TEXT_BYTES {
-            return Err(format!("it becomes longer than {TEXT_BYTES} bytes"));
+            return Err(format!("the result exceeds {TEXT_BYTES} bytes"));
         }
     }
     Ok(text + rest)
@@ -235,7 +235,7 @@ fn replace(value: &str, pattern: &str, other: &str, is_all: bool) -> Result<Stri
 
 fn check(value: &str, pattern: &str) -> Result<Pattern, String> {
     if value.len() + pattern.len() > CUT_BYTES {
-        return Err(format!("parts are only cut from values of up to {CUT_BYTES} bytes"));
+        return Err(format!("pattern removal is limited to values of up to {CUT_BYTES} bytes"));
     }
     Pattern::text(pattern).ok_or_else(|| format!("invalid pattern ({pattern})"))
 }

@@ -37,7 +37,7 @@ pub(super) fn gather(text: &str) -> (Settings, Vec<String>) {
         end -= 1;
     }
     if end < text.len() {
-        problems.push(format!("it is longer than {TEXT_MAX} bytes; the rest is not read"));
+        problems.push(format!("the file is longer than {TEXT_MAX} bytes; the rest is ignored"));
     }
     let text = text[..end].trim_start_matches('\u{feff}');
     let settings = match (text.parse::<Table>(), DeTable::parse(text)) {
@@ -56,7 +56,7 @@ pub(super) fn sift(settings: Settings) -> (Config, Vec<String>) {
     for (section, content) in table {
         let line = lines.get(&section).copied().unwrap_or(0);
         let Value::Table(content) = content else {
-            problems.push((line, format!("{} is in no section", shown(&section))));
+            problems.push((line, format!("key {} is outside any section", shown(&section))));
             continue;
         };
         if let Err(error) = tried(nested(&[&section], Table::new().into())) {
@@ -164,12 +164,14 @@ fn by_lines(text: &str, problems: &mut Vec<String>) -> Settings {
                     settings.lines.entry(path.join(".")).or_insert(number);
                     merge(&mut settings.table, path_table(path, Table::new()), &mut false);
                 }
-                None => problems.push(format!("line {number}: it is not a heading, as [board] is")),
+                None => problems.push(format!(
+                    "line {number}: invalid section header: expected a header such as [board]"
+                )),
             }
             continue;
         }
         let Some(path) = &section else {
-            problems.push(format!("line {number}: it is below a heading that cannot be read"));
+            problems.push(format!("line {number}: ignored because its section header is invalid"));
             continue;
         };
         // To look for ends that are not there takes long.
@@ -189,7 +191,7 @@ fn by_lines(text: &str, problems: &mut Vec<String>) -> Settings {
         let mut is_repeated = false;
         merge(&mut settings.table, path_table(path, entry), &mut is_repeated);
         if is_repeated {
-            problems.push(format!("line {number}: it is said already; the first is used"));
+            problems.push(format!("line {number}: duplicate definition; the first one is used"));
         }
     }
     settings
@@ -231,11 +233,11 @@ fn entry(lines: &[&str], most: usize) -> Result<(Table, usize), String> {
 /// What a person who wrote `line` should know.
 fn advice(line: &str, message: String) -> String {
     if line.contains(['“', '”', '„', '‘', '’']) {
-        return "text stands between straight quotes, \"like this\"".to_owned();
+        return "strings must be enclosed in straight quotes, \"like this\"".to_owned();
     }
     match line.contains('=') {
         true => message,
-        false => "it is not a setting, as name = \"value\" is".to_owned(),
+        false => "invalid syntax: expected name = \"value\"".to_owned(),
     }
 }
 
@@ -261,7 +263,7 @@ fn curbed(mut problems: Vec<String>) -> Vec<String> {
     if problems.len() > PROBLEMS_MAX {
         let more = problems.len() - PROBLEMS_MAX;
         problems.truncate(PROBLEMS_MAX);
-        problems.push(format!("{more} more lines are wrong"));
+        problems.push(format!("{more} more lines have errors"));
     }
     problems
 }

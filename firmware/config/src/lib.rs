@@ -38,7 +38,8 @@ pub const TEMPLATE: &str = include_str!("bramble.toml");
 /// Docker's own port for its API over TLS.
 pub const API_PORT: u16 = 2376;
 /// What to know of a card that does not say which cluster its board belongs to.
-pub const NO_CLUSTER: &str = "[cluster] key: it is not set, nor is a token: the board waits until it is let in on the dashboard; `bramble card DEVICE --key` sets it";
+pub const NO_CLUSTER: &str = "[cluster] key: no key or token is set, so the node waits for approval on the dashboard; set \
+     a key with `bramble card DEVICE --key`";
 
 /// The settings of one board. Everything has a default; an empty file is a sound one.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -160,13 +161,13 @@ impl MqttConfig {
         };
         if !self.url.is_empty() {
             self.broker = None;
-            Some("[mqtt] broker: `url` names another one; take one of the two out")
+            Some("[mqtt] broker: conflicts with `url`; remove one of the two")
         } else if is_word(&self.username) && is_word(&self.password) {
             "mqtt://127.0.0.1:1883".clone_into(&mut self.url);
             None
         } else {
             *self = Self::default();
-            Some("[mqtt] broker: `username` and `password` must be set too, each without a colon")
+            Some("[mqtt] broker: requires `username` and `password`, neither containing a colon")
         }
     }
 }
@@ -198,7 +199,8 @@ impl fmt::Debug for ClusterKey {
 /// The text is not a cluster key. The text itself is not in the message: it may be nearly a key.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "a cluster key is 64 hexadecimal digits, this has {length} characters; `bramble cluster key` makes one"
+    "invalid cluster key: expected 64 hexadecimal digits, got {length} characters; generate one \
+     with `bramble cluster key`"
 )]
 pub struct ParseKeyError {
     length: usize,
@@ -281,24 +283,25 @@ impl Config {
         let mut problems = Vec::new();
         let cluster = &mut self.cluster;
         if cluster.token.is_some() && cluster.join.is_empty() {
-            problems.push("[cluster] token: `join` must name a manager's address too".to_owned());
+            problems.push("[cluster] token: requires a manager's address in `join`".to_owned());
             cluster.token = None;
         }
         if cluster.token.is_none() && !cluster.join.is_empty() {
-            problems.push("[cluster] join: `token` must be set too".to_owned());
+            problems.push("[cluster] join: requires `token`".to_owned());
             cluster.join.clear();
         }
         problems.extend(self.network.settle());
         if let Some(wifi) = self.wifi.take_if(|wifi| wifi.ssid.is_empty())
             && wifi != WifiConfig::default()
         {
-            problems.push("[wifi] ssid: it must be set too".to_owned());
+            problems
+                .push("[wifi] ssid: required when other [wifi] settings are present".to_owned());
         }
         problems.extend(self.mqtt.as_mut().and_then(MqttConfig::settle_broker).map(str::to_owned));
         if let Some(mqtt) = self.mqtt.take_if(|mqtt| mqtt.url.is_empty())
             && mqtt != MqttConfig::default()
         {
-            problems.push("[mqtt] url: it must be set too".to_owned());
+            problems.push("[mqtt] url: required when other [mqtt] settings are present".to_owned());
         }
         problems
     }

@@ -53,24 +53,24 @@ impl NetworkConfig {
     pub(super) fn settle(&mut self) -> Vec<String> {
         let mut problems = Vec::new();
         if self.method == Some(Method::Static) && self.address.is_none() {
-            problems.push("[network] address: it must be set when method is static".to_owned());
+            problems.push("[network] address: required when method is static".to_owned());
             self.method = None;
         }
         if self.method() == Method::Dhcp && self.address.take().is_some() {
-            problems.push("[network] address: it is not used when method is dhcp".to_owned());
+            problems.push("[network] address: not used when method is dhcp".to_owned());
         }
         if let (Some(address), Some(shared)) = (self.address, self.address_shared)
             && address.address == shared
         {
-            let message = "it is this board's own address: choose one that no machine has";
+            let message = "must differ from this node's own address: choose an unused address";
             problems.push(format!("[network] address_shared: {message}"));
             self.address_shared = None;
         }
         if let Some(gateway) = self.gateway {
             let message = match self.address {
-                None => Some("it is not used without an address"),
+                None => Some("requires `address`"),
                 Some(address) if !address.reaches(gateway) => {
-                    Some("it is not in the network of the address")
+                    Some("must be in the same subnet as `address`")
                 }
                 Some(_) => None,
             };
@@ -114,7 +114,7 @@ impl Prefixed {
 
 /// The text is not an address with its prefix.
 #[derive(Debug, thiserror::Error)]
-#[error("it is not a host's address with the length of its prefix, as 192.168.1.10/24 is")]
+#[error("invalid address: expected a host address in CIDR notation, such as 192.168.1.10/24")]
 pub struct ParsePrefixedError;
 
 impl FromStr for Prefixed {

@@ -11,16 +11,16 @@ const KEY_SHOWN_MAX: usize = 24;
 const INTERFACE_MAX: usize = 15;
 
 pub(super) fn hostname<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
-    text(from, is_hostname, "it is not a host name: letters, digits and hyphens, at most 63, are")
+    text(from, is_hostname, "invalid hostname: expected at most 63 letters, digits and hyphens")
 }
 
 pub(super) fn interface<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
-    text(from, is_interface, "it is not the name of an interface, as eth0 is")
+    text(from, is_interface, "invalid interface name: expected a name such as eth0")
 }
 
 pub(super) fn passphrase<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
-    let rule =
-        "a WPA2 password has 8 to 63 letters, digits and signs, or it is 64 hexadecimal digits";
+    let rule = "invalid WPA2 password: expected 8 to 63 printable ASCII characters or 64 hexadecimal \
+         digits";
     text(from, is_passphrase, rule)
 }
 
@@ -28,27 +28,27 @@ pub(super) fn owner_password<'de, D: Deserializer<'de>>(
     from: D,
 ) -> Result<Option<String>, D::Error> {
     let is_sound = |text: &str| text.chars().count() >= 8 && text.len() <= 256;
-    text(from, is_sound, "the owner's password has 8 to 256 characters")
+    text(from, is_sound, "the admin password must have 8 to 256 characters")
 }
 
 pub(super) fn country<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
     let is_country =
         |text: &str| text.len() == 2 && text.bytes().all(|byte| byte.is_ascii_uppercase());
-    text(from, is_country, "it is not a country's two capital letters, as DE is")
+    text(from, is_country, "invalid country code: expected two capital letters, such as DE")
 }
 
 pub(super) fn ssid<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
     let is_ssid = |text: &str| (1..=32).contains(&text.len());
-    Ok(text(from, is_ssid, "a network's name has 1 to 32 bytes")?.unwrap_or_default())
+    Ok(text(from, is_ssid, "invalid SSID: expected 1 to 32 bytes")?.unwrap_or_default())
 }
 
 pub(super) fn mqtt_url<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
-    let rule = "it must be mqtt://host[:port] or mqtts://host[:port]";
+    let rule = "invalid URL: expected mqtt://host[:port] or mqtts://host[:port]";
     Ok(text(from, is_mqtt_url, rule)?.unwrap_or_default())
 }
 
 pub(super) fn registries<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
-    let rule = "a registry is given by its name and port, as nas.home:5000";
+    let rule = "invalid registry: expected a host and port, such as nas.home:5000";
     texts(from, is_place, rule)
 }
 
@@ -57,7 +57,7 @@ pub(super) fn mirrors<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>,
         let place = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
         place.is_some_and(|place| is_place(place.strip_suffix('/').unwrap_or(place)))
     };
-    texts(from, is_mirror, "a mirror is https://host[:port]")
+    texts(from, is_mirror, "invalid mirror: expected https://host[:port]")
 }
 
 pub(super) fn proxy<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
@@ -66,7 +66,11 @@ pub(super) fn proxy<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>
         let place = rest.map(|rest| rest.rsplit_once('@').map_or(rest, |(_, place)| place));
         place.is_some_and(|place| is_place(place.strip_suffix('/').unwrap_or(place)))
     };
-    text(from, is_proxy, "a proxy is http://host:port, or http://user:password@host:port")
+    text(
+        from,
+        is_proxy,
+        "invalid proxy: expected http://host:port or http://user:password@host:port",
+    )
 }
 
 /// An address with a port; `off` is none.
@@ -77,19 +81,19 @@ pub(super) fn api_address<'de, D: Deserializer<'de>>(
     if text == "off" {
         return Ok(None);
     }
-    let rule = "it is neither an address with a port, as 0.0.0.0:2376, nor off";
+    let rule = "invalid listen address: expected an address and port, such as 0.0.0.0:2376, or off";
     text.parse().map(Some).map_err(|_| D::Error::custom(rule))
 }
 
 pub(super) fn vlan<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u16>, D::Error> {
     match u16::deserialize(from) {
         Ok(number @ 1..=4094) => Ok(Some(number)),
-        _ => Err(D::Error::custom("a VLAN is a number from 1 to 4094")),
+        _ => Err(D::Error::custom("invalid VLAN ID: expected a number from 1 to 4094")),
     }
 }
 
 pub(super) fn servers<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
-    texts(from, is_server, "a time server is given by its name or its address")
+    texts(from, is_server, "invalid time server: expected a hostname or IP address")
 }
 
 fn texts<'de, D: Deserializer<'de>>(
@@ -191,15 +195,16 @@ pub(super) fn discreet(message: &str) -> String {
     for beginning in ["invalid type: ", "invalid value: "] {
         if let Some(rest) = message.strip_prefix(beginning) {
             let kind = rest.split([' ', ',']).next().unwrap_or("value");
-            let expected = rest.rsplit_once(", expected ").map_or("something else", |(_, end)| end);
-            return format!("expected {expected}, not this {kind}");
+            let expected =
+                rest.rsplit_once(", expected ").map_or("a different value", |(_, end)| end);
+            return format!("unexpected {kind}: expected {expected}");
         }
     }
     match message.strip_prefix("unknown field `").and_then(|rest| rest.split_once('`')) {
         Some((key, rest)) => format!("unknown key {}{rest}", shown(key)),
         None if message.starts_with("unknown variant `") => {
             let expected =
-                message.rsplit_once(", expected ").map_or("something else", |(_, end)| end);
+                message.rsplit_once(", expected ").map_or("a different value", |(_, end)| end);
             format!("expected {expected}")
         }
         None => message.lines().next().unwrap_or_default().to_owned(),
@@ -211,6 +216,6 @@ pub(super) fn shown(key: &str) -> String {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     match key.len() <= KEY_SHOWN_MAX && key.bytes().all(is_plain) {
         true => format!("`{key}`"),
-        false => "with an odd name".to_owned(),
+        false => "(name not shown)".to_owned(),
     }
 }

@@ -157,10 +157,10 @@ fn what_is_sound_is_used_and_the_rest_is_told_by_line_and_key() {
     assert_eq!(config.board.labels.len(), 1);
     assert_eq!(config.network.dns.len(), 1);
     for (problem, expected) in problems.iter().zip([
-        "line 2: [board] hostname: it is not a host name",
-        "line 3: [board] labels: expected a string, not this integer",
+        "line 2: [board] hostname: invalid hostname",
+        "line 3: [board] labels: unexpected integer: expected a string",
         "line 4: [board] unknown key `colour`",
-        "line 8: [network] vlan: a VLAN is a number from 1 to 4094",
+        "line 8: [network] vlan: invalid VLAN ID: expected a number from 1 to 4094",
         "line 9: [network] dns: ",
         "line 10: unknown section `netwrok`",
     ]) {
@@ -295,7 +295,9 @@ fn the_api_listens_at_dockers_port_elsewhere_or_nowhere() {
 #[test]
 fn the_clusters_own_broker_is_never_open_to_anybody() {
     let open = "[mqtt]\nbroker = \"builtin\"\nusername = \"home\"\n";
-    assert!(read(open).expect_err("it has no password").contains("`password` must be set"));
+    assert!(
+        read(open).expect_err("it has no password").contains("requires `username` and `password`")
+    );
     assert_eq!(Config::read_lenient(open).0.mqtt, None);
     let config = read(&format!("{open}password = \"sesame\"\n")).expect("it is sound");
     assert_eq!(config.mqtt.expect("it reports").url, "mqtt://127.0.0.1:1883");

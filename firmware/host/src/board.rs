@@ -30,7 +30,7 @@ impl Default for Sources {
 #[derive(Debug, thiserror::Error)]
 pub enum ReadBoardError {
     /// The file could not be read.
-    #[error("{} could not be read", path.display())]
+    #[error("cannot read {}", path.display())]
     Read {
         /// Which file.
         path: PathBuf,
@@ -39,7 +39,7 @@ pub enum ReadBoardError {
         source: io::Error,
     },
     /// The file holds something unexpected.
-    #[error("{} does not say {what}", path.display())]
+    #[error("{} does not contain {what}", path.display())]
     Content {
         /// Which file.
         path: PathBuf,
@@ -96,7 +96,7 @@ pub fn uptime(sources: &Sources) -> Result<Duration, ReadBoardError> {
     let seconds = read(&path)?.split_ascii_whitespace().next().and_then(|word| word.parse().ok());
     seconds
         .and_then(|seconds| Duration::try_from_secs_f64(seconds).ok())
-        .ok_or(ReadBoardError::Content { path, what: "how long the machine has been up" })
+        .ok_or(ReadBoardError::Content { path, what: "the uptime" })
 }
 
 /// The operating system and architecture this binary was built for, by the OCI's names.
@@ -120,11 +120,11 @@ pub fn resources(sources: &Sources) -> Result<Resources, ReadBoardError> {
         .count();
     let nano_cpus = u64::try_from(cpus).unwrap_or(u64::MAX).saturating_mul(1_000_000_000);
     if nano_cpus == 0 {
-        return Err(ReadBoardError::Content { path, what: "how many processors there are" });
+        return Err(ReadBoardError::Content { path, what: "the number of CPUs" });
     }
     let path = sources.proc.join("meminfo");
     let memory_bytes = kibibytes(&read(&path)?, "MemTotal:")
-        .ok_or(ReadBoardError::Content { path, what: "how much memory there is" })?;
+        .ok_or(ReadBoardError::Content { path, what: "the total memory" })?;
     Ok(Resources { nano_cpus, memory_bytes })
 }
 

@@ -104,7 +104,9 @@ pub fn run() -> Boot {
 fn load_modules(places: &Places, findings: &mut Findings) -> (Modules, Coldplug) {
     let (modules, mut coldplug) = (Modules::of_this_kernel(places), Coldplug::default());
     let Ok(modules) = modules else {
-        findings.problem("the image has no modules for this kernel: it will find little hardware");
+        findings.problem(
+            "the OS image has no modules for this kernel: most hardware will be unavailable",
+        );
         return (Modules::none(places), coldplug);
     };
     let list = std::fs::read_to_string(places.image.join(BOOT_MODULES)).unwrap_or_default();
@@ -122,7 +124,7 @@ fn load_modules(places: &Places, findings: &mut Findings) -> (Modules, Coldplug)
         }
     });
     if let Err(error) = modules.serve_the_kernel() {
-        findings.problem(format!("the kernel will find no module that it asks for: {error}"));
+        findings.problem(format!("failed to enable on-demand loading of kernel modules: {error}"));
     }
     let loaded = std::fs::read_to_string(places.sources.proc.join("modules")).unwrap_or_default();
     findings.note(format!("{} loaded", loaded.lines().count()));
@@ -140,7 +142,7 @@ fn show_booting(places: &Places, modules: &Modules) {
 
 fn arm_watchdog(places: &Places, findings: &mut Findings) -> Option<Watchdog> {
     if places.command_line().iter().any(|word| word == "bramble.watchdog=off") {
-        findings.note("off by the command line");
+        findings.note("disabled on the kernel command line");
         return None;
     }
     match Watchdog::open(&places.dev, BOOT_TIMEOUT) {
@@ -163,7 +165,7 @@ fn know_slot(places: &Places, disk: Option<&Disk>, findings: &mut Findings) -> b
     let mut card = match Card::open(disk.device()) {
         Ok(card) => card,
         Err(error) => {
-            findings.problem(format!("updates are not possible: {}", chain(&error)));
+            findings.problem(format!("OS updates are unavailable: {}", chain(&error)));
             return false;
         }
     };
@@ -171,13 +173,13 @@ fn know_slot(places: &Places, disk: Option<&Disk>, findings: &mut Findings) -> b
     let is_default = card.default_slot().is_ok_and(|default| default == slot);
     match verdict {
         BootVerdict::GiveUp => {
-            say("this system had its trial, the other one starts");
+            say("the trial boot was not committed; rebooting into the other slot");
             power::reboot();
         }
-        BootVerdict::FellBack => findings.note(format!("{slot}, back from a trial")),
-        BootVerdict::Unknown(why) => findings.problem(format!("updates are not possible: {why}")),
+        BootVerdict::FellBack => findings.note(format!("{slot}, rolled back from a trial boot")),
+        BootVerdict::Unknown(why) => findings.problem(format!("OS updates are unavailable: {why}")),
         BootVerdict::Trial | BootVerdict::Settled if is_default => findings.note(slot.to_string()),
-        BootVerdict::Trial | BootVerdict::Settled => findings.note(format!("{slot}, on trial")),
+        BootVerdict::Trial | BootVerdict::Settled => findings.note(format!("{slot}, trial boot")),
     }
     !is_default
 }
@@ -228,7 +230,7 @@ impl Booting {
     fn end(self) -> Report {
         let took = milliseconds(clock::since_power_on().saturating_sub(self.began));
         let kernel = self.report.kernel_ms;
-        say(&format!("process 1 started after {kernel} ms, booted after {took} ms"));
+        say(&format!("PID 1 started after {kernel} ms, booted after {took} ms"));
         self.report
     }
 }

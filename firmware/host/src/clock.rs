@@ -49,7 +49,7 @@ pub enum ClockError {
         source: io::Error,
     },
     /// The time is outside of what a clock can say.
-    #[error("the time {to} s is beyond what can be, and was not set")]
+    #[error("cannot set the clock to {to} s: out of range")]
     Absurd {
         /// Seconds since 1970.
         to: u64,
@@ -112,7 +112,7 @@ pub(crate) fn raise_to_floor(places: &Places, findings: &mut Findings) {
         return;
     }
     let (said, floor_seconds) = (now.as_secs(), floor.as_secs());
-    say(&format!("the clock said {said} s, which is past; it goes on from {floor_seconds} s"));
+    say(&format!("the clock was behind at {said} s; advancing it to {floor_seconds} s"));
     if let Err(error) = step(floor) {
         findings.problem(chain(&error));
     }

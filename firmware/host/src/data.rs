@@ -56,7 +56,7 @@ const GROWING: &str = "init_itable";
 /// The card's data cannot be used.
 #[derive(Debug, thiserror::Error)]
 enum OpenError {
-    #[error("the card is write-protected or worn out: {} refuses to be written", device.display())]
+    #[error("the SD card is write-protected or worn out: cannot write to {}", device.display())]
     ReadOnly { device: PathBuf },
     #[error("{} cannot be {what}", device.display())]
     Disk {
@@ -65,24 +65,24 @@ enum OpenError {
         #[source]
         source: io::Error,
     },
-    #[error("{} has no partition table of Bramble's; flash the card again", device.display())]
+    #[error("{} has no Bramble partition table; flash the card again", device.display())]
     NoTable { device: PathBuf },
     #[error(
-        "the data partition is sound and is left as it is, but the kernel refuses it: does it lack \
-         ext4 or its quotas (`quota_v2`)?"
+        "the data partition is intact and was left unchanged, but the kernel cannot mount it: \
+         check that the kernel supports ext4 and quotas (`quota_v2`)"
     )]
     Refused(#[source] Errno),
     #[error("{0}")]
     Impossible(String),
-    #[error("the kernel does not see the data partition of {}", device.display())]
+    #[error("the kernel did not detect the data partition of {}", device.display())]
     Partition {
         device: PathBuf,
         #[source]
         source: io::Error,
     },
-    #[error("the data partition cannot be formatted")]
+    #[error("failed to format the data partition")]
     Format(#[source] FormatError),
-    #[error("{} was formatted and cannot be mounted even so", partition.display())]
+    #[error("failed to mount {} after formatting it", partition.display())]
     Mount {
         partition: PathBuf,
         #[source]
@@ -105,7 +105,7 @@ pub fn open(
         None => true,
         Some(Err(error)) => {
             opening.findings.problem(format!(
-                "{}; the board keeps its data in memory and forgets it when it is switched off",
+                "{}; the node keeps its data in memory and will lose it at power-off",
                 chain(&error)
             ));
             true
@@ -119,7 +119,7 @@ pub fn open(
         findings.note(note);
     }
     if let Err(error) = fs::create_dir_all(places.bramble()) {
-        findings.problem(format!("{} cannot be made: {error}", places.bramble().display()));
+        findings.problem(format!("cannot create {}: {error}", places.bramble().display()));
     }
     if !is_temporary {
         reserve::keep(&places.bramble());
@@ -142,8 +142,7 @@ impl Opening<'_> {
         let is_new = self.place(disk)?;
         let partition = disk.partition(PARTITION);
         let superblock = if is_new {
-            self.findings
-                .problem("the card had no data partition: it has a new one, which is empty");
+            self.findings.problem("the SD card had no data partition: created an empty one");
             self.format(&partition)?;
             None
         } else {
@@ -208,11 +207,11 @@ impl Opening<'_> {
     fn mount(&mut self, partition: &Path, superblock: Option<Superblock>) -> Result<(), OpenError> {
         let is_suspect = superblock.is_some_and(|superblock| superblock.has_errors);
         let failed = if is_suspect {
-            "it had errors".to_owned()
+            "file system errors".to_owned()
         } else {
             match mount_data(partition, &self.places.data) {
                 Ok(()) => return Ok(()),
-                Err(error) => format!("it could not be mounted: {error}"),
+                Err(error) => format!("mount failed: {error}"),
             }
         };
         for how in REPAIRS {
@@ -229,8 +228,9 @@ impl Opening<'_> {
         }
         self.format(partition)?;
         self.findings.problem(format!(
-            "the data partition {} was beyond repair ({failed}) and was formatted: what this board \
-             kept is lost, and it joins its cluster as a new one; consider another card",
+            "the data partition {} was beyond repair ({failed}) and was formatted: this node's \
+             data is lost, and it rejoins its cluster as a new node; consider replacing the SD \
+             card",
             partition.display()
         ));
         mount_data(partition, &self.places.data)
@@ -239,7 +239,7 @@ impl Opening<'_> {
 
     fn tell_of_repair(&mut self, failed: &str, how: Repair) {
         let loss = match how {
-            Repair::Preen => "nothing should be lost",
+            Repair::Preen => "no data loss is expected",
             Repair::Whole | Repair::FromCopy => "files may be missing or in /data/lost+found",
         };
         self.findings.problem(format!(
@@ -260,9 +260,9 @@ impl Opening<'_> {
                 let mebibytes = blocks.saturating_mul(superblock.block_bytes) >> 20;
                 self.notes.push(format!("grown to {mebibytes} MiB"));
             }
-            Err(error) => self
-                .findings
-                .problem(format!("the data file system stays smaller than its partition: {error}")),
+            Err(error) => self.findings.problem(format!(
+                "failed to grow the data file system to fill its partition: {error}"
+            )),
         }
         (self.pulse)();
     }
@@ -313,6 +313,6 @@ fn mount_memory(places: &Places, findings: &mut Findings) {
     let mounted =
         mount(Some("tmpfs"), &places.data, Some("tmpfs"), FLAGS, Some("mode=0755,size=50%"));
     if let Err(error) = mounted {
-        findings.problem(format!("{} cannot be memory: {error}", places.data.display()));
+        findings.problem(format!("failed to mount a tmpfs at {}: {error}", places.data.display()));
     }
 }

@@ -105,7 +105,7 @@ impl Disk {
                 findings.note(card.device.display().to_string());
                 for other in cards {
                     findings.problem(format!(
-                        "{} is a card of Bramble's too; {} is used, remove one of them",
+                        "{} is also a Bramble card; using {}: remove one of them",
                         other.device.display(),
                         card.device.display()
                     ));
@@ -114,8 +114,8 @@ impl Disk {
             }
             if began.elapsed() >= PATIENCE {
                 findings.problem(
-                    "no card was found: no disk's first partition is a FAT named BRAMBLE; the \
-                     board runs from memory and forgets everything when it is switched off",
+                    "no SD card found: no disk has a first FAT partition labelled BRAMBLE; the \
+                     node runs from memory and will lose all data at power-off",
                 );
                 return None;
             }
@@ -233,6 +233,6 @@ mod tests {
         let mut findings = Findings::default();
         let card = Disk::wait_for_card(&places, &mut findings, &mut || {}).unwrap();
         assert_eq!(card.partition(4), places.dev.join("vda4"));
-        assert!(findings.problems[0].contains("sda is a card of Bramble's too"));
+        assert!(findings.problems[0].contains("sda is also a Bramble card"));
     }
 }

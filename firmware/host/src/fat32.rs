@@ -49,16 +49,16 @@ pub enum Fat32Error {
         source: io::Error,
     },
     /// The partition holds something else.
-    #[error("its first partition holds no FAT32 file system: {0}")]
+    #[error("the first partition has no FAT32 file system: {0}")]
     NotFat32(&'static str),
     /// The file system contradicts itself.
-    #[error("the file system on its first partition is damaged: {0}; flash the card anew")]
+    #[error("the file system on the first partition is corrupt: {0}; flash the card again")]
     Damaged(&'static str),
     /// The file is not there.
-    #[error("there is no {0} on its first partition: is it a card of Bramble?")]
+    #[error("{0} not found on the first partition: is this a Bramble card?")]
     NoFile(String),
     /// The file is not one sector long.
-    #[error("{name} has {size} bytes: 512 are needed")]
+    #[error("{name} has {size} bytes: expected 512")]
     NotOneSector {
         /// Which.
         name: String,
@@ -69,7 +69,7 @@ pub enum Fat32Error {
     #[error("{0} is larger than {BYTES_MAX} bytes")]
     TooLarge(String),
     /// There is no room.
-    #[error("its first partition is full: remove what you put there")]
+    #[error("the first partition is full: remove any files that you added")]
     Full,
 }
 
@@ -117,30 +117,31 @@ impl<'a> Volume<'a> {
         let short = |at: usize| byte(at) | byte(at + 1) << 8;
         let long = |at: usize| short(at) | short(at + 2) << 16;
         if short(510) != 0xaa55 {
-            return Err(Fat32Error::NotFat32("its first sector is not marked as such"));
+            return Err(Fat32Error::NotFat32("missing boot sector signature"));
         }
         let (sector_bytes, sectors_per_cluster) = (short(11), byte(13));
         if ![512, 1_024, 2_048, 4_096].contains(&sector_bytes)
             || !sectors_per_cluster.is_power_of_two()
         {
-            return Err(Fat32Error::NotFat32("its sectors have no size that FAT knows"));
+            return Err(Fat32Error::NotFat32("invalid sector size"));
         }
         let (reserved, tables, table_sectors) = (short(14), byte(16), long(36));
         if short(17) != 0 || short(22) != 0 || table_sectors == 0 {
-            return Err(Fat32Error::NotFat32("it is an older kind of FAT"));
+            return Err(Fat32Error::NotFat32("FAT12 and FAT16 are not supported"));
         }
         let sectors = long(32);
         if reserved == 0 || !(1..=2).contains(&tables) || sectors * sector_bytes > length {
-            return Err(Fat32Error::Damaged("its size is not the partition's"));
+            return Err(Fat32Error::Damaged("the size does not match the partition"));
         }
         let data_sector = reserved + tables * table_sectors;
         let room = sectors.saturating_sub(data_sector) / sectors_per_cluster;
         let entries = table_sectors * sector_bytes / 4;
         let cluster_end = entries.min(room + 2).min(u64::from(CHAIN_END - 16));
         let cluster_end =
-            u32::try_from(cluster_end).map_err(|_| Fat32Error::Damaged("its size"))?;
+            u32::try_from(cluster_end).map_err(|_| Fat32Error::Damaged("invalid size"))?;
         let info_sector = short(48);
-        let root = u32::try_from(long(44)).map_err(|_| Fat32Error::Damaged("its root folder"))?;
+        let root =
+            u32::try_from(long(44)).map_err(|_| Fat32Error::Damaged("invalid root directory"))?;
         Ok(Self {
             medium,
             info_at: (1..reserved)
@@ -186,7 +187,7 @@ impl<'a> Volume<'a> {
                 return Err(missing());
             }
         }
-        Err(Fat32Error::Damaged("its root folder has no end"))
+        Err(Fat32Error::Damaged("unterminated root directory"))
     }
 
     /// Which sector of the medium holds the file, whose length must be that of one.
@@ -215,7 +216,7 @@ impl<'a> Volume<'a> {
             content.extend(read(self.medium, place, self.cluster_bytes)?);
         }
         if (content.len() as u64) < size {
-            return Err(Fat32Error::Damaged("a file is longer than what it is kept in"));
+            return Err(Fat32Error::Damaged("a file is longer than its cluster chain"));
         }
         content.truncate(usize::try_from(size).unwrap_or(0));
         Ok(content)
@@ -304,7 +305,7 @@ impl<'a> Volume<'a> {
         let mut cluster = if entry.first == 0 { CHAIN_END } else { entry.first };
         while cluster < CHAIN_END {
             if chain.len() >= self.clusters_of(BYTES_MAX) {
-                return Err(Fat32Error::Damaged("a chain of clusters leads nowhere"));
+                return Err(Fat32Error::Damaged("broken cluster chain"));
             }
             chain.push(cluster);
             cluster = self.next(cluster)?;
@@ -344,7 +345,7 @@ impl<'a> Volume<'a> {
     /// The cluster, if the volume has it.
     fn bounded(&self, cluster: u32) -> Result<u32, Fat32Error> {
         let has = (2..self.cluster_end).contains(&cluster);
-        has.then_some(cluster).ok_or(Fat32Error::Damaged("a chain of clusters leads nowhere"))
+        has.then_some(cluster).ok_or(Fat32Error::Damaged("broken cluster chain"))
     }
 
     /// Writes bytes anywhere, by the sectors that they are in.

@@ -59,13 +59,13 @@ pub enum MailboxError {
     #[error("this board has no firmware mailbox")]
     NoMailbox,
     /// The kernel does not let us.
-    #[error("the firmware's mailbox cannot be reached; the kernel needs iomem=relaxed")]
+    #[error("cannot access the firmware mailbox; the kernel needs iomem=relaxed")]
     Reach(#[source] io::Error),
     /// It does not answer. It will not be asked again, for it might answer late.
-    #[error("the firmware does not answer")]
+    #[error("the firmware is not responding")]
     Silent,
     /// It does not know the question.
-    #[error("the firmware refuses request 0x{tag:08x}")]
+    #[error("the firmware rejected request 0x{tag:08x}")]
     Refused {
         /// The request.
         tag: u32,
@@ -106,18 +106,14 @@ impl Throttled {
         let problems = [
             says(
                 0,
-                "the voltage is too low: use a better power supply or cable",
-                "the voltage was too low since the start: use a better power supply or cable",
+                "undervoltage detected: use a better power supply or cable",
+                "undervoltage has occurred since boot: use a better power supply or cable",
             ),
-            says(
-                2,
-                "the processor is slowed down",
-                "the processor was slowed down since the start",
-            ),
+            says(2, "the CPU is throttled", "the CPU has been throttled since boot"),
             says(
                 3,
-                "the processor is too hot: give it a heat sink or a fan",
-                "the processor was too hot since the start: give it a heat sink or a fan",
+                "the CPU is too hot: add a heat sink or a fan",
+                "the CPU has overheated since boot: add a heat sink or a fan",
             ),
         ];
         problems.into_iter().flatten().collect()
@@ -246,10 +242,10 @@ mod tests {
         let now = Throttled::from_flags(0x5_0005);
         assert!(now.is_undervolted() && now.is_slowed());
         assert_eq!(now.problems().len(), 2);
-        assert!(now.problems()[0].contains("is too low"));
+        assert!(now.problems()[0].contains("undervoltage detected"));
         let before = Throttled::from_flags(0x1_0000);
         assert!(!before.is_undervolted());
-        assert!(before.problems()[0].contains("was too low"));
+        assert!(before.problems()[0].contains("undervoltage has occurred"));
         assert_eq!(Throttled::from_flags(0).problems(), Vec::<String>::new());
     }
 

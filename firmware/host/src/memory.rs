@@ -27,14 +27,14 @@ pub(crate) fn swap_to_memory(places: &Places, modules: &Modules, findings: &mut 
     }
     match swap_on(places) {
         Ok(bytes) => findings.note(format!("{} MiB of compressed swap", bytes >> 20)),
-        Err(error) => findings.problem(format!("there is no compressed swap: {error}")),
+        Err(error) => findings.problem(format!("failed to enable compressed swap: {error}")),
     }
 }
 
 fn swap_on(places: &Places) -> io::Result<u64> {
     let block = places.sources.sys.join("block").join(NAME);
     if number(&block.join("disksize")).is_some_and(|size| size != 0) {
-        return Err(io::Error::other("somebody uses it already"));
+        return Err(io::Error::other("the zram device is already in use"));
     }
     let meminfo = fs::read_to_string(places.sources.proc.join("meminfo"))?;
     let total = kibibytes(&meminfo, "MemTotal:").ok_or(io::ErrorKind::InvalidData)?;

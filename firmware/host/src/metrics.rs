@@ -22,7 +22,7 @@ use crate::board::Sources;
 pub fn metrics(sources: &Sources, hostname: &str, data: &Path, links: &str) -> Vec<Metric> {
     let read = |name: &str| fs::read_to_string(sources.proc.join(name)).unwrap_or_default();
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let clock = Metric::gauge("node_time_seconds", "The board's clock.");
+    let clock = Metric::gauge("node_time_seconds", "System time in seconds since the Unix epoch.");
     let mut metrics = vec![system(hostname), clock.with(&[], now.as_secs_f64())];
     metrics.extend(processors::times(&read("stat")));
     metrics.extend(processors::load(&read("loadavg")));
@@ -38,7 +38,7 @@ pub fn metrics(sources: &Sources, hostname: &str, data: &Path, links: &str) -> V
 }
 
 fn system(hostname: &str) -> Metric {
-    let metric = Metric::gauge("node_uname_info", "What the board and its kernel are called.");
+    let metric = Metric::gauge("node_uname_info", "System information from uname.");
     let Ok(system) = uname() else { return metric };
     let text = |text: &std::ffi::OsStr| text.to_string_lossy().into_owned();
     let labels = [

@@ -51,7 +51,7 @@ pub struct Modules {
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// There are no modules for the kernel that runs.
-    #[error("the folder {} has no modules.dep", folder.display())]
+    #[error("the directory {} has no modules.dep", folder.display())]
     Index {
         /// Where they were looked for.
         folder: PathBuf,
@@ -60,13 +60,13 @@ pub enum LoadError {
         source: io::Error,
     },
     /// Nothing goes by this name.
-    #[error("no kernel module goes by the name {name}")]
+    #[error("kernel module {name} not found")]
     Unknown {
         /// What was asked for.
         name: String,
     },
     /// The file could not be read, or the kernel would not have it.
-    #[error("kernel module {name} was not loaded")]
+    #[error("failed to load kernel module {name}")]
     Refused {
         /// Which.
         name: String,

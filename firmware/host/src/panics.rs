@@ -34,11 +34,11 @@ pub(crate) fn keep(places: &Places, findings: &mut Findings) {
         Ok(count) => {
             findings.note(format!("{count} records"));
             findings.problem(format!(
-                "the kernel panicked before this start; what it said is in {}",
+                "the kernel panicked before this boot; the panic log is in {}",
                 places.bramble().join(FOLDER).display()
             ));
         }
-        Err(error) => findings.problem(format!("what a panic left could not be kept: {error}")),
+        Err(error) => findings.problem(format!("failed to save the kernel panic log: {error}")),
     }
 }
 

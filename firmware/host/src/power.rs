@@ -61,7 +61,7 @@ pub fn reboot() -> ! {
     if !words.is_empty()
         && let Err(error) = ioctl::reboot_with(&words)
     {
-        say(&format!("problem: the kernel does not pass on `{words}`: {error}"));
+        say(&format!("problem: failed to reboot with the argument `{words}`: {error}"));
     }
     finish(RebootMode::RB_AUTOBOOT)
 }
@@ -74,7 +74,7 @@ pub fn power_off() -> ! {
 fn finish(mode: RebootMode) -> ! {
     loop {
         let Err(error) = end(mode);
-        say(&format!("problem: the kernel does not end: {error}"));
+        say(&format!("problem: failed to reboot or power off: {error}"));
         // A board without a way to switch off stays here; the watchdog may think otherwise.
         thread::sleep(Duration::from_secs(10));
     }
@@ -102,7 +102,7 @@ fn end_all_processes() {
 fn seal(mount_point: &Path) {
     let flags = MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;
     if let Err(error) = mount(None::<&str>, mount_point, None::<&str>, flags, None::<&str>) {
-        say(&format!("problem: {} could not be sealed: {error}", mount_point.display()));
+        say(&format!("problem: failed to remount {} read-only: {error}", mount_point.display()));
     }
 }
 

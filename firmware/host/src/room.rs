@@ -19,13 +19,13 @@ pub fn shortage(folder: &Path) -> Option<&'static str> {
 fn judge(free: u64, total: u64) -> Option<&'static str> {
     if free < FULL.min(total / 50) {
         Some(
-            "the disk is full: nothing more is taken until you remove images, volumes or containers; \
-             `docker system df` shows what there is",
+            "the disk is full: new data is rejected until you remove images, volumes or \
+             containers; run `docker system df` to see disk usage",
         )
     } else if free < NEARLY_FULL.min(total / 10) {
         Some(
-            "the disk is nearly full: remove images, volumes or containers that nobody needs; \
-             `docker system df` shows what there is",
+            "the disk is nearly full: remove unused images, volumes or containers; run `docker \
+             system df` to see disk usage",
         )
     } else {
         None

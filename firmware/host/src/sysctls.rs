@@ -57,7 +57,7 @@ pub(crate) fn write_all(places: &Places, findings: &mut Findings) {
             Ok(()) => {}
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => {
-                findings.problem(format!("the kernel refuses {name} = {value}: {error}"));
+                findings.problem(format!("failed to set sysctl {name} = {value}: {error}"));
             }
         }
     }
@@ -82,7 +82,7 @@ mod tests {
         write_all(&Places { sources, ..Places::default() }, &mut findings);
         assert_eq!(fs::read_to_string(swappiness).unwrap(), "100");
         assert_eq!(findings.problems.len(), 1, "{:?}", findings.problems);
-        assert!(findings.problems[0].starts_with("the kernel refuses kernel/panic = 10"));
+        assert!(findings.problems[0].starts_with("failed to set sysctl kernel/panic = 10"));
     }
 
     #[test]

@@ -47,7 +47,7 @@ impl Watchdog {
             .open(&path)
             .map_err(|source| OpenWatchdogError { path, source })?;
         let identity = ioctl::watchdog_identity(file.as_fd())
-            .unwrap_or_else(|_| "a watchdog without a name".to_owned());
+            .unwrap_or_else(|_| "unnamed watchdog".to_owned());
         let mut watchdog = Self { file, identity, timeout: Duration::ZERO };
         watchdog.set_timeout(timeout);
         watchdog.feed();

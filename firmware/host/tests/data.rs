@@ -77,7 +77,7 @@ impl Card {
         let mut findings = Findings::default();
         let is_temporary = data::open(&self.places, Some(&self.disk()), &mut findings, &mut || {});
         if !may_grow() {
-            findings.problems.retain(|problem| !problem.contains("stays smaller"));
+            findings.problems.retain(|problem| !problem.contains("failed to grow"));
         }
         (is_temporary, findings)
     }
@@ -264,7 +264,7 @@ fn a_file_system_that_says_it_has_errors_is_repaired() {
     run("debugfs", &["-w", "-R", "ssv state 2", partition.to_str().unwrap()]).unwrap();
     let (_, findings) = card.open();
     assert_eq!(findings.note.as_deref(), Some("repaired"));
-    assert!(findings.problems[0].contains("nothing should be lost"), "{:?}", findings.problems);
+    assert!(findings.problems[0].contains("no data loss is expected"), "{:?}", findings.problems);
     assert_eq!(fs::read_to_string(card.places.bramble().join("kept")).unwrap(), "still here");
     card.unmount();
     let (_, findings) = card.open();
@@ -340,7 +340,7 @@ fn somebody_elses_partition_is_not_touched() {
     card.write(b"NTFS", DATA_AT * MIB + 3);
     let (is_temporary, findings) = card.open();
     assert!(is_temporary);
-    assert!(findings.problems[0].contains("not Bramble's"), "{:?}", findings.problems);
+    assert!(findings.problems[0].contains("does not belong to Bramble"), "{:?}", findings.problems);
     let mut bytes = [0; 4];
     File::open(&card.device).unwrap().read_exact_at(&mut bytes, DATA_AT * MIB + 3).unwrap();
     assert_eq!(&bytes, b"NTFS");

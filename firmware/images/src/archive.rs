@@ -214,7 +214,7 @@ impl<'a> Files<'a> {
     fn check_entries(&self, count: usize) -> Result<(), OverLimit> {
         let limit = self.store.limits.archive_entries;
         if count as u64 > limit {
-            return Err(OverLimit { what: "entries of an archive", limit });
+            return Err(OverLimit { what: "number of entries in an archive", limit });
         }
         Ok(())
     }
@@ -224,7 +224,7 @@ impl<'a> Files<'a> {
         let limit = self.store.limits.archive_bytes;
         self.total = self.total.saturating_add(size);
         if self.total > limit {
-            return Err(OverLimit { what: "bytes of an archive", limit }.into());
+            return Err(OverLimit { what: "archive size in bytes", limit }.into());
         }
         let mut writer = self.store.blobs.writer()?;
         let mut chunk = vec![0; CHUNK_BYTES];
@@ -322,7 +322,8 @@ impl<'a> Files<'a> {
         let saved: Vec<SavedImage> =
             serde_json::from_slice(&bytes).map_err(|error| invalid(error.into()))?;
         let limit = self.store.limits.manifests;
-        manifest::check_count("images of an archive", saved.len(), limit).map_err(invalid)?;
+        manifest::check_count("number of images in an archive", saved.len(), limit)
+            .map_err(invalid)?;
         Ok(saved)
     }
 
@@ -383,8 +384,12 @@ impl<'a> Files<'a> {
         for image in saved {
             let invalid = |source| LoadError::Document { path: image.config.clone(), source };
             let layers = image.layers.as_deref().unwrap_or_default();
-            manifest::check_count("layers of an image", layers.len(), self.store.limits.layers)
-                .map_err(invalid)?;
+            manifest::check_count(
+                "number of layers in an image",
+                layers.len(),
+                self.store.limits.layers,
+            )
+            .map_err(invalid)?;
             let config = self.find(&image.config)?.1;
             let config = descriptor(media::CONFIG, config);
             let mut descriptors = Vec::with_capacity(layers.len());
@@ -430,7 +435,7 @@ fn parse_names(image: &SavedImage) -> Result<Vec<ImageName>, LoadError> {
 fn check_names(count: usize) -> Result<(), OverLimit> {
     const LIMIT: usize = bramble_cluster::limits::IMAGE_NAMES;
     if count > LIMIT {
-        return Err(OverLimit { what: "names of an image", limit: LIMIT as u64 });
+        return Err(OverLimit { what: "number of tags of an image", limit: LIMIT as u64 });
     }
     Ok(())
 }

@@ -32,7 +32,7 @@ pub(super) use partial::PartialBlob;
 #[derive(Debug, thiserror::Error)]
 pub enum BlobError {
     /// It is not here.
-    #[error("blob {digest} is not here")]
+    #[error("blob {digest} not found on this node")]
     Missing {
         /// Which.
         digest: Digest,
@@ -48,7 +48,7 @@ pub enum BlobError {
         found: u64,
     },
     /// What it holds does not have its digest.
-    #[error("blob {expected} does not match its digest: its bytes have {found}")]
+    #[error("blob {expected} does not match its digest: got {found}")]
     WrongDigest {
         /// What it is called.
         expected: Digest,
@@ -163,7 +163,7 @@ impl BlobStore {
             io::ErrorKind::NotFound => BlobError::Missing { digest },
             _ => failed("open", &path)(source),
         })?;
-        let found = file.metadata().map_err(failed("look at", &path))?.len();
+        let found = file.metadata().map_err(failed("inspect", &path))?.len();
         match expected {
             Some(expected) if expected != found => {
                 Err(BlobError::WrongSize { digest, expected, found })
@@ -177,7 +177,7 @@ impl BlobStore {
         let (file, size) = self.open_blob(digest, None)?;
         let limit = self.limits.document_bytes;
         if size > limit {
-            let what = "bytes of a manifest, index or configuration";
+            let what = "size of a manifest, index or configuration in bytes";
             return Err(OverLimit { what, limit }.into());
         }
         let mut bytes = Vec::new();
@@ -337,7 +337,7 @@ impl SpooledBlob {
     /// Reads it as a document of at most `limit` bytes.
     pub(super) fn read(&self, limit: u64) -> Result<Vec<u8>, BlobError> {
         if self.size > limit {
-            let what = "bytes of a manifest, index or configuration";
+            let what = "size of a manifest, index or configuration in bytes";
             return Err(OverLimit { what, limit }.into());
         }
         fs::read(&self.spool.path).map_err(failed("read", &self.spool.path))

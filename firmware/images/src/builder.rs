@@ -41,13 +41,13 @@ pub enum BuildError {
     #[error("a file of the image changed while it was read")]
     Changed,
     /// Its documents could not be written.
-    #[error("cannot describe the image")]
+    #[error("cannot encode the image metadata")]
     Describe(#[source] serde_json::Error),
     /// A blob could not be written.
     #[error(transparent)]
     Blob(#[from] BlobError),
     /// The store refused the image.
-    #[error("the image was refused")]
+    #[error("the image was rejected")]
     Refused(#[source] Box<LoadError>),
 }
 

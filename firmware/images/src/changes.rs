@@ -95,7 +95,7 @@ impl<W: Write> Changes<'_, W> {
     /// Archives all that is in a folder.
     fn folder(&mut self, folder: &OwnedFd, depth: usize) -> Result<(), ChangesError> {
         if depth > self.limits.depth {
-            let what = "folders above a file of a layer";
+            let what = "directory depth in a layer";
             return Err(OverLimit { what, limit: self.limits.depth as u64 }.into());
         }
         let names = self.names(folder).map_err(|error| self.failed(error))?;
@@ -120,7 +120,7 @@ impl<W: Write> Changes<'_, W> {
                 names.push(name);
             }
             if self.entries + names.len() as u64 > self.limits.layer_entries {
-                let (what, limit) = ("entries of a layer", self.limits.layer_entries);
+                let (what, limit) = ("number of entries in a layer", self.limits.layer_entries);
                 return Err(io::Error::other(OverLimit { what, limit }));
             }
         }
@@ -130,7 +130,7 @@ impl<W: Write> Changes<'_, W> {
 
     fn entry(&mut self, parent: &OwnedFd, name: &[u8], depth: usize) -> Result<(), ChangesError> {
         if self.path.len() > self.limits.path_bytes {
-            let (what, limit) = ("bytes of a path in a layer", self.limits.path_bytes as u64);
+            let (what, limit) = ("length of a layer path in bytes", self.limits.path_bytes as u64);
             return Err(OverLimit { what, limit }.into());
         }
         let stat = statat(parent, name, AtFlags::SYMLINK_NOFOLLOW);

@@ -20,15 +20,13 @@ use super::{
 #[derive(Debug, thiserror::Error)]
 pub enum CommitError {
     /// It has no root file system here.
-    #[error("container {container} has no file system here")]
+    #[error("container {container} has no file system on this node")]
     UnknownContainer {
         /// The name of its root file system.
         container: String,
     },
     /// What it stands on went.
-    #[error(
-        "the image that container {container} was made of was removed: its layers cannot be shared"
-    )]
+    #[error("the image of container {container} was removed: its layers cannot be reused")]
     ImageGone {
         /// The name of its root file system.
         container: String,
@@ -40,7 +38,7 @@ pub enum CommitError {
     #[error(transparent)]
     Rootfs(#[from] RootfsError),
     /// An archive of files cannot be read.
-    #[error("the archive cannot be read")]
+    #[error("cannot read the archive")]
     Read(#[source] std::io::Error),
     /// What it wrote cannot be archived.
     #[error(transparent)]
@@ -49,10 +47,10 @@ pub enum CommitError {
     #[error(transparent)]
     Blob(#[from] BlobError),
     /// The image's documents would not be valid.
-    #[error("the image cannot be described")]
+    #[error("cannot encode the image metadata")]
     Describe(#[from] DocumentError),
     /// The store refused the image.
-    #[error("the image was refused")]
+    #[error("the image was rejected")]
     Refused(#[source] Box<LoadError>),
 }
 

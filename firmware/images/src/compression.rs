@@ -75,7 +75,7 @@ impl Read for Decoded<'_> {
         self.produced += count as u64;
         let allowed = self.consumed.get().saturating_mul(self.expansion);
         if self.is_compressed && self.produced > self.free_expansion.max(allowed) {
-            let what = "bytes that one compressed byte becomes (is it a decompression bomb?)";
+            let what = "compression ratio (possible decompression bomb)";
             return Err(io::Error::other(OverLimit { what, limit: self.expansion }));
         }
         Ok(count)

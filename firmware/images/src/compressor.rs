@@ -26,7 +26,7 @@ pub enum Compression {
 
 /// Nobody knows the compression.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("there is no compression `{0}`: gzip and zstd are known")]
+#[error("unknown compression `{0}`: expected gzip or zstd")]
 pub struct UnknownCompression(String);
 
 impl FromStr for Compression {

@@ -50,7 +50,7 @@ impl Inner {
         let open = |path: &Path| {
             let folder = rustix::fs::open(path, OFlags::RDONLY | OFlags::DIRECTORY, Mode::empty());
             folder.map_err(|errno| RootfsError::Io {
-                action: "look at",
+                action: "inspect",
                 path: path.to_owned(),
                 source: errno.into(),
             })
@@ -60,7 +60,7 @@ impl Inner {
         let mut comparison = Comparison::new(layers?);
         let top = open(&upper)?;
         comparison.compare(top).map_err(|errno| RootfsError::Io {
-            action: "look through",
+            action: "list",
             path: upper,
             source: errno.into(),
         })?;

@@ -129,7 +129,7 @@ impl Draft {
                 let media_type = media::LAYER.to_owned();
                 let (platform, annotations) = (None, None);
                 next.blobs.push(Descriptor { media_type, digest, size, platform, annotations });
-                check_count("layers of an image", next.layers.len(), limits.layers)?;
+                check_count("number of layers in an image", next.layers.len(), limits.layers)?;
             }
             None => step["empty_layer"] = json!(true),
         }

@@ -111,7 +111,7 @@ async fn receive(
     };
     let length = u32::from_be_bytes(length) as usize;
     if length > FRAME_BYTES {
-        let reason = format!("a frame of {length} bytes, {FRAME_BYTES} are allowed");
+        let reason = format!("a frame of {length} bytes exceeds the limit of {FRAME_BYTES}");
         return Err(io::Error::new(io::ErrorKind::InvalidData, reason));
     }
     buffer.resize(length, 0);
@@ -125,7 +125,7 @@ fn parse<T: DeserializeOwned>(frame: &[u8]) -> io::Result<T> {
 }
 
 fn late() -> io::Error {
-    io::Error::new(io::ErrorKind::TimedOut, "the other board does not answer")
+    io::Error::new(io::ErrorKind::TimedOut, "the peer is not responding")
 }
 
 #[cfg(test)]

@@ -31,13 +31,13 @@ const TRANSFERS: usize = 3;
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
     /// Nobody is known to have it.
-    #[error("no board has image {image}")]
+    #[error("no node has image {image}")]
     NoSource {
         /// Which.
         image: Digest,
     },
     /// None of its sources gave a blob.
-    #[error("nobody gave blob {blob} of image {image}: {}", reasons.join("; "))]
+    #[error("failed to fetch blob {blob} of image {image} from any source: {}", reasons.join("; "))]
     Refused {
         /// Which image.
         image: Digest,
@@ -56,7 +56,7 @@ pub enum FetchError {
         source: DocumentError,
     },
     /// It is not for boards like this one.
-    #[error("image {image} is not for {platform}, but for {}", given.join(", "))]
+    #[error("image {image} does not support {platform}, only {}", given.join(", "))]
     NoPlatform {
         /// Which.
         image: Digest,
@@ -69,7 +69,7 @@ pub enum FetchError {
     #[error(transparent)]
     Blob(#[from] BlobError),
     /// The blobs came, but make no image.
-    #[error("image {image} came, and cannot be used")]
+    #[error("image {image} was downloaded but cannot be used")]
     Unusable {
         /// Which.
         image: Digest,

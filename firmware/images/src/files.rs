@@ -53,13 +53,13 @@ pub struct FileInfo {
 #[derive(Debug, thiserror::Error)]
 pub enum FilesError {
     /// There is no such file.
-    #[error("there is no {path}")]
+    #[error("{path} does not exist")]
     Missing {
         /// Which.
         path: String,
     },
     /// What an archive is to be unpacked into is no folder.
-    #[error("{path} is not a folder")]
+    #[error("{path} is not a directory")]
     NotFolder {
         /// What is one not.
         path: String,
@@ -71,7 +71,7 @@ pub enum FilesError {
         path: String,
     },
     /// The archive cannot be read.
-    #[error("the archive cannot be read")]
+    #[error("cannot read the archive")]
     Archive(#[from] TarError),
     /// One of the entries of the archive is not acceptable.
     #[error("`{path}` {reason}")]
@@ -82,10 +82,10 @@ pub enum FilesError {
         reason: String,
     },
     /// Whoever is to have the archive does not take it.
-    #[error("the archive cannot be written")]
+    #[error("cannot write the archive")]
     Write(#[source] io::Error),
     /// The file system refused.
-    #[error("cannot use {path}")]
+    #[error("cannot access {path}")]
     Io {
         /// What.
         path: String,

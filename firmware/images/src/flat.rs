@@ -54,7 +54,9 @@ fn write(
             count => writer.append(&chunk[..count])?,
         }
         if writer.size() > limit {
-            return Err(CommitError::Blob(OverLimit { what: "bytes of an archive", limit }.into()));
+            return Err(CommitError::Blob(
+                OverLimit { what: "archive size in bytes", limit }.into(),
+            ));
         }
     }
 }

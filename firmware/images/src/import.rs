@@ -24,10 +24,10 @@ const INDEX_DEPTH: usize = 3;
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// The archive cannot be read.
-    #[error("the archive cannot be loaded")]
+    #[error("cannot load the archive")]
     Archive(#[from] TarError),
     /// The archive is one of something else.
-    #[error("there is no image in it: neither index.json nor manifest.json")]
+    #[error("the archive contains no image: neither index.json nor manifest.json was found")]
     NoImage,
     /// Something is not in the archive.
     #[error("`{path}` is missing")]
@@ -36,7 +36,7 @@ pub enum LoadError {
         path: String,
     },
     /// Something in the archive is no file, or a link to none.
-    #[error("`{path}` is not a file of an image")]
+    #[error("`{path}` is not part of an image")]
     NotAFile {
         /// What it is called.
         path: String,
@@ -51,7 +51,7 @@ pub enum LoadError {
         source: DocumentError,
     },
     /// None of the index's images is whole.
-    #[error("{digest} is for several platforms, and the blobs of none are complete")]
+    #[error("{digest} is a multi-platform image, and no platform has all of its blobs")]
     NoPlatform {
         /// Which index.
         digest: Digest,
@@ -186,7 +186,7 @@ impl<'a> Import<'a> {
                 Ok(())
             }
             Document::Index(_) if depth >= INDEX_DEPTH => {
-                let what = "indexes within indexes";
+                let what = "index nesting depth";
                 Err(OverLimit { what, limit: INDEX_DEPTH as u64 }.into())
             }
             Document::Index(manifests) => {
@@ -201,7 +201,7 @@ impl<'a> Import<'a> {
                         result => result?,
                     }
                     if found.len() > limits.manifests {
-                        let what = "manifests of an index";
+                        let what = "number of manifests in an index";
                         return Err(OverLimit { what, limit: limits.manifests as u64 }.into());
                     }
                 }

@@ -59,7 +59,7 @@ impl Default for Limits {
 
 /// What was over a limit: part of every error of this kind.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{what}: more than the limit of {limit}")]
+#[error("{what} exceeds the limit of {limit}")]
 pub struct OverLimit {
     /// What there is too much of.
     pub what: &'static str,

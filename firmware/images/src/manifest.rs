@@ -91,22 +91,22 @@ pub(super) enum Document {
 #[derive(Debug, thiserror::Error)]
 pub enum DocumentError {
     /// It is not JSON, or lacks what it must have.
-    #[error("it is not valid JSON of its kind")]
+    #[error("invalid JSON for this media type")]
     Json(#[from] serde_json::Error),
     /// It has neither a configuration nor manifests.
-    #[error("it is neither a manifest nor an index")]
+    #[error("expected a manifest or an index")]
     Shapeless,
     /// It has too much of something.
     #[error(transparent)]
     OverLimit(#[from] OverLimit),
     /// It refers to something by what is no digest.
-    #[error("`{text}` is not a digest")]
+    #[error("invalid digest `{text}`")]
     BadDigest {
         /// What stands there.
         text: String,
     },
     /// The configuration names other layers than the manifest.
-    #[error("the configuration has {in_config} layers, the manifest {in_manifest}")]
+    #[error("the configuration has {in_config} layers, but the manifest has {in_manifest}")]
     Layers {
         /// How many digests the configuration lists.
         in_config: usize,
@@ -127,12 +127,12 @@ pub(super) fn parse(bytes: &[u8], limits: &Limits) -> Result<Document, DocumentE
     let raw: RawDocument = serde_json::from_slice(bytes)?;
     match raw {
         RawDocument { manifests: Some(manifests), .. } => {
-            check_count("manifests of an index", manifests.len(), limits.manifests)?;
+            check_count("number of manifests in an index", manifests.len(), limits.manifests)?;
             Ok(Document::Index(manifests))
         }
         RawDocument { config: Some(config), layers, .. } => {
             let layers = layers.unwrap_or_default();
-            check_count("layers of an image", layers.len(), limits.layers)?;
+            check_count("number of layers in an image", layers.len(), limits.layers)?;
             Ok(Document::Manifest(Manifest::of(config, layers)))
         }
         _ => Err(DocumentError::Shapeless),

@@ -31,10 +31,10 @@ const UNREADABLE: [(&[u8], &str); 2] = [(b"\xfd7zXZ\0", "xz"), (b"BZh", "bzip2")
 #[derive(Debug, thiserror::Error)]
 pub enum MaterialError {
     /// It cannot be read.
-    #[error("the archive cannot be read")]
+    #[error("cannot read the archive")]
     Archive(#[source] TarError),
     /// It is compressed in a way that is not known here.
-    #[error("it is compressed by {0}: only gzip and zstd are unpacked here")]
+    #[error("unsupported compression {0}: expected gzip or zstd")]
     Compression(&'static str),
     /// One of its entries is not acceptable.
     #[error("`{path}` {reason}")]
@@ -69,9 +69,10 @@ impl From<UnpackError> for MaterialError {
             UnpackError::OverLimit { source, .. } => Self::OverLimit(source),
             UnpackError::DiskFull { source, .. } => Self::DiskFull(source),
             UnpackError::Io { path, source, .. } => Self::Io { path, source },
-            UnpackError::WrongDigest { found, .. } => {
-                Self::Entry { path: found.to_string(), reason: "is not what was announced".into() }
-            }
+            UnpackError::WrongDigest { found, .. } => Self::Entry {
+                path: found.to_string(),
+                reason: "does not match the expected digest".into(),
+            },
         }
     }
 }
@@ -186,7 +187,7 @@ impl Workbench {
                 std::mem::take(&mut *bench.folders.lock().unwrap_or_else(PoisonError::into_inner));
             for folder in folders {
                 if let Err(error) = bench.store.trash.discard(&folder) {
-                    tracing::warn!(%error, "a build's files stay until the next start");
+                    tracing::warn!(%error, "failed to remove a build's files; they will be removed at the next start");
                 }
             }
         })

@@ -30,10 +30,10 @@ pub enum MirrorError {
     #[error(transparent)]
     Source(#[from] SourceError),
     /// What was given is something else.
-    #[error("what came is not the manifest that was asked for")]
+    #[error("the registry returned a different manifest than requested")]
     WrongDigest,
     /// The same.
-    #[error("what came is no manifest")]
+    #[error("the registry returned an invalid manifest")]
     Document(#[from] DocumentError),
     /// It could not be read or written.
     #[error(transparent)]
@@ -153,7 +153,7 @@ async fn relay(
             Err(_) => false,
         };
         if !kept {
-            tracing::info!(%blob, "what a mirror passed on is not kept: there is no room");
+            tracing::info!(%blob, "not enough disk space to cache mirrored content");
             store.make_room(true).await;
         }
         return;

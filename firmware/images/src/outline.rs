@@ -71,8 +71,12 @@ impl Outline {
         if outline.manifests.is_none() && outline.config.is_none() {
             return Err(DocumentError::Shapeless);
         }
-        check_count("manifests of an index", outline.manifests().len(), limits.manifests)?;
-        check_count("layers of an image", outline.layers().len(), limits.layers)?;
+        check_count(
+            "number of manifests in an index",
+            outline.manifests().len(),
+            limits.manifests,
+        )?;
+        check_count("number of layers in an image", outline.layers().len(), limits.layers)?;
         Ok(outline)
     }
 

@@ -59,7 +59,7 @@ pub struct Published {
 #[derive(Debug, thiserror::Error)]
 pub enum PublishError {
     /// It is not here.
-    #[error("image {digest} is not here")]
+    #[error("image {digest} not found on this node")]
     Unknown {
         /// Which.
         digest: Digest,

@@ -70,7 +70,7 @@ impl ImageStore {
                 }
                 Err(error) => {
                     let registry = session.registry();
-                    tracing::debug!(registry, %name, %error, "a registry does not know a name");
+                    tracing::debug!(registry, %name, %error, "failed to resolve an image name in a registry");
                     refused = Some(error);
                 }
             }
@@ -78,7 +78,7 @@ impl ImageStore {
         let Some(digest) = found else {
             let nobody = || RegistryError::Senseless {
                 registry: name.repository().to_owned(),
-                reason: "is no place".to_owned(),
+                reason: "has no usable endpoint".to_owned(),
             };
             return Err(refused.unwrap_or_else(nobody).of_pull(name));
         };

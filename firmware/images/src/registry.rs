@@ -63,7 +63,7 @@ pub struct RegistryOptions {
 
 /// The certificates of an authority cannot be read.
 #[derive(Debug, thiserror::Error)]
-#[error("no certificate can be read from {}", path.display())]
+#[error("no valid certificate found in {}", path.display())]
 pub struct ReadAuthorityError {
     /// From which file.
     pub path: PathBuf,

@@ -34,13 +34,13 @@ const ID_BYTES: usize = 64;
 #[derive(Debug, thiserror::Error)]
 pub enum RootfsError {
     /// The image is not here.
-    #[error("image {digest} is not here")]
+    #[error("image {digest} not found on this node")]
     UnknownImage {
         /// Which.
         digest: Digest,
     },
     /// The container's id cannot name a folder.
-    #[error("`{id}` cannot be the id of a container")]
+    #[error("invalid container ID `{id}`")]
     BadId {
         /// What was given.
         id: String,
@@ -49,7 +49,7 @@ pub enum RootfsError {
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// A layer that was not unpacked yet cannot be.
-    #[error("the image's layers cannot be unpacked")]
+    #[error("failed to unpack the image's layers")]
     Unpack(#[source] Box<LoadError>),
     /// The kernel refused.
     #[error("cannot {action} {}", path.display())]
@@ -136,7 +136,7 @@ impl Inner {
         let _alone = lock.lock().unwrap_or_else(PoisonError::into_inner);
         let folder = self.folder.join("containers").join(container);
         let rootfs = folder.join("rootfs");
-        if is_mount_point(&rootfs).map_err(failed("look at", &rootfs))? {
+        if is_mount_point(&rootfs).map_err(failed("inspect", &rootfs))? {
             return Ok(rootfs);
         }
         if is_kept && let Some(layers) = self.layers_below(container, &folder) {
@@ -181,7 +181,11 @@ impl Inner {
         });
         if let Err(error) = result {
             if let Err(left) = self.unmount_locked(container) {
-                tracing::warn!(container, error = &left as &dyn std::error::Error, "left over");
+                tracing::warn!(
+                    container,
+                    error = &left as &dyn std::error::Error,
+                    "failed to clean up a root file system"
+                );
             }
             return Err(error);
         }
@@ -289,7 +293,7 @@ fn detach(path: &Path) -> io::Result<()> {
             Err(Errno::INVAL | Errno::NOENT) => return Ok(()),
             Err(Errno::BUSY) => {
                 // Something still stands in it; it goes when that does.
-                tracing::warn!(path = %path.display(), "still in use, detached");
+                tracing::warn!(path = %path.display(), "mount is still in use; detached it");
                 unmount(path, UnmountFlags::NOFOLLOW | UnmountFlags::DETACH)?;
             }
             Err(errno) => return Err(errno.into()),

@@ -23,7 +23,7 @@ use crate::{
 #[derive(Debug, thiserror::Error)]
 pub enum SaveError {
     /// One of them is not here any more.
-    #[error("image {digest} is not here")]
+    #[error("image {digest} not found on this node")]
     Unknown {
         /// Which.
         digest: Digest,
@@ -41,7 +41,7 @@ pub enum SaveError {
         source: DocumentError,
     },
     /// The archive could not be written: whoever wanted it has gone.
-    #[error("the archive cannot be written")]
+    #[error("cannot write the archive")]
     Write(#[from] io::Error),
 }
 

@@ -67,7 +67,7 @@ impl std::fmt::Debug for OpenBlob<'_> {
 #[derive(Debug, thiserror::Error)]
 pub enum SourceError {
     /// It has no such blob.
-    #[error("does not have it")]
+    #[error("does not have the blob")]
     Missing,
     /// It has its reasons, or makes no sense.
     #[error("{reason}")]

@@ -29,9 +29,9 @@ impl DiskFull {
         let path = path.display();
         match free_bytes {
             Some(free) => {
-                format!("{path} has {free} bytes free, of which {reserve_bytes} stay reserved")
+                format!("{path} has {free} bytes free, of which {reserve_bytes} are reserved")
             }
-            None => format!("there is no room for {path}"),
+            None => format!("not enough space for {path}"),
         }
     }
 }

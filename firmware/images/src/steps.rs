@@ -80,7 +80,7 @@ impl Inner {
             .and_then(|bytes| fs::write(self.step_path(step), bytes));
         match written {
             Ok(()) => drop(self.state().steps.insert(step, draft.needs().collect())),
-            Err(error) => tracing::warn!(%error, "a step of a build is not kept"),
+            Err(error) => tracing::warn!(%error, "failed to cache a build step"),
         }
     }
 
@@ -139,7 +139,7 @@ impl Inner {
         for step in steps {
             self.state().steps.remove(step);
             if let Err(error) = fs::remove_file(self.step_path(*step)) {
-                tracing::debug!(%error, "a step of a build was gone already");
+                tracing::debug!(%error, "a cached build step was already removed");
             }
         }
     }

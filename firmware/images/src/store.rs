@@ -98,7 +98,7 @@ pub enum OpenStoreError {
     #[error(transparent)]
     Blobs(#[from] BlobError),
     /// The file system refused.
-    #[error("cannot open the images in {}", path.display())]
+    #[error("cannot open the image store in {}", path.display())]
     Io {
         /// Which folder.
         path: PathBuf,
@@ -125,7 +125,7 @@ pub enum ResolveError {
         name: String,
     },
     /// The beginning of an id fits several.
-    #[error("{name} is the beginning of several images' ids")]
+    #[error("ambiguous ID prefix {name}: it matches several images")]
     Ambiguous {
         /// The beginning, as it was given.
         name: String,
@@ -136,7 +136,7 @@ pub enum ResolveError {
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// There is no such image.
-    #[error("image {digest} is not here")]
+    #[error("image {digest} not found on this node")]
     Unknown {
         /// Which.
         digest: Digest,
@@ -170,13 +170,13 @@ pub enum ChangeImageError {
         container: String,
     },
     /// An id was given, and the image has several names.
-    #[error("image {id} has several names: remove them by name, or use force")]
+    #[error("image {id} has several tags: remove them by name, or use --force")]
     SeveralNames {
         /// The id, as it was given.
         id: String,
     },
     /// It has as many names as an image may have.
-    #[error("image {digest} has {limit} names already")]
+    #[error("image {digest} has reached the limit of {limit} tags")]
     TooManyNames {
         /// Which image.
         digest: Digest,

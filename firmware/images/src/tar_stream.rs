@@ -44,7 +44,7 @@ pub(super) struct Entry {
 #[derive(Debug, thiserror::Error)]
 pub enum TarError {
     /// It is not a tar archive, or a damaged one.
-    #[error("it is not a tar archive, or is damaged: {reason} at byte {position}")]
+    #[error("invalid or corrupt tar archive: {reason} at byte {position}")]
     Malformed {
         /// What is wrong.
         reason: &'static str,
@@ -55,7 +55,7 @@ pub enum TarError {
     #[error(transparent)]
     OverLimit(#[from] OverLimit),
     /// It could not be read or decompressed.
-    #[error("it cannot be read to its end")]
+    #[error("failed to read the whole archive")]
     Read(#[source] io::Error),
 }
 
@@ -110,7 +110,7 @@ impl<R: Read> TarReader<R> {
             let Some(header) = self.read_header()? else { return Ok(None) };
             self.entries += 1;
             if self.entries > self.entries_limit {
-                let what = "entries of an archive";
+                let what = "number of entries in an archive";
                 return Err(OverLimit { what, limit: self.entries_limit }.into());
             }
             let size = number(&header.as_old().size, header.entry_size())
@@ -124,7 +124,7 @@ impl<R: Read> TarReader<R> {
                     | EntryType::GNULongLink
             ) {
                 extras_room = extras_room.checked_sub(size).ok_or(OverLimit {
-                    what: "bytes of an entry's name and attributes",
+                    what: "size of an entry's name and attributes in bytes",
                     limit: self.extras_limit,
                 })?;
             }
@@ -151,7 +151,7 @@ impl<R: Read> TarReader<R> {
         let skipped = io::copy(&mut self.source.by_ref().take(skip), &mut io::sink())
             .map_err(TarError::Read)?;
         if skipped < skip {
-            return Err(self.malformed("it ends in the middle of an entry"));
+            return Err(self.malformed("truncated in the middle of an entry"));
         }
         self.position = self.position.saturating_add(skip);
         (self.remaining, self.padding) = (0, 0);
@@ -165,11 +165,11 @@ impl<R: Read> TarReader<R> {
             return Ok(None);
         }
         if block.len() < BLOCK_BYTES {
-            return Err(self.malformed("it ends in the middle of a header"));
+            return Err(self.malformed("truncated header"));
         }
         let header = Header::from_byte_slice(&block).clone();
         if header.cksum().ok() != Some(checksum(&block)) {
-            return Err(self.malformed("the checksum of a header is wrong"));
+            return Err(self.malformed("header checksum mismatch"));
         }
         self.position = self.position.saturating_add(BLOCK_BYTES as u64);
         Ok(Some(header))
@@ -191,10 +191,10 @@ impl<R: Read> TarReader<R> {
             EntryType::Block => EntryKind::BlockDevice,
             EntryType::Directory => EntryKind::Folder,
             EntryType::Fifo => EntryKind::Fifo,
-            _ => return Err(self.malformed("an entry is of an unknown kind")),
+            _ => return Err(self.malformed("unknown entry type")),
         };
         if path.len() > self.path_limit || link.len() > self.path_limit {
-            let what = "bytes of a path in an archive";
+            let what = "length of an archive path in bytes";
             return Err(OverLimit { what, limit: self.path_limit as u64 }.into());
         }
         // Only files have data, whatever the size of others says (so Docker's own reader has it).
@@ -288,8 +288,8 @@ impl<R: Read> Read for TarReader<R> {
         }
         let count = self.source.read(&mut buffer[..wanted])?;
         if count == 0 {
-            let reason =
-                "the archive ends in the middle of an entry: its size is a lie, or it is cut";
+            let reason = "the archive ends in the middle of an entry: it is truncated, or the entry's \
+                 size is wrong";
             return Err(io::Error::new(io::ErrorKind::UnexpectedEof, reason));
         }
         self.remaining -= count as u64;

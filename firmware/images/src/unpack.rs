@@ -40,7 +40,7 @@ const INODE_BYTES: usize = 4_096;
 #[derive(Debug, thiserror::Error)]
 pub enum UnpackError {
     /// Its archive cannot be read.
-    #[error("layer {layer} cannot be read")]
+    #[error("cannot read layer {layer}")]
     Archive {
         /// Which.
         layer: Digest,
@@ -68,7 +68,7 @@ pub enum UnpackError {
         source: OverLimit,
     },
     /// There is no room for it.
-    #[error("layer {layer} does not fit")]
+    #[error("not enough space for layer {layer}")]
     DiskFull {
         /// Which.
         layer: Digest,
@@ -77,7 +77,7 @@ pub enum UnpackError {
         source: DiskFull,
     },
     /// It is not what the configuration names.
-    #[error("layer {layer} does not match its digest: its archive has {found}")]
+    #[error("layer {layer} does not match its digest: got {found}")]
     WrongDigest {
         /// What the configuration says.
         layer: Digest,
@@ -211,7 +211,7 @@ impl<'a> Unpacker<'a> {
         let Some(name) = location.name() else {
             // The layer's own folder.
             if entry.kind != EntryKind::Folder {
-                return Err(self.refused(entry, "is not a folder but stands for the root"));
+                return Err(self.refused(entry, "is the layer's root but is not a directory"));
             }
             return self.finish_folder(entry, location);
         };
@@ -222,8 +222,9 @@ impl<'a> Unpacker<'a> {
             EntryKind::File => self.write_file(entry, &location, archive),
             EntryKind::Folder => self.finish_folder(entry, location),
             EntryKind::HardLink => {
-                let target = Location::parse(&entry.link, self.limits.depth)
-                    .map_err(|error| self.refused(entry, format!("links to what {error}")))?;
+                let target = Location::parse(&entry.link, self.limits.depth).map_err(|error| {
+                    self.refused(entry, format!("has a link target that {error}"))
+                })?;
                 self.write(entry, |tree| tree.hard_link(&location, &target))
             }
             EntryKind::Symlink => self.write(entry, |tree| tree.symlink(&location, entry)),
@@ -243,7 +244,7 @@ impl<'a> Unpacker<'a> {
         }
         let hidden = at
             .sibling(&name[WHITEOUT_PREFIX.len()..])
-            .map_err(|_| self.refused(entry, "hides something that cannot be a name"))?;
+            .map_err(|_| self.refused(entry, "is a whiteout with an invalid name"))?;
         self.write(entry, |tree| tree.hide(&hidden))
     }
 
@@ -252,7 +253,7 @@ impl<'a> Unpacker<'a> {
         self.write(entry, |tree| tree.folder(&location, entry))?;
         self.folder_bytes += location.bytes();
         if self.folder_bytes > FOLDER_PATHS_BYTES {
-            let what = "bytes of folders' paths";
+            let what = "total length of directory paths in bytes";
             let source = OverLimit { what, limit: FOLDER_PATHS_BYTES as u64 };
             return Err(UnpackError::OverLimit { layer: self.layer, source });
         }
@@ -331,7 +332,7 @@ impl<'a> Unpacker<'a> {
     }
 
     const fn over_budget(&self) -> UnpackError {
-        let what = "bytes of an image's unpacked layers";
+        let what = "unpacked image size in bytes";
         let source = OverLimit { what, limit: self.limits.unpacked_bytes };
         UnpackError::OverLimit { layer: self.layer, source }
     }

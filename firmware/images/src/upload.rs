@@ -24,7 +24,7 @@ impl std::fmt::Debug for Upload {
 #[derive(Debug, thiserror::Error)]
 pub enum UploadError {
     /// Its bytes are not what the sender says.
-    #[error("{expected} was announced, the bytes that came have {found}")]
+    #[error("digest mismatch: expected {expected}, got {found}")]
     WrongDigest {
         /// What was announced.
         expected: ContentDigest,
@@ -86,7 +86,7 @@ impl Upload {
     pub async fn append(mut self, bytes: Bytes) -> Result<Self, BlobError> {
         let limit = self.limit;
         if self.size().saturating_add(bytes.len() as u64) > limit {
-            return Err(OverLimit { what: "bytes of a blob", limit }.into());
+            return Err(OverLimit { what: "blob size in bytes", limit }.into());
         }
         crate::blocking(move || self.writer.append(&bytes).map(|()| self)).await
     }

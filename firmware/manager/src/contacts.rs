@@ -48,7 +48,7 @@ struct Known {
 /// A second board shows the identity of one that has a live session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a node with ID {node} is already connected: an SD card was cloned after its first boot; \
+    "a node with identity {node} is already connected: an SD card was cloned after its first boot; \
      erase the data partition of one of the two cards"
 )]
 pub(crate) struct CopiedIdentity {

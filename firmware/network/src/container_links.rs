@@ -52,7 +52,7 @@ pub enum LinkError {
         source: nlink::netlink::Error,
     },
     /// It could not join the home's network.
-    #[error("container {id} is not on the home's network")]
+    #[error("cannot attach container {id} to the LAN")]
     Home {
         /// Whose link.
         id: ContainerId,
@@ -175,7 +175,7 @@ impl ContainerLinks {
 }
 
 async fn make(id: ContainerId, path: &Path, container: &LinkedContainer) -> Result<(), LinkError> {
-    namespace::create_path(path).map_err(explain("make a network namespace", id))?;
+    namespace::create_path(path).map_err(explain("create a network namespace", id))?;
     if container.places.is_empty() {
         return loopback(id, path).await.map(drop);
     }
@@ -226,7 +226,7 @@ async fn connect(
     if let Some(hardware) = container.hardware() {
         link = link.peer_address(hardware);
     }
-    board.add_link(link).await.map_err(explain("make the link"))?;
+    board.add_link(link).await.map_err(explain("create the link"))?;
     let setting = |source| LinkError::Setting { id, source };
     // Answers to what this board's own programs asked on its loopback come by it. The firewall checks where
     // packets are from: the kernel need not look that up once more.

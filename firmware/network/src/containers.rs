@@ -85,7 +85,7 @@ async fn keep_mesh(
             }
         };
         let Err(error) = urgently("mesh", work).await;
-        tracing::warn!(%error, "the network of containers cannot be kept");
+        tracing::warn!(%error, "failed to maintain the container network");
         sleep(PAUSE).await;
     }
 }
@@ -113,7 +113,7 @@ async fn answer_names(
     let server = loop {
         match NameServer::bind(address).await {
             Ok(server) => break server,
-            Err(error) => tracing::debug!(%error, "names are answered soon"),
+            Err(error) => tracing::debug!(%error, "failed to start the DNS server; retrying"),
         }
         sleep(RETRY).await;
     };

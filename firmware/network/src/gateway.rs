@@ -66,7 +66,8 @@ impl Gateway {
     /// # Errors
     /// If the kernel does not say what is there.
     pub async fn free() -> Result<Vec<Self>, GatewayError> {
-        let machine = Connection::<Route>::new().map_err(explain("open the machine's network"))?;
+        let machine =
+            Connection::<Route>::new().map_err(explain("open the host's network namespace"))?;
         let addresses = machine.get_addresses().await.map_err(explain("list the addresses"))?;
         let routes = machine.get_routes().await.map_err(explain("list the routes"))?;
         let addresses = addresses.iter().filter_map(|address| {
@@ -101,7 +102,8 @@ impl Gateway {
     /// # Errors
     /// If the kernel refuses: it may lack nftables.
     pub async fn open(self) -> Result<(), GatewayError> {
-        let rules = Connection::<Nftables>::new().map_err(explain("open the machine's rules"))?;
+        let rules =
+            Connection::<Nftables>::new().map_err(explain("open the host's firewall rules"))?;
         let mut opened = opened_by(&rules, |_| true).await?;
         if !forwards_everything()? {
             opened.extend(closed_interfaces().await?);
@@ -119,7 +121,8 @@ impl Gateway {
     /// If the kernel refuses.
     pub async fn close(self) -> Result<(), GatewayError> {
         let own = self.interface();
-        let rules = Connection::<Nftables>::new().map_err(explain("open the machine's rules"))?;
+        let rules =
+            Connection::<Nftables>::new().map_err(explain("open the host's firewall rules"))?;
         let opened = opened_by(&rules, |table| table == own).await?;
         let by_others = opened_by(&rules, |table| table != own).await?;
         // Whoever made the machine a router meanwhile wants it to stay one.
@@ -128,7 +131,8 @@ impl Gateway {
         }
         let removed = rules.del_table_if_exists(own.as_str(), Family::Ip).await;
         removed.map_err(explain(format!("remove the rules of {own}")))?;
-        let machine = Connection::<Route>::new().map_err(explain("open the machine's network"))?;
+        let machine =
+            Connection::<Route>::new().map_err(explain("open the host's network namespace"))?;
         let removed = machine.del_link_if_exists(own.as_str()).await;
         removed.map_err(explain(format!("remove {own}"))).map(drop)
     }
@@ -139,8 +143,10 @@ impl Gateway {
     /// # Errors
     /// If the kernel does not say what is there.
     pub async fn closed_chains() -> Result<Vec<String>, GatewayError> {
-        let rules = Connection::<Nftables>::new().map_err(explain("open the machine's rules"))?;
-        let chains = rules.list_chains().await.map_err(explain("list the machine's rules"))?;
+        let rules =
+            Connection::<Nftables>::new().map_err(explain("open the host's firewall rules"))?;
+        let chains =
+            rules.list_chains().await.map_err(explain("list the host's firewall rules"))?;
         let is_closed = |family: Family, hook: Option<u32>, policy: Option<u32>| {
             matches!(family, Family::Ip | Family::Inet)
                 && hook == Some(Hook::Forward.number(family))
@@ -207,7 +213,7 @@ async fn opened_by(
     fits: impl Fn(&str) -> bool,
 ) -> Result<BTreeSet<String>, GatewayError> {
     let tables = rules.list_tables_in(Family::Ip).await;
-    let tables = tables.map_err(explain("list the machine's rules"))?;
+    let tables = tables.map_err(explain("list the host's firewall rules"))?;
     let mut opened = BTreeSet::new();
     for table in tables.iter().filter(|it| it.name.starts_with(PREFIX) && fits(&it.name)) {
         match rules.list_rules(&table.name, Family::Ip).await {
@@ -225,7 +231,8 @@ async fn opened_by(
 
 /// The machine's interfaces that are up and do not forward, but for those of labs.
 async fn closed_interfaces() -> Result<Vec<String>, GatewayError> {
-    let machine = Connection::<Route>::new().map_err(explain("open the machine's network"))?;
+    let machine =
+        Connection::<Route>::new().map_err(explain("open the host's network namespace"))?;
     let links = machine.get_links().await.map_err(explain("list the network interfaces"))?;
     let mut closed = Vec::new();
     for link in links.iter().filter(|link| link.is_up() && !link.is_loopback()) {
@@ -233,7 +240,7 @@ async fn closed_interfaces() -> Result<Vec<String>, GatewayError> {
         match sysctl::get(&forwarding(name)) {
             Ok(value) if value == "0" => closed.push(name.to_owned()),
             Err(error) if !error.is_not_found() => {
-                return Err(explain("look at forwarding")(error));
+                return Err(explain("read the IP forwarding setting")(error));
             }
             _ => {}
         }
@@ -242,14 +249,14 @@ async fn closed_interfaces() -> Result<Vec<String>, GatewayError> {
 }
 
 fn forwards_everything() -> Result<bool, GatewayError> {
-    let value = sysctl::get(ALL_FORWARDING).map_err(explain("look at forwarding"))?;
+    let value = sysctl::get(ALL_FORWARDING).map_err(explain("read the IP forwarding setting"))?;
     Ok(value != "0")
 }
 
 fn set_forwarding(interface: &str, is_on: bool) -> Result<(), GatewayError> {
     match sysctl::set(&forwarding(interface), if is_on { "1" } else { "0" }) {
         Err(error) if !error.is_not_found() => {
-            Err(explain(format!("change the forwarding of {interface}"))(error))
+            Err(explain(format!("set IP forwarding on {interface}"))(error))
         }
         _ => Ok(()),
     }

@@ -44,15 +44,15 @@ pub(crate) struct Cable<'a> {
 pub enum HomeLinkError {
     /// The board does not know which of its interfaces leads there.
     #[error(
-        "this board has no address on {subnet}: create the network with `-o parent=INTERFACE`, or keep \
-         its tasks to the boards that are there"
+        "this node has no address on {subnet}: create the network with `-o parent=INTERFACE`, or \
+         constrain its tasks to nodes on that subnet"
     )]
     Elsewhere {
         /// The home's addresses.
         subnet: Subnet,
     },
     /// The interface that was named is not there.
-    #[error("this board has no interface {name}, which the network's option `parent` names")]
+    #[error("this node has no interface {name}, specified by the network's `parent` option")]
     NoParent {
         /// Its name.
         name: String,
@@ -86,20 +86,20 @@ pub(crate) async fn join(
         let parent = parent(&board, place).await?;
         make(&board, namespace, place, ip, parent).await?;
         let renamed = inside.set_link_name(NEW, &name).await;
-        renamed.map_err(explain("name an interface on the home's network"))?;
+        renamed.map_err(explain("rename a LAN interface"))?;
         // Its neighbours may remember who had the address before.
         let settings = [(format!("net.ipv4.conf.{name}.arp_notify"), "1")];
         let settings = settings.each_ref().map(|(name, value)| (name.as_str(), *value));
         let set = namespace::set_sysctls_path(namespace, &settings);
-        set.map_err(explain("set up an interface on the home's network"))?;
+        set.map_err(explain("configure a LAN interface"))?;
         let address = Ipv4Address::new(name.as_str(), ip, place.subnet.prefix());
-        inside.add_address(address).await.map_err(explain("give it an address of the home"))?;
+        inside.add_address(address).await.map_err(explain("assign a LAN address"))?;
         let up = inside.set_link_up(name.as_str()).await;
-        up.map_err(explain("bring up an interface on the home's network"))?;
+        up.map_err(explain("bring up a LAN interface"))?;
         if let Some(IpAddr::V4(gateway)) = place.gateway {
             let route = Ipv4Route::default_route().gateway(gateway).dev(name.as_str()).prefsrc(ip);
             let replaced = inside.replace_route(route).await;
-            replaced.map_err(explain("lead it out by the home's router"))?;
+            replaced.map_err(explain("add a route via the LAN gateway"))?;
         }
         meet_board(&board, &inside, cable, ip, parent).await?;
     }
@@ -127,19 +127,19 @@ async fn make(
             board.add_link(link.netns(&namespace)).await
         }
     };
-    made.map_err(explain("make an interface on the home's network"))
+    made.map_err(explain("create a LAN interface"))
 }
 
 /// The number of the board's interface that leads to a network.
 async fn parent(board: &Connection<Route>, place: &HomePlace) -> Result<u32, HomeLinkError> {
     if !place.parent.is_empty() {
         let link = board.get_link_by_name(place.parent.as_str()).await;
-        let link = link.map_err(explain("look for the interface to the home's network"))?;
+        let link = link.map_err(explain("find the parent LAN interface"))?;
         let missing = || HomeLinkError::NoParent { name: place.parent.clone() };
         return link.map(|link| link.ifindex()).ok_or_else(missing);
     }
     let addresses = board.get_addresses().await;
-    let addresses = addresses.map_err(explain("look for the interface to the home's network"))?;
+    let addresses = addresses.map_err(explain("find the parent LAN interface"))?;
     let is_there = |ip: Option<&IpAddr>| ip.is_some_and(|ip| place.subnet.contains(*ip));
     let found = addresses.iter().find(|address| is_there(address.address()));
     found.map(|address| address.ifindex()).ok_or(HomeLinkError::Elsewhere { subnet: place.subnet })
@@ -153,10 +153,10 @@ async fn answer_by_cable(
 ) -> Result<(), HomeLinkError> {
     let route = Ipv4Route::default_route().gateway(cable.gateway).dev(cable.inside).onlink();
     let added = inside.add_route(route.table(TABLE)).await;
-    added.map_err(explain("answer by the board"))?;
+    added.map_err(explain("add a return route via the node"))?;
     for ip in cable.ips {
         let rule = RuleBuilder::v4().priority(PRIORITY).from_v4(*ip, 32).table(TABLE);
-        inside.add_rule(rule).await.map_err(explain("answer by the board"))?;
+        inside.add_rule(rule).await.map_err(explain("add a return route via the node"))?;
     }
     Ok(())
 }
@@ -169,7 +169,7 @@ async fn meet_board(
     ip: Ipv4Addr,
     parent: u32,
 ) -> Result<(), HomeLinkError> {
-    let explain = || explain("lead between the board and an address of the home");
+    let explain = || explain("add a route between the node and a LAN address");
     let to_container = Ipv4Route::new(ip, 32).dev(cable.outside).scope(RouteScope::Link);
     board.replace_route(to_container).await.map_err(explain())?;
     let own = board.get_addresses_by_index(parent).await.map_err(explain())?;

@@ -108,7 +108,7 @@ pub async fn run(board: NodeId, mut inputs: MeshInputs) -> Infallible {
             Err(error) => {
                 let text = bramble_cluster::chain(&error);
                 if text != complaint {
-                    tracing::warn!("the network of containers is not as it should be: {text}");
+                    tracing::warn!("failed to configure the container network: {text}");
                     complaint = text;
                 }
                 // What it has now is looked at anew.
@@ -145,7 +145,7 @@ async fn apply<'a>(
     kernel.secure.trim(plan).await?;
     kernel.tunnel.trim(plan).await?;
     let forgotten = flows::forget(&kernel.flows, plan, before).await;
-    forgotten.map_err(explain("forget the connections of a task"))?;
+    forgotten.map_err(explain("flush a task's conntrack entries"))?;
     Ok(kernel)
 }
 

@@ -68,7 +68,7 @@ pub struct Asker {
 
 /// Names cannot be answered at this address.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot answer containers' questions for names at {address}")]
+#[error("cannot serve DNS for containers on {address}")]
 pub struct NamesError {
     /// The address.
     pub address: SocketAddr,

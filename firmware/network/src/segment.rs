@@ -73,11 +73,11 @@ impl Segment {
     /// If it exists already, or without the right to make network namespaces.
     pub async fn create(&self) -> Result<(), SegmentError> {
         let switch = self.namespace(SWITCH);
-        self.explain("make the switch's namespace", namespace::create_path(&switch))?;
+        self.explain("create the switch's namespace", namespace::create_path(&switch))?;
         let link = self.open(&switch)?;
         let bridge = BridgeLink::new(BRIDGE).stp(false).forward_delay_ms(0);
-        self.explain("make the switch", link.add_link(bridge).await)?;
-        self.explain("switch on the switch", link.set_link_up(BRIDGE).await)
+        self.explain("create the switch", link.add_link(bridge).await)?;
+        self.explain("bring up the switch", link.set_link_up(BRIDGE).await)
     }
 
     /// Hangs board `number` on the switch: its namespace, with `lo` and `eth0` up.
@@ -86,18 +86,21 @@ impl Segment {
     /// If the board exists already, or the kernel refuses.
     pub async fn attach(&self, number: u8) -> Result<(), SegmentError> {
         let board = self.namespace(&number.to_string());
-        self.explain("make a board's namespace", namespace::create_path(&board))?;
-        let file = self.explain("open a board's namespace", namespace::open_path(&board))?;
+        self.explain("create a node's namespace", namespace::create_path(&board))?;
+        let file = self.explain("open a node's namespace", namespace::open_path(&board))?;
         let switch = self.open(&self.namespace(SWITCH))?;
         let port = port(number);
         let cable = VethLink::new(&port, BOARD_INTERFACE).peer_netns_fd(file);
-        self.explain("lay a cable", switch.add_link(cable).await)?;
-        self.explain("plug in a cable", switch.set_link_master(port.as_str(), BRIDGE).await)?;
-        self.explain("plug in a cable", switch.set_link_up(port.as_str()).await)?;
+        self.explain("create a veth pair", switch.add_link(cable).await)?;
+        self.explain(
+            "attach a node to the switch",
+            switch.set_link_master(port.as_str(), BRIDGE).await,
+        )?;
+        self.explain("attach a node to the switch", switch.set_link_up(port.as_str()).await)?;
         let inside = self.open(&board)?;
         self.explain("bring up lo", inside.set_link_up("lo").await)?;
         let address = Ipv4Address::new(BOARD_INTERFACE, self.address(number), PREFIX_LENGTH);
-        self.explain("give a board its address", inside.add_address(address).await)?;
+        self.explain("assign a node's address", inside.add_address(address).await)?;
         self.explain("bring up eth0", inside.set_link_up(BOARD_INTERFACE).await)
     }
 
@@ -108,19 +111,20 @@ impl Segment {
     /// If the kernel refuses.
     pub async fn connect_machine(&self, name: &str) -> Result<bool, SegmentError> {
         const PORT: &str = "machine";
-        let machine = self.explain("open the machine's network", Connection::<Route>::new())?;
+        let machine =
+            self.explain("open the host's network namespace", Connection::<Route>::new())?;
         let file = namespace::open_path(self.namespace(SWITCH));
         let file = self.explain("open the switch's namespace", file)?;
         match machine.add_link(VethLink::new(name, PORT).peer_netns_fd(file)).await {
             Err(error) if error.is_already_exists() => return Ok(false),
-            added => self.explain("lay the machine's cable", added)?,
+            added => self.explain("create the host's veth pair", added)?,
         }
         let switch = self.open(&self.namespace(SWITCH))?;
-        self.explain("plug in the machine", switch.set_link_master(PORT, BRIDGE).await)?;
-        self.explain("plug in the machine", switch.set_link_up(PORT).await)?;
+        self.explain("attach the host to the switch", switch.set_link_master(PORT, BRIDGE).await)?;
+        self.explain("attach the host to the switch", switch.set_link_up(PORT).await)?;
         let address = Ipv4Address::new(name, self.address(GATEWAY_HOST), PREFIX_LENGTH);
-        self.explain("give the machine its address", machine.add_address(address).await)?;
-        self.explain("bring up the machine's interface", machine.set_link_up(name).await)?;
+        self.explain("assign the host's address", machine.add_address(address).await)?;
+        self.explain("bring up the host's interface", machine.set_link_up(name).await)?;
         Ok(true)
     }
 
@@ -133,7 +137,7 @@ impl Segment {
         let route = Ipv4Route::new(Ipv4Addr::UNSPECIFIED, 0)
             .gateway(self.address(GATEWAY_HOST))
             .dev(BOARD_INTERFACE);
-        self.explain("give a board its way out", board.add_route(route).await)
+        self.explain("add a node's default route", board.add_route(route).await)
     }
 
     /// Pulls board `number`'s cable, or plugs it in again.
@@ -143,7 +147,7 @@ impl Segment {
     pub async fn set_cable(&self, number: u8, is_plugged_in: bool) -> Result<(), SegmentError> {
         let switch = self.open(&self.namespace(SWITCH))?;
         let moved = switch.set_link_state(port(number).as_str(), is_plugged_in).await;
-        self.explain("move a cable", moved)
+        self.explain("change a link's state", moved)
     }
 
     /// Whether board `number`'s cable is plugged in.
@@ -153,7 +157,7 @@ impl Segment {
     pub async fn is_plugged_in(&self, number: u8) -> Result<bool, SegmentError> {
         let switch = self.open(&self.namespace(SWITCH))?;
         let link = switch.get_link_by_name(port(number).as_str()).await;
-        Ok(self.explain("look at a cable", link)?.is_some_and(|link| link.is_up()))
+        Ok(self.explain("read a link's state", link)?.is_some_and(|link| link.is_up()))
     }
 
     /// Starts a program on board `number`'s network.
@@ -162,7 +166,7 @@ impl Segment {
     /// If there is no such board or the program cannot be started.
     pub fn spawn(&self, number: u8, command: Command) -> Result<Child, SegmentError> {
         let board = self.namespace(&number.to_string());
-        self.explain("start a program on a board", namespace::spawn_path(board, command))
+        self.explain("start a program on a node", namespace::spawn_path(board, command))
     }
 
     /// Removes the switch and every board from it. What is gone already is no error.

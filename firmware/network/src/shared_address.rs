@@ -40,7 +40,7 @@ const RETRY: Duration = Duration::from_secs(2);
 enum ShareError {
     #[error(transparent)]
     Kernel(#[from] KernelError),
-    #[error("cannot follow the network interfaces")]
+    #[error("cannot monitor the network interfaces")]
     Events(#[from] UplinkError),
     #[error("cannot open the ARP socket of {interface}")]
     Socket {
@@ -75,7 +75,10 @@ pub async fn share_address(
             None => remove().await.map_err(ShareError::from),
         };
         if let Err(error) = done {
-            tell(&problem, Some(format!("this board shares no address: {}", chain(&error))));
+            tell(
+                &problem,
+                Some(format!("the floating IP is unavailable on this node: {}", chain(&error))),
+            );
             sleep(RETRY).await;
             continue;
         }
@@ -250,11 +253,11 @@ impl Member<'_> {
                 Order::Take => {
                     self.kernel.keep_shared(None).await?;
                     self.kernel.add_shared(index, address).await?;
-                    tracing::info!(%address, %interface, "this board has the shared address now");
+                    tracing::info!(%address, %interface, "this node now holds the floating IP");
                 }
                 Order::GiveUp => {
                     self.kernel.keep_shared(None).await?;
-                    tracing::info!(%address, %interface, "another board has the shared address");
+                    tracing::info!(%address, %interface, "another node holds the floating IP");
                 }
             }
         }
@@ -264,8 +267,9 @@ impl Member<'_> {
     fn report(&self, claim: &Claim) {
         let text = claim.stranger().map(|[a, b, c, d, e, f]| {
             format!(
-                "{} is to be shared by the boards, but taken by {a:02x}:{b:02x}:{c:02x}:{d:02x}:\
-                 {e:02x}:{f:02x}: give that machine another address, or share another one",
+                "the floating IP {} is already used by \
+                 {a:02x}:{b:02x}:{c:02x}:{d:02x}:{e:02x}:{f:02x}: change that device's address, \
+                 or choose another floating IP",
                 self.address
             )
         });

@@ -77,7 +77,7 @@ pub(crate) async fn listen(
             std::future::pending::<()>().await;
         }
         if let Err(error) = ask(me, &mut map, &mut hearing, &silent).await {
-            tracing::warn!(%error, "whether other boards are there cannot be asked");
+            tracing::warn!(%error, "failed to probe the other nodes");
             sleep(PAUSE).await;
         }
     }

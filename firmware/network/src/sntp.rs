@@ -37,13 +37,13 @@ const ADDRESSES_MAX: usize = 2;
 #[derive(Debug, thiserror::Error)]
 pub enum AskError {
     /// Nobody answered in a way that makes sense.
-    #[error("no time server gives a time that makes sense ({})", reasons.join("; "))]
+    #[error("no time server returned a valid time ({})", reasons.join("; "))]
     Nobody {
         /// What each of them did instead.
         reasons: Vec<String>,
     },
     /// They asked to be left alone.
-    #[error("the time servers ask to be left alone")]
+    #[error("the time servers refused further requests")]
     Unwelcome,
     /// They contradict each other.
     #[error(transparent)]
@@ -53,11 +53,11 @@ pub enum AskError {
 /// Why one server's answer is none.
 #[derive(Debug, thiserror::Error)]
 enum ServerError {
-    #[error("{server} cannot be asked")]
+    #[error("failed to query {server}")]
     Network { server: String, source: io::Error },
-    #[error("{server} does not answer")]
+    #[error("{server} did not respond")]
     Silent { server: String },
-    #[error("{server} is not believed")]
+    #[error("rejected the response from {server}")]
     Answer { server: String, source: datagram::AnswerError },
 }
 

@@ -57,13 +57,13 @@ const METRIC_STEPS: u32 = 99;
 #[derive(Debug, thiserror::Error)]
 pub enum UplinkError {
     /// The kernel does not answer or refuses.
-    #[error("cannot keep the uplink")]
+    #[error("failed to maintain the uplink")]
     Kernel(#[from] KernelError),
     /// The kernel does not tell what changes.
-    #[error("cannot follow what happens to the network interfaces")]
+    #[error("cannot monitor the network interfaces")]
     Events(#[source] nlink::netlink::Error),
     /// It has stopped telling.
-    #[error("the kernel has stopped telling what happens to the network interfaces")]
+    #[error("the kernel stopped sending network interface events")]
     EventsEnded,
 }
 

@@ -43,21 +43,21 @@ enum WifiError {
     Kernel { action: &'static str, source: nlink::netlink::Error },
     /// The driver leaves the handshake to a supplicant.
     #[error(
-        "the driver of {interface} cannot join a WPA2 network by itself (it lacks the 4-way \
-         handshake offload); use a cable, or a radio whose driver can"
+        "the driver of {interface} lacks the 4-way handshake offload required for WPA2; use \
+         Ethernet or another Wi-Fi adapter"
     )]
     NoOffload { interface: String },
     /// The access point refused, or the passphrase is wrong.
-    #[error("the network refuses us (status {status}): is the password right?")]
+    #[error("the access point rejected the connection (status {status}): check the password")]
     Refused { status: u16 },
     /// There is no such network, or it is silent.
-    #[error("the network does not answer: is it there, and in reach?")]
+    #[error("the network did not respond: check the SSID and that the access point is in range")]
     Silent,
     /// We were in it.
     #[error("the connection was lost (reason {reason})")]
     Lost { reason: u16 },
     /// The kernel says nothing any more.
-    #[error("the kernel has stopped telling what happens to the radio")]
+    #[error("the kernel stopped sending Wi-Fi events")]
     EventsEnded,
 }
 
@@ -149,7 +149,7 @@ struct Radio {
 
 impl Radio {
     async fn open() -> Result<Self, WifiError> {
-        let failed = |source| WifiError::Kernel { action: "speak with the radio", source };
+        let failed = |source| WifiError::Kernel { action: "access the Wi-Fi adapter", source };
         let connection = Connection::<Generic>::new().map_err(failed)?;
         let family = connection.get_family_id("nl80211").await.map_err(failed)?;
         Ok(Self { connection, family })
@@ -177,7 +177,7 @@ impl Radio {
             builder.append_attr_u32(message::INTERFACE, index);
         };
         let dump = self.connection.dump_command(self.family, message::GET_RADIO, 0, write).await;
-        let action = "ask what the radio can do";
+        let action = "query the Wi-Fi adapter's capabilities";
         let dump = dump.map_err(|source| WifiError::Kernel { action, source })?;
         Ok(dump.iter().any(|bytes| message::has_offload(bytes)))
     }
@@ -195,7 +195,7 @@ struct Events(OwnedEventStream<Nl80211>);
 
 impl Events {
     async fn open() -> Result<Self, WifiError> {
-        let failed = |source| WifiError::Kernel { action: "follow the radio", source };
+        let failed = |source| WifiError::Kernel { action: "monitor the Wi-Fi adapter", source };
         let connection = Connection::<Nl80211>::new_async().await.map_err(failed)?;
         connection.subscribe().map_err(failed)?;
         Ok(Self(connection.into_events().await))
@@ -207,7 +207,7 @@ impl Events {
                 Stream::poll_next(std::pin::Pin::new(&mut self.0), context)
             });
             let event = next.await.ok_or(WifiError::EventsEnded)?;
-            let failed = |source| WifiError::Kernel { action: "follow the radio", source };
+            let failed = |source| WifiError::Kernel { action: "monitor the Wi-Fi adapter", source };
             match event.map_err(failed)? {
                 Nl80211Event::Connect { ifindex, status_code, .. } if ifindex == index => {
                     let status = status_code;

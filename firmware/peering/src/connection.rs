@@ -81,7 +81,7 @@ impl Guard {
         match self.ended.as_mut().poll(context) {
             Poll::Ready(()) => Err(io::Error::new(
                 io::ErrorKind::ConnectionAborted,
-                "the peer was removed or came back from a restart",
+                "the peer was removed or has restarted",
             )),
             Poll::Pending => Ok(()),
         }

@@ -42,10 +42,10 @@ const STAGGER: Duration = Duration::from_millis(100);
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
     /// This board is no member of a cluster.
-    #[error("this board is not a member of a cluster")]
+    #[error("this node is not a member of a cluster")]
     NotMember,
     /// Nobody knows where the node is.
-    #[error("nobody knows where node {node} is")]
+    #[error("no known address for node {node}")]
     NoAddress {
         /// Which.
         node: NodeId,
@@ -59,7 +59,7 @@ pub enum ConnectError {
         attempts: Attempts,
     },
     /// It answers, and does not want to talk.
-    #[error("node {node} refuses")]
+    #[error("node {node} rejected the connection")]
     Refused {
         /// Which.
         node: NodeId,
@@ -68,7 +68,7 @@ pub enum ConnectError {
         refusal: Refusal,
     },
     /// Our own certificate is of no use.
-    #[error("this board's certificate cannot be used")]
+    #[error("this node's certificate cannot be used")]
     Certificate(#[source] MembershipError),
 }
 
@@ -80,25 +80,25 @@ pub struct Attempts(pub Vec<(SocketAddr, AttemptError)>);
 #[derive(Debug, thiserror::Error)]
 pub enum AttemptError {
     /// No answer in time.
-    #[error("no answer")]
+    #[error("timed out")]
     TimedOut,
     /// No connection.
-    #[error("no connection")]
+    #[error("connection failed")]
     Tcp(#[source] io::Error),
     /// No TLS: another node lives there now, or a certificate was refused.
-    #[error("no trust")]
+    #[error("TLS handshake failed")]
     Tls(#[source] io::Error),
     /// Its certificate names the node, and another key than the node's.
-    #[error("another board poses as it")]
+    #[error("the peer's key does not match the node's identity")]
     Impostor,
     /// Its certificate ran out, and this board has not heard that it is a member.
-    #[error("its certificate ran out")]
+    #[error("the peer's certificate has expired")]
     RanOut,
     /// The greeting could not be sent.
-    #[error("no greeting")]
+    #[error("failed to send the handshake")]
     Greeting(#[source] SendError),
     /// The greeting was not answered.
-    #[error("no reception")]
+    #[error("no handshake response")]
     Reception(#[source] ReceiveError),
     /// It was answered with a refusal.
     #[error("refused")]

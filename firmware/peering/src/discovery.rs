@@ -70,7 +70,7 @@ impl Mdns {
     pub(crate) async fn run(mut self) -> Infallible {
         loop {
             if let Err(error) = self.run_daemon().await {
-                tracing::warn!(%error, "mDNS is started again");
+                tracing::warn!(%error, "restarting mDNS");
             }
             self.neighbours.send_replace(Arc::default());
             sleep(RESTART).await;
@@ -288,7 +288,7 @@ fn note(event: &DaemonEvent) {
                 original = change.original,
                 new = change.new_name,
                 interface = change.intf_name,
-                "another board announces the same name"
+                "another node announces the same name"
             );
         }
         other => tracing::debug!(?other, "mDNS"),

@@ -61,19 +61,19 @@ const LOOK_AGAIN: Duration = Duration::from_secs(3_600);
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
     /// It has no cluster key to join by.
-    #[error("this board has no cluster key: it can join by a token only")]
+    #[error("this node has no cluster key: use a join token")]
     NoKey,
     /// It is a member of a cluster already.
-    #[error("this board is a member of a cluster already")]
+    #[error("this node is already a member of a cluster")]
     AlreadyMember,
     /// It is not a member of a cluster.
-    #[error("this board is not a member of a cluster")]
+    #[error("this node is not a member of a cluster")]
     NotMember,
     /// Nobody answers.
-    #[error("no board answers: {0}")]
+    #[error("no node responded: {0}")]
     Unreachable(Attempts),
     /// The question could not be sent.
-    #[error("cannot ask {address}")]
+    #[error("failed to send the join request to {address}")]
     Ask {
         /// Whom.
         address: SocketAddr,
@@ -82,7 +82,7 @@ pub enum JoinError {
         source: SendError,
     },
     /// The question was not answered.
-    #[error("{address} does not answer the question")]
+    #[error("no valid response from {address}")]
     NoAnswer {
         /// Who.
         address: SocketAddr,
@@ -91,19 +91,22 @@ pub enum JoinError {
         source: ReceiveError,
     },
     /// The question was not answered in time.
-    #[error("{address} takes too long to answer")]
+    #[error("timed out waiting for {address}")]
     TimedOut {
         /// Who.
         address: SocketAddr,
     },
     /// The other board answered without knowing the secret.
-    #[error("{address} does not know the secret: it is no board of the cluster, or one between")]
+    #[error(
+        "failed to authenticate {address}: wrong cluster key or join token, or the connection \
+         was intercepted"
+    )]
     NotProven {
         /// Who.
         address: SocketAddr,
     },
     /// The other board refuses.
-    #[error("{address} refuses")]
+    #[error("{address} rejected the request")]
     Refused {
         /// Who.
         address: SocketAddr,
@@ -112,16 +115,16 @@ pub enum JoinError {
         refusal: JoinRefusal,
     },
     /// No manager could be asked.
-    #[error("{address} is a worker and knows no manager that answers")]
+    #[error("{address} is a worker and knows no reachable manager")]
     NoManager {
         /// Who.
         address: SocketAddr,
     },
     /// What was answered does not make this board a member.
-    #[error("cannot become a member")]
+    #[error("failed to join the cluster")]
     Membership(#[source] MembershipError),
     /// TLS offers no channel binding.
-    #[error("the connection cannot be bound to a proof")]
+    #[error("TLS channel binding failed")]
     Binding(#[source] rustls::Error),
 }
 
@@ -359,7 +362,7 @@ impl Renewal {
         }
         match self.renew(&member).await {
             Ok(()) => {
-                tracing::info!("this board has a new certificate");
+                tracing::info!("renewed this node's certificate");
                 if is_replaced {
                     // The manager that signed it may not know of the present authority yet.
                     sleep(LAGGING).await;
@@ -369,7 +372,7 @@ impl Renewal {
             Err(error) => {
                 self.dialer.problems.report(error.problem());
                 let error = error.to_string();
-                tracing::warn!(error, "this board's certificate cannot be renewed yet");
+                tracing::warn!(error, "this node's certificate cannot be renewed yet");
                 retry_after(certificate.not_after, now)
             }
         }

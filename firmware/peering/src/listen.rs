@@ -49,25 +49,25 @@ pub(crate) struct Listener {
 /// A connection came to nothing.
 #[derive(Debug, thiserror::Error)]
 enum AcceptError {
-    #[error("no answer")]
+    #[error("timed out")]
     TimedOut,
-    #[error("no connection")]
+    #[error("connection failed")]
     Tcp(#[source] io::Error),
-    #[error("no trust")]
+    #[error("TLS handshake failed")]
     Tls(#[source] io::Error),
-    #[error("no conversation of ours")]
+    #[error("unknown protocol")]
     UnknownProtocol,
-    #[error("this board is not a member of a cluster")]
+    #[error("this node is not a member of a cluster")]
     Seeking,
     #[error("no certificate")]
     NoCertificate,
-    #[error("no greeting")]
+    #[error("no handshake received")]
     Greeting(#[source] ReceiveError),
-    #[error("no answer can be sent")]
+    #[error("failed to send the handshake response")]
     Answer(#[source] SendError),
     #[error("refused")]
     Refused(#[source] Refusal),
-    #[error("no joining")]
+    #[error("join failed")]
     Join(#[source] ServeError),
 }
 
@@ -85,13 +85,13 @@ impl Listener {
                             conversations.spawn(async move {
                                 tokio::select! {
                                     () = listener.attend(stream, from, permit) => {}
-                                    () = lost => tracing::debug!(%from, "others need its place"),
+                                    () = lost => tracing::debug!(%from, "dropping a pending connection: connection limit reached"),
                                 }
                             });
                         }
                     }
                     Err(error) => {
-                        tracing::warn!(%error, "cannot take a connection");
+                        tracing::warn!(%error, "failed to accept a connection");
                         sleep(BREATH).await;
                     }
                 },
@@ -270,5 +270,5 @@ fn report(from: SocketAddr, error: &AcceptError) {
         causes = format!("{causes}: {error}");
         cause = error.source();
     }
-    tracing::debug!(%from, "a connection came to nothing: {error}{causes}");
+    tracing::debug!(%from, "incoming connection failed: {error}{causes}");
 }

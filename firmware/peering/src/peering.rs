@@ -35,16 +35,16 @@ use crate::{
 #[derive(Debug, thiserror::Error)]
 pub enum FoundError {
     /// It is a member of one already.
-    #[error("this board is a member of a cluster already")]
+    #[error("this node is already a member of a cluster")]
     AlreadyMember,
     /// The authority could not be made or used.
-    #[error("cannot make the cluster's certificate authority")]
+    #[error("cannot create the cluster's certificate authority")]
     Authority(#[source] AuthorityError),
     /// The membership could not be kept.
-    #[error("cannot become a member")]
+    #[error("failed to become a cluster member")]
     Membership(#[source] MembershipError),
     /// The operating system has no randomness.
-    #[error("the operating system gives no random numbers")]
+    #[error("failed to get random bytes from the operating system")]
     Randomness,
 }
 
@@ -331,7 +331,7 @@ impl Peering {
     pub fn set_cluster_key(&self, key: ClusterKey) {
         let Some(member) = self.0.dialer.trust.member() else { return };
         if let Err(error) = self.0.key.replace(member.cluster, key) {
-            tracing::warn!(%error, "the cluster's new key is not kept, and not used");
+            tracing::warn!(%error, "failed to save the new cluster key; it will not be used");
         }
     }
 
@@ -344,7 +344,7 @@ impl Peering {
         }
         let Some(member) = trust.member() else { return };
         if let Err(error) = self.0.members_file.save(member.cluster, &members) {
-            tracing::warn!(%error, "who the members are is not kept");
+            tracing::warn!(%error, "failed to save the member list");
         }
     }
 
@@ -417,7 +417,7 @@ impl Peering {
             let _ = said.await;
         }
         if let Err(error) = self.clock().save() {
-            tracing::warn!(%error, "the time is not kept");
+            tracing::warn!(%error, "failed to save the cluster time");
         }
         self.0.dialer.connections.clear();
         self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner).abort_all();

@@ -9,8 +9,8 @@ use tokio::sync::watch;
 pub enum Problem {
     /// Two boards have the same identity.
     #[error(
-        "another board, at {address}, has the same identity as this one: a card was copied after \
-         its first boot; write a fresh image to one of the two"
+        "another node, at {address}, has the same identity as this one: an SD card was cloned \
+         after its first boot; flash one of the two cards again"
     )]
     SameIdentity {
         /// Where the other one is.

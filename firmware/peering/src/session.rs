@@ -134,7 +134,7 @@ pub enum SessionError {
     #[error("the session's connection failed")]
     Connection(#[source] io::Error),
     /// What arrived is no message of this protocol.
-    #[error("a frame of {bytes} bytes is no message of bramble-session/1")]
+    #[error("a frame of {bytes} bytes is not a valid bramble-session/1 message")]
     Decode {
         /// The frame's size.
         bytes: usize,
@@ -232,7 +232,7 @@ impl<M: DeserializeOwned> Receiver<M> {
                 Ok(message) => return Ok(Some(message)),
                 // Whoever sends it can do without an older firmware's answer.
                 Err(FormatError::Newer(what)) => {
-                    tracing::debug!(what, "a message of a newer firmware is left out");
+                    tracing::debug!(what, "ignoring a message from a newer version");
                 }
                 Err(source) => return Err(SessionError::Decode { bytes: frame.len(), source }),
             }

@@ -83,13 +83,13 @@ const MANAGERS_SETTLED_AFTER: Duration = Duration::from_secs(2);
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// Its directory cannot be used.
-    #[error("cannot use peering's directory")]
+    #[error("cannot access the peering directory")]
     Directory(#[source] StoreError),
     /// The identity cannot be loaded.
-    #[error("this board has no identity")]
+    #[error("failed to load this node's identity")]
     Identity(#[source] IdentityError),
     /// The membership cannot be loaded.
-    #[error("this board's membership cannot be used")]
+    #[error("failed to load this node's membership")]
     Membership(#[source] MembershipError),
     /// The port is taken, or the address is not ours.
     #[error("cannot listen on {address}")]
@@ -101,7 +101,7 @@ pub enum StartError {
         source: io::Error,
     },
     /// The operating system has no randomness.
-    #[error("the operating system gives no random numbers")]
+    #[error("failed to get random bytes from the operating system")]
     Randomness,
 }
 
@@ -241,7 +241,7 @@ async fn keep_managers(trust: Trust, directory: Directory) -> Infallible {
         sleep(MANAGERS_SETTLED_AFTER).await;
         changes.mark_unchanged();
         if let Err(error) = trust.remember_managers(directory.managers()) {
-            tracing::warn!(%error, "who manages is not kept");
+            tracing::warn!(%error, "failed to save the manager list");
         }
     }
 }

@@ -66,19 +66,19 @@ fn read_digest<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Digest, D::
 #[derive(Debug, thiserror::Error)]
 pub enum ReadHeadError {
     /// It ends too early, or cannot be read.
-    #[error("the update cannot be read: it breaks off")]
+    #[error("cannot read the update: the file is truncated")]
     Read(#[source] io::Error),
     /// It is something else.
     #[error("this is not a Bramble update file (*.bup)")]
     Magic,
     /// A length is beyond reason.
-    #[error("the update is damaged: its header has {0} bytes, its signature {1}")]
+    #[error("the update is corrupt: its header has {0} bytes and its signature has {1}")]
     Length(u32, u32),
     /// Nobody we trust signed it.
     #[error(transparent)]
     Trust(TrustError),
     /// The header is not understood.
-    #[error("the update's header is not understood: a newer firmware may be needed in between")]
+    #[error("unsupported update header: an intermediate version may have to be installed first")]
     Header(#[source] serde_json::Error),
 }
 

@@ -16,19 +16,19 @@ const KEY_BYTES_MAX: u64 = 1024;
 #[derive(Debug, thiserror::Error)]
 pub enum TrustError {
     /// They cannot be read.
-    #[error("{} cannot be read", .0.display())]
+    #[error("cannot read {}", .0.display())]
     Read(PathBuf, #[source] io::Error),
     /// One of the files is not a key.
     #[error("{} is not a minisign public key", .0.display())]
     Key(PathBuf, #[source] minisign_verify::Error),
     /// There are none.
-    #[error("{} holds no key: this firmware accepts no updates", .0.display())]
+    #[error("{} contains no public key: this OS image cannot accept updates", .0.display())]
     NoKeys(PathBuf),
     /// The signature is not in minisign's format.
-    #[error("the update's signature cannot be read")]
+    #[error("the update's signature is malformed")]
     Signature(#[source] minisign_verify::Error),
     /// The signature was made by another key, or for something else.
-    #[error("the update is not signed by a key that this board trusts")]
+    #[error("the update is not signed by a key that this node trusts")]
     Untrusted,
 }
 

@@ -25,7 +25,7 @@ pub(super) fn label(label: &str) -> [u8; 11] {
 /// The short form of `name` and the entries that stand before it.
 pub(super) fn entries(name: &str, numbers: &mut Numbers) -> Result<([u8; 11], Vec<[u8; 32]>)> {
     if name.is_empty() || name.len() > 255 || !name.bytes().all(|byte| byte.is_ascii_graphic()) {
-        bail!("`{name}` cannot be the name of a file on FAT");
+        bail!("invalid FAT file name `{name}`");
     }
     if let Some(short) = exact(name)
         && numbers.0.insert(short)

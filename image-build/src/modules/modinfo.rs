@@ -15,7 +15,7 @@ pub(super) fn fields(elf: &[u8]) -> Result<Vec<(String, String)>> {
 
 fn section<'a>(elf: &'a [u8], name: &[u8]) -> Result<&'a [u8]> {
     if !elf.starts_with(b"\x7fELF\x02\x01") {
-        bail!("it is no 64-bit little-endian ELF file");
+        bail!("not a 64-bit little-endian ELF file");
     }
     let headers = long(elf, 0x28)?;
     let size = usize::from(short(elf, 0x3a)?);
@@ -23,26 +23,26 @@ fn section<'a>(elf: &'a [u8], name: &[u8]) -> Result<&'a [u8]> {
     let names = short(elf, 0x3e)?;
     let header = |number: u16| -> Result<&[u8]> {
         let at = headers + usize::from(number) * size;
-        elf.get(at..at + size).context("it is cut short")
+        elf.get(at..at + size).context("the file is truncated")
     };
     let content = |header: &[u8]| -> Result<&'a [u8]> {
         let (at, size) = (long(header, 0x18)?, long(header, 0x20)?);
-        elf.get(at..at + size).context("it is cut short")
+        elf.get(at..at + size).context("the file is truncated")
     };
     let names = content(header(names)?)?;
     for number in 0..count {
         let header = header(number)?;
         let at = u32::from_le_bytes(array(header, 0)?) as usize;
-        let this = names.get(at..).context("it is cut short")?;
+        let this = names.get(at..).context("the file is truncated")?;
         if this.strip_prefix(name).is_some_and(|rest| rest.first() == Some(&0)) {
             return content(header);
         }
     }
-    bail!("it has no section {}", String::from_utf8_lossy(name))
+    bail!("section {} is missing", String::from_utf8_lossy(name))
 }
 
 fn array<const N: usize>(bytes: &[u8], at: usize) -> Result<[u8; N]> {
-    let bytes = bytes.get(at..at + N).context("it is cut short")?;
+    let bytes = bytes.get(at..at + N).context("the file is truncated")?;
     Ok(bytes.try_into()?)
 }
 

@@ -61,7 +61,7 @@ impl Wanted {
 /// Writes the lock file anew; returns what changed, a line each.
 pub(crate) fn renew() -> Result<Vec<String>> {
     let before = Lock::read().unwrap_or_default();
-    let lists = tempfile::tempdir().context("cannot make a temporary folder")?;
+    let lists = tempfile::tempdir().context("cannot create a temporary directory")?;
     let mut failures = Vec::new();
     for mirror in mirrors()? {
         match update(lists.path(), &mirror) {
@@ -74,7 +74,7 @@ pub(crate) fn renew() -> Result<Vec<String>> {
             Err(error) => failures.push(format!("{error:#}")),
         }
     }
-    bail!("no mirror answered: {}", failures.join("; "))
+    bail!("no mirror responded: {}", failures.join("; "))
 }
 
 /// Has apt fetch and verify the lists, in a folder of its own: this machine's sources stay as they
@@ -103,7 +103,8 @@ fn update(folder: &Path, mirror: &str) -> Result<()> {
     ];
     let mut apt = Command::new("apt-get");
     apt.args(options.iter().flat_map(|option| ["-o", option])).args(["--error-on=any", "update"]);
-    let ran = apt.output().context("cannot start apt-get: images are built on Debian or Ubuntu")?;
+    let ran =
+        apt.output().context("cannot start apt-get: building images requires Debian or Ubuntu")?;
     if !ran.status.success() {
         bail!("apt-get update: {}", String::from_utf8_lossy(&ran.stderr).trim());
     }

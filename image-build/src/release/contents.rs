@@ -41,7 +41,7 @@ struct LockedCrate {
 /// Lists what is inside.
 pub(super) fn describe(version: &str, made_at: Timestamp, boards: &[Kind]) -> Result<String> {
     let lock = fs::read_to_string(crate::root().join("Cargo.lock")).context("no Cargo.lock")?;
-    let crates: Crates = toml::from_str(&lock).context("Cargo.lock is damaged")?;
+    let crates: Crates = toml::from_str(&lock).context("Cargo.lock is corrupt")?;
     let packages = Lock::read()?;
     let cards = boards.iter().map(|board| Ok((*board, image::packages(*board, &packages)?)));
     let cards = cards.collect::<Result<Vec<_>>>()?;

@@ -26,13 +26,13 @@ pub(super) fn offer(image: &Path, url: &str, version: &str, made_at: Timestamp) 
     // Imager begins by asking for the board, and goes no further if the list names none.
     let boards = json!([{
         "name": "Raspberry Pi 3, 4, 5 or Zero 2 W",
-        "description": "The same card for all of them",
+        "description": "One image for all supported models",
         "icon": format!("{url}/{ICON_NAME}"),
         "tags": DEVICES,
     }]);
     let list = json!({"imager": {"devices": boards}, "os_list": [{
         "name": format!("Bramble {version}"),
-        "description": "Makes boards one cluster that runs your containers",
+        "description": "Runs your containers on a cluster of Raspberry Pis",
         "icon": format!("{url}/{ICON_NAME}"),
         "url": format!("{url}/{}", file_name(image)),
         "extract_size": whole.bytes,

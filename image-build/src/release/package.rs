@@ -45,7 +45,7 @@ pub(super) struct Package<'a> {
 impl Package<'_> {
     /// Writes it to a file.
     pub(super) fn write(&self, out: &Path) -> Result<()> {
-        let folder = tempfile::tempdir().context("cannot make a folder")?;
+        let folder = tempfile::tempdir().context("cannot create a directory")?;
         // The folder itself is the root of what is installed: everybody may enter it.
         fs::set_permissions(folder.path(), fs::Permissions::from_mode(0o755))?;
         let root = Root(folder.path());
@@ -67,7 +67,7 @@ impl Package<'_> {
         packer.env("SOURCE_DATE_EPOCH", self.made_at.as_second().to_string());
         let status = packer.stdout(Stdio::null()).status().context("cannot start dpkg-deb")?;
         if !status.success() {
-            bail!("{} was not made: dpkg-deb ended with {status}", out.display());
+            bail!("failed to build {}: dpkg-deb failed with {status}", out.display());
         }
         Ok(())
     }
@@ -93,7 +93,7 @@ impl Package<'_> {
                 page if page.ends_with(".1") => {
                     root.put(&format!("usr/share/man/man1/{page}.gz"), 0o644, &gzip(&bytes)?)?;
                 }
-                _ => bail!("{} is no part of a manual", path.display()),
+                _ => bail!("unexpected file {} in the generated manual", path.display()),
             }
         }
         Ok(())
@@ -108,11 +108,11 @@ impl Package<'_> {
              Installed-Size: {}\n\
              Section: admin\n\
              Priority: optional\n\
-             Description: cluster of Raspberry Pis and other machines\n \
-             Boards find each other, agree on a leader, and run containers together. A lost\n \
-             board's services run elsewhere two seconds later. The docker client works\n \
-             against any of them.\n .\n \
-             This makes a machine one more board of a cluster, and has the command line.\n",
+             Description: container orchestrator for Raspberry Pi and Linux clusters\n \
+             Nodes discover each other, elect a leader and run containers. The services of\n \
+             a failed node are rescheduled within seconds. The Docker CLI works\n \
+             with any node.\n .\n \
+             This package contains the node daemon and the bramble command-line client.\n",
             // A tilde comes before what is released, as a hyphen does in versions of Rust's.
             self.version.replace('-', "~"),
             self.architecture,

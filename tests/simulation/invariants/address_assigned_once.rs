@@ -21,7 +21,7 @@ pub(super) fn check(state: &ClusterState) -> Verdict {
         }
         let needs = task.node.is_some() && task.spec.network() == ContainerNetwork::Own;
         if needs && state.ingress().is_some() && task.addresses.is_empty() {
-            return broken(NAME, format!("{} has a board and no address", task.id));
+            return broken(NAME, format!("{} has a node and no address", task.id));
         }
     }
     for service in state.services().values() {
@@ -44,7 +44,7 @@ pub(super) fn check(state: &ClusterState) -> Verdict {
     let numbered = state.nodes().iter().map(|(_, node)| node.number).filter(|number| *number != 0);
     let numbers: BTreeSet<u16> = numbered.clone().collect();
     if numbers.len() != numbered.count() {
-        return broken(NAME, "two boards have the same number".to_owned());
+        return broken(NAME, "two nodes have the same number".to_owned());
     }
     Ok(())
 }
@@ -57,10 +57,10 @@ fn own<'a>(
 ) -> Verdict {
     let network = state.networks().get(&address.network);
     if !network.is_some_and(|it| it.subnets.iter().any(|subnet| subnet.contains(address.ip))) {
-        return broken(NAME, format!("{owner} has {}, which is of no network", address.ip));
+        return broken(NAME, format!("{owner} has {}, which is outside every network", address.ip));
     }
     match owners.insert(address, owner) {
-        Some(other) => broken(NAME, format!("{owner} and {other} have {}", address.ip)),
+        Some(other) => broken(NAME, format!("{owner} and {other} both have {}", address.ip)),
         None => Ok(()),
     }
 }

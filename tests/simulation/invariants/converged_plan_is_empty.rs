@@ -39,7 +39,7 @@ pub(in super::super) fn waits(wake_at: Timestamp, now: Timestamp) -> Verdict {
     if wake_at > now {
         return Ok(());
     }
-    broken(NAME, format!("an empty plan at {now:?} asks to be made again at {wake_at:?}"))
+    broken(NAME, format!("an empty plan at {now:?} requests a wakeup at {wake_at:?}"))
 }
 
 /// Whether there is something to plan just after a failure was forgotten. The leader is not woken for that: it
@@ -58,7 +58,7 @@ pub(in super::super) fn is_early(world: &World) -> bool {
 /// In a cluster at rest.
 pub(in super::super) fn check(world: &World) -> Verdict {
     let Some((term, _, state)) = world.leader() else {
-        return broken(NAME, "nobody leads".to_owned());
+        return broken(NAME, "no leader".to_owned());
     };
     let ahead = world.consensus.leaderships[&term].ahead;
     let now = Timestamp::from_millis(world.now + ahead);
@@ -66,5 +66,8 @@ pub(in super::super) fn check(world: &World) -> Verdict {
     if plan.is_empty() {
         return Ok(());
     }
-    broken(NAME, format!("at rest, the next plan is {:?} {:?}", plan.commands, plan.voters))
+    broken(
+        NAME,
+        format!("after convergence, the next plan is {:?} {:?}", plan.commands, plan.voters),
+    )
 }

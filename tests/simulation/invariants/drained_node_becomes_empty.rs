@@ -16,7 +16,7 @@ pub(in super::super) fn check(world: &World) -> Verdict {
     };
     for (place, task) in world.live() {
         if is_drained(world.boards[place].id) {
-            return broken(NAME, format!("{task} still runs on the drained board {place}"));
+            return broken(NAME, format!("{task} still runs on the drained node {place}"));
         }
     }
     for task in state.tasks().values().filter(|task| !task.status.state.is_terminal()) {

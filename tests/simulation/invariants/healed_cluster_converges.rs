@@ -24,7 +24,7 @@ const NAME: &str = "healed_cluster_converges";
 
 pub(in super::super) fn check(world: &World) -> Verdict {
     if world.leader().is_none() {
-        return broken(NAME, "nobody leads".to_owned());
+        return broken(NAME, "no leader".to_owned());
     }
     let state = newest(&world.boards);
     check_nodes(world, state)?;
@@ -33,7 +33,7 @@ pub(in super::super) fn check(world: &World) -> Verdict {
     }
     for (place, board) in world.boards.iter().enumerate() {
         check_board(state, board).map_err(|breach| super::verdict::Breach {
-            text: format!("board {place}: {}", breach.text),
+            text: format!("node {place}: {}", breach.text),
             ..breach
         })?;
     }
@@ -46,7 +46,10 @@ pub(in super::super) fn check(world: &World) -> Verdict {
 
 /// The run did not come to rest.
 pub(in super::super) fn restless(minutes: u64) -> Verdict {
-    broken(NAME, format!("the state still changes {minutes} minutes after everything was good"))
+    broken(
+        NAME,
+        format!("the state is still changing {minutes} minutes after all faults were healed"),
+    )
 }
 
 fn check_nodes(world: &World, state: &ClusterState) -> Verdict {
@@ -58,7 +61,10 @@ fn check_nodes(world: &World, state: &ClusterState) -> Verdict {
     }
     if state.nodes().len() != world.boards.len() {
         let (nodes, boards) = (state.nodes().len(), world.boards.len());
-        return broken(NAME, format!("there are {nodes} nodes and {boards} boards"));
+        return broken(
+            NAME,
+            format!("the cluster lists {nodes} nodes, but {boards} are simulated"),
+        );
     }
     let wanted = match world.boards.len() {
         0..=2 => 1,
@@ -67,7 +73,7 @@ fn check_nodes(world: &World, state: &ClusterState) -> Verdict {
     };
     let voters = &world.consensus.voters;
     if voters.len() != wanted {
-        return broken(NAME, format!("{} vote, {wanted} should", voters.len()));
+        return broken(NAME, format!("{} voters, expected {wanted}", voters.len()));
     }
     for node in state.nodes().values() {
         if (node.role == Role::Manager) != voters.contains(&node.id) {
@@ -118,7 +124,10 @@ fn check_service(state: &ClusterState, service: &Service) -> Verdict {
         }
     }
     if is_rolling && waiting == 0 {
-        return broken(NAME, format!("{name} is still {state_of_update:?} at rest: {service:?}"));
+        return broken(
+            NAME,
+            format!("{name} is still {state_of_update:?} after convergence: {service:?}"),
+        );
     }
     Ok(())
 }
@@ -137,7 +146,8 @@ fn check_claim(state: &ClusterState, service: &Service, task: &Task) -> Verdict 
         TaskState::Pending => {
             let fit = state.nodes().values().find(|node| fits(state, service, task, node));
             if let Some(node) = fit {
-                let text = format!("{} waits though {} would do: {task:?}", task.id, node.id);
+                let text =
+                    format!("{} is pending although {} is eligible: {task:?}", task.id, node.id);
                 return broken(NAME, text);
             }
             !task.status.error.is_empty()
@@ -178,7 +188,7 @@ fn fits(state: &ClusterState, service: &Service, task: &Task, node: &Node) -> bo
 fn check_board(state: &ClusterState, board: &Board) -> Verdict {
     for (id, container) in &board.containers {
         let Some(task) = state.task(*id).filter(|task| task.node == Some(board.id)) else {
-            return broken(NAME, format!("a container of {id} is left: {container:?}"));
+            return broken(NAME, format!("a container of {id} was not removed: {container:?}"));
         };
         let is_live = matches!(container.process, Process::Live { .. });
         let should_live =
@@ -189,7 +199,7 @@ fn check_board(state: &ClusterState, board: &Board) -> Verdict {
     }
     for task in state.tasks_on(board.id).filter(|task| !task.status.state.is_terminal()) {
         if !board.is_live(task.id) {
-            return broken(NAME, format!("nothing runs for {task:?}"));
+            return broken(NAME, format!("no container is running for {task:?}"));
         }
     }
     Ok(())

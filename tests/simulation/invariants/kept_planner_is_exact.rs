@@ -17,10 +17,15 @@ pub(in super::super) fn plan(
     let mut new = Planner::default();
     let (plan, right) = (kept.plan(state, heard, now), new.plan(state, heard, now));
     if !kept.counts_as(&new) {
-        broken(NAME, "it has miscounted the tasks".to_owned())?;
+        broken(NAME, "the incremental planner miscounted the tasks".to_owned())?;
     }
     if plan != right {
-        broken(NAME, format!("it plans {plan:?}, and a new one {right:?}"))?;
+        broken(
+            NAME,
+            format!(
+                "the incremental planner produced {plan:?}, but a fresh planner produced {right:?}"
+            ),
+        )?;
     }
     Ok(plan)
 }

@@ -19,15 +19,21 @@ pub(super) fn check(state: &ClusterState) -> Verdict {
     }
     for (id, sum) in sums {
         let Some(node) = state.node(id) else {
-            return broken(NAME, format!("node {id} has tasks and is gone"));
+            return broken(NAME, format!("removed node {id} still has tasks"));
         };
         let has = node.description.resources;
         if sum.nano_cpus > has.nano_cpus || sum.memory_bytes > has.memory_bytes {
-            return broken(NAME, format!("node {id} has {has:?} and gave {sum:?}"));
+            return broken(
+                NAME,
+                format!("node {id} has capacity {has:?}, but {sum:?} is reserved"),
+            );
         }
         let counted = state.reserved_on(id);
         if counted != sum {
-            return broken(NAME, format!("node {id} gave {sum:?} and counts {counted:?}"));
+            return broken(
+                NAME,
+                format!("node {id} has {sum:?} reserved, but records {counted:?}"),
+            );
         }
     }
     Ok(())

@@ -27,7 +27,7 @@ pub(in super::super) fn check_bytes(replica: &ClusterState, leader: &ClusterStat
     }
     match snapshot::decode(&bytes) {
         Ok(state) if state == *replica => Ok(()),
-        Ok(_) => broken(NAME, "a snapshot reads back as another state".to_owned()),
-        Err(error) => broken(NAME, format!("a snapshot does not read back: {error}")),
+        Ok(_) => broken(NAME, "a snapshot decodes to a different state".to_owned()),
+        Err(error) => broken(NAME, format!("failed to decode a snapshot: {error}")),
     }
 }

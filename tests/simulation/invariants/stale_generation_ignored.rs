@@ -23,7 +23,7 @@ impl Generations {
     ) -> Verdict {
         let newest = self.0.entry(place).or_insert((life, generation));
         if newest.0 == life && newest.1 > generation {
-            let text = format!("board {place} took over {generation:?} after {:?}", newest.1);
+            let text = format!("node {place} accepted {generation:?} after {:?}", newest.1);
             return broken(NAME, text);
         }
         *newest = (life, generation);

@@ -45,7 +45,7 @@ impl Exclusive {
                     continue;
                 }
                 if *id == task {
-                    let text = format!("{task} is alive on boards {place} and {other_place}");
+                    let text = format!("{task} is alive on nodes {place} and {other_place}");
                     return broken(NAME, text);
                 }
                 let is_bound = container.spec.on_partition == OnPartition::Stop
@@ -59,8 +59,8 @@ impl Exclusive {
                     return broken(
                         NAME,
                         format!(
-                            "{task} starts on board {place} while {id} of the same slot is alive on \
-                         board {other_place}, and must not run twice"
+                            "{task} starts on node {place} while {id} of the same slot is alive \
+                             on node {other_place}, and must not run twice"
                         ),
                     );
                 }

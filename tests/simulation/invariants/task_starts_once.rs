@@ -20,6 +20,6 @@ impl Starts {
         if self.0.insert((place, boards[place].power_life, task)) {
             return Ok(());
         }
-        broken(NAME, format!("{task} comes alive a second time on board {place}"))
+        broken(NAME, format!("{task} started a second time on node {place}"))
     }
 }

@@ -13,7 +13,7 @@ const NAME: &str = "task_state_never_goes_back";
 pub(super) fn check(change: &Change<'_>, forgotten: Option<&Past>) -> Verdict {
     let task = change.task;
     if let Some(past) = forgotten {
-        return broken(NAME, format!("{} was forgotten ({past:?}) and is back", task.id));
+        return broken(NAME, format!("{} was removed ({past:?}) and reappeared", task.id));
     }
     let Some(past) = change.past else { return Ok(()) };
     let state = task.status.state;
@@ -21,7 +21,10 @@ pub(super) fn check(change: &Change<'_>, forgotten: Option<&Past>) -> Verdict {
         return broken(NAME, format!("{} went from {:?} to {state:?}", task.id, past.state));
     }
     if task.desired < past.desired {
-        let text = format!("{} is wanted {:?} after {:?}", task.id, task.desired, past.desired);
+        let text = format!(
+            "{} has the desired state {:?} after {:?}",
+            task.id, task.desired, past.desired
+        );
         return broken(NAME, text);
     }
     if past.node.is_some() && task.node != past.node {

@@ -34,7 +34,8 @@ impl Volumes {
                 let is_kept = service.is_some_and(|service| !service.spec.may_leave_volumes())
                     && !self.leaving.contains(&task.service);
                 if is_kept && state.node(other).is_some() {
-                    let text = format!("{} goes to {node}, its volume is on {other}", task.id);
+                    let text =
+                        format!("{} is assigned to {node}, but its volume is on {other}", task.id);
                     return broken(NAME, text);
                 }
             }

@@ -128,9 +128,9 @@ async fn a_context_is_fetched_from_where_it_is() {
         assert_eq!(image["Config"]["Labels"]["of"], label);
     }
     for (remote, reason) in [
-        (format!("http://{address}/nothing"), "answers with status 404"),
-        ("git@a.b:c/d.git".to_owned(), "`git clone` it, and build in its folder"),
-        ("../context".to_owned(), "is no build context"),
+        (format!("http://{address}/nothing"), "returned status 404"),
+        ("git@a.b:c/d.git".to_owned(), "`git clone` it and build from the local directory"),
+        ("../context".to_owned(), "invalid build context"),
     ] {
         let path = format!("/build?remote={remote}");
         let refused = world.board(1).send("POST", &path, Vec::new()).await;

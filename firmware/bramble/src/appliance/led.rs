@@ -27,11 +27,11 @@ pub(crate) async fn run(
         let is_leader = leadership.borrow_and_update().is_leader_here;
         let has_problems = !problems.borrow_and_update().is_empty();
         if let Err(error) = led.show(sign(is_member, is_leader, has_problems)) {
-            tracing::debug!(%error, "the light does not change");
+            tracing::debug!(%error, "failed to set the status LED");
         }
         tokio::select! {
-            changed = membership.changed() => changed.context("peering has ended")?,
-            changed = leadership.changed() => changed.context("the manager has ended")?,
+            changed = membership.changed() => changed.context("peering has stopped")?,
+            changed = leadership.changed() => changed.context("the manager has stopped")?,
             Ok(()) = problems.changed() => {}
         }
     }

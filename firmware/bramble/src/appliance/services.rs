@@ -75,7 +75,7 @@ pub(crate) fn start_network(
 pub(crate) async fn wait_for_address(mut network: watch::Receiver<Status>) {
     let has_address = network.wait_for(|status| !status.addresses.is_empty());
     if timeout(ADDRESS_WITHIN, has_address).await.is_err() {
-        warn!("no address after {} s: is the cable plugged in?", ADDRESS_WITHIN.as_secs());
+        warn!("no IP address after {} s: check the network cable", ADDRESS_WITHIN.as_secs());
     }
 }
 
@@ -118,7 +118,7 @@ async fn report(mut status: watch::Receiver<Status>, problems: Problems) -> Resu
     loop {
         let texts = network_problems(&status.borrow_and_update());
         problems.set("network", texts);
-        status.changed().await.context("the board has lost its network")?;
+        status.changed().await.context("the node's network service stopped")?;
     }
 }
 
@@ -128,7 +128,7 @@ fn network_problems(status: &Status) -> Vec<String> {
     let chosen = status.addresses.iter().filter(|address| address.origin == Origin::LinkLocal);
     let chosen = chosen.map(|address| {
         format!(
-            "{}: no DHCP server answers, so the board has chosen the address {}",
+            "{}: no DHCP server responded; using the link-local address {}",
             address.interface, address.address
         )
     });
@@ -148,13 +148,13 @@ async fn watch_power(
             (mailbox, throttled)
         });
         let throttled;
-        (mailbox, throttled) = asked.await.context("the firmware cannot be asked")?;
+        (mailbox, throttled) = asked.await.context("failed to query the board's firmware")?;
         power.send_replace(throttled.as_ref().ok().copied());
         match throttled {
             Ok(throttled) => problems.set("power", throttled.problems()),
             Err(error) => {
                 let error = bramble_cluster::chain(&error);
-                warn!(%error, "nobody knows whether the board gets enough power and air");
+                warn!(%error, "undervoltage and thermal monitoring is unavailable");
                 return std::future::pending().await;
             }
         }
@@ -173,9 +173,9 @@ async fn load_drivers() -> Result<Infallible> {
             // Nobody waits for it when the daemon ends.
             let _ = ended.send(error);
         })
-        .context("cannot start the thread that loads drivers")?;
+        .context("cannot start the driver loading thread")?;
     if let Ok(error) = end.await {
-        warn!(error = %bramble_cluster::chain(&error), "devices that are plugged in now find no driver");
+        warn!(error = %bramble_cluster::chain(&error), "drivers will not be loaded for hotplugged devices");
     }
     std::future::pending().await
 }

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 fn main() -> ExitCode {
     bramble::play_part().unwrap_or_else(|| {
         eprintln!(
-            "bramble: a card has no command line: use `docker` or `bramble` on another machine"
+            "bramble: the appliance has no CLI: use `docker` or `bramble` on another machine"
         );
         ExitCode::FAILURE
     })

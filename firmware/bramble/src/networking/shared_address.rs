@@ -38,7 +38,10 @@ async fn offer(api: Router, configured: Option<Ipv4Addr>, problems: &Problems) -
             Ok(shared) => {
                 problems.set(SETTING, Vec::new());
                 if shared != address.to_string() {
-                    info!("the boards share {shared}, not {address} as this board's settings say");
+                    info!(
+                        "the cluster's floating IP is {shared}, but this node's configuration \
+                         specifies {address}"
+                    );
                 }
                 break;
             }
@@ -49,7 +52,7 @@ async fn offer(api: Router, configured: Option<Ipv4Addr>, problems: &Problems) -
                 }
                 is_refused = true;
             }
-            Err(error) => debug!(%error, "the cluster does not know the shared address yet"),
+            Err(error) => debug!(%error, "the floating IP is not yet stored in the cluster"),
         }
         sleep(TELL_AGAIN).await;
     }
@@ -60,7 +63,7 @@ async fn report(agent: &CurrentAgent, problems: &Problems) -> Result<Infallible>
     let mut problem = agent.wait().await.address_problem();
     loop {
         let text = problem.borrow_and_update().clone();
-        problems.set("shared address", text.into_iter().collect());
-        problem.changed().await.context("the agent has ended")?;
+        problems.set("floating IP", text.into_iter().collect());
+        problem.changed().await.context("the agent has stopped")?;
     }
 }

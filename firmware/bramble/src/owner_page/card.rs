@@ -44,19 +44,19 @@ pub(crate) async fn keep_password(
     let hash = loop {
         match set_owner_password(&api, password.text()).await {
             Ok(hash) => break hash,
-            Err(error) => debug!(%error, "the cluster does not know the owner's password yet"),
+            Err(error) => debug!(%error, "the admin password is not yet stored in the cluster"),
         }
         sleep(TELL_AGAIN).await;
     };
     if hash != password.text() {
         let written = bramble_threads::spawn_blocking(move || hide(&settings, &hash)).await;
-        match written.context("the settings cannot be written")? {
-            Ok(()) => info!("the owner's password gave way to its hash in {FILE}"),
+        match written.context("failed to write the configuration")? {
+            Ok(()) => info!("replaced the admin password in {FILE} with its hash"),
             Err(error) => problems.add(
                 "owner",
                 format!(
-                    "the owner's password still stands in {FILE}, where whoever has the card reads \
-                     it: take it out by hand ({error:#})"
+                    "the admin password is still in plain text in {FILE}, readable by anyone \
+                     with the SD card: remove it manually ({error:#})"
                 ),
             ),
         }
@@ -74,7 +74,8 @@ fn hide(settings: &Settings, hash: &str) -> Result<()> {
 /// Puts a new file in the old one's place. It holds other secrets, so nobody may read it meanwhile.
 fn write_to_file(path: &Path, hash: &str) -> Result<()> {
     let text = fs::read_to_string(path)?;
-    let text = with_owner_password(&text, hash).context("its place is not found")?;
+    let text =
+        with_owner_password(&text, hash).context("cannot locate the password in the file")?;
     let new = path.with_extension("new");
     let mut file =
         fs::OpenOptions::new().create(true).write(true).truncate(true).mode(0o600).open(&new)?;
@@ -87,9 +88,10 @@ fn write_to_file(path: &Path, hash: &str) -> Result<()> {
 /// Overwrites the file in place, past the file system that is mounted: nothing else on the partition
 /// changes, and nobody else writes there.
 fn write_to_card(device: &Path, hash: &str) -> Result<()> {
-    let name = device.file_name().and_then(|name| name.to_str()).context("it has no name")?;
+    let name =
+        device.file_name().and_then(|name| name.to_str()).context("the device has no name")?;
     let card = disk::Disk::named(&Places::default(), name);
-    let extent = card.extent(1).context("its first partition is not found")?;
+    let extent = card.extent(1).context("the first partition was not found")?;
     let mut medium = update::Disk::open(device)?;
     replace_on(&mut medium, extent.start * SECTOR, extent.length * SECTOR, hash)
 }
@@ -98,7 +100,8 @@ fn replace_on(medium: &mut dyn update::Medium, start: u64, length: u64, hash: &s
     let mut volume = Volume::open(medium, start, length)?;
     let entry = volume.find(FILE)?;
     let text = String::from_utf8(volume.read(&entry)?)?;
-    let text = with_owner_password(&text, hash).context("its place is not found")?;
+    let text =
+        with_owner_password(&text, hash).context("cannot locate the password in the file")?;
     // The file may end in padding that it needs no more.
     let text = text.trim_end_matches('\n').to_owned() + "\n";
     Ok(volume.replace(&entry, text.as_bytes())?)

@@ -25,8 +25,8 @@ pub(crate) async fn watch(
         problems.set("identity", texts);
         problems.set("name", shared_names(&state.borrow_and_update()));
         tokio::select! {
-            changed = found.changed() => changed.context("peering has ended")?,
-            changed = state.changed() => changed.context("the manager has ended")?,
+            changed = found.changed() => changed.context("peering has stopped")?,
+            changed = state.changed() => changed.context("the manager has stopped")?,
         }
     }
 }
@@ -46,7 +46,7 @@ fn shared_names(state: &ClusterState) -> Vec<String> {
         .filter(|same| same.len() > 1)
         .map(|same| {
             let name = same.first().copied().unwrap_or_default();
-            format!("{} boards are called {name}: give each a name of its own", same.len())
+            format!("{} nodes are named {name}: give each a unique hostname", same.len())
         })
         .collect()
 }

@@ -19,7 +19,7 @@ pub(crate) async fn watch(data_dir: PathBuf, problems: Problems) -> Result<Infal
         // A disk may take its time.
         let shortage =
             bramble_threads::spawn_blocking(move || bramble_host::room::shortage(&folder));
-        let shortage = shortage.await.context("the disk was not looked at")?;
+        let shortage = shortage.await.context("failed to check free disk space")?;
         problems.set("disk", shortage.into_iter().map(str::to_owned).collect());
         sleep(LOOK_EVERY).await;
     }

@@ -40,12 +40,12 @@ pub(crate) async fn watch(
             texts = kept(&published, &of_containers(&engine));
             let look = move || shadowed(&published, &Sources::default());
             let looked = bramble_threads::spawn_blocking(look).await;
-            texts.extend(looked.context("the board's ports were not looked at")?);
+            texts.extend(looked.context("failed to check the node's listening ports")?);
         }
         problems.set("ports", texts);
         let wait = if is_any { LOOK_AGAIN } else { Duration::MAX };
         if let Ok(changed) = timeout(wait, maps.changed()).await {
-            changed.context("the agent has ended")?;
+            changed.context("the agent has stopped")?;
         }
     }
 }
@@ -80,8 +80,9 @@ fn kept(published: &Published, own: &Published) -> Vec<String> {
     let texts = published.iter().filter_map(|((protocol, port), service)| {
         let container = own.get(&(*protocol, *port))?;
         Some(format!(
-            "port {port}/{protocol} is published by service {service}: who asks this board for it reaches \
-             container {container}, which has it, too; publish another port, or remove {container}"
+            "port {port}/{protocol} is published by service {service}: container {container} \
+             also publishes it and receives its traffic on this node; publish another port, or \
+             remove {container}"
         ))
     });
     texts.collect()
@@ -93,10 +94,11 @@ fn shadowed(published: &Published, sources: &Sources) -> Vec<String> {
     for listener in listeners(sources) {
         let (protocol, port) = (listener.protocol, listener.port);
         let Some(service) = published.get(&(protocol, port)) else { continue };
-        let program = listener.program(sources).unwrap_or_else(|| "a program".to_owned());
+        let program = listener.program(sources).unwrap_or_else(|| "a process".to_owned());
         texts.push(format!(
-            "port {port}/{protocol} is published by service {service}: {program} of this board listens \
-             there too, and is not reached any more; publish another port, or move {program}"
+            "port {port}/{protocol} is published by service {service}: {program} on this node \
+             also listens on it and is no longer reachable; publish another port, or move \
+             {program} to another port"
         ));
     }
     texts.dedup();

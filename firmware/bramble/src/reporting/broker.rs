@@ -29,7 +29,10 @@ pub(super) async fn keep(
         while let Err(error) =
             deploy_stack(api, "mqtt", include_str!("broker.yaml"), login.clone()).await
         {
-            problems.set("broker", vec![format!("[mqtt] broker: it cannot run: {error}")]);
+            problems.set(
+                "broker",
+                vec![format!("[mqtt] broker: failed to deploy the built-in broker: {error}")],
+            );
             sleep(RETRY).await;
         }
         problems.set("broker", Vec::new());

@@ -68,7 +68,9 @@ impl Updates<'_> {
                 std::mem::replace(&mut offers.images, images) != offers.images
             });
             match timeout_at(due, states.changed()).await {
-                Ok(changed) if Instant::now() < due => changed.context("the manager has ended")?,
+                Ok(changed) if Instant::now() < due => {
+                    changed.context("the manager has stopped")?
+                }
                 _ => (known, due) = (BTreeMap::new(), Instant::now() + ASK_EVERY),
             }
             sleep(PAUSE).await;
@@ -87,7 +89,7 @@ impl Updates<'_> {
                     ASK_EVERY
                 }
                 Err(error) => {
-                    warn!(address, "whether there is a newer system is not known: {error:#}");
+                    warn!(address, "failed to check for OS updates: {error:#}");
                     retry = (retry * 2).min(ASK_EVERY);
                     retry
                 }
@@ -131,7 +133,7 @@ impl Updates<'_> {
                 state.cluster().is_some_and(|cluster| !cluster.spec.holds_updates)
                     && boards.all(|node| node.status.state == NodeState::Ready)
             };
-            states.wait_for(goes_ahead).await.context("the manager has ended")?;
+            states.wait_for(goes_ahead).await.context("the manager has stopped")?;
             // This board comes last: who else waits, it forgets when it starts again.
             let next = offers
                 .borrow()
@@ -141,18 +143,14 @@ impl Updates<'_> {
                 .min_by_key(|it| *it == self.board.cluster.node);
             let Some(node) = next else { continue };
             self.problems.set("updates", Vec::new());
-            match timeout(INSTALLING, self.install(node))
-                .await
-                .context("it takes too long")
-                .flatten()
-            {
+            match timeout(INSTALLING, self.install(node)).await.context("timed out").flatten() {
                 Ok(()) => {
                     self.offers.send_modify(|offers| offers.installing.retain(|it| *it != node))
                 }
                 Err(error) => {
                     let name = states.borrow().node(node).map(|it| it.description.hostname.clone());
                     let name = name.unwrap_or_else(|| node.to_string());
-                    self.problems.add("updates", format!("{name} was not updated: {error:#}"));
+                    self.problems.add("updates", format!("failed to update {name}: {error:#}"));
                     // What failed on one board is not tried on the next.
                     self.offers.send_modify(|offers| offers.installing.clear());
                 }
@@ -163,7 +161,7 @@ impl Updates<'_> {
     async fn install(&self, node: NodeId) -> Result<()> {
         let before = system_of(self.api, node).await?;
         start_system(self.api, node, self.download().await?).await?;
-        info!(%node, "a board tries its new system");
+        info!(%node, "a node is starting a trial boot of its new OS");
         loop {
             sleep(PAUSE).await;
             let Ok(system) = system_of(self.api, node).await else { continue };

@@ -54,7 +54,7 @@ impl Seeker {
         availability: Availability,
     ) -> Result<(), BoardError> {
         if self.is_member() {
-            return Err(BoardError::InUse("this board is in a cluster already".to_owned()));
+            return Err(BoardError::InUse("this node is already part of a cluster".to_owned()));
         }
         let failed = |error: anyhow::Error| BoardError::Failed(format!("{error:#}"));
         let mut draft = self.peering.draft_founding().map_err(|error| failed(error.into()))?;
@@ -76,10 +76,10 @@ impl Seeker {
         let (into, was_member) = (place.cluster(), self.is_member());
         self.peering.take_place(place)?;
         if was_member && let Err(error) = departure::forget_log_later(&self.data_dir) {
-            error!(%error, "the log of the cluster that was never used will be in the way");
+            error!(%error, "failed to mark the unused cluster's Raft log for removal");
         }
         departure::is_over(&self.data_dir);
-        info!(%into, "joined the cluster by hand");
+        info!(%into, "joined the cluster manually");
         Ok(())
     }
 }

@@ -35,11 +35,11 @@ impl Health {
     /// What is missing, for people; `None` if nothing is.
     pub(super) fn missing(self) -> Option<&'static str> {
         match self {
-            Self { has_its_data: false, .. } => Some("it did not find its data"),
-            Self { has_network: false, .. } => Some("it has no network"),
-            Self { is_member: false, .. } => Some("it did not come back into its cluster"),
-            Self { answers: false, .. } => Some("its API did not answer"),
-            Self { has_its_tasks: false, .. } => Some("its tasks did not come back"),
+            Self { has_its_data: false, .. } => Some("the data partition was unavailable"),
+            Self { has_network: false, .. } => Some("the network was unavailable"),
+            Self { is_member: false, .. } => Some("the node did not rejoin its cluster"),
+            Self { answers: false, .. } => Some("the API did not respond"),
+            Self { has_its_tasks: false, .. } => Some("the node's tasks did not restart"),
             _ => None,
         }
     }
@@ -81,10 +81,10 @@ mod tests {
     fn a_board_without_its_network_or_its_data_is_not_healthy() {
         assert_eq!(WELL.missing(), None);
         let deaf = Health { has_network: false, ..WELL };
-        assert_eq!(deaf.missing(), Some("it has no network"));
+        assert_eq!(deaf.missing(), Some("the network was unavailable"));
         // Without its data it may well be a member again: as another board.
         let stranger = Health { has_its_data: false, ..WELL };
-        assert_eq!(stranger.missing(), Some("it did not find its data"));
+        assert_eq!(stranger.missing(), Some("the data partition was unavailable"));
     }
 
     #[test]

@@ -53,7 +53,7 @@ impl Updating {
             ledger.fail(reason, now());
             // Even if the data folder refuses: the reboot is what matters.
             if let Err(error) = ledger.write(&this.0.data_dir) {
-                warn!(error = chain(&error), "why the update failed is forgotten");
+                warn!(error = chain(&error), "failed to record why the update failed");
             }
             this.reboot(Reboot::Plain)
         })
@@ -76,10 +76,10 @@ impl Updating {
             return Ok(has_ended);
         }
         if starts > STARTS_MAX {
-            self.give_up(format!("its daemon ended {STARTS_MAX} times")).await?;
+            self.give_up(format!("the daemon exited {STARTS_MAX} times")).await?;
             return Ok(false);
         }
-        info!("this system runs on trial");
+        info!("this OS is in a trial boot");
         let begun = Instant::now();
         let mut healthy_since = None;
         loop {
@@ -119,7 +119,7 @@ impl Updating {
             ledger.write(&self.0.data_dir).map_err(|error| failed(&error))?;
         }
         if let Some(failure) = &ledger.failure {
-            warn!(version = %failure.version, reason = failure.reason, "an update was not kept");
+            warn!(version = %failure.version, reason = failure.reason, "an OS update was rolled back");
         }
         let has_ended = is_news && ledger.trial.is_none();
         let starts = ledger.trial.map_or(0, |trial| trial.starts);
@@ -160,13 +160,13 @@ pub(crate) async fn watch(
             let begun = Instant::now();
             while let Err(error) = activate(&manager).await {
                 if begun.elapsed() >= PATIENCE {
-                    warn!(%error, "this board was drained for an update and cannot take tasks yet");
+                    warn!(%error, "failed to reactivate this node after draining it for an update");
                     break;
                 }
                 tokio::time::sleep(LOOK_AGAIN).await;
             }
         }
-        Err(error) => error!(%error, "the trial of a new system cannot be judged"),
+        Err(error) => error!(%error, "failed to evaluate the trial boot"),
     }
     std::future::pending().await
 }

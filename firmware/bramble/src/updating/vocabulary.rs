@@ -32,7 +32,7 @@ pub(super) fn keep(data_dir: &Path) {
         return;
     }
     if let Err(error) = durable::write(&path, &own) {
-        warn!(%error, "the next system on trial will not know what this one understands");
+        warn!(%error, "failed to record this version's schema capabilities for the next trial boot");
     }
 }
 

@@ -216,7 +216,7 @@ pub(super) fn parse(
 }
 
 fn no_destination(keyword: &str) -> String {
-    format!("{keyword} requires at least two arguments: what, and where to")
+    format!("{keyword} requires at least two arguments: a source and a destination")
 }
 
 /// Reads an array of texts; `None` if it is no JSON: then it is for a shell.
@@ -359,7 +359,7 @@ fn mount(text: &str) -> Result<Option<RunMount>, String> {
     let kind = match kind {
         "secret" | "ssh" if !is_required => return Ok(None),
         "secret" | "ssh" => {
-            let advice = "only a client with BuildKit hands them over";
+            let advice = "it requires BuildKit";
             return Err(format!("RUN --mount=type={kind} is not supported: {advice}"));
         }
         "cache" if !from.is_empty() => {
@@ -370,7 +370,7 @@ fn mount(text: &str) -> Result<Option<RunMount>, String> {
             MountKind::Cache { id: id.to_owned() }
         }
         "tmpfs" => {
-            let size = size.parse().map_err(|_| format!("RUN --mount: `{size}` is no size"))?;
+            let size = size.parse().map_err(|_| format!("RUN --mount: invalid size `{size}`"))?;
             MountKind::Tmpfs { size }
         }
         "bind" => MountKind::Bind { from: from.to_owned(), source: source.to_owned() },
@@ -397,7 +397,7 @@ fn healthcheck(rest: &str, options: Vec<(String, String)>) -> Result<Healthcheck
         match place.iter().position(|it| *it == name) {
             Some(place) => healthcheck.times[place] = Some(duration(&name, &value)?),
             None if name == "retries" => {
-                let failed = |_| format!("--retries: `{value}` is no number of tries");
+                let failed = |_| format!("--retries: invalid number `{value}`");
                 healthcheck.retries = value.parse().map_err(failed)?;
             }
             None => return Err(format!("unknown flag: {name}")),
@@ -410,7 +410,9 @@ fn healthcheck(rest: &str, options: Vec<(String, String)>) -> Result<Healthcheck
 fn duration(name: &str, text: &str) -> Result<Duration, String> {
     let duration = text.parse::<jiff::SignedDuration>().ok();
     let duration = duration.and_then(|duration| Duration::try_from(duration).ok());
-    duration.ok_or_else(|| format!("--{name}: `{text}` is no duration: 30s is, and 1m30s"))
+    duration.ok_or_else(|| {
+        format!("--{name}: invalid duration `{text}`: expected a value such as 30s or 1m30s")
+    })
 }
 
 impl Instruction {

@@ -60,8 +60,9 @@ pub(super) fn read(text: &str) -> Result<Lines, DockerfileError> {
         }
         for (name, has_tabs, is_expanded) in heredocs(&line.text, escape) {
             let content = heredoc(&mut raw, &name, has_tabs).ok_or_else(|| {
-                let reason =
-                    format!("the text that begins with <<{name} has no end: a line {name}");
+                let reason = format!(
+                    "unterminated heredoc <<{name}: expected a line containing only {name}"
+                );
                 DockerfileError { line: number, reason }
             })?;
             line.heredocs.push(Heredoc { name, content, is_expanded });
@@ -90,7 +91,7 @@ fn directives<'a>(
             escape = match value {
                 "\\" => '\\',
                 "`" => '`',
-                _ => return failed(format!("invalid escape token '{value}': it is \\ or `")),
+                _ => return failed(format!("invalid escape token '{value}': expected \\ or `")),
             };
         }
         seen.push(name);

@@ -128,7 +128,7 @@ fn what_makes_no_sense_is_named_with_its_line() {
         ("FROM a\nFOO b", 2, "unknown instruction: FOO"),
         ("FROM a b", 1, "one or three"),
         ("FROM a AS 1b", 1, "invalid name"),
-        ("FROM a AS b\nFROM a AS B", 2, "two stages"),
+        ("FROM a AS b\nFROM a AS B", 2, "duplicate stage name"),
         ("FROM a\n\nCOPY a", 3, "two arguments"),
         ("FROM a\nCOPY --parents a b", 2, "--parents is not supported"),
         ("FROM a\nENV A", 2, "two arguments"),
@@ -137,10 +137,10 @@ fn what_makes_no_sense_is_named_with_its_line() {
         ("FROM a\nSHELL bash", 2, "JSON"),
         ("FROM a\nONBUILD ONBUILD RUN x", 2, "Chaining"),
         ("FROM a\nONBUILD FROM x", 2, "isn't allowed"),
-        ("FROM a\nRUN <<EOF\nx", 2, "no end"),
+        ("FROM a\nRUN <<EOF\nx", 2, "unterminated heredoc"),
         ("FROM a\nRUN --mount=type=secret,required=true,target=/x y", 2, "type=secret"),
         ("FROM a\nRUN --security=insecure y", 2, "--security"),
-        ("FROM a\nHEALTHCHECK --interval=x CMD y", 2, "no duration"),
+        ("FROM a\nHEALTHCHECK --interval=x CMD y", 2, "invalid duration"),
         ("FROM a\nHEALTHCHECK NONE y", 2, "no arguments"),
         ("# escape=x\nFROM a", 1, "invalid escape"),
         ("# escape=`\n# escape=`\nFROM a", 2, "only one escape"),
@@ -168,7 +168,7 @@ fn hostile_files_end_soon() {
         drop(Dockerfile::parse(&text));
         assert!(began.elapsed().as_secs() < 5, "{}", &text[..20]);
     }
-    assert!(Dockerfile::parse(&(long.clone() + &long)).unwrap_err().reason.contains("longer"));
+    assert!(Dockerfile::parse(&(long.clone() + &long)).unwrap_err().reason.contains("exceeds"));
 }
 
 /// What Dockerfiles are made of, and what they break by.

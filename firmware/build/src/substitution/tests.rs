@@ -55,12 +55,12 @@ fn what_makes_no_sense_or_grows_is_refused() {
         ("${A:-x", "missing '}'"),
         ("${A!x}", "unsupported modifier"),
         ("${NONE:?say it}", "NONE: say it"),
-        ("'a", "not closed"),
-        ("\"a", "not closed"),
-        ("$BIG$BIG", "longer"),
-        ("\"$BIG$BIG\"", "longer"),
+        ("'a", "unterminated"),
+        ("\"a", "unterminated"),
+        ("$BIG$BIG", "exceeds"),
+        ("\"$BIG$BIG\"", "exceeds"),
         ("${BIG%x}", "256 bytes"),
-        (&"${A:+".repeat(100_000), "within each other"),
+        (&"${A:+".repeat(100_000), "nested more than"),
     ] {
         assert!(apply(text).expect_err(text).contains(reason), "{}", &text[..text.len().min(20)]);
     }

@@ -50,10 +50,10 @@ fn the_configuration_has_the_last_word_on_name_and_labels() {
 fn a_machine_that_does_not_tell_is_named_by_the_file() {
     let (_root, sources) = machine(&PI[..1]);
     let error = resources(&sources).expect_err("no meminfo").to_string();
-    assert!(error.ends_with("proc/meminfo could not be read"), "{error}");
+    assert!(error.starts_with("cannot read ") && error.ends_with("proc/meminfo"), "{error}");
     let (_root, sources) = machine(&[("proc/stat", "intr 1\n"), ("proc/uptime", "-1 x\n")]);
     let error = resources(&sources).expect_err("no cpu").to_string();
-    assert!(error.ends_with("does not say how many processors there are"), "{error}");
+    assert!(error.ends_with("does not contain the number of CPUs"), "{error}");
     assert!(uptime(&sources).is_err());
     assert_eq!(model(&sources), None);
 }

@@ -17,7 +17,9 @@ pub(super) fn enable_controllers(places: &Places, findings: &mut Findings) {
         match fs::write(root.join("cgroup.subtree_control"), format!("+{controller}")) {
             Ok(()) => enabled.push(controller),
             Err(error) => {
-                findings.problem(format!("the cgroup controller {controller} stays off: {error}"));
+                findings.problem(format!(
+                    "failed to enable the cgroup controller {controller}: {error}"
+                ));
             }
         }
     }

@@ -27,8 +27,8 @@ pub(super) fn read(
     let _ = std::fs::create_dir_all(&places.card);
     if let Err(error) = mount(Some(&partition), &places.card, Some("vfat"), flags, None::<&str>) {
         findings.problem(format!(
-            "the card's first partition {} cannot be read, so there is no configuration: {error}; \
-             flash the card again",
+            "cannot read the configuration from the SD card's first partition {}: {error}; flash \
+             the card again",
             partition.display()
         ));
         return None;
@@ -53,9 +53,9 @@ fn read_text(path: &Path) -> Result<String, String> {
     let mut bytes = Vec::new();
     match File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Err(format!("{name} is missing: the board takes what is usual for everything"));
+            return Err(format!("{name} is missing: using the default settings"));
         }
-        Err(error) => return Err(format!("{name} cannot be read: {error}")),
+        Err(error) => return Err(format!("cannot read {name}: {error}")),
         Ok(_) => {}
     }
     if u64::try_from(bytes.len()).unwrap_or(u64::MAX) > BYTES_MAX {

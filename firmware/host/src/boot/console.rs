@@ -24,9 +24,9 @@ pub(super) fn take(places: &Places, findings: &mut Findings) {
         dup2_stderr(&console).map_err(io::Error::from)
     });
     if let Err(error) = taken {
-        findings.problem(format!("the console {} cannot be used: {error}", path.display()));
+        findings.problem(format!("cannot use the console {}: {error}", path.display()));
     }
     if let Err(error) = fs::write(places.sources.proc.join("sys/kernel/printk"), CONSOLE_LEVEL) {
-        findings.problem(format!("the kernel stays talkative on the console: {error}"));
+        findings.problem(format!("failed to lower the kernel's console log level: {error}"));
     }
 }

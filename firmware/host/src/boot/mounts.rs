@@ -41,12 +41,13 @@ pub(super) fn mount_all(findings: &mut Findings) {
     umask(Mode::S_IWGRP | Mode::S_IWOTH);
     if let Err(error) = leave_the_first_root() {
         findings.problem(format!(
-            "containers may not start: the first root file system could not be left: {error}"
+            "containers may fail to start: cannot switch from the initial root file system: \
+             {error}"
         ));
     }
     for (kind, folder, flags, options) in MOUNTS {
         if let Err(error) = mount_one(kind, Path::new(folder), *flags, options) {
-            findings.problem(format!("{folder} could not be mounted: {error}"));
+            findings.problem(format!("failed to mount {folder}: {error}"));
         }
     }
 }

@@ -33,7 +33,7 @@ const LEFT_WRONG: i32 = 4;
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CheckError {
     /// The program could not be run.
-    #[error("{} could not be run", program.display())]
+    #[error("failed to run {}", program.display())]
     Run {
         program: PathBuf,
         #[source]

@@ -18,7 +18,7 @@ const BYTES_MAX: u64 = 64 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum FormatError {
     /// The image's empty file system cannot be read.
-    #[error("the image's empty file system {} cannot be read", path.display())]
+    #[error("cannot read the file system template {}", path.display())]
     Template {
         /// Which file.
         path: PathBuf,
@@ -27,7 +27,7 @@ pub enum FormatError {
         source: io::Error,
     },
     /// The partition cannot be written.
-    #[error("{} cannot be written", path.display())]
+    #[error("cannot write {}", path.display())]
     Write {
         /// Which partition.
         path: PathBuf,

@@ -65,8 +65,8 @@ impl Table {
         let kind = self.kind(DATA);
         if kind != 0 && kind != LINUX {
             return Placement::Impossible(format!(
-                "the card's fourth partition is of kind 0x{kind:02x} and not Bramble's; delete it, \
-                 and Bramble makes its own"
+                "the SD card's fourth partition has type 0x{kind:02x} and does not belong to \
+                 Bramble; delete it so that Bramble can create its data partition"
             ));
         }
         let is_sound = kind == LINUX
@@ -85,7 +85,7 @@ impl Table {
         let length = end.saturating_sub(start);
         if length < SECTORS_MIN {
             return Placement::Impossible(format!(
-                "the card has {} MiB left for data, and 64 are needed; use a bigger one",
+                "the SD card has {} MiB left for data, but 64 MiB are required; use a larger card",
                 length / ALIGNMENT
             ));
         }

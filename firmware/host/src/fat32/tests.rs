@@ -140,12 +140,12 @@ fn what_is_no_card_is_refused_in_words() {
     let mut disk = open(&image);
     let error = Volume::open(&mut disk, 0, VOLUME).expect("a volume").find("bramble.toml");
     let error = error.expect_err("it is not there").to_string();
-    assert!(error.contains("is it a card of Bramble?"), "{error}");
+    assert!(error.contains("is this a Bramble card?"), "{error}");
     let error = Volume::open(&mut disk, 0, VOLUME / 2).expect_err("it is cut").to_string();
-    assert!(error.contains("damaged"), "{error}");
+    assert!(error.contains("corrupt"), "{error}");
     run(Command::new("mkfs.fat").args(["-F", "16"]).arg(image.path()));
     let error = Volume::open(&mut disk, 0, VOLUME).expect_err("it is FAT16").to_string();
-    assert!(error.contains("an older kind of FAT"), "{error}");
+    assert!(error.contains("FAT12 and FAT16 are not supported"), "{error}");
     image.as_file().set_len(100).expect("it is cut");
     assert!(matches!(Volume::open(&mut disk, 0, 100), Err(Fat32Error::Read { .. })));
 }
@@ -164,7 +164,7 @@ fn a_file_of_one_sector_is_found_where_it_is() {
     for (name, size) in [("longer", "513"), ("empty", "0")] {
         let entry = volume.find(name).expect("it is there");
         let error = volume.only_sector(&entry).expect_err("it is not one sector").to_string();
-        assert_eq!(error, format!("{name} has {size} bytes: 512 are needed"));
+        assert_eq!(error, format!("{name} has {size} bytes: expected 512"));
     }
     let lost = Entry { first: volume.cluster_end, ..entry };
     assert!(matches!(volume.only_sector(&lost), Err(Fat32Error::Damaged(_))));

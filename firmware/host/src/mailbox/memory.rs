@@ -93,7 +93,7 @@ impl Page {
             // Held, so that the kernel gives another.
             tried.push(page);
         }
-        Err(io::Error::other("the kernel has no page in the first GiB"))
+        Err(io::Error::other("cannot allocate a page in the first GiB of memory"))
     }
 
     fn any(map: &File) -> io::Result<Self> {

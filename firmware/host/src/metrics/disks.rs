@@ -14,13 +14,13 @@ const DISKS: usize = 64;
 const SECTOR: f64 = 512.0;
 /// What is counted of a disk, in which column, and by how much to multiply it.
 const COLUMNS: [(&str, &str, usize, f64); 7] = [
-    ("reads_completed", "Reads that are done.", 3, 1.0),
-    ("read_bytes", "Bytes that were read.", 5, SECTOR),
-    ("read_time_seconds", "Seconds that reads took.", 6, 1e-3),
-    ("writes_completed", "Writes that are done.", 7, 1.0),
-    ("written_bytes", "Bytes that were written.", 9, SECTOR),
-    ("write_time_seconds", "Seconds that writes took.", 10, 1e-3),
-    ("io_time_seconds", "Seconds in which the disk had something to do.", 12, 1e-3),
+    ("reads_completed", "Reads completed.", 3, 1.0),
+    ("read_bytes", "Bytes read.", 5, SECTOR),
+    ("read_time_seconds", "Seconds spent reading.", 6, 1e-3),
+    ("writes_completed", "Writes completed.", 7, 1.0),
+    ("written_bytes", "Bytes written.", 9, SECTOR),
+    ("write_time_seconds", "Seconds spent writing.", 10, 1e-3),
+    ("io_time_seconds", "Seconds spent doing I/O.", 12, 1e-3),
 ];
 
 /// `/proc/diskstats`, without partitions and what lies in memory or on other disks.
@@ -79,12 +79,12 @@ pub(super) fn file_systems(mounts: &str, data: &Path) -> Vec<Metric> {
         }
     }
     let mut metrics = [
-        ("size_bytes", "Bytes that the file system has."),
-        ("free_bytes", "Bytes that nothing uses."),
-        ("avail_bytes", "Bytes that programs may still use."),
-        ("files", "Files that there may be."),
-        ("files_free", "Files that there may still be."),
-        ("readonly", "Whether nothing can be written."),
+        ("size_bytes", "File system size in bytes."),
+        ("free_bytes", "Free space in bytes."),
+        ("avail_bytes", "Space available to non-root users in bytes."),
+        ("files", "Total inodes."),
+        ("files_free", "Free inodes."),
+        ("readonly", "Whether the file system is read-only."),
     ]
     .map(|(name, help)| Metric::gauge(format!("node_filesystem_{name}"), help));
     for FileSystem { device, kind, place } in found {

@@ -8,8 +8,8 @@ const INTERFACES: usize = 256;
 const COLUMNS: [(&str, &str, usize); 4] = [
     ("bytes", "Bytes", 0),
     ("packets", "Packets", 1),
-    ("errs", "Damaged packets", 2),
-    ("drop", "Packets that were thrown away of those", 3),
+    ("errs", "Packet errors", 2),
+    ("drop", "Dropped packets", 3),
 ];
 
 /// `/proc/net/dev`, without what begins with `links`.
@@ -28,7 +28,7 @@ pub(super) fn traffic(text: &str, links: &str) -> Vec<Metric> {
     for (way, was, offset) in [("receive", "received", 0), ("transmit", "sent", 8)] {
         for (column, what, place) in COLUMNS {
             let name = format!("node_network_{way}_{column}_total");
-            let mut metric = Metric::counter(name, &format!("{what} that were {was}."));
+            let mut metric = Metric::counter(name, &format!("{what} ({was})."));
             for (interface, numbers) in &interfaces {
                 let Some(number) = numbers.get(offset + place) else { continue };
                 metric.add(&[("device", interface)], whole(*number));

@@ -14,7 +14,7 @@ pub(super) fn memory(meminfo: &str) -> Vec<Metric> {
         // `Active(anon)` is `Active_anon`.
         let name = name.trim_end_matches(')').replace('(', "_");
         let is_name = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
-        let help = format!("{name} of the kernel's /proc/meminfo.");
+        let help = format!("{name} from /proc/meminfo.");
         let metric = Metric::gauge(format!("node_memory_{name}{unit}"), &help);
         is_name.then(|| metric.with(&[], whole(number.saturating_mul(factor))))
     });

@@ -11,13 +11,12 @@ const MODES: [&str; 8] = ["user", "nice", "system", "idle", "iowait", "irq", "so
 
 /// `/proc/stat`
 pub(super) fn times(stat: &str) -> Vec<Metric> {
-    let mut times = Metric::counter(
-        "node_cpu_seconds_total",
-        "Seconds that each processor spent in each mode.",
-    );
-    let mut started = Metric::gauge("node_boot_time_seconds", "When the board started.");
-    let mut switches = Metric::counter("node_context_switches_total", "Switches between threads.");
-    let mut forks = Metric::counter("node_forks_total", "Processes that were started.");
+    let mut times =
+        Metric::counter("node_cpu_seconds_total", "Seconds that each CPU spent in each mode.");
+    let mut started =
+        Metric::gauge("node_boot_time_seconds", "Boot time in seconds since the Unix epoch.");
+    let mut switches = Metric::counter("node_context_switches_total", "Context switches.");
+    let mut forks = Metric::counter("node_forks_total", "Processes forked.");
     let processors = stat.lines().filter(|line| {
         line.strip_prefix("cpu")
             .is_some_and(|rest| rest.starts_with(|it: char| it.is_ascii_digit()))
@@ -43,7 +42,7 @@ pub(super) fn times(stat: &str) -> Vec<Metric> {
 pub(super) fn load(loadavg: &str) -> Vec<Metric> {
     let words = loadavg.split_ascii_whitespace().map_while(|word| word.parse().ok());
     let metrics = ["1", "5", "15"].into_iter().zip(words).map(|(minutes, load): (_, f64)| {
-        let help = format!("Threads that want a processor, over {minutes} minutes.");
+        let help = format!("{minutes}-minute load average.");
         Metric::gauge(format!("node_load{minutes}"), &help).with(&[], load)
     });
     metrics.collect()

@@ -83,7 +83,7 @@ fn what_is_loaded_is_not_loaded_again() {
     assert_eq!(modules.load("fs-ext4").unwrap(), 0);
     fs::write(places.sources.sys.join("module/ext4/initstate"), "coming\n").unwrap();
     let refused = modules.load("ext4").unwrap_err();
-    assert!(refused.to_string().starts_with("kernel module ext4 was not loaded"), "{refused}");
+    assert!(refused.to_string().starts_with("failed to load kernel module ext4"), "{refused}");
     assert!(matches!(modules.load("nothing"), Err(LoadError::Unknown { .. })));
     fs::create_dir_all(places.sources.sys.join("module/nothing")).unwrap();
     assert_eq!(modules.load("nothing").unwrap(), 0);

@@ -26,22 +26,22 @@ const FAT32: u8 = 0x0c;
 #[derive(Debug, thiserror::Error)]
 pub enum CardError {
     /// The disk cannot be opened.
-    #[error("the card {0} cannot be opened")]
+    #[error("cannot open the SD card {0}")]
     Open(String, #[source] io::Error),
     /// The disk cannot be read.
-    #[error("the card cannot be read")]
+    #[error("cannot read the SD card")]
     Read(#[source] io::Error),
     /// The disk cannot be written.
-    #[error("the card cannot be written: is it worn out, or its lock on?")]
+    #[error("cannot write to the SD card: it may be worn out or write-protected")]
     Write(#[source] io::Error),
     /// The disk is no card of ours.
     #[error("this is not a Bramble card: {0}")]
     NotACard(&'static str),
     /// `autoboot.txt` cannot be found on it.
-    #[error("autoboot.txt on the card's first partition cannot be used: flash the card anew")]
+    #[error("cannot access autoboot.txt on the card's first partition: flash the card again")]
     FindAutoboot(#[source] Fat32Error),
     /// `autoboot.txt` says something unknown.
-    #[error("autoboot.txt on the card's first partition is not as Bramble writes it")]
+    #[error("autoboot.txt on the card's first partition has unexpected contents")]
     Autoboot,
 }
 

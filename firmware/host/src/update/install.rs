@@ -48,13 +48,13 @@ pub enum InstallError {
     #[error(transparent)]
     Head(#[from] ReadHeadError),
     /// Nobody told which slot runs, so none can be written.
-    #[error("it is not known which slot this board runs from, so none is written")]
+    #[error("cannot install the update: the active slot is unknown")]
     UnknownSlot,
     /// A trial is under way.
-    #[error("slot {0} runs on trial: wait until it is kept, or reboot to give it up")]
+    #[error("slot {0} is in a trial boot: wait until it is committed, or reboot to roll back")]
     Trial(Slot),
     /// It is for other boards.
-    #[error("the update is for {update} and this board is {board}")]
+    #[error("the update is for {update}, but this node is {board}")]
     OtherBoard {
         /// Those it is for.
         update: String,
@@ -63,8 +63,8 @@ pub enum InstallError {
     },
     /// It is older than what runs.
     #[error(
-        "the update is older than what runs: version {update} ({update_counter}) after {running} \
-         ({running_counter}); boards never go back"
+        "the update is older than the running OS: version {update} ({update_counter}), running \
+         {running} ({running_counter}); downgrades are not allowed"
     )]
     Older {
         /// The update's version.
@@ -77,7 +77,7 @@ pub enum InstallError {
         running_counter: u64,
     },
     /// The slot is too small, or its size is no number of sectors.
-    #[error("the update has {update} bytes and a slot of this card {slot}")]
+    #[error("the update has {update} bytes, but a slot on this card holds {slot}")]
     Size {
         /// The update's.
         update: u64,
@@ -85,16 +85,16 @@ pub enum InstallError {
         slot: u64,
     },
     /// The file broke off or cannot be unpacked.
-    #[error("the update is incomplete or damaged")]
+    #[error("the update is incomplete or corrupt")]
     Body(#[source] io::Error),
     /// What arrived is not what was signed.
-    #[error("the update is damaged: what arrived is not what was signed")]
+    #[error("the update is corrupt: its contents do not match the signed checksum")]
     Digest,
     /// The card cannot be used.
     #[error(transparent)]
     Card(#[from] CardError),
     /// The disk lost what was written.
-    #[error("slot {0} reads back other bytes than were written: the card is failing, replace it")]
+    #[error("slot {0} failed read-back verification: the SD card is failing, replace it")]
     ReadBack(Slot),
 }
 

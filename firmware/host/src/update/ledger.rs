@@ -22,10 +22,10 @@ const BYTES_MAX: u64 = 64 << 10;
 #[derive(Debug, thiserror::Error)]
 pub enum LedgerError {
     /// It cannot be written.
-    #[error("{} cannot be written", .0.display())]
+    #[error("cannot write {}", .0.display())]
     Write(PathBuf, #[source] io::Error),
     /// It cannot be put into words.
-    #[error("the ledger of updates cannot be written down")]
+    #[error("failed to encode the update history")]
     Encode(#[source] serde_json::Error),
 }
 
@@ -123,8 +123,8 @@ impl Ledger {
         let Some(trial) = &mut self.trial else { return false };
         if trial.staged.slot != running {
             let reason = format!(
-                "slot {} was tried and slot {running} came back: the new system was reset, or did \
-                 not reach its daemon",
+                "the trial boot of slot {} fell back to slot {running}: the new OS was reset or \
+                 did not start its daemon",
                 trial.staged.slot
             );
             self.fail(reason, now);

@@ -26,10 +26,10 @@ pub enum Reboot {
 #[derive(Debug, thiserror::Error)]
 pub enum ArmError {
     /// The card refused.
-    #[error("the card cannot be told to try slot {0}")]
+    #[error("failed to mark slot {0} for a trial boot on the SD card")]
     Card(Slot, #[source] CardError),
     /// The firmware refused.
-    #[error("the board's firmware cannot be told to try slot {0}")]
+    #[error("failed to request a trial boot of slot {0} from the board's firmware")]
     Firmware(Slot, #[source] io::Error),
 }
 

@@ -63,7 +63,7 @@ where
             Some(stream) => stream,
             None => {
                 let connect = (self.connect)();
-                let late = |_| refused("cannot be reached in time");
+                let late = |_| refused("connection timed out");
                 timeout(CONNECT_TIME, connect).await.map_err(late)??
             }
         };
@@ -105,18 +105,18 @@ async fn next<'a>(
     frame: &'a mut Vec<u8>,
 ) -> Result<Reply<'a>, SourceError> {
     if !receive(stream, frame, FRAME_TIME).await? {
-        return Err(refused("the connection was cut"));
+        return Err(refused("the connection was interrupted"));
     }
     parse_reply(frame)
 }
 
 fn parse_reply(frame: &[u8]) -> Result<Reply<'_>, SourceError> {
     postcard::from_bytes(frame)
-        .map_err(|error| refused(format!("speaks another language: {error}")))
+        .map_err(|error| refused(format!("sent an invalid message: {error}")))
 }
 
 fn out_of_turn() -> SourceError {
-    refused("does not keep to the protocol")
+    refused("violated the protocol")
 }
 
 fn refused(reason: impl Into<String>) -> SourceError {

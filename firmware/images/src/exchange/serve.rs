@@ -22,7 +22,7 @@ const LATER_PAUSE: Duration = Duration::from_millis(250);
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
     /// The other side is gone, silent, or speaks another language.
-    #[error("the exchange of blobs was cut")]
+    #[error("the blob transfer was interrupted")]
     Cut(#[from] io::Error),
 }
 

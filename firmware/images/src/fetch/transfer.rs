@@ -143,7 +143,7 @@ impl Transfer {
         };
         let total = open.size;
         if size.is_some_and(|size| size != total) || total > limit {
-            let reason = refused(format!("has {total} bytes by that digest"));
+            let reason = refused(format!("reported an unexpected blob size of {total} bytes"));
             return Ok(Came::Partial(Box::new(partial), reason));
         }
         while partial.offset() < total {
@@ -163,14 +163,13 @@ impl Transfer {
             drop(tally);
             if let Some(reason) = reason {
                 let reason = reason.unwrap_or_else(|| {
-                    refused(format!("did not give the {total} bytes that it announced"))
+                    refused(format!("did not send the announced {total} bytes"))
                 });
                 return Ok(Came::Partial(Box::new(partial), reason));
             }
         }
         if let Some(more) = open.chunks.next().await {
-            let announced =
-                |_| refused(format!("did not give the {total} bytes that it announced"));
+            let announced = |_| refused(format!("did not send the announced {total} bytes"));
             let reason = more.map_or_else(|error| error, announced);
             return Ok(Came::Partial(Box::new(partial), reason));
         }
@@ -186,7 +185,7 @@ impl Transfer {
                 tally::lock(&self.tally).take_back(total);
                 self.bytes = self.bytes.saturating_sub(total);
                 let nothing = resume(&self.store, wanted.digest(), size).await?;
-                let reason = refused("gave bytes of another digest".to_owned());
+                let reason = refused("sent data that does not match the digest".to_owned());
                 Ok(Came::Partial(Box::new(nothing), reason))
             }
             Err(error) => Err(error),

@@ -90,7 +90,7 @@ pub(super) fn pack(found: &Found, files: &Files, archive: impl Write) -> Result<
         let below = packer.write(folder, own_name, &stat, &name)?;
         let below = below.filter(|below| below.device == device || below.has_files());
         if below.is_some() && levels.len() >= limits.depth {
-            let reason = format!("is deeper than {} folders", limits.depth);
+            let reason = format!("is deeper than {} directories", limits.depth);
             return Err(FilesError::Entry { path: readable(&name), reason });
         }
         levels.extend(below);

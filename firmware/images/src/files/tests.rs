@@ -143,7 +143,7 @@ fn no_archive_reaches_out_of_its_root() {
     let linked = archive(&[(EntryType::Link, "twin", &absolute)]);
     assert!(scene.unpack("/data", &linked).is_err());
     let above = archive(&[(EntryType::Regular, "../../secret", "overwritten")]);
-    assert_eq!(scene.unpack("/data", &above), Err("`../../secret` leaves the layer".to_owned()));
+    assert_eq!(scene.unpack("/data", &above), Err("`../../secret` escapes the layer".to_owned()));
     let device = archive(&[(EntryType::Char, "disk", "")]);
     assert!(scene.unpack("/data", &device).unwrap_err().contains("is a device"));
     assert_eq!(fs::read_to_string(outside).unwrap(), "outside");

@@ -98,7 +98,7 @@ impl Unpacker<'_> {
                     self.write(entry, location.below(self.folder), archive)
                 }
                 EntryKind::Folder => Ok(()),
-                _ => Err(refused("is not a folder but stands for one".to_owned())),
+                _ => Err(refused("must be a directory".to_owned())),
             },
             Ok(location) => self.write(entry, location.below(self.folder), archive),
             Err(error) => Err(error),
@@ -141,7 +141,7 @@ impl Unpacker<'_> {
             }
             EntryKind::HardLink => {
                 let target = Location::parse(&entry.link, self.limits.depth)
-                    .map_err(|error| Present::Refused(format!("links to what {error}")))?;
+                    .map_err(|error| Present::Refused(format!("has a link target that {error}")))?;
                 self.tree.hard_link(&location, &target.below(self.folder))
             }
             EntryKind::Symlink => self.tree.symlink(&location, entry),
@@ -171,9 +171,9 @@ impl Unpacker<'_> {
     fn remember(&mut self, location: Location, entry: &Entry) -> Result<(), Present> {
         self.folder_bytes += location.bytes();
         if self.folder_bytes > FOLDER_PATHS_BYTES {
-            let what = "bytes of folders' paths";
+            let what = "total length of directory paths in bytes";
             let over = OverLimit { what, limit: FOLDER_PATHS_BYTES as u64 };
-            return Err(Present::Refused(format!("is one too many: {over}")));
+            return Err(Present::Refused(format!("cannot be extracted: {over}")));
         }
         self.folder_times.push((location, entry.seconds, entry.nanoseconds));
         Ok(())

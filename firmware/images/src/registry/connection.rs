@@ -52,8 +52,7 @@ impl Connections {
             Some(sender) => (sender, true),
             None => {
                 let connected = timeout(CONNECT_TIME, connect(registries, origin)).await;
-                let connected =
-                    connected.unwrap_or_else(|_| Err(late("cannot be reached in time")));
+                let connected = connected.unwrap_or_else(|_| Err(late("connection timed out")));
                 (connected.map_err(|source| Unanswered { source, was_kept: false })?, false)
             }
         };
@@ -64,7 +63,7 @@ impl Connections {
         let answered = timeout(ANSWER_TIME, sender.send_request(request)).await;
         let answer = match answered {
             Ok(answer) => answer.map_err(io::Error::other),
-            Err(_) => Err(late("does not answer")),
+            Err(_) => Err(late("no response")),
         };
         let answer = answer.map_err(|source| Unanswered { source, was_kept })?;
         if self.idle.len() == KEPT {

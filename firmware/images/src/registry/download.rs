@@ -15,7 +15,7 @@ const REDIRECTIONS: usize = 10;
 #[derive(Debug, thiserror::Error)]
 pub enum DownloadError {
     /// The address is none.
-    #[error("`{0}` is not the address of a file: http://host/path is")]
+    #[error("invalid URL `{0}`: expected http://host/path")]
     Address(String),
     /// Nobody answers there.
     #[error("{address} cannot be reached")]
@@ -27,7 +27,7 @@ pub enum DownloadError {
         source: io::Error,
     },
     /// The server does not give it.
-    #[error("{address} answers with status {status}")]
+    #[error("{address} returned status {status}")]
     Refused {
         /// What was asked for.
         address: String,
@@ -73,7 +73,7 @@ impl Registries {
                 }
             }
         }
-        let source = io::Error::other("it leads on and on");
+        let source = io::Error::other("too many redirects");
         Err(DownloadError::Unreachable { address: address.to_owned(), source })
     }
 }

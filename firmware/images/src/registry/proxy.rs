@@ -52,7 +52,7 @@ enum Exception {
 
 /// The address of a proxy is none. The text may hold a password and is not repeated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a proxy is http://host:port, or http://user:password@host:port")]
+#[error("invalid proxy: expected http://host:port or http://user:password@host:port")]
 pub struct ParseProxyError;
 
 impl Proxies {
@@ -134,7 +134,7 @@ impl Proxy {
         // Byte by byte: what follows the answer is the server's.
         while !answer.ends_with(b"\r\n\r\n") {
             if answer.len() == ANSWER_BYTES {
-                return Err(self.refusal("answers without end"));
+                return Err(self.refusal("sent an oversized response"));
             }
             answer.push(stream.read_u8().await?);
         }
@@ -142,7 +142,7 @@ impl Proxy {
         let status = answer.split_ascii_whitespace().nth(1).unwrap_or_default();
         match status.starts_with('2') {
             true => Ok(()),
-            false => Err(self.refusal(&format!("answers with status {status:.3}"))),
+            false => Err(self.refusal(&format!("returned status {status:.3}"))),
         }
     }
 

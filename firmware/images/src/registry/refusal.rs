@@ -53,8 +53,8 @@ pub enum RegistryError {
 
 fn limit_of(registry: &str) -> String {
     match registry {
-        "docker.io" => "Docker Hub's limit of pulls (`docker login` raises it)".to_owned(),
-        other => format!("the limit of registry {other}"),
+        "docker.io" => "Docker Hub's pull rate limit (`docker login` raises it)".to_owned(),
+        other => format!("the rate limit of registry {other}"),
     }
 }
 
@@ -90,10 +90,10 @@ impl RegistryError {
             StatusCode::UNAUTHORIZED => "UNAUTHORIZED".to_owned(),
             StatusCode::FORBIDDEN => "DENIED".to_owned(),
             StatusCode::TOO_MANY_REQUESTS => "TOOMANYREQUESTS".to_owned(),
-            _ => format!("{registry} answered {status}"),
+            _ => format!("{registry} returned {status}"),
         });
         let code = shown(&code).replace('_', " ").to_lowercase();
-        let reason = || status.canonical_reason().unwrap_or("it does not say why").to_lowercase();
+        let reason = || status.canonical_reason().unwrap_or("no reason given").to_lowercase();
         let message = message.map_or_else(reason, |message| shown(&message));
         if status == StatusCode::TOO_MANY_REQUESTS || code == "toomanyrequests" {
             let seconds = headers.get(header::RETRY_AFTER).and_then(|it| it.to_str().ok());
@@ -184,7 +184,7 @@ mod tests {
         let limit = r#"{"errors":[{"code":"TOOMANYREQUESTS","message":"You have reached it."}]}"#;
         assert_eq!(
             pulled("nginx", "docker.io", 429, limit),
-            "cannot pull nginx:latest: Docker Hub's limit of pulls (`docker login` raises it) is \
+            "cannot pull nginx:latest: Docker Hub's pull rate limit (`docker login` raises it) is \
              reached, toomanyrequests: You have reached it."
         );
     }

@@ -49,7 +49,7 @@ impl Registries {
                 Ok(resolved) => return Ok(resolved),
                 Err(error) => {
                     let registry = mirror.registry();
-                    tracing::debug!(registry, %name, %error, "a mirror does not know an image");
+                    tracing::debug!(registry, %name, %error, "failed to resolve an image in a mirror");
                 }
             }
         }
@@ -84,11 +84,11 @@ impl Session {
         let bytes = answer.bytes(MANIFEST_BYTES).await?;
         let digest = digest_of(&bytes);
         if name.digest().is_some_and(|wanted| wanted != digest) {
-            return Err(self.senseless("gives a manifest of another digest"));
+            return Err(self.senseless("returned a manifest that does not match the digest"));
         }
         let document = manifest::parse(&bytes, &Limits::default());
         let document = document
-            .map_err(|error| self.senseless(format!("gives a manifest that is none: {error}")))?;
+            .map_err(|error| self.senseless(format!("returned an invalid manifest: {error}")))?;
         let platforms = match document {
             Document::Index(manifests) => {
                 let platforms = manifest::images(&manifests).filter_map(|it| it.platform.clone());
@@ -113,8 +113,9 @@ impl Session {
             let answer = self.send(Call::new(Method::GET, target)).await?;
             let next = answer.header(header::LINK).and_then(next_page);
             let bytes = answer.bytes(TAGS_BYTES).await?;
-            let listed: RawTags = serde_json::from_slice(&bytes)
-                .map_err(|error| self.senseless(format!("lists tags that are none: {error}")))?;
+            let listed: RawTags = serde_json::from_slice(&bytes).map_err(|error| {
+                self.senseless(format!("returned an invalid tag list: {error}"))
+            })?;
             let before = tags.len();
             tags.extend(listed.tags.unwrap_or_default());
             if tags.len() > TAGS {

@@ -151,7 +151,7 @@ impl Answer {
             };
             bytes.extend_from_slice(&chunk.map_err(unreachable)?);
             if bytes.len() > limit {
-                let reason = format!("answers with more than {limit} bytes");
+                let reason = format!("returned more than {limit} bytes");
                 return Err(RegistryError::Senseless { registry, reason });
             }
         }
@@ -164,7 +164,7 @@ impl Answer {
             loop {
                 let frame = timeout(SILENCE, body.frame()).await;
                 let frame =
-                    frame.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "is silent"))?;
+                    frame.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "timed out"))?;
                 let Some(frame) = frame else { return Ok(None) };
                 // Trailers are nothing to us.
                 if let Ok(data) = frame.map_err(io::Error::other)?.into_data() {
@@ -246,7 +246,8 @@ impl Session {
         let mut uri = self.locate(&origin, &target)?;
         let (mut was_asked, mut redirections) = (false, 0);
         loop {
-            let server = Origin::of(&uri).ok_or_else(|| self.senseless("names no server"))?;
+            let server =
+                Origin::of(&uri).ok_or_else(|| self.senseless("returned a URL without a host"))?;
             let is_registry = server == origin;
             let can_repeat = !matches!(content, Content::Stream { .. });
             let mut request = Request::new(());
@@ -286,7 +287,7 @@ impl Session {
 
     /// Where the registry is, and whether it speaks TLS: one that may be without is asked once.
     async fn settle(&mut self) -> Result<Origin, RegistryError> {
-        let origin = self.origin.clone().ok_or_else(|| self.senseless("is no place"))?;
+        let origin = self.origin.clone().ok_or_else(|| self.senseless("has no usable endpoint"))?;
         if self.is_settled || origin.is_secure {
             return Ok(origin);
         }
@@ -300,7 +301,7 @@ impl Session {
         let answer = Answer { registry: self.registry.clone(), response: answered };
         let _ = answer.bytes(REFUSAL_BYTES).await;
         self.is_settled = true;
-        self.origin.clone().ok_or_else(|| self.senseless("is no place"))
+        self.origin.clone().ok_or_else(|| self.senseless("has no usable endpoint"))
     }
 
     /// The address of what a call is about.
@@ -312,16 +313,15 @@ impl Session {
         } else {
             format!("{origin}/v2/{}/{target}", self.repository)
         };
-        address
-            .parse()
-            .map_err(|_| self.senseless(format!("names `{address}`, which is no address")))
+        address.parse().map_err(|_| self.senseless(format!("returned the invalid URL `{address}`")))
     }
 
     /// Where a redirection leads; never from TLS to none.
     fn follow(&self, from: &Uri, headers: &HeaderMap) -> Result<Uri, RegistryError> {
         let next = headers.get(header::LOCATION).and_then(|next| next.to_str().ok());
-        let next = next.ok_or_else(|| self.senseless("redirects to nowhere"))?;
-        let origin = Origin::of(from).ok_or_else(|| self.senseless("names no server"))?;
+        let next = next.ok_or_else(|| self.senseless("returned a redirect without a location"))?;
+        let origin =
+            Origin::of(from).ok_or_else(|| self.senseless("returned a URL without a host"))?;
         let next = self.locate(&origin, next)?;
         if origin.is_secure && next.scheme_str() != Some("https") {
             return Err(self.senseless(format!("redirects to {next}, which is not encrypted")));
@@ -347,12 +347,15 @@ impl Session {
                     &self.scopes,
                     self.credentials.as_ref(),
                 );
-                let (request, form) =
-                    ask.ok_or_else(|| self.senseless(format!("sends to `{realm}` for a token")))?;
+                let (request, form) = ask.ok_or_else(|| {
+                    self.senseless(format!("returned the invalid token realm `{realm}`"))
+                })?;
                 let server = Origin::of(request.uri());
                 let server = server.filter(|server| server.is_secure || !origin.is_secure);
                 let server = server.ok_or_else(|| {
-                    self.senseless(format!("sends to {realm} for a token, which is not encrypted"))
+                    self.senseless(format!(
+                        "returned the token realm {realm}, which is not encrypted"
+                    ))
                 })?;
                 let response = self.exchange(&server, &request, &mut Content::Bytes(form)).await?;
                 let (status, headers) = (response.status(), response.headers().clone());
@@ -361,7 +364,7 @@ impl Session {
                 if !status.is_success() {
                     return Err(RegistryError::read(&self.registry, status, &headers, &body));
                 }
-                token::read(&body).ok_or_else(|| self.senseless("gives a token that is none"))?
+                token::read(&body).ok_or_else(|| self.senseless("returned an invalid token"))?
             }
         };
         self.authorization = Some(value);

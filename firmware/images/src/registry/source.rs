@@ -78,10 +78,11 @@ impl BlobSource for RegistrySource {
             }
             _ => (length(), Some(0)),
         };
-        let size = size.ok_or_else(|| refused("does not say how large it is"))?;
+        let size = size.ok_or_else(|| refused("did not report the blob's size"))?;
         // Some begin anew whatever they are asked for.
         let skipped = begin.and_then(|begin: u64| offset.checked_sub(begin));
-        let mut skipped = skipped.ok_or_else(|| refused("gives another part than asked for"))?;
+        let mut skipped =
+            skipped.ok_or_else(|| refused("returned a different range than requested"))?;
         if offset > size {
             return Err(ends_before(offset));
         }
@@ -116,7 +117,7 @@ fn failed(error: RegistryError) -> SourceError {
 }
 
 fn ends_before(offset: u64) -> SourceError {
-    refused(format!("has less than {offset} bytes by that digest"))
+    refused(format!("has fewer than {offset} bytes for that digest"))
 }
 
 fn refused(reason: impl Into<String>) -> SourceError {

@@ -37,10 +37,10 @@ pub enum PushManifestError {
     #[error(transparent)]
     Name(#[from] ParseImageNameError),
     /// It is no manifest.
-    #[error("this is no manifest")]
+    #[error("invalid manifest")]
     Document(#[from] DocumentError),
     /// Its bytes are not what the sender says.
-    #[error("{expected} was announced, the manifest has {found}")]
+    #[error("manifest digest mismatch: expected {expected}, got {found}")]
     WrongDigest {
         /// What was announced.
         expected: ContentDigest,
@@ -48,7 +48,7 @@ pub enum PushManifestError {
         found: ContentDigest,
     },
     /// Something that it refers to was not pushed before.
-    #[error("{} is not here: push what a manifest refers to before it", blobs[0])]
+    #[error("{} not found: push it before the manifest that references it", blobs[0])]
     Missing {
         /// What is missing, at least one.
         blobs: Vec<ContentDigest>,
@@ -81,7 +81,7 @@ impl Parts<'_> {
             self.take(blob)?;
         }
         if depth >= INDEX_DEPTH && !outline.manifests().is_empty() {
-            let what = "indexes within indexes";
+            let what = "index nesting depth";
             return Err(OverLimit { what, limit: INDEX_DEPTH as u64 }.into());
         }
         for manifest in outline.manifests() {
@@ -236,7 +236,7 @@ impl Inner {
             artifact.blobs.clone_from(found);
             artifact.named_at = now();
             if pushed.artifacts.len() > limits::IMAGES {
-                let what = "manifests in the registry that no board runs";
+                let what = "number of artifact manifests in the registry";
                 return Err(OverLimit { what, limit: limits::IMAGES as u64 }.into());
             }
             Ok::<_, PushManifestError>(())

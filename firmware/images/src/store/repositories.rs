@@ -40,7 +40,7 @@ pub struct FoundManifest {
 #[derive(Debug, thiserror::Error)]
 pub enum UnlistError {
     /// Something else needs it.
-    #[error("{digest} is a part of {whole}: delete that first")]
+    #[error("{digest} is referenced by {whole}: delete that first")]
     IsPart {
         /// What was to go.
         digest: ContentDigest,

@@ -173,7 +173,7 @@ impl Inner {
                     continue;
                 }
                 if let Err(error) = self.blobs.remove(digest) {
-                    tracing::warn!(%digest, error = &error as &dyn std::error::Error, "blob stays");
+                    tracing::warn!(%digest, error = &error as &dyn std::error::Error, "failed to remove a blob");
                 }
             }
             let folders = ["layers", "making"].map(|name| fs::read_dir(self.folder.join(name)));
@@ -184,14 +184,14 @@ impl Inner {
                 }
                 match self.trash.take(&entry.path()) {
                     Ok(tree) => discarded.extend(tree),
-                    Err(error) => tracing::warn!(layer = text, %error, "layer stays"),
+                    Err(error) => tracing::warn!(layer = text, %error, "failed to remove a layer"),
                 }
             }
         }
         // A layer is many files, and nobody has to wait for them.
         for tree in discarded {
             if let Err(error) = tree.remove() {
-                tracing::warn!(%error, "what was discarded stays until the next start");
+                tracing::warn!(%error, "failed to remove discarded files; they will be removed at the next start");
             }
         }
     }

@@ -113,9 +113,9 @@ fn damaged_archives_are_refused_with_a_reason() {
     wrong_sum[0] ^= 1;
     for (bytes, reason) in [
         (wrong_sum, "checksum"),
-        (whole[..100].to_vec(), "middle of a header"),
-        (entry_bytes(b'S', "sparse", b""), "unknown kind"),
-        (entry_bytes(b'z', "what", b""), "unknown kind"),
+        (whole[..100].to_vec(), "truncated header"),
+        (entry_bytes(b'S', "sparse", b""), "unknown entry type"),
+        (entry_bytes(b'z', "what", b""), "unknown entry type"),
         (entry_bytes(b'x', "pax", b"99 path=x\n"), "pax"),
         (entry_bytes(b'x', "pax", b"7 a=b"), "pax"),
         (entry_bytes(b'x', "pax", &record("GNU.sparse.major", "1")), "sparse"),
@@ -126,7 +126,7 @@ fn damaged_archives_are_refused_with_a_reason() {
         assert!(error.to_string().contains(reason), "{error}, not {reason}");
     }
     let cut = read_all(whole[..1_000].to_vec()).unwrap_err();
-    assert!(matches!(cut, TarError::Read(error) if error.to_string().contains("a lie")));
+    assert!(matches!(cut, TarError::Read(error) if error.to_string().contains("size is wrong")));
     let mut archive = reader(whole[..1_000].to_vec(), &Limits::default());
     archive.next_entry().unwrap();
     assert!(archive.next_entry().unwrap_err().to_string().contains("middle of an entry"));

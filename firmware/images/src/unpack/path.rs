@@ -6,15 +6,15 @@ const NAME_BYTES: usize = 255;
 /// The path cannot be one inside a layer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PathError {
-    #[error("leaves the layer")]
+    #[error("escapes the layer")]
     Leaves,
     #[error("has a name of more than {NAME_BYTES} bytes")]
     LongName,
-    #[error("is deeper than {0} folders")]
+    #[error("is deeper than {0} directories")]
     Deep(usize),
-    #[error("has a name with a zero byte")]
+    #[error("has a name with a NUL byte")]
     Zero,
-    #[error("is not a name")]
+    #[error("is not a valid name")]
     NoName,
 }
 

@@ -132,7 +132,7 @@ impl Tree {
 
     pub(crate) fn symlink(&mut self, location: &Location, entry: &Entry) -> Result<(), Present> {
         if entry.link.is_empty() || entry.link.contains(&0) {
-            return Err(Present::Refused("links to nothing".to_owned()));
+            return Err(Present::Refused("has an empty link target".to_owned()));
         }
         let (parent, name) = self.place(location)?;
         symlinkat(entry.link.as_slice(), &*parent, name)?;
@@ -146,13 +146,14 @@ impl Tree {
         location: &Location,
         target: &Location,
     ) -> Result<(), Present> {
-        let missing = || Present::Refused("is a hard link to what the layer does not have".into());
+        let missing =
+            || Present::Refused("is a hard link to a file that is not in the layer".into());
         let target_name = target.name().ok_or_else(missing)?;
         let target_parent = self.existing(&target.parent()).map_err(|_| missing())?;
         let found = statat(&*target_parent, target_name, AtFlags::SYMLINK_NOFOLLOW)
             .map_err(|_| missing())?;
         if is_folder(&found) {
-            return Err(Present::Refused("is a hard link to a folder".to_owned()));
+            return Err(Present::Refused("is a hard link to a directory".to_owned()));
         }
         if location == target {
             return Ok(());
@@ -294,7 +295,9 @@ impl Tree {
         let folder = self.open_in(path, flags, ResolveFlags::empty())?;
         // Links can lead deeper than any path is long; there, removal would have no end.
         if depth_of(&folder)?.saturating_sub(self.root_depth) > self.depth {
-            return Err(Present::Refused("is too deep behind its links".to_owned()));
+            return Err(Present::Refused(
+                "is nested too deeply after resolving symbolic links".to_owned(),
+            ));
         }
         Ok(Rc::new(folder))
     }
@@ -335,7 +338,7 @@ impl Tree {
                 hide_all(&open_folder(parent, name)?)?;
             }
             Some(_) => {
-                return Err(Present::Refused("is inside of what is not a folder".to_owned()));
+                return Err(Present::Refused("has a parent that is not a directory".to_owned()));
             }
         }
         Ok(())

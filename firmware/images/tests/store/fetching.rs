@@ -131,7 +131,7 @@ async fn a_fetch_that_failed_is_gone_on_with_by_another_process() {
     let cuts = [400_000, 0, 0, 0, 0];
     let (result, first, _) = fetch_with_cuts(&from.store, &to.store, image.digest, &cuts).await;
     let error = chain(&result.unwrap_err());
-    assert!(error.contains("holder: the connection was cut"), "{error}");
+    assert!(error.contains("holder: the connection was interrupted"), "{error}");
     assert!(to.store.list().is_empty());
     to.reopen();
     let (result, second, _) = fetch_with_cuts(&from.store, &to.store, image.digest, &[]).await;
@@ -166,15 +166,15 @@ async fn holders_that_lie_are_passed_over() {
     let (end, missing) = (vec![2], vec![3]);
     let failed = postcard::to_stdvec(&(4u8, "broken card")).unwrap();
     let lies = [
-        (vec![begin(5), chunk(b"other"), end.clone()], "another digest"),
-        (vec![begin(u64::MAX), chunk(b"other")], "by that digest"),
-        (vec![begin(3), chunk(b"more than three")], "the 3 bytes that it announced"),
-        (vec![begin(30), chunk(b"less"), end.clone()], "the 30 bytes that it announced"),
+        (vec![begin(5), chunk(b"other"), end.clone()], "does not match the digest"),
+        (vec![begin(u64::MAX), chunk(b"other")], "unexpected blob size"),
+        (vec![begin(3), chunk(b"more than three")], "the announced 3 bytes"),
+        (vec![begin(30), chunk(b"less"), end.clone()], "the announced 30 bytes"),
         (vec![chunk(b"at once")], "protocol"),
         (vec![end], "protocol"),
-        (vec![missing], "does not have it"),
+        (vec![missing], "does not have the blob"),
         (vec![failed], "broken card"),
-        (vec![vec![99, 1, 2]], "another language"),
+        (vec![vec![99, 1, 2]], "invalid message"),
         (vec![vec![0; 300_000]], "a frame of 300000 bytes"),
     ];
     for (frames, reason) in lies {

@@ -55,13 +55,13 @@ fn harmless(layer: impl Fn(&str) -> Vec<u8>) -> (Scene, PathBuf) {
 
 #[test]
 fn paths_that_leave_the_layer_are_refused() {
-    refused(|_| Tar::new().file("../evil", b"x").end(), "leaves the layer");
-    refused(|_| Tar::new().file("a/../../evil", b"x").end(), "leaves the layer");
-    refused(|_| Tar::new().file("/../evil", b"x").end(), "leaves the layer");
-    refused(|_| Tar::new().folder("..").end(), "leaves the layer");
-    refused(|_| Tar::new().symlink("../evil", "/etc").end(), "leaves the layer");
-    refused(|_| Tar::new().hard_link("evil", "../../outside/secret").end(), "leaves the layer");
-    refused(|_| Tar::new().file("a/../../.wh.secret", b"").end(), "leaves the layer");
+    refused(|_| Tar::new().file("../evil", b"x").end(), "escapes the layer");
+    refused(|_| Tar::new().file("a/../../evil", b"x").end(), "escapes the layer");
+    refused(|_| Tar::new().file("/../evil", b"x").end(), "escapes the layer");
+    refused(|_| Tar::new().folder("..").end(), "escapes the layer");
+    refused(|_| Tar::new().symlink("../evil", "/etc").end(), "escapes the layer");
+    refused(|_| Tar::new().hard_link("evil", "../../outside/secret").end(), "escapes the layer");
+    refused(|_| Tar::new().file("a/../../.wh.secret", b"").end(), "escapes the layer");
 }
 
 #[test]
@@ -77,10 +77,10 @@ fn writing_through_a_link_stays_inside_or_fails() {
     // The target exists outside and not inside.
     let through =
         |outside: &str| Tar::new().symlink("link", outside).file("link/secret", b"x").end();
-    refused(through, "not a folder");
+    refused(through, "not a directory");
     let relative =
         |_: &str| Tar::new().symlink("link", "../../../../outside").file("link/secret", b"x").end();
-    refused(relative, "not a folder");
+    refused(relative, "not a directory");
     // It exists inside: followed there, and nowhere else.
     let (_scene, folder) = harmless(|outside| {
         Tar::new()
@@ -100,7 +100,7 @@ fn writing_through_a_link_stays_inside_or_fails() {
     assert!(fs::symlink_metadata(folder.join("link")).unwrap().is_file());
     // Links in a circle, and a link to itself.
     refused(|_| Tar::new().symlink("a", "b").symlink("b", "a").file("a/x", b"").end(), "a/x");
-    refused(|_| Tar::new().symlink("a", "").end(), "links to nothing");
+    refused(|_| Tar::new().symlink("a", "").end(), "empty link target");
 }
 
 #[test]
@@ -118,11 +118,11 @@ fn a_folder_over_a_link_does_not_take_what_it_points_to() {
 
 #[test]
 fn hard_links_reach_nothing_outside() {
-    let missing = "hard link to what the layer does not have";
+    let missing = "hard link to a file that is not in the layer";
     refused(|outside| Tar::new().hard_link("a", &format!("{outside}/secret")).end(), missing);
     refused(|_| Tar::new().hard_link("a", "/etc/passwd").end(), missing);
     refused(|outside| Tar::new().symlink("l", outside).hard_link("a", "l/secret").end(), missing);
-    refused(|_| Tar::new().folder("d").hard_link("a", "d").end(), "hard link to a folder");
+    refused(|_| Tar::new().folder("d").hard_link("a", "d").end(), "hard link to a directory");
     refused(|_| Tar::new().hard_link("a", "/").end(), missing);
     // In the place of the folder that its target is in.
     let (_scene, folder) =
@@ -142,9 +142,9 @@ fn hard_links_reach_nothing_outside() {
 #[test]
 fn whiteouts_of_parents_and_of_no_name_are_refused() {
     for name in [".wh.", ".wh..", ".wh...", "a/.wh.."] {
-        refused(|_| Tar::new().file(name, b"").end(), "cannot be a name");
+        refused(|_| Tar::new().file(name, b"").end(), "whiteout with an invalid name");
     }
-    refused(|_| Tar::new().file("../.wh.outside", b"").end(), "leaves the layer");
+    refused(|_| Tar::new().file("../.wh.outside", b"").end(), "escapes the layer");
     let (_scene, folder) = harmless(|outside| {
         Tar::new()
             .symlink("link", "/")
@@ -160,7 +160,7 @@ fn whiteouts_of_parents_and_of_no_name_are_refused() {
 
 #[test]
 fn sizes_that_lie_are_noticed() {
-    refused(|_| Tar::new().lying_file("a", 1 << 30, b"short").end(), "a lie");
+    refused(|_| Tar::new().lying_file("a", 1 << 30, b"short").end(), "size is wrong");
     refused(|_| Tar::new().lying_file("a", 1 << 40, b"short").end(), "limit");
     refused(|_| Tar::new().lying_file("a", u64::MAX, b"short").end(), "limit");
     refused(|_| Tar::new().lying_file("a", 0, &[1; 600]).end(), "checksum");
@@ -179,7 +179,7 @@ fn sizes_that_lie_are_noticed() {
     }
     // The archive itself lies, or is cut.
     let archive = oci(&parts, None);
-    refused_archive(&scene, &archive[..700], "cannot be loaded");
+    refused_archive(&scene, &archive[..700], "cannot load the archive");
     refused_archive(&scene, &Tar::new().lying_file("index.json", 1 << 40, b"{}").end(), "limit");
 }
 
@@ -268,22 +268,22 @@ fn more_than_the_limits_of_anything_is_called_so() {
     for number in 0..51 {
         crowd = crowd.file(&number.to_string(), b"");
     }
-    refused_archive(&scene, &of(crowd.clone().end(), gzip), "entries of an archive");
-    refused_archive(&scene, &crowd.clone().file("a", b"").0.repeat(2), "entries of an archive");
+    refused_archive(&scene, &of(crowd.clone().end(), gzip), "entries in an archive");
+    refused_archive(&scene, &crowd.clone().file("a", b"").0.repeat(2), "entries in an archive");
     let large = Tar::new().file("large", &[1; 2 << 20]).end();
-    refused_archive(&scene, &of(large.clone(), plain), "bytes of an archive");
-    refused_archive(&scene, &of(large.clone(), gzip), "unpacked layers");
+    refused_archive(&scene, &of(large.clone(), plain), "archive size");
+    refused_archive(&scene, &of(large.clone(), gzip), "unpacked image size");
     let half = |byte| Tar::new().file("half", &[byte; 700 << 10]).end();
     let halves = image(&[half(1), half(2)], zstd);
-    refused_archive(&scene, &oci(&halves, None), "unpacked layers");
+    refused_archive(&scene, &oci(&halves, None), "unpacked image size");
     let layer = Tar::new().file("a", b"").end();
-    refused_archive(&scene, &oci(&image(&vec![layer; 6], gzip), None), "layers of an image");
+    refused_archive(&scene, &oci(&image(&vec![layer; 6], gzip), None), "layers in an image");
     let deep = "d/".repeat(21);
     refused_archive(&scene, &of(Tar::new().folder(&deep).end(), gzip), "deeper than 20");
     let long = "n".repeat(300);
     refused_archive(&scene, &of(Tar::new().file(&long, b"").end(), gzip), "more than 255");
     let endless = format!("{}x", "./".repeat(3_000));
-    refused_archive(&scene, &of(Tar::new().file(&endless, b"").end(), gzip), "bytes of a path");
+    refused_archive(&scene, &of(Tar::new().file(&endless, b"").end(), gzip), "path in bytes");
     let folders = Tar::new().folder("a").0.repeat(49);
     assert!(scene.load(&of(Tar(folders).end(), gzip)).is_ok(), "all below the limits");
 }
@@ -300,7 +300,7 @@ fn depth_by_links_is_bounded_too() {
         prefix = format!("link{number}/");
     }
     let archive = tar.end();
-    refused(move |_| archive.clone(), "too deep behind its links");
+    refused(move |_| archive.clone(), "too deeply after resolving symbolic links");
 }
 
 #[test]
@@ -332,18 +332,18 @@ fn entries_that_come_twice_replace_one_another() {
 fn strange_entries_of_the_archive_itself_are_refused() {
     let scene = Scene::new();
     for (tar, reason) in [
-        (Tar::new(), "no image in it"),
-        (Tar::new().file("repositories", b"{}"), "no image in it"),
-        (Tar::new().file("../index.json", b"{}"), "not a file"),
-        (Tar::new().device(b'3', "index.json", (1, 3)), "not a file"),
+        (Tar::new(), "contains no image"),
+        (Tar::new().file("repositories", b"{}"), "contains no image"),
+        (Tar::new().file("../index.json", b"{}"), "not part of an image"),
+        (Tar::new().device(b'3', "index.json", (1, 3)), "not part of an image"),
         (Tar::new().symlink("index.json", "/etc/passwd"), "missing"),
         (Tar::new().hard_link("manifest.json", "manifest.json"), "missing"),
-        (Tar::new().symlink("index.json", "../../../etc/passwd"), "not a file"),
+        (Tar::new().symlink("index.json", "../../../etc/passwd"), "not part of an image"),
         (Tar::new().file("index.json", b"{"), "not valid"),
-        (Tar::new().file("index.json", b"{}"), "neither a manifest nor an index"),
-        (Tar::new().file("index.json", br#"{"manifests":[]}"#), "no image in it"),
+        (Tar::new().file("index.json", b"{}"), "expected a manifest or an index"),
+        (Tar::new().file("index.json", br#"{"manifests":[]}"#), "contains no image"),
         (Tar::new().file("manifest.json", b"[{}]"), "not valid"),
-        (Tar::new().file("manifest.json", b"[]"), "no image in it"),
+        (Tar::new().file("manifest.json", b"[]"), "contains no image"),
         (
             Tar::new().file("manifest.json", br#"[{"Config":"/etc/passwd","Layers":["x"]}]"#),
             "missing",
@@ -364,7 +364,7 @@ fn strange_entries_of_the_archive_itself_are_refused() {
         root = json!({"digest": format!("sha256:{}", hex_of(&index)), "size": index.len()});
         blobs.insert(hex_of(&index), index);
     }
-    refused_archive(&scene, &oci_of(&blobs, &[root]).end(), "indexes within indexes");
+    refused_archive(&scene, &oci_of(&blobs, &[root]).end(), "index nesting depth");
     // Indexes of 200 times the same index: as a tree, eight million manifests.
     let mut blobs = parts.blobs.clone();
     let mut root = descriptor(&parts, None);

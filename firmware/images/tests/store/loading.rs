@@ -166,7 +166,7 @@ fn of_several_platforms_the_fitting_one_runs_and_missing_ones_are_no_harm() {
     let scene = Scene::new();
     let before = scene.fingerprint();
     let error = scene.load(&oci_of(&blobs, &[root]).end()).unwrap_err();
-    assert!(chain(&error).contains("several platforms"), "{}", chain(&error));
+    assert!(chain(&error).contains("multi-platform"), "{}", chain(&error));
     assert_eq!(scene.fingerprint(), before);
 }
 

@@ -94,9 +94,9 @@ async fn a_transfer_that_is_cut_goes_on_where_it_was() {
 async fn a_registry_that_lies_harms_nothing() {
     let (from, image) = holder();
     for (fault, reason) in [
-        (Fault::Swapped, "gave bytes of another digest"),
-        (Fault::Endless, "does not say how large it is"),
-        (Fault::Limited, "the limit of registry"),
+        (Fault::Swapped, "sent data that does not match the digest"),
+        (Fault::Endless, "did not report the blob's size"),
+        (Fault::Limited, "the rate limit of registry"),
         (Fault::Elsewhere(1), "Connection refused"),
     ] {
         let to = Scene::new();

@@ -75,18 +75,18 @@ impl Ends {
             let to_board =
                 Ipv4Route::new(RESOLVER.0, 32).dev_index(self.inner).scope(RouteScope::Link);
             let led = self.inside.replace_route(to_board).await;
-            led.map_err(explain("lead to the board"))?;
+            led.map_err(explain("add a route to the node"))?;
             let to_resolver =
                 Ipv4Route::new(RESOLVER_INSIDE, 32).gateway(RESOLVER.0).dev_index(self.inner);
             let led = self.inside.replace_route(to_resolver.onlink().table(LOCAL)).await;
-            led.map_err(explain("lead to the resolver"))?;
+            led.map_err(explain("add a route to the resolver"))?;
         }
         for place in after.iter().filter(|place| !has(before, place.ip)) {
-            self.add(place.ip).await.map_err(explain("give it its address"))?;
+            self.add(place.ip).await.map_err(explain("assign an address"))?;
         }
         let (old, new) = (ways(before), ways(after));
         for way in new.iter().filter(|way| !old.contains(way)) {
-            self.lead(way).await.map_err(explain("route from it"))?;
+            self.lead(way).await.map_err(explain("add a route"))?;
         }
         for (to, _) in old.iter().filter(|(to, _)| !new.iter().any(|(kept, _)| kept == to)) {
             let removed = match to.first() {
@@ -99,10 +99,10 @@ impl Ends {
                     self.inside.del_route_if_exists(route).await
                 }
             };
-            removed.map_err(explain("route from it"))?;
+            removed.map_err(explain("add a route"))?;
         }
         for place in before.iter().filter(|place| !has(after, place.ip)) {
-            self.remove(place.ip).await.map_err(explain("take an address from it"))?;
+            self.remove(place.ip).await.map_err(explain("remove an address"))?;
         }
         Ok(())
     }

@@ -45,7 +45,7 @@ impl TunnelKeys {
                 Ok(pair) => self.add(pair),
                 Err(error) => {
                     let error = chain(&error);
-                    tracing::info!(error, "this board can be on no encrypted network");
+                    tracing::info!(error, "encrypted networks are unavailable on this node");
                     self.0.send_modify(|pairs| *pairs = Some(pairs.take().unwrap_or_default()));
                 }
             }
@@ -82,8 +82,9 @@ impl TunnelKeys {
 
 async fn draw() -> Result<KeyPair, MeshError> {
     let mut private = [0; 32];
-    getrandom::fill(&mut private)
-        .map_err(|error| explain("draw a key")(std::io::Error::other(error.to_string()).into()))?;
+    getrandom::fill(&mut private).map_err(|error| {
+        explain("generate a key")(std::io::Error::other(error.to_string()).into())
+    })?;
     let kernel = Connection::<Route>::new().map_err(explain("open a netlink socket"))?;
     remove(&kernel).await?;
     kernel.add_link(WireguardLink::new(DRAWING)).await.map_err(explain("use WireGuard"))?;
@@ -93,7 +94,7 @@ async fn draw() -> Result<KeyPair, MeshError> {
 }
 
 async fn public_of(private: [u8; 32]) -> Result<TunnelKey, MeshError> {
-    let action = "make a key for encrypted networks";
+    let action = "generate a key for encrypted networks";
     let wireguard = Connection::<Wireguard>::new_async().await.map_err(explain(action))?;
     let set = wireguard.set_device_by_name(DRAWING, |device| device.private_key(private)).await;
     set.map_err(explain(action))?;
@@ -104,7 +105,7 @@ async fn public_of(private: [u8; 32]) -> Result<TunnelKey, MeshError> {
 
 async fn remove(kernel: &Connection<Route>) -> Result<(), MeshError> {
     let removed = kernel.del_link_if_exists(DRAWING).await;
-    removed.map(drop).map_err(explain("remove what made a key"))
+    removed.map(drop).map_err(explain("remove the temporary WireGuard interface"))
 }
 
 #[cfg(test)]

@@ -114,7 +114,7 @@ impl Rules {
             change = Some(if come.is_empty() { all } else { all.add_set_elements(&map, &come) });
         }
         let Some(change) = change else { return Ok(()) };
-        change.commit(&self.kernel).await.map_err(explain("lead connections to other tasks"))
+        change.commit(&self.kernel).await.map_err(explain("update the load balancer backends"))
     }
 }
 

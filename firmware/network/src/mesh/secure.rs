@@ -103,7 +103,7 @@ impl SecureTunnel {
             if peer == Some(&known) {
                 continue;
             }
-            let action = || explain(format!("take less from {}", known.endpoint));
+            let action = || explain(format!("update the WireGuard peer {}", known.endpoint));
             if let Some(peer) = peer {
                 let ips = |it: WgPeerBuilder| it.replace_allowed_ips().allowed_ips(allowed(peer));
                 let set = device.settings.set_peer_by_name(SECURE, key, ips).await;
@@ -118,7 +118,7 @@ impl SecureTunnel {
         for subnet in device.known.subnets.difference(&wanted.subnets).copied().collect::<Vec<_>>()
         {
             let removed = Way::through(subnet, SECURE).remove(&self.kernel).await;
-            removed.map_err(explain(format!("give {subnet} back")))?;
+            removed.map_err(explain(format!("remove the route to {subnet}")))?;
             device.known.subnets.remove(&subnet);
         }
         Ok(())
@@ -128,7 +128,7 @@ impl SecureTunnel {
 impl Device {
     /// Makes the device, or takes over an earlier daemon's, with its connections.
     async fn open(kernel: &Connection<Route>) -> Result<Self, MeshError> {
-        let action = || explain("make the encrypted tunnel to the other boards");
+        let action = || explain("create the encrypted tunnel to the other nodes");
         if kernel.get_link_by_name(SECURE).await.map_err(action())?.is_none() {
             let added = kernel.add_link(WireguardLink::new(SECURE).mtu(MTU)).await;
             added.map_err(action())?;
@@ -150,7 +150,8 @@ impl Device {
         is_known: bool,
         is_changed: bool,
     ) -> Result<(), MeshError> {
-        let action = || explain(format!("reach board {} by the encrypted tunnel", peer.endpoint));
+        let action =
+            || explain(format!("reach node {} through the encrypted tunnel", peer.endpoint));
         if is_known && is_changed {
             let silence = |it: WgPeerBuilder| it.persistent_keepalive(0);
             let set = self.settings.set_peer_by_name(SECURE, key, silence).await;

@@ -118,7 +118,7 @@ impl Tunnel {
             self.known.own = Some(own);
             self.known.gateways = self.gateways(own).await?;
             let address = self.kernel.get_address_by_ip(own.underlay).await;
-            let address = address.map_err(explain("look at the board's address"))?;
+            let address = address.map_err(explain("read the node's address"))?;
             (self.known.uplink, self.known.mtu) = (address.map(|it| it.ifindex()), None);
         }
         self.fit().await?;
@@ -126,7 +126,7 @@ impl Tunnel {
         if is_ipv6_new {
             // It goes on listening to the home's router, as only those do that route nothing.
             let routes = sysctl::route_ipv6(TUNNEL);
-            routes.map_err(|error| explain("let the board route IPv6")(error.into()))?;
+            routes.map_err(|error| explain("enable IPv6 forwarding")(error.into()))?;
         }
         for board in plan.boards.values() {
             let is_new = self.known.boards.get(&board.number) != Some(board);
@@ -141,7 +141,7 @@ impl Tunnel {
         self.known.has_ipv6 |= is_ipv6_new;
         for subnet in plan.unrouted().difference(&self.known.subnets.clone()) {
             let replaced = Way::nowhere(*subnet).replace(&self.kernel).await;
-            replaced.map_err(explain(format!("keep {subnet} in the cluster")))?;
+            replaced.map_err(explain(format!("add an unreachable route for {subnet}")))?;
             self.known.subnets.insert(*subnet);
         }
         for ip in plan.gateways.difference(&self.known.gateways.clone()) {
@@ -154,7 +154,7 @@ impl Tunnel {
                     self.kernel.replace_address(address).await
                 }
             };
-            added.map_err(explain(format!("give the board the address {ip}")))?;
+            added.map_err(explain(format!("assign the address {ip} to the node")))?;
             self.known.gateways.insert(*ip);
         }
         for (ip, number) in &plan.routes {
@@ -168,7 +168,7 @@ impl Tunnel {
             };
             let way = Way { gateway: Some(gateway), ..Way::through(alone(*ip), TUNNEL) };
             let replaced = way.replace(&self.kernel).await;
-            replaced.map_err(explain(format!("route to {ip} by board {}", board.ip)))?;
+            replaced.map_err(explain(format!("route to {ip} via node {}", board.ip)))?;
             self.known.routes.insert(*ip, *number);
         }
         Ok(())
@@ -187,14 +187,14 @@ impl Tunnel {
             // If it is there still, another device leads to it, in the place of this route.
             if !plan.subnets.contains(&subnet) {
                 let removed = Way::nowhere(subnet).remove(&self.kernel).await;
-                removed.map_err(explain(format!("give {subnet} back")))?;
+                removed.map_err(explain(format!("remove the route to {subnet}")))?;
             }
             self.known.subnets.remove(&subnet);
         }
         for ip in self.known.gateways.difference(&plan.gateways).copied().collect::<Vec<_>>() {
             let prefix = alone(ip).prefix();
             let removed = self.kernel.del_address_if_exists(TUNNEL, ip, prefix).await;
-            removed.map_err(explain(format!("take the address {ip} from the board")))?;
+            removed.map_err(explain(format!("remove the address {ip} from the node")))?;
             self.known.gateways.remove(&ip);
         }
         let is_ipv6_gone = self.known.has_ipv6 && !plan.has_ipv6();
@@ -220,7 +220,7 @@ impl Tunnel {
 
     async fn make(&self, own: Board) -> Result<(), MeshError> {
         let link = self.kernel.get_link_by_name(TUNNEL).await;
-        let link = link.map_err(explain("look at the tunnel"))?;
+        let link = link.map_err(explain("inspect the tunnel"))?;
         let is_ours = |address: &[u8]| address == hardware(own.number);
         if link.as_ref().is_some_and(|link| !link.address().is_some_and(is_ours)) {
             let removed = self.kernel.del_link_if_exists(TUNNEL).await;
@@ -229,7 +229,7 @@ impl Tunnel {
         if !link.is_some_and(|link| link.address().is_some_and(is_ours)) {
             let link = VxlanLink::new(TUNNEL, NETWORK).port(PORT).learning(false);
             let added = self.kernel.add_link(link.mtu(MTU).address(hardware(own.number))).await;
-            added.map_err(explain("make the tunnel to the other boards"))?;
+            added.map_err(explain("create the tunnel to the other nodes"))?;
         }
         // Clients' addresses come in by it, and answers to this board's own loopback.
         for (name, value) in [
@@ -238,12 +238,12 @@ impl Tunnel {
             ("conf/bramble0/route_localnet", "1"),
         ] {
             sysctl::write_ipv4(name, value)
-                .map_err(|error| explain("let the board route")(error.into()))?;
+                .map_err(|error| explain("enable IP forwarding")(error.into()))?;
         }
         let address = self.kernel.replace_address(Ipv4Address::new(TUNNEL, own.ip, 32)).await;
-        address.map_err(explain("give the tunnel its address"))?;
+        address.map_err(explain("assign the tunnel's address"))?;
         let resolver = self.kernel.replace_address(Ipv4Address::new(TUNNEL, RESOLVER.0, 32)).await;
-        resolver.map_err(explain("give the resolver its address"))?;
+        resolver.map_err(explain("assign the resolver's address"))?;
         let up = self.kernel.set_link_up(TUNNEL).await;
         up.map_err(explain("open the tunnel"))
     }
@@ -252,11 +252,11 @@ impl Tunnel {
     async fn fit(&mut self) -> Result<(), MeshError> {
         let Some(uplink) = self.known.uplink else { return Ok(()) };
         let link = self.kernel.get_link_by_index(uplink).await;
-        let carried = link.map_err(explain("look at the uplink"))?.and_then(|link| link.mtu());
+        let carried = link.map_err(explain("inspect the uplink"))?.and_then(|link| link.mtu());
         let mtu = carried.map_or(MTU, |it| it.saturating_sub(OVERHEAD).clamp(IPV6_MTU, MTU));
         if self.known.mtu.replace(mtu) != Some(mtu) {
             let set = self.kernel.set_link_mtu(TUNNEL, mtu).await;
-            set.map_err(explain("fit the tunnel to the uplink"))?;
+            set.map_err(explain("set the tunnel's MTU"))?;
         }
         Ok(())
     }
@@ -264,7 +264,7 @@ impl Tunnel {
     /// What the tunnel has of addresses besides its own: an earlier daemon gave them to it.
     async fn gateways(&self, own: Board) -> Result<BTreeSet<IpAddr>, MeshError> {
         let addresses = self.kernel.get_addresses_by_name(TUNNEL).await;
-        let addresses = addresses.map_err(explain("look at the tunnel's addresses"))?;
+        let addresses = addresses.map_err(explain("inspect the tunnel's addresses"))?;
         let ips = addresses.iter().filter_map(|address| address.address().copied());
         let is_gateway = |ip: &IpAddr| match ip {
             IpAddr::V4(ip) => *ip != own.ip && *ip != RESOLVER.0,
@@ -279,7 +279,7 @@ impl Tunnel {
     }
 
     async fn add_board(&self, board: &Board) -> Result<(), MeshError> {
-        let action = || format!("reach board {} by the tunnel", board.underlay);
+        let action = || format!("reach node {} through the tunnel", board.underlay);
         let hardware = hardware(board.number);
         let way =
             FdbEntryBuilder::new(hardware).dev(TUNNEL).dst(board.underlay).self_().permanent();
@@ -295,7 +295,7 @@ impl Tunnel {
     }
 
     async fn add_board_by_ipv6(&self, board: &Board) -> Result<(), MeshError> {
-        let action = || format!("reach board {} by the tunnel with IPv6", board.underlay);
+        let action = || format!("reach node {} through the tunnel over IPv6", board.underlay);
         let neighbour = Neighbor::new_v6(TUNNEL, board.link_local());
         let neighbour = neighbour.lladdr(hardware(board.number)).permanent();
         self.kernel.replace_neighbor(neighbour).await.map_err(explain(action()))?;

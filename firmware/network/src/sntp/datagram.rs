@@ -23,19 +23,19 @@ const LATEST_S: u64 = 4_102_444_800;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum AnswerError {
     /// It is not an answer to our question.
-    #[error("it answers another question")]
+    #[error("the response does not match the request")]
     Foreign,
     /// The server wants no questions from us ("kiss of death").
-    #[error("it asks to be left alone ({code})")]
+    #[error("the server sent a kiss-of-death packet ({code})")]
     Unwelcome {
         /// Its reason.
         code: String,
     },
     /// The server has no time itself.
-    #[error("it does not know the time")]
+    #[error("the server is not synchronized")]
     Unsynchronized,
     /// It cannot be right.
-    #[error("its answer makes no sense: {what}")]
+    #[error("invalid response: {what}")]
     Insane {
         /// What is wrong.
         what: &'static str,
@@ -74,16 +74,16 @@ pub(super) fn read(
     let (root_delay, root_dispersion) = (short(bytes, 4), short(bytes, 8));
     let root_error = root_delay / 2 + root_dispersion;
     if root_error > ERROR_MAX {
-        return insane("it may be seconds off");
+        return insane("the root distance is too large");
     }
     let (Some(received), Some(answered)) = (timestamp(bytes, 32), timestamp(bytes, 40)) else {
-        return insane("its time is not of this century");
+        return insane("the timestamp is out of range");
     };
     let Some(worked) = answered.checked_sub(received) else {
-        return insane("it answered before it was asked");
+        return insane("the transmit time precedes the receive time");
     };
     if worked > took {
-        return insane("it took longer than we waited");
+        return insane("the processing time exceeds the round-trip time");
     }
     let sent = nanoseconds(sent_at);
     let travelled = took - worked;

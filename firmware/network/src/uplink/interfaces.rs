@@ -42,14 +42,14 @@ impl ChosenInterfaces {
             && choice.wired.is_empty()
         {
             choice.problems.push(format!(
-                "there is no wired interface \"{name}\" as [network] interface says; there is {}",
+                "[network] interface: wired interface \"{name}\" not found; available: {}",
                 names(links)
             ));
         }
         if settings.wifi.is_some() && choice.wireless.is_none() {
             choice
                 .problems
-                .push("this board has no radio that works, so [wifi] is not used".into());
+                .push("this node has no working Wi-Fi adapter, so [wifi] is not used".into());
         }
         choice
     }
@@ -122,7 +122,7 @@ mod tests {
         let choice = choose(&settings);
         assert_eq!(choice.wired, []);
         assert!(choice.problems[0].contains("enp3s0"));
-        assert!(choice.problems[0].ends_with("there is eth0, wlan0, eth1"));
+        assert!(choice.problems[0].ends_with("available: eth0, wlan0, eth1"));
     }
 
     #[test]

@@ -98,7 +98,7 @@ impl Kernel {
         vlan: u16,
     ) -> Result<(), KernelError> {
         let link = VlanLink::with_parent_index(name, parent, vlan);
-        self.0.add_link(link).await.map_err(explain(&format!("make {name} for VLAN {vlan}")))
+        self.0.add_link(link).await.map_err(explain(&format!("create {name} for VLAN {vlan}")))
     }
 
     /// The addresses of an interface that others may use, with how many bits name the network. Without
@@ -128,7 +128,7 @@ impl Kernel {
     ) -> Result<(), KernelError> {
         let config = Ipv4Address::with_index(index, address, 32).scope(Scope::Link).label(SHARED);
         let added = self.0.replace_address(config).await;
-        added.map_err(explain(&format!("take the shared address {address}")))
+        added.map_err(explain(&format!("acquire the floating IP {address}")))
     }
 
     /// Whether an interface has the address as the shared one.
@@ -148,7 +148,7 @@ impl Kernel {
         for (index, address) in self.shared().await? {
             if kept != Some((index, address)) {
                 let removed = self.0.del_address_by_index(index, address.into(), 32).await;
-                let action = format!("give up the shared address {address}");
+                let action = format!("release the floating IP {address}");
                 absent_is_fine(removed).map_err(explain(&action))?;
             }
         }
@@ -171,7 +171,7 @@ impl Kernel {
         let name = &link.name;
         let plan = AddressPlan::new(&self.addresses(link.index).await?, wanted.address);
         for (address, prefix) in plan.remove {
-            let action = format!("take {address} from {name}");
+            let action = format!("remove {address} from {name}");
             let removed = self.0.del_address_by_index(link.index, address.into(), prefix).await;
             absent_is_fine(removed).map_err(explain(&action))?;
         }
@@ -185,18 +185,18 @@ impl Kernel {
                 config = config.valid_lifetime(seconds).preferred_lifetime(seconds);
             }
             let replaced = self.0.replace_address(config).await;
-            replaced.map_err(explain(&format!("give {name} the address {address}")))?;
+            replaced.map_err(explain(&format!("assign {address} to {name}")))?;
         }
         let plan = RoutePlan::new(&self.routes(link.index).await?, wanted);
         for route in plan.remove {
             let config = route_config(link.index, &route, false);
             let removed = self.0.del_route(config).await;
-            let action = format!("remove the route to {} by {name}", route.destination);
+            let action = format!("remove the route to {} on {name}", route.destination);
             absent_is_fine(removed).map_err(explain(&action))?;
         }
         for (route, is_on_link) in plan.add {
             let added = self.0.replace_route(route_config(link.index, &route, is_on_link)).await;
-            let action = format!("route to {} by {} on {name}", route.destination, route.router);
+            let action = format!("route to {} via {} on {name}", route.destination, route.router);
             added.map_err(explain(&action))?;
         }
         Ok(())

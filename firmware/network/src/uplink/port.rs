@@ -53,7 +53,7 @@ pub(super) enum PortError {
     #[error(transparent)]
     Kernel(#[from] KernelError),
     /// Whoever watches the interface has ended.
-    #[error("nobody watches the interface any more")]
+    #[error("interface monitoring has stopped")]
     Unwatched,
 }
 
@@ -254,7 +254,8 @@ impl Port {
         }
         let [a, b, c, d, e, f] = arp.sender;
         self.conflict = Some(format!(
-            "another machine ({a:02x}:{b:02x}:{c:02x}:{d:02x}:{e:02x}:{f:02x}) uses our address {address}, too"
+            "address conflict: another device ({a:02x}:{b:02x}:{c:02x}:{d:02x}:{e:02x}:{f:02x}) \
+             also uses {address}"
         ));
         self.tell();
         Ok(())
@@ -312,7 +313,7 @@ impl Port {
     /// Speaks to servers. What cannot be sent now is sent again later, as if it were lost.
     async fn send(&mut self, to: Option<Ipv4Addr>, bytes: &[u8]) {
         let sent = self.dhcp.send(to, bytes).await;
-        self.silence = sent.err().map(|error| format!("cannot ask for an address: {error}"));
+        self.silence = sent.err().map(|error| format!("cannot request a DHCP lease: {error}"));
         self.tell();
     }
 

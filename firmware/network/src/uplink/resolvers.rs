@@ -11,7 +11,7 @@ const SERVERS_MAX: usize = 3;
 
 /// The file could not be written.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot write {path}, so names cannot be looked up")]
+#[error("cannot write {path}, so DNS lookups will fail")]
 pub(super) struct ResolversError {
     path: PathBuf,
     #[source]

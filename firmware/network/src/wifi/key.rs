@@ -14,15 +14,13 @@ pub(super) struct Key(pub(super) [u8; 32]);
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum KeyError {
     /// Too short, too long, or of other letters.
-    #[error(
-        "the password must have 8 to 63 characters of ASCII, or be a key in 64 hexadecimal digits"
-    )]
+    #[error("the password must be 8 to 63 ASCII characters or 64 hexadecimal digits")]
     Passphrase,
     /// Empty or too long.
-    #[error("the network's name (ssid) must have 1 to 32 bytes")]
+    #[error("the network name (ssid) must be 1 to 32 bytes long")]
     Ssid,
     /// No country's code.
-    #[error("the country must be two letters, as \"DE\"")]
+    #[error("the country must be a two-letter code, such as \"DE\"")]
     Country,
 }
 

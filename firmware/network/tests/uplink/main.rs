@@ -138,7 +138,7 @@ async fn a_board_can_live_on_a_vlan() {
     let is_known = run(&network, 2, "ip link add link eth0 name eth0.10 type vlan id 10");
     if !is_known {
         let mut board = network.start(Settings { vlan: Some(10), ..network.settings() });
-        let is_told = |text: &String| text.starts_with("cannot make eth0.10 for VLAN 10");
+        let is_told = |text: &String| text.starts_with("cannot create eth0.10 for VLAN 10");
         board.wait(3, |status| status.problems.iter().any(is_told)).await;
         return;
     }
@@ -164,7 +164,7 @@ async fn an_address_that_another_machine_has_too_is_a_problem_that_is_told() {
     // The other one asks for somebody, and so tells that it has the address.
     run(&network, 2, "ping -c1 -W1 -q 10.67.106.200");
     board
-        .wait(5, |status| status.problems.iter().any(|text| text.contains("uses our address")))
+        .wait(5, |status| status.problems.iter().any(|text| text.contains("address conflict")))
         .await;
 }
 

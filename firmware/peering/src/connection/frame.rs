@@ -15,13 +15,13 @@ const HEADER_BYTES: usize = 4;
 #[derive(Debug, thiserror::Error)]
 pub enum ReceiveError {
     /// The other side ended the conversation between two frames.
-    #[error("the other side hung up")]
+    #[error("the peer closed the connection")]
     Closed,
     /// The connection broke.
-    #[error("the connection broke")]
+    #[error("the connection was lost")]
     Io(#[source] io::Error),
     /// The frame is longer than allowed here.
-    #[error("a frame of {bytes} bytes is longer than the {limit} allowed")]
+    #[error("a frame of {bytes} bytes exceeds the limit of {limit}")]
     TooLong {
         /// What the frame claims.
         bytes: usize,
@@ -29,7 +29,7 @@ pub enum ReceiveError {
         limit: usize,
     },
     /// The frame's bytes are not what is expected here.
-    #[error("a frame makes no sense")]
+    #[error("invalid frame")]
     Malformed(#[source] postcard::Error),
 }
 
@@ -37,10 +37,10 @@ pub enum ReceiveError {
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
     /// The connection broke.
-    #[error("the connection broke")]
+    #[error("the connection was lost")]
     Io(#[source] io::Error),
     /// The message is longer than a frame may be.
-    #[error("a message of {bytes} bytes is longer than the {limit} allowed")]
+    #[error("a message of {bytes} bytes exceeds the limit of {limit}")]
     TooLong {
         /// What it takes.
         bytes: usize,
@@ -48,7 +48,7 @@ pub enum SendError {
         limit: usize,
     },
     /// The message cannot be put into bytes.
-    #[error("a message cannot be encoded")]
+    #[error("failed to encode a message")]
     Unencodable(#[source] postcard::Error),
 }
 

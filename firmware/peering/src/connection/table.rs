@@ -42,24 +42,24 @@ impl fmt::Debug for Instance {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     /// The node was removed from the cluster.
-    #[error("this board was removed from the cluster")]
+    #[error("this node was removed from the cluster")]
     Removed,
     /// Another board has the same identity.
     #[error(
-        "another board, at {address}, has the same identity: remove the identity of one of them"
+        "another node, at {address}, has the same identity: remove the identity of one of them"
     )]
     SameIdentity {
         /// Where the other one is.
         address: SocketAddr,
     },
     /// This conversation is not served here at present.
-    #[error("the board does not serve this conversation at present")]
+    #[error("the node is not currently serving this protocol")]
     NotServed,
     /// There is no room for one more.
-    #[error("the board is busy")]
+    #[error("the node is busy")]
     Busy,
     /// The cluster knows no such node with this key, as far as this board has heard.
-    #[error("this board is no member of the cluster, or joined it just now")]
+    #[error("this node is not a member of the cluster, or has only just joined")]
     Unknown,
 }
 
@@ -135,7 +135,7 @@ impl ConnectionTable {
                 if member.replaced.is_some_and(|(_, since)| now < since + SETTLED_AFTER) {
                     return Err(Refusal::Busy);
                 }
-                tracing::error!(%node, here = %address, there = %at, "two boards have the same identity");
+                tracing::error!(%node, here = %address, there = %at, "two nodes have the same identity");
                 // Who was here first stays.
                 member.barred = Some(current);
                 member.replace(now);

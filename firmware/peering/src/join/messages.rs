@@ -71,25 +71,25 @@ pub(crate) struct Elsewhere {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum JoinRefusal {
     /// The proof does not hold: another key, a wrong or rotated token, a proof heard elsewhere.
-    #[error("the cluster key differs, or the token is wrong or was rotated")]
+    #[error("wrong cluster key, or the join token is invalid or was rotated")]
     NotProven,
     /// The board that was asked is a worker and cannot check tokens.
-    #[error("the board is a worker: ask a manager")]
+    #[error("the node is a worker: use a manager's address")]
     NotManager,
     /// There is too much to do.
-    #[error("the board is busy")]
+    #[error("the node is busy")]
     Busy,
     /// The node was removed from the cluster.
     #[error("the node was removed from the cluster")]
     Removed,
     /// The node's id belongs to another key.
-    #[error("another board has this node id")]
+    #[error("another node has this node ID")]
     SameIdentity,
     /// The cluster could not agree on it: no quorum, a limit.
     #[error("{0}")]
     Failed(String),
     /// It has shown nothing, and nobody has let it in yet.
-    #[error("the owner has not let it in yet, on the dashboard or by `bramble node admit`")]
+    #[error("waiting for approval on the dashboard or with `bramble node admit`")]
     Waiting,
 }
 

@@ -190,7 +190,7 @@ impl JoinServer {
             Err(refusal) => {
                 permit.failed(Instant::now());
                 if refusal != JoinRefusal::Waiting {
-                    tracing::warn!(%node, %from, "a board may not join: {refusal}");
+                    tracing::warn!(%node, %from, "join request rejected: {refusal}");
                 }
                 Answer::Refused(refusal)
             }
@@ -311,7 +311,9 @@ impl JoinServer {
         match timeout(ADMISSION_TIMEOUT, answered).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_)) => Err(JoinRefusal::Busy),
-            Err(_) => Err(JoinRefusal::Failed("the managers could not agree in time".to_owned())),
+            Err(_) => Err(JoinRefusal::Failed(
+                "timed out waiting for the managers to commit the change".to_owned(),
+            )),
         }
     }
 
@@ -349,13 +351,13 @@ fn admission(
 /// A conversation with a board that wants in came to nothing.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ServeError {
-    #[error("the connection cannot be bound to a proof")]
+    #[error("TLS channel binding failed")]
     Binding(#[source] rustls::Error),
-    #[error("the board takes too long")]
+    #[error("the joining node timed out")]
     TimedOut,
-    #[error("the board asks nothing sensible")]
+    #[error("invalid join request")]
     Receive(#[source] frame::ReceiveError),
-    #[error("the board does not take the answer")]
+    #[error("failed to send the join response")]
     Send(#[source] frame::SendError),
 }
 

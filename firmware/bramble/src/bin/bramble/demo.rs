@@ -28,16 +28,16 @@ const GLANCE: Duration = Duration::from_millis(10);
 /// For how long a table stands between two steps, on a terminal.
 const PAUSE: Duration = Duration::from_secs(4);
 
-/// Show three virtual boards, a service, a lost board and recovery
+/// Demonstrate failover on a cluster of virtual nodes
 #[derive(Debug, Args)]
 pub(crate) struct Demo {
-    /// How many boards
+    /// Number of nodes
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(2..=20))]
     boards: u8,
-    /// End after the recovery instead of waiting for Ctrl-C
+    /// Exit after the recovery instead of waiting for Ctrl-C
     #[arg(long)]
     once: bool,
-    /// Where the demonstration's boards keep their files
+    /// Directory for the demo nodes' files
     #[arg(long, default_value = FOLDER, value_name = "DIR")]
     dir: PathBuf,
 }
@@ -50,7 +50,7 @@ impl Demo {
     pub(crate) fn run(self) -> Result<()> {
         if !nix::unistd::geteuid().is_root() {
             bail!(
-                "the demo makes network namespaces and containers, so it needs root: run it with sudo"
+                "the demo needs root to create network namespaces and containers: run it with sudo"
             );
         }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -66,21 +66,21 @@ impl Demo {
             _ = interrupt.recv() => Ok(()),
             _ = terminate.recv() => Ok(()),
         };
-        println!("\nremoving the boards");
+        println!("\nremoving the nodes");
         lab::down(&folder).await?;
         result
     }
 
     async fn show(&self, folder: &LabFolder) -> Result<()> {
-        println!(
-            "starting {} boards; they have the same key, and nothing else is told them",
-            self.boards
-        );
+        println!("starting {} nodes, configured only with a shared cluster key", self.boards);
         let took = lab::up(folder, self.boards, LabKind::default()).await?;
-        println!("they found each other and are one cluster, after {:.1} s", took.as_secs_f64());
+        println!(
+            "the nodes discovered each other and formed a cluster in {:.1} s",
+            took.as_secs_f64()
+        );
         let boards = folder.boards()?;
-        let (_, witness) = boards.split_first().context("there are boards")?;
-        let witness = witness.first().context("there are two boards")?;
+        let (_, witness) = boards.split_first().context("the demo has no nodes")?;
+        let witness = witness.first().context("the demo needs at least two nodes")?;
         deploy(&boards, folder.path()).await?;
         println!("{REPLICAS} replicas of the built-in service `whoami`:");
         self.watch(&boards, &boards, PAUSE).await?;
@@ -89,25 +89,26 @@ impl Demo {
         let victim = find(&boards, leader)?;
         let rest: Vec<Board> =
             boards.iter().filter(|board| board.number() != leader).cloned().collect();
-        println!("pulling the cable of {}, the leader", victim.hostname());
+        println!("unplugging the network cable of {}, the leader", victim.hostname());
         let cut = Instant::now();
         victim.set_cable(false).await?;
         let recovered = recovery(&rest, victim).await?;
         let took = recovered.duration_since(cut).as_secs_f64();
         println!(
-            "all {REPLICAS} replicas run on the other boards {took:.2} s after the cable was pulled"
+            "all {REPLICAS} replicas are running on the other nodes {took:.2} s after the cable \
+             was unplugged"
         );
         self.watch(&boards, &rest, PAUSE).await?;
 
-        println!("plugging it in again");
+        println!("plugging the cable back in");
         victim.set_cable(true).await?;
-        until("the board is back", || async { boards_ready(&rest).await == Some(boards.len()) })
+        until("the node to rejoin", || async { boards_ready(&rest).await == Some(boards.len()) })
             .await?;
-        println!("{} is a member again; it takes load back gently", victim.hostname());
+        println!("{} has rejoined the cluster; tasks are rebalanced gradually", victim.hostname());
         if self.once || !std::io::stdout().is_terminal() {
             return print_table(&boards, &boards).await;
         }
-        println!("Ctrl-C ends the demonstration");
+        println!("press Ctrl-C to stop the demo");
         self.watch(&boards, &boards, Duration::MAX).await
     }
 
@@ -133,10 +134,10 @@ impl Demo {
 
 /// Loads the image made of this very binary and creates the service.
 async fn deploy(boards: &[Board], folder: &Path) -> Result<()> {
-    let board = boards.first().context("there is a board")?;
+    let board = boards.first().context("the demo has no nodes")?;
     let client = board.client()?;
     let archive = folder.join("whoami.tar");
-    write_whoami_image(&archive).context("cannot make the whoami image")?;
+    write_whoami_image(&archive).context("cannot build the whoami image")?;
     load_image(&client, &archive).await.context("cannot load the whoami image")?;
     let service = json!({
         "Name": "whoami",
@@ -147,7 +148,7 @@ async fn deploy(boards: &[Board], folder: &Path) -> Result<()> {
         "Mode": {"Replicated": {"Replicas": REPLICAS}},
     });
     client.post::<Value>("/services/create", &Query::new(), &service).await?;
-    until("the replicas run", || async {
+    until("the replicas to start", || async {
         running(board).await.is_some_and(|tasks| tasks.values().sum::<usize>() == REPLICAS)
     })
     .await
@@ -155,8 +156,8 @@ async fn deploy(boards: &[Board], folder: &Path) -> Result<()> {
 
 /// When all replicas run on boards other than `victim`.
 async fn recovery(rest: &[Board], victim: &Board) -> Result<Instant> {
-    let witness = rest.first().context("a board stays")?;
-    until("the replicas run elsewhere", || async {
+    let witness = rest.first().context("no node remains")?;
+    until("the replicas to be rescheduled", || async {
         running(witness).await.is_some_and(|tasks| {
             !tasks.contains_key(&victim.hostname()) && tasks.values().sum::<usize>() == REPLICAS
         })
@@ -169,7 +170,7 @@ async fn until<F: Future<Output = bool>>(what: &str, mut holds: impl FnMut() -> 
     let began = Instant::now();
     while !holds().await {
         if began.elapsed() > PATIENCE {
-            bail!("{what}: not after {} s", PATIENCE.as_secs());
+            bail!("timed out waiting for {what} after {} s", PATIENCE.as_secs());
         }
         tokio::time::sleep(GLANCE).await;
     }
@@ -199,16 +200,16 @@ async fn boards_ready(witnesses: &[Board]) -> Option<usize> {
 /// The number of the board that leads.
 async fn leader(witness: &Board) -> Result<u8> {
     let nodes: Value = witness.client()?.get("/nodes", &Query::new()).await?;
-    let nodes = nodes.as_array().context("the answer is a list")?;
+    let nodes = nodes.as_array().context("invalid response: expected a list")?;
     let leader = nodes.iter().find(|node| node["ManagerStatus"]["Leader"] == true);
-    let hostname = leader.context("there is a leader")?["Description"]["Hostname"].as_str();
+    let hostname = leader.context("the cluster has no leader")?["Description"]["Hostname"].as_str();
     hostname
         .and_then(|name| name.strip_prefix("board")?.parse().ok())
-        .context("the leader has a name")
+        .context("the leader has no hostname")
 }
 
 fn find(boards: &[Board], number: u8) -> Result<&Board> {
-    boards.iter().find(|board| board.number() == number).context("the leader is one of the boards")
+    boards.iter().find(|board| board.number() == number).context("the leader is not a demo node")
 }
 
 async fn print_table(boards: &[Board], witnesses: &[Board]) -> Result<()> {
@@ -220,7 +221,7 @@ async fn print_table(boards: &[Board], witnesses: &[Board]) -> Result<()> {
 async fn table(boards: &[Board], witnesses: &[Board]) -> Result<String> {
     let mut lines = vec![format!(
         "  {:<10}{:<12}{:<10}{:<12}{:<8}TEMPERATURE",
-        "BOARD", "ADDRESS", "STATUS", "ROLE", "TASKS"
+        "NODE", "ADDRESS", "STATUS", "ROLE", "TASKS"
     )];
     for witness in witnesses {
         let client = witness.client()?;

@@ -32,7 +32,7 @@ const UP_TIMEOUT: Duration = Duration::from_secs(60);
 /// `bramble lab …`
 #[derive(Debug, Args)]
 pub(crate) struct Lab {
-    /// The lab's folder
+    /// Directory for the lab's files
     #[arg(long, global = true, default_value = DEFAULT_FOLDER, value_name = "DIR")]
     dir: PathBuf,
     #[command(subcommand)]
@@ -41,77 +41,77 @@ pub(crate) struct Lab {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Start a cluster of virtual boards; returns when every board is Ready
+    /// Start a cluster of virtual nodes and wait until all are Ready
     Up {
-        /// How many boards
+        /// Number of nodes
         #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..=i64::from(BOARDS_MAX)))]
         boards: u8,
-        /// Keep the boards in: no way out, and none to them but their sockets and `lab exec`
+        /// Disable external networking; reach nodes only through their sockets and `lab exec`
         #[arg(long)]
         isolated: bool,
-        /// Boards that know nothing of each other: `docker swarm init` and `join` make them a cluster
+        /// Start standalone nodes, for use with `docker swarm init` and `docker swarm join`
         #[arg(long)]
         by_hand: bool,
-        /// Do not print where the boards can be reached from this machine
+        /// Do not print the dashboard address
         #[arg(long)]
         no_dashboard: bool,
     },
-    /// List the boards
+    /// List the nodes
     Ls {
-        /// `table` or `json`
+        /// Output format
         #[arg(long, default_value = "table")]
         format: table::Format,
     },
-    /// Stop all boards and remove the lab with its data
+    /// Stop all nodes and remove the lab and its data
     Down,
-    /// Print the shell command that points `docker` at a board
+    /// Print the shell command that points `docker` at a node
     Env {
-        /// Which board
+        /// Node number
         board: u8,
     },
-    /// Pull a board's network cable
+    /// Disconnect a node from the network
     Cut {
-        /// Which board
+        /// Node number
         board: u8,
     },
-    /// Plug a board's network cable in again
+    /// Reconnect a node to the network
     Heal {
-        /// Which board
+        /// Node number
         board: u8,
     },
-    /// Cut a board's power: ends all its processes at once, keeps its data
+    /// Simulate a power cut: kill all of a node's processes and keep its data
     Kill {
-        /// Which board
+        /// Node number
         board: u8,
     },
-    /// Give a board power again
+    /// Power a node back on
     Start {
-        /// Which board
+        /// Node number
         board: u8,
     },
-    /// Kill a board's daemon only; its containers stay up
+    /// Kill a node's daemon and leave its containers running
     Crash {
-        /// Which board
+        /// Node number
         board: u8,
     },
-    /// Run a command on a board's network (`bramble lab exec 1 -- curl http://10.67.0.2:8000`)
+    /// Run a command on a node's network (`bramble lab exec 1 -- curl http://10.67.0.2:8000`)
     Exec {
-        /// Which board
+        /// Node number
         board: u8,
-        /// What to run
+        /// Command and arguments
         #[arg(required = true, last = true)]
         command: Vec<String>,
     },
-    /// What a board's process 1 does before it becomes the keeper
+    /// Initialize a node as PID 1, then run the supervisor
     #[command(hide = true)]
     Boot {
-        /// Which board
+        /// Node number
         board: u8,
     },
-    /// Enters the namespaces of a board and starts its process 1
+    /// Enter a node's namespaces and start its PID 1
     #[command(hide = true)]
     PowerOn {
-        /// Which board
+        /// Node number
         board: u8,
     },
 }
@@ -130,7 +130,7 @@ impl Lab {
         }
         if !nix::unistd::geteuid().is_root() {
             bail!(
-                "the lab makes network namespaces and containers, so it needs root: run it with sudo"
+                "the lab needs root to create network namespaces and containers: run it with sudo"
             );
         }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -144,8 +144,10 @@ async fn dispatch(verb: Verb, folder: &LabFolder) -> Result<()> {
             let kind = LabKind { is_isolated: isolated, is_by_hand: by_hand };
             let took = up(folder, boards, kind).await?.as_secs_f64();
             say(&[match by_hand {
-                true => format!("{boards} boards are up, after {took:.1} s, and in no cluster yet"),
-                false => format!("{boards} boards are one cluster, after {took:.1} s"),
+                true => {
+                    format!("{boards} nodes started in {took:.1} s and are not in a cluster yet")
+                }
+                false => format!("{boards} nodes formed a cluster in {took:.1} s"),
             }])?;
             if no_dashboard { Ok(()) } else { say(&ways(folder).await?) }
         }
@@ -175,18 +177,22 @@ async fn ways(folder: &LabFolder) -> Result<Vec<String>> {
     lines.push("  eval $(bramble lab env 1) && docker node ls".to_owned());
     let Some(gateway) = folder.gateway()? else { return Ok(lines) };
     let (first, own) = (folder.board(1)?.address(), gateway.interface());
-    lines.push(format!("  https://{first}:7443 and the services' ports, in a browser here"));
+    lines.push(format!(
+        "  https://{first}:7443 (dashboard) and published ports are reachable from this host"
+    ));
     for chain in Gateway::closed_chains().await? {
         lines.extend([
             format!(
-                "This machine's firewall (`{chain}`) drops what boards send out. To let it pass:"
+                "This host's firewall (`{chain}`) drops outbound traffic from the nodes. To \
+                 allow it:"
             ),
             format!("  nft insert rule {chain} iifname {own} accept"),
             format!("  nft insert rule {chain} oifname {own} accept"),
         ]);
     }
     if resolvers::for_boards().is_none() {
-        let text = "This machine's resolver answers it alone: boards find addresses, but no names.";
+        let text = "This host's DNS resolver is local only: nodes can reach IP addresses but cannot \
+             resolve names.";
         lines.push(text.to_owned());
     }
     Ok(lines)
@@ -200,16 +206,16 @@ async fn ways(folder: &LabFolder) -> Result<Vec<String>> {
 pub(crate) async fn up(folder: &LabFolder, boards: u8, kind: LabKind) -> Result<Duration> {
     if folder.exists() {
         bail!(
-            "there is a lab in {0}: `bramble lab down --dir {0}` removes it",
+            "a lab already exists in {0}: remove it with `bramble lab down --dir {0}`",
             folder.path().display()
         );
     }
     let result = bring_up(folder, boards, kind).await;
     if result.is_err() {
         let kept = folder.keep_logs();
-        down(folder).await.context("the lab did not come up, and could not be removed")?;
+        down(folder).await.context("the lab failed to start and could not be removed")?;
         if let Some(logs) = kept {
-            eprintln!("the boards' logs are in {}", logs.display());
+            eprintln!("the nodes' logs are in {}", logs.display());
         }
     }
     result
@@ -243,11 +249,11 @@ async fn wait_until_ready(
             }
             if started.elapsed() > UP_TIMEOUT {
                 let seen = match ready {
-                    Ok(ready) => format!("sees {ready} of {} boards Ready", boards.len()),
-                    Err(error) => format!("does not answer: {error:#}"),
+                    Ok(ready) => format!("reports {ready} of {} nodes Ready", boards.len()),
+                    Err(error) => format!("is not responding: {error:#}"),
                 };
                 bail!(
-                    "no cluster after {} s: board {} {seen}",
+                    "no cluster after {} s: node {} {seen}",
                     UP_TIMEOUT.as_secs(),
                     board.number()
                 );

@@ -18,7 +18,7 @@ use std::process::ExitCode;
 use anyhow::Result;
 use clap::{Parser, Subcommand};
 
-/// The firmware of a cluster of boards: container runtime, consensus, scheduler, in one file
+/// Run and manage containers on a cluster of Raspberry Pis and Linux hosts
 #[derive(Debug, Parser)]
 #[command(name = "bramble", version, propagate_version = true, arg_required_else_help = true)]
 struct CommandLine {
@@ -32,9 +32,9 @@ struct CommandLine {
 enum Verb {
     #[command(flatten)]
     Server(Server),
-    /// A cluster of virtual boards on this machine
+    /// Manage a cluster of virtual nodes on this host
     Lab(lab::Lab),
-    /// Show three virtual boards, a service, a lost board and recovery
+    /// Demonstrate failover on a cluster of virtual nodes
     Demo(demo::Demo),
     #[command(flatten)]
     Client(bramble_client::Command),
@@ -43,9 +43,9 @@ enum Verb {
 // What stays in memory is parsed by itself, if it can be: all commands together take half a megabyte.
 #[derive(Debug, Parser)]
 enum Server {
-    /// Run this machine as a board
+    /// Run this host as a cluster node
     Daemon(bramble::Daemon),
-    /// Answer every HTTP request with who I am: the built-in service
+    /// Run a test HTTP server that responds with its hostname
     Whoami(whoami::Whoami),
 }
 

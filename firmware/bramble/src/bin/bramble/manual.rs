@@ -12,7 +12,7 @@ pub(super) const FOLDER: &str = "BRAMBLE_MANUAL";
 pub(super) fn write(line: Command, folder: &Path) -> Result<()> {
     // A page for the help of each command would say nothing.
     let mut line = line.disable_help_subcommand(true);
-    let cannot = || format!("cannot write the manual into {}", folder.display());
+    let cannot = || format!("cannot write the manual to {}", folder.display());
     for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
         generate_to(shell, &mut line, "bramble", folder).with_context(cannot)?;
     }

@@ -18,10 +18,10 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Connections waiting to be accepted.
 const BACKLOG: u32 = 128;
 
-/// Answer every HTTP request with who I am
+/// Run a test HTTP server that responds with its hostname
 #[derive(Debug, Args)]
 pub(crate) struct Whoami {
-    /// Where to listen
+    /// Address and port to listen on
     #[arg(long, default_value = "0.0.0.0:8000")]
     listen: SocketAddr,
 }
@@ -38,7 +38,7 @@ impl Whoami {
             let mut terminate = signal(SignalKind::terminate())?;
             let mut interrupt = signal(SignalKind::interrupt())?;
             let listener = listen(self.listen)?;
-            println!("listening at {}", listener.local_addr()?);
+            println!("listening on {}", listener.local_addr()?);
             tokio::select! {
                 failed = serve(listener) => failed,
                 _ = terminate.recv() => Ok(()),
@@ -53,7 +53,7 @@ fn listen(address: SocketAddr) -> Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     socket.set_reuseaddr(true)?;
     socket.set_reuseport(true)?;
-    socket.bind(address).with_context(|| format!("cannot listen at {address}"))?;
+    socket.bind(address).with_context(|| format!("cannot listen on {address}"))?;
     Ok(socket.listen(BACKLOG)?)
 }
 

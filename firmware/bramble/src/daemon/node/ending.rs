@@ -26,7 +26,7 @@ pub(super) async fn end(
     socket: &Socket,
     mut tasks: JoinSet<Result<Infallible>>,
 ) {
-    info!(?end, "ending");
+    info!(?end, "shutting down");
     if end == End::Restart {
         // Its cluster is another now, or none.
         socket.rest();
@@ -39,7 +39,7 @@ pub(super) async fn end(
     parts.peering.shut_down().await;
     if end == End::Restart {
         let error = begin_anew(socket);
-        warn!(%error, "this process cannot begin anew: the keeper starts another");
+        warn!(%error, "failed to re-execute the daemon; the supervisor will restart it");
     }
 }
 
@@ -53,7 +53,7 @@ pub(super) async fn first_failure(
         let error = match ended {
             Ok(Ok(never)) => match never {},
             Ok(Err(error)) => error,
-            Err(error) => anyhow!(error).context("a part of the daemon panicked"),
+            Err(error) => anyhow!(error).context("a daemon component panicked"),
         };
         if !departure::is_under_way(data_dir) {
             return error;

@@ -42,7 +42,7 @@ pub(super) fn spawn(
     tasks.spawn(members::follow(agent.clone(), manager.clone(), peering.clone()));
     let intent = intent(daemon, config)?;
     if departure::has_left(&daemon.data_dir) && peering.membership().borrow().member().is_none() {
-        info!("this board left its cluster: `docker swarm init` or `join` bring it into one");
+        info!("this node left its cluster: run `docker swarm init` or `docker swarm join`");
     }
     let (peering, data_dir) = (peering.clone(), daemon.data_dir.clone());
     let seeker = Seeker::new(peering, manager.clone(), data_dir, intent, requests);
@@ -70,8 +70,7 @@ fn intent(daemon: &Daemon, config: &Config) -> Result<Intent> {
 fn invitation(config: &Config) -> Result<Option<Invitation>> {
     let Some(token) = &config.cluster.token else { return Ok(None) };
     // The token itself is a secret and is not repeated.
-    let token: JoinToken = token
-        .parse()
-        .map_err(|_| Unusable("[cluster] token: it is not a join token".to_owned()))?;
+    let token: JoinToken =
+        token.parse().map_err(|_| Unusable("[cluster] token: invalid join token".to_owned()))?;
     Ok(Some(Invitation { token, addresses: config.cluster.join.clone() }))
 }

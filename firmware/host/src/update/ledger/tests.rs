@@ -42,7 +42,7 @@ fn the_old_slot_coming_back_is_a_failure_that_says_why() {
     let mut ledger = on_trial();
     assert!(ledger.started(Slot::A, true, 9));
     let failure = ledger.failure.clone().unwrap();
-    assert!(failure.reason.contains("slot a came back"), "{}", failure.reason);
+    assert!(failure.reason.contains("fell back to slot a"), "{}", failure.reason);
     assert_eq!((ledger.trial.clone(), ledger.staged.clone(), ledger.counter), (None, None, 5));
     assert!(!ledger.started(Slot::A, true, 10), "told once");
 }

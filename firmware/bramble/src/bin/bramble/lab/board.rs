@@ -88,7 +88,7 @@ impl Board {
     /// Gives it power. What a real board keeps in memory is forgotten; its data is kept.
     pub(crate) async fn start(&self) -> Result<()> {
         if self.pid().is_some() {
-            bail!("board {} runs already", self.number);
+            bail!("node {} is already running", self.number);
         }
         self.forget_memory()?;
         let mut command = Command::new(std::env::current_exe()?);
@@ -96,7 +96,7 @@ impl Board {
         command.stdin(Stdio::null());
         let status = self.lab.segment().spawn(self.number, command)?.wait()?;
         if !status.success() {
-            bail!("board {} did not start: see {}", self.number, self.log().display());
+            bail!("node {} failed to start: see {}", self.number, self.log().display());
         }
         Ok(())
     }
@@ -106,12 +106,12 @@ impl Board {
         let Some(pid) = self.pid() else { return Ok(()) };
         match kill(Pid::from_raw(pid), Signal::SIGKILL) {
             Ok(()) | Err(Errno::ESRCH) => {}
-            Err(error) => return Err(error).context("cannot kill a board's first process"),
+            Err(error) => return Err(error).context("cannot kill the node's PID 1"),
         }
         let started = std::time::Instant::now();
         while fs::exists(format!("/proc/{pid}"))? && !is_zombie(pid) {
             if started.elapsed() > DEATH_TIMEOUT {
-                bail!("board {}'s process {pid} does not die", self.number);
+                bail!("node {}: process {pid} did not exit", self.number);
             }
             tokio::time::sleep(Duration::from_millis(2)).await;
         }
@@ -120,7 +120,7 @@ impl Board {
 
     /// Kills its daemon; the keeper starts another.
     pub(crate) fn crash(&self) -> Result<()> {
-        let keeper = self.pid().with_context(|| format!("board {} has no power", self.number))?;
+        let keeper = self.pid().with_context(|| format!("node {} is powered off", self.number))?;
         let children = fs::read_to_string(format!("/proc/{keeper}/task/{keeper}/children"))?;
         for child in children.split_whitespace() {
             let arguments = fs::read(format!("/proc/{child}/cmdline")).unwrap_or_default();
@@ -130,7 +130,7 @@ impl Board {
                 return Ok(());
             }
         }
-        bail!("board {}'s daemon does not run", self.number)
+        bail!("the daemon of node {} is not running", self.number)
     }
 
     /// Pulls its cable, or plugs it in.
@@ -145,9 +145,9 @@ impl Board {
 
     /// Runs a command on its network; fails if the command does. It finds names as the board does.
     pub(crate) fn exec(&self, command: &[String]) -> Result<()> {
-        let (program, arguments) = command.split_first().context("there is nothing to run")?;
+        let (program, arguments) = command.split_first().context("no command specified")?;
         if self.lab.gateway()?.is_some() {
-            unshare(CloneFlags::CLONE_NEWNS).context("cannot make a mount namespace")?;
+            unshare(CloneFlags::CLONE_NEWNS).context("cannot create a mount namespace")?;
             mounts::part()?;
             mounts::mount_resolvers(&self.folder())?;
         }
@@ -155,7 +155,7 @@ impl Board {
         process.args(arguments);
         let status = self.lab.segment().spawn(self.number, process)?.wait()?;
         if !status.success() {
-            bail!("`{}` ended with {status}", command.join(" "));
+            bail!("`{}` failed with {status}", command.join(" "));
         }
         Ok(())
     }
@@ -163,7 +163,7 @@ impl Board {
     /// How many nodes it counts Ready, once the cluster has its leader and its voters; none before.
     pub(crate) async fn ready_nodes(&self) -> Result<usize> {
         let nodes: serde_json::Value = self.client()?.get("/nodes", &Query::new()).await?;
-        let nodes = nodes.as_array().context("the board's answer is no list")?;
+        let nodes = nodes.as_array().context("invalid response from the node: expected a list")?;
         let has_leader = nodes.iter().any(|node| node["ManagerStatus"]["Leader"] == true);
         let ready = nodes.iter().filter(|node| node["Status"]["State"] == "ready").count();
         let managers = nodes.iter().filter(|node| node["ManagerStatus"].is_object()).count();
@@ -209,9 +209,11 @@ impl LabFolder {
     /// One board.
     pub(crate) fn board(&self, number: u8) -> Result<Board> {
         match self.count()? {
-            0 => bail!("there is no lab in {}: `bramble lab up` starts one", self.path().display()),
+            0 => {
+                bail!("no lab found in {}: start one with `bramble lab up`", self.path().display())
+            }
             count if (1..=count).contains(&number) => Ok(Board::new(self.clone(), number)),
-            count => bail!("there is no board {number}: the lab has boards 1 to {count}"),
+            count => bail!("no such node {number}: the lab has nodes 1 to {count}"),
         }
     }
 

@@ -80,14 +80,16 @@ impl LabFolder {
     pub(crate) async fn create(&self, boards: u8, kind: LabKind) -> Result<()> {
         let LabKind { is_isolated, is_by_hand } = kind;
         fs::create_dir_all(&self.path)
-            .with_context(|| format!("cannot make {}", self.path.display()))?;
+            .with_context(|| format!("cannot create {}", self.path.display()))?;
         self.write_record(&Record { boards, gateway: None })?;
         let mut key = [0; 32];
-        getrandom::fill(&mut key).map_err(|error| anyhow!("cannot draw a cluster key: {error}"))?;
+        getrandom::fill(&mut key)
+            .map_err(|error| anyhow!("cannot generate a cluster key: {error}"))?;
         self.segment().create().await?;
         if !is_isolated {
             self.connect(boards).await.context(
-                "cannot connect the lab to this machine; `bramble lab up --isolated` does not try",
+                "cannot connect the lab to this host's network (`bramble lab up --isolated` \
+                 skips this step)",
             )?;
         }
         let segment = self.segment();
@@ -119,7 +121,7 @@ impl LabFolder {
                 return Ok(gateway.open().await?);
             }
         }
-        bail!("its interfaces and routes use every network that labs may have")
+        bail!("all subnets available to labs are in use on this host")
     }
 
     /// How many boards it has; none if there is no lab.
@@ -144,7 +146,7 @@ impl LabFolder {
     fn record(&self) -> Result<Option<Record>> {
         let Ok(text) = fs::read(self.record_path()) else { return Ok(None) };
         let record = serde_json::from_slice(&text)
-            .with_context(|| format!("{} is damaged", self.record_path().display()))?;
+            .with_context(|| format!("{} is corrupt", self.record_path().display()))?;
         Ok(Some(record))
     }
 

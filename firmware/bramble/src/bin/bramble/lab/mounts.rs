@@ -12,7 +12,8 @@ const NOTHING: Option<&str> = None;
 /// What this process mounts from now on, nobody else sees. It must have a mount namespace already.
 pub(super) fn part() -> Result<()> {
     let private = MsFlags::MS_REC | MsFlags::MS_PRIVATE;
-    mount(NOTHING, "/", NOTHING, private, NOTHING).context("cannot part from the host's mounts")
+    mount(NOTHING, "/", NOTHING, private, NOTHING)
+        .context("cannot isolate the node's mounts from the host")
 }
 
 /// A `/proc` of the board's own processes.
@@ -23,7 +24,7 @@ pub(super) fn mount_proc() -> Result<()> {
 
 /// A folder in memory, wherever the lab is: containers' logs and secrets must not get to a disk.
 pub(super) fn mount_memory(folder: &Path) -> Result<()> {
-    fs::create_dir_all(folder).with_context(|| format!("cannot make {}", folder.display()))?;
+    fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
     mount(Some("tmpfs"), folder, Some("tmpfs"), flags, Some("mode=0700"))
         .with_context(|| format!("cannot mount {}", folder.display()))

@@ -20,13 +20,13 @@ use super::{board::Board, folder::LabFolder, mounts};
 /// its process 1. Leaves that process's id, as the host counts, in the board's folder.
 pub(crate) fn power_on(folder: &LabFolder, number: u8) -> Result<()> {
     let board = Board::new(folder.clone(), number);
-    setsid().context("cannot leave the terminal")?;
+    setsid().context("cannot detach from the terminal")?;
     let namespaces = CloneFlags::CLONE_NEWNS
         | CloneFlags::CLONE_NEWUTS
         | CloneFlags::CLONE_NEWIPC
         | CloneFlags::CLONE_NEWPID;
-    unshare(namespaces).context("cannot make a board's namespaces")?;
-    sethostname(board.hostname()).context("cannot set a board's host name")?;
+    unshare(namespaces).context("cannot create a node's namespaces")?;
+    sethostname(board.hostname()).context("cannot set the node's hostname")?;
     let log = File::options().create(true).append(true).open(board.log())?;
     let child = Command::new(current_exe()?)
         .args(["lab", "boot", &number.to_string(), "--dir"])
@@ -35,7 +35,7 @@ pub(crate) fn power_on(folder: &LabFolder, number: u8) -> Result<()> {
         .stdout(log.try_clone()?)
         .stderr(log)
         .spawn()
-        .context("cannot start a board's first process")?;
+        .context("cannot start the node's PID 1")?;
     fs::write(board.pid_file(), child.id().to_string())?;
     Ok(())
 }
@@ -68,5 +68,5 @@ fn become_daemon(board: &Board) -> Result<std::io::Error> {
 
 /// This very binary, by its path: `/proc` is not the board's own yet when the board boots.
 fn current_exe() -> Result<std::path::PathBuf> {
-    std::env::current_exe().context("cannot find this program's own file")
+    std::env::current_exe().context("cannot locate the current executable")
 }

@@ -8,9 +8,9 @@ use super::{board::Board, folder::LabFolder};
 /// How the list is printed.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 pub(super) enum Format {
-    /// For people.
+    /// Human-readable table
     Table,
-    /// For machines: one object a line.
+    /// One JSON object per line
     Json,
 }
 
@@ -47,9 +47,9 @@ pub(super) async fn lines(folder: &LabFolder, format: Format) -> Result<Vec<Stri
         Format::Json => Vec::new(),
         Format::Table if boards.is_empty() => {
             let folder = folder.path().display();
-            vec![format!("there is no lab in {folder}: `bramble lab up` starts one")]
+            vec![format!("no lab found in {folder}: start one with `bramble lab up`")]
         }
-        Format::Table => vec![line(["BOARD", "HOSTNAME", "ADDRESS", "POWER", "CABLE", "SOCKET"])],
+        Format::Table => vec![line(["NODE", "HOSTNAME", "ADDRESS", "POWER", "CABLE", "SOCKET"])],
     };
     for board in &boards {
         let row = Row::of(board).await?;
