@@ -1,6 +1,6 @@
-SUMMARY = "The files on a Bramble card that are not the kernel, the firmware or a board's own"
-DESCRIPTION = "On the first partition what its owner edits and what chooses the slot; in a slot \
-what the bootloader is told; in the initramfs what process 1 reads."
+SUMMARY = "Configuration and boot files for a Bramble SD card"
+DESCRIPTION = "Node configuration and slot selection for the first partition, \
+bootloader settings for each slot, and the initramfs files that PID 1 reads."
 LICENSE = "Apache-2.0"
 LIC_FILES_CHKSUM = "file://${COMMON_LICENSE_DIR}/Apache-2.0;md5=89aea4e17d99a7cacdbeed46a0096b10"
 

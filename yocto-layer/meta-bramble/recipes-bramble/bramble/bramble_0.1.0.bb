@@ -1,6 +1,6 @@
-SUMMARY = "The firmware of a cluster of Raspberry Pis"
-DESCRIPTION = "Container runtime, consensus node, scheduler, network and telemetry of a board, \
-and its process 1 when it is an appliance: one static binary."
+SUMMARY = "Container orchestrator for Raspberry Pi clusters"
+DESCRIPTION = "Container runtime, Raft node, scheduler, networking and telemetry in one \
+static binary, which also runs as PID 1 on an appliance."
 LICENSE = "Apache-2.0"
 LIC_FILES_CHKSUM = "file://LICENSE;md5=3b83ef96387f14655fc854ddc3c6bd57"
 
@@ -38,7 +38,7 @@ PACKAGES =+ "${PN}-init"
 FILES:${PN}-init = "/init ${base_sbindir}/modprobe"
 RDEPENDS:${PN}-init = "${PN} e2fsprogs-e2fsck"
 RCONFLICTS:${PN}-init = "kmod busybox"
-SUMMARY:${PN}-init = "Bramble as process 1"
+SUMMARY:${PN}-init = "Bramble as PID 1"
 
 # Where the kernel has them built in there is no such package, and nothing to recommend.
 RRECOMMENDS:${PN} += " \

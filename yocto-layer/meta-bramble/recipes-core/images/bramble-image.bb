@@ -1,4 +1,4 @@
-SUMMARY = "A card that boots into the cluster"
+SUMMARY = "SD card image for a Bramble node"
 LICENSE = "Apache-2.0"
 
 inherit image

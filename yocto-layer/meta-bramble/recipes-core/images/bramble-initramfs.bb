@@ -1,4 +1,4 @@
-SUMMARY = "The file system a board runs from: the firmware, the kernel's modules, nothing else"
+SUMMARY = "Root file system of a Bramble node: firmware and kernel modules"
 LICENSE = "Apache-2.0"
 
 inherit image
