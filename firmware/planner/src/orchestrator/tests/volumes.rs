@@ -129,7 +129,7 @@ fn a_task_starts_without_its_data_when_the_board_was_removed_and_says_so() {
     world.apply(vec![Command::RemoveNode { id: id(2), is_forced: false }]);
     world.heard.contacts.remove(&id(2));
     let error = world.state.task(before.id).unwrap().status.error.clone();
-    assert_eq!(error, "its board was removed from the cluster, with its volume data");
+    assert_eq!(error, "its node was removed from the cluster, with its volume data");
     let plan = world.step();
     let reasons: Vec<&str> = plan.reasons.iter().map(|reason| reason.text.as_str()).collect();
     assert!(
