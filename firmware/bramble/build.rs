@@ -9,17 +9,15 @@ fn main() -> io::Result<()> {
     println!("cargo:rerun-if-changed=order.ld");
     let is = |name: &str, value: &str| env::var(name).is_ok_and(|found| found == value);
     let is_static = is("CARGO_CFG_TARGET_ENV", "musl");
-    if is_static && is("PROFILE", "release") {
+    // `cross` and Yocto link through GCC, which rejects these options and cannot link with release.ld.
+    let is_lld = env::var("RUSTC_LINKER").is_ok_and(|linker| linker.ends_with("rust-lld"));
+    if is_static && is_lld && is("PROFILE", "release") {
         link_by("release.ld")?;
         println!("cargo:rustc-link-arg-bins=--no-eh-frame-hdr");
-        // Of the linker that .cargo/config.toml names; Yocto brings another.
-        if env::var("RUSTC_LINKER").is_ok_and(|linker| linker.ends_with("rust-lld")) {
-            println!("cargo:rustc-link-arg-bins=--icf=all");
-            if env::var("CARGO_ENCODED_RUSTFLAGS")
-                .is_ok_and(|flags| flags.contains("symbol-mangling"))
-            {
-                link_by("order.ld")?;
-            }
+        println!("cargo:rustc-link-arg-bins=--icf=all");
+        if env::var("CARGO_ENCODED_RUSTFLAGS").is_ok_and(|flags| flags.contains("symbol-mangling"))
+        {
+            link_by("order.ld")?;
         }
     }
     Ok(())
