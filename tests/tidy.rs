@@ -2,6 +2,8 @@
 //! marks are refused. Read [`MAY_IMPORT`] top to bottom: it is the architecture.
 
 mod circles;
+mod linking;
+mod manual;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -299,18 +301,6 @@ fn no_test_is_retried() {
     let config = fs::read_to_string(root().join(".config/nextest.toml")).expect("it exists");
     let retries: Vec<_> = config.lines().filter(|line| line.starts_with("retries")).collect();
     assert_eq!(retries, ["retries = 0"]);
-}
-
-#[test]
-fn links_in_documents_lead_somewhere() {
-    for_each_file(&root(), "md", &mut |path, text| {
-        for link in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
-            let file = link.split('#').next().unwrap_or_default();
-            let is_ours = !link.contains(':') && !file.is_empty();
-            let target = path.parent().expect("a file has a folder").join(file);
-            assert!(!is_ours || target.exists(), "{}: {link} is nowhere", relative(path));
-        }
-    });
 }
 
 fn manifest(folder: &Path) -> toml::Value {
