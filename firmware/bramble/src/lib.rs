@@ -10,7 +10,7 @@
 //! Two programs are made of it: `bramble-init` is what cards carry, and these parts are all that it
 //! has; `bramble` has the command line, the lab and the demonstration too.
 //!
-//! This crate wires. It decides nothing.
+//! This crate wires the others together, and drives OS updates and cluster discovery.
 
 #![forbid(unsafe_code)]
 
