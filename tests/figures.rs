@@ -1,20 +1,23 @@
-//! The figures that SPECIFICATION.md promises. Tests tell them on the way and never fail by them: a
-//! machine may be busy. `tests/run bench` has them measured with care and compares.
+//! Records benchmark measurements. A test never fails on a value, because the machine may be busy:
+//! `tests/run bench` compares the values with the targets in `benchmarks.toml`.
 
 use std::{env, fmt::Display, fs::OpenOptions, io::Write, str::FromStr, time::Duration};
+
+use crate::benchmarks::Catalog;
 
 /// Names the file that figures are noted in, one a line.
 const NOTES: &str = "BRAMBLE_FIGURES";
 
-/// Tells a figure, by the words that SPECIFICATION.md has for it.
+/// Records a measurement of the benchmark `id`.
 ///
 /// # Panics
-/// If it cannot be noted.
-pub fn tell(what: &str, figure: f64, unit: &str) {
-    println!("figure: {what}: {figure:.3} {unit}");
+/// If the catalog has no such benchmark with this unit, or the measurement cannot be written.
+pub fn tell(id: &str, figure: f64, unit: &str) {
+    Catalog::load().and_then(|catalog| catalog.validate(id, unit)).expect("a known benchmark");
+    println!("figure: {id}: {figure:.3} {unit}");
     if let Some(notes) = env::var_os(NOTES) {
         let file = OpenOptions::new().append(true).create(true).open(notes);
-        let written = file.and_then(|mut file| writeln!(file, "{what}|{figure:.3}|{unit}"));
+        let written = file.and_then(|mut file| writeln!(file, "{id}|{figure:.3}|{unit}"));
         written.expect("figures can be noted");
     }
 }

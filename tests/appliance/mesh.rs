@@ -125,11 +125,7 @@ fn three_boards_answer_for_each_other_and_go_on_without_one() {
         std::thread::sleep(Duration::from_millis(1_200));
         let (seconds, share) = load.outage(cut);
         println!("without board {board}, {:.0} % of requests failed", share * 100.0);
-        figures::tell(
-            "three boards, a cable pulled -> every request to the others is answered",
-            seconds,
-            "s",
-        );
+        figures::tell("appliance-mesh-failover", seconds, "s");
         observer
             .wait("five tasks answer without it", || answers(&computer, fetch, other).len() == 5);
         segment.set_cable(board, true);

@@ -45,7 +45,7 @@ fn a_board_boots_to_a_ready_cluster_of_one_within_four_seconds() {
     let kernel = console.number("PID 1 started after").expect("the kernel's time is told");
     println!("kernel -> PID 1: {:.3} s", kernel / 1e3);
     let ready = console.number("API ready after").expect("the API's time is told");
-    figures::tell("PID 1 started -> API ready, guest", ready / 1e3, "s");
+    figures::tell("boot", ready / 1e3, "s");
     assert!(ready <= 4000.0, "it took {ready} ms");
     let observer = Observer::join(&segment, 1);
     let node = observer.machine_at(&board.address());
@@ -126,7 +126,7 @@ fn an_idle_board_writes_nothing() {
     let bytes = |text| written(text, "vda").expect("the disk is counted");
     #[expect(clippy::cast_precision_loss, reason = "a figure for people")]
     let memory = used_memory(before).expect("memory is counted") as f64;
-    let what = "idle, a cluster of one: memory used by the whole system";
+    let what = "appliance-memory";
     figures::tell(what, memory / MEGABYTE, "MB");
     assert_eq!(bytes(after) - bytes(before), 0, "bytes were written");
 }

@@ -38,7 +38,7 @@ fn on_two_boards_a_service_follows_its_stick_from_one_to_the_other() {
         observer.wait("the service runs where its stick is", || {
             observer.running("zigbee") == [here.as_str()]
         });
-        let what = "a stick plugged in at a board -> its service runs there, guest";
+        let what = "usb-hotplug";
         if is_known {
             figures::tell(what, plugged_in.elapsed().as_secs_f64(), "s");
         }

@@ -72,7 +72,7 @@ fn three_boards_are_one_cluster_and_replace_what_a_lost_one_ran() {
             let running = observer.running("web");
             running.len() == 6 && !running.contains(&victim.id)
         });
-        let what = "three boards, one switched off -> all replicas on the others, guest";
+        let what = "appliance-failover";
         figures::tell(what, cut.elapsed().as_secs_f64(), "s");
 
         board.boot();
@@ -141,11 +141,7 @@ fn boards_that_were_off_for_a_year_are_one_cluster_again() {
             observer.insist(&["node", "update", "--label-add", &format!("knowing={knowing}"), id]);
         }
         assert_eq!(ids(), before);
-        figures::tell(
-            "three boards, off for a year: power -> one cluster that takes changes",
-            began.elapsed().as_secs_f64(),
-            "s",
-        );
+        figures::tell("cold-start", began.elapsed().as_secs_f64(), "s");
     }
     observer.load_busybox();
     let node = observer.machine_at(&boards[2].address());

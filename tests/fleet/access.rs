@@ -155,7 +155,7 @@ fn a_computer_with_an_access_uses_the_cluster_until_it_is_withdrawn() {
         (1..=4).all(|board| !computer.gets_in(board, "laptop"))
             && streams.iter_mut().all(Stream::has_ended)
     });
-    figures::tell("an access withdrawn -> refused by 4 boards", took.as_secs_f64(), "s");
+    figures::tell("revocation", took.as_secs_f64(), "s");
 }
 
 #[test]

@@ -161,7 +161,7 @@ fn campaign(lab: &Lab, disks: &[Disk], clients: &Clients, mut random: Random, la
     println!("at rest {} times, the median after {:.2} s", rests.len(), rests[rests.len() / 2]);
     println!("without a service, after the first blows and in the end: {costs:?}");
     clients.complain(Cost::drift(costs[0], costs[costs.len() - 1]));
-    let what = "the last of many faults is made good -> all is as wanted, worst";
+    let what = "chaos-recovery";
     figures::tell(what, rests.last().copied().unwrap_or_default(), "s");
 }
 

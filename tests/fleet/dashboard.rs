@@ -29,5 +29,5 @@ fn a_person_lets_boards_in_deploys_looks_and_loses_a_board_on_the_dashboard() {
     let output = python.output().expect("python3 is installed (tests/run installs it)");
     assert!(output.status.success(), "{}", both(&output));
     let delay = String::from_utf8_lossy(&output.stdout).trim().parse().expect("a number");
-    figures::tell("a task is moved -> the dashboard shows it", delay, "ms");
+    figures::tell("dashboard-latency", delay, "ms");
 }

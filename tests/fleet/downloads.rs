@@ -129,9 +129,9 @@ fn five_boards_get_an_image_by_one_copy_and_nearly_as_soon_as_one() {
     let sent = registry.sent() - before;
     println!("one board: {one:.1} s, five: {all:.1} s");
     let size = IMAGE_BYTES as f64 + fs::metadata(binary()).expect("it is there").len() as f64;
-    let what = "an image for five boards: bytes over the way out, for each of its own";
+    let what = "pull-traffic";
     figures::tell(what, sent / size, "times");
-    let what = "100 MB image over 50 Mbit/s: five boards have it, as against one";
+    let what = "pull-five-nodes";
     figures::tell(what, all / one, "times");
     assert!(sent < size * 1.05, "{sent} bytes for an image of {size}");
 }
@@ -170,5 +170,5 @@ fn a_large_image_takes_little_memory_on_its_way() {
         (watching.join().expect("it watches"), began.elapsed())
     });
     println!("{:.0} MiB in {took:?}, from {idle:.1} MiB", (1_u64 << 30) as f64 / MIB);
-    figures::tell("an image of 1 GB is pulled: keeper + daemon, RSS more", most - idle, "MiB");
+    figures::tell("memory-pull", most - idle, "MiB");
 }

@@ -50,13 +50,13 @@ fn replaces_what_ran_on(choose: impl Fn(u8, u8) -> bool, what: &str) {
 
 #[test]
 fn replicas_of_a_lost_follower_run_elsewhere() {
-    let what = "6 replicas on 3 boards, a follower's cable cut -> 6 Running elsewhere, worst of 10";
+    let what = "failover-follower";
     replaces_what_ran_on(|board, leader| board != leader, what);
 }
 
 #[test]
 fn replicas_of_a_lost_leader_run_elsewhere() {
-    let what = "the same with the leader's cable, worst of 10";
+    let what = "failover-leader";
     replaces_what_ran_on(|board, leader| board == leader, what);
 }
 

@@ -60,7 +60,7 @@ fn an_idle_board_is_small_and_fifty_containers_add_little() {
     assert_eq!(own.len(), 2, "a keeper and a daemon");
     let idle = memory(&own, "Rss:");
     println!("of which its own share: {:.1} MiB", memory(&own, "Pss:") / MIB);
-    let what = "an idle manager with 0 containers: keeper + daemon, RSS";
+    let what = "memory-idle";
     figures::tell(what, idle / MIB, "MiB");
 
     let create = ["service", "create", "--detach", "--quiet", "--name", "many", "--replicas", "50"];
@@ -70,7 +70,7 @@ fn an_idle_board_is_small_and_fifty_containers_add_little() {
     assert_eq!(lab.own_processes(1), own, "no process of ours for a container");
     assert_eq!(lab.container_processes(1).len(), 50);
     let more = (memory(&own, "Rss:") - idle) / MIB;
-    figures::tell("50 containers more: keeper + daemon, RSS", more, "MiB");
+    figures::tell("memory-50", more, "MiB");
     assert!(more < 50.0, "a container costs less than one MiB: {more}");
 }
 
@@ -99,8 +99,8 @@ fn an_idle_cluster_writes_nothing_for_a_minute() {
     let (before, woken_before) = (written(&own), woken());
     std::thread::sleep(Duration::from_secs(60));
     for ((after, before), board) in woken().iter().zip(&woken_before).zip(1..) {
-        let who = if board == leader { "the leader" } else { "another manager" };
-        figures::tell(&format!("idle: wake-ups a second, {who}"), (after - before) / 60.0, "");
+        let id = if board == leader { "wakeups-leader" } else { "wakeups-follower" };
+        figures::tell(id, (after - before) / 60.0, "per second");
     }
     assert_eq!(written(&own) - before, 0, "bytes were written");
 }

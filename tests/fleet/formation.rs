@@ -11,7 +11,7 @@ fn three_boards_become_one_cluster_with_nothing_typed() {
     let started = Instant::now();
     let lab = Lab::up(3);
     let took = started.elapsed().as_secs_f64();
-    figures::tell("three boards started -> one cluster, three Ready", took, "s");
+    figures::tell("formation", took, "s");
     let nodes =
         lab.docker(2, &["node", "ls", "--format", "{{.Hostname}} {{.Status}} {{.ManagerStatus}}"]);
     let mut lines: Vec<&str> = nodes.lines().collect();
@@ -87,7 +87,7 @@ fn without_a_quorum_writes_fail_at_once_reads_say_how_old_they_are_and_tasks_run
     let started = Instant::now();
     let output = lab.try_docker(1, &["service", "scale", "--detach", "steady=4"]);
     assert!(!output.status.success());
-    figures::tell("a write without a quorum fails", started.elapsed().as_secs_f64(), "s");
+    figures::tell("no-quorum-error", started.elapsed().as_secs_f64(), "s");
     let listed = lab.try_docker(1, &["service", "ls"]);
     assert!(crate::lab::both(&listed).contains("The swarm does not have a leader."));
     let service = lab.docker(1, &["service", "inspect", "--format", "{{.Spec.Name}}", "steady"]);

@@ -152,11 +152,7 @@ fn boards_and_services_are_seen_and_steered_in_home_assistant() {
     let noticed = lab.wait("a lost board is unavailable", || {
         home.shows(&format!("binary_sensor.{name}_problems"), "unavailable")
     });
-    figures::tell(
-        "a board's cable cut -> unavailable in Home Assistant, the leader's too",
-        noticed.as_secs_f64(),
-        "s",
-    );
+    figures::tell("home-assistant-offline", noticed.as_secs_f64(), "s");
     lab.wait("automations hear of it", || {
         home.attribute("event.bramble_event/board_down", "board") == name.as_str()
     });

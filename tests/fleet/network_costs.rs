@@ -114,15 +114,10 @@ fn a_published_port_carries_nearly_what_the_way_to_it_does() {
     let board = |number, port| SocketAddr::from(([10, 67, 0, number], port));
     let direct = (SocketAddr::from((ip, PORT)), &task);
     for (what, client, at, (plain, server)) in [
-        ("task on that board, as against the plain route to it", neighbour, 2, direct),
-        ("task elsewhere, as against the plain tunnel to it", lab.network(1), 1, direct),
-        ("asked by the board itself, as against the plain route", lab.network(2), 2, direct),
-        (
-            "as against a program on the board, one hop nearer",
-            lab.network(1),
-            2,
-            (board(2, PORT), &program),
-        ),
+        ("port-local", neighbour, 2, direct),
+        ("port-remote", lab.network(1), 1, direct),
+        ("port-from-node", lab.network(2), 2, direct),
+        ("port-host-process", lab.network(1), 2, (board(2, PORT), &program)),
     ] {
         let [with, without] =
             measure([(client.clone(), board(at, 8080), &task), (client, plain, server)]);
@@ -131,7 +126,7 @@ fn a_published_port_carries_nearly_what_the_way_to_it_does() {
             with.round_trip, without.round_trip
         );
         let lost = 100.0 * (1.0 - without.piece / with.piece);
-        figures::tell(&format!("published port, {what}: throughput less"), lost, "%");
+        figures::tell(what, lost, "%");
     }
 }
 
@@ -161,5 +156,5 @@ fn a_container_gets_its_network_within_milliseconds() {
         })
     });
     let median = making.join().expect("it was measured");
-    figures::tell("a container's network, made before it starts", median * 1000.0, "ms");
+    figures::tell("network-setup", median * 1000.0, "ms");
 }

@@ -325,7 +325,7 @@ fn a_board_with_a_new_address_is_reached_again_and_restarts_nothing() {
         let asked = command.args(["--silent", "--fail", "--max-time", "1", &url]);
         asked.output().is_ok_and(|output| output.status.success())
     });
-    let what = "a board gets another address under load -> all traffic is back";
+    let what = "address-change";
     figures::tell(what, moved.elapsed().as_secs_f64(), "s");
     sleep(Duration::from_secs(2));
     for asker in load {

@@ -109,7 +109,7 @@ fn a_board_that_leaves_without_a_word_takes_no_connection_along_for_long() {
             && answering(&lab, witness, witness).len() == 5
     });
     let (seconds, share) = load.outage(cut);
-    figures::tell("a board falls silent -> every request to the others is answered", seconds, "s");
+    figures::tell("mesh-failover", seconds, "s");
     println!("until then {:.0} % failed; it had {its} of 5 tasks", share * 100.0);
     lab.heal(leader);
     lab.wait_until_whole();
@@ -132,11 +132,7 @@ fn the_shared_address_answers_again_when_the_board_that_has_it_is_lost() {
     lab.cut(holder);
     let cut = Instant::now();
     lab.wait("it answers again", || answering(&lab, holder % 3 + 1, 50).len() == 5);
-    figures::tell(
-        "the board with the shared address is lost -> it answers again",
-        load.outage(cut).0,
-        "s",
-    );
+    figures::tell("floating-ip-failover", load.outage(cut).0, "s");
 }
 
 #[test]

@@ -29,7 +29,7 @@ fn a_killed_container_is_replaced() {
         });
         worst = worst.max(killed.elapsed().as_secs_f64());
     }
-    let what = "SIGKILL in a container -> its replacement Running, worst of 5";
+    let what = "container-restart";
     figures::tell(what, worst, "s");
     let tasks = lab.docker(
         1,
@@ -48,7 +48,7 @@ fn fifty_replicas_run_on_one_board_and_are_updated_one_by_one() {
     // The list of tasks, a hundred times a second, would take a tenth of the processors.
     let counted = || lab.get(1, "/services?status=true").unwrap_or_default();
     lab.wait("fifty tasks run", || counted()[0]["ServiceStatus"]["RunningTasks"] == 50);
-    let what = "50 replicas on one board, image local: create -> all Running";
+    let what = "start-50";
     figures::tell(what, asked.elapsed().as_secs_f64(), "s");
     assert_eq!(
         lab.container_processes(1).len(),
@@ -62,7 +62,7 @@ fn fifty_replicas_run_on_one_board_and_are_updated_one_by_one() {
         let service = lab.get(1, "/services/many").unwrap_or_default();
         service["UpdateStatus"]["State"] == "completed"
     });
-    let what = "rolling update of 50 replicas, parallelism 1, delay 0, monitor 0";
+    let what = "update-50";
     figures::tell(what, asked.elapsed().as_secs_f64(), "s");
     assert_eq!(lab.running(1, "many").len(), 50);
     let environments = lab

@@ -55,10 +55,7 @@ fn programs_run_in_half_of_the_time_that_dockerd_takes() {
     }
     let exec = ["exec", "here", "busybox", "true"];
     let once = [&run[..], &["--rm", "busybox", "busybox", "true"]].concat();
-    for (what, arguments) in [
-        ("`docker exec`, as against Debian's dockerd", &exec[..]),
-        ("`docker run --rm`, as against Debian's dockerd", &once[..]),
-    ] {
+    for (what, arguments) in [("exec", &exec[..]), ("run", &once[..])] {
         let mut times = [Vec::new(), Vec::new()];
         // By turns, so that what else the machine does is the same for both.
         for _ in 0..figures::rounds(50) {
@@ -100,10 +97,7 @@ fn two_hundred_services_are_listed_within_milliseconds() {
     });
     let leader = lab.leader(1).expect("a leader");
     let other = (1..=lab.boards).find(|board| *board != leader).expect("another board");
-    for (what, board) in [
-        ("`docker service ls`, 200 services and 1,000 tasks: the leader's answer", leader),
-        ("the same from another board", other),
-    ] {
+    for (what, board) in [("list-leader", leader), ("list-follower", other)] {
         let mut answer = vec![0; ANSWER_BYTES];
         let mut times = Vec::new();
         for _ in 0..figures::rounds(50) {
@@ -148,7 +142,7 @@ fn two_hundred_who_follow_logs_cost_little_memory() {
     // Some do not read on.
     std::thread::sleep(Duration::from_secs(10));
     let more = (resident(&lab, 1) - before) / MIB;
-    figures::tell("200 who follow logs: keeper + daemon, RSS more", more, "MiB");
+    figures::tell("memory-log-followers", more, "MiB");
 }
 
 /// The hundredths of a second that a process has worked so far.
@@ -194,6 +188,6 @@ fn twenty_open_dashboards_cost_a_board_little() {
         let seen = dashboard.wait_with_output().expect("it ends").stdout;
         assert!(String::from_utf8_lossy(&seen).lines().count() > 1, "each is kept up to date");
     }
-    figures::tell("20 open dashboards: of a core more", watched.0 - alone.0, "%");
-    figures::tell("20 open dashboards: keeper + daemon, RSS more", watched.1 - alone.1, "MiB");
+    figures::tell("cpu-dashboards", watched.0 - alone.0, "%");
+    figures::tell("memory-dashboards", watched.1 - alone.1, "MiB");
 }

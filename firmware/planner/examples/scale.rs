@@ -1,5 +1,5 @@
 //! What planning costs, from a home's cluster to a very large one. `tests/run bench` builds it as the firmware is
-//! built, and compares its lines with SPECIFICATION.md.
+//! built, and compares its lines with `tests/benchmarks.toml`.
 
 #![expect(clippy::disallowed_methods, reason = "time and memory are what is measured")]
 
@@ -55,36 +55,36 @@ struct Leader {
     planned: f64,
 }
 
-const LARGE: &str = "100,000 tasks on 1,000 boards";
+const LARGE: &str = "plan-large";
 
 /// What makes a plain service one of another kind.
 type Kind = fn(&mut ServiceSpec);
 
 /// Each takes a way of its own through the planner.
 const KINDS: [(&str, Kind); 5] = [
-    ("spread over racks", spread_over_racks),
-    ("at most two on a board", |spec| {
+    ("spread", spread_over_racks),
+    ("capped", |spec| {
         Arc::make_mut(&mut spec.task).placement.max_replicas_per_node = 2;
     }),
-    ("with local volumes", |spec| {
+    ("volumes", |spec| {
         let (name, labels, options) = (spec.name.clone(), Labels::new(), Labels::new());
         let kind = MountKind::Volume { name, labels, is_not_filled: false, options };
         let mount = Mount { kind, target: "/data".to_owned(), is_read_only: false };
         Arc::make_mut(&mut spec.task).container.mounts.push(mount);
     }),
     ("global", |spec| spec.mode = ServiceMode::Global),
-    ("too large for any board", |spec| {
+    ("pending", |spec| {
         Arc::make_mut(&mut spec.task).resources.reserved_memory_bytes = 1 << 40;
     }),
 ];
 
 fn main() {
-    measure_plain("300 tasks on 10 boards", 10, 6, 50);
+    measure_plain("plan-small", 10, 6, 50);
     measure_plain(LARGE, 1_000, 100, 1_000);
     for (name, kind) in KINDS {
-        let (size, mut leader) = (format!("100,000 tasks, {name}"), Leader::of(1_000));
+        let (size, mut leader) = (format!("plan-{name}"), Leader::of(1_000));
         leader.create(100, 1_000, kind);
-        println!("{size}: planning them|{:.2}|ms", leader.planned);
+        println!("{size}-place|{:.2}|ms", leader.planned);
         leader.run_all(1_000);
         leader.lose_a_board(&size);
     }
@@ -95,16 +95,13 @@ fn measure_plain(size: &str, boards: u32, services: u32, replicas: u32) {
     let mut leader = Leader::of(boards);
     let (empty, boards_alone, began) = (resident(), leader.state.clone(), Instant::now());
     leader.create(services, replicas, |_| {});
-    println!("{size}: planning until all have places|{:.2}|ms", leader.planned);
-    println!(
-        "{size}: the same with applying the plans|{:.2}|ms",
-        began.elapsed().as_secs_f64() * 1e3
-    );
+    println!("{size}-place|{:.2}|ms", leader.planned);
+    println!("{size}-apply|{:.2}|ms", began.elapsed().as_secs_f64() * 1e3);
     let placed = leader.state.tasks().len();
     leader.run_all(1);
     if size == LARGE {
         let bytes = (resident() - empty) / placed;
-        println!("{size}: the leader's memory for a task, RSS|{bytes}|bytes");
+        println!("{size}-rss|{bytes}|bytes");
     }
     leader.lose_a_board(size);
     if size == LARGE {
@@ -112,7 +109,7 @@ fn measure_plain(size: &str, boards: u32, services: u32, replicas: u32) {
         let (tasks, with_tasks) = (leader.state.tasks().len(), HEAP.0.load(Relaxed));
         leader.state = boards_alone;
         let bytes = (with_tasks - HEAP.0.load(Relaxed)) / tasks;
-        println!("{size}: a task in the state, with its address and indexes|{bytes}|bytes");
+        println!("{size}-state|{bytes}|bytes");
     }
 }
 
@@ -126,10 +123,7 @@ fn measure_halving() {
     leader.apply(vec![Command::UpdateService { id: service.id, version: service.version, spec }]);
     leader.planned = 0.0;
     assert!(leader.step(), "tasks are ended");
-    println!(
-        "1,000 replicas, spread over racks: the plan that halves them|{:.2}|ms",
-        leader.planned
-    );
+    println!("plan-scale-down|{:.2}|ms", leader.planned);
 }
 
 fn spread_over_racks(spec: &mut ServiceSpec) {
@@ -233,7 +227,7 @@ impl Leader {
         self.heard.contacts.pop_last();
         self.planned = 0.0;
         assert!(self.step(), "its loss is noticed");
-        println!("{size}: the plan after a board is lost|{:.2}|ms", self.planned);
+        println!("{size}-failover|{:.2}|ms", self.planned);
     }
 }
 

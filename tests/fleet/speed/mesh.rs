@@ -78,8 +78,7 @@ fn among_two_hundred_tasks_a_new_one_changes_its_own_elements_on_every_board_at_
     }
     times.sort_by(f64::total_cmp);
     println!("the median is {:.1} ms", times[times.len() / 2]);
-    let what =
-        "50 services of 4 tasks on 5 boards: a task runs -> every board leads to it, 99 of 100";
+    let what = "mesh-propagation";
     figures::tell(what, times[(times.len() * 99).div_ceil(100) - 1], "ms");
 }
 
@@ -138,14 +137,10 @@ fn a_published_port_takes_more_connections_and_less_processor_than_dockers() {
             measure([0, 1].map(|it| (both[it].0.clone(), (both[it].1, 8080).into(), &servers[it])));
         println!("ours {ours:.1?}, by {way} {theirs:.1?}");
         let tell = |what, ratio| {
-            figures::tell(
-                &format!("published port: {what}, as against Docker's {way}"),
-                ratio,
-                "times",
-            );
+            figures::tell(&format!("port-{what}-{way}"), ratio, "times");
         };
-        tell("time for a connection", ours.connection / theirs.connection);
-        tell("processor for a gigabyte", ours.piece / theirs.piece);
+        tell("connect", ours.connection / theirs.connection);
+        tell("cpu", ours.piece / theirs.piece);
     }
     dockerd.docker(&["rm", "--force", "web"]);
 }

@@ -100,9 +100,9 @@ fn a_write_costs_the_same_among_ten_thousand_tasks() {
     assert_eq!(leading, leaders.map(Some), "neither lists nor writes cost a leader its lead");
     let [empty, full, follower, heard] = times.map(figures::median);
     println!("a write takes {:.2} ms", empty * 1e3);
-    figures::tell("a write among 10,000 tasks, as against none", full / empty, "times");
-    figures::tell("a write at a follower, as against the leader", follower / empty, "times");
-    figures::tell("a write while 50 follow events, as against nobody", heard / empty, "times");
+    figures::tell("write-large-state", full / empty, "times");
+    figures::tell("write-follower", follower / empty, "times");
+    figures::tell("write-subscribers", heard / empty, "times");
 }
 
 /// Debian's etcd, on the network and the disk of a board.
@@ -162,9 +162,5 @@ fn a_write_is_level_with_one_of_etcd() {
     }
     let [ours, theirs] = times.map(figures::median);
     println!("a write takes {:.2} ms, one of etcd {:.2} ms", ours * 1e3, theirs * 1e3);
-    figures::tell(
-        "a write, as against Debian's etcd on the same three boards",
-        ours / theirs,
-        "times",
-    );
+    figures::tell("write-etcd", ours / theirs, "times");
 }

@@ -1,0 +1,181 @@
+//! The catalog in `benchmarks.toml`: compares a run with its targets and renders the manual's tables.
+
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, Result, bail, ensure};
+use serde::Deserialize;
+
+const BEGIN: &str = "<!-- begin generated -->\n";
+const END: &str = "<!-- end generated -->";
+
+/// All benchmarks, in the order of the manual.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Catalog {
+    #[serde(rename = "benchmark")]
+    benchmarks: Vec<Benchmark>,
+}
+
+/// One entry. The head of `benchmarks.toml` describes the fields.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Benchmark {
+    id: String,
+    section: String,
+    what: String,
+    test: Option<String>,
+    unit: String,
+    target: Option<f64>,
+    result: Option<f64>,
+    note: Option<String>,
+    swarm: Option<String>,
+    #[serde(default)]
+    headline: bool,
+}
+
+/// A run compared with the targets.
+#[derive(Debug, Default)]
+pub struct Report {
+    /// One line for each benchmark.
+    pub text: String,
+    /// The benchmarks that missed their target or were not measured.
+    pub failed: Vec<String>,
+}
+
+impl Catalog {
+    /// The repository's catalog.
+    pub fn load() -> Result<Self> {
+        let path = root().join("tests/benchmarks.toml");
+        Self::parse(&read(&path)?).with_context(|| format!("invalid {}", path.display()))
+    }
+
+    fn parse(text: &str) -> Result<Self> {
+        let catalog: Self = toml::from_str(text)?;
+        let mut ids = BTreeSet::new();
+        for Benchmark { id, .. } in &catalog.benchmarks {
+            ensure!(ids.insert(id), "duplicate benchmark `{id}`");
+        }
+        Ok(catalog)
+    }
+
+    /// The fleet and appliance tests that take the measurements.
+    pub fn tests(&self) -> BTreeSet<&str> {
+        self.benchmarks.iter().filter_map(|benchmark| benchmark.test.as_deref()).collect()
+    }
+
+    /// Fails unless the catalog has this benchmark with this unit.
+    pub fn validate(&self, id: &str, unit: &str) -> Result<()> {
+        let Some(known) = self.benchmarks.iter().find(|benchmark| benchmark.id == id) else {
+            bail!("unknown benchmark `{id}`: add it to tests/benchmarks.toml");
+        };
+        ensure!(known.unit == unit, "invalid unit `{unit}` for `{id}`: expected `{}`", known.unit);
+        Ok(())
+    }
+
+    /// Compares lines of `ID|VALUE|UNIT` with the targets. Time targets are multiplied by `slowdown`.
+    pub fn compare(&self, measurements: &str, slowdown: f64) -> Result<Report> {
+        ensure!(slowdown.is_finite(), "invalid slowdown `{slowdown}`: expected a finite number");
+        let worst = self.worst(measurements)?;
+        let mut report = Report::default();
+        for benchmark in &self.benchmarks {
+            let Benchmark { id, unit, .. } = benchmark;
+            let scale = if unit == "s" || unit == "ms" { slowdown } else { 1.0 };
+            let limit = benchmark.target.map(|target| (target * scale * 1e3).round() / 1e3);
+            let value = worst.get(id.as_str()).copied();
+            let failure = match value {
+                None => Some("NOT MEASURED"),
+                Some(value) => limit.filter(|limit| value > *limit).map(|_| "MISSED"),
+            };
+            report.failed.extend(failure.map(|_| id.clone()));
+            let verdict = failure.unwrap_or("ok");
+            let [value, limit, last] =
+                [value, limit, benchmark.result].map(|it| benchmark.show(it));
+            report.text +=
+                &format!("{verdict:12} {id:32} {value:14} limit {limit:12} last {last}\n");
+        }
+        Ok(report)
+    }
+
+    /// The highest value measured for each benchmark.
+    fn worst<'text>(&self, measurements: &'text str) -> Result<BTreeMap<&'text str, f64>> {
+        let mut worst = BTreeMap::new();
+        for line in measurements.lines() {
+            let invalid = || format!("invalid measurement `{line}`: expected ID|NUMBER|UNIT");
+            let [id, value, unit] = line.split('|').collect::<Vec<_>>()[..] else {
+                bail!(invalid());
+            };
+            self.validate(id, unit)?;
+            let value =
+                value.parse::<f64>().ok().filter(|it| it.is_finite()).with_context(invalid)?;
+            worst.entry(id).and_modify(|known| *known = value.max(*known)).or_insert(value);
+        }
+        Ok(worst)
+    }
+
+    /// The pages that show benchmarks, each with the content that it should have.
+    pub fn pages(&self) -> Result<Vec<(PathBuf, String)>> {
+        let mut pages = Vec::new();
+        for (name, tables) in
+            [("README.md", self.headlines()), ("docs/benchmarks.md", self.tables())]
+        {
+            let path = root().join(name);
+            let text = read(&path)?;
+            let markers = text.split_once(BEGIN).zip(text.split_once(END));
+            let ((before, _), (_, after)) =
+                markers.with_context(|| format!("{name} has no generated section"))?;
+            pages.push((path, format!("{before}{BEGIN}{tables}\n{END}{after}")));
+        }
+        Ok(pages)
+    }
+
+    fn headlines(&self) -> String {
+        let mut text = "\n| Measurement | Result |\n| --- | --- |\n".to_owned();
+        for benchmark in self.benchmarks.iter().filter(|benchmark| benchmark.headline) {
+            text += &format!("| {} | {} |\n", benchmark.what, benchmark.show(benchmark.result));
+        }
+        text
+    }
+
+    fn tables(&self) -> String {
+        let mut text = String::new();
+        for section in self.benchmarks.chunk_by(|one, next| one.section == next.section) {
+            text += &format!("\n## {}\n\n", section[0].section);
+            text +=
+                "| ID | Measurement | Target | Result | Notes |\n| --- | --- | --- | --- | --- |\n";
+            text.extend(section.iter().map(Benchmark::row));
+        }
+        text
+    }
+}
+
+impl Benchmark {
+    fn show(&self, value: Option<f64>) -> String {
+        value.map_or_else(|| "-".to_owned(), |value| format!("{value} {}", self.unit))
+    }
+
+    fn row(&self) -> String {
+        let result = match self.result {
+            Some(_) => self.show(self.result),
+            None => "**not measured**".to_owned(),
+        };
+        let swarm = self.swarm.as_ref().map(|swarm| format!("Swarm: {swarm}"));
+        let notes = Vec::from_iter(self.note.clone().into_iter().chain(swarm)).join(". ");
+        let (id, what, target) = (&self.id, &self.what, self.show(self.target));
+        format!("| `{id}` | {what} | {target} | {result} | {notes} |\n")
+    }
+}
+
+fn read(path: &Path) -> Result<String> {
+    fs::read_to_string(path).with_context(|| format!("failed to read {}", path.display()))
+}
+
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests/ is in the workspace")
+}
