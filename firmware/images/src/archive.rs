@@ -470,7 +470,7 @@ fn unbomb(error: TarError) -> LoadError {
     let over = match &error {
         TarError::OverLimit(over) => Some(over),
         TarError::Read(source) => source.get_ref().and_then(|inner| inner.downcast_ref()),
-        TarError::Malformed { .. } => None,
+        TarError::Malformed { .. } | TarError::Incomplete(_) => None,
     };
     over.cloned().map_or(LoadError::Archive(error), LoadError::OverLimit)
 }

@@ -8,10 +8,6 @@ use std::{
 };
 
 use flate2::bufread::MultiGzDecoder;
-use ruzstd::decoding::{
-    FrameDecoder,
-    errors::{FrameDecoderError, ReadFrameHeaderError},
-};
 
 use super::{Limits, limits::OverLimit};
 
@@ -19,7 +15,7 @@ use super::{Limits, limits::OverLimit};
 pub(super) const CHUNK_BYTES: usize = 64 * 1024;
 /// The largest zstd window: what a decoder may need of memory. `zstd --ultra` asks for 128 MiB,
 /// a quarter of the smallest board; every level that builders use stays at or below 8 MiB.
-const ZSTD_WINDOW_BYTES: u64 = 32 << 20;
+const ZSTD_WINDOW_LOG: u32 = 25;
 
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
@@ -45,6 +41,11 @@ impl<'a> Decoded<'a> {
     pub(super) fn new(mut reader: impl Read + 'a, limits: &Limits) -> io::Result<Self> {
         let mut magic = Vec::with_capacity(ZSTD_MAGIC.len());
         reader.by_ref().take(ZSTD_MAGIC.len() as u64).read_to_end(&mut magic)?;
+        let is_cut =
+            |whole: &[u8]| (1..whole.len()).contains(&magic.len()) && whole.starts_with(&magic);
+        if is_cut(&GZIP_MAGIC) || is_cut(&ZSTD_MAGIC) {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
         let is_gzip = magic.starts_with(&GZIP_MAGIC);
         let is_zstd = magic == ZSTD_MAGIC || is_skippable(&magic);
         let consumed = Rc::new(Cell::new(0));
@@ -54,7 +55,7 @@ impl<'a> Decoded<'a> {
         let inner: Box<dyn Read + 'a> = if is_gzip {
             Box::new(MultiGzDecoder::new(buffered))
         } else if is_zstd {
-            Box::new(Zstd::new(buffered))
+            Box::new(zstd_decoder(buffered, ZSTD_WINDOW_LOG)?)
         } else {
             Box::new(buffered)
         };
@@ -103,90 +104,20 @@ impl<R: Read> Read for Counted<R> {
     }
 }
 
-/// Any number of zstd frames, skippable ones among them (zstd:chunked and pzstd write such).
-pub struct Zstd<R> {
-    decoder: FrameDecoder,
-    source: R,
-    is_in_frame: bool,
-}
-
-impl<R> fmt::Debug for Zstd<R> {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter
-            .debug_struct("Zstd")
-            .field("is_in_frame", &self.is_in_frame)
-            .finish_non_exhaustive()
-    }
-}
-
-impl<R: BufRead> Zstd<R> {
-    /// Decodes what `source` holds, from its beginning.
-    pub fn new(source: R) -> Self {
-        Self::with_window(source, ZSTD_WINDOW_BYTES)
-    }
-
-    /// The same with windows of up to `bytes`: that much memory it may take.
-    pub fn with_window(source: R, bytes: u64) -> Self {
-        let mut decoder = FrameDecoder::new();
-        decoder.set_max_window_size(bytes);
-        Self { decoder, source, is_in_frame: false }
-    }
-
-    /// Begins the next frame; `false` at the end of the stream.
-    fn begin_frame(&mut self) -> io::Result<bool> {
-        while !self.source.fill_buf()?.is_empty() {
-            match self.decoder.reset(&mut self.source) {
-                Ok(()) => return Ok(true),
-                Err(FrameDecoderError::ReadFrameHeaderError(ReadFrameHeaderError::SkipFrame {
-                    length,
-                    ..
-                })) => {
-                    let length = u64::from(length);
-                    let skipped =
-                        io::copy(&mut self.source.by_ref().take(length), &mut io::sink())?;
-                    if skipped < length {
-                        return Err(io::ErrorKind::UnexpectedEof.into());
-                    }
-                }
-                Err(error) => return Err(invalid(error)),
-            }
-        }
-        Ok(false)
-    }
-}
-
-impl<R: BufRead> Read for Zstd<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        use ruzstd::decoding::BlockDecodingStrategy::UptoBytes;
-        if buffer.is_empty() {
-            return Ok(0);
-        }
-        loop {
-            if !self.is_in_frame && !self.begin_frame()? {
-                return Ok(0);
-            }
-            self.is_in_frame = true;
-            while self.decoder.can_collect() == 0 && !self.decoder.is_finished() {
-                self.decoder
-                    .decode_blocks(&mut self.source, UptoBytes(CHUNK_BYTES))
-                    .map_err(invalid)?;
-            }
-            let count = self.decoder.read(buffer)?;
-            if count > 0 {
-                return Ok(count);
-            }
-            self.is_in_frame = false;
-        }
-    }
+/// Decodes any number of zstd frames and verifies their checksums. A frame whose window exceeds
+/// 2^`window_log` bytes is an error.
+///
+/// # Errors
+/// If the decoder cannot be allocated.
+pub fn zstd_decoder(source: impl BufRead, window_log: u32) -> io::Result<impl Read> {
+    let mut decoder = zstd::Decoder::with_buffer(source)?;
+    decoder.window_log_max(window_log)?;
+    Ok(decoder)
 }
 
 /// Whether a zstd stream may begin with these bytes because a skippable frame does.
 fn is_skippable(magic: &[u8]) -> bool {
     matches!(magic, [0x50..=0x5f, 0x2a, 0x4d, 0x18])
-}
-
-fn invalid(error: FrameDecoderError) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, error)
 }
 
 #[cfg(test)]

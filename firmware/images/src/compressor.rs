@@ -7,10 +7,9 @@ use std::{
 };
 
 use flate2::write::GzEncoder;
-use ruzstd::encoding::{CompressionLevel, compress_to_vec};
 
-/// Bytes that are one frame of zstd: a stream may have any number of them.
-const FRAME_BYTES: usize = 1 << 20;
+/// The fastest standard level: applications are paused while their volume is compressed.
+const ZSTD_LEVEL: i32 = 1;
 
 /// How a stream is compressed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -48,7 +47,7 @@ pub struct Compressor<W: Write>(Inner<W>);
 enum Inner<W: Write> {
     None(W),
     Gzip(GzEncoder<W>),
-    Zstd { target: W, frame: Vec<u8> },
+    Zstd(zstd::Encoder<'static, W>),
 }
 
 impl<W: Write> fmt::Debug for Compressor<W> {
@@ -64,7 +63,13 @@ impl<W: Write> Compressor<W> {
             Compression::None => Inner::None(target),
             // The board is slow, and the card and the network are not.
             Compression::Gzip => Inner::Gzip(GzEncoder::new(target, flate2::Compression::fast())),
-            Compression::Zstd => Inner::Zstd { target, frame: Vec::new() },
+            Compression::Zstd => {
+                // One frame with a checksum, so that a decoder detects any truncation or corruption.
+                let mut encoder =
+                    zstd::Encoder::new(target, ZSTD_LEVEL).expect("the level is valid");
+                encoder.include_checksum(true).expect("the frame has not started");
+                Inner::Zstd(encoder)
+            }
         })
     }
 
@@ -76,10 +81,7 @@ impl<W: Write> Compressor<W> {
         let mut target = match self.0 {
             Inner::None(target) => target,
             Inner::Gzip(encoder) => encoder.finish()?,
-            Inner::Zstd { mut target, frame } => {
-                write_frame(&mut target, &frame)?;
-                target
-            }
+            Inner::Zstd(encoder) => encoder.finish()?,
         };
         target.flush()?;
         Ok(target)
@@ -91,15 +93,7 @@ impl<W: Write> Write for Compressor<W> {
         match &mut self.0 {
             Inner::None(target) => target.write(bytes),
             Inner::Gzip(encoder) => encoder.write(bytes),
-            Inner::Zstd { target, frame } => {
-                let count = bytes.len().min(FRAME_BYTES - frame.len());
-                frame.extend_from_slice(&bytes[..count]);
-                if frame.len() == FRAME_BYTES {
-                    write_frame(target, frame)?;
-                    frame.clear();
-                }
-                Ok(count)
-            }
+            Inner::Zstd(encoder) => encoder.write(bytes),
         }
     }
 
@@ -107,11 +101,7 @@ impl<W: Write> Write for Compressor<W> {
         match &mut self.0 {
             Inner::None(target) => target.flush(),
             // What was written so far is of no use to anybody: the end is what counts.
-            Inner::Gzip(_) | Inner::Zstd { .. } => Ok(()),
+            Inner::Gzip(_) | Inner::Zstd(_) => Ok(()),
         }
     }
-}
-
-fn write_frame(target: &mut impl Write, frame: &[u8]) -> io::Result<()> {
-    target.write_all(&compress_to_vec(frame, CompressionLevel::Fastest))
 }

@@ -88,7 +88,7 @@ pub use blobs::BlobError;
 pub use builder::{BuildError, FileContent, ImageBuilder};
 pub use changes::ChangesError;
 pub use commit::CommitError;
-pub use compression::{Zstd, decompressed};
+pub use compression::{decompressed, zstd_decoder};
 pub use compressor::{Compression, Compressor};
 pub use config::ImageConfig;
 pub use content_digest::ContentDigest;

@@ -51,6 +51,9 @@ pub enum TarError {
         /// Where the header in question begins.
         position: u64,
     },
+    /// A complete archive was required, and this is why the input is not one.
+    #[error("{0}")]
+    Incomplete(&'static str),
     /// It has too much of something.
     #[error(transparent)]
     OverLimit(#[from] OverLimit),
@@ -63,6 +66,7 @@ pub enum TarError {
 pub(super) struct TarReader<R> {
     source: R,
     entries: u64,
+    has_members: bool,
     entries_limit: u64,
     path_limit: usize,
     extras_limit: u64,
@@ -88,6 +92,7 @@ impl<R: Read> TarReader<R> {
         Self {
             source,
             entries: 0,
+            has_members: false,
             entries_limit,
             path_limit: limits.path_bytes,
             extras_limit: limits.extras_bytes,
@@ -100,6 +105,26 @@ impl<R: Read> TarReader<R> {
     /// The stream behind the archive's end.
     pub(super) fn into_inner(self) -> R {
         self.source
+    }
+
+    /// Verifies, after the last entry, that the archive had entries and a complete end marker.
+    /// Image layers may lack both, but a volume's archive without them has lost files.
+    pub(super) fn expect_end(&mut self) -> Result<(), TarError> {
+        let (mut block, mut zeros) = ([0; BLOCK_BYTES], 0_usize);
+        while let count @ 1.. = self.source.read(&mut block).map_err(TarError::Read)? {
+            if block[..count].iter().any(|byte| *byte != 0) {
+                return Err(self.malformed("data follows the end marker"));
+            }
+            zeros = zeros.saturating_add(count);
+        }
+        if !self.has_members {
+            return Err(TarError::Incomplete("it is empty"));
+        }
+        // The marker is two zero blocks, and `read_header` has consumed the first.
+        if zeros < BLOCK_BYTES {
+            return Err(TarError::Incomplete("it is truncated"));
+        }
+        Ok(())
     }
 
     /// The next entry; the rest of the last one's data is skipped.
@@ -177,6 +202,7 @@ impl<R: Read> TarReader<R> {
 
     /// The entry of `header`, and its data next.
     fn entry(&mut self, header: &Header, size: u64, extras: Extras) -> Result<Entry, TarError> {
+        self.has_members = true;
         let path = extras.path.unwrap_or_else(|| header.path_bytes().into_owned());
         let link = extras.link.unwrap_or_else(|| {
             header.link_name_bytes().map(std::borrow::Cow::into_owned).unwrap_or_default()

@@ -359,7 +359,7 @@ impl<'a> Unpacker<'a> {
             TarError::Read(error) => {
                 error.get_ref().and_then(|inner| inner.downcast_ref::<OverLimit>()).cloned()
             }
-            TarError::Malformed { .. } => None,
+            TarError::Malformed { .. } | TarError::Incomplete(_) => None,
         };
         match over {
             Some(source) => UnpackError::OverLimit { layer, source },

@@ -10,7 +10,7 @@ use std::{
 };
 
 use bramble_host::disk::IMAGE_WINDOW_LOG;
-use bramble_images::Zstd;
+use bramble_images::zstd_decoder;
 
 use super::medium::first_partition;
 
@@ -87,7 +87,7 @@ impl Image {
         let mut reader: Box<dyn Read> = match is_compressed {
             true => {
                 let buffered = BufReader::with_capacity(PIECE, counted);
-                Box::new(Zstd::with_window(buffered, 1 << IMAGE_WINDOW_LOG))
+                Box::new(zstd_decoder(buffered, IMAGE_WINDOW_LOG).map_err(failed)?)
             }
             false => Box::new(counted),
         };

@@ -281,3 +281,46 @@ fn a_volumes_files_keep_their_attributes_and_access_control_lists() {
     let has = |text: &str| archive.windows(text.len()).any(|part| part == text.as_bytes());
     assert!(has("security.capability") && !has("user.two") && !has("posix_acl"));
 }
+
+fn unpack_whole(archive: &[u8]) -> Result<tempfile::TempDir, FilesError> {
+    let target = tempfile::tempdir().unwrap();
+    fs::create_dir(target.path().join("new")).unwrap();
+    let options = Unpacking { is_whole: true, ..Unpacking::default() };
+    Files::of_volume(target.path())?.unpack("/new", archive, options).map(|()| target)
+}
+
+#[test]
+fn a_volume_archive_that_is_truncated_at_any_offset_is_refused() {
+    let scene = Scene::new();
+    for compression in [Compression::None, Compression::Gzip, Compression::Zstd] {
+        let mut archive = Compressor::new(Vec::new(), compression);
+        scene.files().pack("/data/.", &mut archive).unwrap();
+        let mut archive = archive.finish().unwrap();
+        unpack_whole(&archive).unwrap();
+        for length in 0..archive.len() {
+            assert!(unpack_whole(&archive[..length]).is_err(), "{compression:?}, {length} bytes");
+        }
+        *archive.last_mut().unwrap() ^= 1;
+        assert!(unpack_whole(&archive).is_err(), "{compression:?} with a corrupt trailer");
+    }
+}
+
+#[test]
+fn input_that_is_not_a_volume_archive_is_refused() {
+    let disk_image = [vec![0; 1_024], vec![7; 1_024]].concat();
+    let mut zeroed = archive(&[(EntryType::Regular, "a", ""), (EntryType::Regular, "b", "lost")]);
+    zeroed[512..1_024].fill(0);
+    let compressed_nothing = Compressor::new(Vec::new(), Compression::Zstd).finish().unwrap();
+    for input in [vec![0; 10_240], b"text".repeat(512), disk_image, zeroed, compressed_nothing] {
+        assert!(unpack_whole(&input).is_err());
+    }
+}
+
+#[test]
+fn a_volume_can_have_more_directories_than_are_kept_in_memory() {
+    let parent = vec!["d".repeat(250); 14].join("/");
+    let names: Vec<String> = (0..5_000).map(|number| format!("{parent}/{number}/")).collect();
+    let entries: Vec<_> = names.iter().map(|name| (EntryType::Directory, &**name, "")).collect();
+    let target = unpack_whole(&archive(&entries)).unwrap();
+    assert_eq!(fs::read_dir(target.path().join("new").join(parent)).unwrap().count(), 5_000);
+}

@@ -27,7 +27,8 @@ pub struct Unpacking {
     pub keeps_kinds: bool,
     /// User and group that all of it belongs to; `None` if the archive says that.
     pub owner: Option<(u32, u32)>,
-    /// Whether the archive says whose the folder itself is, too.
+    /// Whether the archive is a whole volume. It must then be complete, may contain device nodes,
+    /// and sets the owner and mode of the directory itself.
     pub is_whole: bool,
 }
 
@@ -70,6 +71,9 @@ pub(super) fn unpack(
             entry.attributes.retain(|(name, _)| name.starts_with(b"user."));
         }
         unpacker.apply(&entry, &mut archive)?;
+    }
+    if options.is_whole {
+        archive.expect_end()?;
     }
     let Unpacker { mut tree, folder_times, .. } = unpacker;
     for (location, seconds, nanoseconds) in folder_times.into_iter().rev() {
@@ -146,6 +150,9 @@ impl Unpacker<'_> {
             }
             EntryKind::Symlink => self.tree.symlink(&location, entry),
             EntryKind::Fifo => self.tree.node(&location, entry),
+            EntryKind::CharDevice | EntryKind::BlockDevice if self.options.is_whole => {
+                self.tree.node(&location, entry)
+            }
             EntryKind::CharDevice | EntryKind::BlockDevice => {
                 let reason = "is a device: a container gets its devices when it is created";
                 Err(Present::Refused(reason.to_owned()))
@@ -168,7 +175,24 @@ impl Unpacker<'_> {
         }
     }
 
+    /// Sets the times of all directories but the ancestors of `current`, and forgets them. Archives
+    /// are depth-first, so this lets a volume have any number of directories.
+    fn finish_other_folders(&mut self, current: &Location) -> io::Result<()> {
+        for (location, seconds, nanoseconds) in std::mem::take(&mut self.folder_times) {
+            if current.as_bytes().starts_with(location.as_bytes()) {
+                self.folder_times.push((location, seconds, nanoseconds));
+            } else {
+                self.folder_bytes -= location.bytes();
+                self.tree.set_folder_time(&location, seconds, nanoseconds)?;
+            }
+        }
+        Ok(())
+    }
+
     fn remember(&mut self, location: Location, entry: &Entry) -> Result<(), Present> {
+        if self.options.is_whole && self.folder_bytes + location.bytes() > FOLDER_PATHS_BYTES {
+            self.finish_other_folders(&location)?;
+        }
         self.folder_bytes += location.bytes();
         if self.folder_bytes > FOLDER_PATHS_BYTES {
             let what = "total length of directory paths in bytes";
