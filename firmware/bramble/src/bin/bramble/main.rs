@@ -11,6 +11,8 @@ mod demo;
 mod lab;
 #[cfg(feature = "manual")]
 mod manual;
+#[cfg(test)]
+mod reference;
 mod whoami;
 
 use std::process::ExitCode;
