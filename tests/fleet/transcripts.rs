@@ -9,6 +9,8 @@
 //! a word. Outputs are compared up to ids, tokens, addresses, times and the width of columns. What a command
 //! before printed is used by those after it, as a person would copy it. They begin in a copy of `files`.
 
+mod guides;
+
 use std::{
     collections::BTreeMap,
     fs,

@@ -1,0 +1,131 @@
+//! Runs the manual's guides as printed, each in one shell in an empty network namespace.
+//!
+//! In a `console` block, a line that starts with `# ` is a command and must succeed. Any other line
+//! must appear in the output of the command above it, where `...` matches any text.
+
+use std::{env, fs, path::Path, process::Command};
+
+use tempfile::TempDir;
+
+use crate::lab::{Lab, binary, both};
+
+const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
+const TIMEOUT: &str = "480s";
+
+/// Gives the guide its own lab directory, so that it cannot touch a developer's lab.
+const PRELUDE: &str = r#"
+bramble() {
+    if [ "$1" = lab ]; then "$BINARY" lab --dir "$LAB" "${@:2}"; else "$BINARY" "$@"; fi
+}
+trap '[ ! -e "$LAB" ] || bramble lab down' EXIT
+export DOCKER_HOST="unix://$LAB/unset.sock"
+ip link set lo up
+"#;
+
+struct Step<'page> {
+    command: &'page str,
+    expected: Vec<&'page str>,
+}
+
+#[test]
+fn the_lab_guide_works_as_printed() {
+    follow("lab");
+}
+
+#[test]
+fn the_stack_guide_works_as_printed() {
+    follow("stacks");
+}
+
+#[test]
+fn every_example_plans_without_warnings() {
+    let (home, lab) = (home_with_examples(), Lab::up(1));
+    let entries = fs::read_dir(home.path().join("examples")).unwrap();
+    let examples: Vec<_> = entries.map(|it| it.unwrap().path()).filter(|it| it.is_dir()).collect();
+    assert!(!examples.is_empty());
+    for example in examples {
+        fs::write(example.join("password.txt"), "example").unwrap();
+        let example = example.to_str().unwrap();
+        let output = lab.try_bramble(&["stack", "deploy", "--dry-run", "-c", example]);
+        assert!(
+            output.status.success() && output.stderr.is_empty(),
+            "{example}: {}",
+            both(&output)
+        );
+    }
+}
+
+#[test]
+fn expected_output_matches_whole_lines() {
+    assert!(matches("... web ... 6/6 ...", "abc   web   replicated   6/6"));
+    assert!(!matches("... web ... 6/6 ...", "abc   web   replicated   5/6"));
+    assert!(!matches("exit status 1", "exit status 12"));
+    assert!(!matches("order 1", "no order 1"));
+}
+
+fn follow(guide: &str) {
+    let page = fs::read_to_string(format!("{REPOSITORY}/docs/{guide}.md")).unwrap();
+    let steps = steps(&page);
+    assert!(!steps.is_empty(), "docs/{guide}.md has no commands");
+    let mut script = PRELUDE.to_owned();
+    for (index, step) in steps.iter().enumerate() {
+        script += &format!("{{ {}\n}} >~/{index}.out 2>&1 || exit\n", step.command);
+    }
+    let home = home_with_examples();
+    let shell = Command::new("timeout")
+        .args([TIMEOUT, "unshare", "--net", "bash", "-o", "pipefail", "-c", &script])
+        .current_dir(&home)
+        .env_clear()
+        .env("PATH", env::var_os("PATH").unwrap())
+        .env("HOME", home.path())
+        .env("BINARY", binary())
+        .env("LAB", format!("/run/bramble-guide-{}-{guide}", std::process::id()))
+        .output()
+        .expect("the shell starts");
+    let output = |index| fs::read_to_string(home.path().join(format!("{index}.out"))).ok();
+    let outputs: Vec<_> = (0..steps.len()).map_while(output).collect();
+    for (step, output) in steps.iter().zip(&outputs) {
+        print!("# {}\n{output}", step.command);
+    }
+    assert!(shell.status.success(), "the last command failed ({}) {}", shell.status, both(&shell));
+    assert_eq!(outputs.len(), steps.len(), "every command ran");
+    for (step, output) in steps.iter().zip(&outputs) {
+        for expected in &step.expected {
+            let is_printed = output.lines().any(|line| matches(expected, line));
+            assert!(is_printed, "`{}` did not print `{expected}`", step.command);
+        }
+    }
+}
+
+fn steps(page: &str) -> Vec<Step<'_>> {
+    let mut steps = Vec::new();
+    let blocks = page.split("```").filter_map(|block| block.strip_prefix("console\n"));
+    for line in blocks.flat_map(str::lines) {
+        match line.strip_prefix("# ") {
+            Some(command) => steps.push(Step { command, expected: Vec::new() }),
+            None => steps.last_mut().expect("output follows a command").expected.push(line),
+        }
+    }
+    steps
+}
+
+fn matches(pattern: &str, line: &str) -> bool {
+    let [pattern, words] = [pattern, line].map(|text| Vec::from_iter(text.split_whitespace()));
+    matches_words(&pattern, &words)
+}
+
+fn matches_words(pattern: &[&str], words: &[&str]) -> bool {
+    match pattern {
+        [] => words.is_empty(),
+        ["...", rest @ ..] => (0..=words.len()).any(|skip| matches_words(rest, &words[skip..])),
+        [first, rest @ ..] => words.first() == Some(first) && matches_words(rest, &words[1..]),
+    }
+}
+
+fn home_with_examples() -> TempDir {
+    let home = tempfile::tempdir().unwrap();
+    let examples = Path::new(REPOSITORY).join("examples");
+    let copied = Command::new("cp").arg("-r").arg(examples).arg(home.path()).status();
+    assert!(copied.is_ok_and(|status| status.success()), "failed to copy the examples");
+    home
+}
