@@ -179,7 +179,7 @@ pub(super) mod tests {
     #[test]
     fn what_is_not_ours_is_left_alone() {
         let foreign = place(card(0x07, P3_END, SECTORS_MIN), 4 << 20);
-        assert!(matches!(foreign, Placement::Impossible(reason) if reason.contains("kind 0x07")));
+        assert!(matches!(foreign, Placement::Impossible(reason) if reason.contains("type 0x07")));
         let small = place(card(0, 0, 0), P3_END + 2048);
         assert!(matches!(small, Placement::Impossible(reason) if reason.contains("1 MiB left")));
     }

@@ -193,7 +193,7 @@ mod tests {
     fn answers_that_say_nothing_are_told_by_their_code() {
         for body in ["", "<html>", "{}", r#"{"errors":null}"#, r#"{"errors":[{}]}"#] {
             let text = pulled("ghcr.io/a/b", "ghcr.io", 502, body);
-            let expected = "cannot pull ghcr.io/a/b:latest: ghcr.io answered 502 bad gateway";
+            let expected = "cannot pull ghcr.io/a/b:latest: ghcr.io returned 502 bad gateway";
             assert!(text.starts_with(expected), "{text}");
         }
     }

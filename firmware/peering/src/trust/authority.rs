@@ -38,13 +38,13 @@ pub struct Subject {
 #[derive(Debug, thiserror::Error)]
 pub enum AuthorityError {
     /// The operating system has no randomness.
-    #[error("the operating system gives no random numbers")]
+    #[error("failed to get random bytes from the operating system")]
     Randomness,
     /// A key could not be made.
-    #[error("cannot make the authority's key")]
+    #[error("cannot generate the CA key")]
     Key(#[source] rcgen::Error),
     /// The stored authority is not one.
-    #[error("the cluster's certificate authority is damaged")]
+    #[error("the cluster's certificate authority is corrupt")]
     Damaged(#[source] rcgen::Error),
     /// A certificate could not be signed.
     #[error("cannot sign a certificate for {subject}")]
@@ -99,7 +99,7 @@ pub fn succeed(cluster: &Cluster) -> Result<Successor, AuthorityError> {
     // Whoever looks for the signer of a certificate goes by names first.
     let number = identity::draw().ok_or(AuthorityError::Randomness)? >> 96;
     let mut parameters = parameters(format!("Bramble cluster {} {number:08x}", cluster.id));
-    let subject = || format!("the next authority of cluster {}", cluster.id);
+    let subject = || format!("the next CA of cluster {}", cluster.id);
     let error = |source| AuthorityError::Sign { subject: subject(), source };
     let certificate = parameters.self_signed(&key).map_err(error)?.der().to_vec();
     parameters.use_authority_key_identifier_extension = true;

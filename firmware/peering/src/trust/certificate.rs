@@ -48,13 +48,13 @@ pub struct NodeCertificate {
 #[derive(Debug, thiserror::Error)]
 pub enum CertificateError {
     /// It cannot be read.
-    #[error("it cannot be read")]
+    #[error("the certificate is malformed")]
     Unreadable,
     /// It names no node of a cluster.
-    #[error("it names no node")]
+    #[error("the certificate contains no node ID")]
     Nameless,
     /// Another authority signed it, or none.
-    #[error("the cluster's authority did not sign it")]
+    #[error("the certificate is not signed by the cluster's CA")]
     Foreign(#[source] rustls::Error),
 }
 

@@ -39,11 +39,11 @@ pub struct PublicKey(pub [u8; 32]);
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// Its file could not be read or written.
-    #[error("cannot keep this board's identity")]
+    #[error("cannot access this node's identity file")]
     Store(#[source] StoreError),
     /// Its file is not one.
     #[error(
-        "{} is not an identity; restore it, or remove it to make this a new board",
+        "{} is not a valid identity file; restore it, or remove it to start as a new node",
         path.display()
     )]
     Damaged {
@@ -51,7 +51,7 @@ pub enum IdentityError {
         path: PathBuf,
     },
     /// The operating system has no randomness.
-    #[error("the operating system gives no random numbers")]
+    #[error("failed to get random bytes from the operating system")]
     Randomness,
 }
 

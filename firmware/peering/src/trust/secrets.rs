@@ -151,7 +151,7 @@ pub struct JoinTokens {
 
 /// The text is not a join token. Does not repeat the text, which may be nearly one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("this is not a join token: BRMTKN-1-<50 characters>-<25 characters> is")]
+#[error("invalid join token: expected BRMTKN-1-<50 characters>-<25 characters>")]
 pub struct ParseTokenError;
 
 impl JoinTokens {
