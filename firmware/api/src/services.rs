@@ -162,7 +162,8 @@ async fn update(
             let message = "manually requested rollback".to_owned();
             (Command::RollbackService { id: service.id, version, message }, Vec::new())
         }
-        None | Some("") => {
+        // Docker client 29 sends `none` with every ordinary update.
+        None | Some("" | "none") => {
             let (mut spec, mut warnings) = request::translate(request, Some(&service.spec))?;
             if spec.name != *name {
                 let reason = format!("a service cannot be renamed: its name is `{name}`");
@@ -179,8 +180,7 @@ async fn update(
             (Command::UpdateService { id: service.id, version, spec }, warnings)
         }
         Some(other) => {
-            let message =
-                format!("invalid rollback `{other}`: only `previous` can be gone back to");
+            let message = format!("invalid rollback `{other}`: expected `previous` or `none`");
             return Err(ApiError::BadRequest(message));
         }
     };

@@ -171,6 +171,21 @@ async fn a_list_shows_each_service_as_it_is_now() {
 }
 
 #[tokio::test]
+async fn rollback_none_is_an_ordinary_update() {
+    let world = World::new(1);
+    let board = world.board(1);
+    let id = create(&board, &web()).await;
+    let version = world.state().service(id).expect("it exists").version;
+    let spec = with("/Mode/Replicated/Replicas", json!(4));
+    for (rollback, status, replicas) in [("next", 400, 2), ("none", 200, 4)] {
+        let path = format!("/services/{id}/update?version={version}&rollback={rollback}");
+        assert_eq!(board.post(&path, &spec).await.status, status);
+        let shown = board.get("/services/web").await.json();
+        assert_eq!(shown["Spec"]["Mode"]["Replicated"]["Replicas"], replicas);
+    }
+}
+
+#[tokio::test]
 async fn a_service_without_a_past_cannot_go_back() {
     let world = World::new(1);
     let board = world.board(1);
