@@ -23,6 +23,29 @@ fn refused(lab: &Lab, board: u8, arguments: &[&str], words: &str) {
     assert!(!output.status.success() && both(&output).contains(words), "{}", both(&output));
 }
 
+fn assert_join_commands_match(lab: &Lab) {
+    for role in ["worker", "manager"] {
+        let [first, second] = [1, 2].map(|node| lab.docker(node, &["swarm", "join-token", role]));
+        assert!(first.contains("docker swarm join --token "), "{first}");
+        assert_eq!(first, second);
+    }
+}
+
+#[test]
+fn a_node_that_does_not_vote_prints_the_join_command() {
+    let lab = Lab::up(2);
+    assert_join_commands_match(&lab);
+    let leader = lab.leader(1).expect("a leader");
+    for node in [1, 2] {
+        // The requests of Portainer's agent.
+        let info = lab.get(node, "/info").expect("a response");
+        assert_eq!(info["Swarm"]["ControlAvailable"], true);
+        let inspect = ["node", "inspect", "self", "--format", "{{.ManagerStatus.Leader}}"];
+        assert_eq!(lab.docker(node, &inspect).trim(), (node == leader).to_string());
+        assert!(nodes(&lab, node).contains(&format!("board{} Ready", 3 - leader)));
+    }
+}
+
 #[test]
 fn boards_that_know_nothing_of_each_other_become_a_cluster_by_hand_and_part_again() {
     let lab = Lab::by_hand(3);
@@ -41,7 +64,7 @@ fn boards_that_know_nothing_of_each_other_become_a_cluster_by_hand_and_part_agai
     assert_eq!(nodes(&lab, 1), ["board1 Ready Leader"]);
     refused(&lab, 1, &["swarm", "init"], "This node is already part of a swarm");
     assert_eq!(join(&lab, 2, &begun).trim(), "This node joined a swarm as a worker.");
-    assert_eq!(lab.docker(2, &["swarm", "join-token", "worker"]).trim(), "", "ask a manager");
+    assert_join_commands_match(&lab);
     let token = lab.docker(1, &["swarm", "join-token", "--quiet", "manager"]);
     let command = ["swarm", "join", "--token", token.trim(), "10.67.0.1:2377"];
     assert_eq!(lab.docker(3, &command).trim(), "This node joined a swarm as a manager.");

@@ -14,12 +14,13 @@ use axum::{
 use bramble_cluster::{ClusterState, Command, NodeState, Role};
 use bramble_manager::Leadership;
 
-use self::json::{Node, NodeSpec, is_manager, shown_role};
+use self::json::{ManagerStatus, Node, NodeSpec, is_manager, shown_role};
 use crate::{
     api::Api,
     body,
     error::ApiError,
     filters::Filters,
+    forward::FORWARDED,
     leader, lookup,
     parameters::{Parameters, flag, parameter, version},
     routes::{Answerer, Routes},
@@ -78,10 +79,33 @@ fn is_admitted(filters: &Filters, node: &bramble_cluster::Node) -> bool {
 async fn inspect(
     State(api): State<Arc<Api>>,
     Path(id): Path<String>,
+    headers: HeaderMap,
 ) -> Result<Json<Node>, ApiError> {
     let state = api.cluster.state();
     let node = lookup::node(&state, &id)?;
-    Ok(Json(shown(&state, node, &api.cluster.leadership.borrow())))
+    let leadership = api.cluster.leadership.borrow();
+    let mut shown = shown(&state, node, &leadership);
+    let forwarder = headers.get(FORWARDED).and_then(|id| id.to_str().ok()?.parse().ok());
+    if node.id == forwarder.unwrap_or(api.cluster.node) {
+        shown.manager_status.get_or_insert_with(|| proxy_status(&state, &leadership));
+    }
+    Ok(Json(shown))
+}
+
+/// The manager status that a worker reports about itself to its own clients.
+///
+/// Every node accepts manager commands, and clients assume that such a node has this status:
+/// `docker swarm join-token` prints nothing without it, and Portainer's agent dereferences it. The
+/// address is one that a new node can join. Node lists keep showing only the real managers.
+fn proxy_status(state: &ClusterState, leadership: &Leadership) -> ManagerStatus {
+    let voters = state.nodes().values().filter(|node| node.role == Role::Manager);
+    let manager = voters.max_by_key(|node| Some(node.id) == leadership.leader);
+    let address = manager.and_then(|node| node.description.addresses.first());
+    ManagerStatus {
+        leader: false,
+        reachability: "reachable".to_owned(),
+        addr: address.map(ToString::to_string).unwrap_or_default(),
+    }
 }
 
 async fn update(
