@@ -31,6 +31,7 @@ mod inside;
 mod lab;
 mod machine;
 mod metrics;
+mod nested_mounts;
 mod network_costs;
 mod network_faults;
 mod networks;

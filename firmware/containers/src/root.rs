@@ -67,7 +67,9 @@ pub struct Bind {
 impl ContainerRoot {
     /// That of a container that does not run: its root file system, and its volumes. They are mounted
     /// for whoever asks, and for nobody else. Blocks.
-    pub fn at_rest(rootfs: impl Into<PathBuf>, binds: Vec<Bind>) -> io::Result<Self> {
+    pub fn at_rest(rootfs: impl Into<PathBuf>, mut binds: Vec<Bind>) -> io::Result<Self> {
+        // Parents go first, as in a running container.
+        binds.sort_by_key(|bind| Path::new(&bind.target).components().count());
         let rootfs = rootfs.into();
         // The namespace is the thread's: none of this process's others sees what is mounted in it.
         let thread = thread::Builder::new().name("mounts".to_owned());

@@ -40,6 +40,7 @@ pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Mount
         mounts.share("/dev/shm");
         mounts.share("/dev/mqueue");
     }
+    let mut system = std::mem::take(&mut mounts.entries);
     let mut targets = BTreeSet::new();
     for (index, mount) in request.spec.mounts.iter().enumerate() {
         let field = format!("mounts[{index}]");
@@ -49,7 +50,7 @@ pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Mount
             return Err(SpecError::new(format!("{field}.target"), reason));
         }
         // What is asked for replaces what every container has there.
-        mounts.entries.retain(|entry| entry["destination"] != json!(target));
+        system.retain(|entry| entry["destination"] != json!(target));
         mounts.add(layout, request.id, &field, mount, target)?;
     }
     for (index, file) in request.files.iter().enumerate() {
@@ -74,7 +75,15 @@ pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Mount
             mounts.entries.push(entry(path, "bind", &source, &["rbind", "rprivate"]));
         }
     }
+    // A mount hides earlier mounts below its target, so parents go first. System mounts stay in
+    // front: a bind of the host's `/dev` is meant to cover the default `/dev/pts` and `/dev/shm`.
+    mounts.entries.sort_by_key(depth);
+    mounts.entries.splice(..0, system);
     Ok(mounts)
+}
+
+fn depth(entry: &Value) -> usize {
+    Path::new(entry["destination"].as_str().unwrap_or_default()).components().count()
 }
 
 impl Mounts {

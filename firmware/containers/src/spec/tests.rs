@@ -195,3 +195,18 @@ fn limits_become_cgroup_settings() {
     assert_eq!(resources["pids"]["limit"], json!(100));
     assert_eq!(written.order.grace_milliseconds, 2_500);
 }
+
+#[test]
+fn mounts_follow_the_system_mounts_in_order_of_depth() {
+    let tmpfs = |target: &str| Mount {
+        target: target.to_owned(),
+        is_read_only: false,
+        kind: MountKind::Tmpfs { size_bytes: 0, mode: 0 },
+    };
+    let mounts = ["/a/b/c", "/a/b", "/dev", "//a/./", "/etc"].map(tmpfs);
+    let config = written(|request| request.spec.mounts = mounts.into()).config;
+    let mounts = config["mounts"].as_array().unwrap();
+    let position = |target| mounts.iter().position(|it| it["destination"] == target).unwrap();
+    let order = ["/dev/shm", "/dev", "/a", "/etc", "/a/b", "/etc/hosts", "/a/b/c"].map(position);
+    assert!(order.is_sorted(), "{order:?}");
+}
