@@ -44,6 +44,32 @@ fn build(lab: &Lab, arguments: &[&str], context: &Path) -> String {
 }
 
 #[test]
+fn prune_keeps_the_current_and_previous_image_of_a_service_after_their_tag_moved() {
+    let lab = with_busybox(1);
+    let release = |version: u8| {
+        let file = format!("FROM busybox\nENV VERSION={version}\nCMD sleep 1000\n");
+        let folder = context(&lab, "app", &[("Dockerfile", &file)]);
+        build(&lab, &["-q", "-t", "app"], &folder).trim().to_owned()
+    };
+    let exists = |image: &str| lab.try_docker(1, &["image", "inspect", image]).status.success();
+    let previous = release(1);
+    lab.docker(1, &["service", "create", "--detach", "--name=app", "--replicas=0", "app"]);
+    let current = release(2);
+    lab.docker(1, &["service", "update", "--detach", "--image=app", "app"]);
+    let unused = release(3);
+    release(4);
+    for prune in [["image", "prune", "-f"], ["image", "prune", "-af"], ["system", "prune", "-af"]] {
+        lab.docker(1, &prune);
+        assert_eq!([&previous, &current, &unused].map(|it| exists(it)), [true, true, false]);
+    }
+    lab.docker(1, &["service", "rollback", "--detach", "app"]);
+    lab.docker(1, &["service", "scale", "--detach", "app=1"]);
+    lab.wait("the previous version runs", || lab.running(1, "app").len() == 1);
+    let task = lab.docker(1, &["ps", "--quiet"]);
+    assert_eq!(lab.docker(1, &["exec", task.trim(), "sh", "-c", "echo $VERSION"]), "1\n");
+}
+
+#[test]
 fn the_second_build_is_the_first_one() {
     let lab = with_busybox(1);
     let file = "FROM busybox\nARG WORD=a\nCOPY start /\nRUN /start > /made\nCMD cat /made\n";

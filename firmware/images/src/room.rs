@@ -35,14 +35,13 @@ struct Candidate {
 }
 
 /// Which images go, the longest unused first: all that are old, and if room is scarce all that nobody
-/// needed of late. Only when there are none of these, and room is scarce, one of a service's goes.
+/// needed of late. A service's image is never removed: this node may hold the last copy.
 fn to_remove(mut candidates: Vec<Candidate>, now: Timestamp, is_scarce: bool) -> Vec<Digest> {
     let age = if is_scarce { RECENT } else { OLD };
-    candidates.retain(|it| !it.is_in_use && !it.is_given && now.since(it.used_at) >= age);
-    candidates.sort_by_key(|it| (it.is_services, it.used_at, it.image));
-    let unwanted = candidates.iter().filter(|it| !it.is_services).count();
-    let last_resort = usize::from(is_scarce && unwanted == 0);
-    candidates.into_iter().take(unwanted + last_resort).map(|it| it.image).collect()
+    candidates.retain(|it| !it.is_in_use && !it.is_given && !it.is_services);
+    candidates.retain(|it| now.since(it.used_at) >= age);
+    candidates.sort_by_key(|it| (it.used_at, it.image));
+    candidates.into_iter().map(|it| it.image).collect()
 }
 
 impl ImageStore {
@@ -91,13 +90,14 @@ impl Inner {
     /// The same for what was passed on from other registries.
     fn forget_mirrored(&self, is_scarce: bool) -> usize {
         let mut removed = 0;
+        let services = self.state().services.clone().unwrap_or_default();
         let changed = self.change_pushed(|pushed| {
             let candidates = pushed.artifacts.iter().map(|(digest, artifact)| Candidate {
                 image: *digest,
                 used_at: self.used_at(*digest),
                 is_in_use: false,
                 is_given: artifact.named_at != Timestamp::default(),
-                is_services: false,
+                is_services: services.contains(digest),
             });
             let gone = to_remove(candidates.collect(), now(), is_scarce);
             gone.iter().for_each(|digest| drop(pushed.artifacts.remove(digest)));
@@ -182,11 +182,11 @@ mod tests {
     }
 
     #[test]
-    fn what_a_service_ran_before_its_last_update_goes_last_and_never_of_age() {
+    fn images_of_services_stay_even_on_a_full_disk() {
         let previous = Candidate { is_services: true, ..image(1, OLD * 2) };
         let younger = Candidate { is_services: true, ..image(2, OLD) };
         assert!(gone(&[previous, younger], false).is_empty());
         assert_eq!(gone(&[previous, younger, image(3, HOUR)], true), [3]);
-        assert_eq!(gone(&[younger, previous], true), [1], "one at a time");
+        assert!(gone(&[younger, previous], true).is_empty());
     }
 }

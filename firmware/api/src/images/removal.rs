@@ -71,7 +71,7 @@ pub(super) async fn prune(
     let selection = Selection::parse(&parameters, &images, &api.board.network_map(), now)?;
     // Docker's client says `dangling=false` for `--all`: those with a tag are meant, too.
     let is_all = selection.is_dangling() == Some(false);
-    let needed = if is_all { needed_by_services(&api).await? } else { BTreeSet::new() };
+    let needed = needed_by_services(&api).await?;
     let is_unused = |known: &&KnownImage| {
         known.users.is_empty()
             && !needed.contains(&known.image.digest)
@@ -110,8 +110,10 @@ fn of_services(state: &ClusterState) -> BTreeSet<String> {
     let services = state.services().values();
     let specs =
         services.flat_map(|it| std::iter::once(&it.spec).chain(it.previous_spec.as_deref()));
-    let images = specs.filter_map(|spec| state.image(&spec.task.container.image));
-    images.map(|image| image.digest.to_string()).collect()
+    let references = specs.map(|spec| &spec.task.container.image);
+    // A pinned image counts even before its node has reported it to the cluster.
+    let digests = references.filter_map(|it| it.digest.or_else(|| Some(state.image(it)?.digest)));
+    digests.map(|digest| digest.to_string()).collect()
 }
 
 /// `POST /bramble/images`: this board does as another one was asked to. Answers how many bytes that freed.

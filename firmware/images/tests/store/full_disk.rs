@@ -125,6 +125,7 @@ async fn what_a_service_would_go_back_to_stays_when_others_make_room() {
     store.set_services(BTreeSet::from([before]));
     assert!(fetch(next).await.unwrap_err().is_disk_full());
     assert_eq!(store.make_room(true).await, 1);
+    assert_eq!(store.make_room(true).await, 0);
     fetch(next).await.unwrap();
     assert!(store.find(before).is_some() && store.find(other).is_none());
 }
