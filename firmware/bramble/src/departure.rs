@@ -8,7 +8,6 @@ use std::{fs, io, path::Path};
 
 use anyhow::{Context, Result};
 use bramble_containers::Keeper;
-use bramble_host::durable;
 use bramble_peering::forget_identity;
 use futures_util::future::join_all;
 
@@ -23,7 +22,7 @@ const STOP_GRACE: std::time::Duration = std::time::Duration::from_secs(10);
 
 /// From now on this board leaves, whatever happens to it.
 pub(crate) fn begin(data_dir: &Path) -> io::Result<()> {
-    durable::write(&data_dir.join(LEAVING), b"")
+    bramble_durable::write(&data_dir.join(LEAVING), b"")
 }
 
 /// Whether it is about to leave.
@@ -38,7 +37,7 @@ pub(crate) fn has_left(data_dir: &Path) -> bool {
 
 /// This board is in another cluster now: its log is forgotten at the next start.
 pub(crate) fn forget_log_later(data_dir: &Path) -> io::Result<()> {
-    durable::write(&data_dir.join(MOVED), b"")
+    bramble_durable::write(&data_dir.join(MOVED), b"")
 }
 
 /// Forgets the cluster that this board is about to leave, or has left for another, if it has. Comes before
@@ -51,12 +50,12 @@ pub(crate) fn finish(data_dir: &Path) -> Result<()> {
         let (leaves, has_moved) = (is_under_way(data_dir), data_dir.join(MOVED).exists());
         if leaves || has_moved {
             remove(fs::remove_dir_all(data_dir.join("consensus")))?;
-            remove(fs::remove_file(data_dir.join(MOVED)))?;
+            bramble_durable::remove_file(&data_dir.join(MOVED))?;
         }
         if leaves {
             forget_identity(&data_dir.join("peering"))?;
-            durable::write(&data_dir.join(LEFT), b"")?;
-            remove(fs::remove_file(data_dir.join(LEAVING)))?;
+            bramble_durable::write(&data_dir.join(LEFT), b"")?;
+            bramble_durable::remove_file(&data_dir.join(LEAVING))?;
             tracing::info!("this node has left its cluster");
         }
         Ok(())
@@ -66,7 +65,7 @@ pub(crate) fn finish(data_dir: &Path) -> Result<()> {
 
 /// The board is in a cluster again.
 pub(crate) fn is_over(data_dir: &Path) {
-    if let Err(error) = remove(fs::remove_file(data_dir.join(LEFT))) {
+    if let Err(error) = bramble_durable::remove_file(&data_dir.join(LEFT)) {
         tracing::warn!(%error, "failed to re-enable automatic cluster discovery");
     }
 }

@@ -250,12 +250,11 @@ impl Engine {
                 request::storage_bytes(&container.host)?,
             );
             limited.await.map_err(|error| EngineError::invalid(bramble_cluster::chain(&error)))?;
-            // One that goes with its end need not outlive its board.
-            self.inner.store.save(&container, !container.host.auto_remove).await
+            self.change(id, |_| {}).await.map(drop)
         };
         if let Err(error) = made.await {
             self.forget(id);
-            self.inner.store.remove(id).await?;
+            self.inner.store.lock().await.remove(id).await?;
             self.inner.images.unmount(&id.to_string()).await?;
             return Err(error);
         }
@@ -320,13 +319,14 @@ impl Engine {
         id: Id,
         change: impl FnOnce(&mut Container),
     ) -> Result<Arc<Container>, EngineError> {
+        let writer = self.inner.store.lock().await;
         let container = {
             let mut members = self.write();
             let member = members.get_mut(&id).ok_or_else(|| EngineError::not_found(id))?;
             change(Arc::make_mut(&mut member.container));
             Arc::clone(&member.container)
         };
-        self.inner.store.save(&container, false).await?;
+        writer.save(&container).await?;
         Ok(container)
     }
 
@@ -353,7 +353,8 @@ impl Engine {
 
     /// Removes a container's record.
     pub(crate) async fn erase(&self, id: Id) -> Result<(), EngineError> {
-        self.inner.store.remove(id).await?;
+        let writer = self.inner.store.lock().await;
+        writer.remove(id).await?;
         self.forget(id);
         Ok(())
     }

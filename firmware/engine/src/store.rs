@@ -1,13 +1,14 @@
 //! The records of containers: a file each, replaced whole.
 
 use std::{
-    fs::{self, File},
-    io::{self, Write},
+    fs, io,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use bramble_threads::spawn_blocking;
 use serde::{Deserialize, Serialize};
+use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use crate::{container::Container, error::EngineError, id::Id};
 
@@ -27,6 +28,13 @@ const RECORD_BYTES: u64 = 8 * 1024 * 1024;
 #[derive(Debug, Clone)]
 pub(crate) struct Store {
     folder: PathBuf,
+    writing: Arc<Mutex<()>>,
+}
+
+/// Exclusive write access to the records. A write keeps the lock even if its caller is cancelled.
+pub(crate) struct Writer<'a> {
+    folder: &'a Path,
+    guard: Arc<OwnedMutexGuard<()>>,
 }
 
 impl Store {
@@ -34,7 +42,7 @@ impl Store {
     /// is left as it is, and said.
     pub(crate) fn open(folder: PathBuf) -> Result<(Self, Vec<Container>), EngineError> {
         let fail = |source| EngineError::File { path: folder.clone(), source };
-        fs::create_dir_all(&folder).map_err(fail)?;
+        bramble_durable::create_dir_all(&folder).map_err(fail)?;
         let mut containers = Vec::new();
         for entry in fs::read_dir(&folder).map_err(fail)?.flatten() {
             let path = entry.path();
@@ -50,49 +58,52 @@ impl Store {
                 _ => drop(fs::remove_file(&path)),
             }
         }
-        Ok((Self { folder }, containers))
+        Ok((Self { folder, writing: Arc::default() }, containers))
     }
 
-    /// Writes a record. One that is `new` is on the disk when this returns; a later one replaces
-    /// another, which the file system does not let a power cut undo.
-    pub(crate) async fn save(
-        &self,
-        container: &Container,
-        is_new: bool,
-    ) -> Result<(), EngineError> {
-        let path = self.path(container.id);
-        let record = Record { version: VERSION, container };
-        let text = serde_json::to_vec(&record).map_err(io::Error::other);
-        let target = path.clone();
-        let written = spawn_blocking(move || write(&target, &text?, is_new)).await;
-        let written = written.unwrap_or_else(|error| Err(io::Error::other(error)));
-        written.map_err(|source| EngineError::File { path, source })
-    }
-
-    /// Removes a record; none is fine.
-    pub(crate) async fn remove(&self, id: Id) -> Result<(), EngineError> {
-        let path = self.path(id);
-        match tokio::fs::remove_file(&path).await {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(EngineError::File { path, source: error })
-            }
-            _ => Ok(()),
-        }
-    }
-
-    fn path(&self, id: Id) -> PathBuf {
-        self.folder.join(format!("{id}.json"))
+    /// Waits for earlier writes. Take the lock before changing a container in memory, so that its
+    /// versions reach the disk in order.
+    pub(crate) async fn lock(&self) -> Writer<'_> {
+        let guard = Arc::new(Arc::clone(&self.writing).lock_owned().await);
+        Writer { folder: &self.folder, guard }
     }
 }
 
-fn write(path: &Path, text: &[u8], is_new: bool) -> io::Result<()> {
-    let unfinished = path.with_extension("new");
-    let mut file = File::create(&unfinished)?;
-    file.write_all(text)?;
-    if is_new {
-        file.sync_data()?;
+impl Writer<'_> {
+    /// Writes a record durably. A container with `--rm` does not outlive a power cut, so its record
+    /// is replaced without a sync.
+    pub(crate) async fn save(&self, container: &Container) -> Result<(), EngineError> {
+        let text = serde_json::to_vec(&Record { version: VERSION, container });
+        let write =
+            if container.host.auto_remove { write_unsynced } else { bramble_durable::write };
+        self.run(container.id, move |path| write(path, &text?)).await
     }
-    fs::rename(&unfinished, path)
+
+    /// Removes a record, if it exists.
+    pub(crate) async fn remove(&self, id: Id) -> Result<(), EngineError> {
+        self.run(id, bramble_durable::remove_file).await
+    }
+
+    async fn run(
+        &self,
+        id: Id,
+        operation: impl FnOnce(&Path) -> io::Result<()> + Send + 'static,
+    ) -> Result<(), EngineError> {
+        let path = self.folder.join(format!("{id}.json"));
+        let (target, guard) = (path.clone(), Arc::clone(&self.guard));
+        let result = spawn_blocking(move || {
+            let _guard = guard;
+            operation(&target)
+        });
+        let result = result.await.unwrap_or_else(|error| Err(io::Error::other(error)));
+        result.map_err(|source| EngineError::File { path, source })
+    }
+}
+
+fn write_unsynced(path: &Path, text: &[u8]) -> io::Result<()> {
+    let temporary = path.with_extension("new");
+    fs::write(&temporary, text)?;
+    fs::rename(&temporary, path)
 }
 
 fn read(path: &Path) -> io::Result<Container> {
@@ -121,15 +132,30 @@ mod tests {
         container.config.env = vec!["A=1".to_owned()];
         container.host.memory = 1 << 30;
         container.host.rest.insert("BlkioWeight".to_owned(), 300.into());
-        store.save(&container, true).await.unwrap();
+        store.lock().await.save(&container).await.unwrap();
         let newer = folder.path().join("newer.json");
         fs::write(&newer, r#"{"version":2,"container":{}}"#).unwrap();
         fs::write(folder.path().join("cut.new"), "{").unwrap();
         let (store, read) = Store::open(folder.path().to_owned()).unwrap();
         assert_eq!(read, [container.clone()]);
         assert!(newer.exists() && !folder.path().join("cut.new").exists());
-        store.remove(container.id).await.unwrap();
-        store.remove(container.id).await.unwrap();
+        store.lock().await.remove(container.id).await.unwrap();
+        store.lock().await.remove(container.id).await.unwrap();
         assert!(Store::open(folder.path().to_owned()).unwrap().1.is_empty());
+    }
+
+    #[tokio::test]
+    async fn concurrent_writes_to_one_record_all_succeed() {
+        let folder = tempfile::tempdir().unwrap();
+        let (store, _) = Store::open(folder.path().to_owned()).unwrap();
+        let id = Id::draw();
+        let save = async |name: &str| {
+            let container = Container { id, name: name.into(), ..Container::default() };
+            for _ in 0..20 {
+                store.lock().await.save(&container).await.unwrap();
+            }
+        };
+        tokio::join!(save("short"), save("a-much-longer-name"));
+        assert_eq!(Store::open(folder.path().to_owned()).unwrap().1.len(), 1);
     }
 }

@@ -92,9 +92,9 @@ pub fn floor(image: &Path, data: &Path) -> Duration {
 /// a better time was learnt, but not often.
 pub fn save(data: &Path) -> Result<(), ClockError> {
     let path = data.join(FILE);
-    let saved = File::create(&path).and_then(|file| {
-        file.set_modified(SystemTime::now())?;
-        file.sync_all()
+    let saved = bramble_durable::PendingFile::create(&path).and_then(|pending| {
+        pending.file().set_modified(SystemTime::now())?;
+        pending.commit()
     });
     saved.map_err(|source| ClockError::Save { path, source })
 }

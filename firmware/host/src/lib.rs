@@ -35,7 +35,6 @@ pub mod clock;
 pub mod data;
 pub mod devices;
 pub mod disk;
-pub mod durable;
 pub mod fat32;
 mod findings;
 mod ioctl;

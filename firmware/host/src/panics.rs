@@ -52,15 +52,14 @@ fn move_records(store: &Path, kept: &Path) -> io::Result<usize> {
     if records.is_empty() {
         return Ok(0);
     }
-    fs::create_dir_all(kept)?;
+    bramble_durable::create_dir_all(kept)?;
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     for record in &records {
         let mut text = Vec::new();
         File::open(record)?.take(RECORD_BYTES_MAX).read_to_end(&mut text)?;
         // Names that begin with ten digits sort by time.
         let path = kept.join(format!("{:010}-{}", now.as_secs(), name(record)));
-        fs::write(&path, text)?;
-        File::open(&path)?.sync_all()?;
+        bramble_durable::write(&path, &text)?;
         fs::remove_file(record)?;
     }
     let mut all = files(kept)?;

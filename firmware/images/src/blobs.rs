@@ -382,16 +382,14 @@ impl SpooledBlob {
             fs::rename(&spool.path, folder.join(digest.hex()))
                 .map_err(failed("rename", &spool.path))?;
         }
-        File::open(&folder).and_then(|folder| folder.sync_all()).map_err(failed("write", &folder))
+        bramble_durable::sync_directory(&folder).map_err(failed("write", &folder))
     }
 }
 
 /// Writes `file` through to the disk and gives it its final name.
 fn keep(file: &File, from: &Path, to: &Path) -> Result<(), BlobError> {
     file.sync_all().map_err(failed("write", from))?;
-    fs::rename(from, to).map_err(failed("rename", from))?;
-    let folder = to.parent().unwrap_or(to);
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(failed("write", folder))
+    bramble_durable::rename(from, to).map_err(failed("rename", from))
 }
 
 #[cfg(test)]

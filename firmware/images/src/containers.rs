@@ -33,8 +33,14 @@ pub(super) fn read(folder: &Path) -> io::Result<Containers> {
     Ok(containers)
 }
 
-/// Writes down what a container stands on.
-pub(super) fn write(file: &Path, image: Digest, layers: &[Digest]) -> io::Result<()> {
+/// Records a container's image. Only a container that `is_kept` across reboots needs the sync.
+pub(super) fn write(
+    file: &Path,
+    image: Digest,
+    layers: &[Digest],
+    is_kept: bool,
+) -> io::Result<()> {
     let content = ContainerFile::V1 { image, layers: layers.to_vec() };
-    fs::write(file, postcard::to_stdvec(&content).map_err(io::Error::other)?)
+    let bytes = postcard::to_stdvec(&content).map_err(io::Error::other)?;
+    if is_kept { bramble_durable::write(file, &bytes) } else { fs::write(file, bytes) }
 }

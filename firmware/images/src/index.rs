@@ -2,8 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs::{self, File},
-    io::{self, Write},
+    fs, io,
     path::{Path, PathBuf},
 };
 
@@ -101,13 +100,7 @@ pub(super) fn write(path: &Path, images: &BTreeMap<Digest, StoredImage>) -> Resu
 
 /// Replaces a file of the store: whatever happens, there is the old one or the new one.
 pub(super) fn replace(path: &Path, bytes: &[u8]) -> Result<(), IndexError> {
-    let new = path.with_extension("new");
-    let folder = path.parent().unwrap_or(path);
-    File::create(&new)
-        .and_then(|mut file| file.write_all(bytes).and_then(|()| file.sync_all()))
-        .and_then(|()| fs::rename(&new, path))
-        .and_then(|()| File::open(folder)?.sync_all())
-        .map_err(failed("write", path))
+    bramble_durable::write(path, bytes).map_err(failed("write", path))
 }
 
 fn encode(images: &BTreeMap<Digest, StoredImage>) -> Result<Vec<u8>, postcard::Error> {

@@ -175,7 +175,7 @@ impl Inner {
         let folder = self.folder.join("containers").join(container);
         let rootfs = folder.join("rootfs");
         let result = ensured.and_then(|()| {
-            self.make_folders(&folder, image, layers)?;
+            self.make_folders(&folder, image, layers, is_kept)?;
             let _in_place = self.settling.read().unwrap_or_else(PoisonError::into_inner);
             self.mount_on(layers, &folder, is_kept)
         });
@@ -241,13 +241,14 @@ impl Inner {
         folder: &Path,
         image: Digest,
         layers: &[Digest],
+        is_kept: bool,
     ) -> Result<(), RootfsError> {
         self.trash.discard(folder).map_err(failed("remove", folder))?;
         let mut builder = fs::DirBuilder::new();
         builder.mode(0o700);
         builder.create(folder).map_err(failed("create", folder))?;
         let file = folder.join("image");
-        containers::write(&file, image, layers).map_err(failed("write", &file))?;
+        containers::write(&file, image, layers, is_kept).map_err(failed("write", &file))?;
         for name in ["upper", "work", "rootfs"] {
             let path = folder.join(name);
             fs::create_dir(&path).map_err(failed("create", &path))?;

@@ -4,7 +4,6 @@ use std::{
     convert::Infallible,
     fs,
     io::Write,
-    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -76,13 +75,10 @@ fn write_to_file(path: &Path, hash: &str) -> Result<()> {
     let text = fs::read_to_string(path)?;
     let text =
         with_owner_password(&text, hash).context("cannot locate the password in the file")?;
-    let new = path.with_extension("new");
-    let mut file =
-        fs::OpenOptions::new().create(true).write(true).truncate(true).mode(0o600).open(&new)?;
+    let mut file = bramble_durable::PendingFile::create_with_mode(path, 0o600)?;
     file.write_all(text.as_bytes())?;
-    file.set_permissions(fs::metadata(path)?.permissions())?;
-    file.sync_all()?;
-    Ok(fs::rename(&new, path)?)
+    file.file().set_permissions(fs::metadata(path)?.permissions())?;
+    Ok(file.commit()?)
 }
 
 /// Overwrites the file in place, past the file system that is mounted: nothing else on the partition

@@ -7,7 +7,6 @@
 use std::{fs, path::Path};
 
 use bramble_cluster::format::{Vocabulary, decode, encode};
-use bramble_host::durable;
 use tracing::warn;
 
 /// The file in the data folder with the vocabulary of the last system that was kept.
@@ -31,7 +30,7 @@ pub(super) fn keep(data_dir: &Path) {
     if fs::read(&path).is_ok_and(|kept| kept == own) {
         return;
     }
-    if let Err(error) = durable::write(&path, &own) {
+    if let Err(error) = bramble_durable::write(&path, &own) {
         warn!(%error, "failed to record this version's schema capabilities for the next trial boot");
     }
 }

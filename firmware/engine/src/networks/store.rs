@@ -3,8 +3,7 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File},
-    io::{self, Write},
+    fs, io,
     path::{Path, PathBuf},
 };
 
@@ -35,12 +34,8 @@ impl Store {
 
     /// Writes them down, all or none.
     pub(super) fn write(&self, networks: &BTreeMap<NetworkId, Network>) -> io::Result<()> {
-        let unfinished = self.file.with_extension("new");
-        let mut file = File::create(&unfinished)?;
         let networks: Vec<&Network> = networks.values().collect();
-        file.write_all(&serde_json::to_vec(&networks)?)?;
-        file.sync_all()?;
-        fs::rename(unfinished, &self.file)
+        bramble_durable::write(&self.file, &serde_json::to_vec(&networks)?)
     }
 
     /// The containers that an earlier daemon gave a network to, and what they have.

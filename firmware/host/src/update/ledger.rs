@@ -11,7 +11,7 @@ use semver::Version;
 use serde::{Deserialize, Serialize};
 
 use super::install::Installed;
-use crate::{durable, slot::Slot};
+use crate::slot::Slot;
 
 /// The ledger's file in the data folder.
 const NAME: &str = "os.json";
@@ -92,7 +92,8 @@ impl Ledger {
     pub fn write(&self, data_dir: &Path) -> Result<(), LedgerError> {
         let path = data_dir.join(NAME);
         let bytes = serde_json::to_vec(self).map_err(LedgerError::Encode)?;
-        durable::write(&path, &bytes).map_err(|error| LedgerError::Write(path.clone(), error))
+        bramble_durable::write(&path, &bytes)
+            .map_err(|error| LedgerError::Write(path.clone(), error))
     }
 
     /// A file begins to arrive: what lay in the other slot is gone.

@@ -1,12 +1,7 @@
 //! The consensus's folder on the disk: the log, the snapshot before it, a mark while a leader fills the log,
 //! and its lock, if it has one.
 
-use std::{
-    fs::{self, File},
-    io,
-    path::Path,
-    sync::Arc,
-};
+use std::{fs, io, path::Path, sync::Arc};
 
 use bramble_cluster::NodeId;
 use bramble_peering::DiskKey;
@@ -88,11 +83,7 @@ pub(super) fn lock(folder: &Path) -> Result<Option<Vec<u8>>, LogError> {
 
 /// Locks the same secret with another key.
 pub(super) fn write_lock(folder: &Path, lock: &[u8]) -> Result<(), LogError> {
-    let (path, unfinished) = (folder.join(LOCK_FILE), folder.join(LOCK_FILE).with_extension(ANEW));
-    segment::write_whole(&unfinished, lock)?;
-    let refused = |source| LogError::File { action: "replace", path: path.clone(), source };
-    fs::rename(&unfinished, &path).map_err(refused)?;
-    sync_folder(folder)
+    segment::write_whole(&folder.join(LOCK_FILE), lock)
 }
 
 /// Seals log and snapshot by another key, with another lock or none: at once, or not at all. Nobody else may
@@ -162,9 +153,8 @@ pub(super) fn restart(
 pub(super) fn begin_filling(folder: &Path) -> Result<(), LogError> {
     let path = folder.join(FILLING_FILE);
     let refused = |source| LogError::File { action: "make", path: path.clone(), source };
-    fs::create_dir_all(folder).map_err(refused)?;
-    File::create(&path).and_then(|file| file.sync_all()).map_err(refused)?;
-    sync_folder(folder)
+    bramble_durable::create_dir_all(folder).map_err(refused)?;
+    bramble_durable::write(&path, b"").map_err(refused)
 }
 
 /// Notes that the log is filled. If the note is lost it is made again.

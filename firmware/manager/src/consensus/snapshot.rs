@@ -212,10 +212,9 @@ impl SnapshotFolder {
     /// Makes an image the snapshot, unless there is a newer one. Returns once it is durable.
     pub(crate) fn save(&self, image: &Image) -> Result<(Head, SnapshotFile), SnapshotError> {
         let bytes = self.key.seal(KIND, &encode(image)?);
-        let unfinished = self.folder.join(format!("{NAME}.new"));
         let path = self.folder.join(NAME);
         let failed = |action| {
-            let path = unfinished.clone();
+            let path = path.clone();
             move |source| SnapshotError::File { action, path, source }
         };
         let mut current = self.lock();
@@ -224,17 +223,10 @@ impl SnapshotFolder {
         {
             return Ok((head.clone(), file.clone()));
         }
-        let mut file = File::options()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .open(&unfinished)
-            .map_err(failed("create"))?;
-        file.write_all(&bytes).map_err(failed("write"))?;
-        file.sync_all().map_err(failed("flush"))?;
-        fs::rename(&unfinished, &path).map_err(failed("rename"))?;
-        File::open(&self.folder).and_then(|it| it.sync_all()).map_err(failed("flush"))?;
+        let mut pending = bramble_durable::PendingFile::create(&path).map_err(failed("create"))?;
+        pending.write_all(&bytes).map_err(failed("write"))?;
+        let file = pending.file().try_clone().map_err(failed("open"))?;
+        pending.commit().map_err(failed("flush"))?;
         let file = SnapshotFile::open(file, path.clone(), self.key.clone());
         let file = file.map_err(failed("read"))?;
         Ok(current.insert((image.head.clone(), file)).clone())
@@ -254,12 +246,11 @@ pub(crate) fn seal_anew(
     let (snapshots, _) = SnapshotFolder::open(from, old)?;
     let Some((_, file)) = snapshots.current() else { return Ok(()) };
     let (bytes, path) = (new.seal(KIND, &file.bytes()?), to.join(NAME));
-    let write = || {
-        let mut file = File::create(&path)?;
-        file.write_all(&bytes)?;
-        file.sync_all()
-    };
-    write().map_err(|source| SnapshotError::File { action: "write", path: path.clone(), source })
+    bramble_durable::write(&path, &bytes).map_err(|source| SnapshotError::File {
+        action: "write",
+        path: path.clone(),
+        source,
+    })
 }
 
 impl Head {

@@ -1,9 +1,9 @@
 //! Small private files, written whole or not at all.
 
 use std::{
-    fs::{self, File, OpenOptions},
-    io::{self, Read, Write},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
+    fs::{self, File},
+    io::{self, Read},
+    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
 };
 
@@ -62,39 +62,20 @@ pub fn read(path: &Path) -> Result<Option<Vec<u8>>, StoreError> {
 /// # Errors
 /// Those of the file system.
 pub fn write(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(".new");
-    let temporary = PathBuf::from(temporary);
-    let write = || -> io::Result<()> {
-        // A leftover of a power cut might have other permissions: start from nothing.
-        remove_if_there(&temporary)?;
-        let mut file =
-            OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)?;
-        match path.parent() {
-            Some(directory) => File::open(directory)?.sync_all(),
-            None => Ok(()),
-        }
-    };
-    write().map_err(|source| StoreError::Io { what: "write", path: path.to_owned(), source })
-}
-
-/// Removes a private file, if there is one.
-pub(crate) fn remove(path: &Path) -> Result<(), StoreError> {
-    remove_if_there(path).map_err(|source| StoreError::Io {
-        what: "remove",
+    bramble_durable::write_with_mode(path, bytes, 0o600).map_err(|source| StoreError::Io {
+        what: "write",
         path: path.to_owned(),
         source,
     })
 }
 
-fn remove_if_there(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(source) if source.kind() != io::ErrorKind::NotFound => Err(source),
-        _ => Ok(()),
-    }
+/// Removes a private file, if there is one.
+pub(crate) fn remove(path: &Path) -> Result<(), StoreError> {
+    bramble_durable::remove_file(path).map_err(|source| StoreError::Io {
+        what: "remove",
+        path: path.to_owned(),
+        source,
+    })
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File},
-    io::{self, Write},
+    io,
     ops::Range,
     os::unix::fs::FileExt,
     path::{Path, PathBuf},
@@ -243,14 +243,13 @@ pub(crate) fn seal_anew(
     Ok(())
 }
 
-/// Writes a new file; it is on the disk when this returns, its name only after [`sync_folder`].
+/// Creates or replaces a file durably.
 pub(crate) fn write_whole(path: &Path, bytes: &[u8]) -> Result<(), LogError> {
-    let write = || {
-        let mut file = File::create(path)?;
-        file.write_all(bytes)?;
-        file.sync_all()
-    };
-    write().map_err(|source| LogError::File { action: "write", path: path.to_owned(), source })
+    bramble_durable::write(path, bytes).map_err(|source| LogError::File {
+        action: "write",
+        path: path.to_owned(),
+        source,
+    })
 }
 
 /// The numbers of the segments in a folder, in order. Unfinished ones are removed.
@@ -287,7 +286,7 @@ pub(crate) fn path(folder: &Path, number: u64) -> PathBuf {
 
 /// Makes the names in a folder durable.
 pub(crate) fn sync_folder(folder: &Path) -> Result<(), LogError> {
-    File::open(folder).and_then(|folder| folder.sync_all()).map_err(|source| LogError::File {
+    bramble_durable::sync_directory(folder).map_err(|source| LogError::File {
         action: "flush",
         path: folder.to_owned(),
         source,
