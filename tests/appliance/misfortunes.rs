@@ -101,7 +101,7 @@ fn a_few_bad_blocks_a_garbled_identity_and_a_full_data_partition() {
 
     board.card().garble_file("/bramble/peering/identity");
     let console = board.boot();
-    says_problem(&console, &["was damaged"]);
+    says_problem(&console, &["corrupt cluster state"]);
     let observer = works(&segment, &board);
     let greedy = "busybox fallocate -l 1G /all 2>/dev/null; stat -f -c '%a %f %b' /; rm /all";
     let left = ask(&observer, &observer.wait_for_machines(1)[0], greedy);

@@ -15,6 +15,7 @@ mod chaos;
 mod client;
 mod computer;
 mod containers;
+mod corruption;
 mod dashboard;
 mod database;
 mod disks;

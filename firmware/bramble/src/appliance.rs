@@ -87,7 +87,8 @@ fn prepare(places: &Places, report: &mut Report, card: Option<&str>) -> anyhow::
     report.problems.extend(problems);
     let data = places.bramble();
     fs::DirBuilder::new().recursive(true).mode(0o700).create(&data)?;
-    let name = hostname::of_this_board(config.board.hostname.as_deref(), &data);
+    let name =
+        hostname::of_this_board(config.board.hostname.as_deref(), &data, &mut report.problems);
     if let Err(error) = nix::unistd::sethostname(&name) {
         report.problems.push(format!("the board could not take its name {name}: {error}"));
     }
@@ -117,6 +118,7 @@ pub(crate) fn daemon() -> Daemon {
         run_dir,
         cgroup: CGROUP.into(),
         kept: true,
+        recover: true,
         appliance: true,
     }
 }

@@ -45,6 +45,9 @@ pub struct Daemon {
     /// This is the daemon proper; the keeper is its parent
     #[arg(long, hide = true)]
     pub(crate) kept: bool,
+    /// Quarantine corrupt cluster state and image indexes instead of failing, as an appliance does
+    #[arg(long, hide = true, env = "BRAMBLE_RECOVER")]
+    pub(crate) recover: bool,
     /// The board is an appliance: process 1 is ours
     #[arg(skip)]
     pub(crate) appliance: bool,
@@ -140,6 +143,7 @@ impl Daemon {
         command.extend(["--data-dir".into(), (&self.data_dir).into()]);
         command.extend(["--run-dir".into(), (&self.run_dir).into()]);
         command.extend(["--cgroup".into(), (&self.cgroup).into()]);
+        command.extend(self.recover.then(|| "--recover".into()));
         Ok(command)
     }
 }

@@ -5,36 +5,75 @@
 use std::{fs, io, path::Path};
 
 use anyhow::{Context, Result};
-use bramble_images::OpenStoreError;
+use bramble_images::{IndexError, OpenStoreError};
 
 use crate::problems::Problems;
 
 /// The folder, in the data folder, of what was put aside last.
 const ASIDE: &str = "damaged";
-/// What a board knows of its cluster. One of them without the other would be another board's.
-const CLUSTER: &[&str] = &["peering", "consensus"];
-/// Its images.
-const IMAGES: &[&str] = &["images"];
+/// The source of the health warnings. They last until the daemon restarts.
+const SOURCE: &str = "damage";
 
-/// Puts aside what could not be used, so that the next start does without it, and makes it a
-/// problem.
-///
-/// # Errors
-/// The error itself, if it is not about damage; another, if the damage cannot be put aside.
-pub(crate) fn put_aside(data_dir: &Path, problems: &Problems, error: anyhow::Error) -> Result<()> {
-    let (what, folders, next) = if is_about_cluster(&error) {
-        let next = "the board joins its cluster as a new one, and a cluster of this board alone \
-                    begins anew; `docker node rm` removes the old one";
-        ("what this board knew of its cluster", CLUSTER, next)
-    } else if is_about_images(&error) {
-        ("this board's images", IMAGES, "those that are needed are fetched again")
-    } else {
-        return Err(error);
-    };
-    move_folders(data_dir, folders)
-        .with_context(|| format!("cannot put aside what is damaged: {error:#}"))?;
-    // Its own source: this is about what is gone, and nothing will mend it.
-    problems.add("damage", format!("{what} was damaged: {next} ({error:#})"));
+/// Files that are only valid together, and so are quarantined together. No group includes volumes,
+/// bind directories, or the layers and writable files of containers.
+struct Group {
+    paths: &'static [&'static str],
+    warning: &'static str,
+}
+
+const CLUSTER: Group = Group {
+    paths: &["peering", "consensus"],
+    warning: "corrupt cluster state (peering, consensus) was moved to damaged/; volumes are intact. \
+              This node rejoins as a new one: remove its old entry with `docker node rm`. If it was \
+              the only manager, deploy your stacks again",
+};
+/// The index goes last, so that an interrupted move is resumed at the next start.
+const IMAGES: Group = Group {
+    paths: &["images/pushed", "images/blobs", "images/index"],
+    warning: "corrupt file images/index: this node's images were moved to damaged/. Services fetch \
+              theirs again; load or build any image that only this node had",
+};
+const ARTIFACTS: Group = Group {
+    paths: &["images/pushed"],
+    warning: "corrupt file images/pushed: push signatures, charts and multi-platform images to the \
+              cluster's registry again",
+};
+/// One for each group.
+const RECOVERIES_MAX: usize = 3;
+
+/// Runs `attempt` and turns reports of corrupt files into health warnings. If the daemon `recovers`,
+/// corrupt files that prevent the start are quarantined and `attempt` runs again.
+pub(crate) async fn start<T>(
+    data_dir: &Path,
+    recovers: bool,
+    problems: &Problems,
+    attempt: impl AsyncFn() -> Result<T>,
+) -> Result<T> {
+    let (root, warnings) = (data_dir.to_owned(), problems.clone());
+    bramble_durable::corruption::set_listener(move |path, consequence| {
+        let path = path.strip_prefix(&root).unwrap_or(path).display();
+        warnings.add(SOURCE, format!("corrupt file {path}: {consequence}"));
+    });
+    let mut recoveries = 0;
+    loop {
+        match attempt().await {
+            Err(error) if recovers && recoveries < RECOVERIES_MAX => {
+                put_aside(data_dir, problems, error)?
+            }
+            result => return result,
+        }
+        recoveries += 1;
+    }
+}
+
+/// Quarantines the files that caused `error`, or returns the error if corruption is not its cause.
+fn put_aside(data_dir: &Path, problems: &Problems, error: anyhow::Error) -> Result<()> {
+    let group = if is_about_cluster(&error) { Some(CLUSTER) } else { image_group(&error) };
+    let Some(group) = group else { return Err(error) };
+    tracing::error!("quarantining corrupt state: {error:#}");
+    quarantine(data_dir, group.paths)
+        .with_context(|| format!("failed to quarantine corrupt state: {error:#}"))?;
+    problems.add(SOURCE, group.warning);
     Ok(())
 }
 
@@ -46,27 +85,29 @@ fn is_about_cluster(error: &anyhow::Error) -> bool {
     })
 }
 
-fn is_about_images(error: &anyhow::Error) -> bool {
-    let is_damage = OpenStoreError::is_damage;
-    error.chain().any(|cause| cause.downcast_ref().is_some_and(is_damage))
+fn image_group(error: &anyhow::Error) -> Option<Group> {
+    error.chain().find_map(|cause| match cause.downcast_ref()? {
+        OpenStoreError::Index(IndexError::Damaged { path, .. }) => {
+            Some(if path.ends_with("pushed") { ARTIFACTS } else { IMAGES })
+        }
+        _ => None,
+    })
 }
 
-/// Moves folders into the folder for damage, in place of what was there.
-fn move_folders(data_dir: &Path, folders: &[&str]) -> io::Result<()> {
-    let aside = data_dir.join(ASIDE);
-    if aside.exists() {
-        fs::remove_dir_all(&aside)?;
-    }
-    fs::create_dir(&aside)?;
-    for folder in folders {
-        match fs::rename(data_dir.join(folder), aside.join(folder)) {
-            // The damage was its loss.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            result => result?,
+/// Moves paths to the quarantine directory. Each replaces only its own earlier copy.
+fn quarantine(data_dir: &Path, paths: &[&str]) -> io::Result<()> {
+    for path in paths {
+        let (source, target) = (data_dir.join(path), data_dir.join(ASIDE).join(path));
+        if !source.try_exists()? {
+            continue;
         }
+        if target.is_dir() {
+            fs::remove_dir_all(&target)?;
+        }
+        bramble_durable::create_dir_all(target.parent().unwrap_or(data_dir))?;
+        bramble_durable::rename(&source, &target)?;
     }
-    // The names are on the disk before anything new is.
-    fs::File::open(data_dir)?.sync_all()
+    Ok(())
 }
 
 #[cfg(test)]
@@ -100,7 +141,7 @@ mod tests {
         // A second time, with less to lose.
         fs::create_dir(data.join("peering")).unwrap();
         put_aside(data, &problems, damaged_identity(data)).unwrap();
-        assert!(!data.join("damaged/consensus").exists());
+        assert!(data.join("damaged/consensus").exists());
     }
 
     #[test]

@@ -9,7 +9,11 @@ const ALPHABET: &[u8; 32] = b"abcdefghjkmnpqrstuvwxyz234567895";
 const LETTERS: usize = 4;
 
 /// The board's name. A drawn one stays as long as the data folder does.
-pub(crate) fn of_this_board(configured: Option<&str>, data_dir: &Path) -> String {
+pub(crate) fn of_this_board(
+    configured: Option<&str>,
+    data_dir: &Path,
+    warnings: &mut Vec<String>,
+) -> String {
     if let Some(name) = configured {
         return name.to_owned();
     }
@@ -20,6 +24,9 @@ pub(crate) fn of_this_board(configured: Option<&str>, data_dir: &Path) -> String
         return name.trim().to_owned();
     }
     let name = draw();
+    if file.exists() {
+        warnings.push(format!("corrupt file {FILE}: this node is now named {name}"));
+    }
     // If it cannot be kept, the next boot draws another: a name identifies nobody.
     let _ = bramble_durable::write(&file, name.as_bytes());
     name
@@ -46,11 +53,13 @@ mod tests {
     #[test]
     fn a_drawn_name_stays() {
         let folder = tempfile::tempdir().expect("a folder");
-        let name = of_this_board(None, folder.path());
+        let mut warnings = Vec::new();
+        let name = of_this_board(None, folder.path(), &mut warnings);
         assert!(is_drawn(&name), "{name}");
-        assert_eq!(of_this_board(None, folder.path()), name);
-        assert_eq!(of_this_board(Some("kitchen"), folder.path()), "kitchen");
+        assert_eq!(of_this_board(None, folder.path(), &mut warnings), name);
+        assert_eq!(of_this_board(Some("kitchen"), folder.path(), &mut warnings), "kitchen");
         fs::write(folder.path().join(FILE), "not ours\0").expect("it is written");
-        assert_ne!(of_this_board(None, folder.path()), "not ours\0");
+        assert_ne!(of_this_board(None, folder.path(), &mut warnings), "not ours\0");
+        assert_eq!(warnings.len(), 1, "{warnings:?}");
     }
 }

@@ -8,6 +8,8 @@
 
 #![forbid(unsafe_code)]
 
+pub mod corruption;
+
 use std::{
     fs::{self, File},
     io::{self, Write},

@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use bramble_durable::corruption;
 use bramble_threads::spawn_blocking;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, OwnedMutexGuard};
@@ -38,8 +39,8 @@ pub(crate) struct Writer<'a> {
 }
 
 impl Store {
-    /// Opens the folder, which is made if it is not there, and reads all records. What cannot be read
-    /// is left as it is, and said.
+    /// Opens the folder, which is made if it is not there, and reads all records. Corrupt records are
+    /// quarantined; unreadable ones and those of a later version are left in place.
     pub(crate) fn open(folder: PathBuf) -> Result<(Self, Vec<Container>), EngineError> {
         let fail = |source| EngineError::File { path: folder.clone(), source };
         bramble_durable::create_dir_all(&folder).map_err(fail)?;
@@ -49,11 +50,23 @@ impl Store {
             match path.extension().and_then(|extension| extension.to_str()) {
                 Some("json") => match read(&path) {
                     Ok(container) => containers.push(container),
+                    Err(error)
+                        if matches!(
+                            error.kind(),
+                            io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof
+                        ) =>
+                    {
+                        let advice = "create the container again; its volumes are intact";
+                        if let Err(error) = corruption::quarantine(&path, advice) {
+                            tracing::error!(%error, "failed to quarantine a container record");
+                        }
+                    }
                     Err(error) => {
                         let path = path.display();
                         tracing::error!(%path, %error, "a container's record cannot be read");
                     }
                 },
+                Some(corruption::EXTENSION) => {}
                 // A write that was cut short.
                 _ => drop(fs::remove_file(&path)),
             }

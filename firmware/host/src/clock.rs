@@ -5,8 +5,7 @@
 //! time servers say the rest; setting the clock to what they say is [`step`].
 
 use std::{
-    fs::{self, File},
-    io,
+    fs, io,
     path::{Path, PathBuf},
     time::{Duration, SystemTime},
 };
@@ -130,7 +129,7 @@ mod tests {
     use super::*;
 
     fn write(path: &Path, seconds: u64) {
-        let file = File::create(path).unwrap();
+        let file = fs::File::create(path).unwrap();
         file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(seconds)).unwrap();
     }
 

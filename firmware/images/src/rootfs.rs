@@ -124,6 +124,10 @@ fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Rootfs
     move |source| RootfsError::Io { action, path: path.to_owned(), source }
 }
 
+fn has_directories(folder: &Path) -> bool {
+    ["upper", "work", "rootfs"].iter().all(|name| folder.join(name).is_dir())
+}
+
 impl Inner {
     fn mount(
         &self,
@@ -144,9 +148,23 @@ impl Inner {
             self.mount_on(&layers, &folder, true)?;
             return Ok(rootfs);
         }
+        let has_record = self.image_of(container) == Some(digest);
         let image =
             self.use_image(container, digest).ok_or(RootfsError::UnknownImage { digest })?;
         let ensured = self.ensure_layers(image.manifest, &image.layers);
+        // An existing container keeps its writable layer when its record or a layer was lost.
+        if is_kept && has_directories(&folder) {
+            ensured?;
+            let file = folder.join("image");
+            if !has_record {
+                bramble_durable::corruption::report(&file, "it was rebuilt and no data was lost");
+                containers::write(&file, digest, &image.layers, true)
+                    .map_err(failed("write", &file))?;
+            }
+            let _in_place = self.settling.read().unwrap_or_else(PoisonError::into_inner);
+            self.mount_on(&image.layers, &folder, true)?;
+            return Ok(rootfs);
+        }
         self.mount_or_clean(container, digest, &image.layers, ensured, is_kept)
     }
 
@@ -195,8 +213,8 @@ impl Inner {
     /// What a container stands on that was mounted before, if it is whole.
     fn layers_below(&self, container: &str, folder: &Path) -> Option<Vec<Digest>> {
         let layers = self.layers_of(container)?;
-        let is_whole = ["upper", "work", "rootfs"].iter().all(|name| folder.join(name).is_dir())
-            && layers.iter().all(|layer| self.layer_path(*layer).is_dir());
+        let is_whole =
+            has_directories(folder) && layers.iter().all(|layer| self.layer_path(*layer).is_dir());
         is_whole.then_some(layers)
     }
 

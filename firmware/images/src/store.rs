@@ -23,6 +23,7 @@ use super::{
 mod push;
 mod repositories;
 mod state;
+mod verification;
 
 pub use push::{PushManifestError, PushedManifest};
 pub use repositories::{FoundManifest, UnlistError};
@@ -106,13 +107,6 @@ pub enum OpenStoreError {
         #[source]
         source: io::Error,
     },
-}
-
-impl OpenStoreError {
-    /// Whether the store is there and is no longer what it was: trying again fails the same way.
-    pub fn is_damage(&self) -> bool {
-        matches!(self, Self::Index(IndexError::Damaged { .. }))
-    }
 }
 
 /// An image could not be found.
@@ -225,6 +219,7 @@ impl ImageStore {
         }
         let containers = containers::read(&folder).map_err(failed(&folder))?;
         let images = index::read(&folder.join("index"))?;
+        images.values().for_each(|image| verification::report_corrupt_blobs(&blobs, image));
         let pushed = Pushed::read(&folder.join("pushed"))?;
         let inner = Inner {
             folder,

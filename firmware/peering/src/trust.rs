@@ -151,7 +151,11 @@ impl Trust {
         let usable = match loaded {
             Ok(None) => return Ok(trust),
             Ok(Some(member)) => trust.check(&member).map(|_| member),
-            Err(error @ StoreError::Damaged { .. }) => Err(MembershipError::Store(error)),
+            Err(StoreError::Damaged { path }) => {
+                let advice = "the node rejoins with its cluster key, or with `docker swarm join`";
+                bramble_durable::corruption::report(&path, advice);
+                Err(MembershipError::Store(StoreError::Damaged { path }))
+            }
             Err(error) => return Err(MembershipError::Store(error)),
         };
         match usable {

@@ -85,11 +85,16 @@ impl PageCertificate {
     fn kept_until(path: &Path, hostname: &str, year: i16) -> Result<Self, PageCertificateError> {
         let read = private_file::read(path);
         let bytes = read.as_ref().ok().and_then(Option::as_deref).unwrap_or_default();
-        let kept = serde_json::from_slice(bytes)
-            .ok()
-            .filter(|kept: &Kept| year < kept.year.saturating_add(2));
-        if let Some(Ok(certificate)) = kept.as_ref().map(Self::load) {
-            return Ok(certificate);
+        let kept = serde_json::from_slice::<Kept>(bytes).ok();
+        match kept.and_then(|kept| Some((Self::load(&kept).ok()?, kept.year))) {
+            Some((certificate, issued)) if year < issued.saturating_add(2) => {
+                return Ok(certificate);
+            }
+            None if matches!(read, Ok(Some(_))) => {
+                let consequence = "the dashboard has a new certificate, which browsers must accept";
+                bramble_durable::corruption::report(path, consequence);
+            }
+            _ => {}
         }
         let kept = Kept::draw(hostname, year)?;
         let text = serde_json::to_vec(&kept).unwrap_or_default();

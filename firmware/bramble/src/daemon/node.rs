@@ -104,14 +104,8 @@ pub(crate) async fn run(daemon: &Daemon, config: Config, problems: Problems) -> 
     let supply = PowerSupply::default();
     let start_network = || services::start_network(&config, &problems, &supply, &mut tasks);
     let network = daemon.appliance.then(start_network);
-    let parts = match start(daemon, &config, report.as_ref(), &problems).await {
-        Err(error) if daemon.appliance => {
-            // Nobody can mend it by hand, and without it the board is as good as a new one.
-            damage::put_aside(&daemon.data_dir, &problems, error)?;
-            start(daemon, &config, report.as_ref(), &problems).await?
-        }
-        started => started?,
-    };
+    let start = async || start(daemon, &config, report.as_ref(), &problems).await;
+    let parts = damage::start(&daemon.data_dir, daemon.recover, &problems, start).await?;
     let keeper = parts.keeper.clone();
     tasks.spawn(async { Ok(bramble_containers::attend(keeper).await?) });
     let (requests, asked) = mpsc::channel(REQUESTS);

@@ -14,8 +14,10 @@ const FILE: &str = "vocabulary";
 
 /// What the board understands, as its daemon starts. A system that is not on trial is kept.
 pub(crate) fn understands(data_dir: &Path, is_trial: bool) -> Vocabulary {
+    let path = data_dir.join(FILE);
+    let report = |_: &_| bramble_durable::corruption::report(&path, "no data was lost");
+    let kept = fs::read(&path).ok().and_then(|bytes| decode(&bytes).inspect_err(report).ok());
     if is_trial {
-        let kept = fs::read(data_dir.join(FILE)).ok().and_then(|bytes| decode(&bytes).ok());
         // The system before may be too old to have left the file.
         return kept.unwrap_or_else(|| Vocabulary::own().clone());
     }

@@ -25,7 +25,11 @@ impl Store {
     /// The networks that were created.
     pub(super) fn read(&self) -> io::Result<BTreeMap<NetworkId, Network>> {
         let networks: Vec<Network> = match fs::read(&self.file) {
-            Ok(text) => serde_json::from_slice(&text)?,
+            Ok(text) => serde_json::from_slice(&text).or_else(|error| {
+                tracing::error!(%error, "failed to parse the local networks");
+                let advice = "create this node's local networks again with `docker network create`";
+                bramble_durable::corruption::quarantine(&self.file, advice).map(|()| Vec::new())
+            })?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             Err(error) => return Err(error),
         };

@@ -82,7 +82,13 @@ impl Ledger {
         let path = data_dir.join(NAME);
         let is_bounded = fs::metadata(&path).is_ok_and(|data| data.len() <= BYTES_MAX);
         let bytes = if is_bounded { fs::read(&path).unwrap_or_default() } else { Vec::new() };
-        serde_json::from_slice(&bytes).unwrap_or_default()
+        serde_json::from_slice(&bytes).unwrap_or_else(|_| {
+            if path.exists() {
+                let consequence = "the OS update history is lost; the next update replaces it";
+                bramble_durable::corruption::report(&path, consequence);
+            }
+            Self::default()
+        })
     }
 
     /// Writes it, whole or not at all.

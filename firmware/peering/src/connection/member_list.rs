@@ -90,9 +90,8 @@ impl MembersFile {
 
     /// The list of this cluster. One that is damaged, or of another cluster, says nothing.
     pub(crate) fn load(&self, cluster: ClusterId) -> Result<MemberList, StoreError> {
-        let bytes = private_file::read(&self.0)?.unwrap_or_default();
-        match postcard::from_bytes(&bytes) {
-            Ok(Stored::V1 { cluster: its, version, keys, removed }) if its == cluster => {
+        match private_file::read_cached(&self.0)? {
+            Some(Stored::V1 { cluster: its, version, keys, removed }) if its == cluster => {
                 Ok(MemberList { version, keys, removed })
             }
             _ => Ok(MemberList::default()),

@@ -72,7 +72,7 @@ impl Clock {
     pub fn load(directory: &Path, built_at: Timestamp) -> Result<Self, StoreError> {
         let path = directory.join(FILE);
         let latest_believable = built_at + FIRMWARE_LIFE;
-        let saved = private_file::read(&path)?.and_then(|bytes| postcard::from_bytes(&bytes).ok());
+        let saved = private_file::read_cached(&path)?;
         let saved = saved.map_or(built_at, |Stored::V1 { at }| at);
         let time = if saved > latest_believable { built_at } else { saved.max(built_at) };
         let heard = Mutex::new(Heard { kept: Word::new(time), members: BTreeMap::new() });

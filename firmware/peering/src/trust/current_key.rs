@@ -35,9 +35,8 @@ impl CurrentKey {
         cluster: Option<ClusterId>,
     ) -> Result<Self, StoreError> {
         let file = directory.join("cluster-key");
-        let bytes = private_file::read(&file)?.unwrap_or_default();
-        let present = match postcard::from_bytes(&bytes) {
-            Ok(Stored::V1 { cluster: its, key }) if Some(its) == cluster => {
+        let present = match private_file::read_cached(&file)? {
+            Some(Stored::V1 { cluster: its, key }) if Some(its) == cluster => {
                 Some(ClusterKey::from_bytes(key))
             }
             _ => of_card.clone(),

@@ -57,6 +57,23 @@ pub fn read(path: &Path) -> Result<Option<Vec<u8>>, StoreError> {
     Ok(Some(bytes))
 }
 
+/// Reads and decodes a file whose content the cluster can supply again. A corrupt file is reported
+/// and treated as missing.
+pub(crate) fn read_cached<T: serde::de::DeserializeOwned>(
+    path: &Path,
+) -> Result<Option<T>, StoreError> {
+    let value = match read(path) {
+        Ok(None) => return Ok(None),
+        Ok(Some(bytes)) => postcard::from_bytes(&bytes).ok(),
+        Err(StoreError::Damaged { .. }) => None,
+        Err(error) => return Err(error),
+    };
+    if value.is_none() {
+        bramble_durable::corruption::report(path, "it is ignored until the cluster replaces it");
+    }
+    Ok(value)
+}
+
 /// Writes a private file (mode 0600): after a power cut it holds the old bytes or the new ones.
 ///
 /// # Errors

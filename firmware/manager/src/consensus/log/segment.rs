@@ -24,6 +24,9 @@ pub(crate) const SEGMENT_BYTES: u64 = 4 * 1024 * 1024;
 /// a flush inside allocated space has no file size or extent to write besides the data.
 pub(crate) const ALLOCATION_BYTES: u64 = 256 * 1024;
 
+/// Even an interrupted allocation ends on a sector boundary, so any other length is a truncation.
+const SECTOR_BYTES: u64 = 512;
+
 const SUFFIX: &str = "log";
 const UNFINISHED_SUFFIX: &str = "new";
 
@@ -142,6 +145,10 @@ impl Segment {
             return Err(LogError::Damaged { path, offset: end as u64 });
         }
         let allocated = bytes.len() as u64;
+        if !allocated.is_multiple_of(SECTOR_BYTES) {
+            let advice = "the Raft log is truncated; check that recent changes are still in effect";
+            bramble_durable::corruption::report(&path, advice);
+        }
         let (file, key) = (Arc::new(file), key.clone());
         let segment = Self { number, file, key, path, end: end as u64, allocated };
         Ok(Scan { bytes, offsets, torn_bytes, segment })
