@@ -98,8 +98,7 @@ fn a_board_that_restarts_without_a_quorum_knows_what_it_knew() {
     // heard of that commit after the last item.
     assert!(missing(&boards.state(follower), 0..8).is_empty());
     assert!(boards.state(follower).cluster().is_some());
-    std::thread::sleep(Duration::from_millis(100));
-    assert!(boards.leadership(follower).quorum_lost.is_some());
+    wait_until("it reports the lost quorum", || boards.leadership(follower).quorum_lost.is_some());
 }
 
 #[test]

@@ -41,8 +41,9 @@ async fn a_node_that_is_heard_of_is_ready_and_one_that_falls_silent_is_down_in_t
         }
     };
     cluster.until("ready", state_of(2, NodeState::Ready)).await;
+    // The cluster's clock counts whole milliseconds.
+    let silent_since = Instant::now() - Duration::from_millis(1);
     entry.heard(cluster.consensus.now(), None);
-    let silent_since = Instant::now();
     drop(entry);
     cluster.until("down", state_of(2, NodeState::Down)).await;
     let took = silent_since.elapsed();
