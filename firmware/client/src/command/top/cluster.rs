@@ -31,7 +31,7 @@ impl Cluster {
         self.at = change.at;
         for key in &change.gone {
             match split(key) {
-                ("node", id) => drop(self.boards.remove(id)),
+                ("board", id) => drop(self.boards.remove(id)),
                 ("readings", id) => drop(self.readings.remove(id)),
                 ("service", id) => drop(self.services.remove(id)),
                 ("task", id) => drop(self.tasks.remove(id)),
@@ -41,7 +41,7 @@ impl Cluster {
         for (key, value) in change.put {
             match split(&key) {
                 ("cluster", _) => self.has_quorum = read::<live::Cluster>(&value)?.has_quorum,
-                ("node", id) => drop(self.boards.insert(id.to_owned(), read(&value)?)),
+                ("board", id) => drop(self.boards.insert(id.to_owned(), read(&value)?)),
                 ("readings", id) => drop(self.readings.insert(id.to_owned(), read(&value)?)),
                 ("service", id) => drop(self.services.insert(id.to_owned(), read(&value)?)),
                 ("task", id) => drop(self.tasks.insert(id.to_owned(), read(&value)?)),

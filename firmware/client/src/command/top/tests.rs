@@ -109,7 +109,7 @@ fn a_narrow_terminal_shows_what_matters_most() {
         " TASK ON pi-2   STATE    NODE",
         " dns.pi-2       running  pi-2",
         " web.1          running  pi-2",
-        " Tab next list  ↑↓ move  s sort",
+        " Tab next list  ↑↓ move  s sort  q",
     ];
     assert_eq!(lines(&draw(&home(), &View::default(), 34, 12)), expected);
 }
