@@ -176,7 +176,7 @@ mod tests {
         let (restarted, _) = change(Subject::Restart(CLUSTER, service()), PRESS);
         assert_eq!(restarted.service(service()).unwrap().spec.task.force_update, 1);
         let (drained, what) = change(Subject::TakeTasks(CLUSTER, node(2)), OFF);
-        assert_eq!(what, "board pi-2 is drained");
+        assert_eq!(what, "node pi-2 is drained");
         assert_eq!(drained.node(node(2)).unwrap().spec.availability, Availability::Drain);
         let (active, _) = change(Subject::TakeTasks(CLUSTER, node(2)), ON);
         assert_eq!(active.node(node(2)).unwrap().spec.availability, Availability::Active);

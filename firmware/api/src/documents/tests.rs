@@ -52,7 +52,7 @@ async fn what_cannot_be_is_refused_in_dockers_words() {
         (json!({"Name": "empty"}), 400, "larger than 0"),
         (json!({"Name": "a", "Data": "?"}), 400, "illegal base64 data at input byte 0"),
         (json!({"Name": "a", "Driver": {"Name": "vault"}}), 400, "`vault` is not supported"),
-        (json!({"Name": "a", "Data": DATA, "Templating": {"Name": "jinja"}}), 400, "`golang` is"),
+        (json!({"Name": "a", "Data": DATA, "Templating": {"Name": "jinja"}}), 400, "use `golang`"),
     ];
     for (request, status, words) in cases {
         let answer = board.post("/secrets/create", &request).await;

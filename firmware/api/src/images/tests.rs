@@ -39,7 +39,10 @@ async fn archives_are_loaded_or_refused() {
     let refused = board.send("POST", "/images/load", b"this is none".to_vec()).await;
     // Docker's SDKs look for what is wrong in the answer itself.
     let said = String::from_utf8_lossy(&refused.body).into_owned();
-    assert!(refused.status == 200 && said.contains("\"error\":\"the archive"), "{said}");
+    assert!(
+        refused.status == 200 && said.contains("\"error\":\"cannot load the archive"),
+        "{said}"
+    );
 }
 
 #[tokio::test]

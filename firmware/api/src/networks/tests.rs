@@ -148,7 +148,7 @@ async fn what_networks_cannot_be_is_refused_and_changes_nothing() {
         (
             overlay("new", "Options", json!({"encrypted": ""})),
             501,
-            "board board1's kernel has no WireGuard",
+            "node board1's kernel has no WireGuard",
         ),
         (ingress, 501, "ingress network does not support IPv6"),
         (overlay("new", "Driver", json!("macvlan")), 400, "the IPv4 subnet of your LAN"),
@@ -158,14 +158,14 @@ async fn what_networks_cannot_be_is_refused_and_changes_nothing() {
             501,
             "--ip-range",
         ),
-        (overlay("new", "Driver", json!("weave")), 404, "no network driver `weave`"),
+        (overlay("new", "Driver", json!("weave")), 404, "unknown network driver `weave`"),
         (overlay("new", "Driver", json!("host")), 403, "only one `host` network is allowed"),
         (overlay("back", "Internal", json!(true)), 409, "network back already exists"),
         (ipam(json!({"Subnet": "10.9.0.128/25"})), 409, "overlaps 10.9.0.0/24 of network back"),
         (
             ipam(json!({"Subnet": "10.8.0.0"})),
             400,
-            "IPAM.Config[0].Subnet: `10.8.0.0` is no subnet",
+            "IPAM.Config[0].Subnet: invalid subnet `10.8.0.0`",
         ),
         (ipam(json!({"Subnet": "10.8.0.0/31"})), 400, "too large or too small"),
         (ipam(json!({"Gateway": "10.8.0.1"})), 400, "requires a subnet"),
@@ -222,7 +222,7 @@ async fn an_encrypted_network_needs_a_kernel_for_it_on_every_board_that_is_there
     give_key(1);
     let refused = world.board(1).post("/networks/create", &request).await;
     assert_eq!(refused.status, 501);
-    assert!(refused.message().starts_with("board board2's kernel has no WireGuard"));
+    assert!(refused.message().starts_with("node board2's kernel has no WireGuard"));
     give_key(2);
     let created = world.board(1).post("/networks/create", &request).await;
     assert_eq!((created.status, &created.json()["Warning"]), (201, &json!("")));

@@ -58,7 +58,7 @@ async fn a_node_is_changed_pinned_and_removed() {
     assert_eq!(node(&world.state(), 3).spec.role, Some(Role::Worker));
     assert_eq!(board.post("/nodes/board3/update", &spec).await.status, 400, "no version");
     let bad = board.post(&path, &json!({"Availability": "away"})).await;
-    assert!(bad.message().contains("none of active, pause, drain"), "{}", bad.message());
+    assert!(bad.message().contains("not one of active, pause, drain"), "{}", bad.message());
     let refused = board.delete("/nodes/board3").await;
     assert_eq!(refused.status, 400);
     assert!(refused.message().contains("board3"), "{}", refused.message());

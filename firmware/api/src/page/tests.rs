@@ -126,7 +126,7 @@ async fn the_first_visitor_chooses_the_password_and_downloads_an_access() {
     assert!(page.contains("Download credentials") && page.contains("tcp://bramble.local:2376"));
     let wrong = visit.post("/access", "name=laptop&password=open+barley").await;
     assert_eq!(wrong.status, 403);
-    assert!(wrong.text().contains("not the owner&#39;s password"), "{}", wrong.text());
+    assert!(wrong.text().contains("incorrect admin password"), "{}", wrong.text());
     let given = visit.post("/access", "name=laptop&password=open+sesame").await;
     assert_eq!(given.status, 200, "{}", given.text());
     assert!(given.head.contains("bramble-access.tar"), "{}", given.head);

@@ -170,7 +170,7 @@ async fn the_swarm_says_where_networks_get_their_addresses_from() {
     spec["DefaultAddrPool"] = json!(["10.20.0.0"]);
     let refused = board.post(&path, &spec).await;
     assert_eq!(refused.status, 400);
-    assert!(refused.message().contains("`10.20.0.0` is no subnet"), "{}", refused.message());
+    assert!(refused.message().contains("invalid subnet `10.20.0.0`"), "{}", refused.message());
     spec["DefaultAddrPool"] = json!(["10.20.0.0/16"]);
     spec["SubnetSize"] = json!(26);
     assert_eq!(board.post(&path, &spec).await.status, 200);
@@ -344,7 +344,7 @@ async fn a_boards_settings_name_the_shared_address_of_a_cluster_that_has_none() 
     let world = World::new(2);
     let router = world.router(2);
     for (address, reason) in [
-        ([10, 0, 0, 1], "board1's own address"),
+        ([10, 0, 0, 1], "already used by node board1"),
         ([192, 168, 7, 50], "no node is on the same subnet"),
     ] {
         let refused = offer_shared_address(&router, address.into()).await.unwrap_err().to_string();

@@ -115,7 +115,7 @@ mod tests {
         });
         let text = describe(&info);
         assert!(text.contains("Memory: 4GiB\n"), "{text}");
-        assert!(text.contains(" Boards: 3\n"), "{text}");
+        assert!(text.contains(" Nodes: 3\n"), "{text}");
         assert!(text.contains(" Error: no quorum\n"), "{text}");
         let seeking = describe(&json!({"Swarm": {"LocalNodeState": "pending"}}));
         assert!(seeking.ends_with("Cluster: pending\n"), "{seeking}");

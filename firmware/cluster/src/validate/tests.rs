@@ -142,7 +142,10 @@ fn images_have_a_name() {
         "invalid image: must not be empty"
     );
     let message = task_error(|task| "Not an image".clone_into(&mut task.container.image.name));
-    assert!(message.starts_with("invalid image: `Not an image` is not"), "{message}");
+    assert!(
+        message.starts_with("invalid image: invalid image reference `Not an image`"),
+        "{message}"
+    );
 }
 
 #[test]

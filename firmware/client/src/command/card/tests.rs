@@ -110,7 +110,7 @@ fn an_image_is_changed_in_place_with_its_checksum() -> Result<()> {
     )?;
     let (config, text) = config(&image)?;
     assert_eq!(text.len(), 16 << 10);
-    assert!(text.starts_with("# The settings of a Bramble board."));
+    assert!(text.starts_with("# Bramble node configuration."));
     assert_eq!(config.cluster.key.map(|key| key.bytes()), Some([0xab; 32]));
     assert_eq!(config.board.hostname.as_deref(), Some("pi-1"));
     assert_eq!(config.board.labels["room"], "attic");

@@ -89,7 +89,7 @@ mod tests {
             vec![step("task", Finding::Fine, Some(412)), step("port", Finding::Broken, None)];
         let (board, verdict) = ("pi-1".to_owned(), "It works.".to_owned());
         let mut trace = Traced { board, steps, is_working: true, verdict };
-        let lines = "From board pi-1:\n  ok    task     web (0.4 ms)\n  STOP  port     web\n";
+        let lines = "From node pi-1:\n  ok    task     web (0.4 ms)\n  STOP  port     web\n";
         assert_eq!(describe(&trace), format!("{lines}It works.\n"));
         trace.is_working = false;
         assert_eq!(describe(&trace), lines, "the error says it");

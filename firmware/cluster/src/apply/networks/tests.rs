@@ -163,7 +163,7 @@ fn a_network_of_the_home_has_its_addresses_but_none_of_a_board() {
     for range in [None, Some("192.168.1.8/29")] {
         let error = create(&mut state, 1, home(range)).unwrap_err().to_string();
         assert!(error.contains("contains the address 192.168.1.10 of node "), "{error}");
-        assert!(error.ends_with("gives nobody, as 192.168.1.192/27"), "{error}");
+        assert!(error.ends_with("DHCP pool, such as 192.168.1.192/27"), "{error}");
     }
     create(&mut state, 1, home(Some("192.168.1.192/27"))).unwrap();
     set_subnet(&mut state, 1, "192.168.1.0/24").unwrap();
