@@ -48,3 +48,4 @@ mod swarm_keys;
 mod telemetry;
 mod tools;
 mod transcripts;
+mod volumes;

@@ -28,6 +28,7 @@ use crate::{
     images::Images,
     merge::merge,
     template::{self, BoardFacts},
+    volumes,
     work::tasks,
 };
 
@@ -262,6 +263,7 @@ impl Tools {
         };
         // What is local is quick, and does not wait behind downloads.
         let _slot = self.preparing.acquire().await.map_err(|error| chain(&error))?;
+        volumes::verify(&self.keeper, &self.board, &task).await?;
         let config = self.images.config(image).await.map_err(|error| chain(&error))?;
         let mut spec = template::fill(&task, &self.board).map_err(|error| chain(&error))?;
         let files = documents::files(&task, &self.board, &spec, &documents);
@@ -289,7 +291,9 @@ impl Tools {
             sharing,
             files,
         };
-        self.keeper.create(request).await.map_err(|error| chain(&error))
+        self.keeper.create(request).await.map_err(|error| chain(&error))?;
+        // A volume that was deleted in the meantime has just been created again, empty.
+        volumes::verify(&self.keeper, &self.board, &task).await
     }
 
     /// Makes the network that the task's container has.

@@ -42,6 +42,7 @@ mod session;
 mod surroundings;
 mod tasks;
 mod template;
+mod volumes;
 mod work;
 
 pub use clock::LoadClockError;

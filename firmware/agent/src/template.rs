@@ -139,6 +139,7 @@ mod tests {
             image_holders: Vec::new(),
             image: None,
             is_withheld: false,
+            volumes: Vec::new(),
             attachments: Vec::new(),
             home_places: Vec::new(),
             registry_login: Default::default(),

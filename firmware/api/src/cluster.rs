@@ -56,6 +56,8 @@ pub struct Cluster {
     pub(crate) feed: Feed,
     /// What was answered of services.
     pub(crate) written: Arc<WrittenServices>,
+    /// The volume that this node last sent a chunk of, with the bytes sent and the total.
+    pub(crate) transfers: watch::Sender<(String, u64, u64)>,
 }
 
 impl fmt::Debug for Cluster {
@@ -93,6 +95,7 @@ impl Cluster {
             pool: Pool::default(),
             feed: Feed::default(),
             written: Arc::default(),
+            transfers: watch::Sender::default(),
         }
     }
 

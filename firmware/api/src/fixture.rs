@@ -271,6 +271,7 @@ impl World {
             pool: crate::pool::Pool::default(),
             feed: crate::events::feed::Feed::default(),
             written: Arc::default(),
+            transfers: watch::Sender::default(),
         }
     }
 

@@ -9,7 +9,7 @@ use axum::{
     middleware::Next,
     response::{IntoResponse, Response},
 };
-use bramble_cluster::{MappedBoard, NodeId};
+use bramble_cluster::NodeId;
 
 use crate::{
     api::Api,
@@ -41,8 +41,12 @@ pub(crate) enum Lost {
 pub(crate) async fn answer(api: &Api, request: Request, next: Next) -> Response {
     let parameters = Parameters::try_from_uri(request.uri()).unwrap_or_default();
     let Some(name) = parameter(&parameters, "node") else { return next.run(request).await };
-    let named = |(id, board): (&NodeId, &MappedBoard)| (board.hostname == name).then_some(*id);
-    let by_hostname = || api.board.network_map().boards.iter().find_map(named);
+    // A replaced SD card leaves a node of the same name that is down.
+    let by_hostname = || {
+        let map = api.board.network_map();
+        let named = map.boards.iter().filter(|(_, board)| board.hostname == name);
+        named.max_by_key(|(_, board)| board.is_ready).map(|(id, _)| *id)
+    };
     let Some(node) = name.parse().ok().or_else(by_hostname) else {
         return ApiError::NotFound { kind: "node", name: name.to_owned() }.into_response();
     };

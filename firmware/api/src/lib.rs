@@ -132,4 +132,4 @@ pub use server::{ServeError, Socket};
 pub use stacks::{deploy_stack, deployment};
 pub use swarm::{json::JoinTokens, offer_shared_address};
 pub use tls::serve_tls;
-pub use volumes::look_after_volumes;
+pub use volumes::{look_after_volumes, volume_reconciler};

@@ -1,16 +1,16 @@
 //! `/volumes`: the volumes of this board, whoever mounts them: containers of services, or of people.
 //! `/bramble/volumes`: those of any board.
 
-mod arrival;
 mod backup;
 pub(crate) mod backup_routes;
-mod departure;
+pub(crate) mod catalog;
 pub(crate) mod everywhere;
 mod files;
 mod held;
 mod json;
 pub mod listed;
-mod together;
+mod migration;
+mod transport;
 mod users_at_rest;
 
 use std::{
@@ -27,9 +27,11 @@ use axum::{
 };
 use bramble_containers::{ANONYMOUS_LABEL, CreateVolumeError, VolumeError};
 use bramble_engine::Event;
+use bramble_manager::volumes::is_needed;
 
 pub use self::backup::look_after_volumes;
 use self::json::{NewVolume, UsageData, VolumeList, VolumesPruned};
+pub use self::transport::volume_reconciler;
 use crate::{
     api::Api,
     body,
@@ -57,15 +59,20 @@ pub(crate) fn routes() -> Routes {
         .change("/volumes/{name}", delete(remove))
         .and_by(Answerer::NamedBoard)
         .read("/bramble/volumes", get(everywhere::list))
+        .change("/bramble/volumes", post(create))
         .change("/bramble/volumes/{name}", delete(remove))
-        .change("/bramble/volumes/{name}/move", post(departure::depart))
+        .change("/bramble/volumes/{name}/move", post(migration::start))
         .change(
             "/bramble/volumes/{name}/arrival",
-            post(arrival::receive).delete(arrival::send_back),
+            post(transport::receive).delete(transport::withdraw),
         )
         .and_by(Answerer::Leader)
-        .read("/bramble/volumes/{name}/together", get(together::together))
-        .read("/bramble/volumes/{name}/places", get(together::places))
+        .read("/bramble/volumes/{name}/together", get(migration::together))
+        .read("/bramble/volumes/{name}/places", get(catalog::places))
+        .read("/bramble/volumes/{name}/destination", get(catalog::destination))
+        .change("/bramble/volumes/{name}/use", post(catalog::choose))
+        .change("/bramble/volumes/{name}/discard", post(catalog::discard))
+        .read("/bramble/needed-volumes", get(catalog::needed))
 }
 
 async fn list(
@@ -143,7 +150,13 @@ async fn remove(
         let users = users.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
         return Err(ApiError::Conflict(format!("remove {name}: volume is in use - [{users}]")));
     }
-    match api.engine.volumes().remove(&name).await {
+    let map = api.board.network_map();
+    let mut moving =
+        map.volumes.values().filter(|it| it.migration.is_some() && it.copy.name == name);
+    if moving.any(|volume| volume.nodes().any(|node| node == api.cluster.node)) {
+        return Err(ApiError::Conflict(format!("remove {name}: volume is being moved")));
+    }
+    match delete_volume(&api, &name).await {
         Ok(true) => {
             tell(&api, "destroy", &name);
             Ok(StatusCode::NO_CONTENT)
@@ -157,7 +170,17 @@ async fn remove(
     }
 }
 
-/// Removes the volumes that nobody uses: those without a name of their own, or all.
+/// Deletes a volume and its record, so that services may start with a new one.
+async fn delete_volume(api: &Api, name: &str) -> Result<bool, VolumeError> {
+    let record = catalog::record_of(api, name).await;
+    let existed = api.engine.volumes().remove(name).await?;
+    if let Some(record) = record {
+        catalog::forget(api, &record).await;
+    }
+    Ok(existed)
+}
+
+/// Removes the volumes that no container or service needs: the anonymous ones, or all.
 async fn prune(
     State(api): State<Arc<Api>>,
     parameters: Parameters,
@@ -165,9 +188,16 @@ async fn prune(
     let filters = Filters::parse(parameter(&parameters, "filters"), &PRUNE_FILTERS)?;
     let are_all = filters.values("all").any(|value| matches!(value, "true" | "1"));
     let users = users(&api).await;
+    let needed = if are_all {
+        catalog::fetch_needed(&api).await?
+    } else {
+        // Only volumes that a service has named are in the catalog, so this needs no leader.
+        api.board.network_map().volumes.values().map(|it| it.copy.name.clone()).collect()
+    };
     let mut pruned = VolumesPruned::default();
     for volume in api.engine.volumes().list().await {
         let is_meant = !users.contains_key(&volume.name)
+            && !is_needed(&needed, &volume.name)
             && (are_all || volume.labels.contains_key(ANONYMOUS_LABEL))
             && filters.admits_labels("label", &volume.labels)
             && filters.admits_no_label("label!", &volume.labels);
@@ -175,7 +205,7 @@ async fn prune(
             continue;
         }
         let size = api.engine.volumes().size(&volume).await.unwrap_or(0);
-        match api.engine.volumes().remove(&volume.name).await {
+        match delete_volume(&api, &volume.name).await {
             Ok(true) => {
                 tell(&api, "destroy", &volume.name);
                 pruned.volumes_deleted.push(volume.name);

@@ -69,6 +69,7 @@ impl ClusterState {
             Command::RemoveService { id } => {
                 let removed = self.services.remove(*id)?;
                 self.index.readdress(&removed.endpoint.addresses, &[]);
+                self.survey_after([Some(&removed), None], stamp);
                 Ok(Applied::Done)
             }
             Command::SetUpdateStatus { id, version, status } => {
@@ -122,6 +123,7 @@ impl ClusterState {
             }
             Command::DistrustAuthorities { digest } => self.distrust_authorities(*digest, stamp),
             Command::SetUnlockKey { key } => self.set_unlock_key(key.as_ref(), stamp),
+            Command::Volume(command) => self.apply_volume(command, stamp),
             #[cfg(feature = "newer")]
             Command::PutLamp { id, name } => {
                 self.lamps.check_new(*id, name)?;

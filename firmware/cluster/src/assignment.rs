@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     AssignedDocument, Content, Delta, DesiredState, Digest, DocumentRevision, NetworkDriver,
-    NetworkId, NodeId, ServiceId, Slot, Subnet, TaskId, TaskSpec, TaskStatus, Version,
+    NetworkId, NodeId, ServiceId, Slot, Subnet, TaskId, TaskSpec, TaskStatus, Version, VolumeCopy,
 };
 
 /// Everything that one node should have: the whole desired state of a board. What several tasks need
@@ -153,6 +153,8 @@ pub struct AssignedTask {
     pub home_places: Vec<HomePlace>,
     /// Who pulls its image, as its registry knows him; empty unless this node has to pull it.
     pub registry_login: Content,
+    /// The volumes that the node must find before it starts the task.
+    pub volumes: Vec<VolumeCopy>,
 }
 
 /// A container's place on a network.

@@ -7,7 +7,7 @@ use crate::{
     DesiredState, Digest, DocumentId, DocumentSpec, Endpoint, Guest, Image, JoinSecrets, NetworkId,
     NetworkSpec, Node, NodeDescription, NodeId, NodeSpec, NodeState, PasswordHash, Restarts, Role,
     ServiceId, ServiceSpec, Slot, Subnet, TaskCause, TaskId, TaskReport, Timestamp, UnlockKey,
-    UpdateStatus, Version,
+    UpdateStatus, Version, VolumeCommand,
 };
 
 /// What the log holds: commands that were proposed together, and when.
@@ -317,6 +317,8 @@ pub enum Command {
         /// The key, drawn by the proposer.
         key: Option<UnlockKey>,
     },
+    /// Changes volumes.
+    Volume(VolumeCommand),
     /// See the feature.
     #[cfg(feature = "newer")]
     PutLamp {

@@ -95,6 +95,19 @@ id!(
     /// Names a document.
     DocumentId
 );
+id!(
+    /// Identifies a volume across nodes, moves and redeployments.
+    VolumeId
+);
+
+impl VolumeId {
+    /// An id for a volume that has none on disk: a provisional one made by entry `version`, or that
+    /// of a bind mount, for version 0.
+    pub fn derive(node: NodeId, name: &str, version: u64) -> Self {
+        let start = mix(mix(node.0) ^ u128::from(version));
+        Self(name.bytes().fold(start, |bits, byte| mix(bits ^ u128::from(byte))))
+    }
+}
 
 impl From<TaskId> for ContainerId {
     fn from(task: TaskId) -> Self {

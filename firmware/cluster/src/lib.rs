@@ -22,6 +22,7 @@
 //! - **guest**: a container of no service, on networks that span the cluster.
 //! - **document**: a *secret* or a *config*: bytes with a name that containers get as a file. Its
 //!   **revision** is the entry that last changed the bytes.
+//! - **volume**: one data set on one node, which outlives the services that are **bound** to it.
 //! - **device**: a file below `/dev` that one board has and others may not have.
 //! - **authority**: signs the certificates by which nodes know each other. It can be replaced; the *former*
 //!   ones are trusted until no node needs them any more.
@@ -84,6 +85,8 @@ mod table;
 mod task;
 mod time;
 mod vitals;
+mod volume;
+mod volume_queries;
 
 pub use access::{Access, Accesses};
 pub use assignment::{
@@ -112,7 +115,7 @@ pub use document::{
 pub use guest::{Guest, GuestPlace};
 pub use ids::{
     AccessId, ClusterId, ContainerId, DocumentId, NetworkId, NodeId, ParseIdError, ServiceId,
-    TaskId,
+    TaskId, VolumeId,
 };
 pub use image::{Image, ImageReference};
 pub use image_name::{ImageName, ParseImageNameError};
@@ -153,3 +156,10 @@ pub use table::{Named, Objects};
 pub use task::{DesiredState, Origin, Restarts, Slot, Task, TaskCause, TaskState, TaskStatus};
 pub use time::{Timestamp, Version};
 pub use vitals::Vitals;
+pub use volume::{
+    DIRECTORY_LABEL, Migration, MigrationPhase, Volume, VolumeCopy, VolumeState, VolumeSurvey,
+    VolumeUser,
+    catalog::Volumes,
+    command::{MigrationStep, VolumeCommand, VolumeReport},
+    source::{DataSource, has_shared_options, is_network_file_system, path_on_node},
+};

@@ -48,6 +48,8 @@ pub const NODE_NUMBER: u16 = 2_000;
 pub const REPLICAS: u32 = 1_000;
 /// Tasks in a cluster, history included.
 pub const TASKS: usize = 200_000;
+/// Volumes in a cluster, counting each node's copy of a name.
+pub const VOLUMES: usize = 200_000;
 /// Images known to a cluster.
 pub const IMAGES: usize = 2_000;
 /// Names of one image.

@@ -1,4 +1,4 @@
-//! Local volumes: a slot's data lies on one node, and the slot's next task has to run there.
+//! Where replicas last ran with local volumes. Used only until the cluster tracks volumes.
 //!
 //! A local volume is a volume with a name that is no share of another machine. Binds, memory and
 //! volumes without a name hold nothing that the next task of a slot would look for.
@@ -6,8 +6,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ClusterState, Labels, MountKind, Node, NodeId, Service, ServiceSpec, Slot, Task, TaskId,
-    TaskSpec, Version,
+    ClusterState, Labels, MountKind, Node, NodeId, Service, ServiceSpec, Slot, TaskId, TaskSpec,
+    Version,
 };
 
 /// The label of a service that says whether its tasks may start without the data of their local
@@ -75,22 +75,9 @@ impl Service {
 }
 
 impl ClusterState {
-    /// The only node on which a slot may be filled, because its local volumes are there.
-    pub fn required_node(&self, service: &Service, slot: Slot) -> Option<&Node> {
-        let node = service.volume_node(slot).filter(|_| !service.spec.may_leave_volumes())?;
-        self.node(node).filter(|node| !node.has_left)
-    }
-
-    /// Whether a task that has a node can be replaced nowhere else, even if the node is lost.
-    pub fn is_kept_by_volume(&self, task: &Task) -> bool {
-        let required =
-            self.service(task.service).and_then(|service| self.required_node(service, task.slot));
-        required.is_some_and(|node| task.node == Some(node.id))
-    }
-
     /// Remembers where the local volumes of a task's slot are, once its container has run.
     pub(crate) fn remember_volumes(&mut self, id: TaskId) {
-        let Some(task) = self.task(id) else { return };
+        let Some(task) = self.task(id).filter(|_| !self.volumes.is_tracked()) else { return };
         let has_run = task.started_at.is_some() || task.status.exit_code.is_some();
         let (Slot::Replica(_), Some(node)) = (task.slot, task.node) else { return };
         let Some(service) = self.service(task.service) else { return };

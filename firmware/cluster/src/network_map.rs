@@ -7,6 +7,7 @@ use std::{
     borrow::Cow,
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
+    sync::Arc,
 };
 
 use serde::{Deserialize, Serialize};
@@ -14,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Access, AccessId, Accesses, Address, Attachment, BoardKey, ContainerId, Delta, Digest,
     Generation, NetworkDriver, NetworkId, NodeId, PortConfig, ServiceId, Slot, Subnet, TaskId,
-    TunnelKey,
+    TunnelKey, Volume, VolumeId, VolumeSurvey,
 };
 
 /// Who is where, and which name means whom.
@@ -47,6 +48,10 @@ pub struct NetworkMap {
     pub members: BTreeMap<NodeId, Digest>,
     /// See [`crate::ClusterSpec::key`].
     pub key: Option<BoardKey>,
+    /// The volumes of all nodes.
+    pub volumes: BTreeMap<VolumeId, Arc<Volume>>,
+    /// The current survey of volumes; `None` while some node does not support them.
+    pub survey: Option<Arc<VolumeSurvey>>,
 }
 
 /// Where a board is.
@@ -164,6 +169,10 @@ pub struct NetworkMapChange {
     pub members: Delta<NodeId, Digest>,
     /// The key that lets boards in by now; `None` if that is as it was.
     pub key: Option<BoardKey>,
+    /// Of the volumes.
+    pub volumes: Delta<VolumeId, Arc<Volume>>,
+    /// The new survey; `None` if it is unchanged.
+    pub survey: Option<Option<Arc<VolumeSurvey>>>,
 }
 
 impl NetworkMap {
@@ -188,6 +197,8 @@ impl NetworkMap {
             images: Delta::between(&before.images, &self.images),
             members: Delta::between(&before.members, &self.members),
             key: self.key.filter(|_| before.key != self.key),
+            volumes: Delta::between(&before.volumes, &self.volumes),
+            survey: (before.survey != self.survey).then(|| self.survey.clone()),
         }
     }
 
@@ -212,6 +223,8 @@ impl NetworkMap {
         change.images.apply(&mut map.images);
         change.members.apply(&mut map.members);
         map.key = change.key.or(map.key);
+        change.volumes.apply(&mut map.volumes);
+        map.survey = change.survey.clone().unwrap_or(map.survey);
         Some(map)
     }
 

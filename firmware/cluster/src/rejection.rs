@@ -45,6 +45,8 @@ pub enum Kind {
     Config,
     /// A container that is a board's own.
     Container,
+    /// A volume.
+    Volume,
     /// See the feature.
     #[cfg(feature = "newer")]
     Lamp,
@@ -71,6 +73,7 @@ impl fmt::Display for Kind {
             Self::Secret => "secret",
             Self::Config => "config",
             Self::Container => "container",
+            Self::Volume => "volume",
             #[cfg(feature = "newer")]
             Self::Lamp => "lamp",
         })

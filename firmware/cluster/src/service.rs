@@ -28,7 +28,7 @@ pub struct Service {
     pub previous_spec: Option<Box<ServiceSpec>>,
     /// How the last roll-out went or goes; `None` if there was none.
     pub update_status: Option<UpdateStatus>,
-    /// Where the local volumes of each replica are. This outlives the replica's tasks, and does not
+    /// Where each replica last ran with local volumes; empty once the cluster tracks volumes. It does not
     /// count as a change of the service.
     pub volumes: BTreeMap<Slot, VolumePlace>,
     /// How it is reached now. Does not count as a change of the service either.

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use self::written_task::{Origins, WrittenTask};
 use crate::{
     Access, Cluster, ClusterState, Command, Document, Guest, Image, Network, Node, NodeId,
-    PasswordHash, Service, ServiceId, Task, TaskId, TaskSpec, Timestamp, Version,
+    PasswordHash, Service, ServiceId, Task, TaskId, TaskSpec, Timestamp, Version, Volumes,
     format::{self, FormatError, Used, Vocabulary},
     table::Table,
 };
@@ -50,6 +50,7 @@ struct Snapshot {
     networks: Table<Network>,
     documents: Table<Document>,
     guests: Vec<Arc<Guest>>,
+    volumes: Volumes,
     #[cfg(feature = "newer")]
     lamps: Table<crate::Lamp>,
 }
@@ -91,6 +92,7 @@ fn snapshot(state: &ClusterState) -> Snapshot {
         networks: state.networks.clone(),
         documents: state.documents.clone(),
         guests: state.guests.values().cloned().collect(),
+        volumes: state.volumes.clone(),
         #[cfg(feature = "newer")]
         lamps: state.lamps.clone(),
     }
@@ -112,6 +114,7 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         owner_password: held.owner_password,
         networks: held.networks,
         documents: held.documents,
+        volumes: held.volumes,
         #[cfg(feature = "newer")]
         lamps: held.lamps,
         ..ClusterState::default()

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use crate::{
     Access, AccessId, Address, Cluster, ContainerId, Digest, Document, DocumentId, DocumentKind,
     Guest, Image, ImageName, ImageReference, Network, NetworkId, Node, NodeId, Origin,
-    PasswordHash, Resources, Service, ServiceId, Slot, Task, TaskId, Timestamp, Version,
+    PasswordHash, Resources, Service, ServiceId, Slot, Task, TaskId, Timestamp, Version, Volumes,
     index::Index,
     table::{Objects, Table},
 };
@@ -28,6 +28,7 @@ pub struct ClusterState {
     pub(crate) networks: Table<Network>,
     pub(crate) documents: Table<Document>,
     pub(crate) guests: Objects<ContainerId, Guest>,
+    pub(crate) volumes: Volumes,
     #[cfg(feature = "newer")]
     pub(crate) lamps: Table<crate::Lamp>,
     pub(crate) index: Index,
@@ -50,6 +51,7 @@ impl PartialEq for ClusterState {
             && self.networks == other.networks
             && self.documents == other.documents
             && self.guests == other.guests
+            && self.volumes == other.volumes
     }
 }
 

@@ -1,6 +1,9 @@
 //! The paths of the board that people's files mount, where a board has them elsewhere or not at all.
 
-use std::path::{Path, PathBuf};
+use std::{
+    io,
+    path::{Path, PathBuf},
+};
 
 use crate::Layout;
 
@@ -35,6 +38,32 @@ pub(crate) fn find(layout: &Layout, source: &Path) -> BoardPath {
         (true, _) => BoardPath::There(kept),
         (false, true) => BoardPath::ToMake(kept),
         (false, false) => BoardPath::Missing,
+    }
+}
+
+/// Where the source of a bind mount is on this node, if it exists.
+pub fn host_path(layout: &Layout, source: &Path) -> Option<PathBuf> {
+    match find(layout, source) {
+        BoardPath::There(path) => Some(path),
+        BoardPath::ToMake(_) | BoardPath::Missing => None,
+    }
+}
+
+/// Creates the missing source of a bind mount on the data partition. Blocks.
+///
+/// # Errors
+/// With Docker's message on a Linux host, where Bramble creates no such directories.
+pub fn create_host_path(layout: &Layout, source: &Path) -> io::Result<()> {
+    match find(layout, source) {
+        BoardPath::There(_) => Ok(()),
+        BoardPath::ToMake(path) => bramble_durable::create_dir_all(&path),
+        BoardPath::Missing => Err(io::Error::new(
+            io::ErrorKind::NotFound,
+            format!(
+                "invalid mount config for type \"bind\": bind source path does not exist: {}",
+                source.display()
+            ),
+        )),
     }
 }
 

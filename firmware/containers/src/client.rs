@@ -31,7 +31,7 @@ pub use self::{
     attach::{Attached, Attachment, Input},
     exec::{ExecIo, RunningExec},
     hold::{HeldVolume, HoldError, VisitedVolume},
-    relocation::{ArrivingVolume, UndecidedVolume},
+    relocation::ArrivingVolume,
     terminal::{Terminal, TerminalStream},
 };
 use self::{
@@ -44,7 +44,7 @@ use crate::{
     cgroups::Hierarchies,
     protocol::{Answer, Request, VERSION},
     volume_store::mounted,
-    volumes::{self, relocation::leaving},
+    volumes,
 };
 
 /// Requests that wait to be sent.
@@ -76,8 +76,6 @@ struct Shared {
     tasks: Vec<AbortHandle>,
     checkups: watch::Sender<Checkups>,
     holds: Holds,
-    /// The names of volumes of which nobody knows yet whether they are here.
-    undecided: Mutex<Vec<String>>,
 }
 
 impl Drop for Shared {
@@ -164,16 +162,13 @@ impl Keeper {
             checkups: watch::Sender::default(),
             tasks,
             holds: Holds::default(),
-            undecided: Mutex::default(),
         };
         let greeting = |source| ConnectError::Greeting { path: path(), source };
         match shared.call(Request::Hello { version: VERSION }, Vec::new()).await {
             Ok(Answer::Hello { run_dir, data_dir, cgroup, .. }) => {
                 shared.layout = Layout::new(run_dir, data_dir, cgroup);
                 hold::let_go_on(&shared.layout);
-                let undecided = leaving(&shared.layout.volumes());
-                shared.holds.begin_with(undecided.clone());
-                shared.undecided = Mutex::new(undecided);
+
                 let shared = Arc::new(shared);
                 bramble_threads::spawn(give_signs_of_life(Arc::downgrade(&shared)));
                 Ok(Self { shared })
@@ -201,7 +196,6 @@ impl Keeper {
             checkups: watch::Sender::default(),
             tasks: vec![],
             holds: Holds::default(),
-            undecided: Mutex::default(),
         };
         Self { shared: Arc::new(shared) }
     }

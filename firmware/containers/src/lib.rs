@@ -66,15 +66,16 @@ mod spec;
 mod status;
 mod terminal_size;
 mod usage;
+mod volume_probe;
 mod volume_store;
 mod volumes;
 
+pub use board_paths::{create_host_path, host_path};
 pub use bundle::CreateError;
 pub use checkup::{Checkup, Checkups, Health, Probe};
 pub use client::{
     ArrivingVolume, Attached, Attachment, CallError, ConnectError, Containers, ExecIo, HeldVolume,
-    HoldError, Input, Keeper, RunningExec, Terminal, TerminalStream, UndecidedVolume,
-    VisitedVolume,
+    HoldError, Input, Keeper, RunningExec, Terminal, TerminalStream, VisitedVolume,
 };
 pub use health::attend;
 pub use layout::Layout;
@@ -91,5 +92,8 @@ pub use spec::{LEAST_MEMORY, SpecError, file_owner, identity, signal_number};
 pub use status::{ContainerExit, ContainerState, ContainerStatus, ExecId, KeeperEvent};
 pub use terminal_size::TerminalSize;
 pub use usage::{Traffic, Usage};
-pub use volume_store::{CreateVolumeError, Volume, VolumeStore};
-pub use volumes::{ANONYMOUS_LABEL, BackupRecord, MountError, OptionError, VolumeError};
+pub use volume_probe::probe_volume;
+pub use volume_store::{CreateVolumeError, Volume, VolumeStore, directory_size};
+pub use volumes::{
+    ANONYMOUS_LABEL, BackupRecord, MountError, OptionError, VolumeError, VolumeIdentity,
+};

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::{
     Layout, OptionError, VolumeError, bundle,
-    volumes::{self, ANONYMOUS_LABEL, About, BackupRecord, NewVolume},
+    volumes::{self, ANONYMOUS_LABEL, About, BackupRecord, NewVolume, VolumeIdentity},
 };
 
 /// A volume of this board.
@@ -144,6 +144,29 @@ impl VolumeStore {
         .await
     }
 
+    /// A volume's identity, which is generated on first use.
+    ///
+    /// # Errors
+    /// If the volume does not exist or the disk fails.
+    pub async fn identity(&self, name: &str) -> io::Result<VolumeIdentity> {
+        let home = self.home(name)?;
+        blocking(move || VolumeIdentity::of(&home)).await
+    }
+
+    /// Gives a volume a new id.
+    ///
+    /// # Errors
+    /// As for [`Self::identity`].
+    pub async fn reidentify(&self, name: &str) -> io::Result<VolumeIdentity> {
+        let home = self.home(name)?;
+        blocking(move || VolumeIdentity::generate(&home)).await
+    }
+
+    fn home(&self, name: &str) -> io::Result<PathBuf> {
+        let home = volumes::is_name(name).then(|| self.layout.volumes().join(name));
+        home.ok_or_else(|| io::ErrorKind::NotFound.into())
+    }
+
     /// Which containers use which volume, ended ones included as long as their files are there.
     pub async fn users(&self) -> BTreeMap<String, BTreeSet<ContainerId>> {
         self.run(|layout| {
@@ -226,6 +249,11 @@ pub(crate) fn mounted(layout: &Layout, id: ContainerId) -> BTreeSet<String> {
         Some(below.iter().next()?.to_str()?.to_owned())
     };
     mounts.filter_map(name).collect()
+}
+
+/// The total size of the files below a directory, counting hard links once. Blocks.
+pub fn directory_size(directory: &Path) -> u64 {
+    size(directory.to_owned(), || true).unwrap_or(0)
 }
 
 /// The bytes of all files in a folder, each counted once; `None` if the time is over before.

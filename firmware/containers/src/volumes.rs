@@ -7,6 +7,7 @@
 mod about;
 mod copy;
 mod device;
+mod identity;
 pub(crate) mod relocation;
 
 use std::{
@@ -24,6 +25,7 @@ pub(crate) use about::About;
 pub use about::BackupRecord;
 use device::{Device, is_mounted};
 pub use device::{MountError, OptionError};
+pub use identity::VolumeIdentity;
 
 /// The label of a volume that nobody gave a name, as Docker has it.
 pub const ANONYMOUS_LABEL: &str = "com.docker.volume.anonymous";

@@ -37,6 +37,6 @@ mod locking;
 mod membership;
 
 pub use bramble_peering::{BoxedStream, Dial, DiskKey};
-pub use bramble_planner::{Subject, meets, rehearsal, why};
+pub use bramble_planner::{Subject, meets, rehearsal, volumes, why};
 pub use handle::{FoundingError, Hearing, Manager, ManagerConfig};
 pub use leadership::Leadership;

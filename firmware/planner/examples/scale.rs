@@ -19,7 +19,7 @@ use bramble_cluster::{
     EndpointSpec, Entry, JoinSecrets, Labels, Mount, MountKind, NetworkId, NetworkSpec,
     NodeAdmission, NodeDescription, NodeId, NodeSpec, ServiceId, ServiceMode, ServiceSpec,
     SpreadPreference, SubnetSpec, TaskReport, TaskSpec, TaskState, TaskStatus, Timestamp,
-    UpdateConfig, Version,
+    UpdateConfig, Version, VolumeCommand, VolumeCopy, VolumeId, VolumeReport, format::Vocabulary,
 };
 use bramble_planner::{Contact, Heard, Planner};
 
@@ -200,12 +200,31 @@ impl Leader {
     /// Creates services, and plans until all their tasks have boards, or wait because they are too large.
     fn create(&mut self, services: u32, replicas: u32, kind: Kind) {
         self.apply((0..services).map(|number| service(number, replicas, kind)).collect());
+        if self.state.services().values().any(|service| service.spec.task.writes_data()) {
+            self.apply(vec![Command::Volume(VolumeCommand::Track)]);
+        }
+        self.report_volumes();
         self.planned = 0.0;
         self.settle();
+        self.report_volumes();
         assert_eq!(u32::try_from(self.state.tasks().len()), Ok(services * replicas));
         for task in self.state.tasks().values() {
             assert_eq!(task.is_alive(), task.spec.resources.reserved_memory_bytes == 0);
         }
+    }
+
+    /// All nodes create their new volumes and report them.
+    fn report_volumes(&mut self) {
+        let (volumes, seen) = (self.state.volumes(), self.state.version());
+        let reports = self.state.nodes().keys().filter(|_| volumes.is_tracked()).map(|&node| {
+            let copies = volumes.on_node(node).map(|it| VolumeCopy {
+                id: VolumeId::derive(node, &it.copy.name, 0),
+                ..it.copy.clone()
+            });
+            let report = VolumeReport { node, seen, copies: copies.collect(), failures: [].into() };
+            Command::Volume(VolumeCommand::Report(report))
+        });
+        self.apply(reports.collect());
     }
 
     /// All boards say that their tasks run, so many in one entry.
@@ -242,6 +261,7 @@ fn board(number: u32) -> Box<NodeAdmission> {
         },
         description: NodeDescription {
             hostname: format!("pi-{number}"),
+            understands: Vocabulary::own().clone(),
             ..NodeDescription::default()
         },
         key: Digest::from_bytes(key),

@@ -93,6 +93,27 @@ impl Agenda {
         }
     }
 
+    /// Volumes may have changed between two states.
+    pub(crate) fn note_volumes(&mut self, [before, after]: [&ClusterState; 2]) {
+        if before.volumes().survey() != after.volumes().survey() {
+            self.balanced.clear();
+            for service in after.services().keys() {
+                self.add(*service);
+            }
+            return;
+        }
+        for volume in after.volumes().changed_since(before.volumes()) {
+            let users = volume.users.iter().filter_map(|it| after.service_by_name(&it.service));
+            for service in users {
+                self.add(service.id);
+            }
+            // Tasks use a shared volume without being bound to it.
+            if volume.copy.is_shared {
+                after.tasks_on(volume.node).for_each(|task| self.add_slot_of(task));
+            }
+        }
+    }
+
     /// The tasks to look at, by service.
     pub(crate) fn groups<'a>(&self, state: &'a ClusterState) -> Vec<Group<'a>> {
         let groups = self.due.iter().map(|(id, slots)| match self.filled.contains(id) {

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use bramble_cluster::{
     AssignedDocument, AssignedTask, Assignment, Changes, ClusterState, DesiredState, Digest,
     DocumentRevision, Generation, ImageReference, Node, NodeId, NodeState, OnPartition, Peer, Task,
-    TaskState,
+    TaskState, VolumeCopy,
 };
 
 use crate::allocator::addresses::{attachments, home_places};
@@ -39,6 +39,7 @@ pub fn may_alter_assignment(before: &ClusterState, after: &ClusterState, node: N
         || before.cluster() != after.cluster()
         || before.networks() != after.networks()
         || before.images() != after.images()
+        || before.volumes() != after.volumes()
         || changes.services.iter().any(|change| change.alters(|it| &it.spec.registry_login))
         || tasks.any(|task| task.node == Some(node) || needs_image(task))
 }
@@ -78,12 +79,24 @@ fn is_withheld(state: &ClusterState, task: &Task) -> bool {
         && task.status.state < TaskState::Starting
 }
 
+/// The volumes that a task starts on; `None` until all of them are ready on its node.
+fn volumes(state: &ClusterState, task: &Task) -> Option<Vec<VolumeCopy>> {
+    if !state.volumes().is_tracked() {
+        return Some(Vec::new());
+    }
+    let copies = state.volumes().of_task(task).map(|(_, volume)| {
+        volume.filter(|it| it.is_usable() && Some(it.node) == task.node).map(|it| it.copy.clone())
+    });
+    copies.collect()
+}
+
 fn assigned<'a>(task: &'a Task, images: &mut Images<'a>) -> AssignedTask {
     let (state, is_withheld) = (images.state, is_withheld(images.state, task));
     let Found { image, holders, is_to_pull } = images.find(&task.spec.container.image);
     // Holders only matter to a node that has yet to fetch the image.
     let is_fetching = task.status.state < TaskState::Starting;
     let service = state.service(task.service).filter(|_| is_fetching && *is_to_pull);
+    let volumes = if is_fetching { volumes(state, task) } else { Some(Vec::new()) };
     AssignedTask {
         id: task.id,
         service: task.service,
@@ -94,7 +107,8 @@ fn assigned<'a>(task: &'a Task, images: &mut Images<'a>) -> AssignedTask {
         status: task.status.clone(),
         image_holders: if is_fetching { holders.clone() } else { Vec::new() },
         image: *image,
-        is_withheld,
+        is_withheld: is_withheld || volumes.is_none(),
+        volumes: volumes.unwrap_or_default(),
         attachments: attachments(state, task),
         home_places: home_places(state, task),
         registry_login: service.map(|it| it.spec.registry_login.clone()).unwrap_or_default(),

@@ -18,6 +18,7 @@ use crate::{
     scheduler::{self, dependency},
     tally::Tally,
     view::View,
+    volumes,
 };
 
 /// Plans what the leader does next. A function of its arguments alone.
@@ -66,6 +67,7 @@ impl Planner {
         let tasks = (Cow::Borrowed(&self.tally), self.agenda.groups(state));
         let mut view = View::with(state, heard, &self.verdicts, now, tasks);
         allocator::allocate(&mut view, &mut draft);
+        volumes::reconcile(&view, &mut draft);
         orchestrator::orchestrate(&view, &mut draft);
         rebalance::improve(&view, &mut self.agenda.balanced, &mut draft);
         scheduler::schedule(&mut view, &mut draft);
@@ -123,6 +125,11 @@ impl Planner {
             self.agenda.note_task(change, [&before, state]);
         }
         self.agenda.note_boards(&boards, state);
+        self.agenda.note_volumes([&before, state]);
+        // A new volume is placed to suit all services that share it.
+        may_have_room |= changes.services.iter().any(|change| {
+            change.sides().into_iter().flatten().any(|it| !it.spec.task.container.mounts.is_empty())
+        }) || before.volumes() != state.volumes();
         if may_have_room || changes.services.iter().any(dependency::may_be_met_by) {
             self.add_waiting();
         }

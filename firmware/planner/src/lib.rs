@@ -15,6 +15,7 @@
 //! 1. `liveness` judges who is there. The steps after it go on from its verdicts, so that a lost
 //!    board's tasks are replaced in the very plan that finds it down.
 //! 2. `allocator` gives boards numbers, networks and services addresses and ports.
+//!    [`volumes`] advances migrations.
 //! 3. `orchestrator` decides for each slot of each service which task ends and which is wanted:
 //!    scaling, replacement under the restart policy, roll-outs, leaving boards, balance.
 //! 4. `scheduler` finds a board for what is wanted, or says in one line why there is none.
@@ -55,6 +56,7 @@ pub mod os_update;
 pub mod rehearsal;
 pub mod restart;
 pub mod timing;
+pub mod volumes;
 pub mod why;
 
 mod agenda;

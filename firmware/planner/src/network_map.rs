@@ -49,6 +49,11 @@ pub fn network_map(state: &ClusterState, term: u64) -> NetworkMap {
         images: state.services().values().map(|it| (it.id, images(state, it))).collect(),
         key: state.cluster().and_then(|cluster| cluster.spec.key),
         members: state.nodes().values().map(|node| (node.id, node.key)).collect(),
+        volumes: state.volumes().all().iter().map(|(id, it)| (*id, it.clone())).collect(),
+        survey: state
+            .node_without_volume_support()
+            .is_none()
+            .then(|| state.volumes().survey().clone()),
     }
 }
 
@@ -62,6 +67,7 @@ pub fn may_alter_map(before: &ClusterState, after: &ClusterState) -> bool {
         || before.networks() != after.networks()
         || before.guests() != after.guests()
         || before.images() != after.images()
+        || before.volumes() != after.volumes()
         || changes.services.iter().any(|change| change.alters(mapped))
         || changes.tasks.iter().any(|change| {
             let [was, is] = change.sides().map(|task| place(after, task?));

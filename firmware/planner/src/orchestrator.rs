@@ -33,6 +33,7 @@ use crate::{
     plan::Subject,
     timing::ORPHAN_AFTER,
     view::{Group, View},
+    volumes,
 };
 
 /// Decides which tasks end and which are created; the scheduler finds places for the latter.
@@ -50,6 +51,9 @@ fn reconcile<'a>(view: &View<'a>, group: &Group<'a>, draft: &mut Draft<'a>) {
     };
     if service.spec.mode.is_job() && !job::has_begun(service, group, draft) {
         return;
+    }
+    for task in group.tasks.iter().filter(|task| volumes::must_stop(view, task)) {
+        draft.withdraw(task);
     }
     match service.spec.mode {
         ServiceMode::Replicated { .. } if group.only.is_some() => {

@@ -10,6 +10,7 @@ use bramble_cluster::{
 };
 
 use self::stage::Stage;
+use crate::volumes::data_name;
 
 /// What would become of the cluster without some of its boards.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -128,13 +129,17 @@ impl Rehearsal {
                 (Some(node), Some(_)) if node == place.node => match task.slot {
                     Slot::Node(_) => self.ends.push(place),
                     Slot::Replica(_) => {
-                        let volume = task.spec.local_volume().unwrap_or_default();
-                        let reason = format!("volume {volume} exists only on its node");
+                        let mut volumes = after.volumes().of_task(task).filter_map(|(_, it)| it);
+                        let reason =
+                            volumes.find_map(|it| after.volume_outage(it)).unwrap_or_else(|| {
+                                let volume = data_name(before, task).unwrap_or_default();
+                                format!("volume {volume} exists only on its node")
+                            });
                         self.waits.push(Wait { place, reason });
                     }
                 },
                 (Some(to), Some(claim)) if was_lost || claim.cause != TaskCause::Balanced => {
-                    let without = task.spec.local_volume().map(str::to_owned);
+                    let without = data_name(before, task);
                     self.moves.push(Move { place, to, without });
                     self.images.extend(lost_image(after, claim, lost));
                 }
@@ -190,7 +195,14 @@ fn place(state: &ClusterState, task: &Task) -> Option<Place> {
 /// The local volumes of services on the boards that are lost.
 fn lost_volumes(state: &ClusterState, lost: &BTreeSet<NodeId>) -> Vec<LostVolume> {
     let mut volumes = BTreeSet::new();
-    for service in state.services().values() {
+    for volume in lost.iter().flat_map(|node| state.volumes().on_node(*node)) {
+        volumes.extend(state.services_using(volume).iter().map(|service| LostVolume {
+            node: volume.node,
+            name: volume.copy.name.clone(),
+            service: service.spec.name.clone(),
+        }));
+    }
+    for service in state.services().values().filter(|_| !state.volumes().is_tracked()) {
         let replicas = service.volumes.values().map(|place| place.node);
         let global = state.tasks_of(service.id).filter(|task| matches!(task.slot, Slot::Node(_)));
         let nodes = replicas.chain(global.filter_map(|task| task.node));

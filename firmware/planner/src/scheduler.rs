@@ -6,15 +6,16 @@
 mod candidates;
 pub(crate) mod dependency;
 pub(crate) mod filter;
+mod near_data;
 pub(crate) mod rank;
 pub(crate) mod task_counts;
 pub(crate) mod tournament;
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use bramble_cluster::{
     Address, Command, DesiredState, NewTask, NodeId, Service, Slot, Task, TaskCause, TaskId,
-    TaskState, Version,
+    TaskState, Timestamp, Version, VolumeUser,
 };
 
 use self::{candidates::Candidates, filter::Demand, task_counts::TaskCounts};
@@ -23,7 +24,11 @@ use crate::{
     plan::Subject,
     timing::EXPLAIN_AGAIN_AFTER,
     view::{View, index_of, slot_name},
+    volumes::location::{Location, Locator, Wait},
 };
+
+/// How long a task waits for a routine step before the reason appears as its error.
+const BRIEF_WAIT: Duration = Duration::from_secs(3);
 
 /// What is known of a service while its tasks are given places.
 #[derive(Debug)]
@@ -87,9 +92,9 @@ fn give<'a>(
             let (id, version, node) = (task.id, task.version, search.take(view, &demand, index));
             return draft.command(Command::AssignTask { id, version, node, addresses });
         }
-        Err(error) => error,
+        Err(wait) => explanation(wait, task.created_at, draft),
     };
-    let is_news = task.status.error != error;
+    let is_news = !error.is_empty() && task.status.error != error;
     let is_first = task.status.error.is_empty();
     if is_news && (is_first || draft.is_due(task.updated_at + EXPLAIN_AGAIN_AFTER)) {
         let name = slot_name(view, &task.service_name, task.slot);
@@ -111,7 +116,7 @@ fn create<'a>(
     let demand = Demand::new(view, service, spec, request.slot, &search.task_counts);
     let (place, addresses, error) = match search.place(view, &demand, id) {
         Ok((index, addresses)) => (Some(index), addresses, String::new()),
-        Err(error) => (None, Vec::new(), error),
+        Err(wait) => (None, Vec::new(), explanation(wait, view.now, draft)),
     };
     if (place.is_none() && request.is_optional) || !draft.may_create(service.id) {
         return;
@@ -137,17 +142,33 @@ fn create<'a>(
             TaskCause::Moved | TaskCause::Balanced => " moves to ",
         };
         let board = &view.boards[index];
-        let volume = spec.local_volume().filter(|_| {
-            service.volume_node(request.slot).is_some_and(|node| node != board.node.id)
-        });
-        let without = volume.map(|volume| format!(" without the data of its volume {volume}"));
+        let is_left = view.state.data_node(service, request.slot).is_some_and(|it| it != board.id);
+        let source = is_left.then(|| view.volumes.sources(service, spec, request.slot).pop());
+        let without =
+            source.flatten().map(|it| format!(" without the data of its volume {}", it.name));
         let text = [&name, what, board.name(), &without.unwrap_or_default()].concat();
         draft.reason(Subject::Task(id), text);
+        return;
+    }
+    if error.is_empty() {
         return;
     }
     draft.reason(Subject::Task(id), format!("{name}: {error}"));
     // The version that it gets is not known yet, and nobody else knows of it.
     draft.command(Command::ExplainTask { id, version: Version(0), error });
+}
+
+/// The reason to show for a task that has waited since an instant; empty if it is too early for one.
+fn explanation(wait: Wait, since: Timestamp, draft: &mut Draft<'_>) -> String {
+    match wait {
+        Wait::Blocked(reason) => reason,
+        Wait::Brief(reason) if draft.is_due(since + BRIEF_WAIT) => reason,
+        Wait::Brief(_) => String::new(),
+        Wait::Until(instant) => {
+            draft.wake_at(instant);
+            String::new()
+        }
+    }
 }
 
 impl<'a> Search<'a> {
@@ -162,25 +183,29 @@ impl<'a> Search<'a> {
         view: &mut View<'_>,
         demand: &Demand<'a>,
         id: TaskId,
-    ) -> Result<(usize, Vec<Address>), String> {
+    ) -> Result<(usize, Vec<Address>), Wait> {
         if let Some(missing) = &self.missing {
-            return Err(missing.clone());
+            return Err(Wait::Blocked(missing.clone()));
         }
-        Ok((self.find(view, demand)?, view.addresses.for_task(demand.spec, id)?))
+        let Demand { service, spec, slot, .. } = *demand;
+        let locator = Locator { state: view.state, volumes: &view.volumes, service, spec, slot };
+        let index = self.find(view, demand, &locator.locate(view.now)?).map_err(Wait::Blocked)?;
+        Ok((index, view.addresses.for_task(spec, id).map_err(Wait::Blocked)?))
     }
 
-    fn find(&mut self, view: &View<'_>, demand: &Demand<'a>) -> Result<usize, String> {
-        let (boards, counts, service) = (&view.boards, &self.task_counts, demand.service);
-        let (own, is_bound) = match demand.slot {
-            Slot::Node(node) => (index_of(boards, node), true),
-            Slot::Replica(_) => {
-                let own = service.volume_node(demand.slot).and_then(|node| index_of(boards, node));
-                (own, own.is_some() && !service.spec.may_leave_volumes())
-            }
-        };
-        let own = own.filter(|index| demand.fits(boards, *index, counts));
-        if own.is_some() || is_bound {
+    fn find(
+        &mut self,
+        view: &View<'_>,
+        demand: &Demand<'a>,
+        location: &Location,
+    ) -> Result<usize, String> {
+        let (boards, counts) = (&view.boards, &self.task_counts);
+        if let Slot::Node(node) = demand.slot {
+            let own = index_of(boards, node).filter(|index| demand.fits(boards, *index, counts));
             return own.ok_or_else(|| demand.explain(view, counts));
+        }
+        if let Some(found) = near_data::find(view, demand, counts, location) {
+            return found;
         }
         // Mostly a service lacks one task: then it does not pay to sort the boards.
         if self.candidates.is_none() && counts.added.is_empty() {
@@ -201,6 +226,15 @@ impl<'a> Search<'a> {
     fn take(&mut self, view: &mut View<'_>, demand: &Demand<'_>, index: usize) -> NodeId {
         view.boards[index].take(demand.service, &demand.spec.resources);
         view.placed += 1;
+        if view.volumes.is_tracked() {
+            let node = view.boards[index].node;
+            for source in view.volumes.sources(demand.service, demand.spec, demand.slot) {
+                let user =
+                    VolumeUser { service: demand.service.spec.name.clone(), slot: demand.slot };
+                let next = Version(view.state.version().0 + 1);
+                view.volumes.bind(&source, &user, (node.id, &node.description.hostname), next);
+            }
+        }
         self.task_counts.add(index, demand.slot);
         if let Some(candidates) = &mut self.candidates {
             candidates.count(index);

@@ -11,7 +11,7 @@ use std::{
 use bramble_cluster::{
     Availability, ClusterState, DesiredState, Node, NodeId, NodeState, OnPartition, PortProtocol,
     PublishMode, ResourceLimits, Resources, Service, ServiceId, Slot, SpreadPreference, Task,
-    Timestamp,
+    Timestamp, Volumes,
 };
 
 use crate::{
@@ -38,6 +38,8 @@ pub(crate) struct View<'a> {
     pub(crate) addresses: Addresses<'a>,
     /// How many tasks this plan has given a board so far.
     pub(crate) placed: usize,
+    /// The volumes, with the bindings of the tasks that this plan has placed.
+    pub(crate) volumes: Volumes,
     /// Those that were made last: services often have the same preferences.
     groupings: RefCell<Vec<(Vec<SpreadPreference>, Rc<Grouping>)>>,
 }
@@ -110,7 +112,8 @@ impl<'a> View<'a> {
             }
         }
         let (addresses, groupings) = (Addresses::new(state), RefCell::default());
-        Self { state, heard, now, boards, tally, groups, addresses, placed: 0, groupings }
+        let volumes = state.volumes().clone();
+        Self { state, heard, now, boards, tally, groups, addresses, placed: 0, volumes, groupings }
     }
 
     /// How preferences divide the boards.

@@ -1,5 +1,16 @@
 //! I/O on the data in a node's volumes: backups, restores and migration.
 //!
 //! `planner` decides what to do and when. This crate does it, and `api` only translates HTTP.
+//!
+//! The [`Reconciler`] keeps the disk and the cluster's volume catalog in agreement. A volume appears
+//! complete or not at all, and a copy is sent or deleted only after its identity is checked under a lock.
 
 #![forbid(unsafe_code)]
+
+pub mod transfer;
+
+mod directory_watch;
+mod disk;
+mod reconciler;
+
+pub use self::{disk::Disk, reconciler::Reconciler};

@@ -167,7 +167,8 @@ fn fits(state: &ClusterState, service: &Service, task: &Task, node: &Node) -> bo
     {
         return false;
     }
-    if state.required_node(service, task.slot).is_some_and(|required| required.id != node.id) {
+    let data = state.data_node(service, task.slot).filter(|_| !service.spec.may_leave_volumes());
+    if data.is_some_and(|data| data != node.id) {
         return false;
     }
     let reserved = state.reserved_on(node.id);

@@ -33,6 +33,7 @@ fn task(documents: Vec<DocumentFile>) -> AssignedTask {
         image_holders: Vec::new(),
         image: None,
         is_withheld: false,
+        volumes: Vec::new(),
         attachments: Vec::new(),
         home_places: Vec::new(),
         registry_login: Default::default(),

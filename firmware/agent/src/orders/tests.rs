@@ -17,6 +17,7 @@ fn task(on_partition: OnPartition) -> AssignedTask {
         image_holders: Vec::new(),
         image: None,
         is_withheld: false,
+        volumes: Vec::new(),
         attachments: Vec::new(),
         home_places: Vec::new(),
         registry_login: Default::default(),

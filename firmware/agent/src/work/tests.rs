@@ -43,6 +43,7 @@ fn assignment(ids: &[TaskId]) -> Assignment {
         image_holders: Vec::new(),
         image: None,
         is_withheld: false,
+        volumes: Vec::new(),
         attachments: Vec::new(),
         home_places: Vec::new(),
         registry_login: Default::default(),

@@ -140,6 +140,7 @@ impl Board {
             image_holders: Vec::new(),
             image: Some(self.image),
             is_withheld: false,
+            volumes: Vec::new(),
             attachments: Vec::new(),
             home_places: Vec::new(),
             registry_login: Default::default(),

@@ -24,7 +24,7 @@ use tokio::time::sleep;
 
 pub(super) use self::{dump::Dump, kept::receive, rules::tell as tell_rules};
 use self::{kept::Place, rules::Rules};
-use super::{departure, held::all_files, together};
+use super::{catalog, held::all_files};
 use crate::{
     api::Api,
     containers::now,
@@ -43,8 +43,6 @@ const TRY_AGAIN: Duration = Duration::from_secs(600);
 /// Looks after the volumes of this board for as long as it runs. `report` hears what is wrong, each time all of
 /// it.
 pub async fn look_after_volumes(api: Arc<Api>, report: impl Fn(Vec<String>) + Send) -> Infallible {
-    let settled = Arc::clone(&api);
-    bramble_threads::spawn(async move { departure::settle(&settled).await });
     let mut rules = Rules::default();
     loop {
         sleep(LOOK_AGAIN).await;
@@ -78,7 +76,7 @@ async fn look(api: &Api, rules: &mut Rules) -> Vec<String> {
 
 async fn ask_rules(api: &Api) -> Result<Rules, ApiError> {
     let node = api.cluster.node;
-    together::ask(api, &rules::path(node), |state| Ok(rules::of_services(state, node))).await
+    catalog::ask(api, &rules::path(node), |state| Ok(rules::of_services(state, node))).await
 }
 
 /// What a label of a volume or of its service says, if one does.

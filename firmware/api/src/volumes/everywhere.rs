@@ -1,14 +1,17 @@
 //! `GET /bramble/volumes`: the volumes of all boards, or of the one that `?node=` names.
+//! With `?all=1` it includes bind mounts and the volumes that no node can show now.
 
 use std::{
+    collections::BTreeSet,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use axum::{Json, extract::State, http::HeaderMap};
-use bramble_cluster::{NodeId, Timestamp};
+use bramble_cluster::{NetworkMap, NodeId, Timestamp, VolumeState};
 
 use super::{
+    catalog,
     json::Volume,
     listed::{ListedBackup, ListedVolume},
     users,
@@ -18,7 +21,7 @@ use crate::{
     forward::FORWARDED,
     json::rfc3339,
     others,
-    parameters::{Parameters, parameter},
+    parameters::{Parameters, flag, parameter},
 };
 
 /// How long a board counts the bytes of its volumes. Who asks does not wait for ever.
@@ -29,14 +32,54 @@ pub(super) async fn list(
     parameters: Parameters,
     headers: HeaderMap,
 ) -> Json<Vec<ListedVolume>> {
-    if headers.contains_key(FORWARDED) || parameter(&parameters, "node").is_some() {
-        return Json(own(&api).await);
-    }
-    let (mut all, others) =
-        tokio::join!(own(&api), others::ask_all::<Vec<ListedVolume>>(&api, "/bramble/volumes"));
+    let is_local = headers.contains_key(FORWARDED) || parameter(&parameters, "node").is_some();
+    let others = async {
+        if is_local {
+            Vec::new()
+        } else {
+            others::ask_all::<Vec<ListedVolume>>(&api, "/bramble/volumes").await
+        }
+    };
+    let (mut all, others) = tokio::join!(own(&api), others);
     all.extend(others.into_iter().flat_map(|(_, volumes)| volumes));
+    if flag(&parameters, "all") {
+        let (map, listed) =
+            (api.board.network_map(), BTreeSet::from_iter(all.iter().map(|it| it.id.clone())));
+        let records = map.volumes.values().filter(|it| !is_local || it.node == api.cluster.node);
+        let unlisted = records.filter(|it| !listed.contains(&it.copy.id.to_string()));
+        // The map of this node may still have a volume that another has just deleted.
+        let is_deleted = |it: &ListedVolume| {
+            it.status == "ready" && it.services.is_empty() && !it.name.starts_with('/')
+        };
+        all.extend(unlisted.map(|record| recorded(&map, record)).filter(|it| !is_deleted(it)));
+    }
     all.sort_by(|one, other| (&one.name, &one.hostname).cmp(&(&other.name, &other.hostname)));
     Json(all)
+}
+
+/// A volume as the catalog has it.
+fn recorded(map: &NetworkMap, volume: &bramble_cluster::Volume) -> ListedVolume {
+    let status = match map.boards.get(&volume.node) {
+        _ if volume.is_superseded => "superseded",
+        None => "lost",
+        Some(node) if !node.is_ready => "unreachable",
+        _ if volume.state == VolumeState::Missing => "missing",
+        _ if volume.migration.is_some() => "moving",
+        _ if volume.is_usable() => "ready",
+        _ => "creating",
+    };
+    let is_user = |name: &&String| volume.users.iter().any(|user| user.service == **name);
+    let services: BTreeSet<String> = map.services.values().filter(is_user).cloned().collect();
+    ListedVolume {
+        name: volume.copy.name.clone(),
+        node: volume.node.to_string(),
+        hostname: volume.hostname.clone(),
+        labels: volume.copy.labels.clone(),
+        id: volume.copy.id.to_string(),
+        status: status.to_owned(),
+        services: services.into_iter().collect(),
+        ..ListedVolume::default()
+    }
 }
 
 /// Those of one board; `None` if it does not answer.
@@ -64,7 +107,12 @@ async fn own(api: &Api) -> Vec<ListedVolume> {
             bytes: record.bytes,
             error: record.error,
         });
-        let is_unused_copy = volume.is_unused_copy;
+        let record = catalog::record_of(api, &volume.name).await;
+        let is_unused_copy = volume.is_unused_copy && record.is_none();
+        let record = match record {
+            Some(record) => recorded(&api.board.network_map(), &record),
+            None => ListedVolume { status: "ready".to_owned(), ..ListedVolume::default() },
+        };
         let shown = Volume::of(volume);
         listed.push(ListedVolume {
             node: api.cluster.node.to_string(),
@@ -78,6 +126,7 @@ async fn own(api: &Api) -> Vec<ListedVolume> {
             name: shown.name,
             backup,
             is_unused_copy,
+            ..record
         });
     }
     listed

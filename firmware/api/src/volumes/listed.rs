@@ -32,6 +32,13 @@ pub struct ListedVolume {
     pub backup: Option<ListedBackup>,
     /// Whether it is a copy from another board that nothing has used yet.
     pub is_unused_copy: bool,
+    /// Its id in the cluster; empty if the cluster does not track it.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// `ready`, `creating`, `moving`, `superseded`, `unreachable`, `lost` or `missing`.
+    pub status: String,
+    /// The existing services that are bound to it, at any number of replicas.
+    pub services: Vec<String>,
 }
 
 /// How the backups of a volume go.

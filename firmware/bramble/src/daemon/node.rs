@@ -124,6 +124,7 @@ pub(crate) async fn run(daemon: &Daemon, config: Config, problems: Problems) -> 
         restart: Arc::clone(&parts.restart),
     });
     let api = serve(daemon, &config, report.as_ref(), &parts, membership, &mut tasks).await?;
+    tasks.spawn(reconcile_volumes(Arc::clone(&api.0), parts.agent.clone(), problems.clone()));
     let page = serve_owner(daemon, &config, report.as_ref(), &parts, api.clone(), &mut tasks)?;
     if daemon.appliance {
         let Parts { peering, manager, problems, .. } = &parts;
@@ -374,6 +375,7 @@ async fn serve(
         let report = move |texts| found.set("backups", texts);
         Ok(look_after_volumes(looking, report).await)
     });
+
     let router = bramble_api::router(Arc::clone(&api));
     let incoming = peering.incoming(Protocol::Api).context("the API is served already")?;
     let (own, others) = (router.clone(), router.clone());
@@ -396,6 +398,16 @@ async fn serve(
     tasks.spawn(async move { Ok(socket.serve(own).await) });
     tasks.spawn(serve_boards(incoming, others));
     Ok((api, router))
+}
+
+async fn reconcile_volumes(
+    api: Arc<Api>,
+    agent: CurrentAgent,
+    problems: Problems,
+) -> Result<Infallible> {
+    let maps = agent.wait().await.network_map();
+    let warn = move |warnings| problems.set("volumes", warnings);
+    Ok(bramble_api::volume_reconciler(&api).run(maps, warn).await)
 }
 
 /// Serves the API to the other boards.

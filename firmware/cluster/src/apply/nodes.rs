@@ -109,19 +109,21 @@ impl ClusterState {
 
     /// Says of the tasks that wait for a node with their local volume that they do, and no longer
     /// when it is back.
-    fn explain_volumes(&mut self, id: NodeId, stamp: Stamp) {
+    pub(super) fn explain_volumes(&mut self, id: NodeId, stamp: Stamp) {
         let Some(node) = self.node(id).cloned() else { return };
-        let has_volume = |task: &&Arc<Task>| {
-            task.spec.local_volume().is_some()
-                && task.started_at.is_some()
-                && !task.status.state.is_terminal()
-        };
-        for task in self.tasks_on(id).filter(has_volume).cloned().collect::<Vec<_>>() {
-            let error = match node.status.state {
-                NodeState::Down => words(&task.spec.waits_for(&node, "it is down")),
-                NodeState::Ready | NodeState::Unknown => words(""),
+        let is_running = |task: &&Arc<Task>| task.started_at.is_some() && task.is_alive();
+        for task in self.tasks_on(id).filter(is_running).cloned().collect::<Vec<_>>() {
+            let volume = self
+                .volumes
+                .of_task(&task)
+                .find_map(|(_, volume)| volume.filter(|it| !it.copy.is_shared));
+            let error = match (volume, node.status.state) {
+                (Some(volume), _) => self.volume_outage(volume).unwrap_or_default(),
+                (None, _) if task.spec.local_volume().is_none() => continue,
+                (None, NodeState::Down) => task.spec.waits_for(&node, "it is down"),
+                (None, NodeState::Ready | NodeState::Unknown) => String::new(),
             };
-            self.change_task(task.id, stamp, |task| task.status.error = error);
+            self.change_task(task.id, stamp, |task| task.status.error = words(&error));
         }
     }
 
@@ -179,6 +181,7 @@ impl ClusterState {
     fn forget_board(&mut self, id: NodeId, parted: &str, stamp: Stamp) {
         self.drop_holder(id);
         self.remove_guests_of(id);
+        self.forget_spare_volumes(id);
         let tasks: Vec<_> = self.tasks_on(id).cloned().collect();
         for task in tasks.iter().filter(|task| !task.status.state.is_terminal()) {
             self.change_task(task.id, stamp, |task| {

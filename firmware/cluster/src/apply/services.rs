@@ -20,7 +20,7 @@ impl ClusterState {
         self.check_networks(spec)?;
         self.check_documents(spec)?;
         self.check_ports(id, &spec.endpoint.ports)?;
-        self.services.put(Service {
+        let service = Service {
             id,
             version: stamp.version,
             created_at: stamp.at,
@@ -31,7 +31,8 @@ impl ClusterState {
             update_status: None,
             volumes: BTreeMap::new(),
             endpoint: Endpoint::default(),
-        });
+        };
+        self.stamp_service(service, stamp)?;
         Ok(Applied::ServiceCreated(id))
     }
 
@@ -121,7 +122,9 @@ impl ClusterState {
     fn stamp_service(&mut self, mut service: Service, stamp: Stamp) -> Outcome {
         service.version = stamp.version;
         service.updated_at = stamp.at;
-        self.services.put(service);
+        let before = self.services().get(&service.id).cloned();
+        self.services.put(service.clone());
+        self.survey_after([before.as_deref(), Some(&service)], stamp);
         Ok(Applied::Done)
     }
 

@@ -4,7 +4,7 @@ use super::Stamp;
 use crate::{
     Address, Applied, ClusterState, DesiredState, Kind, NewTask, NodeId, NodeState, Origin,
     Outcome, Rejection, ResourceLimits, ServiceId, ServiceMode, Slot, Task, TaskId, TaskReport,
-    TaskState, TaskStatus, Version, limits, rejection::check_version, task::words,
+    TaskSpec, TaskState, TaskStatus, Version, limits, rejection::check_version, task::words,
 };
 
 impl ClusterState {
@@ -39,7 +39,7 @@ impl ClusterState {
             });
         }
         if let Some(node) = new.node {
-            self.check_place(new.service, new.slot, node)?;
+            self.check_place((new.service, &service.spec.task, new.slot), node)?;
             self.check_room(node, &service.spec.task.resources)?;
             self.check_addresses(&new.addresses)?;
         }
@@ -68,6 +68,7 @@ impl ClusterState {
             addresses: if new.node.is_some() { new.addresses[..].into() } else { Box::default() },
         };
         self.put_task(task);
+        self.bind_volumes(new.id, stamp);
         Ok(Applied::Done)
     }
 
@@ -82,7 +83,7 @@ impl ClusterState {
         if task.desired != DesiredState::Running {
             return Err(Rejection::Backwards { id });
         }
-        self.check_place(task.service, task.slot, node)?;
+        self.check_place((task.service, &task.spec, task.slot), node)?;
         self.check_room(node, &task.spec.resources)?;
         self.check_addresses(addresses)?;
         self.change_task(id, stamp, |task| {
@@ -91,6 +92,7 @@ impl ClusterState {
             task.status =
                 TaskStatus { state: TaskState::Assigned, since: stamp.at, ..TaskStatus::default() };
         });
+        self.bind_volumes(id, stamp);
         Ok(Applied::Done)
     }
 
@@ -209,15 +211,15 @@ impl ClusterState {
 
     /// The last word on where a slot may be filled: whatever a plan was made from, no task starts
     /// without the data of its local volumes.
-    fn check_place(&self, service: ServiceId, slot: Slot, node: NodeId) -> Result<(), Rejection> {
+    fn check_place(
+        &self,
+        (service, spec, slot): (ServiceId, &TaskSpec, Slot),
+        node: NodeId,
+    ) -> Result<(), Rejection> {
         if matches!(slot, Slot::Node(slot) if slot != node) {
             return Err(Rejection::invalid("node", "the slot belongs to another node"));
         }
-        let required = self.service(service).and_then(|service| self.required_node(service, slot));
-        if required.is_some_and(|required| required.id != node) {
-            return Err(Rejection::invalid("node", "the slot's volumes are on another node"));
-        }
-        Ok(())
+        self.service(service).map_or(Ok(()), |it| self.check_volumes((it, spec, slot), node))
     }
 
     /// The last word on capacity: whatever a plan was made from, a node never gets more than it has.

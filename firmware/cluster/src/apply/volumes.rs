@@ -1,130 +1,121 @@
-//! Where volumes are.
+//! Commands about volumes.
+
+mod binding;
+mod migration;
+mod report;
+mod untracked;
 
 use super::Stamp;
 use crate::{
-    Applied, ClusterState, DesiredState, Kind, NodeId, Outcome, Rejection, ServiceId, Slot, Task,
-    Version, VolumePlace, limits,
+    Applied, ClusterState, Kind, NodeId, Outcome, Rejection, Slot, Volume, VolumeCommand, VolumeId,
+    VolumeState, VolumeUser, rejection::check_version,
 };
 
 impl ClusterState {
-    /// Has the slots that use volumes of one node filled on another.
-    pub(super) fn move_volumes(
+    pub(super) fn apply_volume(&mut self, command: &VolumeCommand, stamp: Stamp) -> Outcome {
+        let before = self.volumes.clone();
+        match command {
+            VolumeCommand::Track => self.track_volumes(stamp),
+            VolumeCommand::Report(report) => self.report_volumes(report, stamp)?,
+            VolumeCommand::Remove { id, version } => {
+                check_version(Kind::Volume, id, *version, self.idle_volume(*id)?.version)?;
+                self.volumes.remove(*id);
+            }
+            VolumeCommand::Use { id, replaces } => self.use_volume(*id, *replaces, stamp)?,
+            VolumeCommand::Discard { id } => self.discard_volume(*id, stamp)?,
+            VolumeCommand::StartMigration { ids, to } => self.start_migration(ids, *to, stamp)?,
+            VolumeCommand::StepMigration { started, step } => {
+                self.step_migration(*started, step, stamp)?;
+            }
+        }
+        Ok(if self.volumes == before { Applied::Unchanged } else { Applied::Done })
+    }
+
+    /// Forgets the volumes of a departed node that no service could miss.
+    pub(super) fn forget_spare_volumes(&mut self, node: NodeId) {
+        let is_spare = |it: &&Volume| {
+            it.users.is_empty() && (it.is_superseded || it.copy.is_shared || it.copy.is_empty)
+        };
+        let spare: Vec<_> =
+            self.volumes.on_node(node).filter(is_spare).map(|it| it.copy.id).collect();
+        spare.into_iter().for_each(|id| self.volumes.remove(id));
+        self.volumes.answers.remove(&node);
+    }
+
+    /// A volume that exists and is not migrating.
+    fn idle_volume(&self, id: VolumeId) -> Result<&Volume, Rejection> {
+        let volume = self.volumes.get(id).ok_or_else(|| Rejection::not_found(Kind::Volume, id))?;
+        match volume.migration {
+            Some(_) => Err(refusal(volume, "it is being moved; try again when the move has ended")),
+            None => Ok(volume),
+        }
+    }
+
+    /// An idle volume whose data is within reach.
+    fn available_volume(&self, id: VolumeId) -> Result<&Volume, Rejection> {
+        let volume = self.idle_volume(id)?;
+        if !volume.is_usable() || self.volume_outage(volume).is_some() {
+            return Err(refusal(volume, "it is not available; see `bramble volume ls`"));
+        }
+        Ok(volume)
+    }
+
+    fn use_volume(
         &mut self,
-        names: &[String],
-        (from, to): (NodeId, NodeId),
-        planned_at: Version,
+        id: VolumeId,
+        replaces: Option<VolumeId>,
         stamp: Stamp,
-    ) -> Outcome {
-        if names.len() > limits::LIST {
-            return Err(Rejection::over("volumes that are moved together", limits::LIST));
+    ) -> Result<(), Rejection> {
+        let chosen = self.available_volume(id)?.clone();
+        let others = self.volumes.named(&chosen.copy.name).map(|other| other.copy.id);
+        let others = others.filter(|other| *other != id && replaces.is_none_or(|it| it == *other));
+        let others = others.map(|other| self.idle_volume(other).cloned());
+        for other in others.collect::<Result<Vec<_>, _>>()? {
+            let is_replaced = replaces.is_some() || other.hostname == chosen.hostname;
+            let has_own_copy = |user: &VolumeUser| {
+                self.service_by_name(&user.service).is_some_and(|service| {
+                    let sources = self.volumes.sources(service, &service.spec.task, user.slot);
+                    service.spec.has_copy_per_node()
+                        && sources.iter().any(|it| it.name == other.copy.name && !it.is_per_slot)
+                })
+            };
+            let mut users = other.users.clone();
+            users.retain(|user| is_replaced || !has_own_copy(user));
+            self.unbind(&other, |user| users.contains(user), stamp);
+            users.retain(|user| !matches!(user.slot, Slot::Node(node) if node != chosen.node));
+            self.volumes.change(id, stamp.version, |volume| volume.users.extend(users));
         }
-        let target = self.node(to).ok_or_else(|| self.no_node(to))?;
-        if target.has_left {
-            return Err(Rejection::invalid("to", "that node has left the cluster"));
-        }
-        let slots = self.slots_with(names, from);
-        let late = slots.iter().find(|(_, _, place)| place.created > planned_at);
-        if let Some((service, _, place)) = late {
-            return Err(Rejection::Stale {
-                kind: Kind::Service,
-                id: service.to_string(),
-                planned: planned_at,
-                current: place.created,
-            });
-        }
-        for (id, slot, _) in &slots {
-            let Some(mut service) = self.service(*id).cloned() else { continue };
-            service.volumes.insert(*slot, VolumePlace { node: to, created: stamp.version });
-            self.services.put(service);
-            if from != to {
-                self.end_tasks_on(from, *id, *slot, stamp);
-            }
-        }
-        Ok(if slots.is_empty() { Applied::Unchanged } else { Applied::Done })
+        self.volumes.change(id, stamp.version, |volume| volume.is_superseded = false);
+        Ok(())
     }
 
-    fn end_tasks_on(&mut self, node: NodeId, service: ServiceId, slot: Slot, stamp: Stamp) {
-        let is_left =
-            |task: &&Task| task.node == Some(node) && task.desired < DesiredState::Shutdown;
-        let tasks = self.tasks_in(service, slot).map(AsRef::as_ref);
-        let left: Vec<_> = tasks.filter(is_left).map(|task| task.id).collect();
-        for id in left {
-            self.change_task(id, stamp, |task| task.desired = DesiredState::Shutdown);
+    fn discard_volume(&mut self, id: VolumeId, stamp: Stamp) -> Result<(), Rejection> {
+        let volume = self.idle_volume(id)?.clone();
+        if self.volume_outage(&volume).is_none() && !volume.copy.is_path() {
+            return Err(refusal(&volume, "it is available; to delete it, use `bramble volume rm`"));
         }
+        self.unbind(&volume, |_| true, stamp);
+        Ok(())
     }
 
-    /// The slots that use one of the volumes and have them on the node.
-    fn slots_with(&self, names: &[String], node: NodeId) -> Vec<(ServiceId, Slot, VolumePlace)> {
-        let mut slots = Vec::new();
-        for service in self.services().values() {
-            let mut volumes = service.spec.task.local_volumes();
-            if volumes.any(|volume| names.iter().any(|name| name == volume)) {
-                let here = service.volumes.iter().filter(|(_, place)| place.node == node);
-                slots.extend(here.map(|(slot, place)| (service.id, *slot, *place)));
-            }
+    /// Removes users from a volume. With none left it is superseded, or forgotten if it is gone.
+    fn unbind(&mut self, volume: &Volume, leaves: impl Fn(&VolumeUser) -> bool, stamp: Stamp) {
+        let is_gone = volume.state != VolumeState::Ready || self.member(volume.node).is_none();
+        if is_gone && volume.users.iter().all(&leaves) {
+            return self.volumes.remove(volume.copy.id);
         }
-        slots
+        self.volumes.change(volume.copy.id, stamp.version, |volume| {
+            volume.users.retain(|user| !leaves(user));
+            volume.is_superseded = volume.users.is_empty();
+        });
+    }
+
+    fn hostname(&self, node: NodeId) -> String {
+        self.node(node).map_or_else(|| node.to_string(), |it| it.description.hostname.clone())
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use std::sync::Arc;
-
-    use super::*;
-    use crate::{
-        Command, Labels, Mount, MountKind, TaskReport, TaskState, TaskStatus,
-        sample::{apply_one, at, founded, new_task, node_id, service_id, spec, task_id},
-    };
-
-    fn database() -> ClusterState {
-        let mut state = founded();
-        let mut spec = spec("db");
-        let (name, labels) = ("data".to_owned(), Labels::new());
-        let kind = MountKind::Volume { name, labels, is_not_filled: false, options: Labels::new() };
-        let mount = Mount { kind, target: "/data".to_owned(), is_read_only: false };
-        Arc::make_mut(&mut spec.task).container.mounts.push(mount);
-        let create = Command::CreateService { id: service_id(9), spec: Box::new(spec) };
-        apply_one(&mut state, 2_000, create).unwrap();
-        apply_one(&mut state, 2_000, new_task(1, 9, 1, Some(2))).unwrap();
-        let status =
-            TaskStatus { state: TaskState::Running, since: at(1), ..TaskStatus::default() };
-        let reports = vec![TaskReport { id: task_id(1), status }];
-        apply_one(&mut state, 2_000, Command::ReportTasks { node: node_id(2), reports }).unwrap();
-        state
-    }
-
-    fn place(state: &ClusterState) -> Option<NodeId> {
-        state.service(service_id(9)).unwrap().volume_node(Slot::Replica(1))
-    }
-
-    fn moved(state: &mut ClusterState, to: u128, planned_at: Version) -> Outcome {
-        let (names, from) = (vec!["data".to_owned()], node_id(2));
-        let command = Command::MoveVolumes { names, from, to: node_id(to), planned_at };
-        apply_one(state, 3_000, command)
-    }
-
-    #[test]
-    fn a_slot_goes_where_its_volume_went_and_its_task_ends() {
-        let mut state = database();
-        assert_eq!(place(&state), Some(node_id(2)));
-        let version = state.version();
-        assert_eq!(moved(&mut state, 1, version), Ok(Applied::Done));
-        assert_eq!(place(&state), Some(node_id(1)));
-        assert_eq!(state.task(task_id(1)).unwrap().desired, DesiredState::Shutdown);
-        let version = state.version();
-        assert_eq!(moved(&mut state, 1, version), Ok(Applied::Unchanged), "nothing is there now");
-        let outcome = apply_one(&mut state, 4_000, new_task(3, 9, 1, Some(2)));
-        assert!(outcome.is_err(), "nothing starts where the volume was");
-    }
-
-    #[test]
-    fn a_move_that_was_given_up_has_no_effect_when_it_comes_late() {
-        let mut state = database();
-        let planned_at = state.version();
-        assert_eq!(moved(&mut state, 2, planned_at), Ok(Applied::Done), "it stays");
-        assert!(matches!(moved(&mut state, 1, planned_at), Err(Rejection::Stale { .. })));
-        assert_eq!(place(&state), Some(node_id(2)));
-        assert_eq!(state.task(task_id(1)).unwrap().desired, DesiredState::Running);
-    }
+fn refusal(volume: &Volume, reason: impl Into<String>) -> Rejection {
+    let field = format!("request for volume {} on {}", volume.copy.name, volume.hostname);
+    Rejection::invalid(field, reason)
 }

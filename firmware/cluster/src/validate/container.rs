@@ -113,6 +113,11 @@ fn mounts(mounts: &[Mount]) -> Result<(), Rejection> {
 
 /// A volume's name becomes the name of a folder.
 fn volume_name(name: &str) -> Result<(), Rejection> {
+    let name = &crate::volume::source::expand(name, &[(".Task.Slot", "1"), (".Service.Name", "s")]);
+    if name.contains("{{") {
+        let reason = "only the templates {{.Task.Slot}} and {{.Service.Name}} are supported";
+        return Err(Rejection::invalid("volume name", reason));
+    }
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
     let is_led = name.bytes().next().is_none_or(|byte| byte.is_ascii_alphanumeric());
     if !is_led || !name.bytes().all(is_plain) {

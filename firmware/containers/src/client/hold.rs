@@ -96,11 +96,6 @@ impl Holds {
         }
     }
 
-    /// Holds volumes before anybody can ask for them.
-    pub(super) fn begin_with(&self, names: Vec<String>) {
-        self.names.send_modify(|known| known.held.extend(names));
-    }
-
     pub(super) fn give_back(&self, name: &str) {
         self.names.send_if_modified(|names| names.held.remove(name));
     }

@@ -1,54 +1,50 @@
 //! Volumes that leave for another board, or come from one. When and where to, others decide.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{fs::File, io, path::PathBuf, sync::Arc};
 
 use bramble_cluster::{Labels, Timestamp};
 
 use super::{Keeper, Shared, hold::HeldVolume, hold::HoldError};
-use crate::{VolumeError, volumes, volumes::About, volumes::relocation};
-
-/// A volume whose board lost its power, or its daemon, while the volume left. Nobody gets it until somebody
-/// has said where it is.
-#[derive(Debug)]
-pub struct UndecidedVolume {
-    /// It.
-    pub volume: HeldVolume,
-    /// Where it was to go, as [`HeldVolume::leave_for`] was told.
-    pub target: String,
-}
+use crate::{VolumeError, VolumeIdentity, volumes, volumes::About, volumes::relocation};
 
 impl Keeper {
-    /// The volumes that were leaving when an earlier daemon ended. They are handed out once.
-    pub fn undecided_volumes(&self) -> Vec<UndecidedVolume> {
-        let volumes = self.layout().volumes();
-        let names =
-            std::mem::take(&mut *self.shared.undecided.lock().unwrap_or_else(|it| it.into_inner()));
-        let undecided = names.into_iter().map(|name| UndecidedVolume {
-            target: relocation::target(&volumes, &name).unwrap_or_default(),
-            volume: self.held_volume(&name),
-        });
-        undecided.collect()
+    /// Lets containers mount a name again that had moved away: the cluster expects it here.
+    pub fn confirm_volume(&self, name: &str) {
+        self.shared.holds.has_come(name);
     }
 
-    /// Makes room for a volume that comes from another board. None by its name may be there, but for a copy
-    /// that nothing has used. Blocks for no longer than a folder takes.
+    /// Has the volumes checked and reported again, by touching the directory that `storage` watches.
+    pub fn recheck_volumes(&self) {
+        let touched = File::open(self.layout().volumes())
+            .and_then(|it| it.set_permissions(it.metadata()?.permissions()));
+        if let Err(error) = touched {
+            tracing::warn!(%error, "failed to request a check of the volumes");
+        }
+    }
+
+    /// Locks a name and prepares a directory for a volume that will replace any existing one. The
+    /// caller must check [`ArrivingVolume::existing`]. Returns `None` for an invalid name.
     ///
     /// # Errors
-    /// If there is one, or the disk refuses.
-    pub async fn begin_arrival(&self, name: &str) -> Result<Option<ArrivingVolume>, HoldError> {
+    /// If the name stays locked or the disk fails.
+    pub async fn begin_migration(&self, name: &str) -> Result<Option<ArrivingVolume>, HoldError> {
+        if !volumes::is_name(name) {
+            return Ok(None);
+        }
         self.take_volume(name).await?;
         let volumes = self.layout().volumes();
-        let is_there = volumes.join(name).exists() && !relocation::is_unused_copy(&volumes, name);
-        let home = match is_there || !volumes::is_name(name) {
-            true => Ok(None),
-            false => relocation::begin_arrival(&volumes, name).map(Some),
-        };
+        let home = relocation::begin_arrival(&volumes, name);
         let home = home.inspect_err(|_| self.shared.holds.give_back(name))?;
-        let Some(home) = home else {
-            self.shared.holds.give_back(name);
-            return Ok(None);
-        };
-        Ok(Some(ArrivingVolume { shared: Arc::clone(&self.shared), name: name.to_owned(), home }))
+        let (shared, replaces) = (Arc::clone(&self.shared), volumes.join(name).exists());
+        Ok(Some(ArrivingVolume { shared, name: name.to_owned(), home, replaces }))
+    }
+
+    /// The same for a name that must be free. Returns `None` if it is taken.
+    ///
+    /// # Errors
+    /// As for [`Self::begin_migration`].
+    pub async fn begin_arrival(&self, name: &str) -> Result<Option<ArrivingVolume>, HoldError> {
+        Ok(self.begin_migration(name).await?.filter(|arriving| !arriving.replaces))
     }
 
     /// Removes a volume that came from another board, if nothing has used it. Says whether it did. Blocks.
@@ -63,27 +59,6 @@ impl Keeper {
 }
 
 impl HeldVolume {
-    /// Writes down that the volume leaves, and where to. If the daemon ends before [`Self::stay`] or
-    /// [`Self::go`], the next one has to find out which it was. Blocks.
-    ///
-    /// # Errors
-    /// If the disk refuses.
-    pub fn leave_for(&self, target: &str) -> Result<(), VolumeError> {
-        relocation::mark_leaving(&self.shared.layout.volumes(), &self.name, target)
-    }
-
-    /// Gives it back as it is. Blocks.
-    ///
-    /// # Errors
-    /// If the disk refuses: then nobody gets it.
-    pub fn stay(self) -> Result<(), VolumeError> {
-        let stayed = relocation::stay(&self.shared.layout.volumes(), &self.name);
-        if stayed.is_err() {
-            std::mem::forget(self);
-        }
-        stayed
-    }
-
     /// It is on another board now: removes it, and refuses those who were sent here before. Blocks.
     ///
     /// # Errors
@@ -100,12 +75,31 @@ pub struct ArrivingVolume {
     shared: Arc<Shared>,
     name: String,
     home: PathBuf,
+    /// Whether the name was taken when it was locked.
+    replaces: bool,
 }
 
 impl ArrivingVolume {
     /// Where its files belong: into which folder, by which name.
     pub fn place(&self) -> (PathBuf, &'static str) {
         (self.home.clone(), "data")
+    }
+
+    /// The identity of the volume that this one would replace. Blocks.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn existing(&self) -> io::Result<Option<VolumeIdentity>> {
+        let home = self.shared.layout.volumes().join(&self.name);
+        self.replaces.then(|| VolumeIdentity::of(&home)).transpose()
+    }
+
+    /// Sets its identity. Without one, it becomes a new volume. Blocks.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn identify(&self, identity: VolumeIdentity) -> io::Result<()> {
+        identity.write(&self.home)
     }
 
     /// Gives it its name, when all of it is on the disk. Blocks.
@@ -120,7 +114,7 @@ impl ArrivingVolume {
     ) -> Result<(), VolumeError> {
         let about = About { labels, options, created_at };
         let volumes = self.shared.layout.volumes();
-        relocation::finish_arrival(&volumes, &self.name, &self.home, &about)?;
+        relocation::finish_arrival(&volumes, &self.name, &self.home, &about, self.replaces)?;
         self.shared.holds.has_come(&self.name);
         Ok(())
     }
@@ -148,7 +142,7 @@ mod tests {
         volumes::create(&layout.volumes(), "db", &About::default()).unwrap();
         let keeper = Keeper::absent(layout.clone());
         let held = keeper.hold_volume("db").await.unwrap();
-        held.leave_for("pi-2").unwrap();
+
         let pass = keeper.shared.holds.pass(|| BTreeSet::from(["db".to_owned()]));
         let gone = async { held.go().unwrap() };
         let (refused, ()) = tokio::join!(pass, gone);

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use bramble_cluster::{
-    ClusterState, Command, Node, NodeId, Rejection,
+    ClusterState, Command, MountKind, Node, NodeId, Rejection,
     format::{self, FormatError, Vocabulary},
 };
 
@@ -16,6 +16,12 @@ pub(crate) fn refusals(state: &ClusterState, commands: &[Command]) -> BTreeMap<u
         return BTreeMap::new();
     }
     let refusals = commands.iter().enumerate().filter_map(|(place, command)| {
+        if let Some(node) =
+            state.node_without_volume_support().filter(|_| has_volume_template(command))
+        {
+            let (board, unknown) = (node.description.hostname.clone(), "templates in volume names");
+            return Some((place, Rejection::Outdated { board, unknown: unknown.to_owned() }));
+        }
         let used = format::used(command);
         let refusal = others.iter().find_map(|node| {
             let unknown = node.lacks(&used)?.to_string();
@@ -34,6 +40,16 @@ pub(crate) fn refusal(state: &ClusterState, node: NodeId, error: &FormatError) -
         FormatError::Malformed(_) => error.to_string(),
     };
     Rejection::Outdated { board: board.unwrap_or_else(|| node.to_string()), unknown }
+}
+
+/// Format 2 can decode such a command but rejects it, so its state would diverge.
+fn has_volume_template(command: &Command) -> bool {
+    let (Command::CreateService { spec, .. } | Command::UpdateService { spec, .. }) = command
+    else {
+        return false;
+    };
+    let mut mounts = spec.task.container.mounts.iter();
+    mounts.any(|it| matches!(&it.kind, MountKind::Volume { name, .. } if name.contains("{{")))
 }
 
 /// Whether a node has another firmware than this one.

@@ -67,6 +67,7 @@ pub(super) fn is_same_order(new: &Assignment, old: &Assignment) -> bool {
                 attachments: _,
                 home_places: _,
                 registry_login,
+                volumes,
             } = new;
             let is_fetching = status.state < TaskState::Starting;
             *id == old.id
@@ -75,6 +76,7 @@ pub(super) fn is_same_order(new: &Assignment, old: &Assignment) -> bool {
                 && *is_withheld == old.is_withheld
                 && (!is_fetching
                     || (*image_holders == old.image_holders
+                        && *volumes == old.volumes
                         && *registry_login == old.registry_login))
         })
 }

@@ -42,6 +42,7 @@ fn order(number: u128, desired: DesiredState, state: TaskState) -> AssignedTask 
         image_holders: Vec::new(),
         image: None,
         is_withheld: false,
+        volumes: Vec::new(),
         attachments: Vec::new(),
         home_places: Vec::new(),
         registry_login: Default::default(),

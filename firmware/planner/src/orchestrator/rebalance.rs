@@ -38,7 +38,7 @@ pub(crate) fn improve<'a>(
     let mut known = balanced.iter().peekable();
     let services = view.state.services().iter().filter(|(id, _)| known.next_if_eq(id).is_none());
     for (id, service) in Vec::from_iter(services) {
-        let counts = is_movable(service).then(|| TaskCounts::of(view, service));
+        let counts = is_movable(view, service).then(|| TaskCounts::of(view, service));
         let Some((to, gains)) = counts.as_ref().and_then(|counts| gains(view, service, counts))
         else {
             // Failures are forgotten as time passes.
@@ -99,10 +99,11 @@ fn is_rested(board: &crate::view::Board<'_>, draft: &mut Draft<'_>) -> bool {
         && draft.is_due(board.node.status.since + REBALANCE_AFTER)
 }
 
-fn is_movable(service: &Service) -> bool {
+fn is_movable(view: &View<'_>, service: &Service) -> bool {
     matches!(service.spec.mode, ServiceMode::Replicated { .. })
         && is_start_first(service)
         && !is_going_on(service)
+        && view.state.volumes().sources(service, &service.spec.task, Slot::Replica(1)).is_empty()
 }
 
 /// Where a task of a service would go, and for each board what is gained if it comes from there; `None` if

@@ -56,6 +56,10 @@ fn surplus<'t, 'a>(
     slots: &mut Vec<&'t [&'a Task]>,
     wanted: usize,
 ) -> Vec<&'t [&'a Task]> {
+    if service.spec.task.writes_data() && !service.spec.may_leave_volumes() {
+        // The highest slots go, so that scaling up and down again returns to the same data.
+        return slots.split_off(wanted);
+    }
     let mut victims = Vec::new();
     // The last of `slots` goes first.
     slots

@@ -185,7 +185,8 @@ pub(super) fn is_start_first(service: &Service) -> bool {
     // A job's task is to have its effects once.
     let task = &service.spec.task;
     let has_device = !task.container.privileges.devices.is_empty();
-    if task.local_volume().is_some() || has_device || service.spec.mode.is_job() {
+    let is_pinned = task.writes_data() && !service.spec.may_leave_volumes();
+    if is_pinned || task.local_volume().is_some() || has_device || service.spec.mode.is_job() {
         return false;
     }
     let is_single = matches!(service.spec.mode, ServiceMode::Replicated { replicas: ..=1 });

@@ -55,7 +55,7 @@ impl<'a> Demand<'a> {
         counts: &TaskCounts,
     ) -> Self {
         let mut occupied = Vec::new();
-        if spec.placement.max_replicas_per_node != 0 || spec.local_volume().is_some() {
+        if spec.placement.max_replicas_per_node != 0 || spec.writes_data() {
             let alive = view.state.tasks_in(service.id, slot).filter(|task| task.is_alive());
             occupied.extend(alive.filter_map(|task| index_of(&view.boards, task.node?)));
             occupied.extend(counts.added_in(slot));
@@ -90,12 +90,6 @@ impl<'a> Demand<'a> {
     /// Says in one line why no board takes it.
     pub(super) fn explain(&self, view: &View<'_>, counts: &TaskCounts) -> String {
         let boards = &view.boards;
-        if let Some(node) = view.state.required_node(self.service, self.slot)
-            && let Some(index) = index_of(boards, node.id)
-            && let Some(reason) = self.objection(boards, index, counts)
-        {
-            return self.service.spec.task.waits_for(node, &reason);
-        }
         let mut refused: BTreeMap<Refusal, (usize, Resources)> = BTreeMap::new();
         for index in self.boards(boards) {
             let Some(refusal) = self.refusal(boards, index, counts) else { continue };
@@ -127,7 +121,7 @@ impl<'a> Demand<'a> {
             let is_alone = service.spec.update.order == UpdateOrder::StopFirst;
             if is_barred(board, spec) {
                 Some(Refusal::Encryption)
-            } else if is_alone && in_slot > 0 && spec.local_volume().is_some() {
+            } else if is_alone && in_slot > 0 && spec.writes_data() {
                 Some(Refusal::Volume)
             } else if spec.resources.reserved_memory_bytes > free.memory_bytes {
                 Some(Refusal::Memory)

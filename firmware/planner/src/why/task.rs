@@ -16,6 +16,7 @@ use crate::{
     orchestrator::restart,
     scheduler::{filter::Demand, task_counts::TaskCounts},
     view::{Board, View},
+    volumes::{data_name, location::Locator},
 };
 
 /// Why a task is where it is, waits or has failed.
@@ -74,7 +75,12 @@ pub(super) fn standing(view: &View<'_>, task: &Task) -> Standing {
 
 /// Why a task on a lost board was not replaced.
 fn kept(view: &View<'_>, task: &Task, on: &str) -> String {
-    let volume = task.spec.local_volume().filter(|_| view.state.is_kept_by_volume(task));
+    let mut volumes = view.state.volumes().of_task(task).filter_map(|(_, volume)| volume);
+    let outage = volumes.find_map(|volume| view.state.volume_outage(volume));
+    if let Some(outage) = outage.filter(|_| view.state.is_kept_by_volume(task)) {
+        return outage;
+    }
+    let volume = data_name(view.state, task).filter(|_| view.state.is_kept_by_volume(task));
     match (volume, task.slot) {
         (Some(volume), _) => format!("waits for {on}, which is down and has its volume {volume}"),
         (None, Slot::Node(_)) => {
@@ -151,6 +157,12 @@ fn places(view: &View<'_>, service: &Service, task: &Task) -> Vec<Fact> {
         let text = format!("runs one task of {}, like every eligible node", service.spec.name);
         return vec![fact(board.name(), text)];
     }
+    let (state, spec, slot) = (view.state, &*task.spec, task.slot);
+    let locator = Locator { state, volumes: state.volumes(), service, spec, slot };
+    if own.is_none() && locator.locate(view.now).is_err() {
+        // No node can take it, and its error already gives the reason.
+        return Vec::new();
+    }
     let mut facts = Vec::new();
     let mut could = 0;
     // Where its volume is, or the board that the slot is of: no other is asked.
@@ -167,7 +179,7 @@ fn places(view: &View<'_>, service: &Service, task: &Task) -> Vec<Fact> {
         facts.push(fact(board.name(), text));
     }
     let Some(board) = own else { return facts };
-    let volume = service.spec.task.local_volume();
+    let volume = data_name(view.state, task);
     let preferences = &service.spec.task.placement.preferences;
     let text = match (volume, preferences.first()) {
         (Some(volume), _) if view.state.is_kept_by_volume(task) => {

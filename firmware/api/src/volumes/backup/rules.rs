@@ -7,13 +7,13 @@ use bramble_cluster::{BACKUP_LABEL, ClusterState, Labels, NodeId, TIME_ZONE_LABE
 use bramble_containers::Volume;
 use serde::{Deserialize, Serialize};
 
-use super::super::together::means;
 use crate::{
     api::Api,
     error::ApiError,
     lookup,
     parameters::{Parameters, parameter},
 };
+use bramble_manager::volumes::is_needed;
 
 /// The labels of services that have volumes on a board, by the volumes' names; those about backups alone.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,8 +38,12 @@ pub(super) fn of_services(state: &ClusterState, node: NodeId) -> Rules {
     let mut rules = Rules::default();
     for service in state.services().values() {
         let spec = &service.spec;
-        let is_here =
-            spec.mode.is_global() || service.volumes.values().any(|place| place.node == node);
+        let is_here = spec.mode.is_global()
+            || service.volumes.values().any(|place| place.node == node)
+            || state
+                .volumes()
+                .on_node(node)
+                .any(|it| it.users.iter().any(|user| user.service == spec.name));
         if !is_here || !spec.labels.contains_key(BACKUP_LABEL) {
             continue;
         }
@@ -55,7 +59,10 @@ pub(super) fn of_services(state: &ClusterState, node: NodeId) -> Rules {
 impl Rules {
     /// What holds for a volume. What is said of itself counts more than what its services say.
     pub(super) fn labels(&self, volume: &Volume) -> Labels {
-        let meant = self.0.iter().find(|(written, _)| means(written, &volume.name));
+        let meant = self
+            .0
+            .iter()
+            .find(|(written, _)| is_needed(&[String::clone(written)].into(), &volume.name));
         let mut labels = meant.map(|(_, labels)| labels.clone()).unwrap_or_default();
         labels.extend(volume.labels.clone());
         labels

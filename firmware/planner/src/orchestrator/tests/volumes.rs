@@ -121,7 +121,7 @@ fn a_task_that_may_leave_its_volume_stays_with_it_while_it_can() {
 }
 
 #[test]
-fn a_task_starts_without_its_data_when_the_board_was_removed_and_says_so() {
+fn a_task_waits_after_its_node_was_removed_until_it_may_leave() {
     let (mut world, service) = database();
     let before = only_claim(&world, service);
     world.lose(2);
@@ -130,12 +130,11 @@ fn a_task_starts_without_its_data_when_the_board_was_removed_and_says_so() {
     world.heard.contacts.remove(&id(2));
     let error = world.state.task(before.id).unwrap().status.error.clone();
     assert_eq!(error, "its node was removed from the cluster, with its volume data");
-    let plan = world.step();
-    let reasons: Vec<&str> = plan.reasons.iter().map(|reason| reason.text.as_str()).collect();
-    assert!(
-        reasons.iter().any(|text| text.ends_with("without the data of its volume data")),
-        "{reasons:?}"
-    );
+    world.live();
+    assert_eq!(world.spread(service), [0, 0]);
+    assert!(only_claim(&world, service).status.error.contains("bramble.volume=leave"));
+    let_leave(&mut world, service, "leave");
+
     world.live();
     assert_eq!(world.spread(service), [1, 0]);
 }
@@ -147,7 +146,7 @@ fn a_task_stops_on_a_drained_board_and_starts_there_when_it_is_active_again() {
     world.live_for(Duration::from_secs(60));
     assert_eq!(world.alive(service).len(), 0);
     let waiting = only_claim(&world, service);
-    assert_eq!(waiting.status.error, "waits for pi-2, which has its volume data: it is drained");
+    assert!(waiting.status.error.starts_with("waits for volume data on pi-2: it is drained;"));
     world.change_node(2, |spec| spec.availability = Availability::Active);
     world.live();
     assert_eq!(world.spread(service), [0, 1, 0]);

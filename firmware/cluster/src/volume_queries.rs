@@ -1,0 +1,106 @@
+//! Questions about volumes that need the nodes, services and tasks too.
+
+use std::sync::{Arc, LazyLock};
+
+use crate::{
+    ClusterState, Command, Node, NodeId, NodeState, Service, ServiceMode, ServiceSpec, Slot, Task,
+    Volume, VolumeCommand, VolumeState, Volumes, format,
+};
+
+impl ServiceSpec {
+    /// Whether the service keeps a separate copy of each volume on every node that it runs on.
+    pub const fn has_copy_per_node(&self) -> bool {
+        self.mode.is_global() || matches!(self.mode, ServiceMode::Replicated { replicas: 2.. })
+    }
+}
+
+impl ClusterState {
+    /// The volumes.
+    pub const fn volumes(&self) -> &Volumes {
+        &self.volumes
+    }
+
+    /// A node that has neither left nor been removed.
+    pub fn member(&self, id: NodeId) -> Option<&Node> {
+        self.node(id).filter(|node| !node.has_left)
+    }
+
+    /// A node that must be updated before volumes can be tracked. Nodes that are down count: one
+    /// that reboots into a trial of this release must still be able to fall back.
+    pub fn node_without_volume_support(&self) -> Option<&Node> {
+        static USED: LazyLock<format::Used> =
+            LazyLock::new(|| format::used(&Command::Volume(VolumeCommand::Track)));
+        if self.volumes.is_tracked() {
+            return None;
+        }
+        let mut members = self.nodes.values().map(Arc::as_ref).filter(|node| !node.has_left);
+        members.find(|node| node.description.understands.lacks(&USED).is_some())
+    }
+
+    /// The services that are bound to a volume and still mount it, at any number of replicas.
+    pub fn services_using(&self, volume: &Volume) -> Vec<&Service> {
+        let users = volume.users.iter().filter_map(|user| {
+            let service = self.service_by_name(&user.service)?;
+            let sources = self.volumes.sources(service, &service.spec.task, user.slot);
+            sources.iter().any(|source| source.name == volume.copy.name).then_some(service)
+        });
+        let mut services: Vec<&Service> = users.collect();
+        services.dedup_by_key(|service| service.id);
+        services
+    }
+
+    /// The tasks on a volume's node that mount its name and have not ended.
+    pub fn tasks_using<'a>(&'a self, volume: &'a Volume) -> impl Iterator<Item = &'a Task> {
+        let alive = self.tasks_on(volume.node).map(Arc::as_ref).filter(|task| task.is_alive());
+        alive.filter(|task| self.volumes.of_task(task).any(|(it, _)| it.name == volume.copy.name))
+    }
+
+    /// The first volume with data that a slot is bound to.
+    pub fn slot_volume(&self, service: &Service, slot: Slot) -> Option<&Volume> {
+        let sources = self.volumes.sources(service, &service.spec.task, slot);
+        let mut bound =
+            sources.iter().filter_map(|it| self.volumes.bound(&it.name, &service.spec.name, slot));
+        bound.find(|volume| !volume.is_new())
+    }
+
+    /// The node that has a slot's data. Until volumes are tracked, that is where it last ran.
+    pub fn data_node(&self, service: &Service, slot: Slot) -> Option<NodeId> {
+        if self.volumes.is_tracked() {
+            return self.slot_volume(service, slot).map(|volume| volume.node);
+        }
+        if !service.spec.task.writes_data() {
+            return None;
+        }
+        service.volume_node(slot).or_else(|| {
+            let tasks = self.tasks_in(service.id, slot).filter(|task| task.spec.writes_data());
+            let ran = tasks.filter(|it| it.started_at.is_some() || it.status.exit_code.is_some());
+            ran.max_by_key(|task| task.created)?.node
+        })
+    }
+
+    /// The only node on which a slot may be filled, because its data is there.
+    pub fn required_node(&self, service: &Service, slot: Slot) -> Option<&Node> {
+        self.member(self.data_node(service, slot).filter(|_| !service.spec.may_leave_volumes())?)
+    }
+
+    /// Whether a task cannot be replaced on another node, even if its own node is lost.
+    pub fn is_kept_by_volume(&self, task: &Task) -> bool {
+        let required =
+            self.service(task.service).and_then(|service| self.required_node(service, task.slot));
+        required.is_some_and(|node| task.node == Some(node.id))
+    }
+
+    /// Why a volume's data is out of reach and what to do about it; `None` if it is available.
+    pub fn volume_outage(&self, volume: &Volume) -> Option<String> {
+        let cause = match self.member(volume.node) {
+            None => "the node is no longer in the cluster;",
+            Some(_) if volume.state == VolumeState::Missing => "it is missing from the disk;",
+            Some(node) if node.status.state == NodeState::Down => {
+                "the node is down; if it will not return,"
+            }
+            Some(_) => return None,
+        };
+        let (name, host) = (&volume.copy.name, &volume.hostname);
+        Some(format!("waits for volume {name} on {host}: {cause} {}", volume.remedy()))
+    }
+}

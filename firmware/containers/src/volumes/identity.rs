@@ -1,0 +1,58 @@
+//! The identity of a volume: its `identity.json`.
+
+use std::{fs, io, path::Path};
+
+use bramble_cluster::VolumeId;
+use serde::{Deserialize, Serialize};
+
+const FILE: &str = "identity.json";
+
+/// Which volume a directory holds, and which copy of it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeIdentity {
+    /// The volume. It stays the same when the volume is moved or restored in place.
+    pub id: VolumeId,
+    /// The copy.
+    pub epoch: u64,
+}
+
+impl VolumeIdentity {
+    /// Reads it from a volume's directory, and generates it on first use.
+    pub(crate) fn of(home: &Path) -> io::Result<Self> {
+        if let Some(identity) = Self::read(home)? {
+            return Ok(identity);
+        }
+        let _lock = super::lock(home)?;
+        if let Some(identity) = Self::read(home)? {
+            return Ok(identity);
+        }
+        if home.join(FILE).exists() {
+            bramble_durable::corruption::report(
+                &home.join(FILE),
+                "the volume has a new id; check its files, then run `bramble volume use`",
+            );
+        }
+        Self::generate(home)
+    }
+
+    /// Gives a volume a new id.
+    pub(crate) fn generate(home: &Path) -> io::Result<Self> {
+        let mut bits = [0; 16];
+        getrandom::fill(&mut bits).map_err(|error| io::Error::other(error.to_string()))?;
+        let identity = Self { id: VolumeId::from_random(u128::from_le_bytes(bits)), epoch: 0 };
+        // A volume that the cluster has heard of must still exist after a power cut.
+        home.parent().map_or(Ok(()), bramble_durable::sync_directory)?;
+        identity.write(home).map(|()| identity)
+    }
+
+    pub(crate) fn write(&self, home: &Path) -> io::Result<()> {
+        bramble_durable::write(&home.join(FILE), &serde_json::to_vec(self)?)
+    }
+
+    fn read(home: &Path) -> io::Result<Option<Self>> {
+        match fs::read(home.join(FILE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            bytes => Ok(serde_json::from_slice(&bytes?).ok()),
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Decisions about volumes: where a task finds its data, how a migration proceeds, what a node
+//! does with its disk, and what a prune must keep.
+
+pub(crate) mod location;
+mod migration;
+mod node;
+mod retention;
+
+use bramble_cluster::{ClusterState, Command, NodeState, Task, VolumeCommand, VolumeState};
+
+pub use self::{
+    migration::{MoveError, best_node_for, plan_move},
+    node::{LocalCopy, ReportBasis, StorageStep, paths_to_probe, plan_storage},
+    retention::{is_needed, needed_names},
+};
+use crate::{draft::Draft, view::View};
+
+/// Starts tracking, advances migrations, and forgets new volumes that their node cannot create.
+pub(crate) fn reconcile(view: &View<'_>, draft: &mut Draft<'_>) {
+    let state = view.state;
+    if !state.volumes().is_tracked() {
+        let has_data = state.services().values().any(|service| service.spec.task.writes_data());
+        if has_data && state.node_without_volume_support().is_none() {
+            draft.last_command(Command::Volume(VolumeCommand::Track));
+        }
+        return;
+    }
+    for volume in state.volumes().unsettled().filter(|volume| volume.is_new()) {
+        if state.member(volume.node).is_none_or(|node| node.status.state == NodeState::Down) {
+            let (id, version) = (volume.copy.id, volume.version);
+            draft.last_command(Command::Volume(VolumeCommand::Remove { id, version }));
+        }
+    }
+    migration::advance(state, draft);
+}
+
+/// Whether a task must stop because its node does not, or soon will not, hold its volumes.
+pub(crate) fn must_stop(view: &View<'_>, task: &Task) -> bool {
+    let volumes = view.state.volumes();
+    if !volumes.is_tracked() || !task.is_alive() {
+        return false;
+    }
+    let is_misplaced = volumes.of_task(task).any(|(_, volume)| {
+        volume.is_none_or(|it| {
+            Some(it.node) != task.node || it.state == VolumeState::Missing || it.migration.is_some()
+        })
+    });
+    // A task on a node that is down is either lost or waits for that node.
+    is_misplaced && view.board_of(task).is_some_and(|board| board.state != NodeState::Down)
+}
+
+/// The name of a task's first volume or bind mount that holds node-local data.
+pub(crate) fn data_name(state: &ClusterState, task: &Task) -> Option<String> {
+    let mut sources = state.volumes().of_task(task);
+    sources.find(|(_, volume)| volume.is_none_or(|it| !it.copy.is_shared)).map(|(it, _)| it.name)
+}
+
+#[cfg(test)]
+mod tests;

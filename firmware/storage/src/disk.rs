@@ -1,0 +1,122 @@
+//! The operations on this node's volumes that the planner asks for.
+
+use std::{io, path::Path};
+
+use bramble_cluster::{Labels, NetworkMap, NodeId, VolumeCopy, chain, path_on_node};
+use bramble_containers::{
+    ANONYMOUS_LABEL, CreateVolumeError, HeldVolume, HoldError, VolumeError, VolumeIdentity,
+    create_host_path, probe_volume,
+};
+use bramble_engine::{Engine, Event};
+use bramble_planner::volumes::{LocalCopy, paths_to_probe};
+use bramble_threads::blocking;
+
+use crate::transfer::Outgoing;
+
+/// An operation on a volume failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DiskError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Create(#[from] CreateVolumeError),
+    #[error(transparent)]
+    Lock(#[from] HoldError),
+    #[error(transparent)]
+    Volume(#[from] VolumeError),
+    #[error("volume {0} is in use by a container: remove the container first")]
+    InUse(String),
+    #[error("volume {0} was removed or replaced")]
+    Replaced(String),
+}
+
+/// This node's volumes and bind mounts.
+#[derive(Debug, Clone)]
+pub struct Disk {
+    /// This node.
+    pub node: NodeId,
+    /// Its host name.
+    pub hostname: String,
+    /// Its container engine.
+    pub engine: Engine,
+}
+
+impl Disk {
+    /// The copies to report, and a health warning for each that cannot be read.
+    pub(crate) async fn inventory(&self, map: &NetworkMap) -> (Vec<LocalCopy>, Vec<String>) {
+        let recorded = |name: &str| {
+            map.volumes.values().find(|it| it.node == self.node && it.copy.name == name)
+        };
+        let mut volumes = self.engine.volumes().list().await;
+        // Anonymous volumes come and go with their containers, unless a service names one.
+        volumes.retain(|it| {
+            !it.labels.contains_key(ANONYMOUS_LABEL)
+                || it.is_unused_copy
+                || recorded(&it.name).is_some()
+                || map.survey.as_ref().is_some_and(|survey| survey.names.contains(&it.name))
+        });
+        let named = volumes.into_iter().map(|volume| (volume.name, volume.is_unused_copy));
+        let paths = paths_to_probe(self.node, map).into_iter().map(|path| (path, false));
+        let (mut copies, mut warnings) = (Vec::new(), Vec::new());
+        for (name, is_untouched) in named.chain(paths).collect::<Vec<_>>() {
+            let copy = self.probe(&name).await.unwrap_or_else(|error| {
+                warnings.push(format!("failed to read volume {name}: {}", chain(&error)));
+                // An I/O error is no evidence that the volume is gone.
+                recorded(&name).filter(|it| it.is_usable()).map(|it| it.copy.clone())
+            });
+            copies.extend(copy.map(|copy| LocalCopy { copy, is_untouched }));
+        }
+        (copies, warnings)
+    }
+
+    pub(crate) async fn create(&self, copy: VolumeCopy, options: Labels) -> Result<(), DiskError> {
+        if copy.is_path() {
+            let path = path_on_node(&copy.name, self.node, &self.hostname);
+            let layout = self.engine.keeper().layout().clone();
+            blocking(move || create_host_path(&layout, Path::new(&path))).await?;
+        } else {
+            let volume = self.engine.volumes().create(&copy.name, copy.labels, options).await?;
+            // A discarded volume may have lost only its data directory.
+            blocking(move || bramble_durable::create_dir_all(&volume.path)).await?;
+        }
+        self.probe(&copy.name).await?.map(drop).ok_or(DiskError::Replaced(copy.name))
+    }
+
+    /// Locks a copy for its migration.
+    pub(crate) async fn open(
+        &self,
+        copy: &VolumeCopy,
+        epoch: u64,
+    ) -> Result<(HeldVolume, Outgoing), DiskError> {
+        let lock = self.lock(copy).await?;
+        let volume = self.engine.volumes().find(&copy.name).await;
+        let volume = volume.ok_or_else(|| DiskError::Replaced(copy.name.clone()))?;
+        let identity = VolumeIdentity { id: copy.id, epoch };
+        Ok((lock, blocking(move || Outgoing::new(volume, identity)).await))
+    }
+
+    pub(crate) async fn delete(&self, copy: &VolumeCopy) -> Result<(), DiskError> {
+        let lock = self.lock(copy).await?;
+        blocking(move || lock.go()).await?;
+        let attributes = [("driver".to_owned(), "local".to_owned())].into();
+        self.engine.tell(Event::new("volume", "destroy", &copy.name, attributes));
+        Ok(())
+    }
+
+    /// Locks exactly this copy, provided that no container uses it.
+    async fn lock(&self, copy: &VolumeCopy) -> Result<HeldVolume, DiskError> {
+        let lock = self.engine.keeper().hold_volume(&copy.name).await?;
+        if !self.probe(&copy.name).await?.is_some_and(|found| found.holds(copy)) {
+            return Err(DiskError::Replaced(copy.name.clone()));
+        }
+        if self.engine.volume_users().contains_key(&copy.name) || !lock.users().await.is_empty() {
+            return Err(DiskError::InUse(copy.name.clone()));
+        }
+        Ok(lock)
+    }
+
+    async fn probe(&self, name: &str) -> io::Result<Option<VolumeCopy>> {
+        let (Self { node, hostname, engine }, name) = (self.clone(), name.to_owned());
+        blocking(move || probe_volume(engine.keeper().layout(), (node, &hostname), &name)).await
+    }
+}
