@@ -13,6 +13,7 @@ use bramble_planner::{
 
 use super::{
     behaviour::{Behaviour, Behaviours},
+    disk::{Disk, StorageMemory},
     random::Random,
 };
 
@@ -37,6 +38,7 @@ pub(super) struct Board {
     /// does for it.
     pub(super) daemon_life: u64,
     pub(super) agent: Agent,
+    pub(super) disk: Disk,
     /// What its keeper holds.
     pub(super) containers: BTreeMap<TaskId, Container>,
     /// When the daemon before had the last word of the quorum, as it told the keeper.
@@ -52,6 +54,7 @@ pub(super) struct Board {
 pub(super) struct Agent {
     pub(super) assignment: Arc<Assignment>,
     pub(super) observed: Observed,
+    pub(super) storage: StorageMemory,
     pub(super) session: Option<Session>,
     /// When it was last confirmed by the quorum, by the time of the world.
     pub(super) confirmed_at: Option<u64>,
@@ -220,7 +223,8 @@ impl Board {
                 task.spec = Some(Arc::clone(&order.spec));
                 task.phase = Phase::Preparing { since: clock };
                 let behaviour = behaviours.of(order.service);
-                let is_refused = random.percent(behaviour.refusals_percent);
+                let is_refused = random.percent(behaviour.refusals_percent)
+                    || !order.volumes.iter().all(|it| self.disk.holds(it));
                 let delay = random.wait(behaviour.preparing);
                 effects.push((now + delay, id, Effect::Prepared { is_refused }));
             }

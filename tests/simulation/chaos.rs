@@ -98,7 +98,7 @@ impl World {
         self.schedule_in(delay, Event::DaemonUp { place, daemon_life });
     }
 
-    fn crash(&mut self, place: Place) {
+    pub(super) fn crash(&mut self, place: Place) {
         if !self.boards[place].is_up {
             return;
         }
@@ -224,6 +224,7 @@ impl World {
         self.trace(|| format!("board {place} gets a fresh card"));
         self.power_off(place);
         let old = &self.boards[place];
+        self.judges.ledger.destroyed.extend(old.disk.0.values().map(|stored| stored.lineage));
         let (side, skew, resources) = (old.side, old.skew, old.resources);
         let (power_life, daemon_life) = (old.power_life, old.daemon_life);
         let fresh = board(&mut self.random);

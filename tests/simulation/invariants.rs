@@ -11,6 +11,7 @@ pub(super) mod no_node_over_capacity;
 pub(super) mod replicas_agree;
 pub(super) mod rollout_respects_its_limit;
 pub(super) mod stale_generation_ignored;
+mod task_finds_its_data;
 pub(super) mod task_never_runs_on_two_nodes;
 pub(super) mod task_starts_once;
 pub(super) mod task_state_never_goes_back;
@@ -44,6 +45,7 @@ pub(super) struct Judges {
     generations: Generations,
     starts: Starts,
     volumes: Volumes,
+    pub(super) ledger: task_finds_its_data::Ledger,
     /// Checks made so far.
     pub(super) checks: u64,
 }
@@ -65,7 +67,9 @@ impl Judges {
         }
         self.exclusive.note(state, &changes);
         self.rollouts.check(state, entry, &self.pasts, &changes)?;
-        self.volumes.check(state, &changes)?;
+        if !state.volumes().is_tracked() {
+            self.volumes.check(state, &changes)?;
+        }
         if !changes.is_empty() {
             no_node_over_capacity::check(state)?;
             address_assigned_once::check(state)?;

@@ -257,7 +257,9 @@ impl World {
         self.consensus.last_at = at;
         self.consensus.log.push(Arc::clone(&entry));
         let replica = self.boards[leader].replica.as_mut().expect("a leader has a replica");
+        let before = replica.state.volumes().clone();
         let outcomes = replica.state.apply(&entry);
+        let after = replica.state.volumes().clone();
         if self.options.is_traced {
             for (command, outcome) in entry.commands.iter().zip(&outcomes) {
                 let late = if proposal.is_late { " (late)" } else { "" };
@@ -272,6 +274,7 @@ impl World {
         let known = Committed { leaving, planned_at, is_whole };
         let state = &self.boards[leader].replica.as_ref().expect("it was there").state;
         self.judges.committed(state, &known)?;
+        self.after_volume_commit(ticket, [&before, &after]);
         self.after_commit(term, ticket, proposal);
         Ok(())
     }

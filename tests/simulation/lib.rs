@@ -19,11 +19,13 @@ mod behaviour;
 mod board;
 mod chaos;
 mod consensus;
+mod disk;
 mod invariants;
 mod leading;
 mod operator;
 mod random;
 mod sessions;
+mod storage;
 mod world;
 
 use std::{collections::BTreeSet, fmt, sync::Arc};
@@ -38,7 +40,7 @@ use self::{
     },
     world::{Event, World},
 };
-pub use self::{invariants::Breach, random::Random};
+pub use self::{invariants::Breach, random::Random, storage::MIGRATION_FAULTS};
 
 const MINUTE: u64 = 60_000;
 const HOUR: u64 = 60 * MINUTE;
@@ -57,6 +59,10 @@ pub struct Options {
     pub is_traced: bool,
     /// Whether answers to heartbeats overtake a changed assignment. The product's do not; this shows why.
     pub answers_overtake: bool,
+    /// Whether the nodes track volumes, and people deploy, move and restore stateful services.
+    pub tracks_volumes: bool,
+    /// Whether the checker ignores that a person gave up a volume. This shows that it can fail.
+    pub ignores_consent: bool,
 }
 
 /// A run that went well.
@@ -72,6 +78,8 @@ pub struct Summary {
     pub checks: u64,
     /// Times that the cluster came to rest.
     pub rests: u64,
+    /// One bit for each of the [`MIGRATION_FAULTS`] that was injected.
+    pub migration_faults: u32,
 }
 
 impl Summary {
@@ -82,12 +90,13 @@ impl Summary {
         self.entries += other.entries;
         self.checks += other.checks;
         self.rests += other.rests;
+        self.migration_faults |= other.migration_faults;
     }
 }
 
 impl fmt::Display for Summary {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { simulated, events, entries, checks, rests } = self;
+        let Self { simulated, events, entries, checks, rests, .. } = self;
         let hours = *simulated / HOUR;
         write!(
             formatter,
@@ -116,13 +125,17 @@ impl fmt::Display for Failure {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { seed, hours, options, at, breach } = self;
         let overtake = if options.answers_overtake { " --overtake" } else { "" };
+        let volumes = if options.tracks_volumes { " --volumes" } else { "" };
         let seconds = *at / 1_000;
         writeln!(
             formatter,
             "{} was violated after {seconds} s: {}",
             breach.invariant, breach.text
         )?;
-        write!(formatter, "replay: cargo simulate --seed {seed} --hours {hours}{overtake} --trace")
+        write!(
+            formatter,
+            "replay: cargo simulate --seed {seed} --hours {hours}{overtake}{volumes} --trace"
+        )
     }
 }
 
@@ -148,6 +161,7 @@ pub fn simulate(seed: u64, hours: u64, options: Options) -> Result<Summary, Fail
             events: world.events,
             entries: world.leader().map_or(0, |(_, _, state)| state.version().0),
             checks: world.judges.checks,
+            migration_faults: world.migration_faults,
             ..summary
         }),
         Err(breach) => Err(Failure { seed, hours, options, at: world.now, breach }),
@@ -170,6 +184,9 @@ fn found(world: &mut World) -> Verdict {
     for place in 1..world.boards.len() {
         let delay = world.random.between(0, 10_000);
         world.schedule_in(delay, Event::PowerOn(place));
+    }
+    if world.options.tracks_volumes {
+        (0..world.boards.len()).for_each(|place| world.schedule_in(1, Event::TendDisk(place)));
     }
     world.run_until(world.now + 5_000)
 }
@@ -198,6 +215,9 @@ fn come_to_rest(world: &mut World) -> Verdict {
             return healed_cluster_converges::restless(REST_WITHIN / MINUTE);
         }
         world.tidy_up();
+        if world.options.tracks_volumes {
+            world.tidy_volumes();
+        }
         world.run_until(world.now + 1_000)?;
         let current = world.leader().map(|(_, _, state)| state.version());
         if current.is_none() || current != version {

@@ -6,7 +6,7 @@ use std::{env, process::ExitCode, time::Instant};
 use bramble_simulation::{Options, Summary, simulate};
 
 const USAGE: &str =
-    "usage: cargo simulate [--seed S] [--hours H] [--worlds N] [--trace] [--overtake]";
+    "usage: cargo simulate [--seed S] [--hours H] [--worlds N] [--trace] [--overtake] [--volumes]";
 
 fn main() -> ExitCode {
     let Some(wish) = wish(env::args().skip(1)) else {
@@ -42,6 +42,7 @@ fn wish(mut arguments: impl Iterator<Item = String>) -> Option<Wish> {
             "--seed" => wish.seed = arguments.next()?.parse().ok()?,
             "--hours" => wish.hours = arguments.next()?.parse().ok()?,
             "--worlds" => wish.worlds = arguments.next()?.parse().ok()?,
+            "--volumes" => wish.options.tracks_volumes = true,
             "--trace" => wish.options.is_traced = true,
             "--overtake" => wish.options.answers_overtake = true,
             _ => return None,

@@ -32,6 +32,9 @@ impl World {
         }
         let delay = self.random.wait(self.conditions.operation);
         self.schedule_in(delay, Event::Operate);
+        if self.options.tracks_volumes {
+            return self.operate_volumes();
+        }
         let Some((term, ..)) = self.leader() else { return };
         if let Some(command) = self.wish() {
             let guest = self.leader().and_then(|(_, _, state)| guest_wish(state, self.wishes));
@@ -94,7 +97,7 @@ impl World {
             former_authorities: Vec::new(),
             unlock_key: None,
         };
-        let node = super::sessions::admission(&self.boards[0], 0);
+        let node = super::sessions::admission(&self.boards[0], 0, self.options.tracks_volumes);
         Command::Found { cluster: Box::new(cluster), node: Box::new(node) }
     }
 
@@ -155,7 +158,7 @@ fn attach(spec: &mut ServiceSpec, state: &ClusterState, number: u64) {
     }
 }
 
-fn node_wish(state: &ClusterState, random: &mut Random) -> Option<Command> {
+pub(super) fn node_wish(state: &ClusterState, random: &mut Random) -> Option<Command> {
     let nodes: Vec<_> = state.nodes().values().collect();
     let node = *random.pick(&nodes.iter().collect::<Vec<_>>());
     let version = if random.percent(70) { node.version } else { Version(0) };

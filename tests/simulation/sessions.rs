@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bramble_cluster::{
     Assignment, ClusterState, Command, NodeAdmission, NodeDescription, NodeId, NodeSpec, NodeState,
-    Platform, TaskReport,
+    Platform, TaskReport, format::Vocabulary,
 };
 use bramble_planner::assignment;
 
@@ -123,7 +123,7 @@ impl World {
         if replica.state.removed_nodes().contains_key(&id) {
             self.refuse(place);
         } else if replica.state.node(id).is_none() {
-            let admission = admission(&self.boards[place], place);
+            let admission = admission(&self.boards[place], place, self.options.tracks_volumes);
             let command = Command::AdmitNode(Box::new(admission));
             self.propose(term, vec![command], Origin::Operator);
             let delay = self.random.between(100, 500);
@@ -338,7 +338,7 @@ impl World {
 }
 
 /// What a board says when it joins.
-pub(super) fn admission(board: &Board, place: Place) -> NodeAdmission {
+pub(super) fn admission(board: &Board, place: Place, tracks_volumes: bool) -> NodeAdmission {
     NodeAdmission {
         id: board.id,
         spec: NodeSpec::default(),
@@ -346,6 +346,11 @@ pub(super) fn admission(board: &Board, place: Place) -> NodeAdmission {
             hostname: format!("board-{place}"),
             platform: Platform { os: "linux".into(), architecture: "arm64".into() },
             resources: board.resources,
+            understands: if tracks_volumes {
+                Vocabulary::own().clone()
+            } else {
+                Vocabulary::default()
+            },
             ..NodeDescription::default()
         },
         key: bramble_cluster::Digest::default(),
@@ -355,6 +360,10 @@ pub(super) fn admission(board: &Board, place: Place) -> NodeAdmission {
 fn fingerprint(state: &ClusterState, node: NodeId) -> Fingerprint {
     let is_down = state.node(node).is_some_and(|node| node.status.state == NodeState::Down);
     let mut print = Fingerprint { tasks: 0, newest: 0, ids: 0, is_down };
+    for volume in state.volumes().on_node(node) {
+        print.newest = print.newest.max(volume.version.0);
+        print.ids = print.ids.wrapping_add(volume.copy.id.bits());
+    }
     for task in state.tasks_on(node) {
         print.tasks += 1;
         print.newest = print.newest.max(task.version.0);

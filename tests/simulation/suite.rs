@@ -7,7 +7,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use bramble_simulation::{Options, Summary, simulate};
+use bramble_simulation::{MIGRATION_FAULTS, Options, Summary, simulate};
 
 #[global_allocator]
 static ALLOCATOR: bramble_allocator::Allocator = bramble_allocator::Allocator;
@@ -39,6 +39,30 @@ fn an_answer_that_overtakes_a_changed_assignment_lets_a_task_run_twice() {
     let options = Options { answers_overtake: true, ..Options::default() };
     let failure = simulate(7, 1, options).expect_err("the world breaks");
     assert_eq!(failure.breach.invariant, "task_never_runs_on_two_nodes", "{failure}");
+}
+
+/// Fixed seeds run until the source, the destination and the leader have each failed at every step
+/// of a migration. Fresh seeds follow.
+#[test]
+fn tasks_find_their_data_with_a_crash_at_every_step_of_a_migration() {
+    let options = Options { tracks_volumes: true, ..Options::default() };
+    let run = |seed| simulate(seed, 1, options).unwrap_or_else(|failure| panic!("{failure}"));
+    let mut total = Summary::default();
+    let is_covered = (1..40).any(|seed| {
+        total.add(&run(seed));
+        total.migration_faults.count_ones() == MIGRATION_FAULTS
+    });
+    assert!(is_covered, "faults injected: {:b}", total.migration_faults);
+    (now()..).take(3).for_each(|seed| total.add(&run(seed)));
+    println!("with volumes: {total}");
+}
+
+#[test]
+fn a_start_on_another_volume_without_consent_is_detected() {
+    let options = Options { tracks_volumes: true, ignores_consent: true, ..Options::default() };
+    let failure =
+        (1..20).find_map(|seed| simulate(seed, 1, options).err()).expect("a world breaks");
+    assert_eq!(failure.breach.invariant, "task_finds_its_data", "{failure}");
 }
 
 /// The same seed is the same world: a failure can be replayed.

@@ -9,6 +9,7 @@ use super::{
     behaviour::{Behaviour, Behaviours},
     board::{Agent, Board, Effect, Place, Process, Round},
     consensus::Consensus,
+    disk::{Disk, Stored},
     invariants::{Judges, Verdict},
     random::Random,
 };
@@ -57,6 +58,12 @@ pub(super) enum Event {
     Reported { place: Place, node: NodeId, term: u64, session: u64, reports: Vec<TaskReport> },
     /// The leader's acknowledgement arrives.
     Acknowledged { place: Place, session: u64, states: Vec<(TaskId, bramble_cluster::TaskState)> },
+    /// A node's storage reconciler runs.
+    TendDisk(Place),
+    /// A volume arrives at the second node.
+    Deliver { nodes: [NodeId; 2], started: bramble_cluster::Version, stored: Box<Stored> },
+    /// A node fails during a migration.
+    Fail(Place),
     /// The agent looks.
     Round(Place),
     /// Something that was begun ends.
@@ -94,6 +101,7 @@ pub(super) struct World {
     pub(super) judges: Judges,
     pub(super) options: Options,
     pub(super) events: u64,
+    pub(super) migration_faults: u32,
     queue: BTreeMap<(u64, u64), Event>,
     queued: u64,
 }
@@ -121,6 +129,7 @@ impl World {
             judges: Judges::default(),
             options,
             events: 0,
+            migration_faults: 0,
             queue: BTreeMap::new(),
             queued: 0,
         }
@@ -187,6 +196,9 @@ impl World {
                 }
             }
             Event::Round(place) => self.round(place),
+            Event::TendDisk(place) => return self.tend_disk(place),
+            Event::Deliver { nodes, started, stored } => self.deliver(nodes, started, *stored),
+            Event::Fail(place) => self.fail(place),
             Event::Effect { place, power_life, daemon_life, task, effect } => {
                 return self.finish(place, (power_life, daemon_life), task, effect);
             }
@@ -250,6 +262,9 @@ impl World {
         if board.is_live(task) && matches!(effect, Effect::Started { .. }) {
             self.let_live(place, task);
             self.judges.started(&self.boards, place, task)?;
+            if self.options.tracks_volumes {
+                self.judges.ledger.access(&mut self.boards[place], task)?;
+            }
         }
         self.look(place, 10);
         Ok(())
@@ -308,7 +323,11 @@ impl World {
 
     fn trace_event(&self, event: &Event) {
         match event {
-            Event::Round(_) | Event::Lead(_) | Event::Apply(_) | Event::Commit(_) => {}
+            Event::Round(_)
+            | Event::TendDisk(_)
+            | Event::Lead(_)
+            | Event::Apply(_)
+            | Event::Commit(_) => {}
             Event::Dispatch { .. } | Event::Acknowledged { .. } | Event::Connect(_) => {}
             Event::Assigned { place, assignment, .. } => self.trace(|| {
                 format!(
@@ -370,6 +389,7 @@ pub(super) fn board(random: &mut Random) -> Board {
         power_life: 0,
         daemon_life: 0,
         agent: Agent::default(),
+        disk: Disk::default(),
         containers: BTreeMap::new(),
         leased_at: None,
         replica: None,

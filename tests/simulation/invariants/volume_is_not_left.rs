@@ -1,6 +1,7 @@
 //! **A volume is not left.** Once a container of a slot has run with a local volume, as far as the log
 //! knows, the slot is filled on no other node, unless the service's owner says that it may be or the
-//! node was removed.
+//! node was removed. This
+//! is the rule for clusters that do not track volumes yet; `task_finds_its_data` covers the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 

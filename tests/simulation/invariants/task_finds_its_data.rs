@@ -1,0 +1,66 @@
+//! **A task finds its data.** No task starts on another volume than its predecessor's, unless a
+//! person gave that volume up, and none runs on a copy that lacks a write.
+//!
+//! The check reads the simulated disks, not the catalog. The predecessor is the last task of the
+//! same service name and slot, or of any service for a volume that single replicas share.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bramble_cluster::{Slot, TaskId, VolumeId};
+
+use super::verdict::{Verdict, broken};
+use crate::board::Board;
+
+const NAME: &str = "task_finds_its_data";
+
+#[derive(Debug, Default)]
+pub(crate) struct Ledger {
+    /// The lineage that a slot last used under a volume name.
+    predecessors: BTreeMap<(String, Slot), VolumeId>,
+    /// The number of writes to each lineage.
+    writes: BTreeMap<VolumeId, u64>,
+    /// The lineages that a person discarded or replaced.
+    pub(crate) given_up: BTreeSet<VolumeId>,
+    /// The lineages of which a fault or a person destroyed a copy.
+    pub(crate) destroyed: BTreeSet<VolumeId>,
+}
+
+impl Ledger {
+    /// A live task reads its volumes, then writes to them.
+    pub(crate) fn access(&mut self, board: &mut Board, task: TaskId) -> Verdict {
+        let container = &board.containers[&task];
+        for name in container.spec.local_volumes() {
+            let Some(stored) = board.disk.0.get_mut(name) else {
+                return broken(NAME, format!("{task} runs without its volume {name}"));
+            };
+            stored.local.is_untouched = false;
+            let lineage = stored.lineage;
+            if self.given_up.contains(&lineage) {
+                continue;
+            }
+            let before = self.predecessors.insert((name.to_owned(), container.slot), lineage);
+            if before.is_some_and(|it| it != lineage && !self.given_up.contains(&it)) {
+                return broken(NAME, format!("{task} has {lineage} as {name}, not {before:?}"));
+            }
+            let writes = self.writes.entry(lineage).or_default();
+            if stored.writes != *writes {
+                let found = stored.writes;
+                return broken(NAME, format!("{task} finds {found} of {writes} writes in {name}"));
+            }
+            *writes += 1;
+            stored.writes += 1;
+        }
+        Ok(())
+    }
+
+    /// Fails if the product has just deleted the last complete copy of a lineage.
+    pub(crate) fn deleted(&self, boards: &[Board], lineage: VolumeId, writes: u64) -> Verdict {
+        let mut copies = boards.iter().flat_map(|board| board.disk.0.values());
+        if self.destroyed.contains(&lineage)
+            || copies.any(|it| it.lineage == lineage && it.writes >= writes)
+        {
+            return Ok(());
+        }
+        broken(NAME, format!("the last complete copy of {lineage} was deleted"))
+    }
+}
