@@ -189,9 +189,9 @@ impl ClusterState {
                 task.status.since = stamp.at;
                 task.status.error = words(&match task.spec.local_volume() {
                     Some(volume) => {
-                        format!("its node {parted} the cluster, with its volume {volume}")
+                        format!("its board {parted} the cluster, with its volume {volume}")
                     }
-                    None => format!("its node {parted} the cluster"),
+                    None => format!("its board {parted} the cluster"),
                 });
             });
         }

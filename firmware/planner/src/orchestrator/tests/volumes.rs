@@ -129,7 +129,7 @@ fn a_task_waits_after_its_node_was_removed_until_it_may_leave() {
     world.apply(vec![Command::RemoveNode { id: id(2), is_forced: false }]);
     world.heard.contacts.remove(&id(2));
     let error = world.state.task(before.id).unwrap().status.error.clone();
-    assert_eq!(error, "its node was removed from the cluster, with its volume data");
+    assert_eq!(error, "its board was removed from the cluster, with its volume data");
     world.live();
     assert_eq!(world.spread(service), [0, 0]);
     assert!(only_claim(&world, service).status.error.contains("bramble.volume=leave"));
