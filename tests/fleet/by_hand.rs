@@ -122,7 +122,7 @@ fn of_boards_without_a_key_one_founds_and_no_other_is_a_member_before_it_is_let_
     assert_eq!(members(), "board1 Ready\n");
     assert!(
         both(&lab.try_bramble(&["node", "admit", "board9"]))
-            .contains("no board board9 wants to join")
+            .contains("no pending node named board9")
     );
     lab.bramble(&["node", "admit", "board2"]);
     lab.wait("that one alone is a member", || members() == "board1 Ready\nboard2 Ready\n");
