@@ -92,3 +92,18 @@ fn files_go_both_ways(lab: &Lab, board: u8) {
         fs::remove_file(&back).expect("it is there");
     }
 }
+
+#[test]
+fn a_missing_bind_source_is_created_on_the_data_partition() {
+    let lab = crate::network_faults::with_busybox(1);
+    let source = lab.folder().join("missing");
+    let bind = format!("--volume={}:/data", source.display());
+    lab.docker(1, &["run", "--name=box", &bind, "busybox", "sh", "-c", "echo text >/data/file"]);
+    assert!(!source.exists(), "an appliance's root is lost at the next boot");
+    let stored = lab.folder().join(format!("1/data/paths{}/file", source.display()));
+    let copied = lab.folder().join("copied");
+    lab.docker(1, &["cp", "box:/data/file", copied.to_str().expect("a path")]);
+    for file in [stored, copied] {
+        assert_eq!(fs::read_to_string(file).expect("it exists"), "text\n");
+    }
+}

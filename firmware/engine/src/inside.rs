@@ -6,7 +6,7 @@ use std::{
 };
 
 use bramble_cluster::chain;
-use bramble_containers::{Bind, ContainerRoot, identity};
+use bramble_containers::{Bind, ContainerRoot, host_path, identity};
 use bramble_threads::spawn_blocking;
 
 use crate::{
@@ -53,7 +53,10 @@ impl Engine {
         for mount in &container.mounts {
             let source = match mount.kind {
                 MountType::Tmpfs => continue,
-                MountType::Bind => PathBuf::from(&mount.source),
+                MountType::Bind => {
+                    let source = PathBuf::from(&mount.source);
+                    host_path(self.inner.keeper.layout(), &source).unwrap_or(source)
+                }
                 MountType::Volume => match self.volumes().find(&mount.source).await {
                     Some(volume) => volume.path,
                     // Who copies something into a container that has not run yet finds it there later.

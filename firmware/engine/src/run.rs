@@ -4,7 +4,8 @@ use std::{io, time::Duration};
 
 use bramble_cluster::{ContainerId, chain};
 use bramble_containers::{
-    CallError, Namespace, NetworkMode, OwnNetwork, Refusal, Sharing, signal_number,
+    CallError, Layout, Namespace, NetworkMode, OwnNetwork, Refusal, Sharing, create_host_path,
+    signal_number,
 };
 use bramble_network::RESOLVER_INSIDE;
 use bramble_threads::spawn_blocking;
@@ -111,7 +112,7 @@ impl Engine {
 
     async fn prepare_and_start(&self, container: &Container) -> Result<u32, EngineError> {
         let (id, run) = (container.id, container.state.run);
-        make_folders(container).await?;
+        make_folders(self.inner.keeper.layout().clone(), container).await?;
         let (rootfs, network) = tokio::join!(self.rootfs(id), self.network(container));
         let (network, rootfs) = (network?, rootfs?);
         let log = self.inner.keeper.layout().lasting_log(&id.to_string());
@@ -382,16 +383,21 @@ fn gone_is_fine(result: Result<(), CallError>) -> Result<(), EngineError> {
     }
 }
 
-/// Makes the paths of the board that a container mounts, as Docker does.
-async fn make_folders(container: &Container) -> Result<(), EngineError> {
+/// Makes the paths of the board that a container mounts, as Docker does. An appliance's root is in
+/// memory, so there they are created on the data partition.
+async fn make_folders(layout: Layout, container: &Container) -> Result<(), EngineError> {
     let binds = container.mounts.iter().filter(|it| it.kind == MountType::Bind && it.is_made);
     let paths: Vec<String> = binds.map(|mount| mount.source.clone()).collect();
     let made = spawn_blocking(move || {
         for path in paths {
-            if !std::path::Path::new(&path).exists() {
-                std::fs::create_dir_all(&path)
-                    .map_err(|source| EngineError::File { path: path.into(), source })?;
-            }
+            let path = std::path::PathBuf::from(path);
+            let created = match create_host_path(&layout, &path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                    std::fs::create_dir_all(&path)
+                }
+                result => result,
+            };
+            created.map_err(|source| EngineError::File { path, source })?;
         }
         Ok(())
     });
