@@ -58,14 +58,14 @@ pub(crate) fn run() -> ! {
     });
     match &end {
         Ok(KeeperEnd::Refused) => {
-            eprintln!("bramble: the daemon cannot work; what it said stands above")
+            eprintln!("bramble: the daemon failed; see the errors above")
         }
         Ok(_) => {}
         Err(error) => eprintln!("bramble: {error:#}"),
     }
     let is_power_off = matches!(end, Ok(KeeperEnd::PowerOff));
     if matches!(end, Err(_) | Ok(KeeperEnd::Refused)) {
-        eprintln!("bramble: the board starts again in {} s", LAST_WORDS.as_secs());
+        eprintln!("bramble: rebooting in {} s", LAST_WORDS.as_secs());
         std::thread::sleep(LAST_WORDS);
     }
     power::settle(&places);
@@ -90,7 +90,7 @@ fn prepare(places: &Places, report: &mut Report, card: Option<&str>) -> anyhow::
     let name =
         hostname::of_this_board(config.board.hostname.as_deref(), &data, &mut report.problems);
     if let Err(error) = nix::unistd::sethostname(&name) {
-        report.problems.push(format!("the board could not take its name {name}: {error}"));
+        report.problems.push(format!("failed to set the hostname to {name}: {error}"));
     }
     let run = places.bramble_run();
     fs::DirBuilder::new().recursive(true).mode(0o700).create(&run)?;

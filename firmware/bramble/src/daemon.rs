@@ -27,19 +27,19 @@ const RUN_DIR: &str = "/run/bramble";
 /// The control group above its containers'.
 const CGROUP: &str = "/bramble";
 
-/// Run this machine as a board
+/// Run this host as a cluster node
 #[derive(Debug, Clone, Args)]
 pub struct Daemon {
-    /// The configuration file; without one every setting has its default
+    /// Configuration file (default: use the default settings)
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
-    /// Where to keep what must survive a power cut: identity, log, images, volumes
+    /// Directory for persistent data: node identity, Raft log, images and volumes
     #[arg(long, value_name = "DIR", default_value = DATA_DIR, value_parser = folder())]
     pub(crate) data_dir: PathBuf,
-    /// Where to keep what must not: sockets, containers' logs. Best on a tmpfs
+    /// Directory for runtime files such as sockets and container logs, preferably on a tmpfs
     #[arg(long, value_name = "DIR", default_value = RUN_DIR, value_parser = folder())]
     pub(crate) run_dir: PathBuf,
-    /// The control group above the containers', from the root of each hierarchy
+    /// Parent cgroup for containers, relative to the root of each hierarchy
     #[arg(long, value_name = "PATH", default_value = CGROUP)]
     pub(crate) cgroup: PathBuf,
     /// This is the daemon proper; the keeper is its parent
@@ -65,15 +65,15 @@ impl Daemon {
             return self.run_kept(config);
         }
         if !nix::unistd::geteuid().is_root() {
-            bail!("a board makes containers, so it needs root: run it with sudo");
+            bail!("the daemon needs root to create containers: run it with sudo");
         }
         let options = KeeperOptions::new(self.layout(), self.daemon_command()?);
-        let end = keeper::run(options).context("the keeper has ended")?;
+        let end = keeper::run(options).context("the supervisor has stopped")?;
         self.clean_network();
         match end {
             KeeperEnd::Signal | KeeperEnd::Daemon => Ok(()),
             KeeperEnd::Reboot | KeeperEnd::PowerOff => Ok(()),
-            KeeperEnd::Refused => bail!("the daemon cannot work here; what it said stands above"),
+            KeeperEnd::Refused => bail!("the daemon cannot run on this host; see the errors above"),
         }
     }
 
@@ -135,7 +135,7 @@ impl Daemon {
     }
 
     fn daemon_command(&self) -> Result<Vec<OsString>> {
-        let program = std::env::current_exe().context("cannot find this program's own file")?;
+        let program = std::env::current_exe().context("cannot locate the current executable")?;
         let mut command: Vec<OsString> = vec![program.into(), "daemon".into(), "--kept".into()];
         if let Some(config) = &self.config {
             command.extend(["--config".into(), config.into()]);

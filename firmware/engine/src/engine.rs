@@ -294,7 +294,9 @@ impl Engine {
         let name = name.trim_start_matches('/');
         let mut members = self.write();
         if members.len() >= CONTAINERS {
-            let reason = format!("this board has {CONTAINERS} containers already: remove some");
+            let reason = format!(
+                "this node has reached its limit of {CONTAINERS} containers: remove unused ones"
+            );
             return Err(EngineError::Conflict(reason));
         }
         if name.is_empty() {
@@ -459,8 +461,8 @@ fn check(config: &Config, host: &HostConfig) -> Result<(), EngineError> {
     }
     if !host.device_requests.is_empty() {
         return Err(EngineError::invalid(
-            "could not select a device driver for the devices that were asked for: name them by \
-             their paths (--device)",
+            "could not select a device driver for the requested devices: specify their paths \
+             with --device",
         ));
     }
     request::check(host)

@@ -63,7 +63,7 @@ impl Store {
                     }
                     Err(error) => {
                         let path = path.display();
-                        tracing::error!(%path, %error, "a container's record cannot be read");
+                        tracing::error!(%path, %error, "failed to read a container's state file");
                     }
                 },
                 Some(corruption::EXTENSION) => {}
@@ -121,12 +121,12 @@ fn write_unsynced(path: &Path, text: &[u8]) -> io::Result<()> {
 
 fn read(path: &Path) -> io::Result<Container> {
     if fs::metadata(path)?.len() > RECORD_BYTES {
-        return Err(io::Error::other("it is too long"));
+        return Err(io::Error::other("the file is too large"));
     }
     let text = fs::read(path)?;
     let record: Record<serde_json::Value> = serde_json::from_slice(&text)?;
     if record.version != VERSION {
-        return Err(io::Error::other(format!("it is of version {}", record.version)));
+        return Err(io::Error::other(format!("unsupported format version {}", record.version)));
     }
     Ok(serde_json::from_value(record.container)?)
 }

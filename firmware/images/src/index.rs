@@ -53,7 +53,7 @@ impl StoredImage {
 #[derive(Debug, thiserror::Error)]
 pub enum IndexError {
     /// The file system refused.
-    #[error("cannot {action} the index of images {}", path.display())]
+    #[error("cannot {action} the image index {}", path.display())]
     Io {
         /// What was tried.
         action: &'static str,
@@ -64,7 +64,7 @@ pub enum IndexError {
         source: io::Error,
     },
     /// It is not an index, or one of a later version.
-    #[error("the index of images {} is damaged, or of a later version", path.display())]
+    #[error("the image index {} is corrupt or was written by a newer version", path.display())]
     Damaged {
         /// Which file.
         path: PathBuf,
@@ -173,7 +173,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("index");
         std::fs::write(&path, [7, 7, 7]).unwrap();
-        assert!(read(&path).unwrap_err().to_string().contains("damaged"));
+        assert!(read(&path).unwrap_err().to_string().contains("corrupt"));
         assert_eq!(std::fs::read(&path).unwrap(), [7, 7, 7]);
     }
 }

@@ -71,13 +71,16 @@ impl Inner {
             });
             let gone = to_remove(candidates.collect(), now(), is_scarce);
             for digest in &gone {
-                tracing::info!(image = %digest, is_scarce, "an image that nothing uses goes");
+                tracing::info!(image = %digest, is_scarce, "removing an unused image");
                 images.remove(digest);
             }
             Ok::<_, crate::IndexError>(gone.len())
         });
         let removed = removed.unwrap_or_else(|error| {
-            tracing::warn!(error = &error as &dyn std::error::Error, "no image can be removed");
+            tracing::warn!(
+                error = &error as &dyn std::error::Error,
+                "failed to remove unused images"
+            );
             0
         });
         let removed = removed + self.forget_mirrored(is_scarce);
@@ -105,7 +108,10 @@ impl Inner {
             Ok::<_, crate::IndexError>(())
         });
         if let Err(error) = changed {
-            tracing::warn!(error = &error as &dyn std::error::Error, "nothing mirrored goes");
+            tracing::warn!(
+                error = &error as &dyn std::error::Error,
+                "failed to evict mirrored content"
+            );
             return 0;
         }
         removed
@@ -130,7 +136,7 @@ impl Inner {
         let file = fs::File::options().write(true).open(self.blobs.path(manifest));
         let noted = file.and_then(|file| file.set_modified(std::time::SystemTime::now()));
         if let Err(error) = noted {
-            tracing::debug!(%error, "when an image was used is not noted");
+            tracing::debug!(%error, "failed to record when an image was last used");
         }
     }
 }

@@ -92,13 +92,13 @@ impl Member {
 #[derive(Debug, thiserror::Error)]
 pub enum MembershipError {
     /// The membership could not be kept.
-    #[error("cannot keep this board's membership")]
+    #[error("failed to save this node's membership")]
     Store(#[source] StoreError),
     /// The certificate is not to be believed.
-    #[error("the certificate is refused")]
+    #[error("the certificate was rejected")]
     Certificate(#[source] CertificateError),
     /// The certificate names another node, cluster or key.
-    #[error("the certificate is not for this board")]
+    #[error("the certificate is not for this node")]
     NotOurs,
     /// The keys and certificates do not make a TLS configuration.
     #[error("the certificate cannot be used")]
@@ -161,7 +161,7 @@ impl Trust {
         match usable {
             Ok(member) => trust.install(member)?,
             Err(error) => {
-                tracing::error!(%error, "this board's membership is of no use: it seeks again");
+                tracing::error!(%error, "this node's membership is invalid; restarting discovery");
                 trust.0.file.remove().map_err(MembershipError::Store)?;
             }
         }
@@ -231,7 +231,7 @@ impl Trust {
         self.0.file.save(&member).map_err(MembershipError::Store)?;
         *has_moved |= self.member().is_some_and(|former| former.cluster != member.cluster);
         if let Err(error) = self.0.clock.save() {
-            tracing::warn!(%error, "the time is not kept");
+            tracing::warn!(%error, "failed to save the cluster time");
         }
         self.install(member)
     }

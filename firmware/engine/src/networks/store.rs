@@ -60,7 +60,7 @@ impl Store {
             fs::write(self.containers.join(run.to_string()), text)
         });
         if let Err(error) = written {
-            tracing::warn!(%run, %error, "a container's network is not written down");
+            tracing::warn!(%run, %error, "failed to save a container's network state");
         }
     }
 

@@ -66,7 +66,7 @@ impl CurrentKey {
         let bytes = bytes.map_err(|_| StoreError::Damaged { path: self.0.file.clone() })?;
         private_file::write(&self.0.file, &bytes)?;
         self.0.present.send_replace(Some(key));
-        tracing::info!("the cluster has another key");
+        tracing::info!("the cluster key has changed");
         Ok(())
     }
 
@@ -74,7 +74,7 @@ impl CurrentKey {
     pub(crate) fn forget(&self) {
         if let Err(error) = private_file::remove(&self.0.file) {
             // It names its cluster, and counts in no other.
-            tracing::warn!(%error, "the key of the cluster that was left stays on the disk");
+            tracing::warn!(%error, "failed to remove the previous cluster's key from disk");
         }
         self.0.present.send_if_modified(|present| {
             let is_other = *present != self.0.of_card;

@@ -25,7 +25,7 @@ pub enum StoreError {
         source: io::Error,
     },
     /// The file is not one of ours, or is damaged.
-    #[error("{} is damaged: it is not a file of this format", path.display())]
+    #[error("{} is corrupt: unrecognized file format", path.display())]
     Damaged {
         /// Which file.
         path: PathBuf,
