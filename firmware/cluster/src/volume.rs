@@ -166,3 +166,6 @@ impl VolumeCopy {
         (self.id, self.epoch) == (expected.id, expected.epoch) && !is_replaced
     }
 }
+
+#[cfg(test)]
+mod tests;

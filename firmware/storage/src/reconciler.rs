@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, convert::Infallible, fmt, sync::Arc, time::Duration};
 
 use bramble_cluster::{
-    MigrationStep, NetworkMap, NodeId, VolumeCommand, VolumeReport, VolumeState, chain,
+    MigrationStep, NetworkMap, NodeId, Volume, VolumeCommand, VolumeReport, VolumeState, chain,
 };
 use bramble_planner::volumes::{ReportBasis, StorageStep, plan_storage};
 use futures_util::future::{BoxFuture, OptionFuture};
@@ -108,7 +108,14 @@ impl Reconciler {
             (copies, _) = self.disk.inventory(map).await;
         }
         let own = map.volumes.values().filter(|volume| volume.node == node);
-        let missing = own.filter(|it| it.state == VolumeState::Missing && !it.is_superseded);
+        let is_wanted = |it: &Volume| {
+            it.copy.is_shared
+                || it
+                    .users
+                    .iter()
+                    .any(|user| map.services.values().any(|name| *name == user.service))
+        };
+        let missing = own.filter(|it| it.state == VolumeState::Missing && is_wanted(it));
         memory.warnings.extend(
             missing.map(|it| format!("volume {} is missing: {}", it.copy.name, it.remedy())),
         );

@@ -138,7 +138,7 @@ impl Volumes {
         })
     }
 
-    /// A read-only bind mount counts only if some service writes to the same path.
+    /// A read-only bind mount counts only if some service writes to an overlapping path.
     fn sources_of<'a>(
         &self,
         service: (ServiceId, &str),
@@ -148,7 +148,10 @@ impl Volumes {
         let mounts = spec.container.mounts.iter();
         let sources = mounts.filter_map(|mount| mount.data_source(service, slot));
         sources
-            .filter(|it| !it.mount.is_read_only_bind() || self.survey.names.contains(&it.name))
+            .filter(|it| {
+                !it.mount.is_read_only_bind()
+                    || self.survey.names.iter().any(|name| it.overlaps(name))
+            })
             .collect()
     }
 

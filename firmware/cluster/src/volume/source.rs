@@ -93,6 +93,13 @@ pub fn path_on_node(name: &str, node: NodeId, hostname: &str) -> String {
     expand(name, &[(".Node.ID", &node.to_string()), (".Node.Hostname", hostname)])
 }
 
+impl DataSource<'_> {
+    /// Whether `name` is the same data, or a directory above or below it.
+    pub fn overlaps(&self, name: &str) -> bool {
+        is_within(&self.name, name) || is_within(name, &self.name)
+    }
+}
+
 impl TaskSpec {
     /// Whether it mounts a local volume, or a writable path that is not a system path.
     pub fn writes_data(&self) -> bool {
@@ -164,10 +171,12 @@ fn normalize(path: &str) -> String {
     format!("/{}", parts.join("/"))
 }
 
+fn is_within(path: &str, tree: &str) -> bool {
+    path.strip_prefix(tree).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
 fn is_system(path: &str) -> bool {
-    let is_below = |tree: &&str| {
-        path.strip_prefix(tree).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-    };
+    let is_below = |tree: &&str| is_within(path, tree);
     // Desktop systems mount removable disks below /run/media.
     !is_below(&"/run/media") && (SYSTEM_PATHS.contains(&path) || SYSTEM_TREES.iter().any(is_below))
 }

@@ -175,8 +175,9 @@ impl<'a> Locator<'a> {
         }
         self.await_survey(name, now)?;
         let candidates = self.candidates(name, location);
-        if source.is_per_slot && candidates.iter().all(|it| it.copy.is_shared && it.copy.is_path())
-        {
+        // Nodes do not look for such a path in advance, so any node may have the network mount.
+        let is_surveyed = self.volumes.survey().names.contains(name) && !source.is_per_slot;
+        if !is_surveyed && candidates.iter().all(|it| it.copy.is_shared && it.copy.is_path()) {
             return Ok(());
         }
         if !is_per_node && !self.service.spec.may_leave_volumes() && self.is_ambiguous(&candidates)
@@ -260,7 +261,7 @@ impl<'a> Locator<'a> {
         let mut nodes: Vec<_> = self.state.nodes().values().collect();
         let is_local = |name: &str| !self.volumes.named(name).any(|it| it.copy.is_shared);
         while let Some(index) = rest.iter().position(|(_, theirs)| {
-            theirs.iter().any(|it| names.contains(&it.name) && is_local(&it.name))
+            theirs.iter().any(|it| names.iter().any(|name| it.overlaps(name)) && is_local(&it.name))
         }) {
             let (service, theirs) = rest.swap_remove(index);
             names.extend(theirs.into_iter().map(|source| source.name));

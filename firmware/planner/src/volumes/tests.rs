@@ -184,6 +184,14 @@ fn services_linked_by_shared_data_get_a_node_that_suits_them_all() {
 }
 
 #[test]
+fn nested_bind_mounts_share_a_node() {
+    let mut site = Site::new();
+    let sources = [("a", "/media/tv"), ("b", "/media:ro"), ("c", "/media/films"), ("d", "/medial")];
+    let services = sources.map(|(name, source)| site.deploy(with(name, 1, &[source])));
+    assert_eq!(services.map(|it| site.nodes(it)), [[1], [1], [1], [2]]);
+}
+
+#[test]
 fn an_ambiguous_name_waits_for_a_choice_or_a_constraint() {
     let mut site = Site::new();
     for (node, name) in [(2, "data"), (3, "data"), (2, "other"), (3, "other")] {

@@ -58,7 +58,9 @@ impl ClusterState {
 
     fn mark_missing(&mut self, volume: &Volume, stamp: Stamp) {
         // An unmounted network file system must not be mistaken for a new, empty directory.
-        let is_mount_point = volume.copy.is_shared && volume.copy.is_path();
+        let is_mount_point = volume.copy.is_shared
+            && volume.copy.is_path()
+            && self.volumes.survey.names.contains(&volume.copy.name);
         if volume.users.is_empty() && volume.migration.is_none() && !is_mount_point {
             return self.volumes.remove(volume.copy.id);
         }
