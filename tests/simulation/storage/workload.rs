@@ -51,12 +51,26 @@ impl World {
                 self.delete_unused(volume);
             }
         }
+        self.choose_among_copies(&state);
         let used = |name| state.volumes().named(name).find(|volume| !volume.users.is_empty());
         if let (Some(cache), Some(uploads)) = (used("cache"), used("uploads"))
             && let Some(to) = state.node(uploads.node)
             && let Some(command) = start_move(&state, cache, to)
         {
             self.request(command);
+        }
+    }
+
+    fn choose_among_copies(&mut self, state: &ClusterState) {
+        let errors = state.tasks().values().map(|task| &task.status.error);
+        for name in errors.filter_map(|it| it.split_once("volume use ")?.1.split(' ').next()) {
+            let mut copies = state.volumes().named(name).filter(|it| !it.users.is_empty());
+            if let (Some(chosen), Some(other)) = (copies.next(), copies.next()) {
+                let command =
+                    VolumeCommand::Use { id: chosen.copy.id, replaces: Some(other.copy.id) };
+                let command = self.give_up(other, command);
+                self.request(command);
+            }
         }
     }
 
