@@ -16,7 +16,7 @@ services:
       labels:
         bramble.backup: "0 3 * * *"
         bramble.backup.to: "${BACKUP_NODE:-pi-2}/backups:"
-        bramble.backup.command: pg_dumpall -U postgres
+        bramble.backup.command: pg_dumpall --clean -U postgres
         bramble.backup.restore: psql -U postgres
 
 volumes:

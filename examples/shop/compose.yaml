@@ -11,6 +11,10 @@ services:
     image: whoami
     volumes: ["data:/data"]
     secrets: [password]
+    deploy:
+      labels:
+        bramble.backup: "@daily"
+        bramble.backup.to: "board1/backups:"
 
 volumes:
   data:
