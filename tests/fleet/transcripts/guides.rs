@@ -38,7 +38,7 @@ fn the_stack_guide_works_as_printed() {
 }
 
 #[test]
-fn every_example_plans_without_warnings() {
+fn every_example_passes_a_dry_run() {
     let (home, lab) = (home_with_examples(), Lab::up(1));
     let entries = fs::read_dir(home.path().join("examples")).unwrap();
     let examples: Vec<_> = entries.map(|it| it.unwrap().path()).filter(|it| it.is_dir()).collect();
@@ -47,11 +47,11 @@ fn every_example_plans_without_warnings() {
         fs::write(example.join("password.txt"), "example").unwrap();
         let example = example.to_str().unwrap();
         let output = lab.try_bramble(&["stack", "deploy", "--dry-run", "-c", example]);
-        assert!(
-            output.status.success() && output.stderr.is_empty(),
-            "{example}: {}",
-            both(&output)
-        );
+        assert!(output.status.success(), "{example}: {}", both(&output));
+        // The lab is isolated, so it cannot look up images in their registries.
+        for warning in String::from_utf8_lossy(&output.stderr).lines() {
+            assert!(warning.contains("cannot inspect the image"), "{example}: {warning}");
+        }
     }
 }
 
