@@ -43,6 +43,7 @@ mod rollout;
 mod sdks;
 mod sent_stacks;
 mod speed;
+mod stack_files;
 mod stacks;
 mod swarm_keys;
 mod telemetry;

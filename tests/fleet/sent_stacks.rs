@@ -32,11 +32,11 @@ fn a_stack_that_a_dashboard_sends_is_planned_first_and_runs_with_its_files() {
     let lab = with_busybox(2);
     let mut body = json!({"Compose": COMPOSE, "Files": {"begin.sh": BEGIN}});
     let refused = post(&lab, "/bramble/stacks/shop", &body);
-    assert_eq!(refused.get("message"), None, "what did not come along is a path of the board");
+    assert!(refused.to_string().contains("./conf/site.conf was not found"), "{refused}");
     body["Files"]["conf/site.conf"] = SITE.into();
     let planned = post(&lab, "/bramble/stacks/shop?dry-run=1", &body);
-    assert_eq!(planned["Changes"][0]["Name"], "shop_conf-site.conf", "{planned}");
-    assert_eq!(planned["Changes"].as_array().map(Vec::len), Some(2), "{planned}");
+    assert_eq!(planned["Changes"][1]["Name"], "shop_conf-site.conf", "{planned}");
+    assert_eq!(planned["Changes"].as_array().map(Vec::len), Some(3), "{planned}");
     let deployed = post(&lab, "/bramble/stacks/shop", &body);
     assert_eq!(deployed["Changes"], planned["Changes"]);
     lab.wait("the service reads the file that came along", || {

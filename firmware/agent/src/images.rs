@@ -132,7 +132,7 @@ impl Images {
     }
 
     /// A board that has an image, or will.
-    fn source(&self, holder: &Peer) -> Box<dyn BlobSource> {
+    pub(crate) fn source(&self, holder: &Peer) -> Box<dyn BlobSource> {
         let (dial, holder) = (Arc::clone(&self.dial), holder.clone());
         let address = holder.addresses.first().map(|address| address.ip().to_string());
         let name = address.unwrap_or_else(|| holder.id.to_string());
@@ -173,7 +173,7 @@ impl Images {
     }
 
     /// Tells the cluster what a task waits for.
-    fn tell(&self, id: TaskId, error: String) {
+    pub(crate) fn tell(&self, id: TaskId, error: String) {
         let status = TaskStatus {
             state: TaskState::Preparing,
             since: self.orders.now(),

@@ -23,6 +23,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use crate::{
+    content::{Content, owning_rootfs},
     devices::{self, Devices},
     documents::{self, Documents},
     images::Images,
@@ -134,7 +135,7 @@ impl Jobs {
         let live: BTreeSet<String> = live.into_iter().map(rootfs_name).collect();
         for name in images.containers() {
             if name.starts_with(ROOTFS_OF_TASK)
-                && !live.contains(&name)
+                && !live.contains(owning_rootfs(&name))
                 && let Err(error) = images.unmount(&name).await
             {
                 tracing::warn!(name, error = chain(&error), "failed to remove a root file system");
@@ -210,9 +211,7 @@ impl Jobs {
             if let Err(error) = tools.keeper.forget_files(id).await {
                 tracing::warn!(%id, error = chain(&error), "failed to remove the task's secrets");
             }
-            if let Err(error) = tools.images.unmount(&rootfs_name(id)).await {
-                tracing::warn!(%id, error = chain(&error), "failed to remove the task's file system");
-            }
+            tools.unmount(id).await;
             if let Err(error) = tools.keeper.release_volumes(id).await {
                 tracing::warn!(%id, error = chain(&error), "failed to unmount the task's volumes");
             }
@@ -231,9 +230,7 @@ impl Jobs {
                 tracing::warn!(%id, error = chain(&error), "failed to remove the task's container");
             }
             tools.unlink(id).await;
-            if let Err(error) = tools.images.unmount(&rootfs_name(id)).await {
-                tracing::warn!(%id, error = chain(&error), "failed to remove the task's file system");
-            }
+            tools.unmount(id).await;
             Done { id, outcome: Outcome::Removed }
         });
     }
@@ -261,11 +258,20 @@ impl Tools {
             image = self.supply.get(&task) => image?,
             () = give_up.cancelled() => return Err("cancelled".to_owned()),
         };
+        volumes::verify(&self.keeper, &self.board, &task).await?;
+        let mut spec = template::fill(&task, &self.board).map_err(|error| chain(&error))?;
+        let content = Content {
+            images: &self.supply,
+            keeper: &self.keeper,
+            node: self.board.id,
+            task: task.id,
+            rootfs: rootfs_name(task.id),
+            cancel: give_up,
+        };
+        content.provide(&mut spec.mounts).await?;
         // What is local is quick, and does not wait behind downloads.
         let _slot = self.preparing.acquire().await.map_err(|error| chain(&error))?;
-        volumes::verify(&self.keeper, &self.board, &task).await?;
         let config = self.images.config(image).await.map_err(|error| chain(&error))?;
-        let mut spec = template::fill(&task, &self.board).map_err(|error| chain(&error))?;
         let files = documents::files(&task, &self.board, &spec, &documents);
         let files = files.map_err(|error| chain(&error))?;
         let (privileges, sharing) = devices::privileges(&spec.privileges, &self.devices.borrow())?;
@@ -309,6 +315,17 @@ impl Tools {
         let namespace = namespace.map_err(|error| chain(&error))?;
         let resolver = ip.map(|_| RESOLVER_INSIDE.into());
         Ok(NetworkMode::Own(OwnNetwork { namespace, ip, resolver }))
+    }
+
+    /// Removes a task's root file system and the mounts of its content images.
+    async fn unmount(&self, id: TaskId) {
+        let (rootfs, mut names) = (rootfs_name(id), self.images.containers());
+        names.retain(|name| *name != rootfs && owning_rootfs(name) == rootfs);
+        for name in names.iter().chain([&rootfs]) {
+            if let Err(error) = self.images.unmount(name).await {
+                tracing::warn!(%id, error = chain(&error), "failed to remove the task's file system");
+            }
+        }
     }
 
     /// Gives back the network of a container that has ended.

@@ -25,6 +25,7 @@
 
 mod blobs;
 mod clock;
+mod content;
 mod devices;
 mod documents;
 mod error;

@@ -12,6 +12,7 @@ pub mod types;
 
 mod escaping;
 mod json;
+mod label_warnings;
 mod words;
 
 mod access {
@@ -50,8 +51,10 @@ mod services {
     pub mod task_spec;
 }
 mod stacks {
+    pub mod content;
     pub mod deployment;
     pub mod json;
+    pub mod preparation;
 }
 mod swarm {
     pub mod json;
@@ -71,4 +74,5 @@ mod why {
 }
 
 pub use escaping::escape;
-pub use stacks::deployment;
+pub use label_warnings::{LabelTarget, label_warnings};
+pub use stacks::{content, deployment, preparation};

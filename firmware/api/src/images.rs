@@ -9,6 +9,7 @@ pub mod json;
 pub(crate) mod bring;
 mod create;
 pub(crate) mod credentials;
+pub(crate) mod declared_volumes;
 pub(crate) mod held;
 mod history;
 mod import;

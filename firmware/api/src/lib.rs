@@ -43,6 +43,8 @@ mod filters;
 mod forward;
 mod hijack;
 mod json;
+#[expect(unreachable_pub, reason = "public in bramble-api-json")]
+mod label_warnings;
 mod leader;
 mod lookup;
 mod messages;
@@ -56,6 +58,7 @@ mod random;
 mod routes;
 mod transfers;
 mod unsupported;
+mod volume_survey;
 mod websocket;
 mod words;
 

@@ -1,6 +1,7 @@
 //! `/services`: what people want to run.
 
 pub mod container;
+pub(crate) mod data;
 pub mod document;
 pub mod endpoint;
 pub mod json;
@@ -47,6 +48,7 @@ pub(crate) fn routes() -> Routes {
         .read("/services/{id}", get(inspect))
         .change("/services/{id}", delete(remove))
         .change("/services/{id}/update", post(update))
+        .read("/bramble/services/{id}/data", get(data_sources))
 }
 
 async fn list(
@@ -111,6 +113,18 @@ async fn inspect(
     Ok(Json(Service::from_cluster(&state, lookup::service(&state, &id)?)))
 }
 
+/// The volumes and paths in which a service keeps node-local data.
+async fn data_sources(
+    State(api): State<Arc<Api>>,
+    Path(id): Path<String>,
+) -> Result<Json<Vec<String>>, ApiError> {
+    let state = api.cluster.state();
+    let mounts = data::mounts(&lookup::service(&state, &id)?.spec);
+    Ok(Json(
+        mounts.filter(|it| data::holds_data(it)).map(|it| data::source_of(it).into()).collect(),
+    ))
+}
+
 async fn create(
     State(api): State<Arc<Api>>,
     headers: HeaderMap,
@@ -130,6 +144,7 @@ async fn create(
         let (kind, id) = (Kind::Service, other.id.to_string());
         return Err(Rejection::NameTaken { kind, name: spec.name, id }.into());
     }
+    data::protect(&api, &mut spec, None).await?;
     let command = Command::CreateService { id, spec: request::settle(&state, spec, None)? };
     let id = match api.cluster.change(command).await? {
         Applied::ServiceCreated(id) => id,
@@ -176,6 +191,7 @@ async fn update(
             };
             spec.registry_login = login(&headers).unwrap_or_else(|| known.clone());
             warnings.extend(meaning::pin(&api, &mut spec, Some(&service.spec)).await?);
+            data::protect(&api, &mut spec, Some(&service.spec)).await?;
             let spec = request::settle(&state, spec, Some(&service.spec))?;
             (Command::UpdateService { id: service.id, version, spec }, warnings)
         }

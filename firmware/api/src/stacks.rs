@@ -1,10 +1,16 @@
 //! `/bramble/stacks`: whole applications from Compose files. A board that is sent one makes the same requests
 //! of the API as `bramble stack deploy` does.
 
+#[expect(dead_code, unreachable_pub, reason = "clients use the rest through bramble-api-json")]
+pub(crate) mod content;
 pub mod deployment;
 pub mod json;
 
+mod layout;
+#[expect(unreachable_pub, reason = "public in bramble-api-json")]
+mod preparation;
 mod sent;
+mod upload;
 
 use std::sync::Arc;
 
@@ -25,6 +31,7 @@ use serde_json::Value;
 use self::{
     deployment::{Preview, Requests, existing, preview, stacks, take},
     json::{ListedStack, StackChange, StackPlan},
+    preparation::prepare,
     sent::Sent,
 };
 use crate::{
@@ -38,14 +45,21 @@ use crate::{
     routes::{Answerer, Routes},
     services,
     transfers::on_thread,
+    volume_survey, volumes,
 };
 
 /// Bytes of a Compose file with all that comes along.
 const BYTES: usize = 8 * 1_024 * 1_024;
 
 /// What a stack consists of.
-const NOUNS: &[fn() -> Routes] =
-    &[documents::routes, images::routes, networks::routes, services::routes];
+const NOUNS: &[fn() -> Routes] = &[
+    documents::routes,
+    images::routes,
+    networks::routes,
+    routes,
+    services::routes,
+    volumes::routes,
+];
 
 /// Deploys a Compose file that the firmware has, with these variables.
 pub async fn deploy_stack(
@@ -64,6 +78,11 @@ pub(crate) fn routes() -> Routes {
     Routes::answered_by(Answerer::ThisBoard)
         .read("/bramble/stacks", get(list))
         .change("/bramble/stacks/{name}", post(deploy).delete(remove))
+        .change("/bramble/stack-files/{digest}", post(upload::fetch).put(upload::receive))
+        .change(volume_survey::ROUTE, post(volume_survey::respond))
+        .and_by(Answerer::Leader)
+        .read("/bramble/stacks/{name}/layout", post(layout::respond))
+        .read("/bramble/stacks/{name}/skipped-files", get(layout::skipped_files))
 }
 
 /// This board's API, from inside. Each request finds the leader by itself.
@@ -106,6 +125,10 @@ impl Requests for OwnBoard {
     fn is_refusal(error: &ApiError) -> bool {
         error.status() != StatusCode::SERVICE_UNAVAILABLE
     }
+
+    fn is_not_found(error: &ApiError) -> bool {
+        error.status() == StatusCode::NOT_FOUND
+    }
 }
 
 impl From<ComposeError> for ApiError {
@@ -133,11 +156,20 @@ async fn deploy(
     body: Body,
 ) -> Result<Json<StackPlan>, ApiError> {
     let sent: Sent = body::read(body::json_within(BYTES, &headers, body).await?)?;
-    let (stack, warnings) = on_thread(move || sent.stack(&name)).await??;
+    let (stack, files) = on_thread(move || sent.stack(&name)).await??;
     let (board, prunes) = (OwnBoard::new(&api, &headers), flag(&parameters, "prune"));
+    let (stack, images) = prepare(&board, stack, &files).await?;
+    let warnings = stack.warnings.clone();
     let existing = existing(&board, &stack.name).await?;
     let (answer, is_same) = planned(&board, &stack, &existing, prunes, warnings).await?;
-    if !is_same && !flag(&parameters, "dry-run") {
+    if flag(&parameters, "dry-run") {
+        return Ok(Json(answer));
+    }
+    // Even an unchanged stack replaces a content image that was lost.
+    for image in &images {
+        upload::store(&api, image).await?;
+    }
+    if !is_same {
         board.take_all(plan(&stack, &existing, prunes)).await?;
     }
     Ok(Json(answer))

@@ -218,6 +218,10 @@ impl Requests for Client {
     fn is_refusal(error: &anyhow::Error) -> bool {
         error.is::<Refused>()
     }
+
+    fn is_not_found(error: &anyhow::Error) -> bool {
+        error.downcast_ref::<Refused>().is_some_and(|it| it.status == hyper::StatusCode::NOT_FOUND)
+    }
 }
 
 #[cfg(test)]

@@ -79,6 +79,7 @@ mod schedule;
 mod service;
 mod size;
 mod spec;
+mod stack_files;
 mod state;
 mod subnet;
 mod table;
@@ -150,6 +151,7 @@ pub use spec::{
     MountKind, NetworkAttachment, OnPartition, Placement, Propagation, ResourceLimits,
     RestartCondition, RestartPolicy, SpreadPreference, TaskSpec, Ulimit,
 };
+pub use stack_files::{CONTENT_LABEL, CONTENT_ROOT, SUBPATH_LABEL};
 pub use state::ClusterState;
 pub use subnet::{ParseSubnetError, Subnet};
 pub use table::{Named, Objects};

@@ -1,6 +1,9 @@
 //! Loading: from files to the model.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+};
 
 use serde_json::Value;
 
@@ -44,6 +47,8 @@ pub struct Model {
     pub json: Value,
     /// What a person should know: unknown keys, variables that are not set.
     pub warnings: Vec<String>,
+    /// See [`crate::stack::Stack::relative_paths`].
+    pub(crate) relative_paths: BTreeMap<String, String>,
     /// Where the files say it.
     pub(crate) origins: Origins,
 }
@@ -85,6 +90,7 @@ fn settle(
     normalize::choose_services(&mut model, &request.profiles)?;
     let folder = (!request.keeps_paths).then_some(request.folder.as_path());
     normalize::read_files(&mut model, &request.folder, &loading.environment, files)?;
+    let relative_paths = normalize::relative_paths(&model, &request.folder);
     normalize::settle(&mut model, &name, &loading.environment, folder)?;
     references::keep_used(&mut model)?;
     let mut warnings = loading.warnings;
@@ -96,7 +102,7 @@ fn settle(
     );
     let mut json = shape::shape(model, &mut warnings)?;
     json["name"] = name.clone().into();
-    Ok(Model { name, json, warnings, ..Model::default() })
+    Ok(Model { name, json, warnings, relative_paths, ..Model::default() })
 }
 
 /// The stack's name: as it was asked for, as the files say, or as the folder is called.

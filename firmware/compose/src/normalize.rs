@@ -1,7 +1,7 @@
 //! What a model means without saying it: networks, names, files' contents, paths.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
 };
 
@@ -275,6 +275,22 @@ fn move_home(model: &mut Value, home: &str) {
             mount["source"] = volume::clean(&format!("{home}{rest}")).into();
         }
     }
+}
+
+/// The relative sources of bind mounts, normalized, by the absolute form that they get in `folder`.
+pub(crate) fn relative_paths(model: &Value, folder: &Path) -> BTreeMap<String, String> {
+    let services = model["services"].as_object().into_iter().flat_map(Map::values);
+    let mounts = services.filter_map(|service| service["volumes"].as_array()).flatten();
+    let sources = mounts.filter(|it| it["type"] == "bind").filter_map(|it| it["source"].as_str());
+    let is_relative = |source: &&str| {
+        !source.starts_with(['/', '~', '\\']) && source.as_bytes().get(1) != Some(&b':')
+    };
+    let forms = |source: &str| {
+        let clean = volume::clean(&source.replace(std::path::MAIN_SEPARATOR, "/"));
+        let prefix = if matches!(clean.split('/').next(), Some("." | "..")) { "" } else { "./" };
+        (volume::clean(&folder.join(source).to_string_lossy()), format!("{prefix}{clean}"))
+    };
+    sources.filter(is_relative).map(forms).collect()
 }
 
 /// Lets relative paths begin at a folder.

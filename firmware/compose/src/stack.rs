@@ -12,7 +12,10 @@ mod preview;
 mod privileges;
 mod service;
 
-use std::{collections::BTreeSet, path::Path};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    path::{Path, PathBuf},
+};
 
 use serde_json::{Map, Value, json};
 
@@ -24,6 +27,7 @@ use crate::{
     place::Place,
 };
 
+pub use beside::{Access, CONFIG_BYTES};
 pub use fields::Difference;
 pub use plan::{Existing, Step, plan, removal};
 pub use preview::{Action, Change, changes, remarks};
@@ -50,6 +54,12 @@ pub struct Stack {
     pub services: Vec<Value>,
     /// What a person should know: what a cluster has no use for.
     pub warnings: Vec<String>,
+    /// The bind sources that the files give as relative paths: `/home/pi/shop/data` maps to `./data`.
+    pub relative_paths: BTreeMap<String, String>,
+    /// The volumes that adopt existing directories, each with the id of its node.
+    pub adoptions: Vec<(String, Value)>,
+    /// The directory that relative paths start from.
+    folder: PathBuf,
     /// Where the files say all that.
     origins: Origins,
 }
@@ -76,9 +86,9 @@ pub fn stack(
     environment: &Environment,
     files: &dyn Files,
 ) -> Result<Stack, ComposeError> {
-    let origins = model.origins.clone();
+    let (origins, relative_paths) = (model.origins.clone(), model.relative_paths.clone());
     match objects(model, folder, environment, files) {
-        Ok(stack) => Ok(Stack { origins, ..stack }),
+        Ok(stack) => Ok(Stack { origins, relative_paths, folder: folder.to_owned(), ..stack }),
         Err(error) => Err(origins.locate(error)),
     }
 }

@@ -1,6 +1,7 @@
 //! The daemon's side of the conversation with the keeper.
 
 mod attach;
+pub(crate) mod delivery;
 mod exec;
 mod hold;
 mod inside;

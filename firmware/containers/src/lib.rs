@@ -76,6 +76,7 @@ pub use checkup::{Checkup, Checkups, Health, Probe};
 pub use client::{
     ArrivingVolume, Attached, Attachment, CallError, ConnectError, Containers, ExecIo, HeldVolume,
     HoldError, Input, Keeper, RunningExec, Terminal, TerminalStream, VisitedVolume,
+    delivery::Delivery,
 };
 pub use health::attend;
 pub use layout::Layout;
@@ -95,5 +96,6 @@ pub use usage::{Traffic, Usage};
 pub use volume_probe::probe_volume;
 pub use volume_store::{CreateVolumeError, Volume, VolumeStore, directory_size};
 pub use volumes::{
-    ANONYMOUS_LABEL, BackupRecord, MountError, OptionError, VolumeError, VolumeIdentity,
+    ANONYMOUS_LABEL, BackupRecord, DeliveryStatus, MountError, OptionError, VolumeError,
+    VolumeIdentity, prepare_subpath,
 };

@@ -6,9 +6,11 @@
 
 mod about;
 mod copy;
+pub(crate) mod delivery;
 mod device;
 mod identity;
 pub(crate) mod relocation;
+mod subpath;
 
 use std::{
     fs::{self, File},
@@ -17,15 +19,17 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use bramble_cluster::{ContainerId, Labels};
+use bramble_cluster::{CONTENT_LABEL, ContainerId, Labels, SUBPATH_LABEL, has_shared_options};
 use rustix::fs::{CWD, OFlags, RenameFlags, renameat_with};
 
 use crate::{Layout, in_root};
 pub(crate) use about::About;
 pub use about::BackupRecord;
+pub use delivery::DeliveryStatus;
 use device::{Device, is_mounted};
 pub use device::{MountError, OptionError};
 pub use identity::VolumeIdentity;
+pub use subpath::prepare_subpath;
 
 /// The label of a volume that nobody gave a name, as Docker has it.
 pub const ANONYMOUS_LABEL: &str = "com.docker.volume.anonymous";
@@ -68,6 +72,12 @@ pub enum VolumeError {
     /// It went to another board, where its tasks are to run.
     #[error("volume {name} has just moved to another node")]
     Gone {
+        /// Its name.
+        name: String,
+    },
+    /// It exists with driver options that cannot be replaced.
+    #[error("volume {name} exists with different driver options: use a new name or remove it")]
+    Options {
         /// Its name.
         name: String,
     },
@@ -120,12 +130,51 @@ pub(crate) fn ensure(
 ) -> Result<(), VolumeError> {
     let (volumes, name) = (layout.volumes(), &volume.name);
     let _turn = taken(&volumes, volume)?;
+    apply_options(&volumes, volume)?;
     mount(layout, id, name)?;
     // From now on it is more than a copy that came from another board.
     let home = volumes.join(name);
     drop(fs::remove_file(home.join(relocation::ARRIVED)));
     let files = data(&volumes, name);
-    fill(rootfs, volume, &home, &files).map_err(fail(name, &files))
+    let prepared = match volume.labels.get(SUBPATH_LABEL) {
+        Some(subpath) => prepare_subpath(&files, subpath).map(drop),
+        None => fill(rootfs, volume, &home, &files),
+    };
+    prepared.map_err(fail(name, &files))
+}
+
+/// Merges the files of a content image into a container's volume, if they are at hand.
+pub(crate) fn deliver(
+    layout: &Layout,
+    id: ContainerId,
+    volume: &NewVolume,
+    image: &str,
+    content: Option<&Path>,
+) -> Result<DeliveryStatus, VolumeError> {
+    let (volumes, name) = (layout.volumes(), &volume.name);
+    let _turn = taken(&volumes, volume)?;
+    mount(layout, id, name)?;
+    let (home, files) = (volumes.join(name), data(&volumes, name));
+    if let Some(content) = content {
+        delivery::deliver(&home, &files, image, content).map_err(fail(name, &files))?;
+    }
+    delivery::status(&home, &files, image).map_err(fail(name, &files))
+}
+
+/// Gives an existing volume the options of a mount. That is safe only for an unmounted volume that
+/// keeps no data on this node. A mount without options takes the volume as it is.
+fn apply_options(volumes: &Path, volume: &NewVolume) -> Result<(), VolumeError> {
+    let NewVolume { name, options, .. } = volume;
+    let home = volumes.join(name);
+    let about = About::read(&home);
+    if options.is_empty() || *options == about.options {
+        return Ok(());
+    }
+    let is_in_use = is_mounted(&data(volumes, name)).map_err(fail(name, &home))?;
+    if is_in_use || !has_shared_options(options) || !has_shared_options(&about.options) {
+        return Err(VolumeError::Options { name: name.clone() });
+    }
+    About { options: options.clone(), ..about }.write(&home).map_err(fail(name, &home))
 }
 
 /// Makes a volume that is not there and fills it from the image, before any container has it.
@@ -214,6 +263,9 @@ pub(crate) fn create(volumes: &Path, name: &str, about: &About) -> Result<bool, 
     let unfinished = volumes.join(unfinished_name(name));
     let files = unfinished.join("data");
     fs::create_dir_all(&files).map_err(fail(name, &files))?;
+    let mut about = about.clone();
+    // These describe the mount that caused the volume to be created.
+    about.labels.retain(|key, _| key != CONTENT_LABEL && key != SUBPATH_LABEL);
     let made = about.write(&unfinished).and_then(|()| match fs::rename(&unfinished, &home) {
         // Somebody else made it meanwhile.
         Err(_) if home.exists() => fs::remove_dir_all(&unfinished).map(|()| false),

@@ -10,6 +10,7 @@
 mod challenge;
 mod connection;
 mod download;
+mod inspect;
 mod origin;
 mod proxy;
 mod refusal;

@@ -78,9 +78,10 @@ pub fn may_alter_map(before: &ClusterState, after: &ClusterState) -> bool {
 /// What a service runs, and what it would run again if its last update were taken back.
 fn images(state: &ClusterState, service: &Service) -> BTreeSet<Digest> {
     let specs = iter::once(&service.spec).chain(service.previous_spec.as_deref());
+    let contents = specs.clone().flat_map(|spec| spec.task.content_images());
     let references = specs.map(|spec| &spec.task.container.image);
     let known = |it: &ImageReference| state.image(it).map(|image| image.digest);
-    references.filter_map(|it| it.digest.or_else(|| known(it))).collect()
+    references.filter_map(|it| it.digest.or_else(|| known(it))).chain(contents).collect()
 }
 
 fn board(state: &ClusterState, node: &Node) -> MappedBoard {

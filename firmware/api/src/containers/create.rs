@@ -18,6 +18,7 @@ use crate::{
     body::{self, read},
     error::ApiError,
     images::bring::bring,
+    label_warnings::{LabelTarget, label_warnings},
     parameters::{Parameters, parameter},
     unsupported::leftovers,
 };
@@ -61,6 +62,7 @@ pub(super) async fn create(
     }
     let mut warnings = unused("", &asked.config.rest);
     warnings.extend(unused("HostConfig.", &asked.host.rest));
+    warnings.extend(label_warnings(&asked.config.labels, LabelTarget::Container));
     let container = api.engine.create(asked).await?;
     let answer = json!({ "Id": container.id.to_string(), "Warnings": warnings });
     Ok((StatusCode::CREATED, Json(answer)))

@@ -21,7 +21,7 @@ export function Service({ id }) {
     <p class="actions">
       ${isScaled && html`
         <${Action} label="Scale down" disabled=${service.desired === 0} act=${() => change(id, (spec) => { spec.Mode.Replicated.Replicas -= 1; })} />
-        <${Action} label="Scale up" act=${() => change(id, (spec) => { spec.Mode.Replicated.Replicas += 1; })} />`}
+        <${Action} label="Scale up" act=${() => scaleUp(id)} />`}
       <${Action} label="Restart" act=${() => change(id, (spec) => {
         spec.TaskTemplate.ForceUpdate = (spec.TaskTemplate.ForceUpdate ?? 0) + 1;
       })} />
@@ -47,6 +47,15 @@ export function Service({ id }) {
     <${Log} key=${id} id=${id} />
     <${Shell} key=${`shell ${id}`} tasks=${current.filter((task) => task.state === 'running')} />
     <${Story} events=${story(12, id)} />`;
+}
+
+// A second replica does not share the first one's data with other nodes.
+async function scaleUp(id) {
+  const { Spec } = await get(`/services/${id}`);
+  const data = Spec.Mode.Replicated.Replicas === 1 ? await get(`/bramble/services/${id}/data`) : [];
+  const question = `${Spec.Name} keeps data in ${data.join(', ')}. A replica on another node gets a separate, empty copy. Scale up?`;
+  if (data.length > 0 && !window.confirm(question)) return;
+  await change(id, (spec) => { spec.Mode.Replicated.Replicas += 1; });
 }
 
 // Changes what is wanted of a service, as it is wanted now.

@@ -110,10 +110,12 @@ fn of_services(state: &ClusterState) -> BTreeSet<String> {
     let services = state.services().values();
     let specs =
         services.flat_map(|it| std::iter::once(&it.spec).chain(it.previous_spec.as_deref()));
-    let references = specs.map(|spec| &spec.task.container.image);
+    let specs: Vec<_> = specs.collect();
+    let contents = specs.iter().flat_map(|spec| spec.task.content_images());
+    let references = specs.iter().map(|spec| &spec.task.container.image);
     // A pinned image counts even before its node has reported it to the cluster.
     let digests = references.filter_map(|it| it.digest.or_else(|| Some(state.image(it)?.digest)));
-    digests.map(|digest| digest.to_string()).collect()
+    digests.chain(contents).map(|digest| digest.to_string()).collect()
 }
 
 /// `POST /bramble/images`: this board does as another one was asked to. Answers how many bytes that freed.

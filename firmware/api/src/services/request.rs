@@ -7,11 +7,12 @@ use bramble_cluster::{
 };
 use serde_json::Value;
 
-use super::{container::write_image, json};
+use super::{container::write_image, data, json};
 use crate::{
     body,
     error::ApiError,
     json::InvalidField,
+    label_warnings,
     lookup::{self, NamedNetwork},
     unsupported,
 };
@@ -61,6 +62,8 @@ pub(super) fn translate(
     }
     warnings.extend(port_warnings(&spec));
     warnings.extend(log_warning(&spec));
+    warnings.extend(label_warnings::of_service(&spec));
+    warnings.extend(data::copy_warning(&spec));
     Ok((spec, warnings))
 }
 

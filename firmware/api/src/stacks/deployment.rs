@@ -27,6 +27,9 @@ pub trait Requests: Sync {
 
     /// Whether the board has answered, and said no.
     fn is_refusal(error: &Self::Error) -> bool;
+
+    /// Whether the response had status 404.
+    fn is_not_found(error: &Self::Error) -> bool;
 }
 
 /// What a deployment would change, and what a person should know of what stays.

@@ -1,7 +1,12 @@
 //! Stacks in JSON, and what a deployment would change.
 
+use std::collections::BTreeMap;
+
 use bramble_compose::stack::{Change, Difference};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::services::mount::Mount;
 
 /// A stack, as a list shows it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,7 +36,7 @@ pub struct StackPlan {
 pub struct StackChange {
     /// `create`, `change` or `remove`.
     pub action: String,
-    /// `service`, `network`, `secret` or `config`.
+    /// `service`, `network`, `secret`, `config` or `volume`.
     pub kind: String,
     /// Its name.
     pub name: String,
@@ -67,4 +72,51 @@ impl From<&Difference> for FieldChange {
     fn from(Difference { field, old, new }: &Difference) -> Self {
         Self { field: field.clone(), old: old.clone(), new: new.clone() }
     }
+}
+
+/// Asks the leader where the data of a stack belongs.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(crate) struct LayoutRequest {
+    /// The services, in which relative paths are still bind mounts.
+    pub(crate) services: Vec<Value>,
+    /// The relative paths, by the source of their bind mounts.
+    pub(crate) paths: BTreeMap<String, LocalPath>,
+}
+
+/// A relative path as the client finds it.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(crate) struct LocalPath {
+    /// The normalized path: `.`, `./data` or `../shared.conf`.
+    pub(crate) relative: String,
+    pub(crate) kind: PathKind,
+    /// Lets the leader recognize a node that sees the client's own files.
+    pub(crate) identity: String,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(crate) enum PathKind {
+    #[default]
+    Missing,
+    Directory,
+    File,
+    /// A file that fits into a config.
+    SmallFile,
+}
+
+/// The leader's response to a [`LayoutRequest`].
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub(crate) struct Layout {
+    /// The services' names and mounts, in the order in which to deploy them.
+    pub(crate) services: Vec<(String, Vec<Mount>)>,
+    /// For each `bramble.directory`, the local paths to send, by their path in the volume.
+    pub(crate) contents: BTreeMap<String, BTreeMap<String, String>>,
+    /// The volumes to create first, each with the id of its node.
+    pub(crate) adoptions: Vec<(String, Value)>,
+    pub(crate) warnings: Vec<String>,
+    /// The service that cannot be deployed, and the reason.
+    pub(crate) refusal: Option<(String, String)>,
 }

@@ -3,22 +3,26 @@
 use std::{
     collections::BTreeMap,
     io,
+    ops::Bound,
     path::{Component, Path, PathBuf},
 };
 
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bramble_compose::{
     Environment, Files, Request, load,
-    stack::{Stack, stack},
+    stack::{Access, Stack, stack},
 };
 use serde::Deserialize;
 
+use super::content::{FileData, FileEntry, FileTree};
 use crate::{error::ApiError, json::InvalidField};
 
 /// What the Compose file itself is called in errors.
 const COMPOSE: &str = "compose.yaml";
 /// Relative paths of the boards begin here, in a folder of the stack's name.
 const FOLDER: &str = "/stacks";
+const PATH_BYTES: usize = 512;
+const MISSING: &str = "the file is missing from `Files`";
 
 /// The body of a request for a stack.
 #[derive(Deserialize)]
@@ -35,22 +39,41 @@ pub(super) struct Sent {
     /// The files that it names, by their paths from where it is, in base64.
     #[serde(default)]
     files: BTreeMap<String, String>,
+    /// The metadata of those files, by the same paths.
+    #[serde(default)]
+    attributes: BTreeMap<String, Attributes>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
+struct Attributes {
+    /// The permission bits in octal. The default is 644, or 755 for a script.
+    mode: String,
+    /// The modification time, in seconds since the Unix epoch.
+    modified: u64,
 }
 
 impl Sent {
-    /// The stack that it describes, and what a person should know of it.
-    pub(super) fn stack(self, name: &str) -> Result<(Stack, Vec<String>), ApiError> {
+    /// The stack that it describes, and its files.
+    pub(super) fn stack(mut self, name: &str) -> Result<(Stack, Folder), ApiError> {
         let folder = Path::new(FOLDER).join(name);
         let mut files = Folder::default();
         for (path, content) in self.files {
             let refuse = |reason: &str| InvalidField::new(format!("Files.{path}"), reason);
-            let place = inside(Path::new(&path))
-                .ok_or_else(|| refuse("the path is outside the Compose file's directory"))?;
-            let content = BASE64_STANDARD.decode(content);
-            let content = content.map_err(|_| refuse("invalid base64"))?;
-            files.0.insert(folder.join(place), content);
+            if path.is_empty() || path.starts_with('/') || path.len() > PATH_BYTES {
+                let reason = format!("expected a relative path of at most {PATH_BYTES} bytes");
+                return Err(refuse(&reason).into());
+            }
+            let content = BASE64_STANDARD.decode(content).map_err(|_| refuse("invalid base64"))?;
+            let attributes = self.attributes.remove(&path).unwrap_or_default();
+            files.insert(&folder.join(&path), content, &attributes).map_err(refuse)?;
         }
-        files.0.insert(folder.join(COMPOSE), self.compose.into_bytes());
+        if let Some(path) = self.attributes.keys().next() {
+            return Err(InvalidField::new(format!("Attributes.{path}"), MISSING).into());
+        }
+        let inserted =
+            files.insert(&folder.join(COMPOSE), self.compose.into(), &Attributes::default());
+        inserted.map_err(|reason| InvalidField::new(format!("Files.{COMPOSE}"), reason))?;
         let request = Request {
             files: vec![COMPOSE.into()],
             folder,
@@ -67,41 +90,79 @@ impl Sent {
             );
             return Err(ApiError::BadRequest(message));
         }
-        let stack = stack(&model, &request.folder, &request.environment, &files)?;
-        let stack = stack.with_files_beside(&request.folder, &files);
-        let warnings = model.warnings.iter().chain(&stack.warnings).cloned().collect();
-        Ok((stack, warnings))
+        let mut stack = stack(&model, &request.folder, &request.environment, &files)?;
+        stack.warnings.splice(..0, model.warnings);
+        Ok((stack, files))
     }
 }
 
-/// What came along, by whole paths.
+/// The files of a request, by absolute path. Directories are implied.
 #[derive(Default)]
-struct Folder(BTreeMap<PathBuf, Vec<u8>>);
+pub(super) struct Folder(BTreeMap<PathBuf, FileEntry>);
+
+impl Folder {
+    fn insert(
+        &mut self,
+        path: &Path,
+        content: Vec<u8>,
+        attributes: &Attributes,
+    ) -> Result<(), &'static str> {
+        let mode = match attributes.mode.as_str() {
+            "" => Some(if content.starts_with(b"#!") { 0o755 } else { 0o644 }),
+            mode => u32::from_str_radix(mode, 8).ok().filter(|mode| *mode <= 0o7777),
+        };
+        let mode = mode.ok_or("the mode must be an octal number, such as 600")?;
+        let path = normalize(path);
+        if self.below(&path).next().is_some()
+            || path.ancestors().skip(1).any(|it| self.0.contains_key(it))
+        {
+            return Err("a path cannot be both a file and a directory");
+        }
+        let (data, access) = (FileData::InMemory(content), Access { mode, user: 0, group: 0 });
+        let (modified, identity) = (attributes.modified, String::new());
+        self.0.insert(path, FileEntry { data, access, modified, identity });
+        Ok(())
+    }
+
+    /// The relative paths of all files inside a directory.
+    fn below(&self, directory: &Path) -> impl Iterator<Item = &Path> {
+        let after = self.0.range::<Path, _>((Bound::Excluded(directory), Bound::Unbounded));
+        after.map_while(move |(path, _)| path.strip_prefix(directory).ok())
+    }
+}
 
 impl Files for Folder {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
-        let place = path.strip_prefix("/").ok().and_then(inside);
-        let found = place.and_then(|place| self.0.get(&Path::new("/").join(place)));
-        found.cloned().ok_or_else(|| {
-            io::Error::new(io::ErrorKind::NotFound, "the file is missing from `Files`")
-        })
+        match self.0.get(&normalize(path)).map(|entry| &entry.data) {
+            Some(FileData::InMemory(content)) => Ok(content.clone()),
+            _ => Err(io::Error::new(io::ErrorKind::NotFound, MISSING)),
+        }
     }
 }
 
-/// A relative path without detours; `None` if it leads out.
-fn inside(path: &Path) -> Option<PathBuf> {
+impl FileTree for Folder {
+    fn entry(&self, path: &Path) -> io::Result<Option<FileEntry>> {
+        let directory = || self.below(path).next().map(|_| FileEntry::implied_directory());
+        Ok(self.0.get(path).cloned().or_else(directory))
+    }
+
+    fn children(&self, path: &Path, limit: usize) -> io::Result<Vec<(String, FileEntry)>> {
+        let mut names: Vec<_> =
+            self.below(path).filter_map(|it| it.iter().next()?.to_str()).collect();
+        names.dedup();
+        let child = |name: &str| Some((name.to_owned(), self.entry(&path.join(name)).ok()??));
+        Ok(names.into_iter().take(limit).filter_map(child).collect())
+    }
+}
+
+/// Resolves `..` in an absolute path.
+fn normalize(path: &Path) -> PathBuf {
     let mut plain = PathBuf::new();
     for part in path.components() {
         match part {
-            Component::Normal(name) => plain.push(name),
-            Component::CurDir => {}
-            Component::ParentDir => {
-                if !plain.pop() {
-                    return None;
-                }
-            }
-            Component::RootDir | Component::Prefix(_) => return None,
+            Component::ParentDir => drop(plain.pop()),
+            part => plain.push(part),
         }
     }
-    Some(plain)
+    plain
 }

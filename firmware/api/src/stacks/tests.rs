@@ -53,7 +53,7 @@ async fn a_stack_is_planned_deployed_changed_and_removed_by_any_board() {
     let web = board.get("/services/shop_web").await.json();
     let container = &web["Spec"]["TaskTemplate"]["ContainerSpec"];
     assert_eq!(container["Env"], json!(["SIZE=small"]));
-    assert_eq!(container["Mounts"][0]["Source"], "/stacks/shop/data");
+    assert_eq!(container["Mounts"][0]["Source"], "shop.data");
     let listed = board.get("/bramble/stacks").await.json();
     assert_eq!(listed, json!([{"Name": "shop", "Services": 1}]));
 
@@ -97,7 +97,7 @@ async fn what_is_wrong_with_a_sent_stack_is_named_and_nothing_is_made() {
         (request(&no_number), "compose.yaml:9: services.web.deploy.replicas: "),
         (request(&too_small), "compose.yaml:3: services.web: "),
         (alone, "compose.yaml:12: secrets.key: "),
-        (json!({"Compose": COMPOSE, "Files": {"../key": ""}}), "invalid Files.../key: "),
+        (json!({"Compose": COMPOSE, "Files": {"/key": ""}}), "invalid Files./key: "),
         (json!({"Compose": COMPOSE, "Files": {"key": "?"}}), "invalid Files.key: "),
         (json!({"Compose": COMPOSE, "Variables": {}}), "unknown field `Variables`"),
         (json!({}), "missing field `Compose`"),
@@ -109,7 +109,7 @@ async fn what_is_wrong_with_a_sent_stack_is_named_and_nothing_is_made() {
         assert!(message.contains(words), "`{message}` should say `{words}`");
     }
     let answer = board.post("/bramble/stacks/My%20Shop", &request(COMPOSE)).await;
-    assert!(answer.message().contains("as in `myshop`"), "{}", answer.message());
+    assert!(answer.message().contains("such as `myshop`"), "{}", answer.message());
     let large = board.send("POST", "/bramble/stacks/shop", vec![b' '; super::BYTES + 1]).await;
     assert!(large.message().contains("longer than"), "{}", large.message());
     assert_eq!(services(&board).await, 0);
@@ -120,6 +120,13 @@ async fn what_is_wrong_with_a_sent_stack_is_named_and_nothing_is_made() {
 #[test]
 fn an_access_that_may_only_read_sees_stacks_and_changes_none() {
     let rights: Vec<_> = super::routes().into_iter().map(|it| (it.path, it.right)).collect();
-    let expected = [("/bramble/stacks", Right::Read), ("/bramble/stacks/{name}", Right::Change)];
+    let expected = [
+        ("/bramble/stacks", Right::Read),
+        ("/bramble/stacks/{name}", Right::Change),
+        ("/bramble/stack-files/{digest}", Right::Change),
+        ("/bramble/volume-survey", Right::Change),
+        ("/bramble/stacks/{name}/layout", Right::Read),
+        ("/bramble/stacks/{name}/skipped-files", Right::Read),
+    ];
     assert_eq!(rights, expected);
 }

@@ -1,13 +1,17 @@
 //! `bramble stack …`: whole applications from Compose files.
 
+mod files;
 mod preview;
 mod sources;
 mod waiting;
 mod watch;
 
 use anyhow::{Context, Result, bail};
-use bramble_api_json::deployment::{existing, preview, stacks, take};
-use bramble_compose::stack::{STACK_LABEL, Stack as Objects, plan, remarks, removal};
+use bramble_api_json::{
+    deployment::{existing, preview, stacks, take},
+    preparation::prepare,
+};
+use bramble_compose::stack::{Change, STACK_LABEL, Stack as Objects, plan, remarks, removal};
 use clap::{Args, Subcommand};
 
 use self::{
@@ -21,7 +25,7 @@ use super::{
     ps::{self, TaskFormat},
     service,
 };
-use crate::api::Client;
+use crate::api::{Client, Query};
 
 /// Stacks: whole applications from Compose files.
 #[derive(Debug, Subcommand)]
@@ -111,11 +115,8 @@ impl Stack {
             Self::Deploy(deploy) => deploy.run(client).await,
             Self::Diff { name, sources, prune, format } => {
                 let changes = async {
-                    let wanted = read(&sources, name.as_deref(), &Disk::default())?;
-                    let existing = existing(client, &wanted.name).await?;
-                    let preview = preview(client, &wanted, &existing, prune).await?;
-                    warn(&preview.remarks);
-                    Ok(preview.changes)
+                    let disk = Disk::default();
+                    changes(client, read(&sources, name.as_deref(), &disk)?, &disk, prune).await
                 };
                 let changes = changes.await.map_err(|error| Ending::failed(2, error))?;
                 print_changes(&changes, &format)?;
@@ -155,15 +156,23 @@ impl Deploy {
         if self.watch {
             return watch::watch(&self, client).await;
         }
-        let wanted = self.read(&Disk::default())?;
+        let disk = Disk::default();
+        let wanted = self.read(&disk)?;
         if self.dry_run {
-            let existing = existing(client, &wanted.name).await?;
-            let preview = preview(client, &wanted, &existing, self.prune).await?;
-            warn(&preview.remarks);
-            return print_changes(&preview.changes, &self.format);
+            return print_changes(&changes(client, wanted, &disk, self.prune).await?, &self.format);
         }
-        let deployment = self.apply(client, &wanted, false).await?;
-        if self.detach { Ok(()) } else { deployment.wait(client).await }
+        let has_files = !wanted.relative_paths.is_empty();
+        let skipped = format!("/bramble/stacks/{}/skipped-files", wanted.name);
+        let deployment = self.apply(client, wanted, &disk, false).await?;
+        if self.detach {
+            return Ok(());
+        }
+        let converged = deployment.wait(client).await;
+        if has_files && let Ok(warnings) = client.get::<Vec<String>>(&skipped, &Query::new()).await
+        {
+            warn(&warnings);
+        }
+        converged
     }
 
     /// What the files say now.
@@ -172,7 +181,18 @@ impl Deploy {
     }
 
     /// Makes a stack what it is to be. `is_again` shows what differs, and touches nothing if nothing does.
-    async fn apply(&self, client: &Client, wanted: &Objects, is_again: bool) -> Result<Deployment> {
+    async fn apply(
+        &self,
+        client: &Client,
+        wanted: Objects,
+        disk: &Disk,
+        is_again: bool,
+    ) -> Result<Deployment> {
+        let (ref wanted, images) = prepare(client, wanted, disk).await?;
+        warn(&wanted.warnings);
+        for image in images {
+            files::upload(client, image, self.quiet).await?;
+        }
         let existing = existing(client, &wanted.name).await?;
         let mut steps = plan(wanted, &existing, self.prune);
         if is_again {
@@ -206,6 +226,21 @@ fn read(sources: &Sources, name: Option<&str>, disk: &Disk) -> Result<Objects> {
     let (stack, warnings) = sources.stack(name.unwrap_or_default(), disk)?;
     warn(&warnings);
     Ok(stack)
+}
+
+/// What a deployment would change.
+async fn changes(
+    client: &Client,
+    wanted: Objects,
+    disk: &Disk,
+    prune: bool,
+) -> Result<Vec<Change>> {
+    let (wanted, _) = prepare(client, wanted, disk).await?;
+    warn(&wanted.warnings);
+    let existing = existing(client, &wanted.name).await?;
+    let preview = preview(client, &wanted, &existing, prune).await?;
+    warn(&preview.remarks);
+    Ok(preview.changes)
 }
 
 fn warn(warnings: &[String]) {

@@ -1,41 +1,60 @@
-//! Files beside a Compose file that containers mount. The boards do not have them, so they come along as configs.
+//! Sends small mounted files as configs. Other relative paths have become volumes by then.
 
 use std::{collections::BTreeMap, path::Path};
 
 use serde_json::{Value, json};
 
 use super::{Stack, base64, labels};
-use crate::files::Files;
+use crate::{error::ComposeError, files::Files};
 
 /// Bytes in the name of a config.
 const NAME_BYTES: usize = 64;
 /// Bytes in a config.
-const BYTES: usize = 1_000 * 1_024;
+pub const CONFIG_BYTES: usize = 1_000 * 1_024;
+
+/// The mode and owner of a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Access {
+    /// The permission bits.
+    pub mode: u32,
+    /// The user id.
+    pub user: u32,
+    /// The group id.
+    pub group: u32,
+}
 
 impl Stack {
-    /// Makes a config of each file below `folder` that a service mounts. What is there and empty, a container
-    /// is to fill, and a folder has what it writes: these stay paths of the board.
-    #[must_use]
-    pub fn with_files_beside(mut self, folder: &Path, files: &dyn Files) -> Self {
+    /// Replaces each bind mount of a small file beside the Compose file with a config.
+    ///
+    /// # Errors
+    /// If a relative path is still a bind mount and cannot become a config.
+    pub fn with_files_beside(
+        mut self,
+        files: &dyn Files,
+        access: impl Fn(&Path) -> Option<Access>,
+    ) -> Result<Self, ComposeError> {
+        let mut services = std::mem::take(&mut self.services);
         let mut known = BTreeMap::new();
-        for service in &mut self.services {
+        for service in &mut services {
             let name = service["Name"].as_str().unwrap_or_default().to_owned();
             let container = &mut service["TaskTemplate"]["ContainerSpec"];
             let mounts = container["Mounts"].take();
             let (mut kept, mut configs) = (Vec::new(), Vec::new());
             for mount in mounts.as_array().into_iter().flatten() {
-                let Some((path, content)) = beside(mount, folder, files) else {
+                let file = self.small_file(mount, files).map_err(|it| self.refuse(&name, it))?;
+                let Some((path, content)) = file else {
                     kept.push(mount.clone());
                     continue;
                 };
                 if mount["ReadOnly"] != json!(true) {
-                    self.warnings.push(format!(
-                        "{name}: {path} comes along with the stack, and the container cannot write it"
-                    ));
+                    self.warnings
+                        .push(format!("{name}: {path} is sent as a config, which is read-only"));
                 }
-                // Scripts are to be run.
-                let mode = if content.starts_with(b"#!") { 0o555 } else { 0o444 };
-                let config = known.entry(path.clone()).or_insert_with(|| {
+                let access = mount["Source"].as_str().and_then(|source| access(Path::new(source)));
+                let Access { mode, user, group } =
+                    access.unwrap_or(Access { mode: 0o444, user: 0, group: 0 });
+                let (user, group) = (user.to_string(), group.to_string());
+                let config = known.entry(mount["Source"].to_string()).or_insert_with(|| {
                     let config = json!({
                         "Name": free_name(&self.name, &path, &self.configs),
                         "Labels": labels(&self.name, &Value::Null),
@@ -46,7 +65,7 @@ impl Stack {
                 });
                 configs.push(json!({
                     "ConfigName": config,
-                    "File": {"Name": mount["Target"], "UID": "0", "GID": "0", "Mode": mode},
+                    "File": {"Name": mount["Target"], "UID": user, "GID": group, "Mode": mode},
                 }));
             }
             container["Mounts"] = kept.into();
@@ -54,18 +73,32 @@ impl Stack {
                 own.extend(configs);
             }
         }
-        self
+        Ok(Self { services, ..self })
     }
-}
 
-/// The path of a mounted file from `folder`, and what is in it.
-fn beside(mount: &Value, folder: &Path, files: &dyn Files) -> Option<(String, Vec<u8>)> {
-    let source = Path::new(mount["Source"].as_str().filter(|_| mount["Type"] == "bind")?);
-    // From the root on, everything is beside everything.
-    let path = source.strip_prefix(folder).ok().filter(|_| folder.parent().is_some())?;
-    let content = files.read(source).ok()?;
-    let is_config = !content.is_empty() && content.len() <= BYTES;
-    is_config.then(|| (path.to_string_lossy().into_owned(), content))
+    /// The relative path and content of a mounted file that fits into a config.
+    fn small_file(
+        &self,
+        mount: &Value,
+        files: &dyn Files,
+    ) -> Result<Option<(String, Vec<u8>)>, String> {
+        let Some(source) = mount["Source"].as_str().filter(|_| mount["Type"] == "bind") else {
+            return Ok(None);
+        };
+        if let Some(path) = self.relative_paths.get(source) {
+            let content = files.read(Path::new(source));
+            let content = content.map_err(|error| format!("cannot send {path}: {error}"))?;
+            let path = path.trim_start_matches("./").trim_start_matches("../");
+            return Ok(Some((path.to_owned(), content)));
+        }
+        // `${PWD}/site.conf` is beside the Compose file too, unless that is in the root directory.
+        let path = Path::new(source).strip_prefix(&self.folder).ok();
+        Ok(path.filter(|_| self.folder.parent().is_some()).and_then(|path| {
+            let content = files.read(Path::new(source)).ok()?;
+            let is_config = (1..=CONFIG_BYTES).contains(&content.len());
+            is_config.then(|| (path.to_string_lossy().into_owned(), content))
+        }))
+    }
 }
 
 /// A name for a file that no config has yet.

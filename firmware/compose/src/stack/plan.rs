@@ -67,6 +67,10 @@ pub fn plan(stack: &Stack, existing: &Existing, prunes: bool) -> Vec<Step> {
     let gone = if prunes { existing.gone(stack) } else { Vec::new() };
     let (services, others): (Vec<_>, Vec<_>) =
         gone.into_iter().partition(|(kind, _)| *kind == "service");
+    for (node, volume) in &stack.adoptions {
+        let text = format!("Creating volume {}", called(volume));
+        steps.push(Step::new(text, format!("/bramble/volumes?node={node}"), volume.clone()));
+    }
     steps.extend(services.into_iter().map(|(kind, object)| remove(kind, object)));
     for network in &stack.networks {
         if !existing.networks.iter().any(|known| known["Name"] == network["Name"]) {

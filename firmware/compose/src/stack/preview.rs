@@ -36,7 +36,7 @@ impl fmt::Display for Action {
 pub struct Change {
     /// What happens to it.
     pub action: Action,
-    /// `service`, `network`, `secret` or `config`.
+    /// `service`, `network`, `secret`, `config` or `volume`.
     pub kind: &'static str,
     /// Its name in the cluster.
     pub name: String,
@@ -60,6 +60,9 @@ pub fn changes(
     let (services, others): (Vec<_>, Vec<_>) =
         gone.into_iter().partition(|(kind, _)| *kind == "service");
     let removal = |(kind, object)| change(Action::Remove, kind, called(object), Vec::new());
+    for (_, volume) in &stack.adoptions {
+        all.push(change(Action::Create, "volume", called(volume), Vec::new()));
+    }
     all.extend(services.into_iter().map(removal));
     for network in &stack.networks {
         if !existing.networks.iter().any(|known| known["Name"] == network["Name"]) {

@@ -102,7 +102,7 @@ fn what_is_wrong_is_named_with_its_line() {
         ("services:\n  web:\n    build: .\n", "compose.yml:2: services.web: no image is set"),
         (
             "services:\n  web:\n    image: x\n    deploy:\n      replicas: two\n",
-            "compose.yml:5: services.web.deploy.replicas: `two` is no number",
+            "compose.yml:5: services.web.deploy.replicas: invalid value `two`: expected a number",
         ),
         (
             "services:\n  web:\n    image: x\n    networks: [none-such]\n",
@@ -208,7 +208,7 @@ networks: {back: }
     assert_eq!(model.warnings, ["services.db.imagee is unknown and is ignored"]);
     let stack = deploy(&[("/lab/compose.yml", text)]).expect("it is sound");
     assert_eq!(stack.warnings.len(), 2, "{:?}", stack.warnings);
-    assert!(stack.warnings[0].contains("not at 127.0.0.1 alone"), "{:?}", stack.warnings);
+    assert!(stack.warnings[0].contains("not only on 127.0.0.1"), "{:?}", stack.warnings);
     let ports = stack.services[0]["EndpointSpec"]["Ports"].as_array().expect("a list");
     assert_eq!(ports.len(), 4, "all of a range");
     let container = &stack.services[0]["TaskTemplate"]["ContainerSpec"];
@@ -220,7 +220,7 @@ networks: {back: }
 }
 
 #[test]
-fn files_beside_the_compose_file_come_along_and_data_does_not() {
+fn small_files_beside_the_compose_file_become_configs() {
     let text = "
 services:
   web:
@@ -229,8 +229,8 @@ services:
     volumes:
       - ./site.conf:/etc/site.conf:ro
       - ./run.sh:/run.sh
-      - ./empty.json:/empty.json
-      - ./data:/data
+      - /lab/empty.json:/empty.json
+      - /lab/data:/data
       - /etc/localtime:/etc/localtime:ro
   other: {image: x, volumes: ['./site.conf:/other']}
 configs: {site.conf: {content: own}}
@@ -243,7 +243,8 @@ configs: {site.conf: {content: own}}
         ("/etc/localtime", "UTC"),
     ];
     let stack = deploy(&files).expect("it is sound");
-    let stack = stack.with_files_beside(Path::new("/lab"), &Folder(files.into()));
+    let access = |_: &Path| Some(Access { mode: 0o750, user: 7, group: 8 });
+    let stack = stack.with_files_beside(&Folder(files.into()), access).expect("readable files");
     let names: Vec<_> = stack.configs.iter().map(|it| it["Name"].as_str()).collect();
     assert_eq!(names, [Some("lab_site.conf"), Some("lab_site.conf-2"), Some("lab_run.sh")]);
     assert_eq!(stack.configs[1]["Data"], base64::write(b"listen 80"));
@@ -251,9 +252,26 @@ configs: {site.conf: {content: own}}
     let sources = web["Mounts"].as_array().into_iter().flatten().map(|it| it["Source"].as_str());
     let kept = ["/lab/empty.json", "/lab/data", "/etc/localtime"].map(Some);
     assert_eq!(sources.collect::<Vec<_>>(), kept);
-    let script = json!({"Name": "/run.sh", "UID": "0", "GID": "0", "Mode": 0o555});
+    let script = json!({"Name": "/run.sh", "UID": "7", "GID": "8", "Mode": 0o750});
     assert_eq!(web["Configs"][2], json!({"ConfigName": "lab_run.sh", "File": script}));
     assert_eq!(other["Configs"][0]["ConfigName"], "lab_site.conf-2");
     assert_eq!(stack.warnings.len(), 2, "{:?}", stack.warnings);
-    assert!(stack.warnings[1].contains("run.sh comes along with the stack"));
+    assert!(stack.warnings[1].contains("run.sh is sent as a config"));
+}
+
+#[test]
+fn relative_paths_are_normalized_from_the_main_compose_file() {
+    let main = "
+include: [db/compose.yml]
+services:
+  web:
+    image: x
+    volumes: ['./a/../data/:/a', '../up:/b', '.:/c', '/lab/x:/d', {type: bind, source: y, target: /e}]
+";
+    let included = "services: {db: {image: x, volumes: ['./data:/data']}}";
+    let stack = deploy(&[("/lab/compose.yml", main), ("/lab/db/compose.yml", included)]).unwrap();
+    let expected = json!({
+        "/lab": ".", "/lab/data": "./data", "/lab/db/data": "./db/data", "/lab/y": "./y", "/up": "../up",
+    });
+    assert_eq!(json!(stack.relative_paths), expected);
 }

@@ -5,7 +5,7 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use bramble_cluster::{ContainerId, ContainerSpec, Mount, MountKind, Propagation};
+use bramble_cluster::{ContainerId, ContainerSpec, Mount, MountKind, Propagation, SUBPATH_LABEL};
 use serde_json::{Value, json};
 
 use super::{SpecError, bundle_file};
@@ -161,7 +161,9 @@ impl Mounts {
                     true => volumes::anonymous_name(id, self.volumes.len()),
                     false => name.clone(),
                 };
-                let source = volumes::data(&layout.volumes(), &name);
+                let mut source = volumes::data(&layout.volumes(), &name);
+                // `volumes::ensure` validates the subpath before the bundle is written.
+                source.extend(labels.get(SUBPATH_LABEL));
                 let options = ["rbind", "rprivate", "nodev", access];
                 self.entries.push(entry(&target, "bind", &source, &options));
                 let (mut labels, fill_from) = (labels.clone(), (!is_not_filled).then_some(target));

@@ -104,3 +104,21 @@ fn names_follow_dockers_rule() {
         assert!(!is_name(name), "{name}");
     }
 }
+
+#[test]
+fn changed_driver_options_are_applied_to_a_share_and_refused_for_local_data() {
+    let (_base, layout, _) = board();
+    let volumes = layout.volumes();
+    let share = |name, device| {
+        let options = [("type", "nfs"), ("device", device)];
+        let options = options.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        NewVolume { options, ..volume(name, None) }
+    };
+    taken(&volumes, &share("nas", ":/old")).unwrap();
+    apply_options(&volumes, &share("nas", ":/new")).unwrap();
+    apply_options(&volumes, &volume("nas", None)).unwrap();
+    assert_eq!(About::read(&volumes.join("nas")).options["device"], ":/new");
+    taken(&volumes, &volume("local", None)).unwrap();
+    let refused = apply_options(&volumes, &share("local", ":/new"));
+    assert!(matches!(refused, Err(VolumeError::Options { .. })));
+}

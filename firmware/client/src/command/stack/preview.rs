@@ -69,10 +69,20 @@ fn table(changes: &[Change], is_whole: bool) -> Table {
             row("", "", "");
         }
         for it in &change.differences {
-            row(&it.field, &it.old, &it.new);
+            let skipped = if is_whole { 0 } else { hidden_prefix(&it.old, &it.new) };
+            let rest = |text: &str| -> String {
+                (skipped > 0).then_some('…').into_iter().chain(text.chars().skip(skipped)).collect()
+            };
+            row(&it.field, &rest(&it.old), &rest(&it.new));
         }
     }
     table
+}
+
+/// How many leading characters to omit so that the first difference fits into a column.
+fn hidden_prefix(old: &str, new: &str) -> usize {
+    let common = old.chars().zip(new.chars()).take_while(|(old, new)| old == new).count();
+    if common < VALUE_WIDTH - 1 { 0 } else { common - VALUE_WIDTH * 2 / 3 }
 }
 
 #[cfg(test)]
@@ -80,6 +90,16 @@ mod tests {
     use bramble_compose::stack::{Action, Difference};
 
     use super::*;
+
+    #[test]
+    fn a_table_shows_where_long_values_differ() {
+        let [old, new] = ["2m", "8m"].map(|size| format!("{} size={size}", "x".repeat(100)));
+        let differences = vec![Difference { field: "volumes".into(), old, new }];
+        let change =
+            Change { action: Action::Change, kind: "service", name: "a".into(), differences };
+        let shown = table(&[change], false).render(&ListFormat::default()).expect("a list");
+        assert!(shown.contains("size=2m") && shown.contains("size=8m"), "{shown}");
+    }
 
     #[test]
     fn a_table_cuts_long_values_unless_they_are_wanted_whole() {

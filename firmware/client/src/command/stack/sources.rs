@@ -39,9 +39,8 @@ impl Sources {
     /// The stack that the files describe, and what a person should know of it.
     pub(super) fn stack(&self, name: &str, disk: &Disk) -> Result<(Stack, Vec<String>)> {
         let (model, request) = self.load(name, disk)?;
-        let stack = stack::stack(&model, &request.folder, &request.environment, disk)?;
-        let stack = stack.with_files_beside(&request.folder, disk);
-        let warnings = model.warnings.iter().chain(&stack.warnings).cloned().collect();
+        let mut stack = stack::stack(&model, &request.folder, &request.environment, disk)?;
+        let warnings = model.warnings.into_iter().chain(stack.warnings.drain(..)).collect();
         Ok((stack, warnings))
     }
 
@@ -87,15 +86,20 @@ pub(super) struct Disk {
     seen: RefCell<BTreeMap<PathBuf, Mark>>,
 }
 
-/// What changes with a file: when it was written, and its size. `None` if it is not there, or a folder.
+/// What changes with a file: when it was written, and its size. `None` if it is not there.
 type Mark = Option<(SystemTime, u64)>;
 
 fn mark(path: &Path) -> Mark {
-    let data = std::fs::metadata(path).ok().filter(std::fs::Metadata::is_file)?;
+    let data = std::fs::metadata(path).ok()?;
     Some((data.modified().ok()?, data.len()))
 }
 
 impl Disk {
+    /// Records the current state of a file or directory.
+    pub(super) fn watch(&self, path: &Path) {
+        self.seen.borrow_mut().insert(path.to_owned(), mark(path));
+    }
+
     /// Whether a file that was read is another one now.
     pub(super) fn has_changed(&self) -> bool {
         self.seen.borrow().iter().any(|(path, before)| mark(path) != *before)
@@ -120,7 +124,7 @@ impl Files for Disk {
             return Ok(known.clone().unwrap_or_default());
         }
         // Before it is read: what is written meanwhile is seen later.
-        self.seen.borrow_mut().insert(path.to_owned(), mark(path));
+        self.watch(path);
         let mut bytes = Vec::new();
         std::fs::File::open(path)?.take(BYTES + 1).read_to_end(&mut bytes)?;
         match bytes.len() as u64 > BYTES {

@@ -60,7 +60,7 @@ async fn deploy_once(
             return true;
         }
     };
-    let deployment = match deploy.apply(client, &wanted, true).await {
+    let deployment = match deploy.apply(client, wanted, disk, true).await {
         Ok(deployment) => deployment,
         Err(error) => {
             eprintln!("bramble: {error:#}");

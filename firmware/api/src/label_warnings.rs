@@ -1,0 +1,110 @@
+//! Warnings for `bramble.*` labels that have no effect because of their spelling or position.
+
+use bramble_cluster::{Labels, MountKind, ServiceSpec};
+
+use self::LabelTarget::{Container, Service, Volume};
+
+/// The kind of object that a label is set on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LabelTarget {
+    /// A service.
+    Service,
+    /// A container, of a task or standalone.
+    Container,
+    /// A volume or a volume mount.
+    Volume,
+}
+
+/// Every label, and the objects on which it has an effect.
+const KNOWN: &[(&str, &[LabelTarget])] = &[
+    ("bramble.affinity", &[Service]),
+    ("bramble.anonymous", &[Volume]),
+    ("bramble.backup", &[Service, Volume]),
+    ("bramble.backup.command", &[Service, Volume]),
+    ("bramble.backup.keep", &[Service, Volume]),
+    ("bramble.backup.restore", &[Service, Volume]),
+    ("bramble.backup.to", &[Service, Volume]),
+    ("bramble.content", &[Volume]),
+    ("bramble.depends-on", &[Service]),
+    ("bramble.devices", &[Service]),
+    ("bramble.directory", &[Volume]),
+    ("bramble.file", &[Volume]),
+    ("bramble.ipc", &[Service]),
+    ("bramble.new-bind", &[Service]),
+    ("bramble.on-partition", &[Service]),
+    ("bramble.pid", &[Service]),
+    ("bramble.privileged", &[Service]),
+    ("bramble.reload", &[Service]),
+    ("bramble.schedule", &[Service]),
+    ("bramble.subpath", &[Volume]),
+    ("bramble.time-zone", &[Service, Volume]),
+    ("bramble.volume", &[Service]),
+];
+/// Longer keys are not compared with the known ones.
+const KEY_BYTES: usize = 64;
+
+/// The warnings for the labels of one object.
+pub fn label_warnings(labels: &Labels, target: LabelTarget) -> Vec<String> {
+    labels.keys().filter_map(|key| warning(key, target)).collect()
+}
+
+/// The warnings for the labels of a service, its container and its volumes.
+pub(crate) fn of_service(spec: &ServiceSpec) -> Vec<String> {
+    let mut warnings = label_warnings(&spec.labels, Service);
+    warnings.extend(label_warnings(&spec.task.container.labels, Container));
+    for mount in &spec.task.container.mounts {
+        if let MountKind::Volume { labels, .. } = &mount.kind {
+            warnings.extend(label_warnings(labels, Volume));
+        }
+    }
+    warnings
+}
+
+fn warning(key: &str, target: LabelTarget) -> Option<String> {
+    let lowercase = key.to_lowercase();
+    let is_ours = lowercase.starts_with("bramble.");
+    let limit = if is_ours { 3 } else { 2 };
+    let known = KNOWN.iter().filter(|_| key.len() <= KEY_BYTES);
+    let distances = known.map(|known| (strsim::osa_distance(&lowercase, known.0), known));
+    let closest = distances.filter(|(distance, _)| *distance <= limit).min_by_key(|it| it.0);
+    let Some((_, (name, targets))) = closest else {
+        return is_ours.then(|| format!("unknown label `{key}` has no effect"));
+    };
+    let position = match targets {
+        _ if targets.contains(&target) => "",
+        [Volume] => " on a volume",
+        _ => " on the service (`deploy.labels` in a Compose file)",
+    };
+    if key != *name {
+        return Some(format!("unknown label `{key}`: did you mean `{name}`{position}?"));
+    }
+    let object = match target {
+        Service => "service",
+        Container => "container",
+        Volume => "volume",
+    };
+    (!position.is_empty())
+        .then(|| format!("label `{key}` has no effect on a {object}: set it{position}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn misspelt_and_misplaced_labels_get_a_suggestion() {
+        for (key, target, expected) in [
+            ("bramble.bakup", Service, "did you mean `bramble.backup`?"),
+            ("Brambel.backup_to", Volume, "did you mean `bramble.backup.to`?"),
+            ("bramble.bakup", Container, "`bramble.backup` on the service (`deploy.labels`"),
+            ("bramble.backup", Container, "no effect on a container: set it on the service"),
+            ("bramble.volume", Volume, "no effect on a volume"),
+            ("bramble.something", Service, "has no effect"),
+        ] {
+            let warning = warning(key, target).unwrap_or_default();
+            assert!(warning.contains(expected), "{key}: {warning}");
+        }
+        assert_eq!(warning("bramble.backup", Volume), None);
+        assert_eq!(warning("traefik.enable", Container), None);
+    }
+}

@@ -1,0 +1,55 @@
+//! Names the anonymous volumes of a service after their target and slot, so that they survive
+//! updates as they do under Compose.
+
+use std::{collections::BTreeSet, path::Path, sync::Arc};
+
+use bramble_cluster::{Labels, Mount, MountKind, ServiceSpec};
+use bramble_compose::stack::STACK_LABEL;
+
+use super::{facts::Facts, paths::volume_name};
+use crate::services::data::{ANONYMOUS_LABEL, is_anonymous, keep_anonymous_volumes};
+
+/// `declared` holds the image's `VOLUME` paths, if they are known. Returns warnings.
+pub(super) fn assign(
+    facts: &Facts,
+    spec: &mut ServiceSpec,
+    declared: Option<&BTreeSet<String>>,
+) -> Vec<String> {
+    let previous = facts.previous(spec);
+    keep_anonymous_volumes(spec, previous);
+    // Every run of a job is a new container.
+    if spec.mode.is_job() || spec.may_leave_volumes() {
+        return Vec::new();
+    }
+    let mut warnings = Vec::from_iter((declared.is_none() && previous.is_none()).then(|| {
+        "cannot inspect the image: any volumes that it declares are temporary until the next \
+         deployment"
+            .to_owned()
+    }));
+    let mut mounts = spec.task.container.mounts.clone();
+    for target in declared.into_iter().flatten().map(|target| target.trim_end_matches('/')) {
+        let is_mounted = mounts.iter().any(|it| Path::new(&it.target) == Path::new(target));
+        if target.starts_with('/') && !is_mounted {
+            let (name, labels, options) = (String::new(), Labels::new(), Labels::new());
+            let kind = MountKind::Volume { name, labels, is_not_filled: false, options };
+            mounts.push(Mount { kind, target: target.to_owned(), is_read_only: false });
+        }
+    }
+    for Mount { kind, target, .. } in mounts.iter_mut().filter(|mount| is_anonymous(mount)) {
+        if let Some(node) = facts.outdated_node() {
+            return vec![format!("anonymous volumes are temporary until node {node} is updated")];
+        }
+        let MountKind::Volume { name, labels, .. } = kind else { continue };
+        *name = volume_name(&spec.name, target) + ".{{.Task.Slot}}";
+        labels.insert(STACK_LABEL.to_owned(), facts.stack.clone());
+        labels.insert(ANONYMOUS_LABEL.to_owned(), target.clone());
+        if previous.is_some() {
+            warnings.push(format!(
+                "{target} gets a new volume that survives updates: files that the current tasks \
+                 have there are not carried over"
+            ));
+        }
+    }
+    Arc::make_mut(&mut spec.task).container.mounts = mounts;
+    warnings
+}

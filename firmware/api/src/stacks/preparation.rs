@@ -1,0 +1,111 @@
+//! The first step of every plan and deployment: the leader lays out the stack's volumes, and the
+//! side that has the files packs them. Nothing is changed yet.
+
+use std::{collections::BTreeMap, fmt::Display, path::Path};
+
+use bramble_cluster::{CONTENT_LABEL, DIRECTORY_LABEL};
+use bramble_compose::{
+    ComposeError, Files,
+    stack::{CONFIG_BYTES, Stack},
+};
+use serde_json::{Value, json};
+
+use super::{
+    content::{ContentImage, FileData, FileTree},
+    deployment::Requests,
+    json::{Layout, LayoutRequest, LocalPath, PathKind},
+};
+
+/// Returns the stack as it is deployed, and the images to upload before its services change.
+///
+/// # Errors
+/// If a file cannot be sent, or the deployment would separate a service from its data.
+pub async fn prepare<R: Requests>(
+    node: &R,
+    mut stack: Stack,
+    files: &(impl Files + FileTree),
+) -> Result<(Stack, Vec<ContentImage>), R::Error> {
+    let paths = local_paths(&stack, files)?;
+    let request = LayoutRequest { services: stack.services.clone(), paths };
+    let route = format!("/bramble/stacks/{}/layout", stack.name);
+    let images = match node.ask("POST", &route, &json!(request)).await {
+        Ok(layout) => apply(&mut stack, layout, files)?,
+        Err(error) if R::is_not_found(&error) => {
+            let mut paths = request.paths.iter();
+            if let Some((source, _)) = paths.find(|(_, it)| it.kind != PathKind::SmallFile) {
+                let reason = "the cluster runs an earlier release: update all nodes first";
+                return Err(cannot_send(&stack, source, reason).into());
+            }
+            Vec::new()
+        }
+        Err(error) => return Err(error),
+    };
+    let access = |path: &Path| Some(files.entry(path).ok()??.access);
+    Ok((stack.with_files_beside(files, access)?, images))
+}
+
+fn local_paths(
+    stack: &Stack,
+    files: &impl FileTree,
+) -> Result<BTreeMap<String, LocalPath>, ComposeError> {
+    let mut paths = BTreeMap::new();
+    for (source, relative) in &stack.relative_paths {
+        let entry = files.entry(Path::new(source));
+        let entry = entry.map_err(|error| cannot_send(stack, source, error))?;
+        let kind = match &entry {
+            None => PathKind::Missing,
+            Some(entry) if entry.data == FileData::Directory => PathKind::Directory,
+            Some(entry) if (1..=CONFIG_BYTES as u64).contains(&entry.size()) => PathKind::SmallFile,
+            Some(_) => PathKind::File,
+        };
+        let identity = entry.map(|entry| entry.identity).unwrap_or_default();
+        paths.insert(source.clone(), LocalPath { relative: relative.clone(), kind, identity });
+    }
+    Ok(paths)
+}
+
+fn apply(
+    stack: &mut Stack,
+    layout: Value,
+    files: &impl FileTree,
+) -> Result<Vec<ContentImage>, ComposeError> {
+    let layout: Layout = serde_json::from_value(layout)
+        .map_err(|error| stack.refuse("", format!("invalid response from the leader: {error}")))?;
+    if let Some((service, reason)) = layout.refusal {
+        return Err(stack.refuse(&service, reason));
+    }
+    let mut images = BTreeMap::new();
+    for (directory, sources) in &layout.contents {
+        let image = ContentImage::pack(files, sources).map_err(|error| {
+            let advice = "move it aside, and copy data to its volume with `bramble volume cp`";
+            let source = sources.values().next().unwrap_or(directory);
+            cannot_send(stack, source, format!("{error}; {advice}"))
+        })?;
+        images.insert(directory, image);
+    }
+    let order = |service: &Value| layout.services.iter().position(|it| service["Name"] == it.0);
+    stack.services.sort_by_cached_key(order);
+    for (service, (_, mut mounts)) in stack.services.iter_mut().zip(layout.services) {
+        for options in mounts.iter_mut().filter_map(|mount| mount.volume_options.as_mut()) {
+            if let Some(image) = options.labels.get(DIRECTORY_LABEL).and_then(|it| images.get(it)) {
+                let digest = image.digest.to_string();
+                options.labels.insert(CONTENT_LABEL.to_owned(), digest);
+            }
+        }
+        service["TaskTemplate"]["ContainerSpec"]["Mounts"] = json!(mounts);
+    }
+    stack.adoptions = layout.adoptions;
+    stack.warnings.extend(layout.warnings);
+    Ok(images.into_values().collect())
+}
+
+/// An error at the first service that mounts `source`.
+fn cannot_send(stack: &Stack, source: &str, reason: impl Display) -> ComposeError {
+    let service = stack.services.iter().find(|service| {
+        let mounts = service["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array();
+        mounts.into_iter().flatten().any(|mount| mount["Source"] == source)
+    });
+    let name = service.and_then(|service| service["Name"].as_str()).unwrap_or_default();
+    let path = stack.relative_paths.get(source).map_or(source, String::as_str);
+    stack.refuse(name, format!("cannot send {path}: {reason}"))
+}

@@ -1,0 +1,49 @@
+//! Delivers the files of a stack to a container's volume before the container is created.
+
+use std::path::PathBuf;
+
+use bramble_cluster::{ContainerId, Digest, Labels};
+use bramble_threads::blocking;
+
+use super::Keeper;
+use crate::volumes::{self, DeliveryStatus, NewVolume, VolumeError, delivery::Record};
+
+/// A content image and the volume that it is for.
+#[derive(Debug, Clone)]
+pub struct Delivery {
+    /// The container that will mount the volume.
+    pub container: ContainerId,
+    /// The volume's name.
+    pub name: String,
+    /// The mount's labels.
+    pub labels: Labels,
+    /// The mount's driver options.
+    pub options: Labels,
+    /// The content image.
+    pub image: Digest,
+}
+
+impl Keeper {
+    /// Merges the image's files, if `content` says where they are, and returns the volume's status.
+    ///
+    /// # Errors
+    /// If the volume cannot be mounted or written.
+    pub async fn deliver(
+        &self,
+        delivery: Delivery,
+        content: Option<PathBuf>,
+    ) -> Result<DeliveryStatus, VolumeError> {
+        let Delivery { container, name, labels, options, image } = delivery;
+        let _pass = self.shared.holds.pass(|| [name.clone()].into()).await?;
+        let volume = NewVolume { name, labels, options, fill_from: None };
+        let (layout, image) = (self.layout().clone(), image.to_string());
+        blocking(move || volumes::deliver(&layout, container, &volume, &image, content.as_deref()))
+            .await
+    }
+
+    /// The paths that the last delivery to a volume did not write.
+    pub async fn skipped_files(&self, name: &str) -> Vec<PathBuf> {
+        let home = self.layout().volumes().join(name);
+        blocking(move || Record::read(&home).skipped).await
+    }
+}

@@ -1,0 +1,192 @@
+//! Merges the files of a stack into a volume without touching what services wrote.
+//!
+//! Nothing is ever deleted. A file is replaced only while it still equals an earlier delivery.
+//! `delivery.json` beside the volume lists what was delivered. An extended attribute on each file
+//! repeats that, because attributes survive backups and moves. Files are staged and then renamed,
+//! so an interrupted delivery leaves no partial file and can be repeated.
+
+mod entry;
+mod merge;
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, File, Metadata},
+    io,
+    os::unix::fs::{MetadataExt, PermissionsExt, fchown},
+    path::{Path, PathBuf},
+};
+
+use rustix::fs::{Mode, OFlags, mkdirat, renameat, symlinkat, syncfs};
+use serde::{Deserialize, Serialize};
+
+use self::{
+    entry::{Entry, Kind, read_mark, write_mark},
+    merge::{Action, Comparison},
+};
+use super::subpath::open;
+
+const RECORD: &str = "delivery.json";
+/// The directory inside the volume that holds files until they are complete.
+const STAGING: &str = ".bramble-delivery";
+
+/// Whether a volume needs a content image.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DeliveryStatus {
+    /// It has received this image.
+    Current,
+    /// It has other files, on which a task can run if the image is lost.
+    Outdated,
+    /// It is empty, or its first delivery was interrupted.
+    Required,
+}
+
+/// The deliveries that a volume has received.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Record {
+    /// The last content image.
+    image: String,
+    /// The mark of every path that was ever delivered.
+    marks: BTreeMap<PathBuf, String>,
+    /// The paths of the last image that were not written.
+    pub(crate) skipped: Vec<PathBuf>,
+}
+
+impl Record {
+    /// Reads the record. Without one, the attributes still tell which files were delivered.
+    pub(crate) fn read(home: &Path) -> Self {
+        serde_json::from_slice(&fs::read(home.join(RECORD)).unwrap_or_default()).unwrap_or_default()
+    }
+
+    /// The record that describes the files in `root`, which a restore may have replaced.
+    fn of(home: &Path, root: &File) -> Self {
+        let record = Self::read(home);
+        match read_mark(root) {
+            Some(image) if image != record.image => Self { image, ..Self::default() },
+            _ => record,
+        }
+    }
+}
+
+pub(super) fn status(home: &Path, files: &Path, image: &str) -> io::Result<DeliveryStatus> {
+    let last = Record::of(home, &File::open(files)?).image;
+    let is_interrupted = files.join(STAGING).exists();
+    Ok(if last == image && !is_interrupted {
+        DeliveryStatus::Current
+    } else if last.is_empty() && (is_interrupted || fs::read_dir(files)?.next().is_none()) {
+        DeliveryStatus::Required
+    } else {
+        DeliveryStatus::Outdated
+    })
+}
+
+/// Merges `content` into `files`. The caller holds the volume's lock.
+pub(super) fn deliver(home: &Path, files: &Path, image: &str, content: &Path) -> io::Result<()> {
+    if status(home, files, image)? == DeliveryStatus::Current {
+        return Ok(());
+    }
+    let (root, source) = (File::open(files)?, File::open(content)?);
+    let mut record = Record::of(home, &root);
+    if files.join(STAGING).exists() {
+        fs::remove_dir_all(files.join(STAGING))?;
+    }
+    if record.image.is_empty() && fs::read_dir(files)?.next().is_none() {
+        let metadata = source.metadata()?;
+        set_access(&root, (metadata.uid(), metadata.gid()), &metadata)?;
+    }
+    let mut comparisons = Vec::new();
+    for path in paths(content)? {
+        let Some(new) = Entry::read(&source, &path)? else { continue };
+        let (current, recorded) = (Entry::read(&root, &path)?, record.marks.get(&path).cloned());
+        let has_journal = merge::has_journal(&files.join(&path));
+        comparisons.push(Comparison { path, new, current, recorded, has_journal });
+    }
+    let mut actions = merge::decide(&comparisons);
+    write(&source, &root, &comparisons, &mut actions)?;
+    record.skipped.clear();
+    for (Comparison { path, new, .. }, action) in comparisons.into_iter().zip(actions) {
+        match action {
+            Action::Skip => record.skipped.push(path),
+            Action::Write | Action::UpToDate => drop(record.marks.insert(path, new.mark())),
+        }
+    }
+    image.clone_into(&mut record.image);
+    bramble_durable::write(&home.join(RECORD), &serde_json::to_vec(&record)?)?;
+    write_mark(&root, image)?;
+    fs::remove_dir_all(files.join(STAGING))?;
+    root.sync_all()
+}
+
+/// The relative paths below a directory, parents first.
+fn paths(content: &Path) -> io::Result<Vec<PathBuf>> {
+    let (mut paths, mut pending) = (Vec::new(), vec![PathBuf::new()]);
+    while let Some(directory) = pending.pop() {
+        for entry in fs::read_dir(content.join(&directory))? {
+            let entry = entry?;
+            let path = directory.join(entry.file_name());
+            if entry.file_type()?.is_dir() {
+                pending.push(path.clone());
+            }
+            paths.push(path);
+        }
+    }
+    paths.sort();
+    Ok(paths)
+}
+
+fn write(
+    source: &File,
+    root: &File,
+    comparisons: &[Comparison],
+    actions: &mut [Action],
+) -> io::Result<()> {
+    mkdirat(root, STAGING, Mode::RWXU)?;
+    let staging = open(root, Path::new(STAGING), OFlags::DIRECTORY)?;
+    let writes: Vec<usize> =
+        (0..actions.len()).filter(|index| actions[*index] == Action::Write).collect();
+    for &index in &writes {
+        stage(source, &staging, &index.to_string(), &comparisons[index])?;
+    }
+    syncfs(root)?;
+    for index in writes {
+        let Comparison { path, current, .. } = &comparisons[index];
+        let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else { continue };
+        // A running service may have written the file or removed its directory in the meantime.
+        let is_unchanged = Entry::read(root, path)? == *current;
+        match open(root, parent, OFlags::DIRECTORY) {
+            Ok(parent) if is_unchanged => renameat(&staging, index.to_string(), parent, name)?,
+            _ => actions[index] = Action::Skip,
+        }
+    }
+    Ok(syncfs(root)?)
+}
+
+fn stage(source: &File, staging: &File, name: &str, file: &Comparison) -> io::Result<()> {
+    if let Kind::Link(target) = &file.new.kind {
+        return Ok(symlinkat(target.as_c_str(), staging, name)?);
+    }
+    let mut original = open(source, &file.path, OFlags::RDONLY)?;
+    let metadata = original.metadata()?;
+    let copy = if metadata.is_dir() {
+        mkdirat(staging, name, Mode::RWXU)?;
+        open(staging, Path::new(name), OFlags::DIRECTORY)?
+    } else {
+        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL;
+        let mut copy = open(staging, Path::new(name), flags)?;
+        copy.set_permissions(fs::Permissions::from_mode(0o600))?;
+        io::copy(&mut original, &mut copy)?;
+        copy.set_modified(metadata.modified()?)?;
+        write_mark(&copy, &file.new.mark())?;
+        copy
+    };
+    // Many images take ownership of their files when they first start.
+    set_access(&copy, file.current.as_ref().unwrap_or(&file.new).owner, &metadata)
+}
+
+fn set_access(file: &File, (user, group): (u32, u32), metadata: &Metadata) -> io::Result<()> {
+    fchown(file, Some(user), Some(group))?;
+    file.set_permissions(metadata.permissions())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,119 @@
+//! What a delivery needs to know about one path.
+
+use std::{
+    ffi::CString,
+    fs::File,
+    io::{self, Read},
+    os::unix::fs::MetadataExt,
+    path::Path,
+};
+
+use ring::digest::{Context, SHA256};
+use rustix::{
+    fs::{OFlags, XattrFlags, fgetxattr, fsetxattr, readlinkat},
+    io::Errno,
+};
+
+use crate::volumes::subpath::open;
+
+/// Holds [`Entry::mark`] on a delivered file, and the image's digest on the volume's root.
+const ATTRIBUTE: &str = "user.bramble.delivered";
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Entry {
+    pub(super) kind: Kind,
+    pub(super) mode: u32,
+    pub(super) owner: (u32, u32),
+    /// The mark that an earlier delivery left on the file.
+    pub(super) attribute: Option<String>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) enum Kind {
+    Directory,
+    File {
+        digest: String,
+        is_empty: bool,
+        /// Whether it contains a NUL byte.
+        is_binary: bool,
+    },
+    Link(CString),
+    /// A special file, or a path whose parent is not a directory.
+    #[default]
+    Other,
+}
+
+impl Entry {
+    /// Reads a path below `root`; `None` if it does not exist.
+    pub(super) fn read(root: &File, path: &Path) -> io::Result<Option<Self>> {
+        let handle = match open(root, path, OFlags::PATH | OFlags::NOFOLLOW) {
+            Ok(handle) => handle,
+            Err(error) => {
+                return match Errno::from_io_error(&error) {
+                    Some(Errno::NOENT) => Ok(None),
+                    Some(Errno::NOTDIR | Errno::LOOP) => Ok(Some(Self::default())),
+                    _ => Err(error),
+                };
+            }
+        };
+        let metadata = handle.metadata()?;
+        let (kind, attribute) = if metadata.is_file() {
+            let file = open(root, path, OFlags::RDONLY | OFlags::NONBLOCK)?;
+            (read_file(&file)?, read_mark(&file))
+        } else if metadata.is_symlink() {
+            (Kind::Link(readlinkat(&handle, "", Vec::new())?), None)
+        } else {
+            (if metadata.is_dir() { Kind::Directory } else { Kind::Other }, None)
+        };
+        let (mode, owner) = (metadata.mode() & 0o7777, (metadata.uid(), metadata.gid()));
+        Ok(Some(Self { kind, mode, owner, attribute }))
+    }
+
+    /// Identifies the mode and the content.
+    pub(super) fn mark(&self) -> String {
+        format!("{:o} {}", self.mode, self.content())
+    }
+
+    /// Whether it has the content that a mark names, in any mode.
+    pub(super) fn matches(&self, mark: &str) -> bool {
+        mark.split_once(' ').is_some_and(|(_, content)| content == self.content())
+    }
+
+    pub(super) const fn is_binary(&self) -> bool {
+        matches!(self.kind, Kind::File { is_binary: true, .. })
+    }
+
+    fn content(&self) -> String {
+        match &self.kind {
+            Kind::Directory => "directory".to_owned(),
+            Kind::File { digest, .. } => digest.clone(),
+            Kind::Link(target) => format!("link {}", target.to_string_lossy()),
+            Kind::Other => "other".to_owned(),
+        }
+    }
+}
+
+fn read_file(mut file: &File) -> io::Result<Kind> {
+    let (mut hash, mut buffer) = (Context::new(&SHA256), vec![0; 64 << 10]);
+    let (mut is_empty, mut is_binary) = (true, false);
+    while let count @ 1.. = file.read(&mut buffer)? {
+        hash.update(&buffer[..count]);
+        is_binary = is_binary || buffer[..count].contains(&0);
+        is_empty = false;
+    }
+    Ok(Kind::File { digest: hex::encode(hash.finish()), is_empty, is_binary })
+}
+
+pub(super) fn read_mark(file: &File) -> Option<String> {
+    let mut value = [0; 128];
+    let length = fgetxattr(file, ATTRIBUTE, &mut value[..]).ok()?;
+    String::from_utf8(value[..length].to_vec()).ok()
+}
+
+/// Sets the mark, if the file system has extended attributes.
+pub(super) fn write_mark(file: &File, mark: &str) -> io::Result<()> {
+    match fsetxattr(file, ATTRIBUTE, mark.as_bytes(), XattrFlags::empty()) {
+        Ok(()) | Err(Errno::OPNOTSUPP) => Ok(()),
+        Err(errno) => Err(errno.into()),
+    }
+}

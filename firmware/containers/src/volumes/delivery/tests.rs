@@ -1,0 +1,102 @@
+use std::os::unix::fs::symlink;
+
+use super::*;
+
+struct Volume(tempfile::TempDir);
+
+fn put(root: &Path, files: &[(&str, &str)]) {
+    fs::create_dir_all(root).unwrap();
+    for (path, text) in files {
+        fs::create_dir_all(root.join(path).parent().unwrap()).unwrap();
+        fs::write(root.join(path), text).unwrap();
+    }
+}
+
+impl Volume {
+    fn new() -> Self {
+        let volume = Self(tempfile::tempdir().unwrap());
+        put(&volume.files(), &[]);
+        volume
+    }
+
+    fn files(&self) -> PathBuf {
+        self.0.path().join("data")
+    }
+
+    /// Returns the skipped paths.
+    fn deliver(&self, image: &str, files: &[(&str, &str)]) -> Vec<String> {
+        let content = self.0.path().join(image);
+        put(&content, files);
+        deliver(self.0.path(), &self.files(), image, &content).unwrap();
+        Record::read(self.0.path()).skipped.iter().map(|it| it.display().to_string()).collect()
+    }
+
+    fn contents(&self) -> String {
+        let read = |path: &PathBuf| {
+            let text = fs::read_to_string(self.files().join(path)).ok()?;
+            Some(format!("{}={text}", path.display()))
+        };
+        paths(&self.files()).unwrap().iter().filter_map(read).collect::<Vec<_>>().join(" ")
+    }
+}
+
+#[test]
+fn changed_files_arrive_and_what_the_service_wrote_stays() {
+    let volume = Volume::new();
+    volume.deliver("one", &[("a", "1"), ("b", "1"), ("gone", "1"), ("key", "1"), ("old", "1")]);
+    put(&volume.files(), &[("b", "service")]);
+    fs::remove_file(volume.files().join("gone")).unwrap();
+    let second = [("a", "2"), ("b", "2"), ("gone", "1"), ("key", ""), ("new/c", "2")];
+    assert_eq!(volume.deliver("two", &second), ["b", "key"]);
+    assert_eq!(volume.contents(), "a=2 b=service key=1 new/c=2 old=1");
+}
+
+#[test]
+fn a_stale_copy_is_not_mixed_into_a_live_database() {
+    let volume = Volume::new();
+    volume.deliver("one", &[("conf", "1"), ("control", "\0a"), ("table", "\0a")]);
+    put(&volume.files(), &[("control", "\0live")]);
+    let stale = [("conf", "2"), ("control", "\0b"), ("table", "\0b"), ("wal/1", "\0"), ("pid", "")];
+    volume.deliver("two", &stale);
+    assert_eq!(volume.contents(), "conf=2 control=\0live table=\0a");
+
+    let volume = Volume::new();
+    volume.deliver("one", &[("db", "\0a")]);
+    put(&volume.files(), &[("db-wal", "\0live")]);
+    assert_eq!(volume.deliver("two", &[("db", "\0b")]), ["db"]);
+}
+
+#[test]
+fn modes_and_links_arrive() {
+    let volume = Volume::new();
+    for (image, mode) in [("one", 0o600), ("two", 0o755)] {
+        let content = volume.0.path().join(image);
+        put(&content, &[("run", "x")]);
+        fs::set_permissions(content.join("run"), fs::Permissions::from_mode(mode)).unwrap();
+        symlink(image, content.join("link")).unwrap();
+        assert!(volume.deliver(image, &[]).is_empty());
+        assert_eq!(volume.files().join("run").metadata().unwrap().mode() & 0o777, mode);
+        assert_eq!(fs::read_link(volume.files().join("link")).unwrap(), Path::new(image));
+    }
+}
+
+#[test]
+fn a_link_in_the_volume_is_not_followed() {
+    let (volume, outside) = (Volume::new(), tempfile::tempdir().unwrap());
+    symlink(outside.path(), volume.files().join("conf")).unwrap();
+    assert_eq!(volume.deliver("one", &[("conf/a", "1")]), ["conf", "conf/a"]);
+    assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 0);
+}
+
+#[test]
+fn an_interrupted_delivery_is_completed_and_a_damaged_record_loses_nothing() {
+    let volume = Volume::new();
+    let status = |image| status(volume.0.path(), &volume.files(), image).unwrap();
+    put(&volume.files(), &[("a", "\0"), (".bramble-delivery/1", "half")]);
+    assert_eq!(status("one"), DeliveryStatus::Required);
+    volume.deliver("one", &[("a", "\0"), ("b", "1"), ("c", "1")]);
+    assert_eq!([status("one"), status("two")], [DeliveryStatus::Current, DeliveryStatus::Outdated]);
+    put(volume.0.path(), &[(RECORD, "{"), ("data/c", "service")]);
+    assert_eq!(volume.deliver("two", &[("b", "2"), ("c", "2")]), ["c"]);
+    assert_eq!(volume.contents(), "a=\0 b=2 c=service");
+}
