@@ -65,14 +65,14 @@ fn services_keep_their_data_on_a_disk_station_and_backups_go_there() {
     };
     observer.wait("both volumes are backed up", || {
         let found = backups();
-        let is_whole = |path: &Path| path.to_string_lossy().ends_with(".tar.gz");
+        let is_whole = |path: &Path| path.to_string_lossy().ends_with(".tar.zst");
         expected.iter().all(|name| {
             found.iter().any(|it| is_whole(it) && it.to_string_lossy().contains(name.as_str()))
         })
     });
     for backup in backups() {
         let backup = backup.to_str().expect("a path").to_owned();
-        let file = crate::command::run("tar", &["-xOzf", &backup, "./file"]);
+        let file = crate::command::run("tar", &["--zstd", "-xOf", &backup, "./file"]);
         assert_eq!(file, "mine\n", "{backup}");
     }
 }

@@ -7,6 +7,7 @@
 mod access;
 mod applications;
 mod attachable;
+mod backups;
 mod bad_input;
 mod board_networks;
 mod build;

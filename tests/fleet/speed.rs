@@ -1,6 +1,7 @@
 //! What people wait for who call `docker`, and what those cost who listen for long. These take long, and only
 //! `tests/run bench` runs them.
 
+mod backups;
 mod mesh;
 mod writes;
 

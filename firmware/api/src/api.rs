@@ -5,6 +5,7 @@ use std::{fmt, sync::Arc};
 use bramble_build::Builder;
 use bramble_engine::Engine;
 use bramble_images::ImageStore;
+use bramble_storage::backup::BackupState;
 
 use crate::{
     board::{Board, Containers},
@@ -43,6 +44,8 @@ pub struct Api {
     pub uploads: Uploads,
     /// What is drawn for those who look.
     pub live: Live,
+    /// The history and status of its backups.
+    pub backups: Arc<BackupState>,
 }
 
 impl fmt::Debug for Api {

@@ -199,6 +199,7 @@ impl World {
             owner: Owner::default(),
             uploads: Uploads::default(),
             live: Live::default(),
+            backups: bramble_storage::backup::BackupState::open(layout.data_dir()),
         });
         self.boards.lock().expect("a lock").insert(number, router(Arc::clone(&api)));
         self.apis.lock().expect("a lock").insert(number, api);

@@ -28,6 +28,7 @@ pub mod types;
 
 // Who the API is for and what it is on.
 mod api;
+mod backups;
 mod board;
 mod cluster;
 mod membership;
@@ -105,6 +106,7 @@ mod tls;
 
 pub use api::Api;
 pub use axum::Router;
+pub use backups::backups;
 pub use board::{Archive, Board, BoardError, Containers, Facts, Log, StartedExec};
 pub use body::JSON_BYTES;
 pub use certificate::ServerCertificate;
@@ -135,4 +137,4 @@ pub use server::{ServeError, Socket};
 pub use stacks::{deploy_stack, deployment};
 pub use swarm::{json::JoinTokens, offer_shared_address};
 pub use tls::serve_tls;
-pub use volumes::{look_after_volumes, volume_reconciler};
+pub use volumes::volume_reconciler;

@@ -82,6 +82,7 @@ async fn read(api: &Api) -> Vec<Metric> {
     let whole_board = traffic_of_board(&metrics);
     metrics.extend(containers);
     metrics.extend(whole_board);
+    metrics.extend(api.backups.metrics());
     metrics.extend(cluster::of_member(api));
     if api.cluster.leadership.borrow().is_leader_here {
         metrics.extend(cluster::of_leader(&api.cluster.state()));

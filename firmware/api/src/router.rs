@@ -11,8 +11,8 @@ use axum::{
 };
 
 use crate::{
-    absent, access, admission, api::Api, applicants, build, certificate, containers, documents,
-    events, exec, images, live, logs, metrics, networks, nodes, os, overview, owner,
+    absent, access, admission, api::Api, applicants, backups, build, certificate, containers,
+    documents, events, exec, images, live, logs, metrics, networks, nodes, os, overview, owner,
     prefix::API_VERSION, registry, rehearsal, routes::Routes, services, stacks, swarm, system,
     tasks, trace, volumes, why,
 };
@@ -45,7 +45,8 @@ const NOUNS: &[fn() -> Routes] = &[
     tasks::routes,
     trace::routes,
     volumes::routes,
-    volumes::backup_routes::routes,
+    volumes::files::routes,
+    backups::routes,
     why::routes,
 ];
 

@@ -56,6 +56,14 @@ pub(crate) fn archive<E: Error + 'static>(
     ([(header::CONTENT_TYPE, "application/x-tar")], written(write)).into_response()
 }
 
+/// A body from a blocking reader.
+pub(crate) fn streamed(source: impl Read + Send + 'static) -> Body {
+    written(move |mut pieces| {
+        io::copy(&mut io::BufReader::with_capacity(PIECE_BYTES, source), &mut pieces)?;
+        pieces.flush()
+    })
+}
+
 /// A body that is read while it is written.
 pub(crate) fn written<E: Error + 'static>(
     write: impl FnOnce(Pieces) -> Result<(), E> + Send + 'static,
@@ -112,14 +120,22 @@ impl Write for Pieces {
 
 /// What a client sends, for a thread that may wait for it. Each piece must come in time.
 pub(crate) fn reader(body: Body) -> impl Read + Send + use<> {
-    SyncIoBridge::new(StreamReader::new(Box::pin(pieces_in_time(body))))
+    reader_with_timeout(body, PATIENCE)
+}
+
+/// The same, with another timeout for each piece.
+pub(crate) fn reader_with_timeout(body: Body, limit: Duration) -> impl Read + Send + use<> {
+    SyncIoBridge::new(StreamReader::new(Box::pin(pieces_in_time(body, limit))))
 }
 
 /// The pieces of a body, each of which must come in time.
-fn pieces_in_time(body: Body) -> impl futures_util::Stream<Item = io::Result<Bytes>> {
+fn pieces_in_time(
+    body: Body,
+    limit: Duration,
+) -> impl futures_util::Stream<Item = io::Result<Bytes>> {
     let pieces = body.into_data_stream().map_err(io::Error::other);
-    futures_util::stream::try_unfold(Box::pin(pieces), |mut pieces| async move {
-        match timeout(PATIENCE, pieces.try_next()).await {
+    futures_util::stream::try_unfold(Box::pin(pieces), move |mut pieces| async move {
+        match timeout(limit, pieces.try_next()).await {
             Ok(piece) => Ok(piece?.map(|piece| (piece, pieces))),
             Err(_) => Err(io::ErrorKind::TimedOut.into()),
         }

@@ -1,17 +1,13 @@
 //! `/volumes`: the volumes of this board, whoever mounts them: containers of services, or of people.
 //! `/bramble/volumes`: those of any board.
 
-mod backup;
-pub(crate) mod backup_routes;
 pub(crate) mod catalog;
 pub(crate) mod everywhere;
-mod files;
-mod held;
+pub(crate) mod files;
 mod json;
 pub mod listed;
 mod migration;
 mod transport;
-mod users_at_rest;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -29,7 +25,6 @@ use bramble_containers::{ANONYMOUS_LABEL, CreateVolumeError, VolumeError};
 use bramble_engine::Event;
 use bramble_manager::volumes::is_needed;
 
-pub use self::backup::look_after_volumes;
 use self::json::{NewVolume, UsageData, VolumeList, VolumesPruned};
 pub use self::transport::volume_reconciler;
 use crate::{

@@ -44,6 +44,7 @@ impl Reporting {
     /// # Errors
     /// Only when another part of the board has ended.
     pub(crate) async fn run(self, mqtt: MqttConfig, api: (Arc<Api>, Router)) -> Result<Infallible> {
+        let backups = Arc::clone(&api.0.backups);
         let offers = watch::Sender::default();
         let lead = self.clone().lead(mqtt.clone(), api, &offers);
         let broker = BrokerConfig {
@@ -66,7 +67,7 @@ impl Reporting {
             leads: watched,
             offers: offers.subscribe(),
             news,
-            board: Box::new(move || self.report()),
+            board: Box::new(move || self.report(backups.warnings())),
             orders: mqtt.commands.then(|| orders.clone()),
         };
         let (_never, goodbye) = oneshot::channel::<Infallible>();
@@ -111,7 +112,7 @@ impl Reporting {
         }
     }
 
-    fn report(&self) -> BoardReport {
+    fn report(&self, backup_problems: Vec<String>) -> BoardReport {
         let leadership = self.manager.leadership().borrow().clone();
         let membership = self.peering.membership().borrow().clone();
         let role = match membership {
@@ -133,6 +134,7 @@ impl Reporting {
             role,
             tasks_running: containers.iter().filter(is_running).count(),
             problems: self.problems.texts(),
+            backup_problems,
             vitals: self.agent.get().map(Agent::vitals).unwrap_or_default(),
             page_fingerprint: self.page_fingerprint.clone(),
             cluster: membership.member().map(|member| member.cluster),

@@ -2,9 +2,14 @@
 //!
 //! They are no part of what tasks run, so that changing them restarts nothing.
 
+mod name;
+
 use std::fmt;
 
-use crate::{Labels, Rejection, Schedule};
+use serde::{Deserialize, Serialize};
+
+pub use self::name::{BackupKind, BackupName};
+use crate::{Labels, Rejection, Schedule, Timestamp};
 
 /// The label that says when: `0 3 * * *`, by the clock of `bramble.time-zone`.
 pub const BACKUP_LABEL: &str = "bramble.backup";
@@ -16,6 +21,10 @@ pub const BACKUP_KEEP_LABEL: &str = "bramble.backup.keep";
 pub const BACKUP_COMMAND_LABEL: &str = "bramble.backup.command";
 /// The label that says what to run in the container to restore such a backup, which is its input then.
 pub const BACKUP_RESTORE_LABEL: &str = "bramble.backup.restore";
+/// The label that lists the mounts to leave out: volume names, bind sources or container paths.
+pub const BACKUP_EXCLUDE_LABEL: &str = "bramble.backup.exclude";
+/// The label that a restore sets on a new volume: the backups and volumes that it descends from.
+pub const RESTORED_FROM_LABEL: &str = "bramble.restored-from";
 
 /// How many are kept unless a label says otherwise.
 const KEEP: usize = 7;
@@ -49,6 +58,28 @@ pub enum BackupTarget {
     },
 }
 
+/// The outcome of a volume's backups. Its node stores this; it never enters the Raft log.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BackupHistory {
+    /// When the node first saw a schedule for the volume.
+    pub scheduled_since: Timestamp,
+    /// When the last attempt ended.
+    pub attempted_at: Option<Timestamp>,
+    /// That attempt's target.
+    pub target: String,
+    /// Why it failed, if it did.
+    pub error: Option<String>,
+    /// The number of consecutive failures.
+    pub failures: u32,
+    /// When the last successful backup ended.
+    pub succeeded_at: Option<Timestamp>,
+    /// Where that backup is.
+    pub file: String,
+    /// Its size.
+    pub bytes: u64,
+}
+
 impl BackupRule {
     /// What the labels say, if they say that there are backups.
     ///
@@ -57,19 +88,19 @@ impl BackupRule {
     pub fn of(labels: &Labels) -> Result<Option<Self>, Rejection> {
         let Some(schedule) = Schedule::by(labels, BACKUP_LABEL)? else { return Ok(None) };
         let Some(target) = labels.get(BACKUP_TARGET_LABEL) else {
-            let reason =
-                format!("where to? {BACKUP_TARGET_LABEL} says it: /mnt/usb, nas:, pi-2/backups:");
+            let reason = format!(
+                "a schedule requires the label {BACKUP_TARGET_LABEL}, such as pi-2/backups:"
+            );
             return Err(Rejection::invalid(BACKUP_LABEL, reason));
         };
         let target = BackupTarget::parse(target).ok_or_else(|| {
-            let reason = format!(
-                "`{target}` is no place for backups: /FOLDER, VOLUME:FOLDER or BOARD/VOLUME:FOLDER is"
-            );
+            let reason =
+                format!("`{target}` is not a backup target: expected /DIR or [NODE/]VOLUME:[DIR]");
             Rejection::invalid(BACKUP_TARGET_LABEL, reason)
         })?;
         let keep = labels.get(BACKUP_KEEP_LABEL).map_or(Ok(KEEP), |text| {
             let keep = text.parse().ok().filter(|keep| (1..=KEEP_MAX).contains(keep));
-            let reason = || format!("`{text}` is no number from 1 to {KEEP_MAX}");
+            let reason = || format!("`{text}` is not a number from 1 to {KEEP_MAX}");
             keep.ok_or_else(|| Rejection::invalid(BACKUP_KEEP_LABEL, reason()))
         })?;
         Ok(Some(Self { schedule, target, keep }))
@@ -77,7 +108,25 @@ impl BackupRule {
 }
 
 impl BackupTarget {
-    fn parse(text: &str) -> Option<Self> {
+    /// The same place on another node or, with `None`, as its own node sees it.
+    #[must_use]
+    pub fn on_node(&self, node: Option<&str>) -> Self {
+        match self.clone() {
+            Self::Volume { name, folder, .. } => {
+                Self::Volume { node: node.map(str::to_owned), name, folder }
+            }
+            folder => folder,
+        }
+    }
+
+    /// The location of a backup in this target.
+    pub fn join(&self, backup: &BackupName) -> String {
+        let target = self.to_string();
+        format!("{target}{}{backup}", if target.ends_with([':', '/']) { "" } else { "/" })
+    }
+
+    /// Parses `/DIRECTORY` or `[NODE/]VOLUME:[DIRECTORY]`.
+    pub fn parse(text: &str) -> Option<Self> {
         let is_inside = |folder: &str| !folder.split('/').any(|part| part == "..");
         if text.starts_with('/') {
             return is_inside(text).then(|| Self::Folder(text.to_owned()));

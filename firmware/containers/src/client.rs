@@ -44,7 +44,6 @@ use crate::{
     Layout, LogError, LogQuery, LogReader, Owner, Refusal, Share, VolumeError, bundle,
     cgroups::Hierarchies,
     protocol::{Answer, Request, VERSION},
-    volume_store::mounted,
     volumes,
 };
 
@@ -255,7 +254,7 @@ impl Keeper {
     /// Starts a created container; returns when it runs, with its first process.
     pub async fn start(&self, id: impl Into<ContainerId>) -> Result<u32, CallError> {
         let id = id.into();
-        let _pass = self.shared.holds.pass(|| mounted(self.layout(), id)).await?;
+        let _pass = self.shared.holds.pass(|| hold::mounts_of(self.layout(), id)).await?;
         match self.shared.call(Request::Start { id }, Vec::new()).await? {
             Answer::Started { pid } => Ok(pid),
             _ => Err(CallError::Gone),

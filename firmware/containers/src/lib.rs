@@ -95,6 +95,7 @@ pub use terminal_size::TerminalSize;
 pub use usage::{Traffic, Usage};
 pub use volume_probe::probe_volume;
 pub use volume_store::{CreateVolumeError, Volume, VolumeStore, directory_size};
+pub use volumes::replacement::Replacement;
 pub use volumes::{
     ANONYMOUS_LABEL, BackupRecord, DeliveryStatus, MountError, OptionError, VolumeError,
     VolumeIdentity, prepare_subpath,

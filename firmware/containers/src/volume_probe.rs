@@ -74,7 +74,8 @@ fn probe_path(layout: &Layout, path: &Path, copy: VolumeCopy) -> io::Result<Volu
     // Device numbers can change with every boot; the inode number and birth time do not.
     let born = stat.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
     let born = born.map_or(0, |it| it.as_secs() << 32 | u64::from(it.subsec_nanos()));
-    Ok(VolumeCopy { is_empty, fingerprint: born ^ stat.ino(), ..copy })
+    let labels = volumes::replacement::labels_of(&path);
+    Ok(VolumeCopy { labels, is_empty, fingerprint: born ^ stat.ino(), ..copy })
 }
 
 /// Whether the innermost mount above a path is a network file system.

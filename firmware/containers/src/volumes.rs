@@ -10,17 +10,19 @@ pub(crate) mod delivery;
 mod device;
 mod identity;
 pub(crate) mod relocation;
+pub(crate) mod replacement;
 mod subpath;
 
 use std::{
     fs::{self, File},
     io,
-    os::unix::fs::{MetadataExt, chown},
     path::{Path, PathBuf},
 };
 
-use bramble_cluster::{CONTENT_LABEL, ContainerId, Labels, SUBPATH_LABEL, has_shared_options};
-use rustix::fs::{CWD, OFlags, RenameFlags, renameat_with};
+use bramble_cluster::{
+    CONTENT_LABEL, ContainerId, Labels, RESTORED_FROM_LABEL, SUBPATH_LABEL, has_shared_options,
+};
+use rustix::fs::OFlags;
 
 use crate::{Layout, in_root};
 pub(crate) use about::About;
@@ -37,7 +39,7 @@ pub const ANONYMOUS_LABEL: &str = "com.docker.volume.anonymous";
 const NAME_BYTES: usize = 255;
 /// Names of volumes in the making, and of those that are being removed, begin with this: no name may.
 const UNFINISHED: char = '.';
-/// The folder for files that are to take the place of the volume's own.
+/// Where the previous release staged a restore.
 const REPLACEMENT: &str = "replacement";
 /// The file that says: the image's files are being copied into the volume.
 const FILLING: &str = "filling";
@@ -167,7 +169,11 @@ fn apply_options(volumes: &Path, volume: &NewVolume) -> Result<(), VolumeError> 
     let NewVolume { name, options, .. } = volume;
     let home = volumes.join(name);
     let about = About::read(&home);
-    if options.is_empty() || *options == about.options {
+    // A volume on a lost node's disk is restored as a plain one, which its services must accept.
+    let is_restored = about.options.is_empty()
+        && about.labels.contains_key(RESTORED_FROM_LABEL)
+        && !has_shared_options(options);
+    if options.is_empty() || *options == about.options || is_restored {
         return Ok(());
     }
     let is_in_use = is_mounted(&data(volumes, name)).map_err(fail(name, &home))?;
@@ -202,7 +208,8 @@ fn mount(layout: &Layout, id: ContainerId, name: &str) -> Result<(), VolumeError
     let home = layout.volumes().join(name);
     let files = data(&layout.volumes(), name);
     let failed = |source| VolumeError::Mount { name: name.to_owned(), source };
-    let device = Device::of(&About::read(&home).options).map_err(|it| failed(it.into()))?;
+    let options = About::options(&home).map_err(fail(name, &home))?;
+    let device = Device::of(&options).map_err(|it| failed(it.into()))?;
     let Some(device) = device else { return Ok(()) };
     let user = users(layout, name).join(id.to_string());
     fs::create_dir_all(users(layout, name)).map_err(fail(name, &user))?;
@@ -218,40 +225,6 @@ pub(crate) fn visit(layout: &Layout, visitor: ContainerId, name: &str) -> Result
     let home = layout.volumes().join(name);
     let _turn = lock(&home).map_err(fail(name, &home))?;
     mount(layout, visitor, name)
-}
-
-/// Makes an empty folder whose files can take the place of a volume's own; it is whose that is. Says in which
-/// folder, by which name.
-pub(crate) fn begin_replacement(
-    volumes: &Path,
-    name: &str,
-) -> Result<(PathBuf, &'static str), VolumeError> {
-    let (new, files) = (volumes.join(name).join(REPLACEMENT), data(volumes, name));
-    let make = || {
-        if new.exists() {
-            fs::remove_dir_all(&new)?;
-        }
-        fs::create_dir(&new)?;
-        let stat = fs::metadata(&files)?;
-        chown(&new, Some(stat.uid()), Some(stat.gid()))?;
-        fs::set_permissions(&new, stat.permissions())
-    };
-    make().map_err(fail(name, &new))?;
-    Ok((volumes.join(name), REPLACEMENT))
-}
-
-/// Puts the replacement in the place of a volume's files, at once, when all of it is on the disk.
-pub(crate) fn finish_replacement(volumes: &Path, name: &str) -> Result<(), VolumeError> {
-    let home = volumes.join(name);
-    let (new, files) = (home.join(REPLACEMENT), data(volumes, name));
-    let exchange = || {
-        let folder = File::open(&home)?;
-        rustix::fs::syncfs(&folder)?;
-        renameat_with(CWD, &new, CWD, &files, RenameFlags::EXCHANGE)?;
-        folder.sync_all()?;
-        fs::remove_dir_all(&new)
-    };
-    exchange().map_err(fail(name, &files))
 }
 
 /// Makes an empty volume; one that is there stays as it is. Says whether it is new.

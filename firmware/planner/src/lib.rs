@@ -50,6 +50,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod backup;
 pub mod founding;
 pub mod node;
 pub mod os_update;

@@ -80,11 +80,16 @@ pub(crate) fn board(node: NodeId, report: &BoardReport, is_commanded: bool) -> V
         let template = format!("{{{{ 'ON' if value_json.{key} else 'OFF' }}}}");
         json!({"device_class": class, "entity_category": "diagnostic", "value_template": template})
     };
-    let mut problems = flag("problem", "has_problems");
-    problems["json_attributes_topic"] = it.state.clone().into();
-    problems["json_attributes_template"] =
-        "{{ {'problems': value_json.problems} | tojson }}".into();
-    it.entity("binary_sensor", "problems", "Problems", problems);
+    for (key, name, is_on, list) in [
+        ("problems", "Problems", "has_problems", "problems"),
+        ("backups", "Backups", "backup_problems", "backup_problems"),
+    ] {
+        let mut problems = flag("problem", is_on);
+        problems["json_attributes_topic"] = it.state.clone().into();
+        problems["json_attributes_template"] =
+            format!("{{{{ {{'problems': value_json.{list}}} | tojson }}}}").into();
+        it.entity("binary_sensor", key, name, problems);
+    }
     if report.power.is_some() {
         it.entity("binary_sensor", "undervoltage", "Undervoltage", flag("problem", "undervoltage"));
         it.entity("binary_sensor", "slowed", "Slowed down", flag("problem", "slowed"));
@@ -244,6 +249,7 @@ mod tests {
         let mut report = BoardReport {
             hostname: "pi-1".to_owned(),
             problems: vec!["there is no network cable".to_owned()],
+            backup_problems: vec!["overdue".to_owned()],
             cluster: Some(CLUSTER),
             power: Some(Power { is_undervolted: true, is_slowed: false }),
             ..BoardReport::default()
@@ -262,6 +268,7 @@ mod tests {
             assert!(state.get(key).is_some(), "{name} reads {key}");
         }
         assert_eq!((&state["has_problems"], &state["undervoltage"]), (&true.into(), &true.into()));
+        assert_eq!(state["backup_problems"][0], "overdue");
         assert_eq!(state["problems"][0], "there is no network cable");
     }
 

@@ -30,6 +30,8 @@ pub struct BoardReport {
     pub tasks_running: usize,
     /// What is wrong with it, each in words.
     pub problems: Vec<String>,
+    /// The warnings among them about failed and overdue backups.
+    pub backup_problems: Vec<String>,
     /// What its sensors say.
     pub vitals: Vitals,
     /// The SHA-256 of the certificate that its page for browsers has, if it has one.
@@ -72,6 +74,7 @@ pub(crate) fn board_state(report: &BoardReport) -> Value {
         "uptime": vitals.uptime.as_secs(),
         "has_problems": !report.problems.is_empty(),
         "problems": report.problems,
+        "backup_problems": report.backup_problems,
         "page_fingerprint": report.page_fingerprint,
     });
     if let Some(temperature) = vitals.temperature_millicelsius {

@@ -1,4 +1,4 @@
-//! A volume's files, as archives: `/bramble/volumes/{name}/archive` and `restore`.
+//! A volume's files, as archives: `/bramble/volumes/{name}/archive`.
 //!
 //! Who may only look at the cluster may not copy its files: there are keys and databases among them.
 
@@ -10,23 +10,20 @@ use axum::{
     extract::{Path, State},
     http::{StatusCode, header},
     response::{IntoResponse, Response},
+    routing::get,
 };
-use bramble_cluster::{BACKUP_COMMAND_LABEL, BACKUP_RESTORE_LABEL, Labels, chain};
-use bramble_containers::{CreateVolumeError, HeldVolume};
+use bramble_cluster::{BackupKind, Labels, chain};
+use bramble_containers::{CreateVolumeError, VisitedVolume};
 use bramble_images::{Compression, Compressor, Files, FilesError, Unpacking};
 
-use super::{
-    backup::{Dump, label},
-    held::{all_files, find, hold, visit},
-    listed::FileInVolume,
-    tell,
-    users_at_rest::UsersAtRest,
-};
+use super::{listed::FileInVolume, missing, tell};
 use crate::{
     api::Api,
+    backups::backups,
     error::ApiError,
     parameters::{Parameters, flag, parameter},
-    transfers::{archive, on_thread, reader, written},
+    routes::{Answerer, Routes},
+    transfers::{archive, on_thread, reader, streamed},
 };
 
 /// What is no archive of files.
@@ -36,13 +33,18 @@ const DUMP: &str = "application/octet-stream";
 const FILE_TYPE: u32 = 0o170_000;
 const FOLDER: u32 = 0o040_000;
 
+pub(crate) fn routes() -> Routes {
+    Routes::answered_by(Answerer::NamedBoard)
+        .change("/bramble/volumes/{name}/archive", get(copy_out).put(copy_in))
+        .change("/bramble/volumes/{name}/file", get(look))
+}
+
 /// `GET /bramble/volumes/{name}/file`: what `path` is.
-pub(super) async fn look(
+async fn look(
     State(api): State<Arc<Api>>,
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Json<FileInVolume>, ApiError> {
-    find(&api, &name).await?;
     let visit = visit(&api, &name).await?;
     let path = parameter(&parameters, "path").unwrap_or("/").to_owned();
     let looked = on_thread(move || Files::of_volume(&visit.path())?.look(&path)).await?;
@@ -55,7 +57,7 @@ pub(super) async fn look(
 /// they fit together. If a label names a command for backups, what that writes comes instead, unless `files`
 /// are asked for. With `path`, that file or folder alone, by another `name` if there is one, and nobody is
 /// paused.
-pub(super) async fn copy_out(
+async fn copy_out(
     State(api): State<Arc<Api>>,
     Path(name): Path<String>,
     parameters: Parameters,
@@ -63,15 +65,10 @@ pub(super) async fn copy_out(
     let compression = parameter(&parameters, "compression").unwrap_or_default();
     let compression = compression.parse::<Compression>();
     let compression = compression.map_err(|error| ApiError::BadRequest(error.to_string()))?;
-    let volume = find(&api, &name).await?;
     let Some(path) = parameter(&parameters, "path").map(str::to_owned) else {
-        let has_choice = !flag(&parameters, "files");
-        if has_choice && let Some(command) = label(&api, &volume, BACKUP_COMMAND_LABEL).await? {
-            let dump = Dump::begin(&api, &name, &command).await?;
-            let dump = written(move |pieces| dump.write(pieces, compression));
-            return Ok(([(header::CONTENT_TYPE, DUMP)], dump).into_response());
-        }
-        return Ok(archive(all_files(&api, &name, compression).await?));
+        let capture = backups(&api).export(&name, flag(&parameters, "files"), compression).await?;
+        let kind = if capture.kind == BackupKind::Dump { DUMP } else { "application/x-tar" };
+        return Ok(([(header::CONTENT_TYPE, kind)], streamed(capture.data)).into_response());
     };
     let visit = visit(&api, &name).await?;
     let (folder, looked) = (visit.path(), path.clone());
@@ -91,7 +88,7 @@ pub(super) async fn copy_out(
 
 /// `PUT /bramble/volumes/{name}/archive`: puts files into the folder `path`, whoever uses it. A volume that
 /// is not there is made.
-pub(super) async fn copy_in(
+async fn copy_in(
     State(api): State<Arc<Api>>,
     Path(name): Path<String>,
     parameters: Parameters,
@@ -109,38 +106,6 @@ pub(super) async fn copy_in(
     unpacked.await?.map(|()| StatusCode::NO_CONTENT).map_err(|error| refused(&name, &error))
 }
 
-/// `POST /bramble/volumes/{name}/restore`: puts an archive in the place of all its files. One that is not
-/// there is made. With `stop`, the containers that use it are stopped for the moment of the change. With
-/// `dump`, the command that a label names for that reads it, in the container.
-pub(super) async fn restore(
-    State(api): State<Arc<Api>>,
-    Path(name): Path<String>,
-    parameters: Parameters,
-    body: Body,
-) -> Result<StatusCode, ApiError> {
-    if flag(&parameters, "dump") {
-        let volume = find(&api, &name).await?;
-        let command = label(&api, &volume, BACKUP_RESTORE_LABEL).await?.ok_or_else(|| {
-            let message = format!(
-                "what uses volume {name} has no label {BACKUP_RESTORE_LABEL}: it names the command that \
-                 reads such a backup"
-            );
-            ApiError::Conflict(message)
-        })?;
-        Dump::read(&api, &name, &command, reader(body)).await?;
-        return Ok(StatusCode::NO_CONTENT);
-    }
-    let is_new = make(&api, &name).await?;
-    let restored = replace(&api, &name, flag(&parameters, "stop"), body).await;
-    match (&restored, is_new) {
-        (Ok(()), true) => tell(&api, "create", &name),
-        // Nobody is to take an empty volume for a restored one.
-        (Err(_), true) => drop(api.engine.volumes().remove(&name).await),
-        _ => {}
-    }
-    restored.map(|()| StatusCode::NO_CONTENT)
-}
-
 /// Makes a volume that is not there, and says whether it did.
 async fn make(api: &Api, name: &str) -> Result<bool, ApiError> {
     let volumes = api.engine.volumes();
@@ -154,47 +119,15 @@ async fn make(api: &Api, name: &str) -> Result<bool, ApiError> {
     })
 }
 
-async fn replace(api: &Api, name: &str, may_stop: bool, body: Body) -> Result<(), ApiError> {
-    if !find(api, name).await?.options.is_empty() {
-        let message = format!(
-            "volume {name} is a mount of something else: copy the files there with `bramble volume cp`"
-        );
-        return Err(ApiError::Conflict(message));
-    }
-    let held = hold(api, name).await?;
-    if !may_stop {
-        refuse_if_used(api, name, &held).await?;
-    }
-    let archive = reader(body);
-    let unpacked = on_thread(move || {
-        let (home, folder) =
-            held.begin_replacement().map_err(|error| ApiError::internal(&error))?;
-        let whole = Unpacking { is_whole: true, ..Unpacking::default() };
-        let files = Files::of_volume(&home).and_then(|it| it.unpack(folder, archive, whole));
-        files.map(|()| held).map_err(|error| ApiError::BadRequest(chain(&error)))
-    });
-    let (at_rest, held) = UsersAtRest::stop(api, name, unpacked.await??).await?;
-    let replaced = on_thread(move || held.finish_replacement()).await?;
-    at_rest.start(api).await;
-    replaced.map_err(|error| ApiError::internal(&error))
-}
-
-async fn refuse_if_used(api: &Api, name: &str, held: &HeldVolume) -> Result<(), ApiError> {
-    if held.users().await.is_empty() {
-        return Ok(());
-    }
-    let users = super::users(api).await.remove(name).unwrap_or_default();
-    let users = users.into_iter().collect::<Vec<_>>().join(", ");
-    Err(ApiError::Conflict(format!(
-        "volume {name} is in use by {users}: stop that first, or have it stopped and started again with \
-         --stop"
-    )))
+async fn visit(api: &Api, name: &str) -> Result<VisitedVolume, ApiError> {
+    api.engine.volumes().find(name).await.ok_or_else(|| missing(name))?;
+    api.engine.keeper().visit_volume(name).await.map_err(|error| ApiError::internal(&error))
 }
 
 fn refused(volume: &str, error: &FilesError) -> ApiError {
     match error {
         FilesError::Missing { path } => {
-            ApiError::Missing(format!("there is no {path} in volume {volume}"))
+            ApiError::Missing(format!("no such file in volume {volume}: {path}"))
         }
         FilesError::Io { .. } | FilesError::Write(_) => ApiError::internal(error),
         _ => ApiError::BadRequest(chain(error)),

@@ -94,3 +94,48 @@ pub enum MoveProgress {
     /// It is where it was, and why.
     Failed(String),
 }
+
+/// The response header of a restore with `replaces`: the id of the new volume.
+pub const VOLUME_ID_HEADER: &str = "bramble-volume-id";
+
+/// The stored backups that the nodes can reach.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct BackupList {
+    /// The backups, oldest first.
+    pub backups: Vec<BackupFile>,
+    /// The nodes and locations that could not be searched.
+    pub warnings: Vec<String>,
+}
+
+/// A stored backup.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct BackupFile {
+    /// Its file name.
+    pub file: String,
+    /// The volume that it was made of; empty for files from before volumes had ids.
+    #[serde(rename = "VolumeID")]
+    pub volume_id: String,
+    /// When it was made.
+    pub created_at: String,
+    /// Its size.
+    pub bytes: u64,
+    /// Its directory on the node: `/DIRECTORY` or `VOLUME:DIRECTORY`.
+    pub location: String,
+    /// A node that can read it.
+    #[serde(rename = "NodeID")]
+    pub node: String,
+    /// That node's host name.
+    pub hostname: String,
+}
+
+/// A backup that has just been stored.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct FinishedBackup {
+    /// Where it is.
+    pub file: String,
+    /// Its size.
+    pub bytes: u64,
+}

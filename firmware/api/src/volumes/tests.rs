@@ -117,6 +117,6 @@ async fn a_volume_comes_back_from_its_archive_on_another_board() {
     let missing = board.get("/bramble/volumes/db/archive?path=/none").await;
     assert_eq!(
         (missing.status, missing.message().as_str()),
-        (404, "there is no /none in volume db")
+        (404, "no such file in volume db: /none")
     );
 }

@@ -15,7 +15,7 @@ use anyhow::{Context, Result, anyhow};
 use bramble_agent::{Agent, AgentConfig};
 use bramble_api::{
     Api, Client, Cluster, Connections, Execs, JoinTokens, Live, Owner, PageCertificate, Power,
-    Router, ServerCertificate, Socket, Uploads, look_after_volumes,
+    Router, ServerCertificate, Socket, Uploads,
 };
 use bramble_build::{Builder, KeeperCommands};
 use bramble_cluster::{NodeDescription, Timestamp, chain};
@@ -29,6 +29,7 @@ use bramble_network::{ContainerLinks, serve_containers_alone};
 use bramble_peering::{
     BoxedStream, ClusterKey, Discovery, PORT, PeerStream, Peering, PeeringConfig, Protocol,
 };
+use bramble_storage::backup::BackupState;
 use bramble_threads::JoinSet;
 use tokio::{
     signal::unix::{SignalKind, signal},
@@ -369,13 +370,10 @@ async fn serve(
         owner: Owner::default(),
         uploads: Uploads::default(),
         live: Live::default(),
+        backups: BackupState::open(parts.engine.keeper().layout().data_dir()),
     });
-    let (looking, found) = (Arc::clone(&api), problems.clone());
-    tasks.spawn(async move {
-        let report = move |texts| found.set("backups", texts);
-        Ok(look_after_volumes(looking, report).await)
-    });
-
+    let (backups, found) = (bramble_api::backups(&api), problems.clone());
+    tasks.spawn(async move { Ok(backups.run(|texts| found.set("backups", texts)).await) });
     let router = bramble_api::router(Arc::clone(&api));
     let incoming = peering.incoming(Protocol::Api).context("the API is served already")?;
     let (own, others) = (router.clone(), router.clone());

@@ -13,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bramble_cluster::{ContainerId, MountKind};
+use bramble_cluster::{ContainerId, Labels, MountKind};
 use bramble_threads::spawn_blocking;
 use rustix::fs::OFlags;
 use tokio::{
@@ -23,8 +23,11 @@ use tokio::{
 
 use super::{CallError, Keeper, Shared};
 use crate::{
-    ContainerRequest, ContainerState, Layout, VolumeError, cgroups::Hierarchies, in_root,
-    volume_store::mounted, volumes,
+    ContainerRequest, ContainerState, Layout, VolumeError,
+    cgroups::Hierarchies,
+    in_root,
+    volume_store::mounted,
+    volumes::{self, replacement::Replacement},
 };
 
 /// How long somebody waits for a volume that another holds, or for containers that just start.
@@ -71,7 +74,9 @@ impl Holds {
                 if let Some(name) = wanted.iter().find(has_gone) {
                     return Err(VolumeError::Gone { name: name.clone() });
                 }
-                known.held.is_disjoint(&wanted)
+                let is_wanted =
+                    |held: &String| wanted.iter().any(|it| Path::new(it).starts_with(held));
+                !known.held.iter().any(is_wanted)
             };
             if is_free {
                 return Ok(pass);
@@ -129,6 +134,16 @@ pub(super) fn volumes_of(request: &ContainerRequest) -> BTreeSet<String> {
     names.collect()
 }
 
+/// The volume names and host paths that a created container mounts.
+pub(super) fn mounts_of(layout: &Layout, id: ContainerId) -> BTreeSet<String> {
+    let config = fs::read(layout.config(id)).unwrap_or_default();
+    let config: serde_json::Value = serde_json::from_slice(&config).unwrap_or_default();
+    let mounts = config["mounts"].as_array().into_iter().flatten();
+    let paths =
+        mounts.filter_map(|mount| mount["source"].as_str().filter(|it| it.starts_with('/')));
+    paths.map(str::to_owned).chain(mounted(layout, id)).collect()
+}
+
 /// A volume cannot be held.
 #[derive(Debug, thiserror::Error)]
 pub enum HoldError {
@@ -148,6 +163,8 @@ pub enum HoldError {
 pub struct HeldVolume {
     pub(super) shared: Arc<Shared>,
     pub(super) name: String,
+    /// The host directory that holds its files, if it is a bind. It is held as well.
+    directory: Option<PathBuf>,
     paused: Vec<ContainerId>,
     _visit: Option<VisitedVolume>,
 }
@@ -171,6 +188,45 @@ impl Keeper {
         let mut held = self.held_volume(name);
         held._visit = Some(self.visit_volume(name).await?);
         Ok(held)
+    }
+
+    /// Holds a volume name or bind path, which need not exist, and mounts nothing. `directory` is
+    /// the host directory behind a bind.
+    ///
+    /// # Errors
+    /// If another operation holds it for too long.
+    pub async fn reserve_volume(
+        &self,
+        name: &str,
+        directory: Option<PathBuf>,
+    ) -> Result<HeldVolume, HoldError> {
+        self.take_volume(name).await?;
+        let mut held = self.held_volume(name);
+        if let Some(path) = directory.as_ref().filter(|path| path.as_os_str() != name) {
+            self.take_volume(&path.to_string_lossy()).await?;
+        }
+        held.directory = directory;
+        Ok(held)
+    }
+
+    /// The running containers that mount a volume, or anything in the host directory behind it.
+    pub async fn volume_users(&self, name: &str, directory: Option<PathBuf>) -> Vec<ContainerId> {
+        let runs = |state: &ContainerState| {
+            matches!(state, ContainerState::Starting | ContainerState::Running { .. })
+        };
+        let mut running: Vec<ContainerId> = {
+            let all = self.shared.containers.borrow();
+            all.values().filter(|it| runs(&it.state)).map(|it| it.id).collect()
+        };
+        let (layout, name) = (self.layout().clone(), name.to_owned());
+        let using = move || {
+            let is_inside =
+                |path: &str| directory.as_ref().is_some_and(|it| Path::new(path).starts_with(it));
+            running
+                .retain(|id| mounts_of(&layout, *id).iter().any(|it| *it == name || is_inside(it)));
+            running
+        };
+        spawn_blocking(using).await.unwrap_or_default()
     }
 
     /// Goes into a volume that is there, whoever uses it.
@@ -202,7 +258,7 @@ impl Keeper {
     /// The handle of one that is taken.
     pub(super) fn held_volume(&self, name: &str) -> HeldVolume {
         let (shared, name) = (Arc::clone(&self.shared), name.to_owned());
-        HeldVolume { shared, name, paused: Vec::new(), _visit: None }
+        HeldVolume { shared, name, directory: None, paused: Vec::new(), _visit: None }
     }
 }
 
@@ -218,6 +274,14 @@ impl VisitedVolume {
     /// If the disk refuses, or there is something else.
     pub fn folder(&self, path: &Path) -> io::Result<OwnedFd> {
         in_root::make_folders(&self.path(), path)?;
+        self.open_folder(path)
+    }
+
+    /// Opens an existing directory in it. Blocks.
+    ///
+    /// # Errors
+    /// If there is none.
+    pub fn open_folder(&self, path: &Path) -> io::Result<OwnedFd> {
         in_root::open_at(&self.path(), path, OFlags::RDONLY | OFlags::DIRECTORY)
     }
 }
@@ -238,24 +302,14 @@ impl HeldVolume {
 
     /// Where its files are.
     pub fn path(&self) -> PathBuf {
-        volumes::data(&self.shared.layout.volumes(), &self.name)
+        let own = || volumes::data(&self.shared.layout.volumes(), &self.name);
+        self.directory.clone().unwrap_or_else(own)
     }
 
     /// The containers that run and use it.
     pub async fn users(&self) -> Vec<ContainerId> {
-        let runs = |state: &ContainerState| {
-            matches!(state, ContainerState::Starting | ContainerState::Running { .. })
-        };
-        let running: Vec<ContainerId> = {
-            let all = self.shared.containers.borrow();
-            all.values().filter(|it| runs(&it.state)).map(|it| it.id).collect()
-        };
-        let (layout, name) = (self.shared.layout.clone(), self.name.clone());
-        let using = move || {
-            let uses = |id: &ContainerId| mounted(&layout, *id).contains(&name);
-            running.into_iter().filter(uses).collect()
-        };
-        spawn_blocking(using).await.unwrap_or_default()
+        let keeper = Keeper { shared: Arc::clone(&self.shared) };
+        keeper.volume_users(&self.name, self.directory.clone()).await
     }
 
     /// Returns when no container that runs uses it any more.
@@ -295,22 +349,23 @@ impl HeldVolume {
         Ok(())
     }
 
-    /// Makes an empty folder whose files can take the place of the volume's, and says where it is: in which
-    /// folder, by which name. Blocks.
+    /// Starts to stage files that replace the volume's, or that create it with `labels`. Blocks.
     ///
     /// # Errors
-    /// If the disk refuses.
-    pub fn begin_replacement(&self) -> Result<(PathBuf, &'static str), VolumeError> {
-        volumes::begin_replacement(&self.shared.layout.volumes(), &self.name)
+    /// Of the kind `InvalidInput` if it cannot be replaced atomically.
+    pub fn begin_replacement(&self, labels: Labels) -> io::Result<Replacement> {
+        match &self.directory {
+            Some(path) => Replacement::of_directory(&self.shared.layout, &self.name, path, &labels),
+            None => Replacement::of_volume(&self.shared.layout, &self.name, labels),
+        }
     }
 
-    /// Puts what is in that folder in the place of the volume's files, all at once. Nobody may use it.
-    /// Blocks.
+    /// Puts the staged files in place. No container may be using the volume. Blocks.
     ///
     /// # Errors
-    /// If the disk refuses: then the volume is as it was.
-    pub fn finish_replacement(&self) -> Result<(), VolumeError> {
-        volumes::finish_replacement(&self.shared.layout.volumes(), &self.name)
+    /// If the disk fails.
+    pub fn commit(&self, replacement: &Replacement) -> io::Result<()> {
+        replacement.commit().inspect(|()| self.shared.holds.has_come(&self.name))
     }
 }
 
@@ -318,6 +373,9 @@ impl Drop for HeldVolume {
     fn drop(&mut self) {
         for id in std::mem::take(&mut self.paused) {
             go_on(&self.shared.layout, id);
+        }
+        if let Some(path) = self.directory.as_ref().filter(|path| path.as_os_str() != &*self.name) {
+            self.shared.holds.give_back(&path.to_string_lossy());
         }
         self.shared.holds.give_back(&self.name);
     }
@@ -384,27 +442,5 @@ mod tests {
         drop(held);
         drop(waiting.await.unwrap());
         keeper.hold_volume("db").await.unwrap();
-    }
-
-    #[tokio::test]
-    async fn a_volumes_files_are_replaced_at_once_or_not_at_all() {
-        let base = tempfile::tempdir().unwrap();
-        let layout = Layout::new(base.path().join("run"), base.path(), "/");
-        volumes::create(&layout.volumes(), "db", &Default::default()).unwrap();
-        let keeper = Keeper::absent(layout.clone());
-        let held = keeper.hold_volume("db").await.unwrap();
-        fs::write(held.path().join("row"), "old").unwrap();
-        let begin = || {
-            let (home, folder) = held.begin_replacement().unwrap();
-            home.join(folder)
-        };
-        fs::write(begin().join("row"), "half").unwrap();
-        // The power goes.
-        volumes::clean(&layout.volumes());
-        assert_eq!(fs::read_to_string(held.path().join("row")).unwrap(), "old");
-        fs::write(begin().join("row"), "new").unwrap();
-        held.finish_replacement().unwrap();
-        assert_eq!(fs::read_to_string(held.path().join("row")).unwrap(), "new");
-        assert_eq!(fs::read_dir(layout.volumes().join("db")).unwrap().count(), 2);
     }
 }

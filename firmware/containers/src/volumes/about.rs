@@ -1,18 +1,15 @@
 //! What a volume is: its `volume.json`.
 
-use std::{
-    fs::{self, OpenOptions},
-    io::{self, Write},
-    os::unix::fs::OpenOptionsExt,
-    path::Path,
-};
+use std::{fs, io, path::Path};
 
 use bramble_cluster::{Labels, Timestamp};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::keeper::clock::timestamp;
 
 const FILE: &str = "volume.json";
+const LOST: &str = "the volume's labels and driver options are lost; if it had options, remove it \
+                    and create it again";
 /// How its last backup went.
 const BACKUP: &str = "backup.json";
 
@@ -37,14 +34,12 @@ pub struct BackupRecord {
 impl BackupRecord {
     /// Reads it from a volume's folder, if there is one.
     pub(crate) fn read(home: &Path) -> Option<Self> {
-        serde_json::from_slice(&fs::read(home.join(BACKUP)).ok()?).ok()
+        load(&home.join(BACKUP), "the volume's last backup is not shown until the next one").ok()?
     }
 
     /// Writes it into a volume's folder, in the place of an earlier one.
     pub(crate) fn write(&self, home: &Path) -> io::Result<()> {
-        let unfinished = home.join(format!("{BACKUP}.unfinished"));
-        fs::write(&unfinished, serde_json::to_string(self)?)?;
-        fs::rename(unfinished, home.join(BACKUP))
+        bramble_durable::write(&home.join(BACKUP), &serde_json::to_vec(self)?)
     }
 }
 
@@ -68,14 +63,45 @@ impl About {
 
     /// Reads it from a volume's folder; what cannot be read says nothing.
     pub(crate) fn read(home: &Path) -> Self {
-        let text = fs::read(home.join(FILE)).unwrap_or_default();
-        serde_json::from_slice(&text).unwrap_or_default()
+        load(&home.join(FILE), LOST).ok().flatten().unwrap_or_default()
+    }
+
+    /// The options to mount a volume with. If they are lost and its directory is empty, it may be a
+    /// mount point, and using it would hide the real data.
+    pub(super) fn options(home: &Path) -> io::Result<Labels> {
+        match load::<Self>(&home.join(FILE), LOST) {
+            Ok(about) => Ok(about.unwrap_or_default().options),
+            Err(_) if fs::read_dir(home.join("data"))?.next().is_some() => Ok(Labels::new()),
+            Err(_) => Err(io::Error::other(format!("{FILE} is corrupt: {LOST}"))),
+        }
     }
 
     /// Writes it into a volume's folder. Only root reads it: options may hold passwords.
     pub(super) fn write(&self, home: &Path) -> io::Result<()> {
-        let mut file = OpenOptions::new();
-        let mut file = file.write(true).create_new(true).mode(0o600).open(home.join(FILE))?;
-        file.write_all(serde_json::to_string(self)?.as_bytes())
+        bramble_durable::write_with_mode(&home.join(FILE), &serde_json::to_vec(self)?, 0o600)
+    }
+}
+
+/// Reads a file that may be missing, and reports it if it is corrupt.
+fn load<T: DeserializeOwned>(path: &Path, consequence: &str) -> io::Result<Option<T>> {
+    let parsed = match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        bytes => serde_json::from_slice(&bytes?),
+    };
+    Ok(Some(parsed.inspect_err(|_| bramble_durable::corruption::report(path, consequence))?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_volume_with_lost_options_is_usable_only_if_it_has_files() {
+        let home = tempfile::tempdir().unwrap();
+        fs::create_dir(home.path().join("data")).unwrap();
+        fs::write(home.path().join(FILE), "{").unwrap();
+        assert!(About::options(home.path()).is_err());
+        fs::write(home.path().join("data/photo"), "").unwrap();
+        assert_eq!(About::options(home.path()).unwrap(), Labels::new());
     }
 }

@@ -10,7 +10,7 @@ use clap::Args;
 use http_body_util::BodyExt;
 use hyper::{Method, StatusCode};
 
-use super::{place::Place, send, tell};
+use super::place::{Place, upload};
 use crate::{
     api::{Body, Client, Refused, no_body},
     command::transfer::{check_output, save},
@@ -22,9 +22,9 @@ const CONTENT: &str = "/.";
 /// Copy files between volumes, or between a volume and this computer.
 #[derive(Debug, Args)]
 pub struct Copy {
-    /// VOLUME:PATH, BOARD/VOLUME:PATH, a path of this computer, or `-` for an archive
+    /// VOLUME:PATH, NODE/VOLUME:PATH, a local path, or `-` for a tar archive
     source: String,
-    /// The same; a folder that is there gets the files, anything else is their new name
+    /// Destination, in the same forms. An existing directory receives the files
     target: String,
 }
 
@@ -68,7 +68,7 @@ impl Copy {
         let (source, target) = (End::parse(&self.source), End::parse(&self.target));
         match (&source, target) {
             (End::Local(_), End::Local(_)) => {
-                bail!("one of the two must be a volume: write VOLUME:PATH")
+                bail!("the source or the destination must be a volume: use VOLUME:PATH")
             }
             (End::Volume { .. }, End::Local(file)) if file == Path::new("-") => {
                 check_output(&file)?;
@@ -92,12 +92,12 @@ impl Copy {
                 if let End::Local(file) = &source
                     && file == Path::new("-")
                 {
-                    send(client, Method::PUT, &to, &query, file).await?;
+                    upload(client, Method::PUT, &to, &query, file).await?;
                 } else {
                     let archive = read(client, &source, name.as_deref()).await?;
                     client.send(Method::PUT, &to, &query, archive).await?;
                 }
-                tell(&format!("copied to volume {volume} of {}", place.hostname));
+                eprintln!("copied to volume {volume} on {}", place.hostname);
                 Ok(())
             }
         }
@@ -123,7 +123,7 @@ async fn from_volume(
     source: &End,
     name: Option<&str>,
 ) -> Result<(Place, crate::api::Query)> {
-    let End::Volume { node, volume, path } = source else { bail!("a volume is wanted") };
+    let End::Volume { node, volume, path } = source else { bail!("the source must be a volume") };
     let place = Place::find(client, volume, node.as_deref()).await?;
     let mut query = place.query();
     query = match path == CONTENT {
@@ -158,7 +158,7 @@ async fn into_volume(
     if is_folder || is_content || path.ends_with('/') {
         return Ok((path.to_owned(), None));
     }
-    let (folder, name) = path.rsplit_once('/').context("a path begins with a slash")?;
+    let (folder, name) = path.rsplit_once('/').context("the path must be absolute")?;
     Ok((format!("{folder}/"), Some(name.to_owned())))
 }
 

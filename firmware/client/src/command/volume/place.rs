@@ -1,109 +1,187 @@
-//! Finding the board that has a volume.
+//! Finding the volume that a name or ID refers to, and its node.
+
+use std::path::Path;
 
 use anyhow::{Result, bail};
 use bramble_api_json::types::volume::ListedVolume;
+use hyper::{Method, Response, body::Incoming};
 
-use crate::api::{Client, Query, escape};
+use crate::{
+    api::{Client, Query, escape},
+    command::{
+        human::short_id,
+        node::resolve,
+        transfer::{body, open, progress},
+    },
+};
 
-/// A volume, and the board that has it.
+/// A volume name on a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Place {
-    volume: String,
-    /// The board, by its id or name; none is the one that is talked to.
-    node: Option<String>,
-    /// What it is called.
+    pub(super) volume: String,
+    /// The node's id or host name; `None` is the connected node.
+    pub(super) node: Option<String>,
+    /// The node's name in messages.
     pub(super) hostname: String,
 }
 
 impl Place {
-    /// A volume that is there.
-    pub(super) async fn find(client: &Client, name: &str, node: Option<&str>) -> Result<Self> {
-        Self::choose(name, &named(client, name, node).await?)
+    /// A volume that need not exist.
+    pub(super) async fn new(client: &Client, name: &str, node: Option<&str>) -> Result<Self> {
+        let hostname = node.unwrap_or("the connected node").to_owned();
+        Ok(Self { volume: name.to_owned(), node: resolve_node(client, node).await?, hostname })
     }
 
-    /// The same, or where it can be made: on the board that was named, or the one that is talked to.
+    pub(super) fn of(volume: &ListedVolume) -> Self {
+        let ListedVolume { name, node, hostname, .. } = volume.clone();
+        Self { volume: name, node: Some(node), hostname }
+    }
+
+    /// An existing, available volume.
+    pub(super) async fn find(client: &Client, name: &str, node: Option<&str>) -> Result<Self> {
+        let mut found = named(client, name, node).await?;
+        // A new node can have the host name of a lost one.
+        if node.is_some() && found.iter().any(is_available) {
+            found.retain(is_available);
+        }
+        choose(&found).map(Self::of)
+    }
+
+    /// An existing volume, or the place for a new one.
     pub(super) async fn find_or_new(
         client: &Client,
         name: &str,
         node: Option<&str>,
     ) -> Result<Self> {
-        let found: Vec<_> = all(client, node).await?;
-        let found: Vec<_> = found.into_iter().filter(|volume| volume.name == name).collect();
-        if found.is_empty() {
-            let hostname = node.unwrap_or("the board that is talked to").to_owned();
-            let node = board(client, node).await?;
-            return Ok(Self { volume: name.to_owned(), node, hostname });
+        let mut found = matching(all(client, node).await?, name);
+        found.retain(|volume| node.is_none() || is_available(volume));
+        match found.is_empty() {
+            true => Self::new(client, name, node).await,
+            false => choose(&found).map(Self::of),
         }
-        Self::choose(name, &found)
     }
 
-    /// Of several by one name, the one that is used is meant; never a copy that a move has left behind, if there
-    /// is something else.
-    fn choose(name: &str, found: &[ListedVolume]) -> Result<Self> {
-        let mut own: Vec<_> = found.iter().filter(|volume| !volume.is_unused_copy).collect();
-        if own.is_empty() {
-            own = found.iter().collect();
-        }
-        let used: Vec<_> = own.iter().copied().filter(|volume| !volume.users.is_empty()).collect();
-        let chosen = match (&own[..], &used[..]) {
-            ([only], _) => only,
-            (_, [used]) => used,
-            _ => {
-                let names: Vec<&str> = found.iter().map(|it| it.hostname.as_str()).collect();
-                let names = names.join(", ");
-                bail!("each of the boards {names} has a volume {name}: say which with --node");
-            }
-        };
-        Ok(Self {
-            volume: name.to_owned(),
-            node: Some(chosen.node.clone()),
-            hostname: chosen.hostname.clone(),
-        })
+    /// The API path of the volume, followed by `suffix`.
+    pub(super) fn path(&self, suffix: &str) -> String {
+        format!("/bramble/volumes/{}{suffix}", escape(&self.volume).replace('/', "%2F"))
     }
 
-    /// The path of what the API has of it.
-    pub(super) fn path(&self, what: &str) -> String {
-        format!("/bramble/volumes/{}{what}", escape(&self.volume))
-    }
-
-    /// The parameters that name the board.
+    /// The parameters that select the node.
     pub(super) fn query(&self) -> Query {
-        match &self.node {
-            Some(node) => Query::new().with("node", node),
-            None => Query::new(),
-        }
+        self.node.iter().fold(Query::new(), |query, node| query.with("node", node))
     }
 }
 
-/// All volumes of a board, or of all.
+/// The volumes of one node or of all, including bind mounts and unavailable volumes.
 pub(super) async fn all(client: &Client, node: Option<&str>) -> Result<Vec<ListedVolume>> {
-    let query = match board(client, node).await? {
-        Some(node) => Query::new().with("node", node),
-        None => Query::new(),
-    };
-    client.get("/bramble/volumes", &query).await
+    let query = Query::new().with_flag("all", true);
+    let mut all: Vec<ListedVolume> = client.get("/bramble/volumes", &query).await?;
+    let Some(node) = resolve_node(client, node).await? else { return Ok(all) };
+    // Filtered here, because the node may be down or removed.
+    all.retain(|volume| is_on(volume, &node));
+    if all.is_empty() {
+        // This fails if there is no such node.
+        return client.get("/bramble/volumes", &Query::new().with("node", node)).await;
+    }
+    Ok(all)
 }
 
-/// Those by a name, of which there is one at least.
+/// The volumes with a name or ID. Finding none is an error.
 pub(super) async fn named(
     client: &Client,
     name: &str,
     node: Option<&str>,
 ) -> Result<Vec<ListedVolume>> {
-    let mut found = all(client, node).await?;
-    found.retain(|volume| volume.name == name);
+    let found = matching(all(client, node).await?, name);
     match (found.is_empty(), node) {
         (false, _) => Ok(found),
-        (true, Some(node)) => bail!("board {node} has no volume {name}"),
-        (true, None) => bail!("no board that answers has a volume {name}"),
+        (true, Some(node)) => bail!("no such volume on node {node}: {name}"),
+        (true, None) => bail!("no such volume: {name}"),
     }
 }
 
-async fn board(client: &Client, node: Option<&str>) -> Result<Option<String>> {
+/// The volumes with this name or, if there are none, this full or short ID.
+pub(super) fn matching(mut volumes: Vec<ListedVolume>, name: &str) -> Vec<ListedVolume> {
+    let is_name = volumes.iter().any(|volume| volume.name == name);
+    volumes.retain(|volume| if is_name { volume.name == name } else { is_id(&volume.id, name) });
+    volumes
+}
+
+pub(super) fn is_id(id: &str, text: &str) -> bool {
+    !id.is_empty() && (id == text || short_id(id) == text)
+}
+
+pub(super) fn is_on(volume: &ListedVolume, node: &str) -> bool {
+    volume.hostname == node || volume.node == node
+}
+
+pub(super) fn is_available(volume: &ListedVolume) -> bool {
+    match volume.status.as_str() {
+        "unreachable" | "lost" | "missing" => false,
+        // Only a volume that its node has listed has a mount point.
+        "superseded" => !volume.mountpoint.is_empty() || volume.name.starts_with('/'),
+        _ => true,
+    }
+}
+
+/// Among volumes with one name, the one in use. It must be available.
+pub(super) fn choose(found: &[ListedVolume]) -> Result<&ListedVolume> {
+    let used = prefer(found.iter().collect(), |it| !it.services.is_empty());
+    let current = prefer(used, |it| !it.is_unused_copy && it.status != "superseded");
+    let chosen = only(&prefer(current, |it| !it.users.is_empty() || !it.services.is_empty()))?;
+    if !is_available(chosen) {
+        let ListedVolume { name, hostname, status, .. } = chosen;
+        bail!(
+            "volume {name} on {hostname} is {status}: restore it with `bramble volume restore \
+             {name} --latest`, or give it up with `bramble volume discard {name}`"
+        );
+    }
+    Ok(chosen)
+}
+
+/// Keeps the preferred volumes, if there are any.
+pub(super) fn prefer(
+    mut volumes: Vec<&ListedVolume>,
+    is_preferred: impl Fn(&ListedVolume) -> bool,
+) -> Vec<&ListedVolume> {
+    if volumes.iter().any(|volume| is_preferred(volume)) {
+        volumes.retain(|volume| is_preferred(volume));
+    }
+    volumes
+}
+
+pub(super) fn only<'a>(volumes: &[&'a ListedVolume]) -> Result<&'a ListedVolume> {
+    match volumes {
+        [] => bail!("no such volume"),
+        [only] => Ok(only),
+        [first, ..] => {
+            let all = volumes.iter().map(|it| format!("{} on {}", short_id(&it.id), it.hostname));
+            let (name, all) = (&first.name, all.collect::<Vec<_>>().join(", "));
+            bail!("several volumes are named {name} ({all}): choose one with --node or by its ID")
+        }
+    }
+}
+
+pub(super) async fn resolve_node(client: &Client, node: Option<&str>) -> Result<Option<String>> {
     match node {
-        Some(node) => Ok(Some(super::super::node::resolve(client, node).await?)),
+        Some(node) => Ok(Some(resolve(client, node).await?)),
         None => Ok(None),
     }
+}
+
+/// Sends a file, or standard input for `-`, as a request's body.
+pub(super) async fn upload(
+    client: &Client,
+    method: Method,
+    path: &str,
+    query: &Query,
+    file: &Path,
+) -> Result<Response<Incoming>> {
+    let (reader, length) = open(file).await?;
+    let bar = progress(length, false);
+    let sent = client.send(method, path, query, body(reader, &bar)).await;
+    bar.finish_and_clear();
+    sent
 }
 
 #[cfg(test)]
@@ -123,12 +201,15 @@ mod tests {
     #[test]
     fn of_two_volumes_by_one_name_the_one_in_use_is_meant() {
         let both = [volume("pi-1", &[]), volume("pi-2", &["db.1"])];
-        assert_eq!(Place::choose("db", &both).unwrap().hostname, "pi-2");
-        assert_eq!(Place::choose("db", &both[..1]).unwrap().hostname, "pi-1");
-        let unclear = Place::choose("db", &[volume("pi-1", &[]), volume("pi-2", &[])]);
+        assert_eq!(choose(&both).unwrap().hostname, "pi-2");
+        assert_eq!(choose(&both[..1]).unwrap().hostname, "pi-1");
+        let unclear = choose(&[volume("pi-1", &[]), volume("pi-2", &[])]);
         let unclear = unclear.unwrap_err().to_string();
         let copy = ListedVolume { is_unused_copy: true, ..volume("pi-1", &[]) };
-        assert_eq!(Place::choose("db", &[copy, volume("pi-2", &[])]).unwrap().hostname, "pi-2");
-        assert!(unclear.contains("pi-1, pi-2") && unclear.contains("--node"), "{unclear}");
+        assert_eq!(choose(&[copy, volume("pi-2", &[])]).unwrap().hostname, "pi-2");
+        assert!(
+            unclear.contains("pi-1") && unclear.contains("pi-2") && unclear.contains("--node"),
+            "{unclear}"
+        );
     }
 }

@@ -13,15 +13,15 @@ pub(super) fn target(path: &Path, is_content: bool) -> Result<(PathBuf, Option<S
         return Ok((path.to_owned(), None));
     }
     if is_content {
-        std::fs::create_dir(path).with_context(|| format!("cannot make {}", path.display()))?;
+        std::fs::create_dir(path).with_context(|| format!("cannot create {}", path.display()))?;
         return Ok((path.to_owned(), None));
     }
     let name = path.file_name().and_then(|name| name.to_str());
-    let name = name.with_context(|| format!("{} is no name for a file", path.display()))?;
+    let name = name.with_context(|| format!("invalid file name: {}", path.display()))?;
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     let folder = folder.unwrap_or_else(|| Path::new("."));
     if !folder.is_dir() {
-        bail!("there is no folder {}", folder.display());
+        bail!("no such directory: {}", folder.display());
     }
     Ok((folder.to_owned(), Some(name.to_owned())))
 }
@@ -38,7 +38,7 @@ pub(super) async fn unpack(response: Response<Incoming>, folder: &Path) -> Resul
     let owner = Some((nix::unistd::geteuid().as_raw(), nix::unistd::getegid().as_raw()));
     let (folder, options) = (folder.to_owned(), Unpacking { owner, ..Unpacking::default() });
     let unpack = move || Files::of_volume(&folder)?.unpack("/", archive, options);
-    bramble_threads::spawn_blocking(unpack).await?.context("the files cannot be written")
+    bramble_threads::spawn_blocking(unpack).await?.context("cannot write the files")
 }
 
 /// A file or folder as an archive, written while it is read.
@@ -79,12 +79,12 @@ pub(super) fn pack(path: &Path, name: Option<&str>) -> Result<Body> {
 
 #[cfg(not(target_os = "linux"))]
 pub(super) async fn unpack(_: Response<Incoming>, _: &Path) -> Result<()> {
-    bail!("only Linux unpacks: have the archive written by `-` as target, and unpack it with tar")
+    bail!("extracting requires Linux: use `-` as the destination and pipe the output to tar")
 }
 
 #[cfg(not(target_os = "linux"))]
 pub(super) fn pack(_: &Path, _: Option<&str>) -> Result<Body> {
-    bail!("only Linux packs: pipe an archive in, with `-` as source")
+    bail!("archiving requires Linux: use `-` as the source and pipe in a tar archive")
 }
 
 #[cfg(test)]

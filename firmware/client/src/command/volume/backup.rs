@@ -1,0 +1,107 @@
+//! `bramble volume backup`
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use bramble_api_json::types::volume::FinishedBackup;
+use bramble_cluster::BackupName;
+use clap::Args;
+use hyper::{Method, header};
+
+use super::place::Place;
+use crate::{
+    api::{Client, no_body},
+    command::{
+        human::decimal_size,
+        transfer::{check_output, save},
+    },
+};
+
+/// Back up a volume.
+#[derive(Debug, Args)]
+pub struct Backup {
+    /// Volume name or ID. Its containers are paused while its files are read
+    volume: String,
+    /// Output file, compressed if it ends in .gz or .zst, or `-` for standard output (default:
+    /// VOLUME.tar.gz, or VOLUME.dump.gz for a dump)
+    #[arg(long, value_name = "FILE")]
+    to: Option<PathBuf>,
+    /// Archive the files even if the label bramble.backup.command is set
+    #[arg(long)]
+    files: bool,
+    /// Run the scheduled backup now, to the target in the label bramble.backup.to
+    #[arg(long, conflicts_with_all = ["to", "files"])]
+    now: bool,
+    /// Node that holds the volume (default: search all nodes)
+    #[arg(long, value_name = "NODE")]
+    node: Option<String>,
+}
+
+impl Backup {
+    pub(super) async fn run(self, client: &Client) -> Result<()> {
+        self.to.as_deref().map_or(Ok(()), check_output)?;
+        let place = Place::find(client, &self.volume, self.node.as_deref()).await?;
+        let Place { volume, hostname, .. } = &place;
+        if self.now {
+            let FinishedBackup { file, bytes } =
+                client.post(&place.path("/backups"), &place.query(), &()).await?;
+            eprintln!(
+                "backed up volume {volume} on {hostname} to {file} ({})",
+                decimal_size(bytes)
+            );
+            return Ok(());
+        }
+        let compression = self.to.as_deref().map_or("gzip", compression);
+        let query = place.query().with("compression", compression).with_flag("files", self.files);
+        let response = client.send(Method::GET, &place.path("/archive"), &query, no_body()).await?;
+        let content = response.headers().get(header::CONTENT_TYPE);
+        let kind = if content.is_some_and(|it| it == "application/x-tar") { "tar" } else { "dump" };
+        let file =
+            self.to.unwrap_or_else(|| format!("{}.{kind}.gz", BackupName::stem_of(volume)).into());
+        save(response, &file).await?;
+        if file != Path::new("-") {
+            eprintln!("backed up volume {volume} on {hostname} to {}", file.display());
+        }
+        if (kind, compression) == ("dump", "none") {
+            eprintln!(
+                "warning: a restore cannot detect truncation of an uncompressed dump; prefer a \
+                 file name that ends in .dump.zst"
+            );
+        }
+        Ok(())
+    }
+}
+
+/// The compression that a file name implies.
+pub(super) fn compression(file: &Path) -> &'static str {
+    let extension = file.extension().and_then(|it| it.to_str()).unwrap_or_default();
+    match extension.to_ascii_lowercase().as_str() {
+        "gz" | "tgz" => "gzip",
+        "zst" | "tzst" => "zstd",
+        _ => "none",
+    }
+}
+
+/// Whether a file name implies a dump.
+pub(super) fn is_dump(file: &Path) -> bool {
+    let name = file.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+    name.trim_end_matches(".gz").trim_end_matches(".zst").ends_with(".dump")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_name_implies_its_compression_and_kind() {
+        for (name, expected) in [
+            ("a.dump.tar", ("none", false)),
+            ("a.TGZ", ("gzip", false)),
+            ("a.tar.zst", ("zstd", false)),
+            ("a/db-20261222T0300Z.dump.gz", ("gzip", true)),
+            ("-", ("none", false)),
+        ] {
+            assert_eq!((compression(name.as_ref()), is_dump(name.as_ref())), expected, "{name}");
+        }
+    }
+}

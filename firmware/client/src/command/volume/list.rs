@@ -1,0 +1,100 @@
+//! `bramble volume ls`
+
+use anyhow::Result;
+use bramble_api_json::types::volume::ListedVolume;
+
+use super::place;
+use crate::{
+    api::Client,
+    command::{
+        human::{ago, decimal_size, short_id},
+        output::{ListFormat, Table},
+    },
+};
+
+/// The length of the task id at the end of a container's name.
+const TASK_ID_LENGTH: usize = 25;
+
+pub(super) async fn list(client: &Client, node: Option<&str>, format: &ListFormat) -> Result<()> {
+    let mut table = Table::new(&[
+        ("VOLUME NAME", "Name"),
+        ("ID", "VolumeID"),
+        ("NODE", "Hostname"),
+        ("STATUS", "Status"),
+        ("SIZE", "Size"),
+        ("USED BY", "UsedBy"),
+        ("LAST BACKUP", "Backup"),
+    ]);
+    let now = jiff::Timestamp::now();
+    let shorten = |id: &str| if format.no_trunc { id } else { short_id(id) }.to_owned();
+    for volume in place::all(client, node).await? {
+        let name = &volume.name;
+        // Scripts pass the output of --quiet to commands that need a named volume to work on.
+        if format.quiet && (name.starts_with('/') || !place::is_available(&volume)) {
+            continue;
+        }
+        let is_anonymous = name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit());
+        let labels = volume.labels.iter().map(|(name, value)| format!("{name}={value}"));
+        let size = volume.size.map(decimal_size).or_else(|| volume.options.get("type").cloned());
+        table.row([
+            ("ID", name.clone()),
+            ("Name", if is_anonymous { shorten(name) } else { name.clone() }),
+            ("VolumeID", shorten(&volume.id)),
+            ("Hostname", volume.hostname.clone()),
+            ("NodeID", volume.node.clone()),
+            ("Status", volume.status.clone()),
+            ("Size", size.unwrap_or_else(|| "?".to_owned())),
+            ("Services", volume.services.join(", ")),
+            ("UsedBy", users(&volume, format.no_trunc)),
+            ("Backup", last_backup(&volume, now)),
+            ("Labels", labels.collect::<Vec<_>>().join(",")),
+            ("Mountpoint", volume.mountpoint.clone()),
+            ("CreatedAt", volume.created_at.clone()),
+        ]);
+    }
+    table.print(format)
+}
+
+/// The volume's containers, and its services that have none.
+fn users(volume: &ListedVolume, with_ids: bool) -> String {
+    let containers = volume.users.iter().map(|name| match name.rsplit_once('.') {
+        Some((short, id)) if !with_ids && id.len() == TASK_ID_LENGTH => short,
+        _ => name,
+    });
+    let is_idle =
+        |service: &&String| !volume.users.iter().any(|it| it.starts_with(&format!("{service}.")));
+    let idle = volume.services.iter().filter(is_idle).map(String::as_str);
+    let mut users: Vec<&str> = containers.chain(idle).collect();
+    // A replica's earlier containers have the same short name.
+    users.dedup();
+    match users.is_empty() && volume.is_unused_copy {
+        true => "none (copy left by a move)".to_owned(),
+        false => users.join(", "),
+    }
+}
+
+fn last_backup(volume: &ListedVolume, now: jiff::Timestamp) -> String {
+    let Some(backup) = &volume.backup else { return String::new() };
+    let age = ago(&backup.made_at, now);
+    match (&backup.error, age.is_empty()) {
+        (None, _) => age,
+        (Some(error), true) => format!("failed: {error}"),
+        (Some(error), false) => format!("{age}; last attempt failed: {error}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn users_are_containers_and_the_services_without_one() {
+        let volume = ListedVolume {
+            users: vec!["db.1.dpt65etkd1fvtc1oyk6oqbvpw".into(), "my.container".into()],
+            services: vec!["db".into(), "worker".into()],
+            ..ListedVolume::default()
+        };
+        assert_eq!(users(&volume, false), "db.1, my.container, worker");
+        assert!(users(&volume, true).starts_with("db.1.dpt65etkd1fvtc1oyk6oqbvpw, "));
+    }
+}

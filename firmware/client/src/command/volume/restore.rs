@@ -1,0 +1,288 @@
+//! `bramble volume restore`
+
+use std::{
+    fs::File,
+    io::Read,
+    path::{Path, PathBuf},
+};
+
+use anyhow::{Context, Result, bail, ensure};
+use bramble_api_json::types::volume::{BackupFile, ListedVolume, VOLUME_ID_HEADER};
+use bramble_compose::stack::STACK_LABEL;
+use clap::{ArgGroup, Args};
+use hyper::{Method, Response, body::Incoming};
+use serde_json::Value;
+
+use super::{
+    backup::{compression, is_dump},
+    place::{self, Place, upload},
+    stored::Stored,
+    subject::{Subject, needs_restore},
+};
+use crate::{
+    api::{Client, Query, no_body},
+    command::human::ago,
+};
+
+/// Restore a volume.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("input").required(true).args(["file", "latest", "backup"])))]
+pub struct Restore {
+    /// Volume name or ID. A missing volume is created; an unavailable one is replaced by a new one
+    #[arg(required_unless_present = "stack")]
+    volume: Option<String>,
+    /// Local tar archive or dump, optionally compressed, or `-` for standard input
+    file: Option<PathBuf>,
+    /// Restore the volume's newest stored backup
+    #[arg(long)]
+    latest: bool,
+    /// Restore this stored backup, as listed by `bramble volume backups`
+    #[arg(long, value_name = "NAME")]
+    backup: Option<String>,
+    /// With --latest, restore all unavailable volumes of this stack
+    #[arg(long, conflicts_with_all = ["volume", "file", "backup"])]
+    stack: Option<String>,
+    /// Only search this location for backups, written as in the label bramble.backup.to
+    #[arg(long, value_name = "LOCATION", conflicts_with = "file")]
+    from: Option<String>,
+    /// Stop the volume's containers while its files are replaced, then restart them
+    #[arg(long)]
+    stop: bool,
+    /// Pipe FILE to the command in the label bramble.backup.restore (default for `*.dump*`)
+    #[arg(long, conflicts_with_all = ["stop", "latest", "backup"])]
+    dump: bool,
+    /// Node to restore on, or the node of the lost volume
+    #[arg(long, value_name = "NODE")]
+    node: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Input<'a> {
+    Local { file: &'a Path, is_dump: bool },
+    Stored(&'a BackupFile),
+}
+
+impl Restore {
+    pub(super) async fn run(mut self, client: &Client) -> Result<()> {
+        self.node = place::resolve_node(client, self.node.as_deref()).await?;
+        let all = place::all(client, None).await?;
+        let stored = match self.file {
+            Some(_) => Stored::default(),
+            None => Stored::fetch(client, self.from.as_deref()).await?,
+        };
+        if let Some(stack) = &self.stack {
+            return self.restore_stack(client, stack, &all, &stored).await;
+        }
+        let name = self.volume.as_deref().context("specify a volume or --stack")?;
+        let copies = place::matching(all.clone(), name);
+        let subject = Subject::of(&copies, self.node.as_deref())?;
+        let name = subject.volume().map_or(name, |volume| &volume.name);
+        let input = match (&self.file, &self.backup) {
+            (Some(file), _) => Input::local(file, self.dump)?,
+            (_, Some(backup)) => Input::Stored(stored.find(backup)?),
+            _ => Input::Stored(stored.latest(name, subject.volume(), count(&all, name))?),
+        };
+        let place = match subject {
+            Subject::Existing(volume) => Place::of(volume),
+            Subject::New(_) => Place::new(client, name, self.node.as_deref()).await?,
+            Subject::Unavailable(volume) => {
+                let place = self.replace(client, volume, input).await?;
+                return input.finish(client, &place).await;
+            }
+        };
+        input.send(client, &place, place.query().with_flag("stop", self.stop)).await?;
+        let done = if matches!(subject, Subject::New(_)) { "created new" } else { "restored" };
+        eprintln!("{done} volume {name} on {} from {}", place.hostname, input.describe());
+        let is_used = |volume: &ListedVolume| !volume.services.is_empty();
+        if copies.iter().any(is_used) && !matches!(subject, Subject::Existing(it) if is_used(it)) {
+            let command = format!("bramble volume use {name} --node {}", place.hostname);
+            eprintln!("services still use another volume of that name: switch with `{command}`");
+        }
+        Ok(())
+    }
+
+    async fn restore_stack(
+        &self,
+        client: &Client,
+        stack: &str,
+        all: &[ListedVolume],
+        stored: &Stored,
+    ) -> Result<()> {
+        let mut waiting = volumes_of(client, stack, all).await?;
+        waiting.retain(|volume| needs_restore(volume, all));
+        if waiting.is_empty() {
+            eprintln!("all volumes of stack {stack} are available: nothing to restore");
+        }
+        let (mut replaced, mut failures) = (Vec::new(), Vec::new());
+        for volume in waiting {
+            let replace = async {
+                let latest = stored.latest(&volume.name, Some(volume), count(all, &volume.name));
+                let input = Input::Stored(latest?);
+                anyhow::Ok((self.replace(client, volume, input).await?, input))
+            };
+            match replace.await {
+                Ok(done) => replaced.push(done),
+                Err(error) => failures.push(format!("{}: {error:#}", volume.name)),
+            }
+        }
+        // Dumps come last, because a service starts only when it has all its volumes.
+        for (place, input) in replaced {
+            let failure = input.finish(client, &place).await.err();
+            failures.extend(failure.map(|error| format!("{}: {error:#}", place.volume)));
+        }
+        ensure!(
+            failures.is_empty(),
+            "some volumes were not restored:\n  {}",
+            failures.join("\n  ")
+        );
+        Ok(())
+    }
+
+    /// Creates a volume in place of an unavailable one and switches the services to it.
+    async fn replace(
+        &self,
+        client: &Client,
+        old: &ListedVolume,
+        input: Input<'_>,
+    ) -> Result<Place> {
+        let name = &old.name;
+        if input.is_dump() && old.services.is_empty() {
+            bail!("the backup of volume {name} is a dump: deploy the service that loads it first");
+        }
+        if matches!(input, Input::Local { file, is_dump: true } if !file.is_file()) {
+            bail!("a dump for an unavailable volume is read twice: pass a regular file");
+        }
+        let place = self.destination(client, old).await?;
+        let hostname = &place.hostname;
+        let response = input.send(client, &place, place.query().with("replaces", &old.id)).await;
+        let response = response.with_context(|| format!("cannot restore on {hostname}"))?;
+        let id = response.headers().get(VOLUME_ID_HEADER).and_then(|id| id.to_str().ok());
+        let path = format!("/bramble/volumes/{}/use", id.context("the node sent no volume ID")?);
+        let relation = if input.is_dump() { "for" } else { "from" };
+        eprintln!("created new volume {name} on {hostname} {relation} {}", input.describe());
+        let query = Query::new().with("replaces", &old.id);
+        client.send(Method::POST, &path, &query, no_body()).await.with_context(|| {
+            format!("cannot switch the services: run `bramble volume use {name} --node {hostname}`")
+        })?;
+        if !old.services.is_empty() {
+            let ListedVolume { services, status, hostname, .. } = old;
+            eprintln!("switched {} from the {status} volume on {hostname}", services.join(", "));
+        }
+        Ok(place)
+    }
+
+    async fn destination(&self, client: &Client, old: &ListedVolume) -> Result<Place> {
+        let nodes: Vec<Value> = client.get("/nodes", &Query::new()).await?;
+        let ready = |name: &str| {
+            nodes.iter().filter(|node| node["Status"]["State"] == "ready").find_map(|node| {
+                let (id, hostname) =
+                    (node["ID"].as_str()?, node["Description"]["Hostname"].as_str()?);
+                (id == name || hostname == name).then(|| Place {
+                    volume: old.name.clone(),
+                    node: Some(id.to_owned()),
+                    hostname: hostname.to_owned(),
+                })
+            })
+        };
+        // The name of the lost node only selects the volume, unless a new node has taken it.
+        let wanted = self.node.clone().filter(|it| ready(it).is_some() || !place::is_on(old, it));
+        let path = format!("/bramble/volumes/{}/destination", old.id);
+        let node: String = match wanted {
+            Some(node) => node,
+            None => client.get(&path, &Query::new()).await?,
+        };
+        ready(&node).with_context(|| format!("node {node} does not exist or is not ready"))
+    }
+}
+
+impl<'a> Input<'a> {
+    fn local(file: &'a Path, is_declared_dump: bool) -> Result<Self> {
+        let is_dump = is_declared_dump || is_dump(file);
+        // The node would take anything that is not compressed for a plain dump.
+        if is_dump && compression(file) != "none" && file.is_file() {
+            let mut start = Vec::new();
+            let read = File::open(file).and_then(|file| file.take(4).read_to_end(&mut start));
+            read.with_context(|| format!("cannot read {}", file.display()))?;
+            ensure!(
+                matches!(
+                    start[..],
+                    [] | [0x1f, 0x8b, ..] | [0x28, 0xb5, ..] | [_, 0x2a, 0x4d, 0x18]
+                ),
+                "invalid dump: {} is not a gzip or zstd file; nothing was changed",
+                file.display()
+            );
+        }
+        Ok(Self::Local { file, is_dump })
+    }
+
+    fn is_dump(self) -> bool {
+        match self {
+            Self::Local { is_dump, .. } => is_dump,
+            Self::Stored(backup) => is_dump(backup.file.as_ref()),
+        }
+    }
+
+    fn describe(self) -> String {
+        match self {
+            Self::Local { file, .. } if file == Path::new("-") => "standard input".to_owned(),
+            Self::Local { file, .. } => file.display().to_string(),
+            Self::Stored(it) => {
+                format!("{} ({})", it.file, ago(&it.created_at, jiff::Timestamp::now()))
+            }
+        }
+    }
+
+    async fn send(
+        self,
+        client: &Client,
+        place: &Place,
+        query: Query,
+    ) -> Result<Response<Incoming>> {
+        let path = place.path("/restore");
+        match self {
+            Self::Local { file, is_dump } => {
+                upload(client, Method::POST, &path, &query.with_flag("dump", is_dump), file).await
+            }
+            Self::Stored(BackupFile { file, location, node, .. }) => {
+                let query =
+                    query.with("backup", file).with("location", location).with("holder", node);
+                client.send(Method::POST, &path, &query, no_body()).await
+            }
+        }
+    }
+
+    /// Loads a dump into the volume that was created for it.
+    async fn finish(self, client: &Client, place: &Place) -> Result<()> {
+        if self.is_dump() {
+            let name = &place.volume;
+            eprintln!("waiting for the service of volume {name} to start and load the dump");
+            let loaded = self.send(client, place, place.query().with_flag("pending", true)).await;
+            loaded
+                .with_context(|| format!("the dump is not loaded; restore volume {name} again"))?;
+            eprintln!("loaded the dump into volume {name}");
+        }
+        Ok(())
+    }
+}
+
+fn count(all: &[ListedVolume], name: &str) -> usize {
+    all.iter().filter(|volume| volume.name == name).count()
+}
+
+/// The volumes that a stack created or that its services use.
+async fn volumes_of<'a>(
+    client: &Client,
+    stack: &str,
+    all: &'a [ListedVolume],
+) -> Result<Vec<&'a ListedVolume>> {
+    let query = Query::new().with_filters(&[format!("label={STACK_LABEL}={stack}")])?;
+    let services: Vec<Value> = client.get("/services", &query).await?;
+    let is_member = |name: &String| services.iter().any(|it| it["Spec"]["Name"] == **name);
+    let belongs = |it: &&ListedVolume| {
+        it.labels.get(STACK_LABEL).is_some_and(|it| it == stack)
+            || it.services.iter().any(is_member)
+    };
+    let volumes: Vec<_> = all.iter().filter(belongs).collect();
+    ensure!(!volumes.is_empty() || !services.is_empty(), "no such stack: {stack}");
+    Ok(volumes)
+}

@@ -1,0 +1,71 @@
+//! Which backup is the latest of a volume.
+
+use std::collections::BTreeMap;
+
+use bramble_cluster::{BackupName, Labels, RESTORED_FROM_LABEL, VolumeId};
+
+/// How many origins a restored volume remembers.
+const ORIGINS_MAX: usize = 8;
+
+/// A stored backup.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Candidate {
+    /// Its file name.
+    pub name: BackupName,
+    /// Identifies its directory. Sequence numbers are comparable only within one.
+    pub location: String,
+}
+
+/// Where a restored volume's data came from: backup file names and volume ids, most recent first.
+/// It is stored in a label, so the cluster still knows it when the volume's node is lost.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Lineage(Vec<String>);
+
+impl Lineage {
+    /// Reads a volume's lineage.
+    pub fn of(labels: &Labels) -> Self {
+        let origins = labels.get(RESTORED_FROM_LABEL).into_iter().flat_map(|it| it.split(','));
+        Self(origins.map(str::to_owned).collect())
+    }
+
+    /// Records in `labels` that a volume replaces another, was filled from a backup, or both.
+    pub fn extend(labels: &mut Labels, replaces: Option<VolumeId>, backup: Option<&BackupName>) {
+        let new = [backup.map(ToString::to_string), replaces.map(|id| id.to_string())];
+        let mut origins: Vec<String> = new.into_iter().flatten().collect();
+        let mut older = Self::of(labels).0;
+        older.retain(|origin| !origins.contains(origin));
+        origins.extend(older);
+        origins.truncate(ORIGINS_MAX);
+        if !origins.is_empty() {
+            labels.insert(RESTORED_FROM_LABEL.to_owned(), origins.join(","));
+        }
+    }
+
+    /// Whether the volume was restored in place of `volume`.
+    pub fn includes(&self, volume: VolumeId) -> bool {
+        self.0.contains(&volume.to_string())
+    }
+}
+
+/// The index of a volume's newest backup or, if it has none yet, of the one it descends from.
+/// Backups of other volumes with the same name never qualify.
+pub fn latest(stored: &[Candidate], volume: VolumeId, lineage: &Lineage) -> Option<usize> {
+    newest(stored, volume).or_else(|| {
+        lineage.0.iter().find_map(|origin| match BackupName::parse(origin) {
+            Some(name) => stored.iter().position(|candidate| candidate.name == name),
+            None => newest(stored, origin.parse().ok()?),
+        })
+    })
+}
+
+fn newest(stored: &[Candidate], volume: VolumeId) -> Option<usize> {
+    let mut by_location = BTreeMap::new();
+    for (index, Candidate { name, location }) in stored.iter().enumerate() {
+        if name.volume == Some(volume) {
+            let rank = (name.sequence, name.taken_at, index);
+            let best = by_location.entry(location).or_insert(rank);
+            *best = rank.max(*best);
+        }
+    }
+    by_location.into_values().max_by_key(|(_, taken_at, _)| *taken_at).map(|(.., index)| index)
+}

@@ -1,0 +1,153 @@
+use std::time::Duration;
+
+use bramble_cluster::{
+    BACKUP_LABEL, BACKUP_TARGET_LABEL, BackupHistory, BackupKind, BackupName, BackupRule, Labels,
+    Timestamp, VolumeId,
+};
+use proptest::{collection::vec, prelude::*, sample::select, test_runner::RngSeed};
+
+use super::{
+    schedule::{CLOCK_TOLERANCE, GRACE, RETRY_MAX},
+    *,
+};
+
+const MINUTE: Duration = Duration::from_secs(60);
+
+fn rule(schedule: &str, target: &str) -> BackupRule {
+    let labels = [(BACKUP_LABEL, schedule), (BACKUP_TARGET_LABEL, target)];
+    let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned()));
+    BackupRule::of(&labels.into()).unwrap().unwrap()
+}
+
+fn rules() -> impl Strategy<Value = BackupRule> {
+    let schedules = vec!["*/20 * * * *", "@hourly", "0 3 * * *", "@weekly", "@monthly", "@yearly"];
+    select(schedules).prop_map(|schedule| rule(schedule, "/backups"))
+}
+
+fn times() -> impl Strategy<Value = Timestamp> {
+    (0..40_000_000_u64).prop_map(|minutes| Timestamp::from_millis(minutes * 60_000))
+}
+
+fn succeeded(rule: &BackupRule, at: Timestamp) -> BackupHistory {
+    let mut history = BackupHistory::default();
+    record_attempt(&mut history, rule, Ok(("file".to_owned(), 1)), at);
+    history
+}
+
+fn name(volume: u128, sequence: u64, taken_at: Timestamp) -> BackupName {
+    let volume = Some(VolumeId::from_random(volume));
+    BackupName { stem: "db".to_owned(), taken_at, volume, sequence, kind: BackupKind::Files }
+}
+
+fn candidates(names: &[BackupName]) -> Vec<Candidate> {
+    names.iter().map(|name| Candidate { name: name.clone(), location: String::new() }).collect()
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 128,
+        rng_seed: RngSeed::Fixed(1),
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn missed_runs_are_made_up_exactly_once(rule in rules(), at in times(), off in 0..900_000_u32) {
+        let mut history = succeeded(&rule, at);
+        let missed = rule.schedule.next(at).unwrap();
+        let just_before = Timestamp::from_millis(missed.as_millis() - 1);
+        prop_assert!(!is_due(&rule, &history, just_before));
+        let back = missed + MINUTE * off;
+        prop_assert!(is_due(&rule, &history, back));
+        prop_assert_eq!(is_overdue(&rule, &history, back), MINUTE * off > GRACE);
+        record_attempt(&mut history, &rule, Ok(("file".to_owned(), 1)), back);
+        let soon = back + MINUTE / 2;
+        prop_assert!(!is_due(&rule, &history, soon) && !is_overdue(&rule, &history, soon));
+    }
+
+    #[test]
+    fn a_record_from_the_future_does_not_stop_backups(
+        rule in rules(), now in times(), ahead in 1..900_000_u32,
+    ) {
+        let history = succeeded(&rule, now + CLOCK_TOLERANCE + MINUTE * ahead);
+        prop_assert!(is_due(&rule, &history, now));
+        prop_assert!(!is_due(&rule, &succeeded(&rule, now + MINUTE), now));
+    }
+
+    #[test]
+    fn failures_are_retried_and_become_overdue(rule in rules(), at in times(), count in 2..40) {
+        let mut history = succeeded(&rule, at);
+        let mut now = rule.schedule.next(at).unwrap();
+        for _ in 0..count {
+            record_attempt(&mut history, &rule, Err("disk full".to_owned()), now);
+            prop_assert!(!is_due(&rule, &history, now));
+            now = now + RETRY_MAX;
+            prop_assert!(is_due(&rule, &history, now));
+        }
+        prop_assert!(is_overdue(&rule, &history, now));
+        prop_assert_eq!(history.succeeded_at, Some(at));
+    }
+
+    #[test]
+    fn volumes_of_one_name_keep_their_own_newest_backups_under_any_clock(
+        runs in vec((0..3_u128, times()), 1..40), keep in 1..5_usize,
+    ) {
+        let legacy = BackupName::parse("db-20261222T0300Z.tar.gz").unwrap();
+        let (mut stored, mut made) = (vec![legacy.clone()], Vec::new());
+        for (volume, clock) in runs {
+            let id = VolumeId::from_random(volume);
+            let new = name(volume, next_sequence(&stored, id), clock);
+            prop_assert!(!made.contains(&new));
+            made.push(new.clone());
+            stored.push(new.clone());
+            let deleted: Vec<_> = expired(&stored, id, keep).into_iter().cloned().collect();
+            stored.retain(|name| !deleted.contains(name));
+            let chosen = latest(&candidates(&stored), id, &Lineage::default());
+            prop_assert_eq!(&stored[chosen.unwrap()], &new);
+        }
+        prop_assert!(stored.contains(&legacy));
+        for id in (0..3).map(VolumeId::from_random) {
+            let is_own = |name: &&BackupName| name.volume == Some(id);
+            let expected = made.iter().rev().filter(is_own).take(keep);
+            prop_assert!(stored.iter().rev().filter(is_own).eq(expected));
+        }
+    }
+
+    #[test]
+    fn every_volume_has_a_file_name_that_parses(
+        volume in "[a-z/].{0,300}", id: u128, sequence: u64, at in times(),
+    ) {
+        let name = BackupName { stem: BackupName::stem_of(&volume), ..name(id, sequence, at) };
+        let file = name.to_string();
+        prop_assert!(file.len() < 240 && name.is_named(&volume));
+        prop_assert_eq!(BackupName::parse(&file), Some(name));
+    }
+}
+
+#[test]
+fn other_files_are_not_backups() {
+    for file in ["../db-20261222T0300Z.tar.gz", "db-20261222T0300Z.sh.gz", "db-x.tar.gz", "db"] {
+        assert_eq!(BackupName::parse(file), None, "{file}");
+    }
+}
+
+#[test]
+fn a_new_volume_or_target_is_backed_up_at_once() {
+    let (old, new, now) = (rule("@daily", "/a"), rule("@daily", "/b"), Timestamp::default());
+    assert!(is_due(&old, &BackupHistory::default(), now));
+    assert!(is_due(&new, &succeeded(&old, now), now));
+}
+
+#[test]
+fn a_restored_volume_inherits_its_backup_until_it_has_its_own() {
+    let (id, at) = (VolumeId::from_random, Timestamp::from_millis);
+    let mut stored = vec![name(1, 1, at(0)), name(1, 2, at(1_000)), name(99, 9, at(9_000))];
+    let mut labels = Labels::new();
+    assert_eq!(latest(&candidates(&stored), id(2), &Lineage::of(&labels)), None);
+    for lost in 1..20 {
+        // The owner chose the older backup, and the newer one must not take its place.
+        Lineage::extend(&mut labels, Some(id(lost)), Some(&stored[0]));
+        assert_eq!(latest(&candidates(&stored), id(lost + 1), &Lineage::of(&labels)), Some(0));
+    }
+    stored.push(name(20, 1, at(0)));
+    assert_eq!(latest(&candidates(&stored), id(20), &Lineage::of(&labels)), Some(3));
+}

@@ -1,0 +1,31 @@
+//! Backups and restores.
+//!
+//! The node that holds a volume (the *source*) writes its backups to a *repository*: a directory
+//! on this node or in a volume of any node. These invariants hold:
+//!
+//! - A file gets a backup's name only when it is complete, and never replaces another.
+//! - A volume's retention deletes only files that carry its id.
+//! - A restore reads all of its input before it changes anything.
+
+mod capture;
+mod context;
+mod dump;
+mod error;
+mod repository;
+mod restore;
+mod scheduler;
+mod source;
+mod spool;
+mod state;
+mod status;
+mod stopped;
+mod target;
+
+pub use bramble_planner::backup::{ServiceRules, service_rules, targets};
+pub use capture::Capture;
+pub use context::{Backups, ClusterAccess, LocalTask};
+pub use error::BackupError;
+pub use repository::{Deposit, StoredBackup};
+pub use restore::RestoreOptions;
+pub use spool::SpoolReader;
+pub use state::BackupState;

@@ -1,0 +1,107 @@
+//! What every backup operation can use.
+
+use std::{
+    fmt,
+    path::PathBuf,
+    sync::Arc,
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use async_trait::async_trait;
+use bramble_cluster::{ContainerId, NetworkMap, NodeId, TaskId, Timestamp};
+use bramble_engine::Engine;
+use bramble_planner::backup::ServiceRules;
+use tokio::sync::{Semaphore, oneshot};
+
+use super::{
+    error::{BackupError, Result, cannot},
+    repository::{Deposit, StoredBackup},
+    spool::SpoolReader,
+    state::BackupState,
+};
+
+/// Bounds the threads that slow or hung disks can occupy.
+static THREADS: Semaphore = Semaphore::const_new(32);
+
+/// The backup operations of one node. Cheap to create and to clone.
+#[derive(Clone)]
+pub struct Backups {
+    /// The node's volumes and containers.
+    pub engine: Engine,
+    /// What the node remembers about backups.
+    pub state: Arc<BackupState>,
+    /// The rest of the cluster.
+    pub cluster: Arc<dyn ClusterAccess>,
+}
+
+/// What backups need from the cluster. It keeps the transport out of this crate.
+#[async_trait]
+pub trait ClusterAccess: Send + Sync + 'static {
+    /// This node.
+    fn node(&self) -> NodeId;
+    /// The nodes and volumes, as this node last heard of them.
+    fn map(&self) -> Arc<NetworkMap>;
+    /// The tasks that have a container on this node.
+    fn tasks(&self) -> Vec<LocalTask>;
+    /// Asks the leader for the rules of this node's volumes.
+    async fn rules(&self) -> Result<ServiceRules>;
+    /// Shuts down a task, which its service then replaces.
+    async fn stop_task(&self, task: TaskId) -> Result<()>;
+    /// Calls [`Backups::store`] on another node.
+    async fn store(
+        &self,
+        node: NodeId,
+        deposit: Deposit,
+        data: SpoolReader,
+    ) -> Result<StoredBackup>;
+}
+
+/// A task with a container on this node.
+#[derive(Debug, Clone)]
+pub struct LocalTask {
+    /// The task.
+    pub id: TaskId,
+    /// Its container.
+    pub container: ContainerId,
+    /// Its service's name.
+    pub service: String,
+}
+
+impl Backups {
+    /// The directory for unnamed temporary files.
+    pub(super) fn scratch(&self) -> PathBuf {
+        self.engine.keeper().layout().data_dir().to_owned()
+    }
+}
+
+impl fmt::Debug for Backups {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Backups").finish_non_exhaustive()
+    }
+}
+
+pub(super) fn now() -> Timestamp {
+    Timestamp::default() + SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+/// Starts long blocking work on its own thread, because the daemon's shared pool is small.
+pub(super) fn spawn_thread(work: impl FnOnce() + Send + 'static) -> Result<()> {
+    let permit = THREADS.try_acquire().map_err(|_| {
+        BackupError::Unavailable("too many backup operations are running on this node".to_owned())
+    })?;
+    let work: Box<dyn FnOnce() + Send> = Box::new(move || {
+        work();
+        drop(permit);
+    });
+    let thread = std::thread::Builder::new().name("backup".to_owned()).spawn(work);
+    thread.map(drop).map_err(cannot("start a thread"))
+}
+
+/// Runs long blocking work on its own thread and waits for it.
+pub(super) async fn on_thread<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    let (sender, result) = oneshot::channel();
+    spawn_thread(move || drop(sender.send(work())))?;
+    result.await.map_err(cannot("finish the operation"))?
+}

@@ -1,0 +1,220 @@
+//! A directory of backup files, which several nodes and volumes may share. All methods block.
+
+use std::{
+    fs::{self, File},
+    io::{self, Read},
+    os::fd::{AsRawFd, OwnedFd},
+    path::{Path, PathBuf},
+    sync::Mutex,
+    time::Duration,
+};
+
+use bramble_cluster::{BackupName, BackupTarget};
+use bramble_containers::VisitedVolume;
+use bramble_planner::backup::{expired, next_sequence};
+use rustix::{
+    fs::{CWD, Mode, OFlags, RenameFlags, openat, renameat_with},
+    io::Errno,
+};
+
+use super::spool::copy_within_reserve;
+
+const TEMPORARY_SUFFIX: &str = ".unfinished";
+/// Another volume's temporary file counts as abandoned after this long without a write.
+const STALE_AFTER: Duration = Duration::from_secs(24 * 3_600);
+
+/// A request to store a backup.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Deposit {
+    /// Where to store it.
+    pub target: BackupTarget,
+    /// Its name. The repository assigns the sequence number.
+    pub name: BackupName,
+    /// How many backups of the volume to keep.
+    pub keep: usize,
+}
+
+/// A file in a repository.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoredBackup {
+    /// Its name.
+    pub name: BackupName,
+    /// Its size.
+    pub bytes: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct Repository {
+    /// Declared first, because it must be closed before the volume is unmounted.
+    directory: OwnedFd,
+    _volume: Option<VisitedVolume>,
+}
+
+/// A stored backup, open for reading. It keeps its volume mounted.
+#[derive(Debug)]
+pub(super) struct OpenBackup {
+    file: File,
+    _repository: Repository,
+}
+
+impl Repository {
+    pub(super) const fn new(directory: OwnedFd, volume: Option<VisitedVolume>) -> Self {
+        Self { directory, _volume: volume }
+    }
+
+    pub(super) fn list(&self) -> io::Result<Vec<StoredBackup>> {
+        let mut stored = Vec::new();
+        for entry in fs::read_dir(self.path(""))? {
+            let entry = entry?;
+            let Some(name) = entry.file_name().to_str().and_then(BackupName::parse) else {
+                continue;
+            };
+            match entry.metadata() {
+                Ok(file) if file.is_file() => stored.push(StoredBackup { name, bytes: file.len() }),
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(stored)
+    }
+
+    pub(super) fn open(self, name: &BackupName) -> io::Result<OpenBackup> {
+        let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
+        let file = openat(&self.directory, name.to_string(), flags, Mode::empty())?.into();
+        Ok(OpenBackup { file, _repository: self })
+    }
+
+    /// Writes a backup under a name that is not taken, and then applies the volume's retention.
+    pub(super) fn store(
+        &self,
+        name: BackupName,
+        keep: usize,
+        data: impl Read,
+    ) -> io::Result<StoredBackup> {
+        self.remove_stale(&name);
+        let random = getrandom::u32().map_err(|error| io::Error::other(error.to_string()))?;
+        let temporary = self.path(&format!(".{name}~{random:x}{TEMPORARY_SUFFIX}"));
+        let file = File::create_new(&temporary)?;
+        let stored = copy_within_reserve(data, &file).and_then(|bytes| {
+            if bytes == 0 {
+                return Err(io::Error::other("the backup is empty"));
+            }
+            file.sync_all()?;
+            drop(file);
+            Ok(StoredBackup { name: self.publish(&temporary, name)?, bytes })
+        });
+        let stored = stored.inspect_err(|_| drop(fs::remove_file(&temporary)))?;
+        if let Some(volume) = stored.name.volume {
+            for old in expired(&self.names()?, volume, keep) {
+                bramble_durable::remove_file(&self.path(&old.to_string()))?;
+            }
+        }
+        Ok(stored)
+    }
+
+    fn publish(&self, temporary: &Path, mut name: BackupName) -> io::Result<BackupName> {
+        if let Some(volume) = name.volume {
+            name.sequence = next_sequence(&self.names()?, volume);
+        }
+        while !rename_unless_taken(temporary, &self.path(&name.to_string()))? {
+            // Nodes of the previous release give the copies of a volume the same file name.
+            name.taken_at = name.taken_at + Duration::from_secs(60);
+            if BackupName::parse(&name.to_string()).is_none_or(|it| it.taken_at != name.taken_at) {
+                return Err(io::ErrorKind::AlreadyExists.into());
+            }
+        }
+        bramble_durable::sync_directory(&self.path(""))?;
+        Ok(name)
+    }
+
+    /// Removes what crashes left behind. A volume runs one backup at a time, so its own temporary
+    /// files are always stale.
+    fn remove_stale(&self, current: &BackupName) {
+        for entry in fs::read_dir(self.path("")).into_iter().flatten().flatten() {
+            let file = entry.file_name();
+            let name = file.to_str().and_then(|file| {
+                let inner = file.strip_prefix('.')?.strip_suffix(TEMPORARY_SUFFIX)?;
+                BackupName::parse(inner.split('~').next()?)
+            });
+            let Some(name) = name else { continue };
+            let age = entry.metadata().ok().and_then(|it| it.modified().ok()?.elapsed().ok());
+            if (name.volume.is_some() && name.volume == current.volume) || age > Some(STALE_AFTER) {
+                // The next backup tries again.
+                let _ = fs::remove_file(entry.path());
+            }
+        }
+    }
+
+    fn names(&self) -> io::Result<Vec<BackupName>> {
+        Ok(self.list()?.into_iter().map(|stored| stored.name).collect())
+    }
+
+    /// Goes through the descriptor, so that no symbolic link in a volume can redirect it.
+    fn path(&self, file: &str) -> PathBuf {
+        format!("/proc/self/fd/{}/{file}", self.directory.as_raw_fd()).into()
+    }
+}
+
+impl Read for OpenBackup {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.file.read(buffer)
+    }
+}
+
+fn rename_unless_taken(from: &Path, to: &Path) -> io::Result<bool> {
+    static RENAMING: Mutex<()> = Mutex::new(());
+    match renameat_with(CWD, from, CWD, to, RenameFlags::NOREPLACE) {
+        Ok(()) => Ok(true),
+        Err(Errno::EXIST) => Ok(false),
+        // NFS lacks the flag. Other nodes use other volume ids, so a local lock is enough.
+        Err(Errno::INVAL | Errno::OPNOTSUPP) => {
+            let _renaming = RENAMING.lock();
+            if to.try_exists()? { Ok(false) } else { fs::rename(from, to).map(|()| true) }
+        }
+        Err(errno) => Err(errno.into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bramble_cluster::VolumeId;
+
+    use super::{super::spool::spool, *};
+
+    fn name(volume: Option<u128>) -> BackupName {
+        let legacy = BackupName::parse("db-20261222T0300Z.tar.gz").unwrap();
+        BackupName { volume: volume.map(VolumeId::from_random), ..legacy }
+    }
+
+    fn contents(directory: &Path) -> Vec<String> {
+        let files = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+        let mut contents: Vec<_> = files.map(|file| fs::read_to_string(file).unwrap()).collect();
+        contents.sort();
+        contents
+    }
+
+    #[test]
+    fn backups_with_one_name_and_time_neither_replace_nor_expire_each_other() {
+        let directory = tempfile::tempdir().unwrap();
+        let repository = Repository::new(File::open(&directory).unwrap().into(), None);
+        let volumes = [None, None, None, Some(1), Some(2), Some(2), Some(2)];
+        for (number, volume) in volumes.into_iter().enumerate() {
+            repository.store(name(volume), 2, number.to_string().as_bytes()).unwrap();
+        }
+        assert_eq!(contents(directory.path()), ["0", "1", "2", "3", "5", "6"]);
+    }
+
+    #[test]
+    fn a_failed_backup_deletes_only_stale_temporary_files() {
+        let directory = tempfile::tempdir().unwrap();
+        let repository = Repository::new(File::open(&directory).unwrap().into(), None);
+        repository.store(name(Some(1)), 1, &b"good"[..]).unwrap();
+        let temporary = |volume| directory.path().join(format!(".{}.unfinished", name(volume)));
+        fs::write(temporary(Some(1)), "crashed").unwrap();
+        fs::write(temporary(Some(2)), "running").unwrap();
+        File::create(temporary(None)).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+        let interrupted = b"half".chain(spool(None).1);
+        assert!(repository.store(name(Some(1)), 1, interrupted).is_err());
+        assert_eq!(contents(directory.path()), ["good", "running"]);
+    }
+}

@@ -1,0 +1,218 @@
+//! The loop that starts due backups and reports on them.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
+    path::Path,
+    time::Duration,
+};
+
+use bramble_cluster::{
+    BACKUP_EXCLUDE_LABEL, BACKUP_LABEL, BACKUP_TARGET_LABEL, BackupHistory, BackupName, BackupRule,
+    BackupTarget,
+};
+use bramble_containers::BackupRecord;
+use bramble_images::Compression;
+use bramble_planner::backup::{is_due, is_overdue, record_attempt};
+use tokio::{task::JoinHandle, time::sleep};
+
+use super::{
+    capture::Capture,
+    context::{Backups, now},
+    error::{BackupError, Result},
+    repository::{Deposit, StoredBackup},
+    source::Source,
+    status::Status,
+    target,
+};
+
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
+
+impl Backups {
+    /// Runs scheduled backups forever, and passes the current health warnings to `report`.
+    pub async fn run(self, report: impl Fn(Vec<String>) + Send + Sync) -> Infallible {
+        let schedule = async {
+            let mut workers = BTreeMap::new();
+            loop {
+                sleep(CHECK_INTERVAL).await;
+                self.start_due(&mut workers).await;
+            }
+        };
+        let reporting = async {
+            loop {
+                self.state.status_changed.notified().await;
+                report(self.state.warnings());
+            }
+        };
+        tokio::select! {
+            never = schedule => never,
+            never = reporting => never,
+        }
+    }
+
+    /// Starts the backups that are due. Each target has one worker, so that a hung target delays
+    /// neither the others nor the overdue warning.
+    pub async fn start_due(&self, workers: &mut BTreeMap<String, JoinHandle<()>>) {
+        workers.retain(|_, worker| !worker.is_finished());
+        let is_idle = self.cluster.tasks().is_empty()
+            && self.state.saved().rules.is_empty()
+            && self.engine.volumes().list().await.is_empty();
+        if !is_idle && let Err(error) = self.refresh_rules().await {
+            tracing::debug!(%error, "using the last known backup rules");
+        }
+        for (target, names) in self.review().await {
+            workers
+                .entry(target)
+                .or_insert_with(|| bramble_threads::spawn(self.clone().work(names)));
+        }
+    }
+
+    /// Backs up a volume to its target now, and returns where the file is and its size. The caller
+    /// must not cancel this, or the outcome is not recorded.
+    pub async fn back_up_now(&self, name: &str) -> Result<(String, u64)> {
+        let source = self.current_source(name).await?;
+        let rule = rule_of(&source)?.ok_or_else(|| {
+            BackupError::Conflict(format!(
+                "volume {name} has no backup schedule: set the labels {BACKUP_LABEL} and \
+                 {BACKUP_TARGET_LABEL} on its service, or download a backup with --to FILE"
+            ))
+        })?;
+        let _exclusive = self.state.exclusive(source.id).await;
+        self.attempt(&source, &rule).await
+    }
+
+    async fn work(self, names: Vec<String>) {
+        for name in names {
+            // Much may have changed while earlier volumes were backed up.
+            let Ok(Some((source, rule))) = self.scheduled(&name).await else { continue };
+            let _exclusive = self.state.exclusive(source.id).await;
+            if is_due(&rule, &self.state.history(source.id).unwrap_or_default(), now())
+                && let Err(error) = self.attempt(&source, &rule).await
+            {
+                tracing::warn!(volume = name, %error, "backup failed");
+            }
+        }
+    }
+
+    /// Updates the status of all volumes, and returns the names of those that are due, by target.
+    async fn review(&self) -> BTreeMap<String, Vec<String>> {
+        let _reviewing = self.state.reviewing.lock().await;
+        let volumes = self.engine.volumes().list().await;
+        let rules = self.state.saved().rules.clone();
+        let labelled = rules.iter().chain(volumes.iter().map(|it| (&it.name, &it.labels)));
+        let names: BTreeSet<&String> = labelled
+            .filter(|(_, it)| it.contains_key(BACKUP_LABEL))
+            .map(|(name, _)| name)
+            .collect();
+        let (mut due, mut statuses) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
+        for name in names {
+            match self.scheduled(name).await {
+                Ok(None) => {}
+                Ok(Some((source, rule))) => {
+                    let history = self.update_history(&source, |_| {}).await;
+                    if is_due(&rule, &history, now()) {
+                        due.entry(rule.target.to_string()).or_default().push(name.clone());
+                    }
+                    let is_overdue = is_overdue(&rule, &history, now());
+                    statuses.push(Status { volume: name.clone(), history, is_overdue });
+                }
+                Err(error) => statuses.push(Status::blocked(name, error.to_string())),
+            }
+        }
+        self.state.set_statuses(statuses);
+        due
+    }
+
+    /// A volume and its rule, if this node is responsible for backing it up.
+    async fn scheduled(&self, name: &str) -> Result<Option<(Source, BackupRule)>> {
+        let (map, node) = (self.cluster.map(), self.cluster.node());
+        if map.volumes.values().any(|it| it.is_new() && it.node == node && it.copy.name == name) {
+            return Ok(None);
+        }
+        let source = self.source(name).await?;
+        let is_current = map.volumes.get(&source.id).is_none_or(|volume| {
+            volume.node == node && !volume.is_superseded && volume.migration.is_none()
+        });
+        // A bind of a share, socket or device holds no data of this node.
+        if !is_current || (name.starts_with('/') && source.is_file_system) {
+            return Ok(None);
+        }
+        if self.is_awaiting_dump(name) {
+            return Err(BackupError::Conflict(format!(
+                "its restore is unfinished: repeat `bramble volume restore {name}`, or accept its \
+                 contents with `bramble volume backup {name} --now`"
+            )));
+        }
+        Ok(rule_of(&source)?.map(|rule| (source, rule)))
+    }
+
+    async fn attempt(&self, source: &Source, rule: &BackupRule) -> Result<(String, u64)> {
+        let stored = self.back_up(source, rule).await;
+        let outcome = stored.map(|stored| (rule.target.join(&stored.name), stored.bytes));
+        if let Ok((file, bytes)) = &outcome {
+            tracing::info!(volume = source.name, file, bytes, "backup finished");
+            self.state.update(|saved| saved.awaiting_dump.retain(|it| *it != source.name)).await;
+        }
+        let recorded = outcome.clone().map_err(|error| error.to_string());
+        let history = self.update_history(source, |it| record_attempt(it, rule, recorded, now()));
+        let BackupHistory { succeeded_at, file, bytes, error, .. } = history.await;
+        if !source.name.starts_with('/') {
+            let made_at = succeeded_at.unwrap_or_default();
+            let record = BackupRecord { due: now(), tried_at: now(), made_at, file, bytes, error };
+            if let Err(error) = self.engine.volumes().note_backup(&source.name, record).await {
+                tracing::warn!(volume = source.name, %error, "failed to record a backup");
+            }
+        }
+        self.review().await;
+        outcome
+    }
+
+    async fn back_up(&self, source: &Source, rule: &BackupRule) -> Result<StoredBackup> {
+        // The target is checked first, so that an unusable one pauses nothing.
+        let node = self.remote_node(&rule.target)?;
+        let repository = match node {
+            Some(_) => None,
+            None if contains(source, &rule.target) => {
+                return Err(BackupError::Conflict(format!(
+                    "it contains its own backup target: change {BACKUP_TARGET_LABEL}, or list it \
+                     in {BACKUP_EXCLUDE_LABEL}"
+                )));
+            }
+            None => Some(self.prepare(&rule.target).await?),
+        };
+        let (stem, taken_at) = (BackupName::stem_of(&source.name), now());
+        let Capture { kind, data } = self.capture(source, Compression::Zstd).await?;
+        let name = BackupName { stem, taken_at, volume: Some(source.id), sequence: 0, kind };
+        let deposit = Deposit { target: rule.target.clone(), name, keep: rule.keep };
+        let failure = data.failure();
+        let stored = match repository {
+            Some(repository) => target::write(repository, deposit, data).await,
+            None => self.cluster.store(node.expect("it is not local"), deposit, data).await,
+        };
+        stored.map_err(|error| failure().map_or(error, BackupError::Failed))
+    }
+
+    async fn update_history(
+        &self,
+        source: &Source,
+        change: impl FnOnce(&mut BackupHistory),
+    ) -> BackupHistory {
+        let new = BackupHistory { scheduled_since: now(), ..BackupHistory::default() };
+        let key = source.id.to_string();
+        self.state.update(|saved| change(saved.history.entry(key).or_insert(new))).await;
+        self.state.history(source.id).unwrap_or_default()
+    }
+}
+
+fn rule_of(source: &Source) -> Result<Option<BackupRule>> {
+    BackupRule::of(&source.labels).map_err(|error| BackupError::Invalid(error.to_string()))
+}
+
+fn contains(source: &Source, target: &BackupTarget) -> bool {
+    match target {
+        BackupTarget::Volume { name, .. } => *name == source.name,
+        BackupTarget::Folder(path) => {
+            source.directory.as_ref().is_some_and(|it| Path::new(path).starts_with(it))
+        }
+    }
+}

@@ -1,0 +1,129 @@
+//! The data on this node that can be backed up: named volumes and bind mounts.
+
+use std::path::{Path, PathBuf};
+
+use bramble_cluster::{Labels, VolumeId, VolumeState, path_on_node};
+use bramble_containers::{HeldVolume, host_path, probe_volume};
+use bramble_planner::backup::effective_labels;
+
+use super::{
+    context::{Backups, on_thread},
+    error::{BackupError, Result, cannot},
+};
+
+#[derive(Debug, Clone)]
+pub(super) struct Source {
+    pub(super) id: VolumeId,
+    /// A volume name, or the absolute path of a bind mount.
+    pub(super) name: String,
+    /// Its labels, merged with its service's.
+    pub(super) labels: Labels,
+    /// The host directory behind a bind mount or a volume with bind options.
+    pub(super) directory: Option<PathBuf>,
+    /// Whether it is a disk or a network share.
+    pub(super) is_file_system: bool,
+}
+
+impl Source {
+    /// The command in a label. An empty label turns an inherited command off.
+    pub(super) fn command(&self, label: &str) -> Option<&str> {
+        self.labels.get(label).map(String::as_str).filter(|command| !command.is_empty())
+    }
+}
+
+impl Backups {
+    /// Fetches the services' rules. If that fails, the last known rules stay in effect.
+    pub(super) async fn refresh_rules(&self) -> Result<()> {
+        let rules = self.cluster.rules().await?;
+        self.state.update(|saved| saved.rules = rules).await;
+        Ok(())
+    }
+
+    /// Finds a source, with rules that are as current as the cluster allows.
+    pub(super) async fn current_source(&self, name: &str) -> Result<Source> {
+        if let Err(error) = self.refresh_rules().await {
+            tracing::debug!(%error, "using the last known backup rules");
+        }
+        self.source(name).await
+    }
+
+    pub(super) async fn source(&self, name: &str) -> Result<Source> {
+        if name.starts_with('/') {
+            return self.bind_source(name);
+        }
+        let missing = || BackupError::NotFound(format!("get {name}: no such volume"));
+        let volume = self.engine.volumes().find(name).await.ok_or_else(missing)?;
+        let identity = self.engine.volumes().identity(name).await;
+        let mut flags = volume.options.get("o").into_iter().flat_map(|flags| flags.split(','));
+        let is_bind = flags.any(|flag| matches!(flag, "bind" | "rbind"));
+        let device = volume.options.get("device").filter(|_| is_bind);
+        Ok(Source {
+            id: identity.map_err(cannot("read the volume's id"))?.id,
+            name: name.to_owned(),
+            labels: effective_labels(&self.state.saved().rules, name, &volume.labels),
+            directory: device.map(|device| self.bind_directory(device)),
+            is_file_system: !is_bind && !volume.options.is_empty(),
+        })
+    }
+
+    /// Only paths that the cluster knows as volumes of this node are accessible.
+    fn bind_source(&self, name: &str) -> Result<Source> {
+        let (map, node) = (self.cluster.map(), self.cluster.node());
+        let here = map.volumes.values().filter(|it| it.node == node && it.copy.name == name);
+        let volume = here.max_by_key(|it| it.state == VolumeState::Ready).ok_or_else(|| {
+            BackupError::NotFound(format!(
+                "{name} is not a tracked bind mount on this node; tracking starts when all nodes \
+                 are updated"
+            ))
+        })?;
+        if volume.state != VolumeState::Ready {
+            return Err(missing_bind(name));
+        }
+        Ok(Source {
+            id: volume.copy.id,
+            name: name.to_owned(),
+            labels: effective_labels(&self.state.saved().rules, name, &volume.copy.labels),
+            directory: Some(self.bind_directory(name)),
+            is_file_system: volume.copy.is_shared,
+        })
+    }
+
+    /// Fails if a bind's disk has gone since the cluster last heard of it. Backups of the empty mount
+    /// point would expire the good ones.
+    pub(super) async fn require_present(&self, source: &Source) -> Result<()> {
+        let known = self.cluster.map().volumes.get(&source.id).cloned();
+        let Some(known) = known.filter(|volume| volume.copy.is_path()) else { return Ok(()) };
+        let layout = self.engine.keeper().layout().clone();
+        on_thread(move || {
+            let name = &known.copy.name;
+            let found = probe_volume(&layout, (known.node, &known.hostname), name);
+            let found = found.map_err(cannot(format!("read {name}")))?;
+            found.filter(|copy| copy.holds(&known.copy)).map(drop).ok_or_else(|| missing_bind(name))
+        })
+        .await
+    }
+
+    /// Where a bind source is on this node, or would be created.
+    pub(super) fn bind_directory(&self, name: &str) -> PathBuf {
+        let (map, node) = (self.cluster.map(), self.cluster.node());
+        let path = path_on_node(name, node, map.boards.get(&node).map_or("", |it| &it.hostname));
+        let layout = self.engine.keeper().layout();
+        host_path(layout, Path::new(&path)).unwrap_or_else(|| match layout.paths() {
+            paths if paths.is_dir() => paths.join(path.trim_start_matches('/')),
+            _ => path.into(),
+        })
+    }
+
+    /// Keeps containers from starting on a source, and makes its files accessible.
+    pub(super) async fn hold(&self, source: &Source) -> Result<HeldVolume> {
+        let keeper = self.engine.keeper();
+        Ok(match &source.directory {
+            Some(directory) => keeper.reserve_volume(&source.name, Some(directory.clone())).await?,
+            None => keeper.hold_volume(&source.name).await?,
+        })
+    }
+}
+
+fn missing_bind(path: &str) -> BackupError {
+    BackupError::NotFound(format!("{path} is missing: check that its disk is mounted"))
+}

@@ -1,0 +1,126 @@
+//! What a node remembers about backups: `backups.json` in its data directory.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs, io,
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use bramble_cluster::{BackupHistory, Metric, VolumeId};
+use bramble_planner::backup::ServiceRules;
+use serde::{Deserialize, Serialize};
+use tokio::sync::{Mutex as AsyncMutex, Notify, OwnedMutexGuard};
+
+use super::status::{self, Status};
+
+const FILE: &str = "backups.json";
+
+/// A node's backup history and status. Losing it costs one extra backup of each volume.
+#[derive(Debug)]
+pub struct BackupState {
+    path: PathBuf,
+    saved: Mutex<Saved>,
+    writing: Mutex<()>,
+    statuses: Mutex<Vec<Status>>,
+    pub(super) status_changed: Notify,
+    /// Held while statuses are computed, so that older ones never overwrite newer ones.
+    pub(super) reviewing: AsyncMutex<()>,
+    running: Mutex<BTreeMap<VolumeId, Arc<AsyncMutex<()>>>>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Saved {
+    /// The leader's last answer, which applies while there is no leader.
+    pub(super) rules: ServiceRules,
+    /// By volume id.
+    pub(super) history: BTreeMap<String, BackupHistory>,
+    /// The repositories that this node has written to, which may outlive their labels.
+    pub(super) repositories: BTreeSet<String>,
+    /// The names of volumes that were created for a dump that is not loaded yet. A backup of one
+    /// would become its latest and hide that dump.
+    pub(super) awaiting_dump: BTreeSet<String>,
+}
+
+impl BackupState {
+    /// Reads the state from a data directory. Blocks.
+    pub fn open(data_dir: &Path) -> Arc<Self> {
+        let path = data_dir.join(FILE);
+        let saved = fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+        if saved.as_ref().is_err_and(|error| error.kind() != io::ErrorKind::NotFound) {
+            let effect = "the backup history was reset; stored backups are not affected";
+            bramble_durable::corruption::report(&path, effect);
+        }
+        Arc::new(Self {
+            path,
+            saved: Mutex::new(saved.unwrap_or_default()),
+            writing: Mutex::default(),
+            statuses: Mutex::default(),
+            status_changed: Notify::new(),
+            reviewing: AsyncMutex::default(),
+            running: Mutex::default(),
+        })
+    }
+
+    /// A health warning for each volume whose backup has failed or is overdue.
+    pub fn warnings(&self) -> Vec<String> {
+        lock(&self.statuses).iter().filter_map(Status::warning).collect()
+    }
+
+    /// The metrics of each volume that has a schedule.
+    pub fn metrics(&self) -> Vec<Metric> {
+        status::metrics(&lock(&self.statuses))
+    }
+
+    /// The outcome of a volume's backups on this node.
+    pub fn history(&self, volume: VolumeId) -> Option<BackupHistory> {
+        self.saved().history.get(&volume.to_string()).cloned()
+    }
+
+    pub(super) fn set_statuses(&self, statuses: Vec<Status>) {
+        *lock(&self.statuses) = statuses;
+        self.status_changed.notify_one();
+    }
+
+    pub(super) fn saved(&self) -> MutexGuard<'_, Saved> {
+        lock(&self.saved)
+    }
+
+    /// Applies a change, and writes the file if anything differs. The change stays in effect if
+    /// the write fails, so that a full disk does not cause a backup at every check.
+    pub(super) async fn update(self: &Arc<Self>, change: impl FnOnce(&mut Saved)) {
+        {
+            let mut saved = self.saved();
+            let before = saved.clone();
+            change(&mut saved);
+            if *saved == before {
+                return;
+            }
+        }
+        let state = Arc::clone(self);
+        let written = bramble_threads::blocking(move || {
+            let _writing = lock(&state.writing);
+            let bytes = serde_json::to_vec(&*state.saved())?;
+            // Dump commands may contain passwords.
+            bramble_durable::write_with_mode(&state.path, &bytes, 0o600)
+        });
+        if let Err(error) = written.await {
+            tracing::warn!(%error, "failed to save the backup history");
+        }
+    }
+
+    /// Waits until no other backup of the volume is running.
+    pub(super) async fn exclusive(&self, volume: VolumeId) -> OwnedMutexGuard<()> {
+        let turn = {
+            let mut running = lock(&self.running);
+            running.retain(|_, turn| Arc::strong_count(turn) > 1);
+            Arc::clone(running.entry(volume).or_default())
+        };
+        turn.lock_owned().await
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,55 @@
+//! The health of a volume's backups, as a warning and as metrics.
+
+use bramble_cluster::{BackupHistory, Metric, whole};
+
+#[derive(Debug, Clone, Default)]
+pub(super) struct Status {
+    pub(super) volume: String,
+    pub(super) history: BackupHistory,
+    pub(super) is_overdue: bool,
+}
+
+impl Status {
+    /// A volume whose backup cannot even be attempted.
+    pub(super) fn blocked(volume: &str, reason: impl Into<String>) -> Self {
+        let history = BackupHistory { error: Some(reason.into()), ..BackupHistory::default() };
+        Self { volume: volume.to_owned(), history, is_overdue: false }
+    }
+
+    pub(super) fn warning(&self) -> Option<String> {
+        let name = &self.volume;
+        match &self.history.error {
+            Some(error) => Some(format!("volume {name} is not backed up: {error}")),
+            None => self.is_overdue.then(|| {
+                format!("the backup of volume {name} is overdue: check that its target responds")
+            }),
+        }
+    }
+}
+
+pub(super) fn metrics(statuses: &[Status]) -> Vec<Metric> {
+    if statuses.is_empty() {
+        return Vec::new();
+    }
+    let gauge = |name: &str, help: &str, value: fn(&Status) -> u64| {
+        statuses.iter().fold(Metric::gauge(name, help), |metric, status| {
+            metric.with(&[("volume", &status.volume)], whole(value(status)))
+        })
+    };
+    vec![
+        gauge(
+            "bramble_backup_last_success_timestamp_seconds",
+            "When the volume's last backup finished; 0 if it has none.",
+            |it| it.history.succeeded_at.unwrap_or_default().as_millis() / 1_000,
+        ),
+        gauge("bramble_backup_size_bytes", "The size of the volume's last backup.", |it| {
+            it.history.bytes
+        }),
+        gauge("bramble_backup_failed", "Whether the volume's last backup attempt failed.", |it| {
+            it.history.error.is_some().into()
+        }),
+        gauge("bramble_backup_overdue", "Whether the volume's backup is overdue.", |it| {
+            it.is_overdue.into()
+        }),
+    ]
+}

@@ -1,0 +1,158 @@
+//! The repositories that this node can reach: storing, listing and reading backups.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::File,
+    io::{self, Read},
+    path::Path,
+    time::Duration,
+};
+
+use bramble_cluster::{BackupName, BackupTarget, Labels, NodeId};
+use futures_util::{StreamExt, stream};
+use tokio::time::timeout;
+
+use super::{
+    context::{Backups, on_thread},
+    error::{BackupError, Result, cannot},
+    repository::{Deposit, Repository, StoredBackup},
+};
+
+/// Long enough for a disk to spin up.
+const LIST_TIMEOUT: Duration = Duration::from_secs(20);
+const PARALLEL_LISTINGS: usize = 4;
+
+impl Backups {
+    /// Stores a backup on this node. A missing target volume is created.
+    pub async fn store(
+        &self,
+        deposit: Deposit,
+        data: impl Read + Send + 'static,
+    ) -> Result<StoredBackup> {
+        let repository = self.prepare(&deposit.target).await?;
+        write(repository, deposit, data).await
+    }
+
+    /// Lists this node's repositories by location: those among `targets`, and all that it has
+    /// written to. Those that do not exist here are left out.
+    pub async fn list(
+        &self,
+        targets: &[BackupTarget],
+    ) -> BTreeMap<String, Result<Vec<StoredBackup>>> {
+        let mut locations: BTreeSet<String> = self.state.saved().repositories.clone();
+        let local = targets.iter().filter(|target| self.remote_node(target) == Ok(None));
+        locations.extend(local.map(|target| target.on_node(None).to_string()));
+        let listings = stream::iter(locations).map(|location| async move {
+            let listed = timeout(LIST_TIMEOUT, self.list_one(&location)).await;
+            let listed = listed.map_err(cannot(format!("list {location}"))).flatten();
+            (location, listed)
+        });
+        let mut all: BTreeMap<_, _> = listings.buffer_unordered(PARALLEL_LISTINGS).collect().await;
+        all.retain(|_, listed| !matches!(listed, Err(BackupError::NotFound(_))));
+        all
+    }
+
+    /// Opens a backup that is stored on this node. Reads block.
+    pub async fn open(
+        &self,
+        target: &BackupTarget,
+        name: BackupName,
+    ) -> Result<Box<dyn Read + Send>> {
+        let repository = self.repository(target, false).await?;
+        let open = move || repository.open(&name).map_err(|it| not_opened(&name.to_string(), it));
+        Ok(Box::new(on_thread(open).await?))
+    }
+
+    /// The node that a target names, unless it is this one.
+    pub fn remote_node(&self, target: &BackupTarget) -> Result<Option<NodeId>> {
+        let BackupTarget::Volume { node: Some(name), .. } = target else { return Ok(None) };
+        let map = self.cluster.map();
+        let named =
+            map.boards.iter().filter(|(id, it)| it.hostname == *name || id.to_string() == *name);
+        // A replaced node may still be listed under the same host name.
+        match named.max_by_key(|(_, node)| node.is_ready) {
+            Some((id, _)) if *id == self.cluster.node() => Ok(None),
+            Some((id, node)) if node.is_ready => Ok(Some(*id)),
+            Some(_) => Err(BackupError::Unavailable(format!("target node {name} is down"))),
+            None => Err(BackupError::NotFound(format!("target node {name} not found"))),
+        }
+    }
+
+    /// Opens a local repository for writing.
+    pub(super) async fn prepare(&self, target: &BackupTarget) -> Result<Repository> {
+        let repository = self.repository(target, true).await?;
+        let location = target.on_node(None).to_string();
+        self.state.update(|saved| saved.repositories.extend([location])).await;
+        Ok(repository)
+    }
+
+    async fn list_one(&self, location: &str) -> Result<Vec<StoredBackup>> {
+        let Some(target) = BackupTarget::parse(location) else { return Ok(Vec::new()) };
+        let repository = self.repository(&target, false).await?;
+        on_thread(move || repository.list().map_err(cannot(format!("list {target}")))).await
+    }
+
+    async fn repository(&self, target: &BackupTarget, may_create: bool) -> Result<Repository> {
+        let (name, folder) = match target.clone() {
+            BackupTarget::Folder(path) => return on_thread(move || open_directory(&path)).await,
+            BackupTarget::Volume { name, folder, .. } => (name, Path::new("/").join(folder)),
+        };
+        if self.engine.volumes().find(&name).await.is_none() {
+            if !may_create {
+                return Err(BackupError::NotFound(format!("no such volume: {name}")));
+            }
+            self.create_target(&name).await?;
+        }
+        let (visit, shown) = (self.engine.keeper().visit_volume(&name).await, target.to_string());
+        let visit = visit.map_err(cannot(format!("open {shown}")))?;
+        on_thread(move || {
+            let opened =
+                if may_create { visit.folder(&folder) } else { visit.open_folder(&folder) };
+            Ok(Repository::new(opened.map_err(|error| not_opened(&shown, error))?, Some(visit)))
+        })
+        .await
+    }
+
+    async fn create_target(&self, name: &str) -> Result<()> {
+        let map = self.cluster.map();
+        // A plain volume in place of a share would silently keep the backups on this node's disk.
+        if let Some(mount) =
+            map.volumes.values().find(|it| it.copy.name == name && it.copy.is_mount)
+        {
+            return Err(BackupError::Conflict(format!(
+                "target volume {name} has mount options on {} but does not exist on this node: \
+                 create it with `bramble volume create {name} --node NODE --opt ...`",
+                mount.hostname
+            )));
+        }
+        let created = self.engine.volumes().create(name, Labels::new(), Labels::new()).await;
+        created.map(drop).map_err(cannot("create the target volume"))
+    }
+}
+
+pub(super) async fn write(
+    repository: Repository,
+    Deposit { target, name, keep }: Deposit,
+    data: impl Read + Send + 'static,
+) -> Result<StoredBackup> {
+    let failed = cannot(format!("write to {target}"));
+    on_thread(move || repository.store(name, keep, data).map_err(failed)).await
+}
+
+/// A missing directory is not created: it usually means that a disk is not mounted.
+fn open_directory(path: &str) -> Result<Repository> {
+    match File::open(format!("{path}/.")) {
+        Ok(directory) => Ok(Repository::new(directory.into(), None)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Err(BackupError::NotFound(
+            format!("directory {path} does not exist: check that its disk is mounted"),
+        )),
+        Err(error) => Err(not_opened(path, error)),
+    }
+}
+
+fn not_opened(what: &str, error: io::Error) -> BackupError {
+    match error.kind() {
+        io::ErrorKind::NotFound => BackupError::NotFound(format!("{what} does not exist")),
+        _ => cannot(format!("open {what}"))(error),
+    }
+}

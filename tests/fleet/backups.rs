@@ -1,0 +1,239 @@
+//! Backups restore after a node is lost, and bad input changes nothing.
+
+use std::{
+    fs,
+    io::Read,
+    path::PathBuf,
+    process::{Command, Stdio},
+};
+
+use serde_json::Value;
+
+use crate::{
+    lab::{Lab, binary, both},
+    network_faults::with_busybox,
+};
+
+const SCHEDULE: &str = "--label=bramble.backup=@yearly --label=bramble.backup.to=board1/backups:";
+
+/// Runs `bramble volume`, and returns all its output.
+fn try_volume(lab: &Lab, line: &str) -> Result<String, String> {
+    let output =
+        lab.try_bramble(&["volume"].into_iter().chain(line.split(' ')).collect::<Vec<_>>());
+    if output.status.success() { Ok(both(&output)) } else { Err(both(&output)) }
+}
+
+fn volume(lab: &Lab, line: &str) -> String {
+    try_volume(lab, line).unwrap_or_else(|error| panic!("volume {line}: {error}"))
+}
+
+fn create_service(lab: &Lab, name: &str, options: &str, more: &[&str]) -> u8 {
+    let line = format!("service create --detach --stop-signal=KILL --name={name} {options}");
+    let words: Vec<&str> = line.split_whitespace().collect();
+    lab.docker(1, &[&words, more, &["busybox", "sleep", "9999"]].concat());
+    node_of(lab, name, &[])
+}
+
+fn node_of(lab: &Lab, service: &str, lost: &[u8]) -> u8 {
+    let find = || lab.running(1, service).into_iter().find(|node| !lost.contains(node));
+    lab.wait("the service runs", || find().is_some());
+    find().expect("it runs")
+}
+
+/// Runs a shell command in a service's container.
+fn shell(lab: &Lab, node: u8, service: &str, line: &str) -> String {
+    let find = || lab.docker(node, &["ps", "--quiet", &format!("--filter=name={service}.")]);
+    lab.wait("its container runs", || !find().trim().is_empty());
+    lab.docker(node, &["exec", find().trim(), "sh", "-c", line]).trim().to_owned()
+}
+
+fn data(lab: &Lab, node: u8, volume: &str) -> PathBuf {
+    lab.folder().join(format!("{node}/data/volumes/{volume}/data"))
+}
+
+/// Node 1 is the only manager, so that the cluster survives the loss of all others.
+fn with_one_manager(nodes: u8) -> Lab {
+    let lab = with_busybox(nodes);
+    lab.wait("node 1 is the only manager", || {
+        // A demotion is refused while its node is the last manager.
+        lab.try_docker(1, &["node", "promote", "board1"]);
+        lab.try_docker(1, &["node", "demote", "board2"]);
+        let nodes = lab.get(1, "/nodes").unwrap_or_default();
+        let managers =
+            nodes.as_array().into_iter().flatten().filter(|it| it["ManagerStatus"].is_object());
+        managers.count() == 1 && lab.leader(1) == Some(1)
+    });
+    lab
+}
+
+fn destroy(lab: &Lab, node: u8) {
+    lab.kill(node);
+    lab.wait("its volumes are unreachable", || volume(lab, "ls").contains("unreachable"));
+}
+
+#[test]
+fn a_stack_is_restored_from_its_own_backups_after_each_of_two_lost_nodes() {
+    let lab = with_one_manager(3);
+    let bind = lab.folder().join("uploads").display().to_string();
+    // All nodes of a lab see the host's files, so the bind gets a directory for each.
+    let source = format!("{bind}/{{{{.Node.Hostname}}}}");
+    fs::create_dir_all(format!("{bind}/board3")).expect("a directory");
+    volume(&lab, "create db --node board3 --label room=attic");
+    let options = format!(
+        "{SCHEDULE} --label=com.docker.stack.namespace=shop --mount=src=db,dst=/db \
+         --mount=type=bind,src={source},dst=/up --constraint=node.hostname!=board1"
+    );
+    assert_eq!(create_service(&lab, "app", &options, &[]), 3);
+    for row in ["old", "new"] {
+        shell(&lab, 3, "app", &format!("echo {row} > /db/row; echo photo > /up/file"));
+        volume(&lab, "backup db --now");
+    }
+    volume(&lab, &format!("backup {source} --now"));
+    // An empty volume of the same name has the newest backup, and keeps only one.
+    volume(&lab, &format!("create db --node board1 {SCHEDULE} --label=bramble.backup.keep=1"));
+    volume(&lab, "backup db --node board1 --now");
+    assert!(volume(&lab, "backups db --quiet").lines().count() >= 3);
+
+    destroy(&lab, 3);
+    let said = volume(&lab, "restore --latest --stack shop");
+    assert!(said.contains("created new volume db on board2"), "{said}");
+    assert_eq!(shell(&lab, 2, "app", "cat /db/row /up/file"), "new\nphoto");
+
+    destroy(&lab, 2);
+    lab.docker(1, &["node", "rm", "--force", "board2"]);
+    lab.docker(
+        1,
+        &["service", "update", "--detach", "--constraint-rm=node.hostname!=board1", "app"],
+    );
+    let refused = try_volume(&lab, "restore db --latest").expect_err("the name is taken");
+    assert!(refused.contains("--node"), "{refused}");
+    volume(&lab, "rm db --node board1");
+    volume(&lab, "restore db --latest");
+    volume(&lab, &format!("restore {source} --latest"));
+    assert_eq!(shell(&lab, 1, "app", "cat /db/row /up/file"), "new\nphoto");
+    assert_eq!(lab.get(1, "/volumes/db").expect("it exists")["Labels"]["room"], "attic");
+}
+
+#[test]
+fn dumps_are_verified_and_a_new_card_takes_over_from_a_dump_or_a_file() {
+    let lab = with_one_manager(2);
+    let commands = [
+        "--label=bramble.backup.command=echo header; cat /db/rows; true",
+        "--label=bramble.backup.restore=awk 'NR > 1' >> /db/rows",
+    ];
+    let on = "--constraint=node.hostname==board2";
+    create_service(&lab, "db", &format!("{SCHEDULE} {on} --mount=src=db,dst=/db"), &commands);
+    create_service(&lab, "web", &format!("{on} --mount=src=web,dst=/web"), &[]);
+    shell(&lab, 2, "db", "echo one > /db/rows");
+    shell(&lab, 2, "web", "echo page > /web/index");
+    let file = |name: &str| lab.folder().join(name).display().to_string();
+    let (dump, archive) = (file("db.dump.gz"), file("web.tar.gz"));
+    volume(&lab, "backup db --now");
+    volume(&lab, &format!("backup db --to {dump}"));
+    volume(&lab, &format!("backup web --to {archive}"));
+    let [whole, files] = [&dump, &archive].map(|file| fs::read(file).expect("a backup"));
+    for bad in [&[][..], &whole[..whole.len() - 1], &files, b"not\nfound\n"] {
+        fs::write(&dump, bad).expect("a file");
+        let refused = try_volume(&lab, &format!("restore db {dump}")).expect_err("bad input");
+        assert!(refused.contains("invalid dump"), "{refused}");
+    }
+    assert_eq!(shell(&lab, 2, "db", "cat /db/rows"), "one");
+
+    destroy(&lab, 2);
+    fs::remove_dir_all(lab.folder().join("2/data")).expect("the card is erased");
+    fs::create_dir(lab.folder().join("2/data")).expect("a new card");
+    lab.start(2);
+    lab.wait("the new card has joined", || {
+        let nodes = lab.get(1, "/nodes").unwrap_or_default();
+        let is_ready = |node: &&Value| node["Status"]["State"] == "ready";
+        nodes.as_array().into_iter().flatten().filter(is_ready).count() == 2
+    });
+    volume(&lab, "restore db --latest");
+    assert_eq!(shell(&lab, 2, "db", "cat /db/rows"), "one");
+    volume(&lab, &format!("restore web {archive} --node board2"));
+    assert_eq!(shell(&lab, 2, "web", "cat /web/index"), "page");
+}
+
+#[test]
+fn bad_archives_change_nothing_and_create_nothing() {
+    let lab = Lab::up(1);
+    lab.docker(1, &["volume", "create", "db"]);
+    let (row, file) = (data(&lab, 1, "db").join("row"), lab.folder().join("db.tar"));
+    fs::write(&row, "one").expect("a file");
+    volume(&lab, &format!("backup db --to {}", file.display()));
+    let whole = fs::read(&file).expect("a backup");
+    for bad in [&[][..], &whole[..512], &whole[..1_025], &[0; 10_240], &b"text".repeat(1 << 20)] {
+        fs::write(&file, bad).expect("a file");
+        for name in ["db", "new"] {
+            let refused = try_volume(&lab, &format!("restore {name} {}", file.display()));
+            let refused = refused.expect_err("bad input");
+            assert!(refused.contains("invalid backup"), "{refused}");
+        }
+        assert_eq!(fs::read(&row).expect("it is untouched"), b"one");
+        assert_eq!(
+            fs::read_dir(lab.folder().join("1/data/volumes")).expect("it exists").count(),
+            1
+        );
+    }
+    fs::write(&file, whole).expect("a file");
+    assert!(
+        volume(&lab, &format!("restore new {}", file.display())).contains("created new volume")
+    );
+}
+
+#[test]
+fn an_adopted_directory_restores_from_old_and_new_backups_and_failures_are_reported() {
+    let lab = with_busybox(1);
+    let [directory, disk] =
+        ["adopted", "disk"].map(|it| lab.folder().join(it).display().to_string());
+    fs::create_dir(&directory).expect("a directory");
+    volume(&lab, &format!("create db --opt type=none --opt o=bind --opt device={directory}"));
+    let options = format!(
+        "--mount=src=db,dst=/db --label=bramble.backup=@yearly --label=bramble.backup.keep=1 \
+         --label=bramble.backup.to={disk}"
+    );
+    create_service(&lab, "app", &options, &[]);
+    try_volume(&lab, "backup db --now").expect_err("the target does not exist");
+    let metric = |name: &str| {
+        let metrics = lab.get(1, "/bramble/metrics").expect("metrics");
+        let found = metrics.as_array().into_iter().flatten().find(|it| it["name"] == name);
+        found.expect("the metric exists")["samples"].clone()
+    };
+    let is_warned = || metric("bramble_board_problems").to_string().contains("backups");
+    assert_eq!(metric("bramble_backup_failed")[0]["value"], 1.0);
+    lab.wait("a health warning", is_warned);
+
+    fs::create_dir(&disk).expect("a directory");
+    let legacy = "db-20261222T0300Z.tar.gz";
+    shell(&lab, 1, "app", "echo legacy > /db/row");
+    volume(&lab, &format!("backup db --to {disk}/{legacy}"));
+    for row in ["old", "new"] {
+        shell(&lab, 1, "app", &format!("echo {row} > /db/row"));
+        volume(&lab, "backup db --now");
+    }
+    lab.wait("the warning clears", || !is_warned());
+    assert_eq!(lab.bramble(&["volume", "backups", "--quiet"]).lines().count(), 2);
+    assert!(try_volume(&lab, "restore db --latest").expect_err("in use").contains("--stop"));
+    for (input, row) in [(&*format!("--backup {legacy}"), "legacy"), ("--latest", "new")] {
+        volume(&lab, &format!("restore db --stop {input}"));
+        assert_eq!(shell(&lab, 1, "app", "cat /db/row"), row);
+        assert_eq!(fs::read_to_string(format!("{directory}/row")).expect("a file").trim(), row);
+    }
+}
+
+#[test]
+fn a_stalled_download_does_not_keep_the_application_paused() {
+    let lab = with_busybox(1);
+    let ticks = "while true; do echo >> /db/ticks; sleep 0.1; done";
+    lab.docker(1, &["run", "--detach", "--volume=db:/db", "busybox", "sh", "-c", ticks]);
+    fs::write(data(&lab, 1, "db").join("large"), vec![7; 32 << 20]).expect("a file");
+    let mut command = Command::new(binary());
+    command.env("DOCKER_HOST", lab.docker_host(1)).args(["volume", "backup", "db", "--to", "-"]);
+    let mut download = command.stdout(Stdio::piped()).spawn().expect("bramble starts");
+    download.stdout.as_mut().expect("a pipe").read_exact(&mut [0]).expect("it has started");
+    let ticks = || fs::metadata(data(&lab, 1, "db").join("ticks")).map_or(0, |it| it.len());
+    let before = ticks();
+    lab.wait("the application resumes", || ticks() > before + 1);
+    let output = download.wait_with_output().expect("it ends");
+    assert!(output.status.success() && output.stdout.len() > 32 << 20);
+}
