@@ -74,7 +74,9 @@ fn destroy(lab: &Lab, node: u8) {
 #[test]
 fn a_stack_is_restored_from_its_own_backups_after_each_of_two_lost_nodes() {
     let lab = with_one_manager(3);
-    let bind = lab.folder().join("uploads").display().to_string();
+    // Not in the lab's directory: /run is a system path.
+    let uploads = tempfile::tempdir().expect("a directory");
+    let bind = uploads.path().display();
     // All nodes of a lab see the host's files, so the bind gets a directory for each.
     let source = format!("{bind}/{{{{.Node.Hostname}}}}");
     fs::create_dir_all(format!("{bind}/board3")).expect("a directory");

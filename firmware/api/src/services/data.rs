@@ -3,8 +3,8 @@
 use std::{path::Path, sync::Arc};
 
 use bramble_cluster::{
-    ClusterState, DIRECTORY_LABEL, Labels, Mount, MountKind, SUBPATH_LABEL, ServiceMode,
-    ServiceSpec, TaskSpec, has_shared_options,
+    ClusterState, DIRECTORY_LABEL, Labels, Mount, MountKind, RESTORED_FROM_LABEL, SUBPATH_LABEL,
+    ServiceMode, ServiceSpec, TaskSpec, has_shared_options,
 };
 use bramble_compose::stack::STACK_LABEL;
 
@@ -170,6 +170,10 @@ pub(crate) fn check_options(
 ) -> Result<(), String> {
     for (name, options) in changed_options(spec, previous) {
         let copies = survey.volumes().filter(|volume| volume.name == name);
+        // A volume on a lost node's disk is restored as a plain one.
+        let copies = copies.filter(|it| {
+            !it.labels.contains_key(RESTORED_FROM_LABEL) || has_shared_options(options)
+        });
         let mut current: Vec<&Labels> = copies.map(|volume| &volume.options).collect();
         if current.is_empty() && (name.contains("{{") || !survey.unreachable.is_empty()) {
             current.extend(previous.and_then(|it| options_of(it, name)));
