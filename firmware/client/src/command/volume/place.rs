@@ -203,8 +203,7 @@ mod tests {
         let both = [volume("pi-1", &[]), volume("pi-2", &["db.1"])];
         assert_eq!(choose(&both).unwrap().hostname, "pi-2");
         assert_eq!(choose(&both[..1]).unwrap().hostname, "pi-1");
-        let unclear = choose(&[volume("pi-1", &[]), volume("pi-2", &[])]);
-        let unclear = unclear.unwrap_err().to_string();
+        let unclear = choose(&[volume("pi-1", &[]), volume("pi-2", &[])]).unwrap_err().to_string();
         let copy = ListedVolume { is_unused_copy: true, ..volume("pi-1", &[]) };
         assert_eq!(choose(&[copy, volume("pi-2", &[])]).unwrap().hostname, "pi-2");
         assert!(

@@ -27,6 +27,10 @@ use crate::{
 /// Restore a volume.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("input").required(true).args(["file", "latest", "backup"])))]
+#[command(
+    override_usage = "bramble volume restore [OPTIONS] <VOLUME> <FILE|--latest|--backup <NAME>>
+       bramble volume restore [OPTIONS] --latest --stack <STACK>"
+)]
 pub struct Restore {
     /// Volume name or ID. A missing volume is created; an unavailable one is replaced by a new one
     #[arg(required_unless_present = "stack")]
