@@ -148,4 +148,41 @@ fn a_bind_mount_of_the_clients_path_is_adopted_from_another_directory() {
     elsewhere.run(&lab, DEPLOY).unwrap();
     assert_eq!(shell(&lab, "shop_db", "cat /data/table"), "row");
     assert_eq!(shell(&lab, "shop_log", "cat /logs/today"), "line");
+
+    // The directory that a move leaves behind is not mistaken for another stack's data.
+    let other = 3 - task(&lab, "shop_db").0;
+    lab.bramble(&["volume", "move", "shop.data", &format!("board{other}")]);
+    assert_eq!(shell(&lab, "shop_db", "cat /data/table"), "row");
+    elsewhere.run(&lab, "\"$BRAMBLE\" stack deploy --dry-run blog").unwrap();
+}
+
+#[test]
+fn a_running_tasks_anonymous_volume_is_replaced_only_on_request() {
+    let lab = with_busybox(1);
+    let checkout = Checkout::new(&[("db", "busybox", "/data")]);
+    checkout.run(&lab, DOCKER_DEPLOY).unwrap();
+    task(&lab, "shop_db");
+    let refusal = checkout.run(&lab, DEPLOY).unwrap_err();
+    assert!(refusal.contains("bramble service scale shop_db=0"), "{refusal}");
+    lab.bramble(&["service", "scale", "shop_db=0"]);
+    checkout.run(&lab, DEPLOY).unwrap();
+}
+
+#[test]
+fn a_lost_content_image_blocks_only_an_empty_volume() {
+    let lab = with_busybox(1);
+    lab.docker(
+        1,
+        &["run", "--rm", "-v", "full:/data", "busybox", "sh", "-c", "echo row > /data/a"],
+    );
+    for name in ["full", "empty"] {
+        let mount = format!("src={name},dst=/data,volume-label=bramble.content=sha256:{:064}", 1);
+        let create = ["service", "create", "--detach", "--name", name, "--mount", &mount];
+        lab.docker(1, &[&create[..], &["busybox", "sleep", "9999"]].concat());
+    }
+    assert_eq!(shell(&lab, "full", "cat /data/a"), "row");
+    lab.wait("the other task says what it needs", || {
+        lab.docker(1, &["service", "ps", "--no-trunc", "empty"]).contains("deploy the stack again")
+    });
+    assert!(lab.running(1, "empty").is_empty());
 }

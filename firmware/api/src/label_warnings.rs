@@ -17,6 +17,7 @@ pub enum LabelTarget {
 
 /// Every label, and the objects on which it has an effect.
 const KNOWN: &[(&str, &[LabelTarget])] = &[
+    ("bramble.adopted", &[Volume]),
     ("bramble.affinity", &[Service]),
     ("bramble.anonymous", &[Volume]),
     ("bramble.backup", &[Service, Volume]),

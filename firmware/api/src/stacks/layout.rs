@@ -118,7 +118,8 @@ fn decide(facts: &Facts) -> Result<Layout, Refusal> {
     directories::assign(facts, &mut services, &mut layout)?;
     let Facts { state, survey, .. } = facts;
     for (spec, declared) in services.iter_mut().zip(&facts.image_volumes) {
-        let mut warnings = anonymous::assign(facts, spec, declared.as_ref());
+        let assigned = anonymous::assign(facts, spec, declared.as_ref());
+        let mut warnings = assigned.map_err(|reason| (spec.name.clone(), reason))?;
         let previous = facts.previous(spec);
         data::check_binds(state, spec, previous)
             .and_then(|()| data::check_external(state, survey, spec))

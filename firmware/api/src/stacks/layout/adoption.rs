@@ -22,6 +22,8 @@ use crate::{
 };
 
 const DASHBOARD_ROOT: &str = "/stacks";
+/// The volume label that names the adopted bind source, which stays behind when the volume moves.
+const ADOPTED_LABEL: &str = "bramble.adopted";
 
 type Candidate<'a> = (NodeId, &'a FoundPath);
 
@@ -123,6 +125,8 @@ impl Search<'_> {
             }
             layout.warnings.push(format!("{path}: volume {volume} adopts the data in {location}"));
             let options = json!({"type": "none", "o": "bind", "device": found.location});
+            let mut labels = labels.clone();
+            labels.insert(ADOPTED_LABEL.to_owned(), found.source.display().to_string());
             let body = json!({"Name": volume, "Labels": labels, "DriverOpts": options});
             layout.adoptions.push((node.to_string(), body));
         }
@@ -243,11 +247,14 @@ impl Search<'_> {
         tasks.any(|task| task.node == Some(node) && task.status.state == TaskState::Running)
     }
 
-    /// Whether the directory belongs to another bind mount or volume.
+    /// Whether the directory belongs or belonged to another bind mount or volume.
     fn is_claimed(&self, found: &FoundPath) -> bool {
         let services = self.facts.state.services().values();
         let mounts = services.flat_map(|service| mounts(&service.spec));
-        let mut sources = mounts.filter(|mount| holds_data(mount)).map(source_of);
+        let adopted = self.facts.volumes().filter_map(|(_, labels)| labels.get(ADOPTED_LABEL));
+        let tracked = self.facts.state.volumes().all().values().filter(|it| !it.users.is_empty());
+        let former = adopted.chain(tracked.map(|volume| &volume.copy.name)).map(String::as_str);
+        let mut sources = mounts.filter(|mount| holds_data(mount)).map(source_of).chain(former);
         let mut devices = self.facts.survey.volumes().filter_map(|it| it.options.get("device"));
         sources.any(|source| found.source == Path::new(source))
             || devices.any(|device| found.location == Path::new(device))

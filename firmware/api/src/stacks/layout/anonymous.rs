@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
-use bramble_cluster::{Labels, Mount, MountKind, ServiceSpec};
+use bramble_cluster::{DesiredState, Labels, Mount, MountKind, ServiceSpec, TaskState};
 use bramble_compose::stack::STACK_LABEL;
 
 use super::{facts::Facts, paths::volume_name};
@@ -14,14 +14,14 @@ pub(super) fn assign(
     facts: &Facts,
     spec: &mut ServiceSpec,
     declared: Option<&BTreeSet<String>>,
-) -> Vec<String> {
+) -> Result<Vec<String>, String> {
     let previous = facts.previous(spec);
     keep_anonymous_volumes(spec, previous);
     // Every run of a job is a new container.
     if spec.mode.is_job() || spec.may_leave_volumes() {
-        return Vec::new();
+        return Ok(Vec::new());
     }
-    let mut warnings = Vec::from_iter((declared.is_none() && previous.is_none()).then(|| {
+    let warnings = Vec::from_iter((declared.is_none() && previous.is_none()).then(|| {
         "cannot inspect the image: any volumes that it declares are temporary until the next \
          deployment"
             .to_owned()
@@ -37,19 +37,39 @@ pub(super) fn assign(
     }
     for Mount { kind, target, .. } in mounts.iter_mut().filter(|mount| is_anonymous(mount)) {
         if let Some(node) = facts.outdated_node() {
-            return vec![format!("anonymous volumes are temporary until node {node} is updated")];
+            return Ok(vec![format!(
+                "anonymous volumes are temporary until node {node} is updated"
+            )]);
         }
         let MountKind::Volume { name, labels, .. } = kind else { continue };
         *name = volume_name(&spec.name, target) + ".{{.Task.Slot}}";
         labels.insert(STACK_LABEL.to_owned(), facts.stack.clone());
         labels.insert(ANONYMOUS_LABEL.to_owned(), target.clone());
-        if previous.is_some() {
-            warnings.push(format!(
-                "{target} gets a new volume that survives updates: files that the current tasks \
-                 have there are not carried over"
+        let path = Path::new(target);
+        let is_declared = declared.into_iter().flatten().any(|it| Path::new(it) == path);
+        if has_temporary_volume(facts, &spec.name, path, is_declared) {
+            return Err(format!(
+                "{target} gets a new, persistent volume without the files of the running tasks: save \
+                 any that you need with `docker cp`, run `bramble service scale {}=0`, and deploy again",
+                spec.name
             ));
         }
     }
     Arc::make_mut(&mut spec.task).container.mounts = mounts;
-    warnings
+    Ok(warnings)
+}
+
+/// Whether a running task of a service has a volume at `target` that ends with the task.
+fn has_temporary_volume(facts: &Facts, service: &str, target: &Path, is_declared: bool) -> bool {
+    let service = facts.state.service_by_name(service).into_iter();
+    let tasks = service.flat_map(|service| facts.state.tasks_of(service.id));
+    tasks
+        .filter(|task| {
+            task.status.state == TaskState::Running && task.desired == DesiredState::Running
+        })
+        .any(|task| {
+            let mount =
+                task.spec.container.mounts.iter().find(|it| Path::new(&it.target) == target);
+            mount.map_or(is_declared, is_anonymous)
+        })
 }
