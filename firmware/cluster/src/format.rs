@@ -101,6 +101,15 @@ pub fn decode_whole<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, Format
     Decoder::new(bytes, true).whole()
 }
 
+/// Decodes a value from the start of postcard bytes, and returns it with the remaining bytes.
+/// `field_counts` gives the number of fields that the writer's structs and variants had, by name.
+pub(crate) fn take_postcard<'a, T: Deserialize<'a>>(
+    bytes: &'a [u8],
+    field_counts: &'a [(&'a str, usize)],
+) -> Result<(T, &'a [u8]), FormatError> {
+    Decoder::new(bytes, true).take_postcard(field_counts)
+}
+
 /// For `#[serde(with = "...")]`: a value that grows, as bytes inside one that does not.
 macro_rules! embedded {
     ($(#[$doc:meta])* $name:ident, $decode:path) => {

@@ -39,6 +39,7 @@
 #![forbid(unsafe_code)]
 
 pub mod format;
+pub mod format1;
 pub mod limits;
 pub mod snapshot;
 pub mod validate;

@@ -16,6 +16,7 @@ mod alone;
 mod error;
 mod folder;
 mod full_disk;
+mod import;
 mod link;
 mod local_view;
 mod locking;
@@ -51,6 +52,7 @@ use tokio_util::task::AbortOnDropHandle;
 pub use self::{
     alone::AloneError,
     error::{FoundError, StartError},
+    import::needs_import,
     locking::UnlockError,
     log::LogError,
     propose::{PROPOSAL_BYTES, ProposeError},
@@ -232,6 +234,10 @@ impl Consensus {
 
     async fn rejoin(&self) -> Result<(), StartError> {
         let (folder, node, key) = self.inner.disk();
+        let (directory, disk_key) = (folder.clone(), key.clone());
+        bramble_threads::spawn_blocking(move || import::run(&directory, node, &disk_key))
+            .await
+            .map_err(|error| StartError::Restore { reason: error.to_string() })??;
         if folder::holds_log(&folder, node, &key)? {
             self.begin(false).await?;
         }

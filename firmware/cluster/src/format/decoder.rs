@@ -16,11 +16,13 @@ pub(super) struct Decoder<'a> {
     /// Whether what this firmware does not know is an error.
     is_strict: bool,
     depth: u8,
+    /// Set when structs have no header: the number of fields of each struct and variant, by name.
+    field_counts: Option<&'a [(&'a str, usize)]>,
 }
 
 impl<'a> Decoder<'a> {
     pub(super) const fn new(bytes: &'a [u8], is_strict: bool) -> Self {
-        Self { rest: bytes, is_absent: false, is_strict, depth: 0 }
+        Self { rest: bytes, is_absent: false, is_strict, depth: 0, field_counts: None }
     }
 
     /// The one value that the bytes are.
@@ -30,6 +32,14 @@ impl<'a> Decoder<'a> {
             0 => Ok(value),
             count => Err(malformed(format!("{count} trailing bytes"))),
         }
+    }
+
+    pub(super) fn take_postcard<T: de::Deserialize<'a>>(
+        mut self,
+        field_counts: &'a [(&'a str, usize)],
+    ) -> Result<(T, &'a [u8]), FormatError> {
+        self.field_counts = Some(field_counts);
+        Ok((T::deserialize(&mut self)?, self.rest))
     }
 
     fn byte(&mut self) -> Result<u8, FormatError> {
@@ -114,15 +124,28 @@ impl<'a> Decoder<'a> {
         })
     }
 
+    /// The number of fields written for a struct, if the input has no headers.
+    fn fixed_count(&self, name: &str) -> Result<Option<usize>, FormatError> {
+        let Some(counts) = self.field_counts.filter(|_| !self.is_absent) else { return Ok(None) };
+        let found = counts.iter().find(|(known, _)| *known == name);
+        found.map(|(_, count)| Some(*count)).ok_or_else(|| FormatError::Newer(name.to_owned()))
+    }
+
     /// A struct of which this firmware knows `known` fields.
     fn fields<V: Visitor<'a>>(
         &mut self,
         name: &str,
+        fixed_count: Option<usize>,
         known: usize,
         visitor: V,
     ) -> Result<V::Value, FormatError> {
-        let written: usize = self.number()?;
-        let length = if written == 0 { 0 } else { self.number()? };
+        let (written, length) = match fixed_count {
+            Some(count) => (count, self.rest.len()),
+            None => match self.number()? {
+                0 => (0, 0),
+                count => (count, self.number()?),
+            },
+        };
         let body = self.take(length)?;
         let after = std::mem::replace(&mut self.rest, body);
         let was_absent = self.is_absent;
@@ -130,6 +153,9 @@ impl<'a> Decoder<'a> {
             visitor.visit_seq(Fields { decoder, written, known, next: 0, was_absent })
         })?;
         self.is_absent = was_absent;
+        if fixed_count.is_some() {
+            return Ok(value);
+        }
         let unread = std::mem::replace(&mut self.rest, after);
         if written > known && self.is_strict {
             return Err(FormatError::Newer(format!("{name} with {written} fields")));
@@ -217,7 +243,9 @@ impl<'a> de::SeqAccess<'a> for Fields<'_, 'a> {
 struct Choice<'d, 'a> {
     decoder: &'d mut Decoder<'a>,
     name: &'static str,
-    known: usize,
+    known: &'static [&'static str],
+    /// The variant's name, once it is read.
+    variant: &'static str,
 }
 
 impl<'a> de::EnumAccess<'a> for Choice<'_, 'a> {
@@ -229,11 +257,11 @@ impl<'a> de::EnumAccess<'a> for Choice<'_, 'a> {
         seed: V,
     ) -> Result<(V::Value, Self), FormatError> {
         let index: u32 = self.decoder.number()?;
-        if index as usize >= self.known {
+        let Some(name) = self.known.get(index as usize) else {
             return Err(FormatError::Newer(format!("{} of kind {index}", self.name)));
-        }
+        };
         let variant = seed.deserialize(U32Deserializer::<FormatError>::new(index))?;
-        Ok((variant, self))
+        Ok((variant, Self { variant: name, ..self }))
     }
 }
 
@@ -264,7 +292,12 @@ impl<'a> de::VariantAccess<'a> for Choice<'_, 'a> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, FormatError> {
-        self.decoder.fields(self.name, fields.len(), visitor)
+        self.decoder.fields(
+            self.name,
+            self.decoder.fixed_count(self.variant)?,
+            fields.len(),
+            visitor,
+        )
     }
 }
 
@@ -390,7 +423,7 @@ impl<'a> de::Deserializer<'a> for &mut Decoder<'a> {
         fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, FormatError> {
-        self.fields(name, fields.len(), visitor)
+        self.fields(name, self.fixed_count(name)?, fields.len(), visitor)
     }
 
     fn deserialize_enum<V: Visitor<'a>>(
@@ -399,7 +432,7 @@ impl<'a> de::Deserializer<'a> for &mut Decoder<'a> {
         variants: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, FormatError> {
-        visitor.visit_enum(Choice { decoder: self, name, known: variants.len() })
+        visitor.visit_enum(Choice { decoder: self, name, known: variants, variant: "" })
     }
 
     fn is_human_readable(&self) -> bool {

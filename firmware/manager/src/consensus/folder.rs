@@ -17,10 +17,10 @@ use super::{
     types::Position,
 };
 
-const LOG_FOLDER: &str = "log";
-const SNAPSHOT_FOLDER: &str = "snapshot";
+pub(super) const LOG_FOLDER: &str = "log";
+pub(super) const SNAPSHOT_FOLDER: &str = "snapshot";
 /// A file that is there while a leader fills the log of this node from its beginning.
-const FILLING_FILE: &str = "filling";
+pub(super) const FILLING_FILE: &str = "filling";
 
 /// The file that holds the secret by which log and snapshot are sealed, sealed itself by the unlock key. Without
 /// it they are sealed by the key that follows from the board's identity.
@@ -52,7 +52,11 @@ pub(super) fn open(folder: &Path, node: NodeId, key: &DiskKey) -> Result<Opened,
 /// Whether a log of the items after `purged` up to `last` goes on where a snapshot of all items up
 /// to `applied` ends, or replaces it. Openraft refuses the same pairs, in words that cannot be told
 /// from a fault of the disk (`StorageHelper::get_initial_state`).
-fn fit(purged: Option<Position>, last: Option<Position>, applied: Option<Position>) -> bool {
+pub(super) fn fit(
+    purged: Option<Position>,
+    last: Option<Position>,
+    applied: Option<Position>,
+) -> bool {
     let index = |position: Option<Position>| position.map(|position| position.index);
     let is_behind = last < applied;
     purged <= applied && !(is_behind && index(last) >= index(applied))
@@ -65,7 +69,7 @@ pub(super) fn holds_log(folder: &Path, node: NodeId, key: &DiskKey) -> Result<bo
 }
 
 /// Whether there is such a file or folder. What cannot be looked at is not a lost one.
-fn is_there(path: &Path) -> Result<bool, LogError> {
+pub(super) fn is_there(path: &Path) -> Result<bool, LogError> {
     let refused = |source| LogError::File { action: "check for", path: path.to_owned(), source };
     path.try_exists().map_err(refused)
 }

@@ -13,7 +13,7 @@ use crate::consensus::{
     Consensus,
     link::{Lane, LinkError},
     outdated,
-    types::{Proposal, Types},
+    types::{Payload, Proposal, Types},
     wire::{Refusal, Reply, Request},
 };
 
@@ -231,6 +231,7 @@ impl Consensus {
             self.find_room(&running, &commands).await?;
             let at = self.inner.clock.now(term, self.inner.last_instant.get());
             let proposal = Proposal(Arc::new(Entry { at, commands: commands.clone() }));
+            let proposal = Payload::Entry(proposal);
             let written = running.raft.client_write(proposal);
             tokio::pin!(written);
             let result = match timeout(PATIENCE, &mut written).await {

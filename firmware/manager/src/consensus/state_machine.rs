@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use crate::consensus::{
     snapshot::{Head, Image, SnapshotError, SnapshotFile, SnapshotFolder},
     space::{FOLLOWERS_ROOM, Space},
-    types::{AppliedMembership, CommittedLeaderId, LogId, SnapshotMeta, Types, Voter},
+    types::{AppliedMembership, CommittedLeaderId, LogId, Payload, SnapshotMeta, Types, Voter},
 };
 
 /// The instant of the last entry that was applied, for the clock of a new leader.
@@ -130,7 +130,14 @@ impl RaftStateMachine<Types> for StateMachine {
             self.applied = Some(entry.log_id);
             let outcomes = match entry.payload {
                 EntryPayload::Blank => Vec::new(),
-                EntryPayload::Normal(proposal) => {
+                EntryPayload::Normal(Payload::Imported(imported)) => {
+                    is_changed = true;
+                    self.state = bramble_cluster::snapshot::decode(&imported.state)
+                        .map_err(io::Error::other)?;
+                    self.at = imported.at;
+                    Vec::new()
+                }
+                EntryPayload::Normal(Payload::Entry(proposal)) => {
                     is_changed = true;
                     self.apply_entry(&proposal.0)
                 }

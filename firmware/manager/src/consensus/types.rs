@@ -9,7 +9,7 @@ use std::{
     sync::Arc,
 };
 
-use bramble_cluster::{Entry, NodeId, Outcome};
+use bramble_cluster::{Entry, NodeId, Outcome, Timestamp};
 use openraft::{EntryPayload, Membership, StoredMembership, vote::RaftLeaderId};
 use serde::{Deserialize, Serialize};
 
@@ -45,16 +45,44 @@ pub(crate) struct Proposal(
     #[serde(with = "bramble_cluster::format::embedded_whole")] pub(crate) Arc<Entry>,
 );
 
-impl fmt::Display for Proposal {
+/// The whole state after an entry that was imported from storage format 1.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ImportedState {
+    /// The time of the entry.
+    pub(crate) at: Timestamp,
+    /// Encoded as in a snapshot.
+    pub(crate) state: Vec<u8>,
+}
+
+/// Omits the state, which holds the CA's private key.
+impl fmt::Debug for ImportedState {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "{} commands", self.0.commands.len())
+        write!(formatter, "ImportedState({} bytes)", self.state.len())
+    }
+}
+
+/// The input of the state machine.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Payload {
+    /// Commands to apply.
+    Entry(Proposal),
+    /// A state that replaces the current one.
+    Imported(ImportedState),
+}
+
+impl fmt::Display for Payload {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Entry(proposal) => write!(formatter, "{} commands", proposal.0.commands.len()),
+            Self::Imported(_) => formatter.write_str("imported state"),
+        }
     }
 }
 
 openraft::declare_raft_types!(
     /// Standard Raft: one leader a term, so that a term names a leadership everywhere else too.
     pub(crate) Types:
-        D = Proposal,
+        D = Payload,
         R = Vec<Outcome>,
         NodeId = Voter,
         Node = (),
@@ -68,7 +96,7 @@ pub(crate) type CommittedLeaderId = <LeaderId as RaftLeaderId>::Committed;
 pub(crate) type LogId = openraft::LogId<CommittedLeaderId>;
 pub(crate) type Vote = openraft::Vote<LeaderId>;
 pub(crate) type RaftEntry = openraft::Entry<CommittedLeaderId, RaftPayload>;
-pub(crate) type RaftPayload = EntryPayload<Proposal, Voter, ()>;
+pub(crate) type RaftPayload = EntryPayload<Payload, Voter, ()>;
 pub(crate) type RaftMembership = Membership<Voter, ()>;
 pub(crate) type AppliedMembership = StoredMembership<CommittedLeaderId, Voter, ()>;
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, Voter, ()>;
@@ -193,13 +221,16 @@ pub(crate) enum Content {
     Entry(Proposal),
     /// A change of the voters.
     Voters(VoterSets),
+    /// Replaces a format 1 entry that was not known to be committed when it was imported.
+    Imported(ImportedState),
 }
 
 impl From<&RaftEntry> for Item {
     fn from(entry: &RaftEntry) -> Self {
         let content = match &entry.payload {
             EntryPayload::Blank => Content::Blank,
-            EntryPayload::Normal(proposal) => Content::Entry(proposal.clone()),
+            EntryPayload::Normal(Payload::Entry(proposal)) => Content::Entry(proposal.clone()),
+            EntryPayload::Normal(Payload::Imported(state)) => Content::Imported(state.clone()),
             EntryPayload::Membership(membership) => Content::Voters(membership.into()),
         };
         Self { position: entry.log_id.into(), content }
@@ -212,7 +243,8 @@ impl TryFrom<Item> for RaftEntry {
     fn try_from(item: Item) -> Result<Self, io::Error> {
         let payload = match item.content {
             Content::Blank => EntryPayload::Blank,
-            Content::Entry(proposal) => EntryPayload::Normal(proposal),
+            Content::Entry(proposal) => EntryPayload::Normal(Payload::Entry(proposal)),
+            Content::Imported(state) => EntryPayload::Normal(Payload::Imported(state)),
             Content::Voters(voters) => EntryPayload::Membership(voters.try_into()?),
         };
         Ok(Self { log_id: item.position.into(), payload })
