@@ -40,6 +40,7 @@ mod networks;
 mod page;
 mod registries;
 mod registry;
+mod releases;
 mod rollout;
 mod sdks;
 mod sent_stacks;

@@ -1,0 +1,114 @@
+//! Nodes of the previous release and of this build in one cluster, with stateful services.
+
+use std::collections::BTreeMap;
+
+use super::{
+    release::Release,
+    workload::{create, deploy_stack, docker, journal, load_image, update},
+};
+use crate::lab::Lab;
+
+struct Cluster {
+    lab: Lab,
+    /// What each service has written so far.
+    journals: BTreeMap<String, String>,
+}
+
+impl Cluster {
+    /// Three managers on the previous release, with volumes, a bind mount and a stack directory.
+    fn on(previous: &Release) -> Self {
+        let mut cluster = Self { lab: previous.cluster(3), journals: BTreeMap::new() };
+        load_image(&cluster.lab, "journal");
+        for name in ["one", "two", "three"] {
+            cluster.add(name);
+        }
+        let lab = &cluster.lab;
+        create(lab, "media", "--mount type=bind,src=/srv/bramble-upgrade/media,dst=/data");
+        deploy_stack(lab, previous);
+        // As the upgrade steps say: a leader on the previous release moves bind mounts freely.
+        for service in ["media", "notes_app"] {
+            cluster.journals.insert(service.to_owned(), journal(lab, service));
+            update(lab, service, &format!("--constraint-add {}", constraint(lab, service)));
+        }
+        cluster
+    }
+
+    fn add(&mut self, name: &str) {
+        create(&self.lab, name, &format!("--mount src={name},dst=/data"));
+        self.journals.insert(name.to_owned(), journal(&self.lab, name));
+    }
+
+    /// Moves a node to a release, and checks that it takes part and that no data is lost.
+    fn switch(&mut self, node: u8, release: &Release) {
+        release.restart(&self.lab, node);
+        self.lab.wait_until_whole();
+        self.assert_has_data();
+        for service in self.journals.keys() {
+            update(&self.lab, service, "--force");
+        }
+        self.assert_has_data();
+    }
+
+    fn assert_has_data(&mut self) {
+        for (service, before) in &mut self.journals {
+            let now = journal(&self.lab, service);
+            assert!(now.starts_with(before.as_str()), "{service} had\n{before}and has\n{now}");
+            *before = now;
+        }
+    }
+
+    /// Disconnects other leaders until a node is elected.
+    fn elect(&self, node: u8) {
+        self.lab.wait("the node leads", || {
+            self.lab.wait_until_whole();
+            let Some(leader) = self.lab.leader(node) else { return false };
+            if leader != node {
+                self.lab.cut(leader);
+                let is_replaced = || self.lab.leader(node).is_some_and(|new| new != leader);
+                self.lab.wait("another leader", is_replaced);
+                self.lab.heal(leader);
+            }
+            leader == node
+        });
+    }
+}
+
+fn constraint(lab: &Lab, service: &str) -> String {
+    format!("node.hostname==board{}", lab.running(1, service)[0])
+}
+
+#[test]
+fn a_rolling_upgrade_keeps_all_data() {
+    let mut cluster = Cluster::on(&Release::of_format(2));
+    for node in [3, 1, 2] {
+        cluster.switch(node, &Release::current());
+        cluster.add(&format!("after{node}"));
+    }
+    let lab = &cluster.lab;
+    update(lab, "media", &format!("--constraint-rm {}", constraint(lab, "media")));
+    deploy_stack(lab, &Release::current());
+    docker(lab, "service rm one");
+    create(lab, "one", "--mount src=one,dst=/data");
+    cluster.assert_has_data();
+
+    let target = cluster.lab.running(1, "two")[0] % 3 + 1;
+    cluster.lab.bramble(&["volume", "move", "two", &format!("board{target}")]);
+    cluster.lab.wait("the service follows", || cluster.lab.running(1, "two") == [target]);
+    cluster.assert_has_data();
+}
+
+#[test]
+fn a_node_falls_back_after_it_led_the_cluster() {
+    let previous = Release::of_format(2);
+    let mut cluster = Cluster::on(&previous);
+    cluster.switch(1, &Release::current());
+    cluster.elect(1);
+    cluster.add("upgraded");
+    update(&cluster.lab, "one", "--force");
+
+    cluster.switch(1, &previous);
+    // It can only lead if it could read the whole log that this build left.
+    cluster.elect(1);
+    cluster.add("reverted");
+    cluster.switch(1, &Release::current());
+}
