@@ -5,6 +5,7 @@
 //! reboot when that takes too long. Neither needs anybody to ask for it.
 
 mod health;
+mod one_way;
 mod trial;
 mod vocabulary;
 
@@ -38,7 +39,7 @@ use tokio::{
 use tokio_util::io::SyncIoBridge;
 use tracing::info;
 
-pub(crate) use self::{trial::watch, vocabulary::understands};
+pub(crate) use self::{one_way::commit_before_import, trial::watch, vocabulary::understands};
 
 /// Whose updates are accepted.
 const TRUST: &str = "/etc/bramble/trust";

@@ -224,6 +224,7 @@ async fn start(
         .context("this board cannot talk to others")?;
     info!(node = %peering.node_id(), hostname = %description.hostname, "this board starts");
     let folder = daemon.data_dir.join("consensus");
+    updating::commit_before_import(report, &folder, peering.node_id()).await?;
     let manager = match Manager::start(ManagerConfig { folder }, peering.clone()).await {
         Ok(manager) => manager,
         Err(error) => {
