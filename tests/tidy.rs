@@ -4,6 +4,7 @@
 mod circles;
 mod linking;
 mod manual;
+mod wording;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

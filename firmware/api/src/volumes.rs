@@ -109,7 +109,7 @@ async fn create(
     let asked: NewVolume = body::read(request.clone())?;
     if !matches!(asked.driver.as_str(), "" | "default" | DRIVER) {
         let name = &asked.driver;
-        let message = format!("there is no volume driver `{name}`: `{DRIVER}` is the only one");
+        let message = format!("unknown volume driver `{name}`: use `{DRIVER}`");
         return Err(ApiError::Missing(message));
     }
     let echo = serde_json::to_value(&asked).map_err(|error| ApiError::internal(&error))?;

@@ -120,8 +120,7 @@ fn at_length(asked: &MountRequest) -> Result<MountPoint, EngineError> {
         "volume" => {
             let options = asked.volume_options.clone().unwrap_or_default();
             if options.rest.get("Subpath").is_some_and(|path| path != "") {
-                let reason = "a folder of a volume (volume-subpath) cannot be mounted: mount the whole \
-                              volume";
+                let reason = "volume-subpath is not supported: mount the whole volume";
                 return Err(EngineError::invalid(reason));
             }
             if asked.source.is_empty() {

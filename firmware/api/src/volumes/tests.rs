@@ -54,7 +54,7 @@ async fn what_makes_no_sense_is_refused() {
     let board = world.board(1);
     for (asked, status, word) in [
         (json!({"Name": "a/b"}), 400, "invalid volume name"),
-        (json!({"Name": "a", "Driver": "rexray"}), 404, "no volume driver `rexray`"),
+        (json!({"Name": "a", "Driver": "rexray"}), 404, "unknown volume driver `rexray`"),
         (json!({"Name": "a", "DriverOpts": {"type": "nfs"}}), 400, "\"device\""),
         (json!({"Name": "a", "DriverOpts": {"colour": "red"}}), 400, "\"colour\""),
         (json!({"Name": "a", "ClusterVolumeSpec": {"Group": "x"}}), 501, "ClusterVolumeSpec"),

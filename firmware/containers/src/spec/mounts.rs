@@ -153,7 +153,7 @@ impl Mounts {
             }
             MountKind::Volume { name, labels, is_not_filled, options: device } => {
                 if !name.is_empty() && !volumes::is_name(name) {
-                    let reason = format!("`{name}` is no volume name");
+                    let reason = format!("invalid volume name `{name}`");
                     return Err(SpecError::new(format!("{field}.name"), reason));
                 }
                 let is_anonymous = name.is_empty();
@@ -176,7 +176,7 @@ impl Mounts {
             MountKind::Tmpfs { size_bytes, mode } => {
                 let mode = if *mode == 0 { 0o1777 } else { *mode };
                 if mode > 0o7777 {
-                    let reason = format!("{mode:o} (octal) is no mode");
+                    let reason = format!("{mode:o} (octal) is not a valid mode");
                     return Err(SpecError::new(format!("{field}.mode"), reason));
                 }
                 let mut options = vec!["nosuid".to_owned(), "nodev".into(), "noexec".into()];
@@ -240,7 +240,7 @@ fn target(field: &str, text: &str) -> Result<PathBuf, SpecError> {
         |component: Component<'_>| matches!(component, Component::RootDir | Component::Normal(_));
     let clean: PathBuf = path.components().collect();
     if !path.is_absolute() || clean == Path::new("/") || !clean.components().all(is_plain) {
-        let reason = format!("`{text}` is no absolute path below /");
+        let reason = format!("`{text}` is not an absolute path below /");
         return Err(SpecError::new(format!("{field}.target"), reason));
     }
     Ok(clean)
