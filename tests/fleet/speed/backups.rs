@@ -33,7 +33,7 @@ fn a_gigabyte_is_backed_up_about_as_fast_as_by_tar_and_zstd() {
     }
     println!("bramble: {ours:?}; tar | zstd: {theirs:?}");
     figures::tell("backup-time", median(ours) / median(theirs), "times");
-    figures::tell("backup-memory", peak - idle, "MiB");
+    figures::tell("backup-memory", (peak - idle) / 1_048_576.0, "MiB");
     fs::remove_dir_all(data.join("0")).expect("the files exist");
     lab.bramble(&["volume", "restore", "large", "--latest"]);
     assert_eq!(fs::read_dir(data.join("0")).expect("they are back").count(), 250);
