@@ -28,7 +28,7 @@ impl Cluster {
         // As the upgrade steps say: a leader on the previous release moves bind mounts freely.
         for service in ["media", "notes_app"] {
             cluster.journals.insert(service.to_owned(), journal(lab, service));
-            update(lab, service, &format!("--constraint-add {}", constraint(lab, service)));
+            update(lab, service, &format!("--force --constraint-add {}", constraint(lab, service)));
         }
         cluster
     }
@@ -85,7 +85,7 @@ fn a_rolling_upgrade_keeps_all_data() {
         cluster.add(&format!("after{node}"));
     }
     let lab = &cluster.lab;
-    update(lab, "media", &format!("--constraint-rm {}", constraint(lab, "media")));
+    update(lab, "media", &format!("--force --constraint-rm {}", constraint(lab, "media")));
     deploy_stack(lab, &Release::current());
     docker(lab, "service rm one");
     create(lab, "one", "--mount src=one,dst=/data");
