@@ -38,6 +38,7 @@ mod network_costs;
 mod network_faults;
 mod networks;
 mod page;
+mod postgres;
 mod registries;
 mod registry;
 mod releases;
