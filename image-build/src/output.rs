@@ -135,7 +135,7 @@ fn write(path: &Path, text: &str) -> Result<()> {
 mod tests {
     use std::io::{BufReader, Read};
 
-    use bramble_images::Zstd;
+    use bramble_images::zstd_decoder;
     use minisign::{KeyPair, PublicKey};
 
     use super::*;
@@ -166,7 +166,7 @@ mod tests {
         card(&out, &a_card(), None, "release").unwrap();
         let mut image = Vec::new();
         let file = BufReader::new(File::open(&out).unwrap());
-        Zstd::with_window(file, 1 << IMAGE_WINDOW_LOG).read_to_end(&mut image).unwrap();
+        zstd_decoder(file, IMAGE_WINDOW_LOG).unwrap().read_to_end(&mut image).unwrap();
         assert!(image == fs::read(&plain).unwrap());
         // As others do, who were told nothing of its window.
         image.clear();
