@@ -151,8 +151,8 @@ pub(crate) async fn run(daemon: &Daemon, config: Config, problems: Problems) -> 
         Ok(asked) = power.wait_for(Option::is_some) => Ok(end_by(*asked)),
         ended = run_agent(daemon, &parts) => ended,
         error = ending::first_failure(&mut tasks, &daemon.data_dir) => Err(error),
-        error = parts.peering.failed() => Err(anyhow!(error).context("peering has ended")),
-        reason = parts.manager.failed() => Err(anyhow!(reason).context("the manager has ended")),
+        error = parts.peering.failed() => Err(anyhow!(error).context("peering has stopped")),
+        reason = parts.manager.failed() => Err(anyhow!(reason).context("the manager has stopped")),
     };
     if let Ok(end) = end {
         ending::end(end, &parts, &socket, tasks).await;
@@ -193,7 +193,7 @@ fn load_report(daemon: &Daemon, problems: &Problems) -> Option<Report> {
             report
         }
         Err(error) => {
-            let what = "the system cannot be updated until the board is started again";
+            let what = "OS updates are unavailable until the node is rebooted";
             problems.add("boot", format!("{}: {what}", chain(&error)));
             None
         }
@@ -221,8 +221,8 @@ async fn start(
     description.understands = updating::understands(&daemon.data_dir, is_trial);
     let peering = Peering::start(peering_config(daemon, config, &description)?)
         .await
-        .context("this board cannot talk to others")?;
-    info!(node = %peering.node_id(), hostname = %description.hostname, "this board starts");
+        .context("failed to start cluster communication")?;
+    info!(node = %peering.node_id(), hostname = %description.hostname, "node starting");
     let folder = daemon.data_dir.join("consensus");
     updating::commit_before_import(report, &folder, peering.node_id()).await?;
     let manager = match Manager::start(ManagerConfig { folder }, peering.clone()).await {
@@ -230,17 +230,17 @@ async fn start(
         Err(error) => {
             // It would hold its port as long as this process lives.
             peering.shut_down().await;
-            return Err(anyhow!(error).context("the manager cannot start"));
+            return Err(anyhow!(error).context("failed to start the manager"));
         }
     };
     if let Some(reason) = manager.outdated() {
-        problems.add("firmware", format!("this board takes no part in its cluster: {reason}"));
+        problems.add("firmware", format!("this node cannot participate in its cluster: {reason}"));
     }
     let (agent, restart) = (CurrentAgent::default(), Arc::default());
     let links = ContainerLinks::new(daemon.run_dir.join(bramble_agent::LINKS));
     let look_around = look_around(&peering, &agent);
     let networks = Networks::open(&daemon.data_dir, &daemon.run_dir, &links, look_around);
-    let networks = networks.context("this board's networks cannot be read")?;
+    let networks = networks.context("failed to load this node's networks")?;
     let own = EngineOptions { keeper: keeper.clone(), images: images.clone(), networks };
     let engine = bramble_threads::spawn_blocking(|| Engine::open(own)).await??;
     let power = PowerSwitch::default();
@@ -285,8 +285,8 @@ async fn run_agent(daemon: &Daemon, parts: &Parts) -> Result<End> {
         member = membership.wait_for(|membership| membership.member().is_some()) => member,
         never = serve_containers_alone(&parts.links, bramble_agent::RESOLV_CONF.into()) => match never {},
     };
-    let member = member.context("peering has ended")?.member().cloned();
-    let cluster = member.context("this board is a member")?.cluster;
+    let member = member.context("peering has stopped")?.member().cloned();
+    let cluster = member.context("this node is not a cluster member")?.cluster;
     let config = AgentConfig {
         run_dir: daemon.run_dir.clone(),
         data_dir: daemon.data_dir.clone(),
@@ -302,7 +302,7 @@ async fn run_agent(daemon: &Daemon, parts: &Parts) -> Result<End> {
     let own_session = Arc::new(move || Ok(Box::new(manager.session()?) as BoxedStream));
     let (keeper, images) = (parts.keeper.clone(), parts.images.clone());
     let agent = Agent::start(config, &parts.peering, own_session, keeper, images)
-        .context("the agent cannot start")?;
+        .context("failed to start the agent")?;
     parts.agent.set(agent.clone());
     tokio::select! {
         error = agent.failed() => {
@@ -310,12 +310,12 @@ async fn run_agent(daemon: &Daemon, parts: &Parts) -> Result<End> {
                 // Leaving the cluster ended it, and asks for a restart when its tasks have stopped.
                 std::future::pending::<()>().await;
             }
-            Err(anyhow!(error).context("the agent has ended"))
+            Err(anyhow!(error).context("the agent has stopped"))
         }
         lost = membership.wait_for(|membership| {
             membership.member().is_none_or(|member| member.cluster != cluster)
         }) => {
-            lost.context("peering has ended")?;
+            lost.context("peering has stopped")?;
             Ok(End::Restart)
         }
     }
@@ -376,7 +376,7 @@ async fn serve(
     let (backups, found) = (bramble_api::backups(&api), problems.clone());
     tasks.spawn(async move { Ok(backups.run(|texts| found.set("backups", texts)).await) });
     let router = bramble_api::router(Arc::clone(&api));
-    let incoming = peering.incoming(Protocol::Api).context("the API is served already")?;
+    let incoming = peering.incoming(Protocol::Api).context("the API is already being served")?;
     let (own, others) = (router.clone(), router.clone());
     if let Some(listen) = config.api.listen {
         let computers = Computers {
@@ -416,7 +416,7 @@ async fn serve_boards(
 ) -> Result<Infallible> {
     let connections = Connections::default();
     loop {
-        let stream = incoming.recv().await.context("peering has ended")?;
+        let stream = incoming.recv().await.context("peering has stopped")?;
         let board = Client::Board(stream.peer());
         bramble_threads::spawn(connections.serve(stream, board, router.clone()));
     }
@@ -452,7 +452,7 @@ fn describe(config: &Config) -> Result<NodeDescription> {
     let (hostname, labels) = (config.board.hostname.as_deref(), config.board.labels.clone());
     let version = env!("CARGO_PKG_VERSION");
     bramble_host::description(&Sources::default(), hostname, version, labels)
-        .context("this machine cannot be described")
+        .context("failed to read this host's system information")
 }
 
 fn peering_config(

@@ -95,7 +95,7 @@ impl Mounts {
         source: &str,
     ) -> Result<PathBuf, SpecError> {
         if !source.starts_with('/') {
-            return Err(SpecError::new(field, format!("`{source}` is not absolute")));
+            return Err(SpecError::new(field, format!("`{source}` is not an absolute path")));
         }
         match board_paths::find(layout, Path::new(source)) {
             BoardPath::There(path) => Ok(path),
