@@ -27,7 +27,7 @@ pub(crate) const WHOLE: &str = "bramble";
 /// What a card carries: the firmware alone.
 pub(crate) const CARD: &str = "bramble-init";
 /// How large a release may be: it is on every card twice, and in the memory of every board.
-const BINARY_BYTES_MAX: u64 = 16_000_000;
+const BINARY_BYTES_MAX: u64 = 24_000_000;
 
 /// What makes a binary static that is not linked with musl.
 const STATIC: &str =

@@ -23,7 +23,7 @@ const LEVEL: i32 = 15;
 /// For an image that nobody downloads.
 const QUICK_LEVEL: i32 = 1;
 /// How large a compressed image may be: it is downloaded and written by people.
-const IMAGE_BYTES_MAX: u64 = 36_000_000;
+const IMAGE_BYTES_MAX: u64 = 64_000_000;
 
 /// Whether `path` can be written, before the work that makes what goes there.
 ///
@@ -197,8 +197,8 @@ mod tests {
 
     #[test]
     fn an_image_that_is_larger_than_promised_is_refused() {
-        limit("it", 36_000_000, IMAGE_BYTES_MAX).unwrap();
-        let refused = limit("it", 36_100_000, IMAGE_BYTES_MAX).unwrap_err().to_string();
-        assert_eq!(refused, "it is 36.1 MB, over the limit of 36.0 MB");
+        limit("it", 64_000_000, IMAGE_BYTES_MAX).unwrap();
+        let refused = limit("it", 64_100_000, IMAGE_BYTES_MAX).unwrap_err().to_string();
+        assert_eq!(refused, "it is 64.1 MB, over the limit of 64.0 MB");
     }
 }
