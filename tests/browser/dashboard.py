@@ -30,7 +30,7 @@ services:
 WATCH = """async () => {
   const { tasks } = await import('/state.js');
   new MutationObserver(() => {
-    if (!document.body.textContent.includes('does not answer')) return;
+    if (!document.body.textContent.includes('is unreachable')) return;
     window.delay ??= Date.now() - Math.max(...tasks().map((task) => task.created_at));
   }).observe(document.body, { childList: true, subtree: true });
 }"""

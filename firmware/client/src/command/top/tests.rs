@@ -100,9 +100,9 @@ fn a_narrow_terminal_shows_what_matters_most() {
     let expected = [
         " Bramble  3 nodes, 2 services: pi-",
         "",
-        " NODE   CPU   STATE",
-        " pi-2     7%  ready",
-        " pi-3         down 2 min",
+        " NODE   CPU   TEMP   STATE",
+        " pi-2     7%  48°C   ready",
+        " pi-3                down 2 min",
         " SERVICE   RUNS    IMAGE",
         " dns       2 of 2",
         " web       1 of 2  whoami:2",
