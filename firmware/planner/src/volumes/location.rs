@@ -71,7 +71,18 @@ impl<'a> Locator<'a> {
         if has_choice && !self.service.spec.has_copy_per_node() {
             location.preferred.extend(self.nodes_for_sharers(&sources));
         }
+        location
+            .preferred
+            .extend(unbound.iter().filter_map(|it| self.nodes_without_superseded(it)));
         Ok(location)
+    }
+
+    /// A node has one volume per name, so a new one avoids the nodes that keep an outdated copy.
+    fn nodes_without_superseded(&self, source: &DataSource<'_>) -> Option<BTreeSet<NodeId>> {
+        let (name, volumes) = (&source.name, self.volumes);
+        volumes.named(name).next()?;
+        let free = self.state.nodes().keys().filter(|node| volumes.local(name, **node).is_none());
+        volumes.named(name).all(|it| it.is_superseded).then(|| free.copied().collect())
     }
 
     /// While some node runs an older release, a slot stays on the node where it last ran.

@@ -230,6 +230,18 @@ fn a_lost_volume_blocks_its_services_until_it_is_restored_or_discarded() {
 }
 
 #[test]
+fn a_discarded_volume_is_not_replaced_by_a_superseded_copy() {
+    let mut site = Site::new();
+    site.put(1, "data");
+    let chosen = site.put(2, "data").id;
+    let db = site.deploy(with("db", 1, &["data"]));
+    site.command(VolumeCommand::Use { id: chosen, replaces: None });
+    site.destroy(2);
+    site.command(VolumeCommand::Discard { id: chosen });
+    assert_eq!(site.nodes(db), [3]);
+}
+
+#[test]
 fn a_volume_that_was_replaced_on_disk_is_missing_until_it_returns() {
     let mut site = Site::new();
     let db = site.deploy(with("db", 1, &["data"]));
