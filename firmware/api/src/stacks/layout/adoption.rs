@@ -218,6 +218,11 @@ impl Search<'_> {
         let (likely, possible): (Vec<_>, Vec<_>) = candidates.partition(|it| is_likely(it.1));
         match likely.as_slice() {
             [] if possible.is_empty() => {
+                // An earlier release kept no record of a removed stack's directories.
+                let is_known = |labels| facts.owns(labels) && labels.contains_key(DIRECTORY_LABEL);
+                if !facts.volumes().any(|(_, labels)| is_known(labels)) {
+                    self.check_reachable(&BTreeSet::new())?;
+                }
                 warnings.extend(facts.survey.unreachable.iter().map(|node| {
                     format!("{path}: node {node} is unreachable and was not searched for its data")
                 }));

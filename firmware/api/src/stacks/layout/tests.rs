@@ -103,6 +103,17 @@ async fn the_directory_of_a_removed_stack_is_adopted_only_if_it_is_certain() {
 }
 
 #[tokio::test]
+async fn a_stack_does_not_start_empty_while_a_node_cannot_be_searched() {
+    let (world, compose) = (World::new(2), web("./data:/data"));
+    leave_data(&world, 2, "stacks/shop/data");
+    world.cut(2);
+    assert_plan(&world, &compose, 400, "start empty with `bramble volume create shop.data`").await;
+    world.api(1).engine.volumes().create("shop.data", [].into(), [].into()).await.unwrap();
+    accepted(&world, "", &compose, &[]).await;
+    assert_plan(&world, &web("./data:/data, ./cache:/cache"), 200, "was not searched").await;
+}
+
+#[tokio::test]
 async fn the_directory_that_a_task_runs_on_is_adopted() {
     let (world, compose) = (World::new(2), web("./data:/data"));
     let service = create(&world.board(1), &from_docker("bind", "/laptop/data")).await;
