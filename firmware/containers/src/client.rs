@@ -5,6 +5,7 @@ pub(crate) mod delivery;
 mod exec;
 mod hold;
 mod inside;
+mod mounted;
 mod relocation;
 mod terminal;
 mod wire;
@@ -245,7 +246,7 @@ impl Keeper {
             return Err(CreateError::Exists { id: request.id });
         }
         let layout = self.layout().clone();
-        let _pass = self.shared.holds.pass(|| hold::volumes_of(&request)).await?;
+        let _pass = self.shared.holds.pass(|| mounted::Mounted::requested(&request)).await?;
         spawn_blocking(move || bundle::create(&layout, &request))
             .await
             .unwrap_or(Err(CreateError::Interrupted))
@@ -254,7 +255,7 @@ impl Keeper {
     /// Starts a created container; returns when it runs, with its first process.
     pub async fn start(&self, id: impl Into<ContainerId>) -> Result<u32, CallError> {
         let id = id.into();
-        let _pass = self.shared.holds.pass(|| hold::mounts_of(self.layout(), id)).await?;
+        let _pass = self.shared.holds.pass(|| mounted::Mounted::of(self.layout(), id)).await?;
         match self.shared.call(Request::Start { id }, Vec::new()).await? {
             Answer::Started { pid } => Ok(pid),
             _ => Err(CallError::Gone),

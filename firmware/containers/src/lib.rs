@@ -55,6 +55,7 @@ mod in_root;
 pub mod keeper;
 mod layout;
 pub mod logs;
+mod mount_table;
 pub mod oci;
 mod processes;
 mod protocol;

@@ -2,13 +2,12 @@
 
 use std::{fs, io, os::unix::fs::MetadataExt, path::Path, time::UNIX_EPOCH};
 
-use bramble_cluster::{
-    NodeId, VolumeCopy, VolumeId, has_shared_options, is_network_file_system, limits, path_on_node,
-};
+use bramble_cluster::{NodeId, VolumeCopy, VolumeId, has_shared_options, limits, path_on_node};
 
 use crate::{
     Layout,
     board_paths::host_path,
+    mount_table::MountTable,
     volumes::{self, About, VolumeIdentity},
 };
 
@@ -58,48 +57,30 @@ fn probe_named(layout: &Layout, copy: VolumeCopy) -> io::Result<VolumeCopy> {
 }
 
 fn probe_path(layout: &Layout, path: &Path, copy: VolumeCopy) -> io::Result<VolumeCopy> {
-    let is_remote = |path: &Path| -> io::Result<bool> {
-        Ok(is_on_network(&String::from_utf8_lossy(&fs::read("/proc/self/mounts")?), path))
-    };
+    let mounts = MountTable::read()?;
     // Checked by name first, so that an unreachable server does not block the probe.
-    if is_remote(path)? {
+    if mounts.is_on_network(path) {
         return Ok(VolumeCopy { is_shared: true, ..copy });
     }
     let path = host_path(layout, path).ok_or(io::ErrorKind::NotFound)?.canonicalize()?;
     let stat = fs::metadata(&path)?;
     let is_empty = stat.is_dir() && fs::read_dir(&path)?.next().is_none();
-    if !(stat.is_dir() || stat.is_file()) || is_remote(&path)? {
+    if !(stat.is_dir() || stat.is_file()) || mounts.is_on_network(&path) {
         return Ok(VolumeCopy { is_shared: true, ..copy });
     }
     // Device numbers can change with every boot; the inode number and birth time do not.
     let born = stat.created().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
     let born = born.map_or(0, |it| it.as_secs() << 32 | u64::from(it.subsec_nanos()));
+    // FAT has no inodes on disk: the kernel numbers them again at each mount.
+    let is_fat = matches!(mounts.file_system(&path), Some("vfat" | "exfat" | "msdos"));
+    let inode = if is_fat { 0 } else { stat.ino() };
     let labels = volumes::replacement::labels_of(&path);
-    Ok(VolumeCopy { labels, is_empty, fingerprint: born ^ stat.ino(), ..copy })
-}
-
-/// Whether the innermost mount above a path is a network file system.
-fn is_on_network(mounts: &str, path: &Path) -> bool {
-    let entries = mounts.lines().filter_map(|line| {
-        let mut fields = line.split(' ').skip(1);
-        Some((fields.next()?.replace("\\040", " "), fields.next()?))
-    });
-    let above = entries.filter(|(point, _)| path.starts_with(point));
-    above.max_by_key(|(point, _)| point.len()).is_some_and(|(_, kind)| is_network_file_system(kind))
+    Ok(VolumeCopy { labels, is_empty, fingerprint: born ^ inode, ..copy })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_innermost_mount_decides() {
-        let mounts = "/dev/a / ext4 rw\nx /my\\040nas autofs rw\nnas:/ /my\\040nas nfs4 rw\n\
-                      /dev/b /my\\040nas/usb ext4 rw\n";
-        assert!(is_on_network(mounts, Path::new("/my nas/films")));
-        assert!(!is_on_network(mounts, Path::new("/my nas/usb/films")));
-        assert!(!is_on_network(mounts, Path::new("/my nasty")));
-    }
 
     #[test]
     fn a_recreated_volume_or_directory_does_not_pass_for_the_original() {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use bramble_cluster::{ContainerId, Digest, Labels};
 use bramble_threads::blocking;
 
-use super::Keeper;
+use super::{Keeper, mounted::Mounted};
 use crate::volumes::{self, DeliveryStatus, NewVolume, VolumeError, delivery::Record};
 
 /// A content image and the volume that it is for.
@@ -34,7 +34,7 @@ impl Keeper {
         content: Option<PathBuf>,
     ) -> Result<DeliveryStatus, VolumeError> {
         let Delivery { container, name, labels, options, image } = delivery;
-        let _pass = self.shared.holds.pass(|| [name.clone()].into()).await?;
+        let _pass = self.shared.holds.pass(|| vec![Mounted::volume(&name)]).await?;
         let volume = NewVolume { name, labels, options, fill_from: None };
         let (layout, image) = (self.layout().clone(), image.to_string());
         blocking(move || volumes::deliver(&layout, container, &volume, &image, content.as_deref()))

@@ -13,20 +13,20 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bramble_cluster::{ContainerId, Labels, MountKind};
-use bramble_threads::spawn_blocking;
+use bramble_cluster::{ContainerId, Labels};
+use bramble_threads::{blocking, spawn_blocking};
 use rustix::fs::OFlags;
 use tokio::{
     sync::{RwLock, RwLockReadGuard, watch},
     time::{sleep, timeout},
 };
 
-use super::{CallError, Keeper, Shared};
+use super::{CallError, Keeper, Shared, mounted::Mounted};
 use crate::{
-    ContainerRequest, ContainerState, Layout, VolumeError,
+    ContainerState, Layout, VolumeError,
     cgroups::Hierarchies,
     in_root,
-    volume_store::mounted,
+    mount_table::MountTable,
     volumes::{self, replacement::Replacement},
 };
 
@@ -60,22 +60,22 @@ impl Holds {
     /// Waits until nobody holds any of the volumes. Nobody takes one as long as the result lives.
     pub(super) async fn pass(
         &self,
-        names: impl Fn() -> BTreeSet<String>,
+        mounts: impl Fn() -> Vec<Mounted>,
     ) -> Result<RwLockReadGuard<'_, ()>, VolumeError> {
         let mut known = self.names.subscribe();
         loop {
             let pass = self.gate.read().await;
             let is_free = {
                 let known = known.borrow_and_update();
-                let wanted = if known.is_empty() { BTreeSet::new() } else { names() };
+                let wanted = if known.is_empty() { Vec::new() } else { mounts() };
                 let has_gone = |name: &&String| {
                     known.gone.get(*name).is_some_and(|at| at.elapsed() < FORWARDING)
                 };
-                if let Some(name) = wanted.iter().find(has_gone) {
+                if let Some(name) = wanted.iter().map(|it| &it.source).find(has_gone) {
                     return Err(VolumeError::Gone { name: name.clone() });
                 }
                 let is_wanted =
-                    |held: &String| wanted.iter().any(|it| Path::new(it).starts_with(held));
+                    |held: &String| wanted.iter().any(|it| it.overlaps(Path::new(held)));
                 !known.held.iter().any(is_wanted)
             };
             if is_free {
@@ -123,25 +123,6 @@ impl Names {
     fn is_empty(&self) -> bool {
         self.held.is_empty() && self.gone.is_empty()
     }
-}
-
-/// The volumes with a name that a container is to have.
-pub(super) fn volumes_of(request: &ContainerRequest) -> BTreeSet<String> {
-    let names = request.spec.mounts.iter().filter_map(|mount| match &mount.kind {
-        MountKind::Volume { name, .. } if !name.is_empty() => Some(name.clone()),
-        _ => None,
-    });
-    names.collect()
-}
-
-/// The volume names and host paths that a created container mounts.
-pub(super) fn mounts_of(layout: &Layout, id: ContainerId) -> BTreeSet<String> {
-    let config = fs::read(layout.config(id)).unwrap_or_default();
-    let config: serde_json::Value = serde_json::from_slice(&config).unwrap_or_default();
-    let mounts = config["mounts"].as_array().into_iter().flatten();
-    let paths =
-        mounts.filter_map(|mount| mount["source"].as_str().filter(|it| it.starts_with('/')));
-    paths.map(str::to_owned).chain(mounted(layout, id)).collect()
 }
 
 /// A volume cannot be held.
@@ -200,6 +181,7 @@ impl Keeper {
         name: &str,
         directory: Option<PathBuf>,
     ) -> Result<HeldVolume, HoldError> {
+        let directory = blocking(move || directory.as_deref().map(resolve)).await;
         self.take_volume(name).await?;
         let mut held = self.held_volume(name);
         if let Some(path) = directory.as_ref().filter(|path| path.as_os_str() != name) {
@@ -209,7 +191,7 @@ impl Keeper {
         Ok(held)
     }
 
-    /// The running containers that mount a volume, or anything in the host directory behind it.
+    /// The running containers that mount a volume, or overlap the host directory behind it.
     pub async fn volume_users(&self, name: &str, directory: Option<PathBuf>) -> Vec<ContainerId> {
         let runs = |state: &ContainerState| {
             matches!(state, ContainerState::Starting | ContainerState::Running { .. })
@@ -220,10 +202,11 @@ impl Keeper {
         };
         let (layout, name) = (self.layout().clone(), name.to_owned());
         let using = move || {
-            let is_inside =
-                |path: &str| directory.as_ref().is_some_and(|it| Path::new(path).starts_with(it));
-            running
-                .retain(|id| mounts_of(&layout, *id).iter().any(|it| *it == name || is_inside(it)));
+            let directory = directory.as_deref().map(resolve);
+            let is_user = |it: &Mounted| {
+                it.source == name || directory.as_ref().is_some_and(|held| it.overlaps(held))
+            };
+            running.retain(|id| Mounted::of(&layout, *id).iter().any(is_user));
             running
         };
         spawn_blocking(using).await.unwrap_or_default()
@@ -381,6 +364,10 @@ impl Drop for HeldVolume {
     }
 }
 
+fn resolve(directory: &Path) -> PathBuf {
+    MountTable::read().unwrap_or_default().resolve(directory)
+}
+
 async fn stand_still(keeper: &Keeper, id: ContainerId) -> Result<(), CallError> {
     keeper.pause(id, true).await?;
     let cgroup = keeper.layout().container_cgroup(id);
@@ -421,8 +408,8 @@ pub(super) fn let_go_on(layout: &Layout) {
 mod tests {
     use super::*;
 
-    fn set(name: &str) -> BTreeSet<String> {
-        BTreeSet::from([name.to_owned()])
+    fn set(name: &str) -> Vec<Mounted> {
+        vec![Mounted::volume(name)]
     }
 
     #[tokio::test]

@@ -39,14 +39,6 @@ impl Keeper {
         Ok(Some(ArrivingVolume { shared, name: name.to_owned(), home, replaces }))
     }
 
-    /// The same for a name that must be free. Returns `None` if it is taken.
-    ///
-    /// # Errors
-    /// As for [`Self::begin_migration`].
-    pub async fn begin_arrival(&self, name: &str) -> Result<Option<ArrivingVolume>, HoldError> {
-        Ok(self.begin_migration(name).await?.filter(|arriving| !arriving.replaces))
-    }
-
     /// Removes a volume that came from another board, if nothing has used it. Says whether it did. Blocks.
     ///
     /// # Errors
@@ -130,10 +122,10 @@ impl Drop for ArrivingVolume {
 
 #[cfg(test)]
 mod tests {
-    use std::{collections::BTreeSet, fs};
+    use std::fs;
 
     use super::*;
-    use crate::Layout;
+    use crate::{Layout, client::mounted::Mounted};
 
     #[tokio::test]
     async fn who_comes_for_a_volume_that_went_gets_no_empty_one() {
@@ -143,13 +135,13 @@ mod tests {
         let keeper = Keeper::absent(layout.clone());
         let held = keeper.hold_volume("db").await.unwrap();
 
-        let pass = keeper.shared.holds.pass(|| BTreeSet::from(["db".to_owned()]));
+        let pass = keeper.shared.holds.pass(|| vec![Mounted::volume("db")]);
         let gone = async { held.go().unwrap() };
         let (refused, ()) = tokio::join!(pass, gone);
         assert!(matches!(refused, Err(VolumeError::Gone { .. })));
         assert!(!layout.volumes().join("db").exists());
 
-        let arriving = keeper.begin_arrival("db").await.unwrap().unwrap();
+        let arriving = keeper.begin_migration("db").await.unwrap().unwrap();
         let (home, folder) = arriving.place();
         fs::write(home.join(folder).join("row"), "one").unwrap();
         arriving.finish(Labels::new(), Labels::new(), Timestamp::default()).unwrap();

@@ -16,7 +16,7 @@ use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use rustix::fs::{CWD, RenameFlags, XattrFlags, getxattr, renameat_with, setxattr, syncfs};
 
 use super::{About, FILLING, device, is_name, lock, unfinished_name};
-use crate::Layout;
+use crate::{Layout, mount_table::MountTable};
 
 const DATA: &str = "data";
 /// Holds [`RESTORED_FROM_LABEL`] for a host directory, which has no other place for labels.
@@ -67,7 +67,7 @@ impl Replacement {
         if layout.data_dir().canonicalize()?.starts_with(&target) {
             return Err(unsuitable("it contains the node's data directory"));
         }
-        if contains_mount(&target)? {
+        if MountTable::read()?.contains_mount(&target) {
             return Err(unsuitable(
                 "it is or contains a mount point and cannot be replaced atomically: restore \
                  into a new volume and copy the files from there",
@@ -154,16 +154,6 @@ pub(crate) fn labels_of(directory: &Path) -> Labels {
 
 fn unsuitable(reason: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, reason)
-}
-
-fn contains_mount(directory: &Path) -> io::Result<bool> {
-    let escapes = [("\\", "\\134"), (" ", "\\040"), ("\t", "\\011"), ("\n", "\\012")];
-    let path = directory.to_string_lossy().into_owned();
-    let path = escapes.iter().fold(path, |path, (raw, escaped)| path.replace(raw, escaped));
-    let table = fs::read("/proc/self/mountinfo")?;
-    let table = String::from_utf8_lossy(&table);
-    let mut points = table.lines().filter_map(|line| line.split(' ').nth(4));
-    Ok(points.any(|point| Path::new(point).starts_with(&path)))
 }
 
 #[cfg(test)]

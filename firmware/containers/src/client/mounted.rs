@@ -1,0 +1,76 @@
+//! The data that a container mounts, and whether it overlaps data that is being copied or replaced.
+
+use std::{fs, path::Path};
+
+use bramble_cluster::{ContainerId, MountKind};
+use serde_json::Value;
+
+use crate::{ContainerRequest, Layout, mount_table::MountTable, volume_store};
+
+/// A volume or host path that a container mounts.
+#[derive(Debug)]
+pub(super) struct Mounted {
+    /// A volume name or an absolute path.
+    pub(super) source: String,
+    is_writable: bool,
+}
+
+impl Mounted {
+    pub(super) fn volume(name: impl Into<String>) -> Self {
+        Self { source: name.into(), is_writable: true }
+    }
+
+    /// The named volumes that a new container will mount.
+    pub(super) fn requested(request: &ContainerRequest) -> Vec<Self> {
+        let names = request.spec.mounts.iter().filter_map(|mount| match &mount.kind {
+            MountKind::Volume { name, .. } if !name.is_empty() => Some(Self::volume(name)),
+            _ => None,
+        });
+        names.collect()
+    }
+
+    /// The mounts of a created container, with symbolic links resolved. Blocks.
+    pub(super) fn of(layout: &Layout, id: ContainerId) -> Vec<Self> {
+        let config = fs::read(layout.config(id)).unwrap_or_default();
+        let config: Value = serde_json::from_slice(&config).unwrap_or_default();
+        let table = MountTable::read().unwrap_or_default();
+        let paths = config["mounts"].as_array().into_iter().flatten().filter_map(|mount| {
+            let source = mount["source"].as_str().filter(|it| it.starts_with('/'))?;
+            let mut options = mount["options"].as_array().into_iter().flatten();
+            Some(Self {
+                source: table.resolve(Path::new(source)).to_string_lossy().into_owned(),
+                is_writable: !options.any(|option| option == "ro" || option == "rro"),
+            })
+        });
+        paths.chain(volume_store::mounted(layout, id).into_iter().map(Self::volume)).collect()
+    }
+
+    /// Whether the container is inside `held`, a volume name or a directory, or can write to it from
+    /// above. Mounts of the whole host, as monitoring agents have them, do not count.
+    pub(super) fn overlaps(&self, held: &Path) -> bool {
+        let source = Path::new(&self.source);
+        source.starts_with(held)
+            || (self.is_writable && source != Path::new("/") && held.starts_with(source))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mounts_inside_and_writers_above_overlap() {
+        for (source, is_writable, expected) in [
+            ("/srv/media", false, true),
+            ("/srv/media/films", false, true),
+            ("/srv", true, true),
+            ("/srv", false, false),
+            ("/srv/media2", true, false),
+            ("/", true, false),
+            ("srv", true, false),
+        ] {
+            let mounted = Mounted { source: source.to_owned(), is_writable };
+            assert_eq!(mounted.overlaps(Path::new("/srv/media")), expected, "{mounted:?}");
+        }
+    }
+}
