@@ -224,6 +224,66 @@ fn an_adopted_directory_restores_from_old_and_new_backups_and_failures_are_repor
 }
 
 #[test]
+fn a_new_directory_at_the_path_of_a_lost_one_does_not_expire_its_backups() {
+    let (lab, disk) = (with_busybox(1), tempfile::tempdir().expect("a directory"));
+    let photos = disk.path().join("photos").display().to_string();
+    fs::create_dir(&photos).expect("a directory");
+    let mount = format!("--mount=type=bind,src={photos},dst=/photos");
+    create_service(&lab, "app", &format!("{SCHEDULE} {mount} --label=bramble.backup.keep=1"), &[]);
+    let back_up = |text: &str| {
+        shell(&lab, 1, "app", &format!("echo {text} > /photos/file"));
+        volume(&lab, &format!("backup {photos} --now"));
+    };
+    back_up("lost");
+    let lost = lab.bramble(&["volume", "backups", "--quiet"]);
+
+    fs::rename(&photos, disk.path().join("unmounted")).expect("the disk is gone");
+    fs::create_dir(&photos).expect("its mount point");
+    lab.docker(1, &["service", "update", "--detach", "--force", "app"]);
+    lab.wait("the bind is missing", || volume(&lab, "ls").contains("missing"));
+    volume(&lab, &format!("discard {photos}"));
+    back_up("first");
+    back_up("second");
+
+    let stored = lab.bramble(&["volume", "backups", "--quiet"]);
+    assert!(stored.contains(&lost) && stored.lines().count() == 2, "{lost} is among {stored}");
+    for (input, text) in [("--latest", "second"), (&*format!("--backup {}", lost.trim()), "lost")] {
+        volume(&lab, &format!("restore {photos} --stop {input}"));
+        assert_eq!(shell(&lab, 1, "app", "cat /photos/file"), text);
+    }
+}
+
+#[test]
+fn restoring_a_bind_restarts_the_containers_below_it_and_the_writers_above_it() {
+    let (lab, disk) = (with_busybox(1), tempfile::tempdir().expect("a directory"));
+    let (root, media) = (disk.path().display(), disk.path().join("media").display().to_string());
+    fs::create_dir_all(format!("{media}/films")).expect("a directory");
+    std::os::unix::fs::symlink("media/films", format!("{root}/link")).expect("a link");
+    create_service(&lab, "app", &format!("{SCHEDULE} --mount=type=bind,src={media},dst=/m"), &[]);
+    let mounts = [
+        ("below", "media/films:/m:ro"),
+        ("linked", "link:/m"),
+        ("above", ":/m"),
+        ("reader", ":/m:ro"),
+    ];
+    for (name, mount) in mounts {
+        let run = format!("run -d --stop-signal=KILL --name={name} -v {root}/{mount} busybox");
+        lab.docker(1, &run.split(' ').chain(["sleep", "9999"]).collect::<Vec<_>>());
+    }
+    shell(&lab, 1, "app", "echo old > /m/films/list");
+    volume(&lab, &format!("backup {media} --now"));
+    shell(&lab, 1, "app", "echo new > /m/films/list");
+
+    let refused = try_volume(&lab, &format!("restore {media} --latest")).expect_err("in use");
+    let is_named = mounts.map(|(name, _)| refused.contains(name));
+    assert_eq!(is_named, [true, true, true, false], "{refused}");
+    volume(&lab, &format!("restore {media} --latest --stop"));
+    for (name, file) in [("below", "list"), ("linked", "list"), ("above", "media/films/list")] {
+        assert_eq!(lab.docker(1, &["exec", name, "cat", &format!("/m/{file}")]).trim(), "old");
+    }
+}
+
+#[test]
 fn a_stalled_download_does_not_keep_the_application_paused() {
     let lab = with_busybox(1);
     let ticks = "while true; do echo >> /db/ticks; sleep 0.1; done";

@@ -4,7 +4,7 @@
 //! on this node or in a volume of any node. These invariants hold:
 //!
 //! - A file gets a backup's name only when it is complete, and never replaces another.
-//! - A volume's retention deletes only files that carry its id.
+//! - A volume's retention deletes only files that carry its id; see [`series_of`].
 //! - A restore reads all of its input before it changes anything.
 
 mod capture;
@@ -27,5 +27,6 @@ pub use context::{Backups, ClusterAccess, LocalTask};
 pub use error::BackupError;
 pub use repository::{Deposit, StoredBackup};
 pub use restore::RestoreOptions;
+pub use source::series_of;
 pub use spool::SpoolReader;
 pub use state::BackupState;

@@ -1,6 +1,10 @@
 //! `/bramble/backups/files`: stored backups.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use axum::{
     Json,
@@ -9,7 +13,7 @@ use axum::{
     http::Method,
 };
 use bramble_cluster::{BackupName, BackupTarget, NodeId};
-use bramble_storage::backup::{Deposit, StoredBackup, targets};
+use bramble_storage::backup::{Deposit, StoredBackup, series_of, targets};
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
@@ -151,10 +155,14 @@ fn parse_all(targets: &BTreeSet<String>) -> Vec<BackupTarget> {
 
 async fn of_this_node(api: &Arc<Api>, wanted: &BTreeSet<String>) -> BackupList {
     let (mut list, hostname) = (BackupList::default(), api.board.facts().description.hostname);
+    let map = api.board.network_map();
+    let owners = map.volumes.values().map(|it| (series_of(it.node, &it.copy), it.copy.id));
+    let owners: BTreeMap<_, _> = owners.collect();
+    let owner = |series| owners.get(&series).unwrap_or(&series).to_string();
     for (location, listed) in backups(api).list(&parse_all(wanted)).await {
         let describe = |StoredBackup { name, bytes }| BackupFile {
             file: name.to_string(),
-            volume_id: name.volume.map(|id| id.to_string()).unwrap_or_default(),
+            volume_id: name.volume.map(owner).unwrap_or_default(),
             created_at: rfc3339(name.taken_at),
             bytes,
             location: location.clone(),

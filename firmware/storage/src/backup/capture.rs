@@ -1,6 +1,6 @@
 //! Reading a consistent copy of a volume, for a repository or a download.
 
-use bramble_cluster::{BACKUP_COMMAND_LABEL, BACKUP_EXCLUDE_LABEL, BackupKind};
+use bramble_cluster::{BACKUP_COMMAND_LABEL, BACKUP_EXCLUDE_LABEL, BackupKind, VolumeId};
 use bramble_images::{Compression, Compressor, Files};
 
 use super::{
@@ -16,6 +16,8 @@ use super::{
 pub struct Capture {
     /// What it contains.
     pub kind: BackupKind,
+    /// The series of backups that it belongs to.
+    pub series: VolumeId,
     /// Its bytes.
     pub data: SpoolReader,
 }
@@ -44,11 +46,11 @@ impl Backups {
         };
         let dump = self.start_dump(source, command).await?;
         let data = self.produce(compression, move |output| dump.write(output))?;
-        Ok(Capture { kind: BackupKind::Dump, data })
+        Ok(Capture { kind: BackupKind::Dump, series: source.series, data })
     }
 
     async fn capture_files(&self, source: &Source, compression: Compression) -> Result<Capture> {
-        self.require_present(source).await?;
+        let series = self.require_present(source).await?;
         let mut held = self.hold(source).await?;
         if held.path().is_file() {
             return Err(BackupError::Conflict(format!(
@@ -62,7 +64,7 @@ impl Backups {
             drop(held);
             packed.map_err(cannot("archive the volume"))
         })?;
-        Ok(Capture { kind: BackupKind::Files, data })
+        Ok(Capture { kind: BackupKind::Files, series, data })
     }
 
     fn produce(

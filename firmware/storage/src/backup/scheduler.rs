@@ -86,7 +86,7 @@ impl Backups {
             // Much may have changed while earlier volumes were backed up.
             let Ok(Some((source, rule))) = self.scheduled(&name).await else { continue };
             let _exclusive = self.state.exclusive(source.id).await;
-            if is_due(&rule, &self.state.history(source.id).unwrap_or_default(), now())
+            if is_due(&rule, &self.state.history(source.series).unwrap_or_default(), now())
                 && let Err(error) = self.attempt(&source, &rule).await
             {
                 tracing::warn!(volume = name, %error, "backup failed");
@@ -181,8 +181,8 @@ impl Backups {
             None => Some(self.prepare(&rule.target).await?),
         };
         let (stem, taken_at) = (BackupName::stem_of(&source.name), now());
-        let Capture { kind, data } = self.capture(source, Compression::Zstd).await?;
-        let name = BackupName { stem, taken_at, volume: Some(source.id), sequence: 0, kind };
+        let Capture { kind, series, data } = self.capture(source, Compression::Zstd).await?;
+        let name = BackupName { stem, taken_at, volume: Some(series), sequence: 0, kind };
         let deposit = Deposit { target: rule.target.clone(), name, keep: rule.keep };
         let failure = data.failure();
         let stored = match repository {
@@ -198,9 +198,9 @@ impl Backups {
         change: impl FnOnce(&mut BackupHistory),
     ) -> BackupHistory {
         let new = BackupHistory { scheduled_since: now(), ..BackupHistory::default() };
-        let key = source.id.to_string();
+        let key = source.series.to_string();
         self.state.update(|saved| change(saved.history.entry(key).or_insert(new))).await;
-        self.state.history(source.id).unwrap_or_default()
+        self.state.history(source.series).unwrap_or_default()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use bramble_cluster::{Labels, VolumeId, VolumeState, path_on_node};
+use bramble_cluster::{Labels, NodeId, VolumeCopy, VolumeId, VolumeState, path_on_node};
 use bramble_containers::{HeldVolume, host_path, probe_volume};
 use bramble_planner::backup::effective_labels;
 
@@ -14,6 +14,8 @@ use super::{
 #[derive(Debug, Clone)]
 pub(super) struct Source {
     pub(super) id: VolumeId,
+    /// See [`series_of`].
+    pub(super) series: VolumeId,
     /// A volume name, or the absolute path of a bind mount.
     pub(super) name: String,
     /// Its labels, merged with its service's.
@@ -22,6 +24,14 @@ pub(super) struct Source {
     pub(super) directory: Option<PathBuf>,
     /// Whether it is a disk or a network share.
     pub(super) is_file_system: bool,
+}
+
+/// The id in the names of a volume's backups, which scopes their retention and history.
+///
+/// A bind mount's own id follows from its node and path, so a new directory at that path inherits
+/// it. Its series must differ, or its backups would expire those of the data that was lost.
+pub fn series_of(node: NodeId, copy: &VolumeCopy) -> VolumeId {
+    if copy.is_path() { VolumeId::derive(node, &copy.name, copy.fingerprint) } else { copy.id }
 }
 
 impl Source {
@@ -57,8 +67,10 @@ impl Backups {
         let mut flags = volume.options.get("o").into_iter().flat_map(|flags| flags.split(','));
         let is_bind = flags.any(|flag| matches!(flag, "bind" | "rbind"));
         let device = volume.options.get("device").filter(|_| is_bind);
+        let id = identity.map_err(cannot("read the volume's id"))?.id;
         Ok(Source {
-            id: identity.map_err(cannot("read the volume's id"))?.id,
+            id,
+            series: id,
             name: name.to_owned(),
             labels: effective_labels(&self.state.saved().rules, name, &volume.labels),
             directory: device.map(|device| self.bind_directory(device)),
@@ -81,6 +93,7 @@ impl Backups {
         }
         Ok(Source {
             id: volume.copy.id,
+            series: series_of(node, &volume.copy),
             name: name.to_owned(),
             labels: effective_labels(&self.state.saved().rules, name, &volume.copy.labels),
             directory: Some(self.bind_directory(name)),
@@ -89,18 +102,25 @@ impl Backups {
     }
 
     /// Fails if a bind's disk has gone since the cluster last heard of it. Backups of the empty mount
-    /// point would expire the good ones.
-    pub(super) async fn require_present(&self, source: &Source) -> Result<()> {
+    /// point would expire the good ones. Returns the series of the data that is there now.
+    pub(super) async fn require_present(&self, source: &Source) -> Result<VolumeId> {
         let known = self.cluster.map().volumes.get(&source.id).cloned();
-        let Some(known) = known.filter(|volume| volume.copy.is_path()) else { return Ok(()) };
+        let Some(known) = known.filter(|volume| volume.copy.is_path()) else {
+            return Ok(source.series);
+        };
         let layout = self.engine.keeper().layout().clone();
-        on_thread(move || {
+        let series = on_thread(move || {
             let name = &known.copy.name;
             let found = probe_volume(&layout, (known.node, &known.hostname), name);
             let found = found.map_err(cannot(format!("read {name}")))?;
-            found.filter(|copy| copy.holds(&known.copy)).map(drop).ok_or_else(|| missing_bind(name))
-        })
-        .await
+            let found = found.filter(|copy| copy.holds(&known.copy));
+            found.map(|copy| series_of(known.node, &copy)).ok_or_else(|| missing_bind(name))
+        });
+        let series = series.await?;
+        if series != source.series {
+            self.engine.keeper().recheck_volumes();
+        }
+        Ok(series)
     }
 
     /// Where a bind source is on this node, or would be created.

@@ -34,7 +34,7 @@ pub struct BackupState {
 pub(super) struct Saved {
     /// The leader's last answer, which applies while there is no leader.
     pub(super) rules: ServiceRules,
-    /// By volume id.
+    /// By series, which is the id of a named volume.
     pub(super) history: BTreeMap<String, BackupHistory>,
     /// The repositories that this node has written to, which may outlive their labels.
     pub(super) repositories: BTreeSet<String>,
@@ -73,9 +73,9 @@ impl BackupState {
         status::metrics(&lock(&self.statuses))
     }
 
-    /// The outcome of a volume's backups on this node.
-    pub fn history(&self, volume: VolumeId) -> Option<BackupHistory> {
-        self.saved().history.get(&volume.to_string()).cloned()
+    /// The outcome of a series of backups on this node.
+    pub fn history(&self, series: VolumeId) -> Option<BackupHistory> {
+        self.saved().history.get(&series.to_string()).cloned()
     }
 
     pub(super) fn set_statuses(&self, statuses: Vec<Status>) {

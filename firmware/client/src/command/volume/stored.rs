@@ -117,7 +117,11 @@ impl Stored {
             (None, [only]) if copies == 0 => (only.parse().ok(), Lineage::default()),
             (None, _) => (None, Lineage::default()),
         };
-        if let Some(index) = id.and_then(|id| latest(&self.candidates, id, &lineage)) {
+        // The names of a bind mount's backups carry another id, which changes with its directory.
+        let own = self.files.iter().zip(&self.candidates);
+        let own = own.filter(|(file, _)| volume.is_some_and(|volume| volume.id == file.volume_id));
+        let series = own.filter_map(|(_, it)| it.name.volume).rfind(|series| Some(*series) != id);
+        if let Some(index) = series.or(id).and_then(|id| latest(&self.candidates, id, &lineage)) {
             return Ok(&self.files[index]);
         }
         let Some(newest) = named.last() else {
