@@ -68,7 +68,9 @@ impl Membership for OwnMembership {
             Ok(()) => Ok(true),
             Err(UnlockError::WrongKey) => Ok(false),
             Err(error @ UnlockError::Open) => Err(BoardError::InUse(error.to_string())),
-            Err(error @ UnlockError::Start(_)) => Err(BoardError::Failed(chain(&error))),
+            Err(error @ (UnlockError::Corrupt | UnlockError::Start(_))) => {
+                Err(BoardError::Failed(chain(&error)))
+            }
         }
     }
 

@@ -19,6 +19,7 @@ mod full_disk;
 mod import;
 mod link;
 mod local_view;
+mod lock_file;
 mod locking;
 mod log;
 mod observe;
@@ -136,7 +137,7 @@ struct Inner {
     folder: PathBuf,
     seal: RwLock<Seal>,
     /// The lock of the log, while nobody has unlocked it.
-    locked: watch::Sender<Option<Vec<u8>>>,
+    locked: watch::Sender<Option<lock_file::LockFile>>,
     trusts: Arc<dyn Fn(NodeId) -> bool + Send + Sync>,
     managers: Arc<dyn Fn() -> Vec<NodeId> + Send + Sync>,
     links: Links,

@@ -9,6 +9,7 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::{
     error::StartError,
+    lock_file::{self, LockFile},
     log::{
         Log, LogError,
         segment::{self, sync_folder},
@@ -22,9 +23,6 @@ pub(super) const SNAPSHOT_FOLDER: &str = "snapshot";
 /// A file that is there while a leader fills the log of this node from its beginning.
 pub(super) const FILLING_FILE: &str = "filling";
 
-/// The file that holds the secret by which log and snapshot are sealed, sealed itself by the unlock key. Without
-/// it they are sealed by the key that follows from the board's identity.
-const LOCK_FILE: &str = "lock";
 /// What the folder's name ends with while it is written anew.
 const ANEW: &str = "anew";
 
@@ -75,19 +73,9 @@ pub(super) fn is_there(path: &Path) -> Result<bool, LogError> {
 }
 
 /// What the log is locked with, if it is. Takes away what an interrupted change of that has left.
-pub(super) fn lock(folder: &Path) -> Result<Option<Vec<u8>>, LogError> {
+pub(super) fn lock(folder: &Path) -> Result<Option<LockFile>, LogError> {
     remove(&folder.with_extension(ANEW))?;
-    let path = folder.join(LOCK_FILE);
-    match fs::read(&path) {
-        Ok(lock) => Ok(Some(lock)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(source) => Err(LogError::File { action: "read", path, source }),
-    }
-}
-
-/// Locks the same secret with another key.
-pub(super) fn write_lock(folder: &Path, lock: &[u8]) -> Result<(), LogError> {
-    segment::write_whole(&folder.join(LOCK_FILE), lock)
+    lock_file::read(folder)
 }
 
 /// Seals log and snapshot by another key, with another lock or none: at once, or not at all. Nobody else may
@@ -110,7 +98,7 @@ pub(super) fn seal_anew(
     segment::seal_anew(&log, &new_log, (old, new))?;
     snapshot::seal_anew(&snapshot, &new_snapshot, (old, new))?;
     if let Some(lock) = lock {
-        segment::write_whole(&anew.join(LOCK_FILE), lock)?;
+        lock_file::write(&anew, lock)?;
     }
     for made in [&new_log, &new_snapshot, &anew] {
         sync_folder(made)?;

@@ -11,7 +11,10 @@ use bramble_cluster::UnlockKey;
 use bramble_peering::{DiskKey, LogSecret};
 use bramble_threads::spawn_blocking;
 
-use super::{Consensus, END_PATIENCE, StartError, folder};
+use super::{
+    Consensus, END_PATIENCE, StartError, folder,
+    lock_file::{self, Integrity},
+};
 
 /// What log and snapshot are sealed by.
 #[derive(Debug, Clone)]
@@ -31,6 +34,9 @@ pub enum UnlockError {
     /// The key is another.
     #[error("invalid unlock key")]
     WrongKey,
+    /// The autolock file is corrupt, so no key can open it.
+    #[error("the autolock file consensus/lock is corrupt: {}", lock_file::ADVICE)]
+    Corrupt,
     /// It cannot take part.
     #[error("failed to start Raft")]
     Start(#[from] StartError),
@@ -55,12 +61,21 @@ impl Consensus {
     /// Unlocks this node's log, and takes part again.
     ///
     /// # Errors
-    /// If it is not locked, or the key is another.
+    /// If it is not locked, the key is wrong or the autolock file is corrupt.
     pub async fn unlock(&self, key: &UnlockKey) -> Result<(), UnlockError> {
         {
             let mut may_begin = self.inner.lifecycle.lock().await;
             let locked = self.inner.locked.borrow().clone().ok_or(UnlockError::Open)?;
-            let secret = LogSecret::unlock(&locked, key).ok_or(UnlockError::WrongKey)?;
+            // Decryption has the last word: the checksum may be what is wrong.
+            let secret = LogSecret::unlock(&locked.bytes, key).ok_or(match locked.integrity {
+                Integrity::Corrupt => UnlockError::Corrupt,
+                Integrity::Verified | Integrity::Unknown => UnlockError::WrongKey,
+            })?;
+            if locked.integrity != Integrity::Verified
+                && let Err(error) = lock_file::write(&self.inner.folder, &locked.bytes)
+            {
+                tracing::warn!(%error, "failed to add a checksum to the autolock file");
+            }
             self.set_seal(Some((secret, key.clone())));
             self.inner.locked.send_replace(None);
             *may_begin = true;
@@ -76,7 +91,7 @@ impl Consensus {
         match (lock, wanted) {
             _ if self.has_lock(wanted) => Ok(()),
             (Some((secret, _)), Some(key)) => {
-                folder::write_lock(&self.inner.folder, &secret.lock(key))?;
+                lock_file::write(&self.inner.folder, &secret.lock(key))?;
                 self.set_seal(Some((secret, key.clone())));
                 Ok(())
             }

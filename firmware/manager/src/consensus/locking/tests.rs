@@ -93,3 +93,33 @@ async fn a_power_cut_while_the_log_is_sealed_anew_changes_nothing() {
     assert!(!anew.exists(), "it is taken away");
     consensus.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_without_a_checksum_opens_and_gets_one() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let (key, wrong) = (UnlockKey([1; 32]), UnlockKey([2; 32]));
+    let consensus = start(folder.path()).await;
+    consensus.found(vec![founding()]).await.expect("founded");
+    consensus.set_lock(Some(&key)).await.expect("it is locked");
+    consensus.shutdown().await;
+    drop(consensus);
+    // Release 7c80296 writes the encrypted secret to a new file, with no attribute.
+    let path = folder.path().join("consensus/lock");
+    let mut bytes = std::fs::read(&path).expect("a file");
+    assert!(LogSecret::unlock(&bytes, &key).is_some(), "that release reads the whole file");
+    bramble_durable::write(&path, &bytes).expect("a file");
+
+    let consensus = start(folder.path()).await;
+    assert!(matches!(consensus.unlock(&wrong).await, Err(UnlockError::WrongKey)));
+    consensus.unlock(&key).await.expect("it is the key");
+    assert!(is_founded(&consensus).await);
+    consensus.shutdown().await;
+    drop(consensus);
+
+    bytes[20] ^= 1;
+    std::fs::write(&path, &bytes).expect("a file");
+    let consensus = start(folder.path()).await;
+    assert!(matches!(consensus.unlock(&key).await, Err(UnlockError::Corrupt)));
+    assert!(consensus.is_locked());
+    consensus.shutdown().await;
+}

@@ -145,7 +145,8 @@ impl Segment {
             return Err(LogError::Damaged { path, offset: end as u64 });
         }
         let allocated = bytes.len() as u64;
-        if !allocated.is_multiple_of(SECTOR_BYTES) {
+        // A segment gets its name only after its first allocation is synced.
+        if allocated < ALLOCATION_BYTES || !allocated.is_multiple_of(SECTOR_BYTES) {
             let advice = "the Raft log is truncated; check that recent changes are still in effect";
             bramble_durable::corruption::report(&path, advice);
         }
@@ -251,7 +252,7 @@ pub(crate) fn seal_anew(
 }
 
 /// Creates or replaces a file durably.
-pub(crate) fn write_whole(path: &Path, bytes: &[u8]) -> Result<(), LogError> {
+fn write_whole(path: &Path, bytes: &[u8]) -> Result<(), LogError> {
     bramble_durable::write(path, bytes).map_err(|source| LogError::File {
         action: "write",
         path: path.to_owned(),
