@@ -221,6 +221,7 @@ impl ImageStore {
         let images = index::read(&folder.join("index"))?;
         images.values().for_each(|image| verification::report_corrupt_blobs(&blobs, image));
         let pushed = Pushed::read(&folder.join("pushed"))?;
+        verification::report_corrupt_artifacts(&blobs, &pushed);
         let inner = Inner {
             folder,
             limits,
