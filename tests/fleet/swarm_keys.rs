@@ -8,7 +8,7 @@ use std::{
 use crate::lab::{Lab, both};
 
 /// Types a key for `docker swarm unlock`.
-fn unlock(lab: &Lab, board: u8, key: &str) -> Output {
+pub(crate) fn unlock(lab: &Lab, board: u8, key: &str) -> Output {
     let mut docker = Command::new("docker")
         .env("DOCKER_HOST", lab.docker_host(board))
         .args(["swarm", "unlock"])

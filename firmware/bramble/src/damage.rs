@@ -113,10 +113,13 @@ fn quarantine(data_dir: &Path, paths: &[&str]) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use anyhow::anyhow;
+    use bramble_cluster::format::Vocabulary;
+    use bramble_host::update::Ledger;
     use bramble_manager::consensus::SnapshotError;
     use bramble_peering::{IdentityError, StartError};
 
     use super::*;
+    use crate::updating::understands;
 
     fn damaged_identity(data_dir: &Path) -> anyhow::Error {
         let path = data_dir.join("peering/identity");
@@ -142,6 +145,32 @@ mod tests {
         fs::create_dir(data.join("peering")).unwrap();
         put_aside(data, &problems, damaged_identity(data)).unwrap();
         assert!(data.join("damaged/consensus").exists());
+    }
+
+    /// The only test here that calls `start`, because a process has one listener.
+    #[tokio::test]
+    async fn corrupt_update_state_is_reported_and_does_not_prevent_a_trial_boot() {
+        let data = tempfile::tempdir().unwrap();
+        let (data, problems) = (data.path(), Problems::default());
+        let read = async || Ok((Ledger::read(data), understands(data, true)));
+        Ledger { counter: 7, ..Ledger::default() }.write(data).unwrap();
+        understands(data, false);
+        assert_eq!(start(data, true, &problems, read).await.unwrap().0.counter, 7);
+        assert_eq!(problems.texts(), [""; 0]);
+
+        for file in ["os.json", "vocabulary"] {
+            let intact = fs::read(data.join(file)).unwrap();
+            for corrupt in [&vec![0xa5; intact.len()][..], &intact[..intact.len() / 3], b""] {
+                fs::write(data.join(file), corrupt).unwrap();
+                let (_, vocabulary) = start(data, true, &problems, read).await.unwrap();
+                assert_eq!(vocabulary, *Vocabulary::own());
+                let texts = problems.texts();
+                let expected = format!("corrupt file {file}:");
+                assert!(matches!(&texts[..], [it] if it.contains(&expected)), "{texts:?}");
+                problems.set(SOURCE, Vec::new());
+            }
+            fs::write(data.join(file), intact).unwrap();
+        }
     }
 
     #[test]

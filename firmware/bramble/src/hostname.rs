@@ -58,8 +58,19 @@ mod tests {
         assert!(is_drawn(&name), "{name}");
         assert_eq!(of_this_board(None, folder.path(), &mut warnings), name);
         assert_eq!(of_this_board(Some("kitchen"), folder.path(), &mut warnings), "kitchen");
-        fs::write(folder.path().join(FILE), "not ours\0").expect("it is written");
-        assert_ne!(of_this_board(None, folder.path(), &mut warnings), "not ours\0");
-        assert_eq!(warnings.len(), 1, "{warnings:?}");
+        assert_eq!(warnings, [""; 0]);
+    }
+
+    #[test]
+    fn a_corrupt_name_is_replaced_and_reported_once() {
+        let folder = tempfile::tempdir().expect("a folder");
+        for corrupt in [&b"not ours\0"[..], &[0xa5; 12], b"bramble-a", b""] {
+            fs::write(folder.path().join(FILE), corrupt).expect("it is written");
+            let mut warnings = Vec::new();
+            let name = of_this_board(None, folder.path(), &mut warnings);
+            assert!(is_drawn(&name), "{name}");
+            assert_eq!(of_this_board(None, folder.path(), &mut warnings), name);
+            assert_eq!(warnings, [format!("corrupt file hostname: this node is now named {name}")]);
+        }
     }
 }
