@@ -28,13 +28,14 @@ const LOCK: &str = "consensus/lock";
 /// A valid `peering/clock`, which a node writes only after other nodes have sent it their time.
 const SAVED_CLOCK: [u8; 7] = [0, 0x80, 0x80, 0x80, 0x80, 0x80, 1];
 /// Files that a node writes only when a feature is used, or that are easily missed.
-const EXPECTED: [&str; 6] = [
+const EXPECTED: [&str; 7] = [
     "backups.json",
     "images/pushed",
     "page",
     "peering/cluster-key",
     "vocabulary",
     "volumes/album/backup.json",
+    "volumes/album/delivery.json",
 ];
 
 /// A stopped node and an intact copy of its data directory.
@@ -182,6 +183,7 @@ impl Node {
                     && data.join("peering/cluster-key").exists()
             });
             fs::write(data.join("peering/clock"), SAVED_CLOCK).expect("a file");
+            fs::write(data.join("volumes/album/delivery.json"), "{}").expect("a file");
         });
         for file in EXPECTED {
             assert!(node.intact.join(file).is_file(), "{file} is missing");

@@ -365,7 +365,10 @@ pub(crate) fn clean(volumes: &Path) {
         drop(fs::remove_dir_all(entry.path()));
     }
     for name in names(volumes) {
-        drop(fs::remove_dir_all(volumes.join(name).join(REPLACEMENT)));
+        let home = volumes.join(name);
+        drop(fs::remove_dir_all(home.join(REPLACEMENT)));
+        // Reports a corrupt record at startup. Otherwise only a deployment reads it.
+        delivery::Record::read(&home);
     }
 }
 

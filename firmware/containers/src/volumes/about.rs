@@ -83,7 +83,7 @@ impl About {
 }
 
 /// Reads a file that may be missing, and reports it if it is corrupt.
-fn load<T: DeserializeOwned>(path: &Path, consequence: &str) -> io::Result<Option<T>> {
+pub(super) fn load<T: DeserializeOwned>(path: &Path, consequence: &str) -> io::Result<Option<T>> {
     let parsed = match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         bytes => serde_json::from_slice(&bytes?),

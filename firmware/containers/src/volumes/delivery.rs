@@ -23,7 +23,7 @@ use self::{
     entry::{Entry, Kind, read_mark, write_mark},
     merge::{Action, Comparison},
 };
-use super::subpath::open;
+use super::{about::load, subpath::open};
 
 const RECORD: &str = "delivery.json";
 /// The directory inside the volume that holds files until they are complete.
@@ -55,7 +55,8 @@ pub(crate) struct Record {
 impl Record {
     /// Reads the record. Without one, the attributes still tell which files were delivered.
     pub(crate) fn read(home: &Path) -> Self {
-        serde_json::from_slice(&fs::read(home.join(RECORD)).unwrap_or_default()).unwrap_or_default()
+        let effect = "the volume is intact, but a deployment may skip or restore some stack files";
+        load(&home.join(RECORD), effect).ok().flatten().unwrap_or_default()
     }
 
     /// The record that describes the files in `root`, which a restore may have replaced.
