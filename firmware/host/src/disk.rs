@@ -3,6 +3,8 @@
 //! It is found by what is on it, not by its name: the same image boots from a card, a USB disk, an
 //! NVMe drive or an emulated disk.
 
+mod boot_medium;
+
 use std::{
     fs::{self, File},
     io::Read,
@@ -11,6 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use self::boot_medium::BootMedium;
 use crate::{Places, findings::Findings};
 
 /// Bytes of a sector, as sysfs and the partition table count; whatever the disk's own are.
@@ -20,8 +23,6 @@ pub const SECTOR: u64 = 512;
 pub const IMAGE_WINDOW_LOG: u32 = 26;
 /// The name of the card's first partition.
 const LABEL: &[u8; 11] = b"BRAMBLE    ";
-/// How long the card has to appear.
-const PATIENCE: Duration = Duration::from_secs(10);
 /// The pause between two looks.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Disks that are looked at, at most.
@@ -90,18 +91,18 @@ impl Disk {
         Some(Extent { start, length: number(&folder.join("size"))? })
     }
 
-    /// The card among this machine's disks. Waits some seconds for it, and calls `meanwhile`
-    /// between two looks.
+    /// Waits for the disk that booted, and calls `meanwhile` between polls. A card of another kind
+    /// never stands in for it: its data belongs to another node, and updates to it would not boot.
     pub(crate) fn wait_for_card(
         places: &Places,
         findings: &mut Findings,
         meanwhile: &mut dyn FnMut(),
     ) -> Option<Self> {
-        let began = Instant::now();
+        let (began, medium) = (Instant::now(), BootMedium::read(places));
         loop {
             let mut cards = Self::cards(places);
-            if !cards.is_empty() {
-                let card = cards.remove(0);
+            if let Some(index) = cards.iter().position(|card| medium.includes(&card.name)) {
+                let card = cards.remove(index);
                 findings.note(card.device.display().to_string());
                 for other in cards {
                     findings.problem(format!(
@@ -112,11 +113,11 @@ impl Disk {
                 }
                 return Some(card);
             }
-            if began.elapsed() >= PATIENCE {
-                findings.problem(
-                    "no SD card found: no disk has a first FAT partition labelled BRAMBLE; the \
-                     node runs from memory and will lose all data at power-off",
-                );
+            if began.elapsed() >= medium.timeout() {
+                findings.problem(format!(
+                    "no {medium} found with a first FAT partition labelled BRAMBLE; the node runs \
+                     from memory and will lose all data at power-off"
+                ));
                 return None;
             }
             meanwhile();
@@ -184,7 +185,7 @@ mod tests {
     fn machine(disks: &[(&str, &str, &[u8; 11])]) -> (tempfile::TempDir, Places) {
         let root = tempfile::tempdir().unwrap();
         let places = Places {
-            sources: Sources { sys: root.path().join("sys"), ..Sources::default() },
+            sources: Sources { sys: root.path().join("sys"), proc: root.path().join("proc") },
             dev: root.path().join("dev"),
             ..Places::default()
         };
@@ -225,6 +226,39 @@ mod tests {
         assert_eq!(card.sectors(), Some(794_624));
         assert!(!card.is_read_only());
         assert_eq!(findings.problems, Vec::<String>::new());
+    }
+
+    fn booted_by(places: &Places, mode: u32) {
+        let bootloader = places.sources.proc.join("device-tree/chosen/bootloader");
+        fs::create_dir_all(&bootloader).unwrap();
+        fs::write(bootloader.join("boot-mode"), mode.to_be_bytes()).unwrap();
+    }
+
+    #[test]
+    fn the_bootloader_decides_among_several_cards() {
+        let (_root, places) = machine(&[
+            ("mmcblk0", "mmcblk0p1", LABEL),
+            ("nvme0n1", "nvme0n1p1", LABEL),
+            ("sda", "sda1", LABEL),
+        ]);
+        for (mode, disk) in [(1, "mmcblk0"), (2, "mmcblk0"), (4, "sda"), (5, "sda"), (6, "nvme0n1")]
+        {
+            booted_by(&places, mode);
+            let mut findings = Findings::default();
+            let card = Disk::wait_for_card(&places, &mut findings, &mut || {}).unwrap();
+            assert_eq!((card.name.as_str(), findings.problems.len()), (disk, 2), "mode {mode}");
+        }
+    }
+
+    #[test]
+    fn a_card_left_in_its_slot_does_not_replace_a_slow_boot_disk() {
+        let (_root, places) = machine(&[("mmcblk0", "mmcblk0p1", LABEL), ("sda", "sda1", LABEL)]);
+        booted_by(&places, 4);
+        let (partition, hidden) = (places.dev.join("sda1"), places.dev.join("hidden"));
+        fs::rename(&partition, &hidden).unwrap();
+        let mut appear = || fs::rename(&hidden, &partition).unwrap();
+        let card = Disk::wait_for_card(&places, &mut Findings::default(), &mut appear).unwrap();
+        assert_eq!(card.name, "sda");
     }
 
     #[test]
