@@ -85,7 +85,13 @@ struct ImageArguments {
 #[derive(Debug, Subcommand)]
 enum ImageVerb {
     /// Update the lock file of Debian packages used in images
-    Lock,
+    Lock {
+        /// Kernel series, such as 7.2 [default: the locked series]
+        #[arg(long, value_name = "SERIES")]
+        kernel: Option<String>,
+    },
+    /// Print the path of a tar archive of iptables for use in arm64 test containers
+    Iptables,
     /// Print the path of a static BusyBox binary for use in test containers
     Busybox {
         /// Target board
@@ -151,12 +157,16 @@ fn main() -> Result<()> {
 
 fn image(arguments: ImageArguments) -> Result<()> {
     match arguments.verb {
-        Some(ImageVerb::Lock) => {
-            let changed = packages::renew::renew()?;
+        Some(ImageVerb::Lock { kernel }) => {
+            let changed = packages::renew::renew(kernel.as_deref())?;
             for line in &changed {
                 println!("{line}");
             }
             println!("{} packages changed", changed.len());
+            Ok(())
+        }
+        Some(ImageVerb::Iptables) => {
+            println!("{}", busybox::iptables()?.display());
             Ok(())
         }
         Some(ImageVerb::Busybox { board }) => {
@@ -167,6 +177,13 @@ fn image(arguments: ImageArguments) -> Result<()> {
             let order = arguments
                 .order
                 .context("--board is required: see `cargo image --help` for the choices")?;
+            if order.trust.is_empty() {
+                eprintln!(
+                    "warning: without --trust, nodes that run this image can never be updated, \
+                     only reflashed: create keys with `cargo update-keys --out keys`, then add \
+                     `--trust keys/current.pub --trust keys/recovery.pub`"
+                );
+            }
             image::build(&order)
         }
     }

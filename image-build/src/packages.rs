@@ -9,10 +9,13 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
 
 use crate::{deb::Tree, progress::Progress};
+
+/// Debian's snapshot archive. `SNAPSHOTS/TIME/` is the repository as it was at that time.
+const SNAPSHOTS: &str = "https://snapshot.debian.org/archive/debian";
 
 /// The packages by version.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -34,6 +37,8 @@ pub(crate) struct Locked {
     pub(crate) path: String,
     pub(crate) sha256: String,
     pub(crate) size: u64,
+    /// A time at which the snapshot archive has the file, as `20261227T120000Z`.
+    pub(crate) snapshot: String,
 }
 
 impl Lock {
@@ -80,30 +85,67 @@ fn fetch(locked: &Locked) -> Result<PathBuf> {
     if is_sound(&path, locked) {
         return Ok(path);
     }
-    let partial = folder.join(format!("{name}.{}", std::process::id()));
-    let mut failures = Vec::new();
-    for mirror in mirrors()? {
-        let progress = Progress::new(&locked.name, locked.size);
-        let fetched = download(&format!("{mirror}/{}", locked.path), &partial, locked, &progress);
-        drop(progress);
-        match fetched {
-            Ok(()) if is_sound(&partial, locked) => {
-                fs::rename(&partial, &path)?;
-                return Ok(path);
+    let sources = Sources { mirrors: mirrors()?, snapshots: snapshot_archive() };
+    sources.fetch(locked, &path)?;
+    Ok(path)
+}
+
+/// Base URLs to download packages from.
+struct Sources {
+    mirrors: Vec<String>,
+    /// The snapshot archive, unless it is disabled.
+    snapshots: Option<String>,
+}
+
+impl Sources {
+    /// Tries each mirror, then the snapshot archive if a mirror reported the package missing.
+    /// An outage of the mirrors is no reason to use the archive, whose capacity is small.
+    fn fetch(&self, locked: &Locked, path: &Path) -> Result<()> {
+        let mut failures = Vec::new();
+        for mirror in &self.mirrors {
+            match fetch_verified(mirror, locked, path) {
+                Ok(()) => return Ok(()),
+                Err(error) => failures.push(format!("{error:#}")),
             }
-            Ok(()) => failures.push("SHA-256 checksum mismatch".to_owned()),
-            Err(error) => failures.push(format!("{error:#}")),
         }
-        let _ = fs::remove_file(&partial);
+        let is_missing = |text: &String| text.contains(" 404 ") || text.contains("File not found");
+        if let Some(archive) = self.snapshots.as_ref().filter(|_| failures.iter().any(is_missing)) {
+            eprintln!("{} {} is not on the mirror: trying {archive}", locked.name, locked.version);
+            match fetch_verified(&format!("{archive}/{}", locked.snapshot), locked, path) {
+                Ok(()) => return Ok(()),
+                Err(error) => failures.push(format!("{error:#}")),
+            }
+        }
+        bail!(
+            "cannot fetch {} {} ({}): {}\nif this version is no longer available, run `cargo \
+             image lock` to update image-build/packages.lock",
+            locked.name,
+            locked.version,
+            locked.architecture,
+            failures.join("; ")
+        )
     }
-    bail!(
-        "cannot fetch {} {} ({}): {}\nif the mirror has dropped this version, run `cargo image \
-         lock` to update image-build/packages.lock; backports and sid keep few old versions",
-        locked.name,
-        locked.version,
-        locked.architecture,
-        failures.join("; ")
-    )
+}
+
+/// Downloads the package from the repository at `base`. Creates `path` only if the checksum matches.
+fn fetch_verified(base: &str, locked: &Locked, path: &Path) -> Result<()> {
+    let partial = PathBuf::from(format!("{}.{}", path.display(), std::process::id()));
+    let progress = Progress::new(&locked.name, locked.size);
+    let url = format!("{base}/{}", locked.path);
+    let fetched = download(&url, &partial, locked, &progress).and_then(|()| {
+        ensure!(is_sound(&partial, locked), "{url}: SHA-256 checksum mismatch");
+        Ok(fs::rename(&partial, path)?)
+    });
+    let _ = fs::remove_file(&partial);
+    // apt renames a download that has the wrong checksum.
+    let _ = fs::remove_file(format!("{}.FAILED", partial.display()));
+    fetched
+}
+
+/// `BRAMBLE_DEBIAN_SNAPSHOT`, or Debian's archive. An empty value disables the fallback.
+fn snapshot_archive() -> Option<String> {
+    let url = std::env::var("BRAMBLE_DEBIAN_SNAPSHOT").unwrap_or_else(|_| SNAPSHOTS.to_owned());
+    (!url.is_empty()).then(|| url.trim_end_matches('/').to_owned())
 }
 
 /// Has apt fetch `url`: it knows this machine's proxy and authorities.
@@ -113,6 +155,8 @@ fn download(url: &str, to: &Path, locked: &Locked, progress: &Progress) -> Resul
         .args(["-o", "APT::Sandbox::User=root", "download-file", url])
         .arg(to)
         .arg(hash)
+        // `Sources::fetch` reads the error message.
+        .env("LC_ALL", "C")
         .stdout(std::process::Stdio::null())
         .stderr(std::process::Stdio::piped())
         .spawn()
@@ -200,6 +244,53 @@ fn file() -> PathBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const CONTENT: &str = "the locked package";
+
+    /// Fetches a package from a mirror and a snapshot archive that are local directories with
+    /// the given content for it. Returns the cached content.
+    fn fetch_with(mirror: Option<&str>, snapshot: Option<&str>, fallback: bool) -> Result<String> {
+        let root = tempfile::tempdir().unwrap();
+        let mut locked = Lock::read().unwrap().package.remove(0);
+        (locked.sha256, locked.size) = (sha256(CONTENT.as_bytes()), CONTENT.len() as u64);
+        let archive = format!("archive/{}", locked.snapshot);
+        for (base, content) in [("mirror", mirror), (&archive, snapshot)] {
+            let Some(content) = content else { continue };
+            let path = root.path().join(base).join(&locked.path);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, content).unwrap();
+        }
+        let url = |name: &str| format!("file:{}/{name}", root.path().display());
+        let sources =
+            Sources { mirrors: vec![url("mirror")], snapshots: fallback.then(|| url("archive")) };
+        let cache = tempfile::tempdir().unwrap();
+        let path = cache.path().join("package.deb");
+        let fetched = sources.fetch(&locked, &path);
+        assert_eq!(fs::read_dir(cache.path()).unwrap().count(), usize::from(fetched.is_ok()));
+        fetched.map(|()| fs::read_to_string(path).unwrap())
+    }
+
+    #[test]
+    fn a_package_missing_from_the_mirror_comes_from_the_snapshot_archive() {
+        assert_eq!(fetch_with(Some(CONTENT), None, true).unwrap(), CONTENT);
+        assert_eq!(fetch_with(None, Some(CONTENT), true).unwrap(), CONTENT);
+        let error = fetch_with(None, None, true).unwrap_err().to_string();
+        assert!(error.contains("/archive/") && error.contains("cargo image lock"), "{error}");
+    }
+
+    #[test]
+    fn the_checksum_is_enforced_for_the_snapshot_archive() {
+        let error = fetch_with(None, Some("an altered package"), true).unwrap_err().to_string();
+        assert!(error.contains("mismatch"), "{error}");
+    }
+
+    #[test]
+    fn the_snapshot_archive_is_not_used_when_disabled_or_for_other_failures() {
+        for (mirror, fallback) in [(None, false), (Some("an altered package"), true)] {
+            let error = fetch_with(mirror, Some(CONTENT), fallback).unwrap_err().to_string();
+            assert!(!error.contains("/archive/"), "{error}");
+        }
+    }
 
     #[test]
     fn the_lock_names_a_kernel_and_a_busybox_for_each_architecture() {

@@ -1,13 +1,17 @@
 //! Renewing the lock: which versions the mirror has now, by its signed lists.
 
-use std::{collections::BTreeMap, fmt::Write, fs, path::Path, process::Command};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Write,
+    fs,
+    path::Path,
+    process::Command,
+};
 
 use anyhow::{Context, Result, bail};
 
 use super::{Lock, Locked, file, mirrors};
 
-/// The kernel that images run: its newest version of this series is taken.
-const KERNEL_SERIES: &str = "7.2";
 const KERNEL_SUITE: &str = "trixie-backports";
 
 /// A package that images are made of.
@@ -40,6 +44,14 @@ const WANTED: &[Wanted] = &[
     plain("e2fsck-static", "amd64", "trixie"),
     plain("busybox-static", "arm64", "trixie"),
     plain("busybox-static", "amd64", "trixie"),
+    // For the test container that installs firewall rules; not part of any OS image.
+    plain("iptables", "arm64", "trixie"),
+    plain("libip4tc2", "arm64", "trixie"),
+    plain("libip6tc2", "arm64", "trixie"),
+    plain("libxtables12", "arm64", "trixie"),
+    plain("libmnl0", "arm64", "trixie"),
+    plain("libnftnl11", "arm64", "trixie"),
+    plain("libc6", "arm64", "trixie"),
 ];
 
 /// The lines before the packages.
@@ -48,25 +60,61 @@ const HEADER: &str =
 
 impl Wanted {
     /// How new `name` is among the packages wanted here; `None` if it is another package.
-    fn rank(&self, name: &str) -> Option<u32> {
+    fn rank(&self, name: &str, series: &str) -> Option<u32> {
         let (before, after) = self.name;
         if after.is_empty() {
             return (name == before).then_some(0);
         }
+        self.kernel_version(name).filter(|(found, _)| *found == series).map(|(_, patch)| patch)
+    }
+
+    /// The series and patch level in `name`, if it is this kernel package: `("7.2", 12)`.
+    fn kernel_version<'a>(&self, name: &'a str) -> Option<(&'a str, u32)> {
+        let (before, after) = self.name;
         let version = name.strip_prefix(before)?.strip_suffix(after)?;
-        version.strip_prefix(KERNEL_SERIES)?.strip_prefix('.')?.parse().ok()
+        let (series, patch) = version.rsplit_once('.')?;
+        // The first release of a series may have no patch level.
+        if series.contains('.') { Some((series, patch.parse().ok()?)) } else { Some((version, 0)) }
     }
 }
 
-/// Writes the lock file anew; returns what changed, a line each.
-pub(crate) fn renew() -> Result<Vec<String>> {
+fn locked_series(lock: &Lock) -> Option<&str> {
+    lock.package.iter().find_map(|locked| Some(WANTED[0].kernel_version(&locked.name)?.0))
+}
+
+/// A time at which the snapshot archive will have what the mirror has now. The archive imports
+/// every six hours, and Debian keeps superseded files for more than a day.
+fn snapshot_time() -> Result<String> {
+    let date = Command::new("date").args(["-u", "-d", "12 hours", "+%Y%m%dT%H%M%SZ"]).output();
+    let date = date.ok().filter(|date| date.status.success()).context("cannot run `date`")?;
+    Ok(String::from_utf8_lossy(&date.stdout).trim().to_owned())
+}
+
+/// Keeps the entries of unchanged packages, so that their snapshot times do not change.
+fn keep_unchanged(before: &Lock, after: &mut Lock) {
+    for new in &mut after.package {
+        let is_same = |old: &&Locked| old.path == new.path && old.sha256 == new.sha256;
+        if let Some(old) = before.package.iter().find(is_same) {
+            new.snapshot.clone_from(&old.snapshot);
+        }
+    }
+}
+
+/// Rewrites the lock file with the newest kernel of `series`, by default the locked series.
+/// Returns one line per changed package.
+pub(crate) fn renew(series: Option<&str>) -> Result<Vec<String>> {
     let before = Lock::read().unwrap_or_default();
+    let series = series
+        .or_else(|| locked_series(&before))
+        .context("cannot read the kernel series from packages.lock: pass --kernel SERIES")?;
     let lists = tempfile::tempdir().context("cannot create a temporary directory")?;
     let mut failures = Vec::new();
     for mirror in mirrors()? {
         match update(lists.path(), &mirror) {
             Ok(()) => {
-                let after = newest(&lists.path().join("state/lists"))?;
+                let mut after =
+                    newest(&lists.path().join("state/lists"), series, &snapshot_time()?)?;
+                keep_unchanged(&before, &mut after);
                 fs::write(file(), text(&after))
                     .with_context(|| format!("cannot write {}", file().display()))?;
                 return Ok(changes(&before, &after));
@@ -112,7 +160,8 @@ fn update(folder: &Path, mirror: &str) -> Result<()> {
 }
 
 /// The newest of each wanted package in the lists that apt has fetched.
-fn newest(lists: &Path) -> Result<Lock> {
+fn newest(lists: &Path, series: &str, snapshot: &str) -> Result<Lock> {
+    let mut available = BTreeSet::new();
     let mut found: BTreeMap<usize, (u32, Locked)> = BTreeMap::new();
     for entry in fs::read_dir(lists)? {
         let path = entry?.path();
@@ -128,17 +177,30 @@ fn newest(lists: &Path) -> Result<Lock> {
                 continue;
             }
             for stanza in text.split("\n\n") {
-                let Some((rank, locked)) = matching(wanted, stanza) else { continue };
+                let Some(name) = package_name(stanza) else { continue };
+                if wanted.name.0 == "linux-modules-" {
+                    available.extend(wanted.kernel_version(name).map(|(it, _)| it.to_owned()));
+                }
+                let Some(rank) = wanted.rank(name, series) else { continue };
+                let Some(locked) = entry_for(wanted, stanza, snapshot) else { continue };
                 if found.get(&number).is_none_or(|(known, _)| *known <= rank) {
                     found.insert(number, (rank, locked));
                 }
             }
         }
     }
+    if !available.contains(series) {
+        let list = Vec::from_iter(available).join(", ");
+        bail!(
+            "{KERNEL_SUITE} has no kernel series {series} (available: {}): choose one with \
+             `cargo image lock --kernel SERIES`",
+            if list.is_empty() { "none" } else { &list }
+        );
+    }
     for (number, wanted) in WANTED.iter().enumerate() {
         if !found.contains_key(&number) {
             let (before, after) = wanted.name;
-            let series = if after.is_empty() { "" } else { KERNEL_SERIES };
+            let series = if after.is_empty() { "" } else { series };
             bail!("{} has no {before}{series}{after} for {}", wanted.suite, wanted.architecture);
         }
     }
@@ -149,35 +211,37 @@ fn newest(lists: &Path) -> Result<Lock> {
 fn text(lock: &Lock) -> String {
     let mut text = HEADER.to_owned();
     for locked in &lock.package {
-        let Locked { name, version, architecture, suite, path, sha256, size } = locked;
+        let Locked { name, version, architecture, suite, path, sha256, size, snapshot } = locked;
         let _ = write!(
             text,
-            "\n[[package]]\nname = \"{name}\"\nversion = \"{version}\"\narchitecture = \"{architecture}\"\nsuite = \"{suite}\"\npath = \"{path}\"\nsha256 = \"{sha256}\"\nsize = {size}\n"
+            "\n[[package]]\nname = \"{name}\"\nversion = \"{version}\"\narchitecture = \"{architecture}\"\nsuite = \"{suite}\"\npath = \"{path}\"\nsha256 = \"{sha256}\"\nsize = {size}\nsnapshot = \"{snapshot}\"\n"
         );
     }
     text
 }
 
-/// The package that `stanza` of a list describes, if it is the one that is wanted.
-fn matching(wanted: &Wanted, stanza: &str) -> Option<(u32, Locked)> {
-    let name = stanza.trim_start().strip_prefix("Package: ")?.lines().next()?;
-    let rank = wanted.rank(name)?;
+fn package_name(stanza: &str) -> Option<&str> {
+    stanza.trim_start().strip_prefix("Package: ")?.lines().next()
+}
+
+/// The lock entry for `stanza` of a package list.
+fn entry_for(wanted: &Wanted, stanza: &str, snapshot: &str) -> Option<Locked> {
     let field = |key: &str| {
         stanza
             .lines()
             .find_map(|line| line.strip_prefix(key)?.strip_prefix(": "))
             .map(str::to_owned)
     };
-    let locked = Locked {
-        name: name.to_owned(),
+    Some(Locked {
+        name: package_name(stanza)?.to_owned(),
         version: field("Version")?,
         architecture: field("Architecture")?,
         suite: wanted.suite.to_owned(),
         path: field("Filename")?,
         sha256: field("SHA256")?,
         size: field("Size")?.parse().ok()?,
-    };
-    Some((rank, locked))
+        snapshot: snapshot.to_owned(),
+    })
 }
 
 fn changes(before: &Lock, after: &Lock) -> Vec<String> {
@@ -192,8 +256,10 @@ fn changes(before: &Lock, after: &Lock) -> Vec<String> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn the_newest_kernel_of_the_series_is_taken() {
+    const NOW: &str = "20270101T000000Z";
+
+    /// Package lists with the kernel series 7.2, 7.3 and 7.20.
+    fn lists() -> tempfile::TempDir {
         let lists = tempfile::tempdir().unwrap();
         let stanza = |name: &str| {
             format!(
@@ -214,7 +280,7 @@ mod tests {
                 if after.is_empty() {
                     text.push_str(&stanza(before));
                 } else {
-                    for version in ["7.2.9", "7.2.12", "7.2.11", "7.3.1"] {
+                    for version in ["7.2.9", "7.2.12", "7.2.11", "7.3.1", "7.3", "7.20"] {
                         text.push_str(&stanza(&format!("{before}{version}{after}")));
                     }
                     text.push_str(&stanza(&format!("{before}7.2.99{after}-dbg")));
@@ -223,7 +289,12 @@ mod tests {
             let name = format!("mirror_debian_dists_{suite}_main_binary-{architecture}_Packages");
             fs::write(lists.path().join(name), text).unwrap();
         }
-        let lock = newest(lists.path()).unwrap();
+        lists
+    }
+
+    #[test]
+    fn the_newest_kernel_of_the_series_is_taken() {
+        let lock = newest(lists().path(), "7.2", NOW).unwrap();
         assert_eq!(lock.package.len(), WANTED.len());
         assert_eq!(lock.package[0].name, "linux-base-7.2.12+deb13-arm64");
         assert_eq!(lock.package[5].name, "linux-modules-7.2.12+deb13-cloud-amd64");
@@ -233,9 +304,40 @@ mod tests {
     }
 
     #[test]
-    fn what_the_mirror_has_not_is_named() {
-        let lists = tempfile::tempdir().unwrap();
-        let error = newest(lists.path()).unwrap_err().to_string();
-        assert_eq!(error, "trixie-backports has no linux-base-7.2+deb13-arm64 for arm64");
+    fn a_missing_package_is_named() {
+        let lists = lists();
+        let sid = "mirror_debian_dists_sid_main_binary-arm64_Packages";
+        fs::remove_file(lists.path().join(sid)).unwrap();
+        let error = newest(lists.path(), "7.2", NOW).unwrap_err().to_string();
+        assert_eq!(error, "sid has no raspi-firmware for arm64");
+    }
+
+    #[test]
+    fn a_missing_series_lists_the_available_ones() {
+        let error = newest(lists().path(), "7.1", NOW).unwrap_err().to_string();
+        assert!(error.contains("no kernel series 7.1 (available: 7.2, 7.20, 7.3)"), "{error}");
+    }
+
+    #[test]
+    fn changing_the_series_changes_only_the_kernel_and_becomes_the_default() {
+        let before = newest(lists().path(), "7.2", NOW).unwrap();
+        let later = snapshot_time().unwrap();
+        assert_eq!(later.len(), NOW.len(), "{later}");
+        let mut after = newest(lists().path(), "7.3", &later).unwrap();
+        keep_unchanged(&before, &mut after);
+        assert_eq!(after.package[0].name, "linux-base-7.3.1+deb13-arm64");
+        assert_eq!(after.package[0].snapshot, later);
+        assert_eq!(changes(&before, &after).len(), 6);
+        assert_eq!(locked_series(&after), Some("7.3"));
+    }
+
+    #[test]
+    fn the_lock_file_has_every_wanted_package() {
+        let lock = Lock::read().unwrap();
+        let series = locked_series(&lock).unwrap();
+        assert_eq!(lock.package.len(), WANTED.len());
+        for (wanted, locked) in WANTED.iter().zip(&lock.package) {
+            assert!(wanted.rank(&locked.name, series).is_some(), "{}", locked.name);
+        }
     }
 }
