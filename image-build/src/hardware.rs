@@ -19,7 +19,8 @@ pub(crate) struct Board {
     /// Files below `/lib/firmware`.
     pub(crate) firmware: Vec<String>,
     compatible: Vec<String>,
-    soc: String,
+    /// The system on chip, such as `bcm2711`.
+    pub(crate) soc: String,
     console: String,
     #[serde(default)]
     leds: BTreeMap<String, String>,
@@ -76,7 +77,8 @@ pub(crate) fn features(folder: &Path) -> Result<BTreeMap<String, Feature>> {
     parse(&folder.join("features.toml"))
 }
 
-fn parse<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T> {
+/// Reads the TOML file at `path`.
+pub(crate) fn parse<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T> {
     let text =
         fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
     toml::from_str(&text).with_context(|| format!("cannot parse {}", path.display()))

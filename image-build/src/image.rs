@@ -1,13 +1,16 @@
 //! From an order to the image of a card.
 
+mod dtc;
+mod overlays;
 mod slot;
 mod start;
 
-use std::{fs, io::Write, path::Path};
+use std::{collections::BTreeSet, fs, io::Write, path::Path};
 
 use anyhow::{Context, Result};
 use flate2::{Compression, GzBuilder};
 
+use self::overlays::{BoardTree, Overlays};
 use crate::{
     Order,
     card::Card,
@@ -38,11 +41,7 @@ pub(crate) fn build(order: &Order) -> Result<()> {
     let lock = Lock::read()?;
     let locked = packages(kind, &lock)?;
     let tree = packages::unpack(&locked)?;
-    let licences: Vec<String> = locked
-        .iter()
-        .map(|locked| locked.name.clone())
-        .filter(|name| !name.starts_with("linux-base") && !name.starts_with("linux-binary"))
-        .collect();
+    let licences = in_initramfs(&locked);
 
     let binary = match &order.firmware {
         Some(path) => path.clone(),
@@ -54,7 +53,7 @@ pub(crate) fn build(order: &Order) -> Result<()> {
     let boards = hardware::boards(&folder, kind.boards())?;
     let features = hardware::features(&folder)?;
     let data = data::empty()?;
-    let (archive, weights) = initramfs::build(&initramfs::Ingredients {
+    let ingredients = initramfs::Ingredients {
         packages: &tree,
         modules: &modules,
         boards: boards.values().collect(),
@@ -64,13 +63,15 @@ pub(crate) fn build(order: &Order) -> Result<()> {
         data: &gzip(&data)?,
         trust: &trust(order)?,
         licences: &licences,
-    })?;
+    };
+    let (archive, summary) = initramfs::build(&ingredients)?;
     let initramfs_bytes = archive.len();
     let slot = slot::Slot {
         kind,
         packages: &tree,
         modules: &modules,
         boards: boards.values().collect(),
+        overlays: checked_overlays(kind, &ingredients, &summary.compatible)?,
         initramfs: archive,
         version: &order.version,
         licences: &locked,
@@ -79,8 +80,8 @@ pub(crate) fn build(order: &Order) -> Result<()> {
 
     let mut lines = vec![
         Line { what: format!("firmware {}", order.version), bytes: binary.len() },
-        Line { what: format!("{} kernel modules", weights.modules), bytes: weights.module_bytes },
-        Line { what: "Wi-Fi firmware".to_owned(), bytes: weights.firmware_bytes },
+        Line { what: format!("{} kernel modules", summary.modules), bytes: summary.module_bytes },
+        Line { what: "Wi-Fi firmware".to_owned(), bytes: summary.firmware_bytes },
         Line { what: "initramfs (total)".to_owned(), bytes: initramfs_bytes },
     ];
     lines.extend(slot.files().map(|(path, bytes)| Line { what: format!("slot: {path}"), bytes }));
@@ -105,6 +106,36 @@ pub(crate) fn build(order: &Order) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// The names of the packages that have files in the initramfs.
+fn in_initramfs(locked: &[&Locked]) -> Vec<String> {
+    locked
+        .iter()
+        .map(|locked| locked.name.clone())
+        .filter(|name| !name.starts_with("linux-base") && !name.starts_with("linux-binary"))
+        .collect()
+}
+
+/// The device tree overlays by their path in a slot, checked against the image's trees and drivers.
+fn checked_overlays(
+    kind: Kind,
+    from: &initramfs::Ingredients<'_>,
+    drivers: &BTreeSet<String>,
+) -> Result<Vec<(String, Vec<u8>)>> {
+    if kind != Kind::Rpi {
+        return Ok(Vec::new());
+    }
+    let mut trees = Vec::new();
+    for board in &from.boards {
+        for name in &board.dtb {
+            let blob = from.modules.device_tree(name)?;
+            trees.push(BoardTree { name, soc: &board.soc, blob });
+        }
+    }
+    let overlays = Overlays::load(&crate::root().join("hardware/overlays"), from.packages)?;
+    overlays.check(&trees, kind.settings(), drivers)?;
+    Ok(overlays.files())
 }
 
 /// The packages whose files an image has.

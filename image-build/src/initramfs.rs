@@ -29,16 +29,18 @@ pub(crate) struct Ingredients<'a> {
     pub(crate) licences: &'a [String],
 }
 
-/// How much of it is what.
+/// The sizes of its parts, and the devices that it supports.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Weights {
+pub(crate) struct Summary {
     pub(crate) modules: usize,
     pub(crate) module_bytes: usize,
     pub(crate) firmware_bytes: usize,
+    /// The `compatible` strings that its modules and the built-in drivers match.
+    pub(crate) compatible: BTreeSet<String>,
 }
 
 /// Makes the archive.
-pub(crate) fn build(from: &Ingredients<'_>) -> Result<(Vec<u8>, Weights)> {
+pub(crate) fn build(from: &Ingredients<'_>) -> Result<(Vec<u8>, Summary)> {
     let mut archive = Archive::default();
     for folder in ["dev", "proc", "sys", "run", "tmp", "card", "data", "root"] {
         archive.folder(folder);
@@ -56,16 +58,16 @@ pub(crate) fn build(from: &Ingredients<'_>) -> Result<(Vec<u8>, Weights)> {
     for (name, key) in from.trust {
         archive.file(&format!("etc/bramble/trust/{name}"), 0o644, key.as_slice());
     }
-    let mut weights = Weights::default();
-    add_modules(&mut archive, from, &mut weights)?;
-    add_firmware(&mut archive, from, &mut weights)?;
+    let mut summary = Summary::default();
+    add_modules(&mut archive, from, &mut summary)?;
+    add_firmware(&mut archive, from, &mut summary)?;
     for package in from.licences {
         let text = from.packages.expect(&format!("usr/share/doc/{package}/copyright"))?;
         archive.file(&format!("usr/share/licenses/{package}/copyright"), 0o644, text);
     }
     let own = crate::root().join("LICENSE");
     archive.file("usr/share/licenses/bramble/copyright", 0o644, read(own)?);
-    Ok((archive.bytes()?, weights))
+    Ok((archive.bytes()?, summary))
 }
 
 /// UTC as a time zone's file (RFC 8536): one type of local time, and no change of it ever.
@@ -79,19 +81,20 @@ fn utc() -> Vec<u8> {
     [part.as_slice(), &part, b"\nUTC0\n"].concat()
 }
 
-fn add_modules(archive: &mut Archive, from: &Ingredients<'_>, weights: &mut Weights) -> Result<()> {
+fn add_modules(archive: &mut Archive, from: &Ingredients<'_>, summary: &mut Summary) -> Result<()> {
     let boot: Vec<&str> =
         from.features.iter().flat_map(|feature| &feature.boot).map(String::as_str).collect();
     let of_features = from.features.iter().flat_map(|feature| &feature.modules);
     let of_boards = from.boards.iter().flat_map(|board| &board.modules);
     let others = of_features.chain(of_boards).map(String::as_str);
     let selection = from.modules.select(boot.iter().copied().chain(others))?;
+    summary.compatible = from.modules.compatible(&selection)?;
 
     let folder = format!("lib/modules/{}", from.modules.release);
     for path in selection.paths() {
         let module = from.modules.kernel_file(path)?;
-        weights.modules += 1;
-        weights.module_bytes += module.len();
+        summary.modules += 1;
+        summary.module_bytes += module.len();
         archive.file(&format!("{folder}/{path}"), 0o644, module);
     }
     archive.file(&format!("{folder}/modules.dep"), 0o644, selection.dependencies());
@@ -106,7 +109,7 @@ fn add_modules(archive: &mut Archive, from: &Ingredients<'_>, weights: &mut Weig
 fn add_firmware(
     archive: &mut Archive,
     from: &Ingredients<'_>,
-    weights: &mut Weights,
+    summary: &mut Summary,
 ) -> Result<()> {
     let names: BTreeSet<&String> = from.boards.iter().flat_map(|board| &board.firmware).collect();
     for name in names {
@@ -117,7 +120,7 @@ fn add_firmware(
             name => name.to_owned(),
         };
         let content = from.packages.expect(&format!("usr/lib/firmware/{in_package}"))?;
-        weights.firmware_bytes += content.len();
+        summary.firmware_bytes += content.len();
         archive.file(&format!("lib/firmware/{name}"), 0o644, content);
     }
     Ok(())

@@ -47,9 +47,13 @@ impl Kind {
     pub(crate) fn command_line(self) -> &'static str {
         match self {
             // The mailbox of the firmware is reached through /dev/mem.
-            Self::Rpi => {
-                "console=ttyS1,115200 console=tty0 panic=10 iomem=relaxed cryptomgr.notests=1 quiet\n"
-            }
+            Self::Rpi => concat!(
+                "console=ttyS1,115200 console=ttyAMA10,115200 console=tty0 ",
+                // USB-to-SATA and USB-to-NVMe bridges whose UAS mode is unreliable.
+                "usb-storage.quirks=174c:55aa:u,174c:225c:u,152d:0562:u,152d:0578:u,152d:0583:u,",
+                "152d:1561:u,152d:a578:u,152d:a583:u,2109:0715:u,0bda:9201:u ",
+                "panic=10 iomem=relaxed cryptomgr.notests=1 quiet\n"
+            ),
             Self::QemuArm64 => "console=ttyAMA0 panic=10 cryptomgr.notests=1 quiet\n",
             Self::QemuX86 => "console=ttyS0 panic=10 cryptomgr.notests=1 quiet\n",
         }
@@ -66,8 +70,26 @@ impl Kind {
                 "enable_uart=1\n",
                 "disable_splash=1\n",
                 "kernel_watchdog_timeout=60\n",
+                "gpu_mem_512=32\n",
+                "[pi3]\n",
+                "dtoverlay=ramoops-pi3\n",
+                "dtoverlay=i2c1-alias\n",
+                "[pi02]\n",
+                "dtoverlay=ramoops-pi3\n",
+                "dtoverlay=i2c1-alias\n",
+                "dtoverlay=cma-16m\n",
+                "[pi4]\n",
+                "dtoverlay=ramoops-pi4\n",
+                "dtoverlay=i2c1-alias\n",
                 "[pi5]\n",
                 "os_check=0\n",
+                "dtoverlay=ramoops-pi5\n",
+                "dtoverlay=pi5-board\n",
+                // Filters of different types combine, so the model filter is reset first.
+                "[all]\n",
+                // The Pi 3A+, which has no model filter of its own.
+                "[board-type=0xe]\n",
+                "dtoverlay=cma-16m\n",
                 "[all]\n"
             ),
             Self::QemuArm64 | Self::QemuX86 => {
@@ -84,5 +106,18 @@ impl fmt::Display for Kind {
             Self::QemuArm64 => "qemu-arm64",
             Self::QemuX86 => "qemu-x86_64",
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// With a longer value, `usb-storage` fails to load.
+    #[test]
+    fn usb_storage_quirks_fit_the_buffer_of_the_driver() {
+        let mut words = Kind::Rpi.command_line().split_whitespace();
+        let quirks = words.find_map(|word| word.strip_prefix("usb-storage.quirks=")).unwrap();
+        assert!(quirks.len() < 128, "{} bytes", quirks.len());
     }
 }

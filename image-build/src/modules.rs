@@ -69,6 +69,21 @@ impl<'a> Modules<'a> {
         self.tree.expect(&format!("usr/lib/modules/{}/{path}", self.release))
     }
 
+    /// A board's device tree, by its name without `.dtb`.
+    pub(crate) fn device_tree(&self, name: &str) -> Result<&'a [u8]> {
+        self.kernel_file(&format!("dtb/broadcom/{name}.dtb"))
+    }
+
+    /// The `compatible` strings in the aliases of `selection` and of the built-in drivers.
+    pub(crate) fn compatible(&self, selection: &Selection) -> Result<BTreeSet<String>> {
+        let modinfo = String::from_utf8_lossy(self.kernel_file("modules.builtin.modinfo")?);
+        let builtin = modinfo.split('\0').filter_map(|field| Some(field.split_once(".alias=")?.1));
+        let modules = selection.chosen.values().flat_map(|module| &module.aliases);
+        let aliases = builtin.chain(modules.map(String::as_str));
+        let names = aliases.filter_map(|alias| alias.strip_prefix("of:N*T*C"));
+        Ok(names.map(|name| name.trim_end_matches("C*").to_owned()).collect())
+    }
+
     /// Chooses `names` and what they need. A name that is neither module nor built in is a mistake.
     pub(crate) fn select<'n>(&self, names: impl Iterator<Item = &'n str>) -> Result<Selection> {
         let mut selection = Selection::default();

@@ -20,6 +20,8 @@ pub(super) struct Slot<'a> {
     pub(super) packages: &'a Tree,
     pub(super) modules: &'a Modules<'a>,
     pub(super) boards: Vec<&'a Board>,
+    /// Device tree overlays by path.
+    pub(super) overlays: Vec<(String, Vec<u8>)>,
     pub(super) initramfs: Vec<u8>,
     pub(super) version: &'a str,
     pub(super) licences: &'a [&'a Locked],
@@ -35,19 +37,16 @@ impl Slot<'_> {
         volume.file("kernel8.img", self.kernel()?);
         for board in &self.boards {
             for tree in &board.dtb {
-                let content = self.modules.kernel_file(&format!("dtb/broadcom/{tree}.dtb"))?;
-                volume.file(&format!("{tree}.dtb"), content);
+                volume.file(&format!("{tree}.dtb"), self.modules.device_tree(tree)?);
             }
         }
         if self.kind == Kind::Rpi {
             for name in BOOT_FIRMWARE {
                 volume.file(name, self.packages.expect(&format!("{BOOT_FOLDER}{name}"))?);
             }
-            let overlays = format!("{BOOT_FOLDER}overlays/");
-            for path in self.packages.below(&overlays).filter(|path| path.ends_with(".dtbo")) {
-                let name = path.trim_start_matches(&overlays);
-                volume.file(&format!("overlays/{name}"), self.packages.expect(path)?);
-            }
+        }
+        for (path, overlay) in self.overlays {
+            volume.file(&path, overlay);
         }
         for locked in self.licences {
             // The three packages of a kernel have one licence; those in the initramfs are there.

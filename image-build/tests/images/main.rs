@@ -5,6 +5,7 @@
 
 mod builder;
 mod initramfs;
+mod overlays;
 
 #[cfg(test)]
 mod tests {
@@ -13,6 +14,7 @@ mod tests {
     use crate::{
         builder::{Built, SLOT_A, SLOT_B, START, repository},
         initramfs::Initramfs,
+        overlays,
     };
 
     #[test]
@@ -24,7 +26,9 @@ mod tests {
         for file in ["start.elf", "fixup.dat", "start4.elf", "fixup4.dat"] {
             built.file(SLOT_A, file);
         }
-        built.file(SLOT_A, "overlays/rpi-poe-plus-hat.dtbo");
+        overlays::overlays_are_where_the_firmware_looks(&built);
+        overlays::d0_overlay_reproduces_the_d0_tree(&built);
+        overlays::booting_does_not_overwrite_the_panic_log(&built);
         let settings = String::from_utf8(built.file(SLOT_A, "config.txt")).unwrap();
         assert!(settings.contains("\ninitramfs bramble.cpio followkernel\n"), "{settings}");
         let line = String::from_utf8(built.file(SLOT_A, "cmdline.txt")).unwrap();
