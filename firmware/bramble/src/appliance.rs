@@ -78,7 +78,7 @@ pub(crate) fn run() -> ! {
 }
 
 /// Everything between the boot and the keeper: settings, name, folders.
-fn prepare(places: &Places, report: &mut Report, card: Option<&str>) -> anyhow::Result<Layout> {
+fn prepare(places: &Places, report: &mut Report, card: Option<&[u8]>) -> anyhow::Result<Layout> {
     let (mut config, mut problems) = Config::read_lenient(card.unwrap_or_default());
     problems.extend(config.complete_by_imager(&boot::imagers_script(places)));
     for problem in &problems {
@@ -97,10 +97,7 @@ fn prepare(places: &Places, report: &mut Report, card: Option<&str>) -> anyhow::
     // With the cluster's key in it: nobody but us reads it.
     let mut settings = fs::OpenOptions::new();
     settings.create(true).write(true).truncate(true).mode(0o600);
-    std::io::Write::write_all(
-        &mut settings.open(run.join(SETTINGS))?,
-        card.unwrap_or_default().as_bytes(),
-    )?;
+    std::io::Write::write_all(&mut settings.open(run.join(SETTINGS))?, card.unwrap_or_default())?;
     report.save(&run)?;
     let layout = Layout::new(run, data, CGROUP);
     // The root is memory: what containers mount from it and is not there is made on the disk.

@@ -123,9 +123,9 @@ impl Daemon {
     fn read_config(&self) -> Result<Config> {
         match &self.config {
             Some(path) if self.appliance => {
-                let text = std::fs::read_to_string(path)
+                let file = std::fs::read(path)
                     .with_context(|| format!("cannot read {}", path.display()))?;
-                let (mut config, _) = Config::read_lenient(&text);
+                let (mut config, _) = Config::read_lenient(&file);
                 config.complete_by_imager(&imagers_script(&Places::default()));
                 Ok(config)
             }

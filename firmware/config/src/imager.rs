@@ -30,14 +30,23 @@ impl Config {
                 }
                 _ => continue,
             };
-            let problem =
-                format!("Raspberry Pi Imager's {what} cannot be used: set it in bramble.toml");
-            if !is_sound && !problems.contains(&problem) {
-                problems.push(problem);
+            if !is_sound && !problems.contains(&problem(what)) {
+                problems.push(problem(what));
             }
+        }
+        // Imager writes some networks in other forms, such as a wpa_supplicant.conf.
+        let is_network =
+            |line: &str| line.contains("set_wlan ") || line.trim().starts_with("ssid=");
+        let unread = problem("wireless network");
+        if self.wifi.is_none() && script.lines().any(is_network) && !problems.contains(&unread) {
+            problems.push(unread);
         }
         problems
     }
+}
+
+fn problem(what: &str) -> String {
+    format!("Raspberry Pi Imager's {what} cannot be used: set it in bramble.toml")
 }
 
 fn table(settings: &[(&str, &str)]) -> Table {
@@ -45,11 +54,16 @@ fn table(settings: &[(&str, &str)]) -> Table {
     said.map(|(key, value)| ((*key).to_owned(), Value::from(*value))).collect()
 }
 
-/// The words of a line, as a shell reads what Imager quotes.
+/// The words of a line, as a shell reads what Imager quotes. Empty if the line has an invalid byte
+/// or an unquoted expansion.
 fn words(line: &str) -> Vec<String> {
+    if line.contains(char::REPLACEMENT_CHARACTER) {
+        return Vec::new();
+    }
     let (mut words, mut word, mut letters) = (Vec::new(), None::<String>, line.chars());
     while let Some(letter) = letters.next() {
         match letter {
+            '$' | '`' => return Vec::new(),
             ' ' => words.extend(word.take()),
             '\'' | '"' => {
                 word.get_or_insert_default().extend(letters.by_ref().take_while(|it| *it != letter))
@@ -100,6 +114,19 @@ mod tests {
         assert_eq!((config.board.hostname.as_deref(), &config.wifi), (Some("attic"), &None));
         assert!(config.complete_by_imager(&script("'open' '' ''")).is_empty());
         assert_eq!(config.wifi.map(|wifi| wifi.password), Some(None));
+    }
+
+    #[test]
+    fn a_network_in_an_unsupported_form_is_reported() {
+        let supplicant = "network={\n\tssid=636166e9\n}\n".to_owned();
+        let calls = ["'home'", r"$'caf\xe9' '' 'DE'", "'caf\u{fffd}' '' 'DE'"].map(script);
+        for script in calls.iter().chain([&supplicant]) {
+            let mut config = Config::default();
+            assert_eq!(config.complete_by_imager(script), [problem("wireless network")]);
+            assert_eq!(config.wifi, None);
+            let (mut config, _) = Config::read_lenient("[wifi]\nssid = 'own'\n");
+            assert!(config.complete_by_imager(script).is_empty());
+        }
     }
 
     proptest::proptest! {

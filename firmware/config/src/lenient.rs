@@ -12,6 +12,7 @@ use toml::{Table, Value, de::DeTable};
 use super::{
     Config,
     soundness::{discreet, line_at, shown},
+    text::Text,
 };
 
 /// Bytes of a file that are looked at. Nobody's settings are longer.
@@ -29,9 +30,20 @@ pub(super) struct Settings {
     lines: BTreeMap<String, usize>,
 }
 
+/// The problem with a key that is set twice.
+pub(super) const DUPLICATE: &str = "duplicate definition; the first one is used";
+
+impl Settings {
+    /// The line number of a key such as `cluster.key`.
+    pub(super) fn line(&self, key: &str) -> Option<usize> {
+        self.lines.get(key).copied()
+    }
+}
+
 /// Takes the settings out of a text, and tells which lines are none.
-pub(super) fn gather(text: &str) -> (Settings, Vec<String>) {
-    let mut problems = Vec::new();
+pub(super) fn gather(decoded: &Text) -> (Settings, Vec<String>) {
+    let mut problems: Vec<_> = decoded.warnings.iter().map(ToString::to_string).collect();
+    let text = &decoded.toml;
     let mut end = text.len().min(TEXT_MAX);
     while !text.is_char_boundary(end) {
         end -= 1;
@@ -39,10 +51,10 @@ pub(super) fn gather(text: &str) -> (Settings, Vec<String>) {
     if end < text.len() {
         problems.push(format!("the file is longer than {TEXT_MAX} bytes; the rest is ignored"));
     }
-    let text = text[..end].trim_start_matches('\u{feff}');
+    let text = &text[..end];
     let settings = match (text.parse::<Table>(), DeTable::parse(text)) {
         (Ok(table), Ok(spanned)) => Settings { table, lines: key_lines(text, spanned.get_ref()) },
-        _ => by_lines(text, &mut problems),
+        _ => by_lines(text, decoded, &mut problems),
     };
     (settings, curbed(problems))
 }
@@ -144,7 +156,7 @@ fn key_lines(text: &str, table: &DeTable<'_>) -> BTreeMap<String, usize> {
 }
 
 /// Reads a text that is not TOML as a whole: each line (or value of several lines) for itself.
-fn by_lines(text: &str, problems: &mut Vec<String>) -> Settings {
+fn by_lines(text: &str, decoded: &Text, problems: &mut Vec<String>) -> Settings {
     let lines: Vec<&str> = text.lines().map(|line| line.trim_end_matches('\r')).collect();
     let mut settings = Settings::default();
     // The section that the line is in; none below a heading that nobody understands.
@@ -164,9 +176,11 @@ fn by_lines(text: &str, problems: &mut Vec<String>) -> Settings {
                     settings.lines.entry(path.join(".")).or_insert(number);
                     merge(&mut settings.table, path_table(path, Table::new()), &mut false);
                 }
-                None => problems.push(format!(
-                    "line {number}: invalid section header: expected a header such as [board]"
-                )),
+                None => {
+                    let usual = "invalid section header: expected a header such as [board]";
+                    let cause = decoded.cause(number).unwrap_or_else(|| usual.to_owned());
+                    problems.push(format!("line {number}: {cause}"));
+                }
             }
             continue;
         }
@@ -179,7 +193,8 @@ fn by_lines(text: &str, problems: &mut Vec<String>) -> Settings {
         let (entry, taken) = match entry(&lines[index - 1..], most) {
             Ok(found) => found,
             Err(message) => {
-                problems.push(format!("line {number}: {}", advice(line, message)));
+                let cause = decoded.cause(number).unwrap_or_else(|| advice(line, message));
+                problems.push(format!("line {number}: {cause}"));
                 continue;
             }
         };
@@ -191,7 +206,7 @@ fn by_lines(text: &str, problems: &mut Vec<String>) -> Settings {
         let mut is_repeated = false;
         merge(&mut settings.table, path_table(path, entry), &mut is_repeated);
         if is_repeated {
-            problems.push(format!("line {number}: duplicate definition; the first one is used"));
+            problems.push(format!("line {number}: {DUPLICATE}"));
         }
     }
     settings
@@ -232,9 +247,6 @@ fn entry(lines: &[&str], most: usize) -> Result<(Table, usize), String> {
 
 /// What a person who wrote `line` should know.
 fn advice(line: &str, message: String) -> String {
-    if line.contains(['“', '”', '„', '‘', '’']) {
-        return "strings must be enclosed in straight quotes, \"like this\"".to_owned();
-    }
     match line.contains('=') {
         true => message,
         false => "invalid syntax: expected name = \"value\"".to_owned(),

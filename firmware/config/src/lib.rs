@@ -17,6 +17,7 @@ mod owner;
 mod soundness;
 #[cfg(test)]
 mod tests;
+mod text;
 
 use std::{
     collections::BTreeMap,
@@ -32,6 +33,8 @@ pub use lenient::heading;
 pub use network::{Method, NetworkConfig, ParsePrefixedError, Prefixed, TimeConfig, WifiConfig};
 pub use owner::{OwnerConfig, OwnerPassword, with_owner_password};
 use soundness::{api_address, hostname, locate, mqtt_url};
+use text::Text;
+pub use text::{SyntaxError, parse_file};
 
 /// What the file says when nobody has said anything yet.
 pub const TEMPLATE: &str = include_str!("bramble.toml");
@@ -255,22 +258,22 @@ impl Config {
     /// If it cannot be read, has an unknown key, or a value that cannot be; the error names the
     /// key and the line, never the value.
     pub fn read(path: &Path) -> Result<Self, ReadConfigError> {
-        let text = std::fs::read_to_string(path)
+        let file = std::fs::read(path)
             .map_err(|source| ReadConfigError::Read { path: path.to_owned(), source })?;
-        let mut config: Self = toml::from_str(&text).map_err(|error| ReadConfigError::Parse {
-            path: path.to_owned(),
-            message: locate(&text, &error),
-        })?;
+        let invalid = |message| ReadConfigError::Parse { path: path.to_owned(), message };
+        let (text, _) = parse_file(&file).map_err(|error| invalid(error.to_string()))?;
+        let mut config: Self =
+            toml::from_str(&text).map_err(|error| invalid(locate(&text, &error)))?;
         match config.settle().into_iter().next() {
             None => Ok(config),
             Some(message) => Err(ReadConfigError::Invalid { path: path.to_owned(), message }),
         }
     }
 
-    /// Reads what is sound in `text`, and tells what is not: the problem's line and key, never a
-    /// value that may be a secret.
-    pub fn read_lenient(text: &str) -> (Self, Vec<String>) {
-        let (settings, mut problems) = lenient::gather(text);
+    /// Reads the valid settings in the contents of a file, and reports the others by line and key,
+    /// never with a value that may be a secret.
+    pub fn read_lenient(file: &(impl AsRef<[u8]> + ?Sized)) -> (Self, Vec<String>) {
+        let (settings, mut problems) = lenient::gather(&Text::decode(file.as_ref()));
         let (mut config, unsound) = lenient::sift(settings);
         problems.extend(unsound);
         problems.extend(config.settle());

@@ -1,11 +1,15 @@
 //! `[owner]`: who may use the cluster from any computer.
 
-use std::fmt;
+use std::{fmt, ops::Range};
 
 use serde::{Deserialize, Deserializer};
 use toml::de::DeTable;
 
-use super::soundness::owner_password;
+use super::{
+    lenient::{DUPLICATE, gather},
+    soundness::owner_password,
+    text::Text,
+};
 
 /// `[owner]`
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -37,15 +41,35 @@ fn password<'de, D: Deserializer<'de>>(from: D) -> Result<Option<OwnerPassword>,
     Ok(owner_password(from)?.map(OwnerPassword))
 }
 
-/// The text of a `bramble.toml` with `hash` in place of the owner's password. `None` if there is none,
-/// or the file is written in a way that leaves doubt where it stands.
-pub fn with_owner_password(text: &str, hash: &str) -> Option<String> {
-    let span = {
-        let table = DeTable::parse(text).ok()?;
-        let (_, section) = table.get_ref().iter().find(|(name, _)| name.get_ref() == "owner")?;
-        let mut settings = section.get_ref().as_table()?.iter();
-        settings.find(|(name, _)| name.get_ref() == "password")?.1.span()
+/// The contents of a `bramble.toml` with the ASCII text `hash` in place of the admin password. The
+/// encoding and all other bytes are kept. `None` if there is no password or its place is ambiguous.
+pub fn with_owner_password(file: &[u8], hash: &str) -> Option<Vec<u8>> {
+    let text = Text::decode(file);
+    let span = match DeTable::parse(&text.toml) {
+        Ok(table) => {
+            let (_, section) =
+                table.get_ref().iter().find(|(name, _)| name.get_ref() == "owner")?;
+            password_span(section.get_ref().as_table()?)?
+        }
+        Err(_) => span_in_invalid_file(&text)?,
     };
-    let (before, after) = (text.get(..span.start)?, text.get(span.end..)?);
-    Some(format!("{before}\"{hash}\"{after}"))
+    text.splice(file, span, &format!("\"{hash}\""))
+}
+
+fn password_span(section: &DeTable<'_>) -> Option<Range<usize>> {
+    Some(section.iter().find(|(name, _)| name.get_ref() == "password")?.1.span())
+}
+
+/// Locates the password that the lenient reader uses when another line is invalid.
+fn span_in_invalid_file(text: &Text) -> Option<Range<usize>> {
+    let (settings, problems) = gather(text);
+    // A second definition could leave a password in the file.
+    if problems.iter().any(|problem| problem.ends_with(DUPLICATE)) {
+        return None;
+    }
+    let mut lines = text.toml.split_inclusive('\n');
+    let start: usize =
+        lines.by_ref().take(settings.line("owner.password")? - 1).map(str::len).sum();
+    let span = password_span(DeTable::parse(lines.next()?).ok()?.get_ref())?;
+    Some(start + span.start..start + span.end)
 }

@@ -4,6 +4,8 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Deserializer, de::Error};
 
+use crate::text::BACKSLASH;
+
 /// Bytes that a key may have to be repeated in a message. A longer one is rather a slip: a secret
 /// on the wrong side of the equals sign.
 const KEY_SHOWN_MAX: usize = 24;
@@ -21,7 +23,14 @@ pub(super) fn interface<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Str
 pub(super) fn passphrase<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
     let rule = "invalid WPA2 password: expected 8 to 63 printable ASCII characters or 64 hexadecimal \
          digits";
-    text(from, is_passphrase, rule)
+    match String::deserialize(from)? {
+        text if is_passphrase(&text) => Ok(Some(text)),
+        // The result of an unintended escape sequence such as `\n`.
+        text if text.contains(char::is_control) => {
+            Err(D::Error::custom(format!("{rule}; {BACKSLASH}")))
+        }
+        _ => Err(D::Error::custom(rule)),
+    }
 }
 
 pub(super) fn owner_password<'de, D: Deserializer<'de>>(

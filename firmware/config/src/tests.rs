@@ -174,7 +174,7 @@ fn garbage_in_one_place_does_not_lose_the_cluster_key() {
     let sound = format!("[cluster]\nkey = \"{}\"\n", key());
     for (before, after) in [
         ("[board]\nhostname = pi-1\n", ""),
-        ("[board]\nhostname = “pi-1”\n", ""),
+        ("[board]\nhostname = “pi-1\n", ""),
         ("[board\nhostname = \"pi-1\"\n", ""),
         ("hello\n", "world\n"),
         ("\u{0}\u{1}\u{7f}\n", "====\n"),
@@ -243,9 +243,9 @@ fn the_owners_password_gives_way_to_its_hash_and_nothing_else_changes() {
     let text =
         "[owner] # me\r\npassword = 'open sesame' # secret\r\n[board]\r\nhostname = \"a\"\r\n";
     let expected = text.replace("'open sesame'", "\"hash:1\"");
-    assert_eq!(with_owner_password(text, "hash:1"), Some(expected));
+    assert_eq!(with_owner_password(text.as_bytes(), "hash:1"), Some(expected.into_bytes()));
     for text in ["", "[owner]\n", "[owner\npassword = \"open sesame\"\n", "owner = 3\n"] {
-        assert_eq!(with_owner_password(text, "hash:1"), None, "{text}");
+        assert_eq!(with_owner_password(text.as_bytes(), "hash:1"), None, "{text}");
     }
 }
 
@@ -258,7 +258,7 @@ fn is_settled(config: &Config) -> bool {
 proptest! {
     #[test]
     fn any_bytes_are_read_without_panic(bytes: Vec<u8>) {
-        let (config, _) = Config::read_lenient(&String::from_utf8_lossy(&bytes));
+        let (config, _) = Config::read_lenient(&bytes);
         prop_assert!(is_settled(&config));
     }
 
@@ -275,7 +275,7 @@ proptest! {
             let at = usize::from(at) % bytes.len();
             bytes[at] = byte;
         }
-        let (config, _) = Config::read_lenient(&String::from_utf8_lossy(&bytes));
+        let (config, _) = Config::read_lenient(&bytes);
         prop_assert!(is_settled(&config));
     }
 }

@@ -45,8 +45,8 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 pub struct Boot {
     /// What was done and found. Already saved in [`Places::bramble_run`].
     pub report: Report,
-    /// The text of the card's `bramble.toml`, if there is one.
-    pub card: Option<String>,
+    /// The undecoded contents of the card's `bramble.toml`, if there is one.
+    pub card: Option<Vec<u8>>,
     /// The watchdog, armed: whoever holds it must feed it at least every 15 s.
     pub watchdog: Option<Watchdog>,
 }

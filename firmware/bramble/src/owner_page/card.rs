@@ -72,11 +72,10 @@ fn hide(settings: &Settings, hash: &str) -> Result<()> {
 
 /// Puts a new file in the old one's place. It holds other secrets, so nobody may read it meanwhile.
 fn write_to_file(path: &Path, hash: &str) -> Result<()> {
-    let text = fs::read_to_string(path)?;
-    let text =
-        with_owner_password(&text, hash).context("cannot locate the password in the file")?;
+    let content = with_owner_password(&fs::read(path)?, hash)
+        .context("cannot locate the password in the file")?;
     let mut file = bramble_durable::PendingFile::create_with_mode(path, 0o600)?;
-    file.write_all(text.as_bytes())?;
+    file.write_all(&content)?;
     file.file().set_permissions(fs::metadata(path)?.permissions())?;
     Ok(file.commit()?)
 }
@@ -95,12 +94,13 @@ fn write_to_card(device: &Path, hash: &str) -> Result<()> {
 fn replace_on(medium: &mut dyn update::Medium, start: u64, length: u64, hash: &str) -> Result<()> {
     let mut volume = Volume::open(medium, start, length)?;
     let entry = volume.find(FILE)?;
-    let text = String::from_utf8(volume.read(&entry)?)?;
-    let text =
-        with_owner_password(&text, hash).context("cannot locate the password in the file")?;
+    let mut content = with_owner_password(&volume.read(&entry)?, hash)
+        .context("cannot locate the password in the file")?;
     // The file may end in padding that it needs no more.
-    let text = text.trim_end_matches('\n').to_owned() + "\n";
-    Ok(volume.replace(&entry, text.as_bytes())?)
+    while content.ends_with(b"\n\n") {
+        content.pop();
+    }
+    Ok(volume.replace(&entry, &content)?)
 }
 
 #[cfg(test)]
@@ -118,6 +118,19 @@ mod tests {
         assert_eq!(fs::read_to_string(&path).unwrap(), "[owner]\npassword = \"hash\"\n");
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         assert!(write_to_file(&folder.path().join("none"), "hash").is_err());
+    }
+
+    #[test]
+    fn a_utf16_file_keeps_its_encoding() {
+        let utf16 = |password: &str| -> Vec<u8> {
+            let text = format!("\u{feff}[owner]\r\npassword = {password}\r\n");
+            text.encode_utf16().flat_map(u16::to_le_bytes).collect()
+        };
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join(FILE);
+        fs::write(&path, utf16("“open sesame”")).unwrap();
+        write_to_file(&path, "a-longer-hash").unwrap();
+        assert_eq!(fs::read(&path).unwrap(), utf16("\"a-longer-hash\""));
     }
 
     #[test]

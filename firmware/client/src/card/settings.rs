@@ -1,22 +1,14 @@
 //! Changes to the text of `bramble.toml` that leave everything else in it as it was.
 
-use bramble_config::heading;
+use bramble_config::{SyntaxError, heading, parse_file};
 use toml::{Table, Value, de::DeTable};
 
 /// A setting cannot be changed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum EditError {
-    /// The file is no text.
-    #[error("bramble.toml is not valid UTF-8: use --reset to recreate it")]
-    NoText,
     /// The file is not TOML.
-    #[error(
-        "syntax error in bramble.toml, line {line}: fix it, or use --reset to recreate the file"
-    )]
-    NoToml {
-        /// Where.
-        line: usize,
-    },
+    #[error("bramble.toml, {0}; fix the file, or use --reset to recreate it")]
+    Syntax(SyntaxError),
     /// The file is written in a way that this editor does not master.
     #[error(
         "cannot edit [{section}] {key} in bramble.toml because of its formatting: edit the file \
@@ -38,16 +30,9 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    /// The settings in a file. Its padding is left out.
+    /// The settings in a file, converted to UTF-8 and without its padding.
     pub(crate) fn parse(content: &[u8]) -> Result<Self, EditError> {
-        let text = std::str::from_utf8(content).map_err(|_| EditError::NoText)?;
-        let text = text.trim_start_matches('\u{feff}');
-        let text = text.trim_end_matches(['\n', '\r', '\0', ' ']).to_owned() + "\n";
-        let table = text.parse().map_err(|error: toml::de::Error| {
-            let offset = error.span().map_or(0, |span| span.start);
-            let before = text.as_bytes().get(..offset).unwrap_or_default();
-            EditError::NoToml { line: before.split(|byte| *byte == b'\n').count() }
-        })?;
+        let (text, table) = parse_file(content).map_err(EditError::Syntax)?;
         Ok(Self { text, table })
     }
 

@@ -101,7 +101,7 @@ impl Card {
 
     /// Finds the settings, in a copy of the image if one was asked for.
     fn place(&self, is_changing: bool) -> Result<Place> {
-        if self.file.extension().is_some_and(|extension| extension == "toml") {
+        if self.file.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("toml")) {
             if self.out.is_some() {
                 bail!("--out applies only to disk images");
             }

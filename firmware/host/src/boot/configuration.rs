@@ -12,15 +12,15 @@ use crate::{Places, disk::Disk, findings::Findings};
 
 /// The owner's file.
 const FILE: &str = "bramble.toml";
-/// A configuration is some lines; this is what may be there at most.
-const BYTES_MAX: u64 = 64 * 1024;
+/// The size limit. UTF-16 with CRLF quadruples the line endings that pad the file on a new card.
+const BYTES_MAX: u64 = 256 * 1024;
 
 /// Mounts the card's first partition, read-only, and reads the configuration.
 pub(super) fn read(
     places: &Places,
     disk: Option<&Disk>,
     findings: &mut Findings,
-) -> Option<String> {
+) -> Option<Vec<u8>> {
     let partition = disk?.partition(1);
     let flags = MsFlags::MS_RDONLY | MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     // The mount says it if the folder cannot be made.
@@ -33,8 +33,8 @@ pub(super) fn read(
         ));
         return None;
     }
-    match read_text(&places.card.join(FILE)) {
-        Ok(text) => Some(text),
+    match read_file(&places.card.join(FILE)) {
+        Ok(bytes) => Some(bytes),
         Err(problem) => {
             findings.problem(problem);
             None
@@ -44,11 +44,12 @@ pub(super) fn read(
 
 /// What Raspberry Pi Imager has left on the card, if anything.
 pub fn imagers_script(places: &Places) -> String {
-    read_text(&places.card.join("firstrun.sh")).unwrap_or_default()
+    let script = read_file(&places.card.join("firstrun.sh")).unwrap_or_default();
+    String::from_utf8_lossy(&script).into_owned()
 }
 
-/// The text of a file, or why there is none, in words for the owner.
-fn read_text(path: &Path) -> Result<String, String> {
+/// The contents of a file, or a message for the administrator.
+fn read_file(path: &Path) -> Result<Vec<u8>, String> {
     let name = path.display();
     let mut bytes = Vec::new();
     match File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes)) {
@@ -61,10 +62,7 @@ fn read_text(path: &Path) -> Result<String, String> {
     if u64::try_from(bytes.len()).unwrap_or(u64::MAX) > BYTES_MAX {
         return Err(format!("{name} is longer than {} KiB and was not read", BYTES_MAX / 1024));
     }
-    String::from_utf8(bytes).map_err(|error| {
-        let at = error.utf8_error().valid_up_to();
-        format!("{name} is not UTF-8 text (byte {at}) and was not read; save it as UTF-8")
-    })
+    Ok(bytes)
 }
 
 #[cfg(test)]
@@ -72,15 +70,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_bounded_text_is_a_configuration() {
+    fn a_file_is_read_undecoded_up_to_a_limit() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join(FILE);
-        assert!(read_text(&path).unwrap_err().contains("is missing"));
+        assert!(read_file(&path).unwrap_err().contains("is missing"));
         std::fs::write(&path, "[board]\n").unwrap();
-        assert_eq!(read_text(&path).unwrap(), "[board]\n");
+        assert_eq!(read_file(&path).unwrap(), b"[board]\n");
         std::fs::write(&path, b"[bo\xffard]").unwrap();
-        assert!(read_text(&path).unwrap_err().contains("not UTF-8 text (byte 3)"));
-        std::fs::write(&path, vec![b' '; 65 * 1024]).unwrap();
-        assert!(read_text(&path).unwrap_err().contains("longer than 64 KiB"));
+        assert_eq!(read_file(&path).unwrap(), b"[bo\xffard]");
+        std::fs::write(&path, vec![b' '; 257 * 1024]).unwrap();
+        assert!(read_file(&path).unwrap_err().contains("longer than 256 KiB"));
     }
 }

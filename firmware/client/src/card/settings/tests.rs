@@ -64,8 +64,22 @@ fn what_cannot_be_edited_is_left_alone() {
             assert_eq!(settings.get("cluster", "key"), Some(&"ab".into()), "{text}");
         }
     }
-    assert!(matches!(Settings::parse(b"\xff"), Err(EditError::NoText)));
-    assert!(matches!(Settings::parse(b"\n\nx"), Err(EditError::NoToml { line: 3 })));
+}
+
+#[test]
+fn a_syntax_error_has_its_line_and_cause() {
+    let error = Settings::parse(b"[wifi]\n\npassword = \"hunter2\\pass\"").expect_err("an escape");
+    let error = error.to_string();
+    assert!(error.contains("line 3: a backslash") && !error.contains("hunter2"), "{error}");
+}
+
+#[test]
+fn a_file_from_notepad_is_edited_as_utf8() {
+    let text = "\u{feff}# Küche\r\n[wifi]\r\nssid\u{a0}= “Café”\r\n\r\n";
+    let file: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let mut settings = Settings::parse(&file).expect("it is read");
+    settings.set("wifi", "hidden", true.into()).expect("it is set");
+    assert_eq!(settings.text(), "# Küche\r\n[wifi]\r\nhidden = true\r\nssid = \"Café\"\r\n");
 }
 
 proptest! {

@@ -181,7 +181,7 @@ fn a_compressed_image_needs_a_place_for_the_changed_one() -> Result<()> {
 #[test]
 fn settings_in_a_file_of_their_own_are_changed_too() -> Result<()> {
     let folder = tempfile::tempdir()?;
-    let file = folder.path().join("bramble.toml");
+    let file = folder.path().join("BRAMBLE.TOML");
     fs::write(&file, "garbage\n")?;
     let error = card(&file, &["--hostname", "pi-1"]).expect_err("it is garbage");
     assert!(format!("{error:#}").contains("--reset"), "{error:#}");
