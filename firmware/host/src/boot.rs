@@ -83,7 +83,10 @@ pub fn run() -> Boot {
     });
     boot.phase("log", |found| panics::keep(&places, found));
     // What the drivers of the first round have brought up since.
-    coldplug.load_new(&modules);
+    boot.phase("drivers", |found| {
+        coldplug.load_new(&modules);
+        found.problems.extend(coldplug.take_failures());
+    });
     if let Some(watchdog) = &mut watchdog {
         watchdog.set_timeout(TIMEOUT);
         watchdog.feed();
@@ -125,6 +128,9 @@ fn load_modules(places: &Places, findings: &mut Findings) -> (Modules, Coldplug)
     });
     if let Err(error) = modules.serve_the_kernel() {
         findings.problem(format!("failed to enable on-demand loading of kernel modules: {error}"));
+    }
+    if let Err(error) = modules.create_static_nodes() {
+        findings.problem(format!("failed to create device node {error}"));
     }
     let loaded = std::fs::read_to_string(places.sources.proc.join("modules")).unwrap_or_default();
     findings.note(format!("{} loaded", loaded.lines().count()));

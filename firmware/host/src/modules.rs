@@ -7,10 +7,11 @@ mod alias;
 mod coldplug;
 mod hotplug;
 mod index;
+mod static_nodes;
 
 use std::{
     collections::BTreeSet,
-    ffi::{CStr, OsString},
+    ffi::{CString, OsString},
     fs::{self, File},
     io,
     path::{Path, PathBuf},
@@ -33,7 +34,7 @@ use crate::Places;
 const COMPRESSED: ModuleInitFlags = ModuleInitFlags::from_bits_retain(4);
 /// What modules are told. NFS asks servers to tell it of changes in folders; some that do not know how answer the
 /// first look into each folder with an error. A module ignores what it does not know.
-const PARAMETERS: &[(&str, &CStr)] = &[("nfsv4", c"directory_delegations=N")];
+const PARAMETERS: &[(&str, &str)] = &[("nfsv4", "directory_delegations=N")];
 /// The program that the kernel runs when it wants a module: a link to this binary.
 const MODPROBE: &str = "/sbin/modprobe";
 /// Files of the index are read up to here; Debian's whole one has 2 MiB.
@@ -140,7 +141,8 @@ impl Modules {
             if self.is_loaded(&step.name) {
                 continue;
             }
-            match insert(&self.folder.join(&step.path)) {
+            let parameters = parameters(&step.name, &self.places.command_line());
+            match insert(&self.folder.join(&step.path), parameters) {
                 Ok(()) => loaded += 1,
                 // A soft dependency is a wish.
                 Err(_) if step.is_soft => {}
@@ -181,14 +183,20 @@ pub fn modprobe_main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     if is_done { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn insert(path: &Path) -> io::Result<()> {
+/// A module's defaults, then each `MODULE.PARAMETER` of the kernel's command line. The kernel passes
+/// those only to built-in modules.
+fn parameters(module: &str, command_line: &[String]) -> String {
+    let given = command_line.iter().filter_map(|word| word.split_once('.'));
+    let all = PARAMETERS.iter().copied().chain(given);
+    let own = all.filter(|(name, _)| alias::canonical(name) == module);
+    own.map(|(_, parameter)| parameter).collect::<Vec<_>>().join(" ")
+}
+
+fn insert(path: &Path, parameters: String) -> io::Result<()> {
     let file = File::open(path)?;
     let is_compressed = path.extension().is_some_and(|extension| extension != "ko");
     let flags = if is_compressed { COMPRESSED } else { ModuleInitFlags::empty() };
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let is_its = |(module, _): &&(&str, _)| name.split('.').next() == Some(*module);
-    let parameters = PARAMETERS.iter().find(is_its).map_or(c"", |(_, parameters)| *parameters);
-    match finit_module(&file, parameters, flags) {
+    match finit_module(&file, &CString::new(parameters)?, flags) {
         // Somebody else was quicker; the kernel has waited until it is ready.
         Ok(()) | Err(Errno::EEXIST) => Ok(()),
         Err(error) => Err(error.into()),

@@ -6,7 +6,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::Modules;
+use bramble_cluster::chain;
+use nix::errno::Errno;
+
+use super::{LoadError, Modules};
 
 /// Rounds of looking: each may load a bus, and the next finds what is on it.
 const ROUNDS_MAX: usize = 8;
@@ -19,6 +22,7 @@ const LINE_MAX: usize = 4096;
 #[derive(Debug, Default)]
 pub struct Coldplug {
     known: BTreeSet<String>,
+    failures: BTreeSet<String>,
 }
 
 impl Coldplug {
@@ -29,13 +33,22 @@ impl Coldplug {
         for _ in 0..ROUNDS_MAX {
             let before = loaded;
             for modalias in self.new_devices(&modules.places.sources.sys) {
-                loaded += modules.load_for(&modalias).unwrap_or(0);
+                match modules.load_for(&modalias) {
+                    Ok(count) => loaded += count,
+                    Err(error) if is_mismatch(&error) => {}
+                    Err(error) => drop(self.failures.insert(chain(&error))),
+                }
             }
             if loaded == before {
                 break;
             }
         }
         loaded
+    }
+
+    /// The errors of the drivers that failed to load since the last call.
+    pub fn take_failures(&mut self) -> BTreeSet<String> {
+        std::mem::take(&mut self.failures)
     }
 
     fn new_devices(&mut self, sys: &Path) -> Vec<String> {
@@ -51,6 +64,12 @@ impl Coldplug {
         }
         new
     }
+}
+
+/// Whether a driver declined because its alias also matches hardware that it does not support.
+fn is_mismatch(error: &LoadError) -> bool {
+    let LoadError::Refused { source, .. } = error else { return false };
+    matches!(source.raw_os_error().map(Errno::from_raw), Some(Errno::ENODEV | Errno::EOPNOTSUPP))
 }
 
 /// Every device of every bus.

@@ -59,6 +59,15 @@ fn names_aliases_and_builtins_are_found() {
 }
 
 #[test]
+fn a_module_gets_its_parameters_from_the_command_line() {
+    let line = "quiet usb-storage.quirks=152d:0578:u usb_storage.delay_use=1 nfsv4.x=1 root=a.b";
+    let words: Vec<_> = line.split(' ').map(str::to_owned).collect();
+    assert_eq!(parameters("usb_storage", &words), "quirks=152d:0578:u delay_use=1");
+    assert_eq!(parameters("nfsv4", &words), "directory_delegations=N x=1");
+    assert_eq!(parameters("uas", &words), "");
+}
+
+#[test]
 fn what_is_loaded_is_not_loaded_again() {
     let root = tempfile::tempdir().unwrap();
     let places = Places {
@@ -91,5 +100,12 @@ fn what_is_loaded_is_not_loaded_again() {
     let device = places.sources.sys.join("bus/usb/devices/1-1");
     fs::create_dir_all(&device).unwrap();
     fs::write(device.join("modalias"), "usb:v9999p0001\n").unwrap();
-    assert_eq!(Coldplug::default().load_new(&modules), 0);
+    let mut coldplug = Coldplug::default();
+    assert_eq!((coldplug.load_new(&modules), coldplug.take_failures().len()), (0, 0));
+
+    let adapter = "usb:v0424pEC00d0200dcFFdsc00dp01icFFisc00ipFFin00";
+    fs::write(device.join("modalias"), adapter).unwrap();
+    coldplug.load_new(&modules);
+    let failures = Vec::from_iter(coldplug.take_failures());
+    assert!(matches!(&failures[..], [it] if it.contains("kernel module mii")), "{failures:?}");
 }
