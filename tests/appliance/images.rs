@@ -19,8 +19,8 @@ fn the_card_of_a_raspberry_pi_boots_to_a_ready_cluster_of_one() {
     let settings = Settings {
         model: Model::Pi3,
         // The emulated watchdog bites a machine that the emulation lets wait.
-        // The last console is the one that process 1 speaks on: on a board that is the screen.
-        words: "console=ttyS1,115200 bramble.watchdog=off".to_owned(),
+        // The consoles are the card's own: the default is the screen, and the test reads serial.
+        words: "bramble.watchdog=off".to_owned(),
         ..Settings::default()
     };
     boots_to_a_ready_cluster_of_one(settings, "aarch64", "mmcblk0p4");

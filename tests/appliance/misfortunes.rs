@@ -79,6 +79,16 @@ fn a_network_without_dhcp_and_a_card_without_a_data_partition() {
     let nodes = observer.wait_for_machines(1);
     let address = &nodes.first().expect("there is one").address;
     assert!(address.starts_with("169.254."), "its address is one of nobody's: {address}");
+
+    console.wait_for("updated status.txt", BOOT);
+    board.cut_power();
+    let status = board.card().read_file(1, "status.txt").expect("the file exists");
+    let status = String::from_utf8(status).expect("it is text");
+    println!("{}", status.trim_end());
+    for expected in ["no DHCP server responded", "169.254.", "Kernel warnings:"] {
+        assert!(status.contains(expected), "{expected} is missing");
+    }
+    assert!(!status.contains(segment.key()) && !status.contains("cannot read them"));
 }
 
 /// One after the other on one card, which was in use before each.

@@ -5,6 +5,7 @@
 
 mod led;
 pub(crate) mod services;
+pub(crate) mod status;
 
 use std::{
     fs,
@@ -22,6 +23,7 @@ use bramble_containers::{
 use bramble_host::{
     Places,
     boot::{self, Report},
+    consoles::Consoles,
     power,
 };
 
@@ -57,15 +59,13 @@ pub(crate) fn run() -> ! {
         Ok(keeper::run(options)?)
     });
     match &end {
-        Ok(KeeperEnd::Refused) => {
-            eprintln!("bramble: the daemon failed; see the errors above")
-        }
+        Ok(KeeperEnd::Refused) => Consoles::print("the daemon failed; see the errors above"),
         Ok(_) => {}
-        Err(error) => eprintln!("bramble: {error:#}"),
+        Err(error) => Consoles::print(&format!("{error:#}")),
     }
     let is_power_off = matches!(end, Ok(KeeperEnd::PowerOff));
     if matches!(end, Err(_) | Ok(KeeperEnd::Refused)) {
-        eprintln!("bramble: rebooting in {} s", LAST_WORDS.as_secs());
+        Consoles::print(&format!("rebooting in {} s", LAST_WORDS.as_secs()));
         std::thread::sleep(LAST_WORDS);
     }
     power::settle(&places);
@@ -82,7 +82,7 @@ fn prepare(places: &Places, report: &mut Report, card: Option<&[u8]>) -> anyhow:
     let (mut config, mut problems) = Config::read_lenient(card.unwrap_or_default());
     problems.extend(config.complete_by_imager(&boot::imagers_script(places)));
     for problem in &problems {
-        eprintln!("bramble: problem: {problem}");
+        Consoles::print(&format!("problem: {problem}"));
     }
     report.problems.extend(problems);
     let data = places.bramble();

@@ -12,7 +12,7 @@ use bramble_containers::{
     Layout,
     keeper::{self, KeeperEnd, KeeperOptions, exit_code},
 };
-use bramble_host::{Places, boot::imagers_script};
+use bramble_host::{Places, boot::imagers_script, consoles::Consoles};
 use clap::{
     Args,
     builder::{PathBufValueParser, TypedValueParser},
@@ -88,8 +88,8 @@ impl Daemon {
         };
         match runtime.map(clean) {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => eprintln!("bramble: {}", bramble_cluster::chain(&error)),
-            Err(error) => eprintln!("bramble: {error}"),
+            Ok(Err(error)) => Consoles::print(&bramble_cluster::chain(&error)),
+            Err(error) => Consoles::print(&error.to_string()),
         }
     }
 
@@ -105,13 +105,17 @@ impl Daemon {
 
     fn run_kept(self, config: Config) -> Result<()> {
         let runtime = runtime::start().context("cannot start the daemon's runtime")?;
-        match runtime.block_on(node::run(&self, config, Problems::default())) {
+        let ended = runtime.block_on(node::run(&self, config, Problems::default()));
+        if let (true, Err(error)) = (self.appliance, &ended) {
+            crate::appliance::status::record_failure(&self.run_dir, error);
+        }
+        match ended {
             Ok(node::End::Orderly) => end(exit_code::END),
             Ok(node::End::Restart) => end(exit_code::RESTART),
             Ok(node::End::Reboot) => end(exit_code::REBOOT),
             Ok(node::End::PowerOff) => end(exit_code::POWER_OFF),
             Err(error) if error.is::<node::Unusable>() => {
-                eprintln!("bramble: {error:#}");
+                Consoles::print(&format!("{error:#}"));
                 end(exit_code::REFUSED)
             }
             Err(error) => Err(error),

@@ -38,6 +38,8 @@ mod updating;
 
 use std::{path::PathBuf, process::ExitCode};
 
+use bramble_host::consoles::Consoles;
+
 pub use daemon::Daemon;
 
 #[global_allocator]
@@ -75,7 +77,7 @@ fn exit_code(result: anyhow::Result<()>) -> ExitCode {
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("bramble: {error:#}");
+            Consoles::print(&format!("{error:#}"));
             ExitCode::FAILURE
         }
     }

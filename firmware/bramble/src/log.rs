@@ -1,5 +1,6 @@
 //! What this process tells on its standard error.
 
+use bramble_host::consoles::Consoles;
 use tracing_subscriber::{Layer, filter::Targets, layer::SubscriberExt, util::SubscriberInitExt};
 
 /// What is logged unless `BRAMBLE_LOG` says otherwise. The consensus library takes for errors what
@@ -13,6 +14,6 @@ pub(crate) fn start() {
         eprintln!("bramble: BRAMBLE_LOG: {error}; using `{LOG}`");
         Targets::new().with_default(tracing::Level::INFO)
     });
-    let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).compact();
+    let lines = tracing_subscriber::fmt::layer().with_writer(|| Consoles).compact();
     tracing_subscriber::registry().with(lines.with_filter(targets)).init();
 }

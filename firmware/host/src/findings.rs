@@ -1,6 +1,6 @@
 //! What a phase of the boot has to say: in the boot's report, and on the console at once.
 
-use std::io::{self, Write};
+use crate::consoles::Consoles;
 
 /// What a phase did and what it found wrong.
 #[derive(Debug, Default)]
@@ -25,5 +25,5 @@ impl Findings {
 
 /// A line on the console. One that cannot be written is lost: there is nobody to tell.
 pub(crate) fn say(line: &str) {
-    let _ = writeln!(io::stderr().lock(), "bramble: {line}");
+    Consoles::print(line);
 }

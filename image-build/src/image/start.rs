@@ -1,6 +1,7 @@
 //! The first partition: what chooses the slot, and the file that owners edit.
 
 use anyhow::Result;
+use bramble_host::status_file;
 
 use crate::{deb::Tree, fat::Volume, kind::Kind};
 
@@ -35,6 +36,8 @@ pub(super) fn volume(kind: Kind, packages: &Tree) -> Result<Volume> {
     settings.resize(SETTINGS_BYTES.max(settings.len()), b'\n');
     volume.file("bramble.toml", settings);
     volume.file("README.txt", README.replace('\n', "\r\n"));
+    let status = status_file::padded(status_file::NO_PROBLEMS, status_file::BYTES);
+    volume.file(status_file::NAME, status);
     Ok(volume)
 }
 

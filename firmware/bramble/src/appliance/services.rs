@@ -9,8 +9,9 @@ use bramble_host::{
     Places, Sources,
     boot::Report,
     clock,
+    consoles::Consoles,
     led::Led,
-    mailbox::{Mailbox, Throttled},
+    mailbox::{Mailbox, MailboxError, Throttled},
     modules,
     update::{Card, RebootFlag},
 };
@@ -64,8 +65,15 @@ pub(crate) fn start_network(
     tasks.spawn(networking::run(settings, config.time.servers.clone(), sender, set_clock));
     tasks.spawn(report(status.clone(), problems.clone()));
     tasks.spawn(load_drivers());
-    if let Ok(mailbox) = Mailbox::open(&Places::default()) {
-        tasks.spawn(watch_power(mailbox, problems.clone(), power.clone()));
+    match Mailbox::open(&Places::default()) {
+        Ok(mailbox) => {
+            tasks.spawn(watch_power(mailbox, problems.clone(), power.clone()));
+        }
+        Err(MailboxError::NoMailbox) => {}
+        Err(error) => warn!(
+            error = bramble_cluster::chain(&error),
+            "undervoltage is not monitored, and an update that fails before PID 1 is not rolled back"
+        ),
     }
     status
 }
@@ -111,7 +119,7 @@ impl RebootFlag for FirmwareFlag {
 pub(crate) fn say_ready(report: Option<&Report>) {
     let kernel = report.map_or(0, |report| report.kernel_ms);
     let now = u64::try_from(clock::since_power_on().as_millis()).unwrap_or(u64::MAX);
-    eprintln!("bramble: API ready after {} ms", now.saturating_sub(kernel));
+    Consoles::print(&format!("API ready after {} ms", now.saturating_sub(kernel)));
 }
 
 async fn report(mut status: watch::Receiver<Status>, problems: Problems) -> Result<Infallible> {

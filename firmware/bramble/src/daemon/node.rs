@@ -39,7 +39,10 @@ use tracing::info;
 
 use super::Daemon;
 use crate::{
-    appliance::services::{self, PowerSupply},
+    appliance::{
+        services::{self, PowerSupply},
+        status,
+    },
     authority,
     board::ThisBoard,
     current_agent::CurrentAgent,
@@ -131,6 +134,9 @@ pub(crate) async fn run(daemon: &Daemon, config: Config, problems: Problems) -> 
         let Parts { peering, manager, problems, .. } = &parts;
         services::say_ready(report.as_ref());
         services::start_light(peering, manager, problems, &mut tasks);
+        if let Some((disk, network)) = report.clone().and_then(|it| it.disk).zip(network.clone()) {
+            tasks.spawn(status::run(disk, network, peering.clone(), problems.clone()));
+        }
     }
     if let Some(mqtt) = config.mqtt.clone() {
         tasks.spawn(reporting(&parts, supply.subscribe(), page).run(mqtt, api));
