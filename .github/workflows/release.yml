@@ -16,7 +16,7 @@ jobs:
       - name: Install what builds it
         run: |
           sudo apt-get update -qq
-          sudo apt-get install -y -qq gcc-aarch64-linux-gnu libc6-dev-arm64-cross
+          sudo apt-get install -y -qq gcc-aarch64-linux-gnu libc6-dev-arm64-cross device-tree-compiler
           rustup target add x86_64-unknown-linux-musl aarch64-unknown-linux-musl
       - name: Build
         env:
