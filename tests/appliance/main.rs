@@ -42,4 +42,5 @@ mod three_boards;
 mod update_file;
 mod updates;
 mod vlan;
+mod vpn;
 mod watchdog;
