@@ -12,6 +12,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
+use bramble_host::{Places, programs};
 use bramble_network::{
     sntp::{self, Policy},
     uplink::{self, Origin, Settings, Status},
@@ -36,6 +37,11 @@ pub(crate) async fn run(
     status: watch::Sender<Status>,
     set_clock: impl Fn(SystemTime) -> io::Result<()>,
 ) -> Result<Infallible> {
+    if settings.wifi.is_none()
+        && let Err(error) = programs::discard(&Places::default(), "wpa_supplicant")
+    {
+        warn!(%error, "failed to free the memory of the unused Wi-Fi supplicant");
+    }
     let logged = status.subscribe();
     let asked = status.subscribe();
     tokio::select! {

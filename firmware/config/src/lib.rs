@@ -274,8 +274,10 @@ impl Config {
     /// never with a value that may be a secret.
     pub fn read_lenient(file: &(impl AsRef<[u8]> + ?Sized)) -> (Self, Vec<String>) {
         let (settings, mut problems) = lenient::gather(&Text::decode(file.as_ref()));
+        let has_unread_lines = !problems.is_empty();
         let (mut config, unsound) = lenient::sift(settings);
         problems.extend(unsound);
+        problems.extend(network::refuse_downgrade(&mut config.wifi, has_unread_lines, &problems));
         problems.extend(config.settle());
         (config, problems)
     }

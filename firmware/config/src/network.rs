@@ -149,7 +149,7 @@ pub struct WifiConfig {
     /// The network's name, 1 to 32 bytes.
     #[serde(deserialize_with = "ssid")]
     pub ssid: String,
-    /// Its WPA2 password: 8 to 63 characters, or the key itself as 64 hexadecimal digits. Without
+    /// Its password: 8 to 63 characters, or the WPA2 key as 64 hexadecimal digits. Without
     /// one the network is open.
     #[serde(deserialize_with = "passphrase")]
     pub password: Option<String>,
@@ -166,6 +166,19 @@ impl fmt::Debug for WifiConfig {
     }
 }
 
+/// Drops a network without a password if the password may have been lost to one of the file's
+/// `problems`. Otherwise a typo would make the node join any open network of the same name.
+pub(super) fn refuse_downgrade(
+    wifi: &mut Option<WifiConfig>,
+    has_unread_lines: bool,
+    problems: &[String],
+) -> Option<String> {
+    let is_suspect = |problem: &String| problem.contains("[wifi]") || problem.contains("unknown");
+    let is_doubtful = has_unread_lines || problems.iter().any(is_suspect);
+    wifi.take_if(|wifi| is_doubtful && wifi.password.is_none() && !wifi.ssid.is_empty())?;
+    Some("[wifi]: not used, because it has no valid password and the file has errors".to_owned())
+}
+
 /// `[time]`
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -173,4 +186,25 @@ pub struct TimeConfig {
     /// Names or addresses of time servers; by default some public ones.
     #[serde(deserialize_with = "servers")]
     pub servers: Vec<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::Config;
+
+    #[test]
+    fn a_lost_password_does_not_make_the_network_open() {
+        for line in [
+            "password = 'short'",
+            "pasword = 'long enough'",
+            "password = long enough",
+            "[time]\npassword = 'long enough'",
+        ] {
+            let (config, problems) = Config::read_lenient(&format!("[wifi]\nssid = 'a'\n{line}\n"));
+            assert_eq!(config.wifi, None, "{line}");
+            assert!(problems[1].starts_with("[wifi]: not used"), "{problems:?}");
+        }
+        let (config, _) = Config::read_lenient("[wifi]\nssid = 'a'\n[network]\nvlan = 0\n");
+        assert!(config.wifi.is_some_and(|wifi| wifi.password.is_none()));
+    }
 }

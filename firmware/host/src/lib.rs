@@ -51,6 +51,7 @@ mod panics;
 mod places;
 pub mod power;
 pub mod profile;
+pub mod programs;
 pub mod room;
 mod sensors;
 pub mod slot;

@@ -34,7 +34,14 @@ use crate::Places;
 const COMPRESSED: ModuleInitFlags = ModuleInitFlags::from_bits_retain(4);
 /// What modules are told. NFS asks servers to tell it of changes in folders; some that do not know how answer the
 /// first look into each folder with an error. A module ignores what it does not know.
-const PARAMETERS: &[(&str, &str)] = &[("nfsv4", "directory_delegations=N")];
+const PARAMETERS: &[(&str, &str)] = &[
+    ("nfsv4", "directory_delegations=N"),
+    // Leaves roaming and the handshake to wpa_supplicant. The bits are those of brcmfmac's
+    // feature.h: FWSUP (13) and SAE (19), the unreliable in-firmware supplicant; DUMP_OBSS (21),
+    // which floods the kernel log; and SAE_EXT (25), which the driver advertises for a Pi's radio
+    // but implements only for other chips, so that WPA2/WPA3 networks could not be joined.
+    ("brcmfmac", "roamoff=1 feature_disable=0x2282000"),
+];
 /// The program that the kernel runs when it wants a module: a link to this binary.
 const MODPROBE: &str = "/sbin/modprobe";
 /// Files of the index are read up to here; Debian's whole one has 2 MiB.

@@ -9,6 +9,7 @@
 //! - **port**: one interface of the uplink at work.
 //! - **carrier**: that the other end of the cable, or the access point, is there.
 
+mod eee;
 mod interfaces;
 pub(crate) mod kernel;
 mod plan;
@@ -19,7 +20,7 @@ pub(crate) mod socket;
 mod sysctl;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, btree_map::Entry},
     convert::Infallible,
     net::IpAddr,
     path::Path,
@@ -38,7 +39,7 @@ use tokio::{
     task::{Id, JoinError},
 };
 
-use crate::wifi;
+use crate::{blocking::blocking, wifi};
 use interfaces::{ChosenInterfaces, vlan_name};
 use kernel::{Kernel, Link, is_global};
 use port::{Port, PortError, Report};
@@ -89,6 +90,8 @@ struct Uplink {
     ports: BTreeMap<u32, Handle>,
     running: JoinSet<Result<Infallible, PortError>>,
     radio: Option<RadioHandle>,
+    /// The wired interfaces whose EEE setting has been handled, and the problem with each.
+    eee: BTreeMap<u32, Option<String>>,
     changed: Arc<Notify>,
 }
 
@@ -117,6 +120,7 @@ impl Uplink {
             ports: BTreeMap::new(),
             running: JoinSet::new(),
             radio: None,
+            eee: BTreeMap::new(),
             changed: Arc::new(Notify::new()),
         })
     }
@@ -148,6 +152,7 @@ impl Uplink {
         if self.bring_up(&links, &mut choice).await {
             links = self.kernel.links().await?;
         }
+        self.keep_eee_off(&links, &mut choice).await;
         let carriers = self.carriers(&links, &choice);
         self.ports.retain(|index, handle| {
             // Its task ends as soon as nobody tells it of its link.
@@ -196,6 +201,18 @@ impl Uplink {
         has_changed
     }
 
+    /// Turns EEE off once for each affected interface, before its link has negotiated.
+    async fn keep_eee_off(&mut self, links: &[Link], choice: &mut ChosenInterfaces) {
+        self.eee.retain(|index, _| choice.wired.contains(index));
+        for link in links.iter().filter(|link| link.is_up && choice.wired.contains(&link.index)) {
+            if let Entry::Vacant(entry) = self.eee.entry(link.index) {
+                let error = blocking(eee::disable_if_affected(&link.name)).await.err();
+                entry.insert(error.map(|error| format!("{}: {}", link.name, chain(&error))));
+            }
+        }
+        choice.problems.extend(self.eee.values().flatten().cloned());
+    }
+
     /// The interfaces that carry our addresses: those chosen, or their VLANs. With the metric of
     /// their routes.
     fn carriers(&self, links: &[Link], choice: &ChosenInterfaces) -> Vec<(Link, u32)> {
@@ -229,7 +246,7 @@ impl Uplink {
         let told = watch::Sender::new(None);
         let problem = told.subscribe();
         let mut running = JoinSet::new();
-        running.spawn(wifi::run(wifi.clone(), link.index, link.name.clone(), told));
+        running.spawn(wifi::run(wifi.clone(), link.name.clone(), told));
         let (mut problems, changed) = (problem.clone(), Arc::clone(&self.changed));
         running.spawn(async move {
             while problems.changed().await.is_ok() {

@@ -19,14 +19,11 @@ pub(crate) fn uplink(config: &Config, hostname: &str) -> Settings {
     settings.interface.clone_from(&network.interface);
     settings.vlan = network.vlan;
     settings.dns.clone_from(&network.dns);
-    // An open network has no passphrase, and none is joined: anybody could be it.
-    settings.wifi = config.wifi.as_ref().and_then(|wifi| {
-        Some(Wifi {
-            ssid: wifi.ssid.clone(),
-            passphrase: wifi.password.clone()?,
-            country: wifi.country.clone(),
-            hidden: wifi.hidden,
-        })
+    settings.wifi = config.wifi.as_ref().map(|wifi| Wifi {
+        ssid: wifi.ssid.clone(),
+        passphrase: wifi.password.clone(),
+        country: wifi.country.clone(),
+        hidden: wifi.hidden,
     });
     settings
 }
@@ -61,6 +58,12 @@ mod tests {
         assert_eq!((address.to_string().as_str(), prefix), ("10.0.0.7", 16));
         assert_eq!(gateway, Some([10, 0, 0, 1].into()));
         assert_eq!(seek_on(&config), Interfaces::Tagged(12));
+    }
+
+    #[test]
+    fn a_network_without_a_password_is_open() {
+        let wifi = uplink(&read("[wifi]\nssid = 'guests'\n"), "kitchen").wifi.expect("it is used");
+        assert_eq!((wifi.ssid.as_str(), wifi.passphrase), ("guests", None));
     }
 
     #[test]

@@ -131,7 +131,7 @@ mod tests {
         assert_eq!(choose(&settings).wireless, None);
         settings.wifi = Some(Wifi {
             ssid: "home".into(),
-            passphrase: "long enough".into(),
+            passphrase: Some("long enough".into()),
             country: None,
             hidden: false,
         });

@@ -55,13 +55,13 @@ pub enum Method {
     },
 }
 
-/// A wireless network protected by WPA2 with a passphrase.
+/// A wireless network.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Wifi {
     /// Its name.
     pub ssid: String,
-    /// Its passphrase, or its key in 64 hexadecimal digits.
-    pub passphrase: String,
+    /// Its passphrase, or its key in 64 hexadecimal digits. `None` for an open network.
+    pub passphrase: Option<String>,
     /// The country whose rules for radios hold, as two letters.
     pub country: Option<String>,
     /// Whether it does not announce its name.

@@ -5,7 +5,6 @@ use std::num::NonZeroU32;
 use ring::pbkdf2;
 
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).expect("not zero");
-const SSID_MAX: usize = 32;
 
 /// The pairwise master key of a network.
 pub(super) struct Key(pub(super) [u8; 32]);
@@ -24,13 +23,15 @@ pub(super) enum KeyError {
     Country,
 }
 
+/// Whether the password is given as the derived key, as Raspberry Pi Imager does.
+pub(super) fn is_hashed(passphrase: &str) -> bool {
+    passphrase.len() == 64
+}
+
 /// Derives the key; 64 hexadecimal digits are one already.
 pub(super) fn derive(passphrase: &str, ssid: &str) -> Result<Key, KeyError> {
-    if ssid.is_empty() || ssid.len() > SSID_MAX {
-        return Err(KeyError::Ssid);
-    }
     let bytes = passphrase.as_bytes();
-    if bytes.len() == 64 {
+    if is_hashed(passphrase) {
         return hexadecimal(bytes).map(Key).ok_or(KeyError::Passphrase);
     }
     if !(8..=63).contains(&bytes.len()) || !bytes.iter().all(|byte| (32..127).contains(byte)) {
@@ -76,7 +77,5 @@ mod tests {
         assert_eq!(refused("short", "home"), Some(KeyError::Passphrase));
         assert_eq!(refused(&"g".repeat(64), "home"), Some(KeyError::Passphrase));
         assert_eq!(refused("pässword", "home"), Some(KeyError::Passphrase));
-        assert_eq!(refused("password", ""), Some(KeyError::Ssid));
-        assert_eq!(refused("password", &"x".repeat(33)), Some(KeyError::Ssid));
     }
 }

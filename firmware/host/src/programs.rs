@@ -1,0 +1,45 @@
+//! Optional programs in the initramfs, which occupy memory even if they never run.
+//!
+//! For each one, the image lists the files that nothing else needs in `programs/NAME`.
+
+use std::{fs, io};
+
+use crate::Places;
+
+/// Frees the memory of a program that is not needed until the next boot.
+///
+/// # Errors
+/// If a listed file cannot be removed. An image without such a list keeps the program.
+pub fn discard(places: &Places, name: &str) -> io::Result<()> {
+    let list = match fs::read_to_string(places.image.join("programs").join(name)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        list => list?,
+    };
+    list.lines().try_for_each(|path| match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Places, discard, fs};
+
+    #[test]
+    fn only_the_listed_files_are_removed() {
+        let root = tempfile::tempdir().unwrap();
+        let places = Places { image: root.path().to_owned(), ..Places::default() };
+        let (own, shared) = (root.path().join("tool"), root.path().join("libc.so.6"));
+        fs::write(&own, "").unwrap();
+        fs::write(&shared, "").unwrap();
+        discard(&places, "tool").unwrap();
+        assert!(own.exists(), "there is no list yet");
+        fs::create_dir(root.path().join("programs")).unwrap();
+        fs::write(root.path().join("programs/tool"), format!("{}\n", own.display())).unwrap();
+        // A restarted daemon discards it again.
+        for _ in 0..2 {
+            discard(&places, "tool").unwrap();
+            assert!(!own.exists() && shared.exists());
+        }
+    }
+}
