@@ -93,6 +93,7 @@ impl Boards {
             trusts: Arc::new(|_| true),
             managers: Arc::new(move || managers.clone()),
             wall_clock: Arc::new(now),
+            runtime: runtime.handle().clone(),
         }))?;
         self.fabric.plug(consensus.clone(), runtime.handle().clone());
         self.running[number] = Some(Board { consensus, runtime: Some(runtime) });

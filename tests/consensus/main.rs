@@ -3,11 +3,13 @@
 
 mod board;
 mod clash;
+mod disk;
 mod fabric;
 mod failover;
 mod founding;
 mod idle;
 mod quorum;
+mod slow_disks;
 mod snapshots;
 mod space;
 mod versions;

@@ -11,7 +11,7 @@ fn rotation(number: u16) -> Command {
 }
 
 /// Enough entries for a snapshot and a purge, many at a time.
-fn write_much(boards: &Boards, through: usize) {
+pub(crate) fn write_much(boards: &Boards, through: usize) {
     for batch in 0..60_u16 {
         let consensus = boards.consensus(through);
         let proposals =

@@ -110,6 +110,7 @@ macro_rules! firmware {
                     trusts: Arc::new(|_| true),
                     managers: Arc::new(|| (0..3).map(NodeId::from_random).collect()),
                     wall_clock: Arc::new(|| Timestamp::from_millis(1)),
+                    runtime: runtime.handle().clone(),
                 }));
                 let consensus = consensus.expect("the consensus starts");
                 let (serving, handle) = (consensus.clone(), runtime.handle().clone());

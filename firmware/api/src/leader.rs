@@ -14,7 +14,10 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bramble_cluster::NodeId;
-use bramble_manager::{Leadership, consensus::ProposeError};
+use bramble_manager::{
+    Leadership,
+    consensus::{LEADER_TIMEOUT, ProposeError},
+};
 use serde_json::Value;
 
 use crate::{
@@ -114,7 +117,9 @@ async fn pass_on(api: &Api, right: Right, request: Request) -> Result<Passed, Ap
                 Err(error)
             };
         }
-        if started.elapsed() >= ELECTION_WAIT {
+        // Slow disks prolong an election.
+        let can_elect = api.cluster.leadership.borrow().reaches_majority();
+        if started.elapsed() >= if can_elect { LEADER_TIMEOUT } else { ELECTION_WAIT } {
             return Err(nobody_leads(api));
         }
         tokio::time::sleep(LOOK_AGAIN).await;

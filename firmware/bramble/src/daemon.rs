@@ -104,8 +104,9 @@ impl Daemon {
     }
 
     fn run_kept(self, config: Config) -> Result<()> {
-        let runtime = runtime::start().context("cannot start the daemon's runtime")?;
-        let ended = runtime.block_on(node::run(&self, config, Problems::default()));
+        let raft = runtime::raft().context("cannot start the Raft runtime")?;
+        let runtime = runtime::general().context("cannot start the daemon's runtime")?;
+        let ended = runtime.block_on(node::run(&self, config, Problems::default(), raft.handle()));
         if let (true, Err(error)) = (self.appliance, &ended) {
             crate::appliance::status::record_failure(&self.run_dir, error);
         }

@@ -10,12 +10,14 @@
 //!   beginning; [`locking`], what they are sealed by; [`store`] and [`state_machine`] are the same two as openraft sees them.
 //! - [`wire`]: the messages; [`link`] and [`transport`]: asking; [`server`]: answering.
 //! - [`propose`], [`voters`], [`observe`]: what the rest of the manager uses; [`full_disk`]: what
-//!   of it goes on without room.
+//!   of it goes on without room; [`timing`]: the timeouts.
 
 mod alone;
+mod config;
 mod error;
 mod folder;
 mod full_disk;
+mod heartbeat;
 mod import;
 mod link;
 mod local_view;
@@ -32,6 +34,7 @@ mod snapshot;
 mod space;
 mod state_machine;
 mod store;
+mod timing;
 mod transport;
 mod types;
 mod voters;
@@ -42,14 +45,18 @@ use std::{
     fmt,
     path::PathBuf,
     sync::{Arc, Mutex, OnceLock, PoisonError, RwLock},
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use bramble_cluster::{ClusterState, Command, NodeId, Outcome, Timestamp, chain};
-use openraft::{Config, RaftState, SnapshotPolicy, StepDownPolicy, errors::Fatal};
-use tokio::sync::{mpsc, watch};
+use openraft::{RaftState, errors::Fatal};
+use tokio::{
+    runtime::Handle,
+    sync::{mpsc, watch},
+};
 use tokio_util::task::AbortOnDropHandle;
 
+pub(crate) use self::timing::COMMIT_TIMEOUT;
 pub use self::{
     alone::AloneError,
     error::{FoundError, StartError},
@@ -58,6 +65,7 @@ pub use self::{
     log::LogError,
     propose::{PROPOSAL_BYTES, ProposeError},
     snapshot::SnapshotError,
+    timing::{ELECTION, HEARTBEAT, LEADER_TIMEOUT},
     voters::VotersError,
 };
 use self::{
@@ -67,6 +75,7 @@ use self::{
     locking::Seal,
     log::Log,
     reachability::Reachability,
+    runtime::spawn_on,
     space::Space,
     state_machine::{LastInstant, StateMachine},
     store::LogStore,
@@ -76,17 +85,6 @@ use self::{
 };
 use crate::{Dial, DiskKey, Leadership, clock::ClusterClock};
 
-/// A leader shows itself this often.
-pub const HEARTBEAT: Duration = Duration::from_millis(125);
-/// A follower that does not hear of the leader waits between these before it campaigns, after the
-/// leader's lease (the longer of the two) has passed.
-pub const ELECTION: (Duration, Duration) = (Duration::from_millis(300), Duration::from_millis(450));
-/// Items between snapshots.
-const SNAPSHOT_ITEMS: u64 = 2_000;
-/// Items kept behind a snapshot, for followers that are a little late.
-const KEPT_ITEMS: u64 = 500;
-/// A follower that lags more items than this gets a snapshot.
-const LAGGING_ITEMS: u64 = 5_000;
 /// How long founding may take: two flushes and an election of one.
 const FOUND_PATIENCE: Duration = Duration::from_secs(10);
 
@@ -114,6 +112,8 @@ pub struct ConsensusConfig {
     pub managers: Arc<dyn Fn() -> Vec<NodeId> + Send + Sync>,
     /// What this board believes the time to be.
     pub wall_clock: Arc<dyn Fn() -> Timestamp + Send + Sync>,
+    /// Runs Raft and its outgoing connections, whichever runtime calls the consensus.
+    pub runtime: Handle,
 }
 
 impl fmt::Debug for ConsensusConfig {
@@ -140,6 +140,7 @@ struct Inner {
     locked: watch::Sender<Option<lock_file::LockFile>>,
     trusts: Arc<dyn Fn(NodeId) -> bool + Send + Sync>,
     managers: Arc<dyn Fn() -> Vec<NodeId> + Send + Sync>,
+    runtime: Handle,
     links: Links,
     reachability: Reachability,
     view: LocalView,
@@ -203,7 +204,8 @@ impl Consensus {
                 locked: watch::Sender::new(None),
                 trusts: config.trusts,
                 managers: config.managers,
-                links: Links::new(config.dial, reachability.clone()),
+                links: Links::new(config.dial, reachability.clone(), config.runtime.clone()),
+                runtime: config.runtime,
                 reachability,
                 view,
                 clock: ClusterClock::new(config.wall_clock),
@@ -219,7 +221,8 @@ impl Consensus {
                 others_room: Mutex::default(),
             }),
         };
-        bramble_threads::spawn(voters::handle_events(Arc::downgrade(&consensus.inner), events));
+        let events = voters::handle_events(Arc::downgrade(&consensus.inner), events);
+        spawn_on(&consensus.inner.runtime, events).detach();
         if let Some(lock) = folder::lock(&consensus.inner.folder)? {
             tracing::warn!("this manager is locked: run `docker swarm unlock`");
             *consensus.inner.lifecycle.lock().await = false;
@@ -296,6 +299,11 @@ impl Consensus {
     /// How long ago a quorum last answered this node as leader; `None` if it does not lead.
     pub fn quorum_age(&self) -> Option<Duration> {
         self.inner.view.quorum_age()
+    }
+
+    /// Whether recent flushes of this node's log were slow enough to delay the cluster's writes.
+    pub fn is_disk_slow(&self) -> bool {
+        self.running().is_some_and(|running| running.log.latency().is_slow(Instant::now()))
     }
 
     /// Whether this node holds no log.
@@ -400,11 +408,14 @@ impl Consensus {
             self.inner.last_instant.clone(),
         )
         .map_err(|error| restore(error.to_string()))?;
-        let transport = Transport::new(self.inner.links.clone(), self.inner.view.clone());
+        let (links, view) = (self.inner.links.clone(), self.inner.view.clone());
+        let transport = Transport::new(links, view, log.latency().clone());
         let store = LogStore::new(Arc::clone(&log));
-        let config = config(is_filling).map_err(|error| restore(error.to_string()))?;
-        let raft = Raft::new(Voter(node), config, transport, store, machine)
+        let config = config::build(is_filling).map_err(|error| restore(error.to_string()))?;
+        let raft = Raft::new(Voter(node), config, transport, store, machine);
+        let raft = spawn_on(&self.inner.runtime, raft)
             .await
+            .map_err(|error| restore(error.to_string()))?
             .map_err(|error| restore(error.to_string()))?;
         let is_alone = is_sole_voter(&raft, node).await;
         if is_alone.map_err(|error| restore(error.to_string()))? && !is_filling {
@@ -413,7 +424,7 @@ impl Consensus {
             elected.map_err(|error| restore(error.to_string()))?;
         }
         let observer = observe::run(Arc::downgrade(&self.inner), raft.clone(), Arc::clone(&log));
-        let observer = AbortOnDropHandle::new(bramble_threads::spawn(observer));
+        let observer = spawn_on(&self.inner.runtime, observer);
         let filling = Mutex::new(is_filling.then(Filling::default));
         let running = Arc::new(Running { raft, log, space, filling, _observer: observer });
         self.set_running(Some(Arc::clone(&running)));
@@ -457,34 +468,6 @@ async fn is_sole_voter(raft: &Raft, node: NodeId) -> Result<bool, Fatal<Types>> 
         state.membership_state.effective().voter_ids().eq([Voter(node)])
     };
     raft.with_raft_state(is_alone).await
-}
-
-fn config(is_filling: bool) -> Result<Arc<Config>, openraft::ConfigError> {
-    let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    let config = Config {
-        cluster_name: "bramble".to_owned(),
-        heartbeat_interval: millis(HEARTBEAT),
-        election_timeout_min: millis(ELECTION.0),
-        election_timeout_max: millis(ELECTION.1),
-        enable_elect: !is_filling,
-        enable_pre_vote: Some(true),
-        // The state is rebuilt from the log: a leader that comes back must win its quorum again
-        // before it knows what is committed.
-        enable_leader_restore: Some(false),
-        // A follower that lost its log is told from one that lags, and taken in again; see
-        // `voters`. Without this a leader would panic over it.
-        allow_log_reversion: Some(true),
-        removed_leader_step_down: StepDownPolicy::After(150),
-        // It would give up a leader that stood still for half a second; see `transport`.
-        quorum_loss_probe_interval: None,
-        broadcast_submitted_on_append: Some(true),
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ITEMS),
-        max_in_snapshot_log_to_keep: KEPT_ITEMS,
-        purge_batch_size: KEPT_ITEMS / 2,
-        replication_lag_threshold: LAGGING_ITEMS,
-        ..Config::default()
-    };
-    config.validate().map(Arc::new)
 }
 
 /// Receives [`Event`]s.

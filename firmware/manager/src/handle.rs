@@ -82,6 +82,7 @@ pub struct Hearing {
 
 impl Manager {
     /// Starts: a board with a log rejoins the other managers, any other waits to be chosen.
+    /// Raft runs on [`Peering::raft_runtime`], and everything else on the caller's runtime.
     pub async fn start(config: ManagerConfig, peering: Peering) -> Result<Self, StartError> {
         let consensus = Consensus::start(consensus_config(config, &peering)).await?;
         if consensus.outdated().is_none() && !consensus.is_locked() {
@@ -89,6 +90,7 @@ impl Manager {
         }
         let mut tasks = JoinSet::new();
         if let Some(incoming) = peering.incoming(Protocol::Raft) {
+            let _context = peering.raft_runtime().enter();
             tasks.spawn(converse(consensus.clone(), incoming));
         }
         if let Some(admissions) = peering.admissions() {
@@ -141,6 +143,11 @@ impl Manager {
         self.consensus.outdated()
     }
 
+    /// Whether recent flushes of this node's log were slow enough to delay the cluster's writes.
+    pub fn is_disk_slow(&self) -> bool {
+        self.consensus.is_disk_slow()
+    }
+
     /// Whether this board's log waits for the unlock key.
     pub fn is_locked(&self) -> bool {
         self.consensus.is_locked()
@@ -186,8 +193,8 @@ impl Manager {
         }
     }
 
-    /// Proposes commands, from whichever board. Each has an outcome of its own. Without a quorum
-    /// this fails within about a second.
+    /// Proposes commands, from whichever board. Each has an outcome of its own. While no
+    /// majority is reachable this fails within about a second.
     pub async fn propose(&self, commands: Vec<Command>) -> Result<Vec<Outcome>, ProposeError> {
         self.consensus.propose(commands).await
     }
@@ -274,6 +281,7 @@ pub(crate) fn consensus_config(config: ManagerConfig, peering: &Peering) -> Cons
         }),
         managers: Arc::new(move || managers(&managing)),
         wall_clock: Arc::new(move || dating.clock().now()),
+        runtime: peering.raft_runtime().clone(),
     }
 }
 

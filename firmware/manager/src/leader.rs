@@ -15,7 +15,10 @@ use tokio::{
 };
 
 use crate::{
-    Leadership, consensus::VotersError, consensus_handle::ConsensusHandle, contacts::Contacts,
+    Leadership,
+    consensus::{COMMIT_TIMEOUT, VotersError},
+    consensus_handle::ConsensusHandle,
+    contacts::Contacts,
     decisions::Decisions,
 };
 
@@ -30,7 +33,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 const VOTERS_PAUSE: Duration = Duration::from_secs(1);
 
 /// A proposal that is not answered by then is given up; the next round looks again.
-const PROPOSAL: Duration = Duration::from_secs(5);
+const PROPOSAL: Duration = COMMIT_TIMEOUT;
 
 /// What a change of the voters came to.
 type VotersChange = BoxFuture<'static, (BTreeSet<NodeId>, Result<(), VotersError>)>;

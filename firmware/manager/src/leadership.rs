@@ -38,6 +38,11 @@ impl Leadership {
         self.quorum_lost.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
+    /// Whether enough managers respond to elect a leader or to commit, however slow their disks.
+    pub fn reaches_majority(&self) -> bool {
+        self.reachable.len() > self.voters.len() / 2
+    }
+
     /// Whether this node votes.
     pub fn is_voter(&self, node: NodeId) -> bool {
         self.voters.contains(&node)

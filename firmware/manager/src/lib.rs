@@ -16,8 +16,9 @@
 //! - Only `consensus/` names openraft. None of its types go to disk or on the wire.
 //! - A cluster in which nothing happens writes nothing: heartbeats and sensor values stay in
 //!   memory.
-//! - Without a quorum proposals fail within about a second and say how many managers answer;
-//!   reads go on, and say how old they are.
+//! - While no majority is reachable, proposals fail within about a second and say how many managers
+//!   answer; reads go on, and say how old they are.
+//! - Nothing on the consensus runtime waits for a disk or applies an entry. Blocking threads do.
 
 #![forbid(unsafe_code)]
 

@@ -21,6 +21,7 @@ use bramble_peering::{
 use tempfile::TempDir;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
+    runtime::{Builder, Handle},
     task::JoinHandle,
     time::{interval, sleep, timeout},
 };
@@ -38,6 +39,10 @@ struct Board {
 
 impl Board {
     async fn start(folder: &Path) -> Self {
+        Self::start_on(folder, Handle::current()).await
+    }
+
+    async fn start_on(folder: &Path, raft: Handle) -> Self {
         let config = PeeringConfig {
             directory: folder.join("peering"),
             listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 0)),
@@ -48,7 +53,7 @@ impl Board {
             built_at: BUILT_AT,
         };
         std::fs::create_dir_all(&config.directory).expect("a folder");
-        let peering = Peering::start(config).await.expect("peering starts");
+        let peering = Peering::start_with_raft_runtime(config, raft).await.expect("peering starts");
         let config = ManagerConfig { folder: folder.join("consensus") };
         let manager = Manager::start(config, peering.clone()).await.expect("the manager starts");
         let agent = tokio::spawn(be_there(manager.clone(), peering.clone()));
@@ -175,12 +180,11 @@ fn leadership(board: &Board) -> Leadership {
     board.manager.leadership().borrow().clone()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_boards_find_their_managers_and_survive_the_leaders_loss() {
-    let folder = TempDir::new().expect("a folder");
+/// Three managers.
+async fn cluster(folder: &Path, raft: &Handle) -> Vec<Board> {
     let mut boards = Vec::new();
     for number in 0..3 {
-        boards.push(Board::start(&folder.path().join(number.to_string())).await);
+        boards.push(Board::start_on(&folder.join(number.to_string()), raft.clone()).await);
     }
     let draft = boards[0].peering.draft_founding().expect("a draft");
     let cluster = draft.cluster.clone();
@@ -205,6 +209,35 @@ async fn three_boards_find_their_managers_and_survive_the_leaders_loss() {
         state.nodes().values().filter(|node| node.role == Role::Manager).count() == 3
     })
     .await;
+    boards
+}
+
+#[test]
+fn raft_connects_elects_and_commits_while_the_general_runtime_is_blocked() {
+    let folder = TempDir::new().expect("a folder");
+    let raft = Builder::new_multi_thread().worker_threads(1).enable_all().build();
+    let general = Builder::new_current_thread().enable_all().build();
+    let (raft, general) = (raft.expect("a runtime"), general.expect("a runtime"));
+    let boards = general.block_on(cluster(folder.path(), raft.handle()));
+    // Nothing drives the general runtime from here on. The successor has to open connections.
+    let caller = Builder::new_current_thread().enable_all().build().expect("a runtime");
+    caller.block_on(async {
+        let leader = || boards.iter().position(|board| leadership(board).is_leader_here);
+        until("there is a leader", || leader().is_some()).await;
+        let first = leader().expect("a leader");
+        let successor = boards[(first + 1) % 3].id();
+        boards[first].manager.hand_over(successor).await.expect("the transfer starts");
+        until("another node leads", || leader().is_some_and(|it| it != first)).await;
+        for (number, board) in (1..).zip(&boards) {
+            create(board, number).await;
+        }
+    });
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn three_boards_find_their_managers_and_survive_the_leaders_loss() {
+    let folder = TempDir::new().expect("a folder");
+    let mut boards = cluster(folder.path(), &Handle::current()).await;
     for (number, board) in (1..).zip(&boards) {
         create(board, number).await;
     }

@@ -1,4 +1,7 @@
 //! The one port: takes connections, agrees on TLS, greets members and hands conversations on.
+//!
+//! The listener runs on the Raft runtime. Once the client has named its protocol, any handshake but
+//! Raft's moves to the general runtime, so that many reconnecting workers delay no heartbeat.
 
 use std::{
     convert::Infallible,
@@ -13,10 +16,12 @@ use bytes::BytesMut;
 use rustls::server::Acceptor;
 use tokio::{
     net::{TcpListener, TcpStream},
+    runtime::Handle,
     sync::mpsc::{self, OwnedPermit, error::TrySendError},
-    time::{Duration, sleep, timeout},
+    time::{Duration, sleep, timeout, timeout_at},
 };
-use tokio_rustls::{LazyConfigAcceptor, server::TlsStream};
+use tokio_rustls::{LazyConfigAcceptor, StartHandshake, server::TlsStream};
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::{
     NodeCertificate, PeerStream, Protocol, Refusal,
@@ -44,6 +49,7 @@ pub(crate) struct Listener {
     pub(crate) limit: HandshakeLimit,
     pub(crate) queues: Arc<IncomingQueues>,
     pub(crate) join_server: Arc<JoinServer>,
+    pub(crate) general_runtime: Handle,
 }
 
 /// A connection came to nothing.
@@ -108,8 +114,38 @@ impl Listener {
     }
 
     async fn attend(self, stream: TcpStream, from: SocketAddr, permit: HandshakePermit) {
-        let attended = timeout(HANDSHAKE_TIMEOUT, self.agree(stream)).await;
-        let (protocol, stream) = match attended.unwrap_or(Err(AcceptError::TimedOut)) {
+        let deadline = Instant::now() + HANDSHAKE_TIMEOUT;
+        let hello = timeout_at(deadline.into(), read_hello(stream)).await;
+        let (protocol, start) = match hello.unwrap_or(Err(AcceptError::TimedOut)) {
+            Ok(hello) => hello,
+            Err(error) => {
+                permit.failed(Instant::now());
+                return report(from, &error);
+            }
+        };
+        let runtime = match protocol {
+            Protocol::Raft => Handle::current(),
+            _ => self.general_runtime.clone(),
+        };
+        let handshake = {
+            let _context = runtime.enter();
+            bramble_threads::spawn(self.complete((protocol, start), deadline, from, permit))
+        };
+        if let Err(error) = AbortOnDropHandle::new(handshake).await {
+            tracing::debug!(%from, %error, "incoming connection failed");
+        }
+    }
+
+    /// Completes a handshake whose TLS part must end by `deadline`.
+    async fn complete(
+        self,
+        (protocol, start): (Protocol, StartHandshake<TcpStream>),
+        deadline: Instant,
+        from: SocketAddr,
+        permit: HandshakePermit,
+    ) {
+        let attended = timeout_at(deadline.into(), self.agree(protocol, start)).await;
+        let stream = match attended.unwrap_or(Err(AcceptError::TimedOut)) {
             Ok(agreed) => agreed,
             Err(error) => {
                 if !matches!(error, AcceptError::Seeking) {
@@ -136,22 +172,16 @@ impl Listener {
         }
     }
 
-    /// Agrees on a conversation and on TLS.
+    /// Agrees on TLS.
     async fn agree(
         &self,
-        stream: TcpStream,
-    ) -> Result<(Protocol, TlsStream<TcpStream>), AcceptError> {
-        let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await;
-        let start = start.map_err(AcceptError::Tls)?;
-        let protocol = start
-            .client_hello()
-            .alpn()
-            .and_then(|mut names| names.find_map(Protocol::from_name))
-            .ok_or(AcceptError::UnknownProtocol)?;
+        protocol: Protocol,
+        start: StartHandshake<TcpStream>,
+    ) -> Result<TlsStream<TcpStream>, AcceptError> {
         let config = self.dialer.trust.server(protocol).ok_or(AcceptError::Seeking)?;
         let stream = start.into_stream(config).await.map_err(AcceptError::Tls)?;
         protocol.prepare(stream.get_ref().0).map_err(AcceptError::Tcp)?;
-        Ok((protocol, stream))
+        Ok(stream)
     }
 
     /// Greets a member and hands the conversation on.
@@ -219,6 +249,20 @@ impl Listener {
             Standing::Impostor | Standing::Unheard | Standing::Unknown => Err(Refusal::Unknown),
         }
     }
+}
+
+/// Reads the TLS client hello, which names the protocol.
+async fn read_hello(
+    stream: TcpStream,
+) -> Result<(Protocol, StartHandshake<TcpStream>), AcceptError> {
+    let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await;
+    let start = start.map_err(AcceptError::Tls)?;
+    let protocol = start
+        .client_hello()
+        .alpn()
+        .and_then(|mut names| names.find_map(Protocol::from_name))
+        .ok_or(AcceptError::UnknownProtocol)?;
+    Ok((protocol, start))
 }
 
 /// The queues of incoming conversations.

@@ -13,7 +13,10 @@ use bramble_cluster::{
     NodeId, NodeSpec, Peer, Version, format::Vocabulary,
 };
 use bramble_threads::JoinSet;
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::{
+    runtime::Handle,
+    sync::{mpsc, oneshot, watch},
+};
 
 use crate::{
     AdmissionRequest, Applicant, Clock, ClusterKey, ConnectError, Directory, DiskKey, Instance,
@@ -85,6 +88,7 @@ pub(crate) struct Parts {
     pub(crate) is_manager: watch::Sender<bool>,
     pub(crate) discovery: DiscoveryHandle,
     pub(crate) members_file: MembersFile,
+    pub(crate) raft_runtime: Handle,
     pub(crate) tasks: Mutex<JoinSet<Infallible>>,
 }
 
@@ -117,6 +121,11 @@ impl Peering {
     /// Where this board listens.
     pub fn listen_address(&self) -> SocketAddr {
         self.0.dialer.listen
+    }
+
+    /// The runtime for Raft and its connections.
+    pub fn raft_runtime(&self) -> &Handle {
+        &self.0.raft_runtime
     }
 
     /// The time by which certificates are judged.

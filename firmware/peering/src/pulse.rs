@@ -1,34 +1,49 @@
-//! The beat of heartbeats. It is the kernel's timer: tokio's own wakes a board twice for whatever is further away
-//! than 64 ms, and a board that does nothing is woken by little else.
+//! The timer of a node's session heartbeats.
+//!
+//! It has its own thread. While one tokio worker is busy, the other can stay asleep with no thread
+//! polling timers or sockets, and the leader would mark a healthy node as down. A wake-up from
+//! outside the runtime reaches the sleeping worker.
 
-use std::{io, os::fd::AsFd, time::Duration};
+use std::{
+    convert::Infallible,
+    io,
+    sync::{
+        Arc,
+        mpsc::{self, RecvTimeoutError},
+    },
+    thread,
+    time::Duration,
+};
 
-use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
-use tokio::net::unix::pipe;
+use tokio::sync::Semaphore;
 
 /// Beats until it is dropped.
 #[derive(Debug)]
-pub struct Pulse(pipe::Receiver);
+pub struct Pulse {
+    beats: Arc<Semaphore>,
+    _running: mpsc::Sender<Infallible>,
+}
 
 impl Pulse {
     /// The first beat comes after one period.
     pub fn every(period: Duration) -> io::Result<Self> {
-        let flags = TimerFlags::TFD_NONBLOCK | TimerFlags::TFD_CLOEXEC;
-        let timer = TimerFd::new(ClockId::CLOCK_MONOTONIC, flags)?;
-        timer.set(Expiration::Interval(period.into()), TimerSetTimeFlags::empty())?;
-        // Only the way of reading is a pipe's.
-        pipe::Receiver::from_owned_fd_unchecked(timer.as_fd().try_clone_to_owned()?).map(Self)
+        let (running, stopped) = mpsc::channel();
+        let beats = Arc::new(Semaphore::new(0));
+        let due = Arc::clone(&beats);
+        thread::Builder::new().name("pulse".to_owned()).spawn(move || {
+            while stopped.recv_timeout(period) == Err(RecvTimeoutError::Timeout) {
+                if due.available_permits() == 0 {
+                    due.add_permits(1);
+                }
+            }
+        })?;
+        Ok(Self { beats, _running: running })
     }
 
     /// Waits for the next beat; all that were missed are one. Cancel-safe.
     pub async fn beat(&self) -> io::Result<()> {
-        loop {
-            self.0.readable().await?;
-            match self.0.try_read(&mut [0; 8]) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                read => return read.map(drop),
-            }
-        }
+        self.beats.acquire().await.map_err(io::Error::other)?.forget();
+        Ok(())
     }
 }
 
@@ -47,5 +62,18 @@ mod tests {
             pulse.beat().await.unwrap();
         }
         assert!(began.elapsed() >= period * 9, "{:?}", began.elapsed());
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_blocked_worker_does_not_stop_the_beats() {
+        let (sender, beaten) = mpsc::channel();
+        let pulse = Pulse::every(Duration::from_millis(300)).unwrap();
+        bramble_threads::spawn(async move { sender.send(pulse.beat().await.is_ok()) });
+        let blocked = bramble_threads::spawn(async move {
+            // The worker that polls the timers resumes this task.
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            beaten.recv_timeout(Duration::from_secs(20))
+        });
+        assert_eq!(blocked.await.unwrap(), Ok(true));
     }
 }

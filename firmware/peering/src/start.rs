@@ -13,6 +13,7 @@ use bramble_cluster::{NodeDescription, Timestamp};
 use bramble_threads::JoinSet;
 use tokio::{
     net::TcpListener,
+    runtime::Handle,
     sync::{mpsc, watch},
     time::sleep,
 };
@@ -120,19 +121,21 @@ impl Peering {
     /// Starts: loads or makes the identity, listens, announces this board and looks for others.
     /// Needs a tokio runtime; runs until [`Peering::shut_down`].
     pub async fn start(config: PeeringConfig) -> Result<Self, StartError> {
+        Self::start_with_raft_runtime(config, Handle::current()).await
+    }
+
+    /// Like [`Peering::start`], but accepts connections and completes Raft's handshakes on
+    /// `raft_runtime`, so that managers can connect while the caller's runtime is busy.
+    pub async fn start_with_raft_runtime(
+        config: PeeringConfig,
+        raft_runtime: Handle,
+    ) -> Result<Self, StartError> {
         let trust = load(&config)?;
-        let PeeringConfig {
-            directory: folder,
-            listen,
-            cluster_key,
-            applies,
-            discovery,
-            description,
-            ..
-        } = config;
+        let PeeringConfig { listen, cluster_key, applies, discovery, description, .. } = config;
+        let folder = config.directory;
         let instance = Instance(identity::draw().ok_or(StartError::Randomness)?);
         let error = |source| StartError::Listen { address: listen, source };
-        let listener = TcpListener::bind(listen).await.map_err(error)?;
+        let listener = bind(listen, &raft_runtime).await.map_err(error)?;
         let listen = listener.local_addr().map_err(error)?;
         let directory = Directory::default();
         if let Some(member) = trust.member() {
@@ -163,8 +166,9 @@ impl Peering {
             limit: HandshakeLimit::default(),
             queues: queues.clone(),
             join_server: join_server.clone(),
+            general_runtime: Handle::current(),
         };
-        tasks.spawn(port.run(listener));
+        tasks.spawn_on(port.run(listener), &raft_runtime);
         let renewal = Renewal {
             dialer: dialer.clone(),
             server: join_server.clone(),
@@ -184,9 +188,17 @@ impl Peering {
             is_manager,
             discovery,
             members_file,
+            raft_runtime,
             tasks,
         })))
     }
+}
+
+/// Binds a listener whose readiness `runtime` polls.
+async fn bind(address: SocketAddr, runtime: &Handle) -> io::Result<TcpListener> {
+    let listener = TcpListener::bind(address).await?.into_std()?;
+    let _context = runtime.enter();
+    TcpListener::from_std(listener)
 }
 
 /// Loads what is kept from earlier runs.

@@ -32,6 +32,7 @@ use bramble_peering::{
 use bramble_storage::backup::BackupState;
 use bramble_threads::JoinSet;
 use tokio::{
+    runtime::Handle,
     signal::unix::{SignalKind, signal},
     sync::{Notify, mpsc, watch},
 };
@@ -97,7 +98,12 @@ struct Parts {
 ///
 /// # Errors
 /// If a part fails. The keeper then starts another daemon, which finds the containers again.
-pub(crate) async fn run(daemon: &Daemon, config: Config, problems: Problems) -> Result<End> {
+pub(crate) async fn run(
+    daemon: &Daemon,
+    config: Config,
+    problems: Problems,
+    raft: &Handle,
+) -> Result<End> {
     let report = load_report(daemon, &problems);
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
@@ -108,7 +114,7 @@ pub(crate) async fn run(daemon: &Daemon, config: Config, problems: Problems) -> 
     let supply = PowerSupply::default();
     let start_network = || services::start_network(&config, &problems, &supply, &mut tasks);
     let network = daemon.appliance.then(start_network);
-    let start = async || start(daemon, &config, report.as_ref(), &problems).await;
+    let start = async || start(daemon, &config, report.as_ref(), &problems, raft).await;
     let parts = damage::start(&daemon.data_dir, daemon.recover, &problems, start).await?;
     let keeper = parts.keeper.clone();
     tasks.spawn(async { Ok(bramble_containers::attend(keeper).await?) });
@@ -143,7 +149,7 @@ pub(crate) async fn run(daemon: &Daemon, config: Config, problems: Problems) -> 
     }
     let Parts { updating, manager, agent, engine, peering, problems, .. } = &parts;
     tasks.spawn(problems::show(problems.clone(), peering.clone()));
-    tasks.spawn(problems::disk::watch(daemon.data_dir.clone(), problems.clone()));
+    tasks.spawn(problems::disk::watch(daemon.data_dir.clone(), manager.clone(), problems.clone()));
     tasks.spawn(problems::cluster::watch(peering.clone(), manager.clone(), problems.clone()));
     tasks.spawn(problems::ports::watch(agent.clone(), engine.clone(), problems.clone()));
     let (manager, agent) = (manager.clone(), agent.clone());
@@ -211,6 +217,7 @@ async fn start(
     config: &Config,
     report: Option<&Report>,
     problems: &Problems,
+    raft: &Handle,
 ) -> Result<Parts> {
     let mut description = describe(config)?;
     let keeper = Keeper::connect(&daemon.layout().socket()).await?;
@@ -225,7 +232,8 @@ async fn start(
     // Without a report an appliance cannot know, and says no more than it did.
     let is_trial = report.map_or(daemon.appliance, |report| report.is_trial);
     description.understands = updating::understands(&daemon.data_dir, is_trial);
-    let peering = Peering::start(peering_config(daemon, config, &description)?)
+    let settings = peering_config(daemon, config, &description)?;
+    let peering = Peering::start_with_raft_runtime(settings, raft.clone())
         .await
         .context("failed to start cluster communication")?;
     info!(node = %peering.node_id(), hostname = %description.hostname, "node starting");

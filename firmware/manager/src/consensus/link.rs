@@ -16,12 +16,14 @@ use std::{
 use bramble_cluster::{NodeId, Peer};
 use bramble_peering::{BoxedStream, Dial};
 use tokio::{
+    runtime::Handle,
     sync::{Notify, mpsc, oneshot},
     time::{Instant, sleep_until, timeout},
 };
 
 use crate::consensus::{
     reachability::Reachability,
+    runtime::spawn_on,
     wire::{Answer, Ask, Receiver, Reply, Request, Sender},
 };
 
@@ -74,6 +76,7 @@ pub(crate) enum LinkError {
 pub(crate) struct Links {
     dial: Dial,
     reachability: Reachability,
+    runtime: Handle,
     open: Arc<Mutex<BTreeMap<(NodeId, Lane), Link>>>,
 }
 
@@ -96,8 +99,8 @@ impl fmt::Debug for Links {
 
 impl Links {
     /// None yet.
-    pub(crate) fn new(dial: Dial, reachability: Reachability) -> Self {
-        Self { dial, reachability, open: Arc::default() }
+    pub(crate) fn new(dial: Dial, reachability: Reachability, runtime: Handle) -> Self {
+        Self { dial, reachability, runtime, open: Arc::default() }
     }
 
     /// Asks a peer and waits for the reply, however long the peer takes while it shows signs of
@@ -153,7 +156,7 @@ impl Links {
             queue,
             heard: Arc::clone(&heard),
         };
-        bramble_threads::spawn(task.run());
+        spawn_on(&self.runtime, task.run()).detach();
         let link = Link { calls, heard };
         open.insert((node, lane), link.clone());
         link

@@ -44,6 +44,8 @@ pub(crate) struct Followed {
     pub(crate) leader: NodeId,
     /// When that was.
     pub(crate) heard: Instant,
+    /// When the request arrived, which is a flush earlier if it had entries.
+    received: Instant,
     /// When a quorum had last answered it by then; `None` if it had not yet in its term.
     pub(crate) last_quorum: Option<Instant>,
 }
@@ -72,11 +74,15 @@ impl LocalView {
         self.lock().last_quorum.map(|at| at.elapsed())
     }
 
-    /// Something from a leader was accepted.
-    pub(crate) fn follow(&self, leader: NodeId, quorum_age: Option<Duration>) {
-        let heard = Instant::now();
-        let last_quorum = quorum_age.and_then(|age| heard.checked_sub(age));
-        self.lock().followed = Some(Followed { leader, heard, last_quorum });
+    /// A leader's request was accepted. Heartbeats overtake requests that wait for a flush, so
+    /// the request that arrived last counts.
+    pub(crate) fn follow(&self, leader: NodeId, received: Instant, quorum_age: Option<Duration>) {
+        let last_quorum = quorum_age.and_then(|age| received.checked_sub(age));
+        let mut known = self.lock();
+        if known.followed.is_none_or(|it| it.received <= received) {
+            known.followed =
+                Some(Followed { leader, heard: Instant::now(), received, last_quorum });
+        }
     }
 
     /// The leader that was last followed.

@@ -17,6 +17,7 @@ pub(crate) mod record;
 pub(crate) mod segment;
 
 mod contents;
+mod latency;
 mod reserve;
 mod writer;
 
@@ -29,12 +30,14 @@ use std::{
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     thread::JoinHandle,
+    time::Instant,
 };
 
 use bramble_cluster::NodeId;
 use bramble_peering::{DiskKey, SEAL_BYTES};
 use tokio::sync::mpsc;
 
+pub(crate) use self::latency::Latency;
 use self::{
     contents::{Contents, Stored},
     record::{Body, Change, Summary},
@@ -130,6 +133,7 @@ pub(crate) struct Log {
     jobs: mpsc::Sender<Job>,
     writer: Option<JoinHandle<()>>,
     key: DiskKey,
+    latency: Latency,
 }
 
 impl Log {
@@ -138,7 +142,9 @@ impl Log {
         let (contents, segment) = load(folder, node, key)?;
         let (jobs, queue) = mpsc::channel(JOBS);
         let contents = Arc::new(Mutex::new(contents));
-        let writer = Writer::new(folder.to_owned(), segment, Arc::clone(&contents));
+        let latency = Latency::default();
+        let writer =
+            Writer::new(folder.to_owned(), segment, Arc::clone(&contents), latency.clone());
         let thread = std::thread::Builder::new()
             .name("raft-log".to_owned())
             .spawn(move || writer.run(queue))
@@ -147,7 +153,7 @@ impl Log {
                 path: folder.to_owned(),
                 source,
             })?;
-        Ok(Self { contents, jobs, writer: Some(thread), key: key.clone() })
+        Ok(Self { contents, jobs, writer: Some(thread), key: key.clone(), latency })
     }
 
     /// Empties the log in a folder but remembers the vote: a node that votes twice in a term
@@ -192,6 +198,11 @@ impl Log {
         (contents.summary.purged, contents.summary.last)
     }
 
+    /// Whether this very item is durable: in the log, or as the last one that a snapshot replaced.
+    pub(crate) fn has_flushed(&self, position: Position) -> bool {
+        self.contents().has_flushed(position)
+    }
+
     /// The last item known to be committed when something was last written.
     pub(crate) fn committed(&self) -> Option<Position> {
         self.contents().committed
@@ -217,15 +228,29 @@ impl Log {
         self.room() >= segment::SEGMENT_BYTES
     }
 
+    /// How long its flushes take.
+    pub(crate) const fn latency(&self) -> &Latency {
+        &self.latency
+    }
+
     /// Votes. Returns once the vote is durable.
+    ///
+    /// The outcome of an election in which this node has already voted is not a new vote. Raft
+    /// does not need it on disk, so it is written with the winner's first entry. That saves one
+    /// flush on the leader and one on its followers, during which openraft would process nothing.
     pub(crate) async fn save_vote(&self, ballot: Ballot) -> io::Result<()> {
-        let summary = {
+        let (previous, summary) = {
             let mut contents = self.contents();
-            contents.summary.vote = Some(ballot);
-            contents.summary
+            (contents.summary.vote.replace(ballot), contents.summary)
         };
+        if ballot.is_won && previous.is_some_and(|it| it.term == ballot.term && !it.is_won) {
+            return self.send(&[Change::Voted(ballot)], summary, None).await;
+        }
+        let latency = self.latency.clone();
+        latency.start_vote(Instant::now());
         let (done, durable) = tokio::sync::oneshot::channel();
         let done: Done = Box::new(move |result| {
+            latency.end_vote(Instant::now());
             // Whoever asked may have gone; the vote stands all the same.
             let _ = done.send(result);
         });

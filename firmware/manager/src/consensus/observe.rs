@@ -1,6 +1,4 @@
-//! Watches openraft and says who leads. A leader's heartbeats are timed here: openraft would look at its timers five
-//! times for each, so it does that only while no leader is heard. While all is well, what it says at each heartbeat is
-//! not read: that would wake a second thread.
+//! Watches openraft's metrics and publishes who leads.
 
 use std::{
     collections::BTreeSet,
@@ -9,68 +7,40 @@ use std::{
 };
 
 use bramble_cluster::{NodeId, Timestamp};
-use bramble_peering::Pulse;
-use futures_util::future::OptionFuture;
 use openraft::{Instant as _, RaftMetrics, rt::WatchReceiver as _, type_config::alias::InstantOf};
 use tokio::time::sleep;
 
 use crate::{
     Leadership,
     consensus::{
-        ELECTION, HEARTBEAT, Inner, Raft,
+        Inner, Raft,
         log::Log,
         reachability::{LEADERS_PATIENCE, OTHERS_PATIENCE},
+        timing::QUORUM_TIMEOUT,
         types::Types,
     },
 };
 
-/// A quorum that did not answer for this long is lost. Longer than openraft's lease, after which a
-/// leader accepts nothing more; shorter than it takes the others to elect another.
-const QUORUM_PATIENCE: Duration = Duration::from_millis(700);
 /// When to look again though openraft has no news.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
-/// How often a follower looks while all is well.
-const GLANCE: Duration = Duration::from_millis(375);
 /// A log with more bytes than this is replaced by a snapshot, however few items it has.
 const LOG_BYTES: usize = 8 * 1024 * 1024;
 
-const _: () = assert!(LOOK_AGAIN.as_millis() > HEARTBEAT.as_millis());
-const _: () = assert!(QUORUM_PATIENCE.as_millis() > ELECTION.1.as_millis());
-const _: () = assert!(
-    LOOK_AGAIN.as_millis() + GLANCE.as_millis() < ELECTION.1.as_millis() + ELECTION.0.as_millis(),
-    "it ticks again before an election is due"
-);
-
 /// Runs until openraft ends.
 pub(crate) async fn run(inner: Weak<Inner>, raft: Raft, log: Arc<Log>) {
-    let (mut metrics, mut role) = (raft.metrics(), raft.server_metrics());
+    let mut metrics = raft.metrics();
     let mut observer = Observer::new();
     loop {
         tokio::select! {
-            // openraft tells of it before it has written the rest.
-            _ = role.changed(), if observer.is_quiet => {
-                observer.is_quiet = false;
-                continue;
-            }
-            changed = metrics.changed(), if !observer.is_quiet => if changed.is_err() { return },
-            () = sleep(LOOK_AGAIN), if !observer.is_quiet => {}
-            Some(beat) = OptionFuture::from(observer.pulse.as_ref().map(Pulse::beat)) => {
-                let leads = observer.leading.is_some();
-                if beat.is_err() || (leads && raft.trigger().heartbeat().await.is_err()) {
-                    observer.pulse = None;
-                }
-            }
+            changed = metrics.changed() => if changed.is_err() { return },
+            () = sleep(LOOK_AGAIN) => {}
         }
         let Some(inner) = inner.upgrade() else { return };
-        let ticked = observer.needs_ticks;
         let failed = {
             let metrics = metrics.borrow_and_update();
             observer.look(&inner, &metrics);
             metrics.running_state.as_ref().err().map(ToString::to_string)
         };
-        if observer.needs_ticks != ticked {
-            raft.runtime_config().tick(observer.needs_ticks);
-        }
         if let Some(reason) = failed {
             let is_wanted = inner.running.read().is_ok_and(|running| running.is_some());
             if is_wanted {
@@ -96,26 +66,12 @@ struct Observer {
     leading: Option<(u64, Instant)>,
     last_leader: Option<NodeId>,
     snapshot_wanted_at: usize,
-    /// Nothing can become due for a follower that has just heard its leader, so no timer wakes it.
-    needs_ticks: bool,
-    /// A quorum has answered the leader so lately that nothing but a new role is news before the next beat.
-    is_quiet: bool,
-    /// A leader's heartbeats, or a follower's glances. Where the kernel gives none, openraft's ticks do.
-    pulse: Option<Pulse>,
 }
 
 impl Observer {
     fn new() -> Self {
         let anchor = (InstantOf::<Types>::now(), Instant::now());
-        Self {
-            anchor,
-            leading: None,
-            last_leader: None,
-            snapshot_wanted_at: LOG_BYTES,
-            needs_ticks: true,
-            is_quiet: false,
-            pulse: None,
-        }
+        Self { anchor, leading: None, last_leader: None, snapshot_wanted_at: LOG_BYTES }
     }
 
     fn instant(&self, theirs: InstantOf<Types>) -> Option<Instant> {
@@ -134,9 +90,6 @@ impl Observer {
         let is_alone = voters.len() == 1 && voters.contains(&me);
         let acked = metrics.last_quorum_acked.and_then(|at| self.instant(at.into_inner()));
         let leads = metrics.state.is_leader();
-        if self.pulse.is_none() || leads != self.leading.is_some() {
-            self.pulse = Pulse::every(if leads { HEARTBEAT } else { GLANCE }).ok();
-        }
         if !leads {
             self.leading = None;
         } else if self.leading.is_none_or(|(term, _)| term != metrics.current_term) {
@@ -152,15 +105,11 @@ impl Observer {
         let followed = inner.view.followed().filter(|followed| {
             !leads && metrics.current_leader.is_some_and(|leader| leader.0 == followed.leader)
         });
-        self.needs_ticks = match leads {
-            true => self.pulse.is_none(),
-            false => followed.is_none_or(|it| it.heard.elapsed() >= LOOK_AGAIN),
-        };
         let quorum = last_quorum.or_else(|| {
             // A leader that no quorum has answered yet was elected by one, just now.
             followed.map(|followed| followed.last_quorum.unwrap_or(followed.heard))
         });
-        let has_quorum = quorum.is_some_and(|at| at.elapsed() < QUORUM_PATIENCE);
+        let has_quorum = quorum.is_some_and(|at| at.elapsed() < QUORUM_TIMEOUT);
         let leader = match followed {
             _ if !has_quorum => None,
             Some(followed) => Some(followed.leader),
@@ -182,11 +131,6 @@ impl Observer {
             since: former.since,
             quorum_lost: self.quorum_lost(&former, has_quorum, quorum),
         };
-        self.is_quiet = self.pulse.is_some()
-            && !self.needs_ticks
-            && seen == former
-            && leads == seen.is_leader_here
-            && quorum.is_some_and(|at| at.elapsed() + GLANCE < QUORUM_PATIENCE);
         self.publish(inner, former, seen);
     }
 

@@ -1,6 +1,6 @@
 //! Proposals: here if this node leads, through the leader if it does not.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use bramble_cluster::{Command, Entry, NodeId, Outcome, format, limits};
 use openraft::{
@@ -13,16 +13,15 @@ use crate::consensus::{
     Consensus,
     link::{Lane, LinkError},
     outdated,
+    timing::{COMMIT_TIMEOUT, LEADER_TIMEOUT},
     types::{Payload, Proposal, Types},
     wire::{Refusal, Reply, Request},
 };
 
-/// How long a proposal waits for a leader, or for a quorum: an election takes less.
-const PATIENCE: Duration = Duration::from_secs(1);
-/// How long a proposal waits for disks while there is a quorum.
-const SLOW_PATIENCE: Duration = Duration::from_secs(10);
-/// How long it waits for the leader's answer; the leader gives up before.
-const FORWARD_PATIENCE: Duration = Duration::from_secs(12);
+/// How long a proposal waits while no majority of the managers is reachable.
+const NO_QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a forwarded proposal waits for the leader's response. The leader gives up first.
+const FORWARD_TIMEOUT: Duration = COMMIT_TIMEOUT.saturating_add(Duration::from_secs(3));
 /// Pause between attempts.
 const PAUSE: Duration = Duration::from_millis(25);
 /// Most bytes in a proposal.
@@ -104,7 +103,7 @@ impl Consensus {
     /// on the disks of a quorum and applied here or on the leader when this returns.
     pub async fn propose(&self, commands: Vec<Command>) -> Result<Vec<Outcome>, ProposeError> {
         check(&commands)?;
-        let deadline = Instant::now() + PATIENCE;
+        let started = Instant::now();
         let mut leadership = self.leadership();
         loop {
             leadership.borrow_and_update();
@@ -113,7 +112,11 @@ impl Consensus {
                 Err(Setback::Final(error)) => return Err(error),
                 Err(Setback::Retry(error)) => error,
             };
-            if Instant::now() >= deadline || self.has_long_lost_its_quorum() {
+            let is_over = match self.reaches_majority() {
+                true => started.elapsed() >= LEADER_TIMEOUT,
+                false => started.elapsed() >= NO_QUORUM_TIMEOUT || self.has_long_lost_its_quorum(),
+            };
+            if is_over {
                 return Err(setback);
             }
             tokio::select! {
@@ -135,6 +138,7 @@ impl Consensus {
             }
             _ => self.propose_here(commands.to_vec()).await.map_err(|refusal| match refusal {
                 Refusal::NotLeader(_) => Setback::Retry(self.no_quorum(false).into()),
+                Refusal::NoQuorum { may_apply: false, .. } => Setback::Retry(refusal.into()),
                 refusal => Setback::Final(refusal.into()),
             }),
         }
@@ -179,7 +183,7 @@ impl Consensus {
         let request = Request::Propose(format::encode(commands));
         let asked = self.inner.links.ask(target, Lane::Items, request);
         let nobody = || Setback::Retry(self.no_quorum(false).into());
-        match timeout(FORWARD_PATIENCE, asked).await {
+        match timeout(FORWARD_TIMEOUT, asked).await {
             Ok(Ok(Reply::Proposed(Ok(outcomes)))) => Ok(outcomes),
             Ok(Ok(Reply::Proposed(Err(Refusal::NotLeader(hint))))) => Err((hint, nobody())),
             Ok(Ok(Reply::Proposed(Err(refusal)))) => {
@@ -218,7 +222,7 @@ impl Consensus {
 
     async fn propose_understood(&self, commands: Vec<Command>) -> Result<Vec<Outcome>, Refusal> {
         let Some(running) = self.running() else { return Err(Refusal::NotLeader(None)) };
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + NO_QUORUM_TIMEOUT;
         loop {
             let (is_leader, term) = {
                 let metrics = running.raft.metrics();
@@ -232,19 +236,7 @@ impl Consensus {
             let at = self.inner.clock.now(term, self.inner.last_instant.get());
             let proposal = Proposal(Arc::new(Entry { at, commands: commands.clone() }));
             let proposal = Payload::Entry(proposal);
-            let written = running.raft.client_write(proposal);
-            tokio::pin!(written);
-            let result = match timeout(PATIENCE, &mut written).await {
-                Ok(result) => result,
-                Err(_) if self.has_lost_its_quorum() => return Err(self.no_quorum(true)),
-                Err(_) => timeout(SLOW_PATIENCE, written).await.map_err(|_| {
-                    if self.has_lost_its_quorum() {
-                        self.no_quorum(true)
-                    } else {
-                        Refusal::Uncertain
-                    }
-                })?,
-            };
+            let result = self.await_commit(running.raft.client_write(proposal)).await?;
             let error = match result {
                 Ok(response) => return Ok(response.data),
                 Err(error) => error,
@@ -259,12 +251,35 @@ impl Consensus {
         }
     }
 
-    fn has_lost_its_quorum(&self) -> bool {
-        self.inner.leadership.borrow().quorum_lost.is_some()
+    /// Waits for the outcome of a write that may be in the log already. It fails early only if
+    /// this node is cut off: an entry can still commit after a slow flush or an election.
+    async fn await_commit<T>(&self, write: impl Future<Output = T>) -> Result<T, Refusal> {
+        let (mut write, deadline) = (pin!(write), Instant::now() + COMMIT_TIMEOUT);
+        loop {
+            if let Ok(result) = timeout(NO_QUORUM_TIMEOUT, &mut write).await {
+                return Ok(result);
+            }
+            let is_late = Instant::now() >= deadline;
+            let is_lost = self.inner.leadership.borrow().quorum_lost.is_some();
+            if is_lost && (is_late || !self.reaches_majority()) {
+                return Err(self.no_quorum(true));
+            }
+            if is_late {
+                return Err(Refusal::Uncertain);
+            }
+        }
+    }
+
+    fn reaches_majority(&self) -> bool {
+        self.inner.leadership.borrow().reaches_majority()
     }
 
     fn has_long_lost_its_quorum(&self) -> bool {
-        self.inner.leadership.borrow().quorum_lost.is_some_and(|at| at.elapsed() > PATIENCE)
+        self.inner
+            .leadership
+            .borrow()
+            .quorum_lost
+            .is_some_and(|at| at.elapsed() > NO_QUORUM_TIMEOUT)
     }
 
     fn no_quorum(&self, may_apply: bool) -> Refusal {

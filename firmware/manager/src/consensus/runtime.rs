@@ -1,13 +1,25 @@
-//! Tokio, as openraft uses it, with more patience.
+//! Tokio as openraft uses it, and tasks on the consensus runtime.
 
 use std::{future::Future, time::Duration};
 
 use openraft::{OptionalSend, async_runtime::AsyncRuntime, impls::TokioRuntime};
+use tokio::runtime::Handle;
+use tokio_util::task::AbortOnDropHandle;
 
-/// How long an answer is waited for at least. openraft would drop the answer to a heartbeat when the next one
-/// is due: on a slow Wi-Fi or a busy board that is every answer, and nobody could lead.
-pub(super) const ANSWER_PATIENCE: Duration = Duration::from_millis(600);
+use super::timing::FLUSH_TIMEOUT;
 
+/// Starts a task on `runtime`. The tasks, timers and sockets that it creates belong there too.
+pub(super) fn spawn_on<T: Send + 'static>(
+    runtime: &Handle,
+    task: impl Future<Output = T> + Send + 'static,
+) -> AbortOnDropHandle<T> {
+    let _context = runtime.enter();
+    AbortOnDropHandle::new(bramble_threads::spawn(task))
+}
+
+/// Leaves request timeouts to [`transport`](super::transport). openraft would give up on a
+/// heartbeat when the next is due, and on a vote after the election timeout, so a cluster with a
+/// slow network or slow disks could not keep or elect a leader.
 #[derive(Debug)]
 pub(crate) struct Runtime(TokioRuntime);
 
@@ -45,7 +57,7 @@ impl AsyncRuntime for Runtime {
     where
         F: Future<Output = R> + OptionalSend,
     {
-        TokioRuntime::timeout(duration.max(ANSWER_PATIENCE), future)
+        TokioRuntime::timeout(duration.max(FLUSH_TIMEOUT), future)
     }
 
     fn timeout_at<R, F>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F>

@@ -1,6 +1,11 @@
 //! The answering side of a connection: what other managers ask of this node.
 
-use std::{io, sync::Arc, time::Duration};
+use std::{
+    io,
+    pin::pin,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bramble_cluster::{NodeId, format};
 use bramble_peering::BoxedStream;
@@ -21,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::consensus::{
     Consensus, Running, folder,
+    heartbeat::{self, Handled},
     local_view::Event,
     outdated,
     snapshot::{SNAPSHOT_BYTES, SnapshotFile},
@@ -156,6 +162,7 @@ impl Consensus {
     }
 
     async fn append(&self, peer: NodeId, append: Append) -> Reply {
+        let received = Instant::now();
         let running = match self.wake(append.ballot.candidate, peer, append.is_voter).await {
             Ok(running) => running,
             Err(refusal) => return refusal,
@@ -175,12 +182,16 @@ impl Consensus {
             entries,
             leader_commit: append.committed.map(LogId::from),
         };
-        match running.raft.append_entries(request).await {
-            Ok(AppendEntriesResponse::HigherVote(vote)) => {
+        match heartbeat::append(&running, request).await {
+            Ok(Handled::Heartbeat) => {
+                self.inner.view.follow(peer, received, append.quorum_age);
+                Reply::Appended(Appended::All)
+            }
+            Ok(Handled::Response(AppendEntriesResponse::HigherVote(vote))) => {
                 Reply::Appended(Appended::LaterVote(vote.into()))
             }
-            Ok(response) => {
-                self.inner.view.follow(peer, append.quorum_age);
+            Ok(Handled::Response(response)) => {
+                self.inner.view.follow(peer, received, append.quorum_age);
                 if matches!(response, AppendEntriesResponse::Success) {
                     self.fill(&running, append.is_voter, append.committed);
                 }
@@ -201,6 +212,9 @@ impl Consensus {
         let Some(running) = self.running() else { return Reply::Dormant };
         if let Some(dismissal) = self.not_a_voter(&running, peer) {
             return Reply::NotAVoter(dismissal);
+        }
+        if !is_real && running.log.latency().is_voting(Instant::now()) {
+            return Reply::Refused("an election is in progress".to_owned());
         }
         let request = VoteRequest {
             vote: Vote::from(candidacy.ballot),
@@ -300,10 +314,32 @@ impl Consensus {
         };
         let snapshot = Snapshot { meta: image.head.meta()?, snapshot };
         drop(image);
-        Ok(match running.raft.install_full_snapshot(offer.ballot.into(), snapshot).await {
+        let installed = running.raft.install_full_snapshot(offer.ballot.into(), snapshot);
+        Ok(match answer_pings_during(installed, receiver, answers).await? {
             Ok(response) => Reply::Installed(response.vote.into()),
             Err(error) => Reply::Refused(error.to_string()),
         })
+    }
+}
+
+/// Keeps a snapshot's sender waiting, however long the disk takes.
+async fn answer_pings_during<T>(
+    work: impl Future<Output = T>,
+    receiver: &mut Receiver<ReadHalf<BoxedStream>>,
+    answers: &Answers,
+) -> io::Result<T> {
+    let mut work = pin!(work);
+    loop {
+        let ask = tokio::select! {
+            biased;
+            done = &mut work => return Ok(done),
+            ask = receiver.receive::<Ask>() => ask?,
+        };
+        match ask {
+            Some(Ask::Ping) => send(answers, Answer::Pong).await?,
+            Some(_) => return Err(io::ErrorKind::InvalidData.into()),
+            None => return Err(io::ErrorKind::UnexpectedEof.into()),
+        }
     }
 }
 

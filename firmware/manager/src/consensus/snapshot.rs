@@ -165,6 +165,8 @@ pub(crate) struct SnapshotFolder {
     folder: PathBuf,
     key: DiskKey,
     current: Mutex<Option<(Head, SnapshotFile)>>,
+    /// Held during a save. `current` is not, because the consensus runtime reads it.
+    saving: Mutex<()>,
 }
 
 impl SnapshotFolder {
@@ -178,6 +180,7 @@ impl SnapshotFolder {
             folder: folder.to_owned(),
             key: key.clone(),
             current: Mutex::new(current),
+            saving: Mutex::new(()),
         };
         let failed = |action, path: &Path| {
             let path = path.to_owned();
@@ -217,7 +220,9 @@ impl SnapshotFolder {
             let path = path.clone();
             move |source| SnapshotError::File { action, path, source }
         };
-        let mut current = self.lock();
+        let _saving = self.saving.lock().unwrap_or_else(PoisonError::into_inner);
+        // Also keeps the replaced file open until the end: closing it frees its blocks.
+        let current = self.current();
         if let Some((head, file)) =
             current.as_ref().filter(|(it, _)| it.applied >= image.head.applied)
         {
@@ -229,7 +234,7 @@ impl SnapshotFolder {
         pending.commit().map_err(failed("flush"))?;
         let file = SnapshotFile::open(file, path.clone(), self.key.clone());
         let file = file.map_err(failed("read"))?;
-        Ok(current.insert((image.head.clone(), file)).clone())
+        Ok(self.lock().insert((image.head.clone(), file)).clone())
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<(Head, SnapshotFile)>> {

@@ -1,7 +1,7 @@
 //! The cluster's state, as the log makes it: in memory, published after every batch of entries.
 
 use std::{
-    io,
+    io, mem,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -88,13 +88,20 @@ impl StateMachine {
 
     /// Applies one entry. An entry that claims to be older than the one before it (its leader's
     /// clock had not caught up) takes place at the same instant: time never runs backwards.
-    fn apply_entry(&mut self, entry: &Entry) -> Vec<Outcome> {
-        if entry.at < self.at {
-            let entry = Entry { at: self.at, commands: entry.commands.clone() };
-            return self.state.apply(&entry);
-        }
-        self.at = entry.at;
-        self.state.apply(entry)
+    ///
+    /// A large entry can take longer than a lease, so this runs on a blocking thread.
+    async fn apply_entry(&mut self, mut entry: Arc<Entry>) -> Vec<Outcome> {
+        let (mut state, at) = (mem::take(&mut self.state), self.at.max(entry.at));
+        let (state, outcomes) = bramble_threads::blocking(move || {
+            if entry.at < at {
+                Arc::make_mut(&mut entry).at = at;
+            }
+            let outcomes = state.apply(&entry);
+            (state, outcomes)
+        })
+        .await;
+        (self.state, self.at) = (state, at);
+        outcomes
     }
 
     fn image(&self) -> Image {
@@ -139,7 +146,7 @@ impl RaftStateMachine<Types> for StateMachine {
                 }
                 EntryPayload::Normal(Payload::Entry(proposal)) => {
                     is_changed = true;
-                    self.apply_entry(&proposal.0)
+                    self.apply_entry(proposal.0).await
                 }
                 EntryPayload::Membership(membership) => {
                     self.membership = AppliedMembership::new(Some(entry.log_id), membership);

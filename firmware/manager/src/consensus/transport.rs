@@ -1,6 +1,10 @@
 //! How openraft reaches the other managers.
 
-use std::{future::Future, io, time::Duration};
+use std::{
+    future::Future,
+    io,
+    time::{Duration, Instant},
+};
 
 use bramble_cluster::NodeId;
 use bramble_peering::BoxedStream;
@@ -21,8 +25,9 @@ use tokio::{
 use crate::consensus::{
     link::{Lane, LinkError, Links},
     local_view::{Event, LocalView},
-    runtime::ANSWER_PATIENCE,
+    log::Latency,
     snapshot::SnapshotFile,
+    timing::{FLUSH_TIMEOUT, RESPONSE_TIMEOUT},
     types::{CommittedLeaderId, Item, LogId, Types, Vote, Voter},
     wire::{
         Answer, Append, Appended, Ask, CHUNK_BYTES, Candidacy, Handover, HandoverRefusal, Offer,
@@ -30,8 +35,6 @@ use crate::consensus::{
     },
 };
 
-/// Items are given this long to become durable on a follower; its connection is watched besides.
-const ITEMS_PATIENCE: Duration = Duration::from_secs(10);
 /// A snapshot's receiver that makes no progress for this long is given up.
 const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(10);
 /// A receiver that installs a snapshot is asked for a sign of life this often.
@@ -54,6 +57,7 @@ const QUIET: Duration = Duration::from_millis(1_200);
 pub(crate) struct Transport {
     links: Links,
     view: LocalView,
+    latency: Latency,
 }
 
 /// A client for one peer.
@@ -62,12 +66,13 @@ pub(crate) struct Client {
     peer: NodeId,
     links: Links,
     view: LocalView,
+    latency: Latency,
 }
 
 impl Transport {
     /// Over a node's links.
-    pub(crate) fn new(links: Links, view: LocalView) -> Self {
-        Self { links, view }
+    pub(crate) fn new(links: Links, view: LocalView, latency: Latency) -> Self {
+        Self { links, view, latency }
     }
 }
 
@@ -75,7 +80,8 @@ impl RaftNetworkFactory<Types> for Transport {
     type Network = Client;
 
     async fn new_client(&mut self, target: Voter, (): &()) -> Client {
-        Client { peer: target.0, links: self.links.clone(), view: self.view.clone() }
+        let Self { links, view, latency } = self.clone();
+        Client { peer: target.0, links, view, latency }
     }
 }
 
@@ -86,7 +92,6 @@ impl Client {
         request: Request,
         patience: Duration,
     ) -> Result<Reply, RPCError<Types>> {
-        let patience = patience.max(ANSWER_PATIENCE);
         let reply = match timeout(patience, self.links.ask(self.peer, lane, request)).await {
             Ok(Ok(reply)) => reply,
             Ok(Err(LinkError::Unreachable { reason, .. })) => return Err(unreachable(&reason)),
@@ -160,16 +165,16 @@ impl RaftNetworkV2<Types> for Client {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
         let (lane, patience) = if rpc.entries.is_empty() {
             let without_quorum = self.view.quorum_age().unwrap_or_default();
             if without_quorum.as_millis() / QUIET.as_millis() % 2 == 1 {
                 return Err(unreachable("no quorum: heartbeats are paused to allow an election"));
             }
-            (Lane::Control, option.hard_ttl())
+            (Lane::Control, RESPONSE_TIMEOUT)
         } else {
-            (Lane::Items, ITEMS_PATIENCE)
+            (Lane::Items, FLUSH_TIMEOUT)
         };
         let append = Append {
             ballot: rpc.vote.into(),
@@ -195,17 +200,20 @@ impl RaftNetworkV2<Types> for Client {
     async fn vote(
         &mut self,
         rpc: VoteRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.candidacy(rpc, true, option.hard_ttl()).await
+        self.candidacy(rpc, true, FLUSH_TIMEOUT).await
     }
 
     async fn pre_vote(
         &mut self,
         rpc: VoteRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
-        self.candidacy(rpc, false, option.hard_ttl()).await
+        if self.latency.is_voting(Instant::now()) {
+            return Err(unreachable("an election is in progress"));
+        }
+        self.candidacy(rpc, false, RESPONSE_TIMEOUT).await
     }
 
     async fn full_snapshot(
@@ -224,14 +232,14 @@ impl RaftNetworkV2<Types> for Client {
     async fn transfer_leader(
         &mut self,
         request: TransferLeaderRequest<Types>,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         let handover = Handover {
             ballot: (*request.from_leader()).into(),
             successor: request.to_node_id().0,
             last: request.last_log_id().copied().map(Into::into),
         };
-        match self.ask(Lane::Control, Request::Lead(handover), option.hard_ttl()).await? {
+        match self.ask(Lane::Control, Request::Lead(handover), RESPONSE_TIMEOUT).await? {
             Reply::Leading(result) => Ok(result.map_err(|refusal| match refusal {
                 HandoverRefusal::VoteChanged(expected, actual) => {
                     let (expected, actual) = (expected.into(), actual.into());

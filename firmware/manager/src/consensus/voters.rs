@@ -255,9 +255,14 @@ impl Consensus {
 
     fn end_filling(&self, running: &Running, filling: &mut Option<Filling>) {
         *filling = None;
-        if let Err(error) = folder::end_filling(&self.inner.folder) {
-            tracing::debug!(%error, "the Raft log will be treated as incomplete at the next start");
-        }
+        // The open log keeps the node from retiring, and from being filled again, before this ends.
+        let (directory, log) = (self.inner.folder.clone(), Arc::clone(&running.log));
+        drop(bramble_threads::spawn_blocking(move || {
+            if let Err(error) = folder::end_filling(&directory) {
+                tracing::debug!(%error, "the Raft log will be treated as incomplete at the next start");
+            }
+            drop(log);
+        }));
         running.raft.runtime_config().elect(true);
     }
 

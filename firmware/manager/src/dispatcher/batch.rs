@@ -9,13 +9,13 @@ use std::{convert::Infallible, time::Duration};
 use bramble_cluster::{Command, limits};
 use tokio::{sync::mpsc, time::timeout};
 
-use crate::consensus_handle::ConsensusHandle;
+use crate::{consensus::COMMIT_TIMEOUT, consensus_handle::ConsensusHandle};
 
 /// Batches that are proposed together at most.
 const TOGETHER: usize = 256;
 
 /// A proposal that is not answered by then counts as failed; nodes say their reports again.
-const PROPOSAL: Duration = Duration::from_secs(5);
+const PROPOSAL: Duration = COMMIT_TIMEOUT;
 
 /// Changes that one node asks for.
 #[derive(Debug)]

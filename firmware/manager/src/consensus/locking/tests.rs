@@ -18,6 +18,7 @@ async fn start(folder: &std::path::Path) -> Consensus {
         trusts: Arc::new(|_| true),
         managers: Arc::new(Vec::new),
         wall_clock: Arc::new(|| Timestamp::from_millis(1_800_000_000_000)),
+        runtime: tokio::runtime::Handle::current(),
     };
     Consensus::start(config).await.expect("it starts")
 }

@@ -127,6 +127,14 @@ impl Contents {
         self.missing_to <= self.summary.purged
     }
 
+    /// Whether this very item is in the log and on the disk.
+    pub(crate) fn has_flushed(&self, position: Position) -> bool {
+        let offset = position.index.checked_sub(self.first).and_then(|it| usize::try_from(it).ok());
+        let slot = offset.and_then(|offset| self.slots.get(offset));
+        slot.is_some_and(|slot| slot.position == position && slot.place.is_some())
+            || self.summary.purged == Some(position)
+    }
+
     /// Bytes of the items.
     pub(crate) fn live_bytes(&self) -> usize {
         self.total_bytes

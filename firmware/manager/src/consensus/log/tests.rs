@@ -51,6 +51,27 @@ fn range(range: Range<u64>) -> Vec<u64> {
 }
 
 #[test]
+fn only_the_outcome_of_an_election_already_voted_in_waits_for_the_next_flush() {
+    let folder = TempDir::new().expect("a folder");
+    let ballot = |term, is_won| Ballot { term, candidate: NODE, is_won };
+    let stored_after = |vote, items: Vec<Item>| {
+        let log = Log::open(folder.path(), NODE, &key()).expect("opened");
+        run(log.save_vote(vote)).expect("voted");
+        assert_eq!(log.vote(), Some(vote));
+        if !items.is_empty() {
+            run(append(&log, items));
+        }
+        drop(log);
+        Log::open(folder.path(), NODE, &key()).expect("opened again").vote()
+    };
+    assert_eq!(stored_after(ballot(1, false), vec![]), Some(ballot(1, false)));
+    assert_eq!(stored_after(ballot(2, true), vec![]), Some(ballot(2, true)), "a new term");
+    assert_eq!(stored_after(ballot(3, false), vec![]), Some(ballot(3, false)));
+    assert_eq!(stored_after(ballot(3, true), vec![]), Some(ballot(3, false)));
+    assert_eq!(stored_after(ballot(3, true), vec![item(3, 0)]), Some(ballot(3, true)));
+}
+
+#[test]
 fn what_was_written_is_found_again() {
     let folder = TempDir::new().expect("a folder");
     let ballot = Ballot { term: 3, candidate: NODE, is_won: true };

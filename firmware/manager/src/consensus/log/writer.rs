@@ -4,12 +4,13 @@ use std::{
     io,
     path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Instant,
 };
 
 use tokio::sync::mpsc;
 
 use crate::consensus::log::{
-    Done, LogError,
+    Done, Latency, LogError,
     contents::{Contents, Ticket},
     opening,
     record::{self, Body, Change, HEAD_BYTES, Summary},
@@ -50,6 +51,7 @@ pub(crate) struct Writer {
     committed: Option<Position>,
     failure: Option<String>,
     frame: Frame,
+    latency: Latency,
 }
 
 /// The frame that is being gathered.
@@ -63,13 +65,19 @@ struct Frame {
 
 impl Writer {
     /// Continues `segment`, the newest.
-    pub(crate) fn new(folder: PathBuf, segment: Segment, contents: Arc<Mutex<Contents>>) -> Self {
+    pub(crate) fn new(
+        folder: PathBuf,
+        segment: Segment,
+        contents: Arc<Mutex<Contents>>,
+        latency: Latency,
+    ) -> Self {
         let (summary, committed) = {
             let contents = contents.lock().unwrap_or_else(PoisonError::into_inner);
             (contents.summary, contents.committed)
         };
         let frame = Frame::default();
-        let writer = Self { folder, segment, contents, summary, committed, failure: None, frame };
+        let writer =
+            Self { folder, segment, contents, summary, committed, failure: None, frame, latency };
         writer.note_room();
         writer
     }
@@ -90,12 +98,14 @@ impl Writer {
                 continue;
             }
             let done = std::mem::take(&mut self.frame.done);
+            self.latency.start_flush(Instant::now());
             if self.failure.is_none()
                 && let Err(error) = self.write()
             {
                 tracing::error!(error = %Chain(&error), "failed to write the Raft log");
                 self.failure = Some(Chain(&error).to_string());
             }
+            self.latency.end_flush(Instant::now());
             for done in done {
                 done(self.failure.as_ref().map_or(Ok(()), |it| Err(io::Error::other(it.clone()))));
             }

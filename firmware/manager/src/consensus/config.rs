@@ -1,0 +1,42 @@
+//! openraft's configuration.
+
+use std::{sync::Arc, time::Duration};
+
+use openraft::{Config, SnapshotPolicy, StepDownPolicy};
+
+use super::timing::{ELECTION, HEARTBEAT};
+
+/// Items between snapshots.
+const SNAPSHOT_ITEMS: u64 = 2_000;
+/// Items kept behind a snapshot, for followers that are a little late.
+const KEPT_ITEMS: u64 = 500;
+/// A follower that lags more items than this gets a snapshot.
+const LAGGING_ITEMS: u64 = 5_000;
+
+pub(super) fn build(is_filling: bool) -> Result<Arc<Config>, openraft::ConfigError> {
+    let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+    let config = Config {
+        cluster_name: "bramble".to_owned(),
+        heartbeat_interval: millis(HEARTBEAT),
+        election_timeout_min: millis(ELECTION.0),
+        election_timeout_max: millis(ELECTION.1),
+        enable_elect: !is_filling,
+        enable_pre_vote: Some(true),
+        // The state is rebuilt from the log: a leader that comes back must win its quorum again
+        // before it knows what is committed.
+        enable_leader_restore: Some(false),
+        // A follower that lost its log is told from one that lags, and taken in again; see
+        // `voters`. Without this a leader would panic over it.
+        allow_log_reversion: Some(true),
+        removed_leader_step_down: StepDownPolicy::After(150),
+        // It would give up a leader that stood still for half a second; see `transport`.
+        quorum_loss_probe_interval: None,
+        broadcast_submitted_on_append: Some(true),
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ITEMS),
+        max_in_snapshot_log_to_keep: KEPT_ITEMS,
+        purge_batch_size: KEPT_ITEMS / 2,
+        replication_lag_threshold: LAGGING_ITEMS,
+        ..Config::default()
+    };
+    config.validate().map(Arc::new)
+}
