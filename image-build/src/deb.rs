@@ -62,6 +62,11 @@ impl Tree {
         Ok(())
     }
 
+    /// Adds a file that no package has.
+    pub(crate) fn insert(&mut self, path: String, content: Vec<u8>) {
+        self.entries.insert(path, Entry::File(content));
+    }
+
     /// The content of the file at `path`, through links.
     pub(crate) fn file(&self, path: &str) -> Option<&[u8]> {
         let mut path = path.to_owned();

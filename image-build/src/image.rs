@@ -1,6 +1,7 @@
 //! From an order to the image of a card.
 
 mod dtc;
+mod kernel_module;
 mod overlays;
 mod slot;
 mod start;
@@ -40,7 +41,10 @@ pub(crate) fn build(order: &Order) -> Result<()> {
     let key = order.sign.as_deref().map(keys::read_secret).transpose()?;
     let lock = Lock::read()?;
     let locked = packages(kind, &lock)?;
-    let tree = packages::unpack(&locked)?;
+    let mut tree = packages::unpack(&locked)?;
+    if kind == Kind::Rpi {
+        kernel_module::add_to(&mut tree, &lock)?;
+    }
     let licences = in_initramfs(&locked);
 
     let binary = match &order.firmware {

@@ -46,13 +46,12 @@ impl Kind {
     /// counted by instructions that is more than half of a boot.
     pub(crate) fn command_line(self) -> &'static str {
         match self {
-            // The mailbox of the firmware is reached through /dev/mem.
             Self::Rpi => concat!(
                 "console=ttyS1,115200 console=ttyAMA10,115200 console=tty0 ",
                 // USB-to-SATA and USB-to-NVMe bridges whose UAS mode is unreliable.
                 "usb-storage.quirks=174c:55aa:u,174c:225c:u,152d:0562:u,152d:0578:u,152d:0583:u,",
                 "152d:1561:u,152d:a578:u,152d:a583:u,2109:0715:u,0bda:9201:u ",
-                "panic=10 iomem=relaxed cryptomgr.notests=1 quiet\n"
+                "panic=10 cryptomgr.notests=1 quiet\n"
             ),
             Self::QemuArm64 => "console=ttyAMA0 panic=10 cryptomgr.notests=1 quiet\n",
             Self::QemuX86 => "console=ttyS0 panic=10 cryptomgr.notests=1 quiet\n",
@@ -62,36 +61,7 @@ impl Kind {
     /// `config.txt` of a slot. `initramfs` has no equals sign; nothing may follow a value.
     pub(crate) fn settings(self) -> &'static str {
         match self {
-            Self::Rpi => concat!(
-                "arm_64bit=1\n",
-                "upstream_kernel=1\n",
-                "kernel=kernel8.img\n",
-                "initramfs bramble.cpio followkernel\n",
-                "enable_uart=1\n",
-                "disable_splash=1\n",
-                "kernel_watchdog_timeout=60\n",
-                "gpu_mem_512=32\n",
-                "[pi3]\n",
-                "dtoverlay=ramoops-pi3\n",
-                "dtoverlay=i2c1-alias\n",
-                "[pi02]\n",
-                "dtoverlay=ramoops-pi3\n",
-                "dtoverlay=i2c1-alias\n",
-                "dtoverlay=cma-16m\n",
-                "[pi4]\n",
-                "dtoverlay=ramoops-pi4\n",
-                "dtoverlay=i2c1-alias\n",
-                "[pi5]\n",
-                "os_check=0\n",
-                "dtoverlay=ramoops-pi5\n",
-                "dtoverlay=pi5-board\n",
-                // Filters of different types combine, so the model filter is reset first.
-                "[all]\n",
-                // The Pi 3A+, which has no model filter of its own.
-                "[board-type=0xe]\n",
-                "dtoverlay=cma-16m\n",
-                "[all]\n"
-            ),
+            Self::Rpi => include_str!("../../hardware/config.txt"),
             Self::QemuArm64 | Self::QemuX86 => {
                 "kernel=kernel8.img\ninitramfs bramble.cpio followkernel\n"
             }

@@ -14,6 +14,9 @@ const MEBIBYTES: usize = 64;
 const CHOICE: &str = "[all]\ntryboot_a_b=1\nboot_partition=2\n[tryboot]\nboot_partition=3\n";
 const CHOICE_BYTES: usize = 512;
 
+const CONFIG: &str =
+    "# This file is not used. Set overlays and kernel_arguments in bramble.toml instead.\r\n";
+
 /// What `bramble card --reset` writes too.
 const SETTINGS: &str = include_str!("../../../firmware/config/src/bramble.toml");
 /// Room for the owner's settings: whoever edits the file in place need not move it.
@@ -31,7 +34,7 @@ pub(super) fn volume(kind: Kind, packages: &Tree) -> Result<Volume> {
     choice.resize(CHOICE_BYTES, b'\n');
     volume.file("autoboot.txt", choice);
     // Its being there is what makes the partition one to boot from.
-    volume.file("config.txt", Vec::new());
+    volume.file("config.txt", CONFIG);
     let mut settings = SETTINGS.as_bytes().to_vec();
     settings.resize(SETTINGS_BYTES.max(settings.len()), b'\n');
     volume.file("bramble.toml", settings);
@@ -50,7 +53,7 @@ mod tests {
         let volume = volume(Kind::QemuArm64, &Tree::default()).unwrap();
         let sizes: Vec<_> = volume.files().collect();
         assert!(sizes.contains(&("autoboot.txt", 512)));
-        assert!(sizes.contains(&("config.txt", 0)));
+        assert!(sizes.contains(&("config.txt", CONFIG.len())));
     }
 
     #[test]

@@ -37,6 +37,9 @@ const WANTED: &[Wanted] = &[
     kernel("linux-base-", "+deb13-cloud-amd64", "amd64"),
     kernel("linux-binary-", "+deb13-cloud-amd64", "amd64"),
     kernel("linux-modules-", "+deb13-cloud-amd64", "amd64"),
+    // For compiling hardware/kernel; not part of any OS image.
+    kernel("linux-headers-", "+deb13-arm64", "arm64"),
+    kernel("linux-headers-", "+deb13-common", "arm64"),
     plain("raspi-firmware", "arm64", "sid"),
     plain("firmware-brcm80211", "arm64", "sid"),
     plain("wireless-regdb", "arm64", "sid"),
@@ -327,7 +330,7 @@ mod tests {
         keep_unchanged(&before, &mut after);
         assert_eq!(after.package[0].name, "linux-base-7.3.1+deb13-arm64");
         assert_eq!(after.package[0].snapshot, later);
-        assert_eq!(changes(&before, &after).len(), 6);
+        assert_eq!(changes(&before, &after).len(), 8);
         assert_eq!(locked_series(&after), Some("7.3"));
     }
 

@@ -32,7 +32,10 @@ mod tests {
         let settings = String::from_utf8(built.file(SLOT_A, "config.txt")).unwrap();
         assert!(settings.contains("\ninitramfs bramble.cpio followkernel\n"), "{settings}");
         let line = String::from_utf8(built.file(SLOT_A, "cmdline.txt")).unwrap();
-        assert!(line.contains("iomem=relaxed") && line.lines().count() == 1, "{line}");
+        assert!(line.contains("panic=") && line.lines().count() == 1, "{line}");
+        let modules = Initramfs::read(&built.file(SLOT_A, "bramble.cpio")).modules();
+        // No device tree or dependency names these two.
+        assert!(modules.contains_key("bramble_firmware") && modules.contains_key("cpufreq_dt"));
         holds_what_boards_need(&built, "raspberry-pi-");
         slots_are_alike(&built);
     }
