@@ -38,20 +38,6 @@ fn written(processes: &[u32]) -> u64 {
     processes.iter().map(of).sum()
 }
 
-/// How often the processes' threads were woken so far.
-fn wake_ups(processes: &[u32]) -> f64 {
-    let threads = processes.iter().flat_map(|pid| {
-        let folder = fs::read_dir(format!("/proc/{pid}/task")).expect("the process lives");
-        folder.map(|thread| thread.expect("a thread").path().join("status"))
-    });
-    let of = |status| {
-        let text = fs::read_to_string(status).unwrap_or_default();
-        let line = text.lines().find(|line| line.starts_with("voluntary_ctxt_switches"));
-        line.and_then(|line| line.split_whitespace().nth(1)?.parse::<f64>().ok()).unwrap_or(0.0)
-    };
-    threads.map(of).sum()
-}
-
 #[test]
 fn an_idle_board_is_small_and_fifty_containers_add_little() {
     let lab = Lab::with_whoami(1);
@@ -94,14 +80,8 @@ fn an_idle_cluster_writes_nothing_for_a_minute() {
     );
     std::thread::sleep(Duration::from_secs(20));
     let own: Vec<u32> = (1..=3).flat_map(|board| lab.own_processes(board)).collect();
-    let leader = lab.leader(1).expect("the cluster has a leader");
-    let woken = || (1..=3).map(|board| wake_ups(&lab.own_processes(board))).collect::<Vec<f64>>();
-    let (before, woken_before) = (written(&own), woken());
+    let before = written(&own);
     std::thread::sleep(Duration::from_secs(60));
-    for ((after, before), board) in woken().iter().zip(&woken_before).zip(1..) {
-        let id = if board == leader { "wakeups-leader" } else { "wakeups-follower" };
-        figures::tell(id, (after - before) / 60.0, "per second");
-    }
     assert_eq!(written(&own) - before, 0, "bytes were written");
 }
 

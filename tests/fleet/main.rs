@@ -45,6 +45,7 @@ mod releases;
 mod rollout;
 mod sdks;
 mod sent_stacks;
+mod slow_disks;
 mod speed;
 mod stack_files;
 mod stacks;

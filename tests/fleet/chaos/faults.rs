@@ -30,8 +30,8 @@ enum Kind {
     Deafen,
     /// Its disk fills within a moment.
     Fill,
-    /// Its disk takes a write now and then.
-    Slow,
+    /// Its disk stalls repeatedly, each time for this long.
+    Slow(Duration),
     /// Its clock jumps by so many seconds.
     Clock(i64),
 }
@@ -125,9 +125,10 @@ fn attempt(lab: &Lab, verb: &str, board: u8) {
 
 impl Fault {
     fn draw(random: &mut Random, boards: u8) -> Self {
+        let stall = Duration::from_millis(random.pick(&[300, 700, 1_000, 2_000]));
         let (many, few) = (
             [Kind::Cut, Kind::Kill, Kind::Stop],
-            [Kind::Flap, Kind::Crash, Kind::Deafen, Kind::Fill, Kind::Slow],
+            [Kind::Flap, Kind::Crash, Kind::Deafen, Kind::Fill, Kind::Slow(stall)],
         );
         let victims = match random.between(0, 99) {
             0..45 => Victims::One,
@@ -224,10 +225,10 @@ impl Fault {
                 sleep(self.lasts);
                 disks().for_each(Disk::clear);
             }
-            Kind::Slow => {
+            Kind::Slow(stall) => {
                 while began.elapsed() < self.lasts {
                     disks().for_each(Disk::freeze);
-                    sleep(Duration::from_millis(300));
+                    sleep(stall);
                     disks().for_each(Disk::thaw);
                     sleep(Duration::from_millis(30));
                 }
