@@ -1,4 +1,4 @@
-//! Programs for test containers on emulated boards: a static BusyBox, and iptables.
+//! Programs for test containers on emulated boards: a static BusyBox, iptables and hostapd.
 
 use std::{
     fs::{self, Permissions},
@@ -12,49 +12,56 @@ use crate::{
     firmware,
     kind::Kind,
     packages::{self, Lock},
+    programs::{self, Programs},
 };
 
-/// iptables and the packages of the libraries it links to.
-const IPTABLES_PACKAGES: [&str; 7] =
-    ["iptables", "libip4tc2", "libip6tc2", "libxtables12", "libmnl0", "libnftnl11", "libc6"];
-const LIBRARY_DIRECTORY: &str = "usr/lib/aarch64-linux-gnu";
-const LIBRARIES: [&str; 6] = [
-    "libip4tc.so.2",
-    "libip6tc.so.2",
-    "libxtables.so.12",
-    "libmnl.so.0",
-    "libnftnl.so.11",
-    "libc.so.6",
-];
-
-/// Writes a tar archive of arm64 iptables, to be unpacked in a container's root directory.
-/// Returns its path in the build directory.
+/// Writes a tar archive of arm64 iptables with its extensions, and returns its path.
 pub(crate) fn iptables() -> Result<PathBuf> {
+    let packages =
+        ["iptables", "libip4tc2", "libip6tc2", "libxtables12", "libmnl0", "libnftnl11", "libc6"];
+    let extensions = format!("{}/xtables/", programs::library_directory(Kind::QemuArm64));
+    let paths = ["usr/sbin/xtables-nft-multi", "usr/sbin/xtables-legacy-multi"];
+    archive("iptables", &packages, &paths, Some(&extensions))
+}
+
+/// Writes a tar archive of arm64 hostapd and iw, and returns its path.
+pub(crate) fn hostapd() -> Result<PathBuf> {
+    let packages = [
+        ["hostapd", "iw", "libc6"],
+        ["libnl-3-200", "libnl-genl-3-200", "libnl-route-3-200"],
+        ["libssl3t64", "libzstd1", "zlib1g"],
+    ];
+    archive("hostapd", packages.as_flattened(), &["usr/sbin/hostapd", "usr/sbin/iw"], None)
+}
+
+/// Writes `NAME.tar` in the build directory, to be unpacked in a container's root directory. It has
+/// the programs at `paths` in `/bin`, their libraries, and the files of the directory `plugins`.
+fn archive(
+    name: &str,
+    packages: &[&str],
+    paths: &[&str],
+    plugins: Option<&str>,
+) -> Result<PathBuf> {
     let lock = Lock::read()?;
-    let locked = IPTABLES_PACKAGES.iter().map(|name| lock.find(name, "arm64"));
+    let locked = packages.iter().map(|name| lock.find(name, "arm64"));
     let tree = packages::unpack(&locked.collect::<Result<Vec<_>>>()?)?;
+    let programs = Programs::collect(&tree, Kind::QemuArm64, paths.iter().copied())?;
+    let mut files: Vec<_> = programs.files().collect();
+    for path in plugins.into_iter().flat_map(|directory| tree.below(directory)) {
+        files.push((path, tree.expect(path)?));
+    }
     let mut archive = tar::Builder::new(Vec::new());
-    let mut add = |path: &str, source: &str| -> Result<()> {
-        let content = tree.expect(source)?;
+    for (path, content) in files {
         let mut header = tar::Header::new_gnu();
         header.set_entry_type(tar::EntryType::Regular);
         header.set_size(content.len() as u64);
         header.set_mode(0o755);
-        Ok(archive.append_data(&mut header, path, content)?)
-    };
-    add("lib/ld-linux-aarch64.so.1", &format!("{LIBRARY_DIRECTORY}/ld-linux-aarch64.so.1"))?;
-    for backend in ["nft", "legacy"] {
-        add(&format!("bin/xtables-{backend}-multi"), &format!("usr/sbin/xtables-{backend}-multi"))?;
-    }
-    let libraries = LIBRARIES.map(|name| format!("{LIBRARY_DIRECTORY}/{name}"));
-    let extensions = format!("{LIBRARY_DIRECTORY}/xtables/");
-    for path in libraries.iter().map(String::as_str).chain(tree.below(&extensions)) {
-        add(path, path)?;
+        archive.append_data(&mut header, path.replace("usr/sbin/", "bin/"), content)?;
     }
     let folder = firmware::target_folder().join("busybox");
     fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
-    let path = folder.join("iptables.tar");
-    let partial = folder.join(format!("iptables.{}", std::process::id()));
+    let path = folder.join(format!("{name}.tar"));
+    let partial = folder.join(format!("{name}.{}", std::process::id()));
     fs::write(&partial, archive.into_inner()?)?;
     fs::rename(&partial, &path).with_context(|| format!("cannot write {}", path.display()))?;
     Ok(path)

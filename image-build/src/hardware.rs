@@ -33,7 +33,7 @@ pub(crate) struct Board {
     verified: BTreeMap<String, String>,
 }
 
-/// Modules by what they are for, whatever the board.
+/// Modules, firmware and programs by what they are for, whatever the board.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[expect(dead_code, reason = "every key is named, so that a misspelt one is refused")]
@@ -45,6 +45,15 @@ pub(crate) struct Feature {
     /// There to be asked for.
     #[serde(default)]
     pub(crate) modules: Vec<String>,
+    /// Files below `/lib/firmware`.
+    #[serde(default)]
+    pub(crate) firmware: Vec<String>,
+    /// Paths of Debian programs, which are included with their libraries.
+    #[serde(default)]
+    pub(crate) programs: Vec<String>,
+    /// The locked packages that have its firmware, programs and libraries.
+    #[serde(default)]
+    pub(crate) packages: Vec<String>,
     /// The images that carry it; all, if none is named.
     #[serde(default)]
     only: Vec<String>,

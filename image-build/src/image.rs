@@ -58,6 +58,7 @@ pub(crate) fn build(order: &Order) -> Result<()> {
     let features = hardware::features(&folder)?;
     let data = data::empty()?;
     let ingredients = initramfs::Ingredients {
+        kind,
         packages: &tree,
         modules: &modules,
         boards: boards.values().collect(),
@@ -82,12 +83,7 @@ pub(crate) fn build(order: &Order) -> Result<()> {
     };
     let slot = slot.volume(LABEL_A.0, LABEL_A.1)?;
 
-    let mut lines = vec![
-        Line { what: format!("firmware {}", order.version), bytes: binary.len() },
-        Line { what: format!("{} kernel modules", summary.modules), bytes: summary.module_bytes },
-        Line { what: "Wi-Fi firmware".to_owned(), bytes: summary.firmware_bytes },
-        Line { what: "initramfs (total)".to_owned(), bytes: initramfs_bytes },
-    ];
+    let mut lines = initramfs_lines(&order.version, binary.len(), &summary, initramfs_bytes);
     lines.extend(slot.files().map(|(path, bytes)| Line { what: format!("slot: {path}"), bytes }));
     println!("{kind}: Linux {}, {} boards", modules.release, boards.len());
     print(&lines);
@@ -110,6 +106,22 @@ pub(crate) fn build(order: &Order) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// The table's lines for the parts of the initramfs.
+fn initramfs_lines(
+    version: &str,
+    binary_bytes: usize,
+    summary: &initramfs::Summary,
+    total_bytes: usize,
+) -> Vec<Line> {
+    vec![
+        Line { what: format!("firmware {version}"), bytes: binary_bytes },
+        Line { what: format!("{} kernel modules", summary.modules), bytes: summary.module_bytes },
+        Line { what: "radio firmware".to_owned(), bytes: summary.firmware_bytes },
+        Line { what: "Debian programs".to_owned(), bytes: summary.program_bytes },
+        Line { what: "initramfs (total)".to_owned(), bytes: total_bytes },
+    ]
 }
 
 /// The names of the packages that have files in the initramfs.
@@ -144,7 +156,15 @@ fn checked_overlays(
 
 /// The packages whose files an image has.
 pub(crate) fn packages(kind: Kind, lock: &Lock) -> Result<Vec<&Locked>> {
-    names_of(kind).iter().map(|name| lock.find(name, kind.debian_arch())).collect()
+    let features = hardware::features(&crate::root().join("hardware"))?;
+    let features = features.values().filter(|feature| feature.is_for(&kind.to_string()));
+    let mut names = names_of(kind).to_vec();
+    for name in features.flat_map(|feature| &feature.packages) {
+        if !names.contains(&name.as_str()) {
+            names.push(name);
+        }
+    }
+    names.iter().map(|name| lock.find(name, kind.debian_arch())).collect()
 }
 
 fn names_of(kind: Kind) -> &'static [&'static str] {

@@ -1,5 +1,5 @@
 //! The first and only root file system of a board: the firmware as `/init`, the kernel modules it
-//! may need, firmware for radios, and what repairs and replaces the data partition.
+//! may need, firmware for radios, Debian programs, and what repairs and replaces the data partition.
 
 use std::{collections::BTreeSet, path::PathBuf};
 
@@ -9,12 +9,15 @@ use crate::{
     cpio::Archive,
     deb::Tree,
     hardware::{Board, Feature},
+    kind::Kind,
     modules::Modules,
+    programs::Programs,
 };
 
 /// What is put into it.
 #[derive(Debug)]
 pub(crate) struct Ingredients<'a> {
+    pub(crate) kind: Kind,
     pub(crate) packages: &'a Tree,
     pub(crate) modules: &'a Modules<'a>,
     pub(crate) boards: Vec<&'a Board>,
@@ -35,6 +38,7 @@ pub(crate) struct Summary {
     pub(crate) modules: usize,
     pub(crate) module_bytes: usize,
     pub(crate) firmware_bytes: usize,
+    pub(crate) program_bytes: usize,
     /// The `compatible` strings that its modules and the built-in drivers match.
     pub(crate) compatible: BTreeSet<String>,
 }
@@ -61,6 +65,7 @@ pub(crate) fn build(from: &Ingredients<'_>) -> Result<(Vec<u8>, Summary)> {
     let mut summary = Summary::default();
     add_modules(&mut archive, from, &mut summary)?;
     add_firmware(&mut archive, from, &mut summary)?;
+    add_programs(&mut archive, from, &mut summary)?;
     for package in from.licences {
         let text = from.packages.expect(&format!("usr/share/doc/{package}/copyright"))?;
         archive.file(&format!("usr/share/licenses/{package}/copyright"), 0o644, text);
@@ -111,7 +116,9 @@ fn add_firmware(
     from: &Ingredients<'_>,
     summary: &mut Summary,
 ) -> Result<()> {
-    let names: BTreeSet<&String> = from.boards.iter().flat_map(|board| &board.firmware).collect();
+    let of_boards = from.boards.iter().flat_map(|board| &board.firmware);
+    let of_features = from.features.iter().flat_map(|feature| &feature.firmware);
+    let names: BTreeSet<&String> = of_boards.chain(of_features).collect();
     for name in names {
         // Debian's own regulatory database is signed by a key that only its kernel's builder has
         // turned on; the one signed upstream is known to every kernel.
@@ -122,6 +129,25 @@ fn add_firmware(
         let content = from.packages.expect(&format!("usr/lib/firmware/{in_package}"))?;
         summary.firmware_bytes += content.len();
         archive.file(&format!("lib/firmware/{name}"), 0o644, content);
+    }
+    Ok(())
+}
+
+fn add_programs(
+    archive: &mut Archive,
+    from: &Ingredients<'_>,
+    summary: &mut Summary,
+) -> Result<()> {
+    let paths = from.features.iter().flat_map(|feature| &feature.programs).map(String::as_str);
+    let programs = Programs::collect(from.packages, from.kind, paths.clone())?;
+    for (path, content) in programs.files() {
+        summary.program_bytes += content.len();
+        archive.file(path, 0o755, content);
+    }
+    // A node that does not use a program deletes these files to free their memory.
+    for path in paths {
+        let name = path.rsplit('/').next().unwrap_or(path);
+        archive.file(&format!("etc/bramble/programs/{name}"), 0o644, programs.exclusive_to(path));
     }
     Ok(())
 }

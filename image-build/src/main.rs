@@ -18,6 +18,7 @@ mod card;
 mod cpio;
 mod data;
 mod deb;
+mod elf;
 mod fat;
 mod firmware;
 mod hardware;
@@ -28,6 +29,7 @@ mod kind;
 mod modules;
 mod output;
 mod packages;
+mod programs;
 mod progress;
 mod release;
 mod tools;
@@ -92,6 +94,8 @@ enum ImageVerb {
     },
     /// Print the path of a tar archive of iptables for use in arm64 test containers
     Iptables,
+    /// Print the path of a tar archive of hostapd and iw for use in arm64 test containers
+    Hostapd,
     /// Print the path of a static BusyBox binary for use in test containers
     Busybox {
         /// Target board
@@ -167,6 +171,10 @@ fn image(arguments: ImageArguments) -> Result<()> {
         }
         Some(ImageVerb::Iptables) => {
             println!("{}", busybox::iptables()?.display());
+            Ok(())
+        }
+        Some(ImageVerb::Hostapd) => {
+            println!("{}", busybox::hostapd()?.display());
             Ok(())
         }
         Some(ImageVerb::Busybox { board }) => {

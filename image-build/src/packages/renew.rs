@@ -54,7 +54,24 @@ const WANTED: &[Wanted] = &[
     plain("libxtables12", "arm64", "trixie"),
     plain("libmnl0", "arm64", "trixie"),
     plain("libnftnl11", "arm64", "trixie"),
+    // For the test container that is a Wi-Fi access point; not part of any OS image.
+    plain("hostapd", "arm64", "trixie"),
+    plain("iw", "arm64", "trixie"),
+    // Named in hardware/features.toml.
     plain("libc6", "arm64", "trixie"),
+    plain("wpasupplicant", "arm64", "trixie"),
+    plain("libcap2", "arm64", "trixie"),
+    plain("libdbus-1-3", "arm64", "trixie"),
+    plain("libnl-3-200", "arm64", "trixie"),
+    plain("libnl-genl-3-200", "arm64", "trixie"),
+    plain("libnl-route-3-200", "arm64", "trixie"),
+    plain("libpcsclite1", "arm64", "trixie"),
+    plain("libssl3t64", "arm64", "trixie"),
+    plain("libsystemd0", "arm64", "trixie"),
+    plain("libzstd1", "arm64", "trixie"),
+    plain("zlib1g", "arm64", "trixie"),
+    plain("bluez-firmware", "arm64", "trixie"),
+    plain("firmware-realtek", "arm64", "trixie"),
 ];
 
 /// The lines before the packages.

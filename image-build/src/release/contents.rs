@@ -203,7 +203,10 @@ mod tests {
         let references = texts(&list["components"], "bom-ref");
         let known: BTreeSet<_> = references.iter().cloned().collect();
         assert_eq!(known.len(), references.len(), "once");
-        assert!(references.iter().any(|it| it.starts_with("pkg:deb/debian/raspi-firmware@")));
+        for name in ["raspi-firmware", "wpasupplicant", "libssl3t64", "bluez-firmware"] {
+            let prefix = format!("pkg:deb/debian/{name}@");
+            assert!(references.iter().any(|it| it.starts_with(&prefix)), "{name}");
+        }
         for dependency in list["dependencies"].as_array().unwrap() {
             for part in dependency["dependsOn"].as_array().unwrap() {
                 assert!(known.contains(part.as_str().unwrap()), "{part}");

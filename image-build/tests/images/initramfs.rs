@@ -54,6 +54,12 @@ impl Initramfs {
         modules.collect()
     }
 
+    /// The decompressed content of a module.
+    pub(crate) fn module(&self, name: &str) -> Vec<u8> {
+        let path = format!("{}/{}", self.folder(), self.modules()[name].path);
+        liblzma::decode_all(self.file(&path)).unwrap()
+    }
+
     /// Names of what is built into the kernel.
     pub(crate) fn builtin(&self) -> BTreeSet<String> {
         self.text("modules.builtin").lines().map(name).collect()

@@ -6,6 +6,7 @@
 mod builder;
 mod initramfs;
 mod overlays;
+mod radios;
 
 #[cfg(test)]
 mod tests {
@@ -14,7 +15,7 @@ mod tests {
     use crate::{
         builder::{Built, SLOT_A, SLOT_B, START, repository},
         initramfs::Initramfs,
-        overlays,
+        overlays, radios,
     };
 
     #[test]
@@ -36,6 +37,8 @@ mod tests {
         let modules = Initramfs::read(&built.file(SLOT_A, "bramble.cpio")).modules();
         // No device tree or dependency names these two.
         assert!(modules.contains_key("bramble_firmware") && modules.contains_key("cpufreq_dt"));
+        radios::supplicant_is_included_with_its_licences(&built);
+        radios::bluetooth_firmware_has_the_names_that_the_drivers_request(&built);
         holds_what_boards_need(&built, "raspberry-pi-");
         slots_are_alike(&built);
     }

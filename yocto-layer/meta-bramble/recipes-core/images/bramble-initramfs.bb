@@ -4,6 +4,8 @@ LICENSE = "Apache-2.0"
 inherit image
 
 PACKAGE_INSTALL = "bramble-init bramble-card kernel-modules ${BRAMBLE_FIRMWARE}"
+# The daemon starts /usr/sbin/wpa_supplicant if bramble.toml has a [wifi] section.
+PACKAGE_INSTALL += "${@bb.utils.contains('COMBINED_FEATURES', 'wifi', 'wpa-supplicant wireless-regdb-static', '', d)}"
 # Packages with the firmware that the board's devices ask for.
 BRAMBLE_FIRMWARE ?= ""
 
