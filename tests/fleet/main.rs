@@ -19,6 +19,7 @@ mod containers;
 mod corruption;
 mod dashboard;
 mod database;
+mod diagnostics;
 mod disks;
 mod dockerd;
 mod downloads;

@@ -12,6 +12,8 @@ use futures_util::{future::BoxFuture, stream::BoxStream};
 use serde_json::Value;
 use tokio::io::AsyncRead;
 
+use crate::Diagnostics;
+
 /// A file on its way in.
 pub type Archive = Box<dyn AsyncRead + Send + Unpin + 'static>;
 
@@ -20,7 +22,7 @@ pub type Log = BoxStream<'static, Result<LogEntry, LogError>>;
 
 /// The board itself.
 #[async_trait]
-pub trait Board: Send + Sync + 'static {
+pub trait Board: Diagnostics + Send + Sync + 'static {
     /// What the board is, and how.
     fn facts(&self) -> Facts;
 

@@ -18,6 +18,9 @@ mod words;
 mod access {
     pub mod json;
 }
+mod diagnostics {
+    pub mod json;
+}
 mod documents {
     pub mod json;
 }

@@ -1,6 +1,6 @@
 //! Sending a request on to another board, as it is, and its answer back.
 
-use std::{pin::pin, time::Duration};
+use std::{collections::BTreeSet, pin::pin, time::Duration};
 
 use axum::{
     body::Body,
@@ -16,6 +16,7 @@ use crate::{
     error::ApiError,
     hijack,
     images::credentials::REGISTRY_AUTH,
+    lookup,
     parameters::{Parameters, parameter},
 };
 
@@ -29,6 +30,10 @@ pub const READ_ONLY: HeaderName = HeaderName::from_static("bramble-read-only");
 /// How long nobody asks whether a board is still there that has not begun its answer.
 const ANSWER_WAIT: Duration = Duration::from_secs(25);
 
+/// The length of the IDs that `node ls` prints. A shorter prefix may be a mistyped hostname, and
+/// these routes can reboot a node.
+const ID_PREFIX_MIN: usize = 12;
+
 /// Why a request could not be passed on.
 pub(crate) enum Lost {
     /// It never got there; it can be sent again.
@@ -41,14 +46,9 @@ pub(crate) enum Lost {
 pub(crate) async fn answer(api: &Api, request: Request, next: Next) -> Response {
     let parameters = Parameters::try_from_uri(request.uri()).unwrap_or_default();
     let Some(name) = parameter(&parameters, "node") else { return next.run(request).await };
-    // A replaced SD card leaves a node of the same name that is down.
-    let by_hostname = || {
-        let map = api.board.network_map();
-        let named = map.boards.iter().filter(|(_, board)| board.hostname == name);
-        named.max_by_key(|(_, board)| board.is_ready).map(|(id, _)| *id)
-    };
-    let Some(node) = name.parse().ok().or_else(by_hostname) else {
-        return ApiError::NotFound { kind: "node", name: name.to_owned() }.into_response();
+    let node = match find_node(api, name) {
+        Ok(node) => node,
+        Err(error) => return error.into_response(),
     };
     if node == api.cluster.node {
         return next.run(request).await;
@@ -57,6 +57,23 @@ pub(crate) async fn answer(api: &Api, request: Request, next: Next) -> Response 
         return ApiError::Misdirected.into_response();
     }
     to(api, node, request).await.unwrap_or_else(IntoResponse::into_response)
+}
+
+/// The node with this ID, hostname or ID prefix. Needs neither a leader nor a cluster.
+fn find_node(api: &Api, name: &str) -> Result<NodeId, ApiError> {
+    let map = api.board.network_map();
+    // A replaced SD card leaves a node of the same name that is down.
+    let by_hostname = || {
+        let named = map.boards.iter().filter(|(_, board)| board.hostname == name);
+        named.max_by_key(|(_, board)| board.is_ready).map(|(id, _)| *id)
+    };
+    let own = || (api.board.facts().description.hostname == name).then_some(api.cluster.node);
+    if let Some(node) = name.parse().ok().or_else(by_hostname).or_else(own) {
+        return Ok(node);
+    }
+    let mut nodes: BTreeSet<_> = map.boards.keys().copied().chain([api.cluster.node]).collect();
+    nodes.retain(|node| name.len() >= ID_PREFIX_MIN && lookup::begins(node, name));
+    lookup::only("node", name, nodes.into_iter().collect())
 }
 
 /// Whether a request says which board is to answer.

@@ -115,7 +115,7 @@ pub(crate) fn begins(id: impl std::fmt::Display, beginning: &str) -> bool {
     !beginning.is_empty() && id.to_string().starts_with(beginning)
 }
 
-fn only<T>(kind: &'static str, name: &str, mut found: Vec<T>) -> Result<T, ApiError> {
+pub(crate) fn only<T>(kind: &'static str, name: &str, mut found: Vec<T>) -> Result<T, ApiError> {
     match found.len() {
         0 => Err(ApiError::NotFound { kind, name: name.to_owned() }),
         1 => Ok(found.remove(0)),

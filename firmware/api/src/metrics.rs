@@ -75,6 +75,15 @@ async fn of_cluster(State(api): State<Arc<Api>>) -> impl IntoResponse {
     ([(header::CONTENT_TYPE, exposition::CONTENT_TYPE)], exposition::write(all))
 }
 
+/// This node's metrics as text for a support bundle, which must not contain label values.
+pub(crate) async fn without_container_labels(api: &Api) -> String {
+    let mut metrics = read(api).await;
+    for sample in metrics.iter_mut().flat_map(|metric| &mut metric.samples) {
+        sample.labels.retain(|(name, _)| !name.starts_with("container_label_"));
+    }
+    exposition::write(metrics)
+}
+
 /// All metrics of this board.
 async fn read(api: &Api) -> Vec<Metric> {
     let (mut metrics, containers) =

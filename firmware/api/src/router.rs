@@ -12,9 +12,9 @@ use axum::{
 
 use crate::{
     absent, access, admission, api::Api, applicants, backups, build, certificate, containers,
-    documents, events, exec, images, live, logs, metrics, networks, nodes, os, overview, owner,
-    prefix::API_VERSION, registry, rehearsal, routes::Routes, services, stacks, swarm, system,
-    tasks, trace, volumes, why,
+    diagnostics, documents, events, exec, images, live, logs, metrics, networks, nodes, os,
+    overview, owner, prefix::API_VERSION, registry, rehearsal, routes::Routes, services, stacks,
+    swarm, system, tasks, trace, volumes, why,
 };
 
 /// Every noun that has routes.
@@ -24,6 +24,7 @@ const NOUNS: &[fn() -> Routes] = &[
     build::routes,
     certificate::routes,
     containers::routes,
+    diagnostics::routes,
     documents::routes,
     events::routes,
     exec::routes,

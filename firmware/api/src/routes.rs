@@ -69,7 +69,7 @@ impl Routes {
         self.route(path, Right::Read, methods)
     }
 
-    /// A route that changes something.
+    /// A route that changes something, or that read-only credentials must not use.
     pub(crate) fn change(self, path: &'static str, methods: MethodRouter<Arc<Api>>) -> Self {
         self.route(path, Right::Change, methods)
     }

@@ -2,6 +2,7 @@
 
 pub use crate::{
     access::json as access,
+    diagnostics::json as diagnostics,
     documents::json as document,
     images::json as image,
     json::{InvalidField, Version},

@@ -59,7 +59,7 @@ impl Daemon {
     /// # Errors
     /// If the configuration cannot be used, or a keeper cannot begin here.
     pub fn run(self) -> Result<()> {
-        log::start();
+        log::start_in(&self.run_dir);
         let config = self.read_config()?;
         if self.kept {
             return self.run_kept(config);
@@ -104,9 +104,13 @@ impl Daemon {
     }
 
     fn run_kept(self, config: Config) -> Result<()> {
+        crate::diagnostics::set_config(&config);
         let raft = runtime::raft().context("cannot start the Raft runtime")?;
         let runtime = runtime::general().context("cannot start the daemon's runtime")?;
         let ended = runtime.block_on(node::run(&self, config, Problems::default(), raft.handle()));
+        if let Err(error) = &ended {
+            log::record(&self.run_dir, &format!("ERROR the daemon failed: {error:#}"));
+        }
         if let (true, Err(error)) = (self.appliance, &ended) {
             crate::appliance::status::record_failure(&self.run_dir, error);
         }

@@ -21,6 +21,7 @@ mod current_agent;
 mod daemon;
 mod damage;
 mod departure;
+mod diagnostics;
 mod guests;
 mod hostname;
 mod log;

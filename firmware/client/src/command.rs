@@ -4,6 +4,7 @@ mod board;
 #[cfg(target_os = "linux")]
 mod card;
 mod cluster;
+mod doctor;
 mod document;
 mod ending;
 #[cfg(target_os = "linux")]
@@ -15,8 +16,10 @@ mod network;
 #[cfg(not(target_os = "linux"))]
 mod no_cards;
 mod node;
+mod node_logs;
 mod os;
 mod output;
+mod printable;
 mod ps;
 mod question;
 mod rehearse;
@@ -145,6 +148,8 @@ pub enum Command {
     Rehearse(rehearse::Rehearse),
     /// Show this node's hardware, health warnings and boot times
     Board(board::Board),
+    /// Check every node and write a redacted support bundle
+    Doctor(doctor::Doctor),
     /// Edit the settings on an SD card, in a disk image or in a bramble.toml
     Card(Box<Card>),
     /// Write a disk image to an SD card and verify it
@@ -190,6 +195,7 @@ pub fn run(command: Command, connection: &Connection) -> Result<()> {
             Command::Why(verb) => verb.run(&client).await,
             Command::Rehearse(verb) => verb.run(&client).await,
             Command::Board(verb) => verb.run(&client).await,
+            Command::Doctor(verb) => verb.run(&client).await,
             Command::Card(verb) => verb.run(),
             Command::Flash(verb) => verb.run(),
             Command::Info(verb) => verb.run(&client).await,
@@ -242,6 +248,8 @@ mod tests {
             "node promote pi-1 pi-2",
             "node rm --force pi-1",
             "node ps",
+            "node logs --kernel -ft -n 10 --since 5m pi-1",
+            "doctor --output bundle.tar.gz",
             "network create -d overlay --attachable --subnet 10.9.0.0/24 back",
             "network ls --filter scope=swarm -q",
             "network inspect -v back",

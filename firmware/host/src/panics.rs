@@ -12,7 +12,7 @@ use nix::mount::MsFlags;
 use crate::{Places, boot::mount_one, findings::Findings};
 
 /// The folder in Bramble's data.
-const FOLDER: &str = "panics";
+pub(crate) const FOLDER: &str = "panics";
 /// What the kernel has left of one panic: some parts of some kilobytes.
 const RECORDS_MAX: usize = 64;
 const RECORD_BYTES_MAX: u64 = 128 * 1024;
@@ -33,10 +33,8 @@ pub(crate) fn keep(places: &Places, findings: &mut Findings) {
         Ok(0) => {}
         Ok(count) => {
             findings.note(format!("{count} records"));
-            findings.problem(format!(
-                "the kernel panicked before this boot; the panic log is in {}",
-                places.bramble().join(FOLDER).display()
-            ));
+            findings
+                .problem("the kernel panicked before this boot: see `bramble node logs --panic`");
         }
         Err(error) => findings.problem(format!("failed to save the kernel panic log: {error}")),
     }

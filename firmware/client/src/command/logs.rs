@@ -136,7 +136,7 @@ impl Logs {
 }
 
 /// An instant in seconds, from an instant or from a duration back from now.
-fn instant(text: &str) -> Result<String> {
+pub(super) fn instant(text: &str) -> Result<String> {
     if let Ok(at) = text.parse::<jiff::Timestamp>() {
         return Ok(format!("{}.{:09}", at.as_second(), at.subsec_nanosecond()));
     }

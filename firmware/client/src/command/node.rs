@@ -8,6 +8,7 @@ use serde_json::Value;
 
 use super::{
     human::short_id,
+    node_logs::NodeLogs,
     output::{InspectFormat, ListFormat, Table, print, print_objects},
     ps::{self, TaskFormat},
     values::labels,
@@ -42,6 +43,8 @@ pub enum Node {
         #[command(flatten)]
         format: TaskFormat,
     },
+    /// Show a node's daemon log or kernel log
+    Logs(NodeLogs),
     /// Change a node's labels, availability or role
     Update {
         /// ID or hostname
@@ -128,6 +131,7 @@ impl Node {
         match self {
             Self::Ls { filters, format } => list(client, &filters, &format).await,
             Self::Admit { boards, format } => admit(client, &boards, &format).await,
+            Self::Logs(logs) => logs.run(client).await,
             Self::Inspect { nodes, format } => {
                 let mut objects: Vec<Value> = Vec::new();
                 for node in &nodes {

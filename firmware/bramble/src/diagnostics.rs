@@ -1,0 +1,164 @@
+//! This node's logs, and its report for `bramble doctor`.
+//!
+//! The report is redacted here, because only the node knows which values are secret.
+
+mod logs;
+mod redactor;
+mod sensitive;
+mod settings;
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+};
+
+use async_trait::async_trait;
+use bramble_api::{
+    Board, BoardError, Containers, Diagnostics, NodeLogQuery, NodeLogSource, NodeLogStream,
+    ReportSources, Standing,
+    types::diagnostics::{
+        ClusterSummary, ContainerSummary, HardwareRow, HardwareStatus, HealthWarning,
+        MembershipReport, NodeReport, Peer,
+    },
+};
+use bramble_cluster::NodeId;
+use bramble_config::Config;
+use bramble_engine::Container;
+use bramble_host::{
+    Places,
+    hardware::{self, Observation, Status},
+    node_log::NodeLog,
+};
+use futures_util::StreamExt;
+
+use self::sensitive::Sensitive;
+use crate::board::ThisBoard;
+
+/// The lines of each log in a report. A Linux host's kernel log can be much longer.
+const REPORT_LINES: usize = 10_000;
+const LOGS: [(&str, NodeLogSource); 3] = [
+    ("daemon", NodeLogSource::Daemon),
+    ("kernel", NodeLogSource::Kernel),
+    ("panic", NodeLogSource::Panic),
+];
+
+/// The settings that this daemon started with.
+static CONFIG: OnceLock<Config> = OnceLock::new();
+
+/// Records the daemon's settings, which its reports list and redact.
+pub(crate) fn set_config(config: &Config) {
+    CONFIG.get_or_init(|| config.clone());
+}
+
+fn config() -> &'static Config {
+    CONFIG.get().expect("the daemon records its settings before it serves the API")
+}
+
+#[async_trait]
+impl Diagnostics for ThisBoard {
+    async fn node_log(&self, query: NodeLogQuery) -> Result<NodeLogStream, BoardError> {
+        let log = match query.source {
+            NodeLogSource::Daemon => NodeLog::daemon(self.keeper.layout().run_dir()),
+            NodeLogSource::Kernel => NodeLog::kernel(&Places::default())
+                .map_err(|error| BoardError::Unsupported(error.to_string()))?,
+            NodeLogSource::Panic => NodeLog::last_panic(&self.data_dir),
+        };
+        let stream = logs::stream(log, query).await;
+        stream.map_err(|error| BoardError::Failed(format!("failed to read the log: {error}")))
+    }
+
+    async fn report(&self, sources: ReportSources) -> NodeReport {
+        let mut report =
+            NodeReport { os: sources.system.status().await, ..describe(self, &sources) };
+        for (name, source) in LOGS {
+            let query = NodeLogQuery { source, tail: Some(REPORT_LINES), ..Default::default() };
+            match self.node_log(query).await {
+                Ok(lines) => drop(report.logs.insert(name.to_owned(), lines.concat().await)),
+                Err(error) => drop(report.log_errors.insert(name.to_owned(), error.to_string())),
+            }
+        }
+        let (containers, volumes) = (sources.engine.list(), sources.engine.volumes().list().await);
+        let (boot, map, tasks) = (self.report.clone(), self.network_map(), self.list());
+        let state = Arc::clone(&sources.cluster.states.borrow());
+        bramble_threads::blocking(move || {
+            let observed = hardware::observe(&Places::default(), boot.as_ref());
+            report.hardware = observed.into_iter().map(hardware_row).collect();
+            report.containers = containers.iter().map(|it| summarize(it)).collect();
+            report.cluster = ClusterSummary::from_cluster(&state);
+
+            let mut sensitive = Sensitive::default();
+            sensitive.add_config(config());
+            sensitive.add_cluster(&state);
+            sensitive.add_network_map(&map);
+            for task in tasks.into_iter().filter_map(|container| container.task) {
+                sensitive.add_assigned_task(&task);
+            }
+            containers.iter().for_each(|container| sensitive.add_container(container));
+            volumes.iter().for_each(|volume| sensitive.add_volume(volume));
+            let redactor = sensitive.into_redactor();
+            report.free_text().into_iter().for_each(|text| *text = redactor.redact(text));
+            report
+        })
+        .await
+    }
+}
+
+/// The part of the report that is in memory.
+fn describe(board: &ThisBoard, sources: &ReportSources) -> NodeReport {
+    let (facts, map) = (board.facts(), board.network_map());
+    let peers = map.boards.iter();
+    let problems = board.problems.watch().borrow().clone();
+    let warnings = problems.into_iter();
+    NodeReport {
+        id: sources.cluster.node.to_string(),
+        hostname: facts.description.hostname,
+        version: facts.description.engine_version,
+        kernel: facts.kernel,
+        architecture: facts.machine,
+        time_ms: jiff::Timestamp::now().as_millisecond(),
+        is_appliance: board.report.is_some(),
+        membership: membership(sources),
+        peers: peers
+            .map(|(id, node)| Peer { id: id.to_string(), hostname: node.hostname.clone() })
+            .collect(),
+        warnings: warnings
+            .map(|it| HealthWarning { kind: it.source.to_owned(), text: it.text })
+            .collect(),
+        settings: settings::allowed(config()),
+        ..NodeReport::default()
+    }
+}
+
+fn membership(ReportSources { cluster, membership, .. }: &ReportSources) -> MembershipReport {
+    let (standing, raft) = (membership.standing(), cluster.leadership.borrow().clone());
+    let ids = |nodes: &BTreeSet<NodeId>| nodes.iter().map(ToString::to_string).collect();
+    MembershipReport {
+        is_member: standing == Standing::Member,
+        is_discovering: standing == Standing::Seeking,
+        is_locked: membership.is_locked(),
+        leader: (cluster.leader)().map(|leader| leader.to_string()),
+        term: raft.term,
+        voters: ids(&raft.voters),
+        reachable: ids(&raft.reachable),
+    }
+}
+
+fn summarize(container: &Container) -> ContainerSummary {
+    ContainerSummary {
+        name: container.name.clone(),
+        image: container.config.image.clone(),
+        state: container.status().to_owned(),
+        exit_code: container.state.exit_code,
+        restarts: container.state.restarts,
+        error: container.state.error.clone(),
+    }
+}
+
+fn hardware_row(Observation { name, status, detail }: Observation) -> HardwareRow {
+    let status = match status {
+        Status::Detected => HardwareStatus::Detected,
+        Status::Absent => HardwareStatus::Absent,
+        Status::Problem => HardwareStatus::Problem,
+    };
+    HardwareRow { name: name.to_owned(), status, detail }
+}

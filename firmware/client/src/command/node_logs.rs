@@ -1,0 +1,104 @@
+//! `bramble node logs`
+
+use std::io::{self, Write};
+
+use anyhow::{Error, Result, anyhow, bail};
+use bramble_api_json::types::diagnostics::LogLine;
+use clap::Args;
+use hyper::{Method, StatusCode};
+
+use super::{logs::instant, printable::printable};
+use crate::api::{Client, Query, Refused, lines::Lines, no_body};
+
+const PATH: &str = "/bramble/node/logs";
+/// Far above the longest line that a node logs, even with every byte escaped.
+const LINE_BYTES: usize = 1 << 20;
+
+/// Which of a node's logs to print, and how.
+#[derive(Debug, Args)]
+pub struct NodeLogs {
+    /// ID or hostname (default: the connected node)
+    #[arg(value_name = "NODE")]
+    node: Option<String>,
+    /// Show the kernel's log instead of the daemon's
+    #[arg(short, long)]
+    kernel: bool,
+    /// Show the last kernel panic that an appliance saved
+    #[arg(long, conflicts_with_all = ["kernel", "follow"])]
+    panic: bool,
+    /// Follow log output
+    #[arg(short, long)]
+    follow: bool,
+    /// Number of lines to show from the end of the log
+    #[arg(short = 'n', long, value_name = "LINES", default_value = "all")]
+    tail: String,
+    /// Show logs since a timestamp (2026-01-31T12:00:00Z) or a relative time (10m)
+    #[arg(long, value_name = "WHEN")]
+    since: Option<String>,
+    /// Show timestamps
+    #[arg(short, long)]
+    timestamps: bool,
+}
+
+impl NodeLogs {
+    pub(super) async fn run(self, client: &Client) -> Result<()> {
+        let response = match client.send(Method::GET, PATH, &self.query()?, no_body()).await {
+            Err(error) if is_unknown_route(&error) => return Err(self.outdated(client).await),
+            response => response?,
+        };
+        let (mut lines, mut is_empty) = (Lines::of(response.into_body(), LINE_BYTES), true);
+        while let Some(LogLine { time, text }) = lines.next().await? {
+            is_empty = false;
+            let line = if self.timestamps { format!("{time} {text}") } else { text };
+            match writeln!(io::stdout(), "{}", printable(&line)) {
+                Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
+                written => written?,
+            }
+        }
+        if self.panic && is_empty {
+            eprintln!("No saved kernel panic was found.");
+        }
+        Ok(())
+    }
+
+    fn node(&self) -> Option<&str> {
+        self.node.as_deref().filter(|node| *node != "self")
+    }
+
+    fn query(&self) -> Result<Query> {
+        if self.tail != "all" && self.tail.parse::<usize>().is_err() {
+            bail!("invalid --tail `{}`: expected a number or `all`", self.tail);
+        }
+        let source = match (self.kernel, self.panic) {
+            (true, _) => "kernel",
+            (_, true) => "panic",
+            _ => "daemon",
+        };
+        let mut query = Query::new().with("source", source).with("tail", &self.tail);
+        if let Some(node) = self.node() {
+            query = query.with("node", node);
+        }
+        if let Some(since) = &self.since {
+            query = query.with("since", instant(since)?);
+        }
+        Ok(query.with_flag("follow", self.follow))
+    }
+
+    /// Names the node that lacks the route: the connected node must know it to forward it.
+    async fn outdated(&self, client: &Client) -> Error {
+        let probe = Query::new().with("tail", "0");
+        let is_forwarded = client.send(Method::GET, PATH, &probe, no_body()).await.is_ok();
+        let node = match self.node() {
+            Some(node) if is_forwarded => format!("node {node}"),
+            _ => "the connected node".to_owned(),
+        };
+        anyhow!("{node} runs an older release without `bramble node logs`: update it first")
+    }
+}
+
+/// Whether a node does not have the requested route, as opposed to the node named in the query.
+pub(super) fn is_unknown_route(error: &Error) -> bool {
+    error.downcast_ref::<Refused>().is_some_and(|refused| {
+        refused.status == StatusCode::NOT_FOUND && !refused.message.starts_with("node ")
+    })
+}
