@@ -44,3 +44,4 @@ mod updates;
 mod vlan;
 mod vpn;
 mod watchdog;
+mod wifi;
