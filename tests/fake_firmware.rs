@@ -2,8 +2,7 @@
 //!
 //! It reads a card's image as the firmware does: the partition table, `autoboot.txt` on the first
 //! partition, then `config.txt`, `cmdline.txt`, kernel and initramfs of the slot that is chosen. It
-//! keeps what the firmware keeps between two boots: the one-shot flag, and which partition the
-//! watchdog leads to.
+//! keeps what the firmware keeps between two boots: the one-shot flag.
 //!
 //! A guest sets the flag through the card, for an emulator has no mailbox: the firmware leaves an
 //! offer in a sector of the gap before the first partition, and the guest replaces it by a request.
@@ -58,7 +57,6 @@ pub struct Boot {
 #[serde(default)]
 struct Memory {
     try_once: bool,
-    watchdog_partition: Option<u32>,
 }
 
 /// The firmware of one machine.
@@ -93,7 +91,7 @@ impl FakeFirmware {
 
     /// Sets the flag, as the mailbox and Raspberry Pi's own kernel do.
     pub fn try_once(&self) -> io::Result<()> {
-        self.keep(&Memory { try_once: true, ..self.recall() })
+        self.keep(&Memory { try_once: true })
     }
 
     /// Starts the machine: puts kernel and initramfs into the folder `into`.
@@ -103,32 +101,17 @@ impl FakeFirmware {
         let is_asked = image.sector(EMULATOR_SECTOR)?[..16] == *emulator::ASK;
         let is_trial = self.has_flag && reset == Reset::Reboot && (memory.try_once || is_asked);
         memory.try_once = false;
-        let watchdog = memory.watchdog_partition.take().filter(|_| reset == Reset::Watchdog);
         self.leave_offer(&image)?;
         self.keep(&memory)?;
-        let partition = match watchdog {
-            Some(partition) => partition,
-            None => boot_partition(&image, is_trial)?,
-        };
-        let boot = self.load(&image, partition, is_trial, into, &mut memory)?;
-        self.keep(&memory)?;
-        Ok(boot)
+        self.load(&image, boot_partition(&image, is_trial)?, is_trial, into)
     }
 
-    fn load(
-        &self,
-        image: &Image,
-        partition: u32,
-        is_trial: bool,
-        into: &Path,
-        memory: &mut Memory,
-    ) -> io::Result<Boot> {
+    fn load(&self, image: &Image, partition: u32, is_trial: bool, into: &Path) -> io::Result<Boot> {
         let missing = |what: String| io::Error::new(io::ErrorKind::NotFound, what);
         let slot = Slot::of_partition(partition)
             .ok_or_else(|| missing(format!("partition {partition} is no slot")))?;
         let text = image.text(partition, "config.txt")?;
         let config = Config::parse(&text, partition, &self.model);
-        memory.watchdog_partition = config.watchdog_partition;
         fs::create_dir_all(into)?;
         let take = |name: &str| -> io::Result<PathBuf> {
             let path = into.join(name);

@@ -11,8 +11,6 @@ pub struct Config {
     pub cmdline: String,
     /// Seconds until the watchdog bites.
     pub watchdog_seconds: Option<u32>,
-    /// Where it leads to.
-    pub watchdog_partition: Option<u32>,
 }
 
 impl Config {
@@ -23,7 +21,6 @@ impl Config {
             initramfs: None,
             cmdline: "cmdline.txt".to_owned(),
             watchdog_seconds: None,
-            watchdog_partition: None,
         };
         let mut is_for_us = true;
         for line in text.lines().map(str::trim) {
@@ -50,7 +47,6 @@ impl Config {
             "kernel" => value.clone_into(&mut self.kernel),
             "cmdline" => value.clone_into(&mut self.cmdline),
             "kernel_watchdog_timeout" => self.watchdog_seconds = value.parse().ok(),
-            "kernel_watchdog_partition" => self.watchdog_partition = value.parse().ok(),
             _ => {}
         }
     }
@@ -61,14 +57,14 @@ mod tests {
     use super::*;
 
     const TEXT: &str = "# slot\nkernel=kernel8.img\ninitramfs bramble.cpio followkernel\n\
-        kernel_watchdog_timeout=60\n[boot_partition=2]\nkernel_watchdog_partition=3\n\
-        [boot_partition=3]\nkernel_watchdog_partition=2\n[pi5]\nkernel=other.img\n[all]\n";
+        kernel_watchdog_timeout=60\n[boot_partition=2]\ncmdline=a.txt\n\
+        [boot_partition=3]\ncmdline=b.txt\n[pi5]\nkernel=other.img\n[all]\n";
 
     #[test]
     fn sections_count_for_their_partition_and_model() {
         let config = Config::parse(TEXT, 3, "pi3");
         assert_eq!(config.initramfs.as_deref(), Some("bramble.cpio"));
-        assert_eq!((config.watchdog_seconds, config.watchdog_partition), (Some(60), Some(2)));
+        assert_eq!((config.watchdog_seconds, config.cmdline.as_str()), (Some(60), "b.txt"));
         assert_eq!(config.kernel, "kernel8.img");
         assert_eq!(Config::parse(TEXT, 2, "pi5").kernel, "other.img");
     }

@@ -23,7 +23,7 @@ use tempfile::TempDir;
 pub(crate) const SLOT_BYTES: u64 = 4 << 20;
 const MIB: u64 = 1 << 20;
 const BOOT: (u64, u64) = (4 * MIB, 64 * MIB);
-const SLOTS: [u64; 2] = [68 * MIB, 72 * MIB];
+pub(crate) const SLOTS: [u64; 2] = [68 * MIB, 72 * MIB];
 
 /// A folder with a card, keys, and update files.
 pub(crate) struct Bench {
@@ -124,13 +124,14 @@ fn slot_image(version: u64) -> Vec<u8> {
     let mut bytes = Cursor::new(vec![0; SLOT_BYTES as usize]);
     format_volume(&mut bytes, FormatVolumeOptions::new().volume_label(*b"BRAMBLE    "))
         .expect("a file system");
-    let config = "kernel=kernel8.img\ninitramfs bramble.cpio followkernel\n\
-        kernel_watchdog_timeout=60\n[boot_partition=2]\nkernel_watchdog_partition=3\n\
-        [boot_partition=3]\nkernel_watchdog_partition=2\n[all]\n";
+    let config = include_str!("../../hardware/config.txt");
     let file_system = FileSystem::new(&mut bytes, FsOptions::new()).expect("a file system");
+    file_system.root_dir().create_dir("overlays").expect("a directory");
     for (name, content) in [
         ("config.txt", config.as_bytes()),
-        ("cmdline.txt", b"quiet\n"),
+        ("cmdline.txt", format!("quiet version={version}\n").as_bytes()),
+        ("overlays/w1-gpio.dtbo", b"w1"),
+        ("overlays/w1-gpio-pi5.dtbo", b"w1"),
         ("kernel8.img", &kernel(version)),
         ("bramble.cpio", format!("initramfs {version}").as_bytes()),
     ] {

@@ -5,4 +5,5 @@ mod card;
 mod cuts;
 mod file;
 mod medium;
+mod settings;
 mod suite;

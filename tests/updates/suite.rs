@@ -1,6 +1,6 @@
 //! What every way to try a slot must do, run on each of them.
 
-use std::{io, path::PathBuf};
+use std::{fs, io, path::PathBuf};
 
 use bramble_host::{
     Sources,
@@ -155,13 +155,14 @@ fn a_trial_that_is_not_kept_ends_with_any_reset() {
 #[test]
 fn a_slot_that_never_reaches_process_1_is_left() {
     let bench = Bench::new();
-    for way in WAYS {
-        let (machine, boot) = on_trial(&bench, way);
-        assert_eq!(boot.watchdog_seconds, Some(60));
-        let boot = machine.boot(Reset::Watchdog);
-        assert_eq!(boot.slot, Slot::A, "{way:?}");
-        let _ = at_boot(&mut machine.card(&Power::steady()), Slot::A);
-        assert_eq!(machine.boot(Reset::Reboot).slot, Slot::A, "{way:?}");
+    for way in [Way::Kernel, Way::Mailbox, Way::Emulator] {
+        for reset in [Reset::Reboot, Reset::Power, Reset::Watchdog] {
+            let (machine, boot) = on_trial(&bench, way);
+            assert_eq!(boot.watchdog_seconds, Some(60));
+            assert_eq!(machine.boot(reset).slot, Slot::A, "{way:?} {reset:?}");
+            let _ = at_boot(&mut machine.card(&Power::steady()), Slot::A);
+            assert_eq!(machine.boot(Reset::Reboot).slot, Slot::A, "{way:?} {reset:?}");
+        }
     }
 }
 
@@ -185,15 +186,52 @@ fn the_best_way_is_chosen() {
     let sources = Sources { proc: bench.path("no-proc"), sys: bench.path("no-sys") };
     let machine = Machine::new(&bench, "emulated", Way::Emulator);
     let mut card = machine.card(&Power::steady());
-    assert_eq!(choose_try_boot(&mut card, &sources, None).name(), "counted", "nobody offers");
+    assert_eq!(choose_try_boot(&mut card, &sources).name(), "counted", "nobody offers");
     machine.boot(Reset::Power);
-    assert_eq!(choose_try_boot(&mut card, &sources, None).name(), "firmware");
+    assert_eq!(choose_try_boot(&mut card, &sources).name(), "firmware");
     let old = Machine::new(&bench, "old", Way::Counted);
     old.boot(Reset::Power);
     let mut card = old.card(&Power::steady());
-    assert_eq!(choose_try_boot(&mut card, &sources, None).name(), "counted");
-    let mailbox: Box<dyn RebootFlag> = Box::new(Mailbox(old.firmware.clone()));
-    assert_eq!(choose_try_boot(&mut card, &sources, Some(mailbox)).name(), "firmware");
+    assert_eq!(choose_try_boot(&mut card, &sources).name(), "counted");
+}
+
+/// With the shipped `config.txt`, only the firmware's flag rolls back a slot that never reaches
+/// PID 1. A Raspberry Pi therefore uses the flag or refuses the trial.
+#[test]
+fn every_raspberry_pi_rolls_back_or_refuses_the_trial() {
+    let bench = Bench::new();
+    for (model, filter) in [
+        ("3-model-b", "pi3"),
+        ("3-model-b-plus", "pi3"),
+        ("3-model-a-plus", "pi3"),
+        ("model-zero-2-w", "pi02"),
+        ("4-model-b", "pi4"),
+        ("400", "pi4"),
+        ("4-compute-module", "pi4"),
+        ("5-model-b", "pi5"),
+    ] {
+        let (root, power) = (bench.path(model), Power::steady());
+        fs::create_dir_all(root.join("device-tree")).expect("a directory");
+        fs::write(root.join("device-tree/compatible"), format!("raspberrypi,{model}\0")).unwrap();
+        let sources = Sources { proc: root.clone(), sys: root.clone() };
+        let mut machine = Machine::new(&bench, "pi", Way::Mailbox);
+        machine.firmware = machine.firmware.of_model(filter);
+        machine.install(&power, Slot::A, &bench.update(2), &bench).expect("an update");
+        let mut card = machine.card(&power);
+
+        let refused = choose_try_boot(&mut card, &sources).arm(&mut card, Slot::B);
+        assert!(matches!(refused, Err(ArmError::Unavailable)), "{model}: {refused:?}");
+        assert_eq!(machine.boot(Reset::Reboot).slot, Slot::A, "{model}");
+
+        let module = root.join("kernel/bramble_firmware");
+        fs::create_dir_all(&module).expect("a directory");
+        fs::write(module.join("throttled"), "0\n").unwrap();
+        choose_try_boot(&mut card, &sources).arm(&mut card, Slot::B).expect("a trial");
+        assert_eq!(fs::read(module.join("reboot_flags")).unwrap(), b"1", "{model}");
+        machine.firmware.try_once().expect("the firmware");
+        assert_eq!(machine.boot(Reset::Reboot).slot, Slot::B, "{model}");
+        assert_eq!(machine.boot(Reset::Watchdog).slot, Slot::A, "{model}");
+    }
 }
 
 #[test]

@@ -15,16 +15,17 @@ use std::{
     time::Duration,
 };
 
-use bramble_config::Config;
+use bramble_config::{BoardConfig, Config};
 use bramble_containers::{
     Layout,
     keeper::{self, KeeperEnd, KeeperOptions},
 };
 use bramble_host::{
     Places,
-    boot::{self, Report},
+    boot::{self, Report, Requested},
     consoles::Consoles,
     power,
+    watchdog::Watchdog,
 };
 
 use crate::{Daemon, hostname, log};
@@ -50,9 +51,10 @@ pub(crate) fn is_first_process(name: &Path) -> bool {
 /// Is the board's first process, to its end.
 pub(crate) fn run() -> ! {
     let places = Places::default();
-    let boot::Boot { mut report, card, watchdog } = boot::run();
+    let boot::Boot { mut report, card, mut watchdog } = boot::run();
     log::start();
-    let end = prepare(&places, &mut report, card.as_deref()).and_then(|layout| {
+    let prepared = prepare(&places, &mut report, card.as_deref(), watchdog.as_mut());
+    let end = prepared.and_then(|layout| {
         let mut options = KeeperOptions::new(layout, vec!["/proc/self/exe".into(), DAEMON.into()]);
         options.failures_max = report.is_trial.then_some(FAILURES_ON_TRIAL);
         options.watchdog = watchdog.as_ref().and_then(|it| it.share().ok()).map(Arc::new);
@@ -78,7 +80,12 @@ pub(crate) fn run() -> ! {
 }
 
 /// Everything between the boot and the keeper: settings, name, folders.
-fn prepare(places: &Places, report: &mut Report, card: Option<&[u8]>) -> anyhow::Result<Layout> {
+fn prepare(
+    places: &Places,
+    report: &mut Report,
+    card: Option<&[u8]>,
+    mut watchdog: Option<&mut Watchdog>,
+) -> anyhow::Result<Layout> {
     let (mut config, mut problems) = Config::read_lenient(card.unwrap_or_default());
     problems.extend(config.complete_by_imager(&boot::imagers_script(places)));
     for problem in &problems {
@@ -94,6 +101,16 @@ fn prepare(places: &Places, report: &mut Report, card: Option<&[u8]>) -> anyhow:
     }
     let run = places.bramble_run();
     fs::DirBuilder::new().recursive(true).mode(0o700).create(&run)?;
+    // An unreadable file does not ask for the boot settings to be removed.
+    if card.is_some() {
+        let BoardConfig { overlays, kernel_arguments, .. } = &config.board;
+        let reported = report.problems.len();
+        let mut feed = || watchdog.iter_mut().for_each(|watchdog| watchdog.feed());
+        boot::apply_settings(places, report, Requested { overlays, kernel_arguments }, &mut feed);
+        for problem in &report.problems[reported..] {
+            Consoles::print(&format!("problem: {problem}"));
+        }
+    }
     // With the cluster's key in it: nobody but us reads it.
     let mut settings = fs::OpenOptions::new();
     settings.create(true).write(true).truncate(true).mode(0o600);

@@ -26,8 +26,8 @@ use bramble_host::{
     boot::Report,
     slot::Slot,
     update::{
-        Card, InstallError, Ledger, Reboot, RebootFlag, RunningSystem, Trust, choose_try_boot,
-        family, install,
+        ArmError, Card, InstallError, Ledger, NO_TRY_BOOT, Reboot, RunningSystem, Trust,
+        choose_try_boot, family, install,
     },
 };
 use bramble_peering::Peering;
@@ -67,8 +67,6 @@ struct Inner {
     /// Tells the other boards what a system understands that is kept.
     peering: Peering,
     power: PowerSwitch,
-    /// Makes the firmware's reboot flag, where there is such a thing.
-    mailbox: Option<fn() -> Box<dyn RebootFlag>>,
     /// Held while the card or the ledger changes.
     busy: Mutex<()>,
 }
@@ -99,7 +97,6 @@ impl Updating {
         report: Option<&Report>,
         peering: Peering,
         power: PowerSwitch,
-        mailbox: Option<fn() -> Box<dyn RebootFlag>>,
     ) -> Self {
         Self(Arc::new(Inner {
             appliance: report.and_then(Appliance::of),
@@ -107,7 +104,6 @@ impl Updating {
             run_dir: run_dir.to_owned(),
             peering,
             power,
-            mailbox,
             busy: Mutex::new(()),
         }))
     }
@@ -147,7 +143,7 @@ impl Updating {
             }
             Err(error) => status.problem = Some(chain(&error)),
         }
-        let way = choose_try_boot(&mut card, &Sources::default(), self.mailbox());
+        let way = choose_try_boot(&mut card, &Sources::default());
         status.backend = way.name().to_owned();
         status.counter = ledger.counter;
         status.staged_counter = ledger.staged.as_ref().map(|staged| staged.counter);
@@ -218,7 +214,9 @@ impl Updating {
             before.write(&self.0.data_dir).map_err(|error| failed(&error))?;
         }
         let installed = installed.map_err(|error| match error {
-            InstallError::Card(_) | InstallError::ReadBack(_) => failed(&error),
+            InstallError::Card(_) | InstallError::ReadBack(_) | InstallError::Settings(_) => {
+                failed(&error)
+            }
             _ => BoardError::Invalid(chain(&error)),
         })?;
         ledger.installed(&installed);
@@ -243,8 +241,11 @@ impl Updating {
             if staged.slot == appliance.slot {
                 return Err(BoardError::InUse("the staged update is in the active slot".to_owned()));
             }
+            let mut way = choose_try_boot(&mut card, &Sources::default());
+            if way.name() == NO_TRY_BOOT {
+                return Err(BoardError::Unsupported(ArmError::Unavailable.to_string()));
+            }
             ledger.write(&this.0.data_dir).map_err(|error| failed(&error))?;
-            let mut way = choose_try_boot(&mut card, &Sources::default(), this.mailbox());
             let reboot = way.arm(&mut card, staged.slot).map_err(|error| failed(&error))?;
             info!(version = %staged.version, slot = %staged.slot, way = way.name(), "starting a trial boot");
             this.reboot(reboot)
@@ -314,10 +315,6 @@ impl Updating {
         };
         let card = Card::open(&appliance.disk).map_err(|error| failed(&error))?;
         Ok((appliance, card))
-    }
-
-    fn mailbox(&self) -> Option<Box<dyn RebootFlag>> {
-        self.0.mailbox.map(|make| make())
     }
 }
 

@@ -112,7 +112,9 @@ fn sound_part(path: &[&str], value: Value) -> (Option<Value>, Option<String>) {
             let is_sound =
                 |element: &Value| tried(nested(path, vec![element.clone()].into())).is_ok();
             let kept: Vec<_> = elements.into_iter().filter(is_sound).collect();
-            ((!kept.is_empty()).then(|| kept.into()), Some(error))
+            // Valid elements can still exceed a limit together.
+            let is_valid = !kept.is_empty() && tried(nested(path, kept.clone().into())).is_ok();
+            (is_valid.then(|| kept.into()), Some(error))
         }
         Value::Table(content) => {
             let is_sound = |(key, value): &(String, Value)| {

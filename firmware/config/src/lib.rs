@@ -9,6 +9,7 @@
 
 #![forbid(unsafe_code)]
 
+mod boot;
 mod imager;
 mod images;
 mod lenient;
@@ -81,6 +82,12 @@ pub struct BoardConfig {
     pub interfaces: Vec<String>,
     /// The address and port it listens at for other boards.
     pub listen: Option<SocketAddr>,
+    /// Device tree overlays of an appliance, each `NAME` or `NAME,PARAMETERS`.
+    #[serde(deserialize_with = "boot::overlays")]
+    pub overlays: Vec<String>,
+    /// Additions to the kernel command line of an appliance.
+    #[serde(deserialize_with = "boot::kernel_arguments")]
+    pub kernel_arguments: Vec<String>,
 }
 
 /// `[cluster]`

@@ -8,6 +8,7 @@ mod configuration;
 mod console;
 mod mounts;
 mod report;
+mod settings;
 
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use bramble_cluster::chain;
 pub use self::configuration::imagers_script;
 pub(crate) use self::mounts::mount_one;
 pub use self::report::{Phase, Report, ReportError};
+pub use self::settings::{Requested, apply_settings};
 pub use crate::findings::Findings;
 pub(crate) use crate::findings::say;
 use crate::{

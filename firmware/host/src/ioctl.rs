@@ -1,6 +1,6 @@
 //! What the kernel offers by `ioctl` and system calls that no crate wraps, made safe.
 //!
-//! All of this crate's unsafe code is here and in `mailbox/memory.rs`.
+//! All of this crate's unsafe code is here.
 
 #![expect(unsafe_code, reason = "the kernel takes these by number and pointer alone")]
 

@@ -22,7 +22,7 @@ use nix::{
 use crate::{Places, boot::say, clock, ioctl};
 
 /// The file with words for the firmware, below `/run`.
-const ARGUMENT: &str = "bramble/reboot-argument";
+pub(crate) const ARGUMENT: &str = "bramble/reboot-argument";
 /// How long processes have to end by themselves. Containers and the daemon have had theirs.
 const GRACE: Duration = Duration::from_secs(2);
 /// How long those that were killed have to be gone: one may hang in a disk that does.

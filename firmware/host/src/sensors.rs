@@ -5,7 +5,6 @@ use std::{fs, path::PathBuf};
 use bramble_cluster::Vitals;
 
 use crate::{
-    Places,
     board::{Sources, kibibytes, uptime},
     mailbox::Mailbox,
 };
@@ -46,12 +45,7 @@ impl Sensors {
     pub fn new(sources: Sources, data: PathBuf) -> Self {
         let thermometer = find_thermometer(&sources);
         let processor = read_processor(&sources);
-        let firmware = if thermometer.is_some() {
-            None
-        } else {
-            let places = Places { sources: sources.clone(), ..Places::default() };
-            Mailbox::open(&places).ok()
-        };
+        let firmware = Mailbox::open(&sources).ok();
         Self { sources, data, thermometer, firmware, processor }
     }
 
@@ -78,10 +72,10 @@ impl Sensors {
         }
     }
 
-    fn temperature(&mut self) -> Option<i32> {
+    fn temperature(&self) -> Option<i32> {
         match &self.thermometer {
             Some(path) => fs::read_to_string(path).ok()?.trim().parse().ok(),
-            None => self.firmware.as_mut()?.temperature().ok(),
+            None => self.firmware.as_ref()?.temperature().ok(),
         }
     }
 

@@ -9,6 +9,8 @@
 //! - **default**: the slot that the firmware boots when nobody asks for another.
 //! - **trial**: a slot other than the default runs. Nothing else is a trial, and it needs no record:
 //!   what runs and is not the default is kept once it has proven healthy, or given up by a reboot.
+//! - **boot settings**: the administrator's overlays and kernel arguments, [`BootSettings`]. A change
+//!   is tried in a copy of the running slot, and an update inherits them.
 //! - **counter**: grows with each update that is published. A board never goes back to a lower one.
 //!
 //! # Invariants
@@ -19,15 +21,19 @@
 
 mod attempts;
 mod autoboot;
+mod boot_settings;
 mod card;
 mod disk;
 mod install;
 mod ledger;
 mod medium;
+mod settings_trial;
+mod slot_files;
 mod try_boot;
 
 pub use attempts::{ATTEMPTS_SECTOR, Attempts};
 pub use autoboot::{AUTOBOOT_BYTES, Autoboot};
+pub use boot_settings::{BootSettings, SettingsError};
 pub use bramble_update::{
     Compression, Content, Header, ReadHeadError, Trust, TrustError, peek_head, read_head,
     signed_bytes, write_head,
@@ -37,7 +43,8 @@ pub use disk::Disk;
 pub use install::{InstallError, Installed, RunningSystem, family, install};
 pub use ledger::{Failure, Ledger, LedgerError, Staged, Trial};
 pub use medium::{Medium, SECTOR};
+pub use settings_trial::{SettingsState, begin_settings_trial, check_settings, commit_settings};
 pub use try_boot::{
-    ArmError, CountedTryBoot, EMULATOR_SECTOR, EmulatorFlag, FlagTryBoot, KernelTryBoot, Reboot,
-    RebootFlag, TryBoot, choose_try_boot, emulator,
+    ArmError, CountedTryBoot, EMULATOR_SECTOR, EmulatorFlag, FlagTryBoot, KernelTryBoot,
+    NO_TRY_BOOT, Reboot, RebootFlag, TryBoot, choose_try_boot, emulator,
 };

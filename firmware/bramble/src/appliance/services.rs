@@ -13,7 +13,6 @@ use bramble_host::{
     led::Led,
     mailbox::{Mailbox, MailboxError, Throttled},
     modules,
-    update::{Card, RebootFlag},
 };
 use bramble_manager::Manager;
 use bramble_network::uplink::{Origin, Status};
@@ -65,15 +64,15 @@ pub(crate) fn start_network(
     tasks.spawn(networking::run(settings, config.time.servers.clone(), sender, set_clock));
     tasks.spawn(report(status.clone(), problems.clone()));
     tasks.spawn(load_drivers());
-    match Mailbox::open(&Places::default()) {
+    match Mailbox::open(&Sources::default()) {
         Ok(mailbox) => {
             tasks.spawn(watch_power(mailbox, problems.clone(), power.clone()));
         }
         Err(MailboxError::NoMailbox) => {}
-        Err(error) => warn!(
-            error = bramble_cluster::chain(&error),
-            "undervoltage is not monitored, and an update that fails before PID 1 is not rolled back"
-        ),
+        Err(error) => {
+            let warning = format!("OS updates and undervoltage warnings are unavailable: {error}");
+            problems.set("power", vec![warning]);
+        }
     }
     status
 }
@@ -96,22 +95,6 @@ pub(crate) fn start_light(
 ) {
     if let Some(led) = Led::of_this_board(&Sources::default()) {
         tasks.spawn(led::run(led, peering.clone(), manager.clone(), problems.clone()));
-    }
-}
-
-/// The firmware's flag that tries the other slot once, on boards whose firmware can be reached.
-pub(crate) fn reboot_flag() -> Option<fn() -> Box<dyn RebootFlag>> {
-    Mailbox::open(&Places::default()).ok()?;
-    Some(|| Box::new(FirmwareFlag))
-}
-
-/// The mailbox, opened anew each time: it is asked once in months.
-struct FirmwareFlag;
-
-impl RebootFlag for FirmwareFlag {
-    fn set(&mut self, _: &mut Card) -> io::Result<()> {
-        let mut mailbox = Mailbox::open(&Places::default()).map_err(io::Error::other)?;
-        mailbox.try_other_slot_once().map_err(io::Error::other)
     }
 }
 
@@ -143,29 +126,24 @@ fn network_problems(status: &Status) -> Vec<String> {
     status.problems.iter().cloned().chain(chosen).collect()
 }
 
-/// Asks the firmware for voltage and heat, as long as it answers.
+/// Polls the firmware for undervoltage and throttling.
 async fn watch_power(
-    mut mailbox: Mailbox,
+    mailbox: Mailbox,
     problems: Problems,
     power: PowerSupply,
 ) -> Result<Infallible> {
     loop {
-        // The firmware may take its time, and is waited for without sleeping.
-        let asked = spawn_blocking(move || {
-            let throttled = mailbox.throttled();
-            (mailbox, throttled)
-        });
-        let throttled;
-        (mailbox, throttled) = asked.await.context("failed to query the board's firmware")?;
+        let mailbox = mailbox.clone();
+        let throttled = spawn_blocking(move || mailbox.throttled()).await;
+        let throttled = throttled.context("failed to query the board's firmware")?;
         power.send_replace(throttled.as_ref().ok().copied());
-        match throttled {
-            Ok(throttled) => problems.set("power", throttled.problems()),
-            Err(error) => {
-                let error = bramble_cluster::chain(&error);
-                warn!(%error, "undervoltage and thermal monitoring is unavailable");
-                return std::future::pending().await;
-            }
-        }
+        let warnings = throttled.map_or_else(
+            |error| {
+                vec![format!("undervoltage is not monitored: {}", bramble_cluster::chain(&error))]
+            },
+            Throttled::problems,
+        );
+        problems.set("power", warnings);
         sleep(POWER_EVERY).await;
     }
 }

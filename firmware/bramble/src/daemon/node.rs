@@ -258,9 +258,8 @@ async fn start(
     let own = EngineOptions { keeper: keeper.clone(), images: images.clone(), networks };
     let engine = bramble_threads::spawn_blocking(|| Engine::open(own)).await??;
     let power = PowerSwitch::default();
-    let flag = if daemon.appliance { services::reboot_flag() } else { None };
     let (data_dir, run_dir) = (&daemon.data_dir, &daemon.run_dir);
-    let updating = Updating::new(data_dir, run_dir, report, peering.clone(), power.clone(), flag);
+    let updating = Updating::new(data_dir, run_dir, report, peering.clone(), power.clone());
     let problems = problems.clone();
     Ok(Parts {
         keeper,

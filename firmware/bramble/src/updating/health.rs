@@ -21,6 +21,8 @@ const PATIENCE_WORD: &str = "bramble.trial=";
 pub(super) struct Health {
     /// Its data is what it has on its card, not a stand-in of this boot.
     pub(super) has_its_data: bool,
+    /// It can start the trial boot of the next update.
+    pub(super) can_update: bool,
     /// It has an address: what came over the network must not be the end of that.
     pub(super) has_network: bool,
     /// It is a member of its cluster, and somebody leads that.
@@ -36,6 +38,7 @@ impl Health {
     pub(super) fn missing(self) -> Option<&'static str> {
         match self {
             Self { has_its_data: false, .. } => Some("the data partition was unavailable"),
+            Self { can_update: false, .. } => Some("the board's firmware was unreachable"),
             Self { has_network: false, .. } => Some("the network was unavailable"),
             Self { is_member: false, .. } => Some("the node did not rejoin its cluster"),
             Self { answers: false, .. } => Some("the API did not respond"),
@@ -71,6 +74,7 @@ mod tests {
 
     const WELL: Health = Health {
         has_its_data: true,
+        can_update: true,
         has_network: true,
         is_member: true,
         answers: true,
@@ -82,6 +86,8 @@ mod tests {
         assert_eq!(WELL.missing(), None);
         let deaf = Health { has_network: false, ..WELL };
         assert_eq!(deaf.missing(), Some("the network was unavailable"));
+        let stuck = Health { can_update: false, ..WELL };
+        assert_eq!(stuck.missing(), Some("the board's firmware was unreachable"));
         // Without its data it may well be a member again: as another board.
         let stranger = Health { has_its_data: false, ..WELL };
         assert_eq!(stranger.missing(), Some("the data partition was unavailable"));

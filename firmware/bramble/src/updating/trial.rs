@@ -13,7 +13,7 @@ use bramble_cluster::{Command, DesiredState, chain};
 use bramble_containers::ContainerState;
 use bramble_host::{
     Places,
-    update::{Ledger, Reboot},
+    update::{Ledger, NO_TRY_BOOT, Reboot},
 };
 use bramble_manager::Manager;
 use bramble_network::uplink::Status;
@@ -142,10 +142,12 @@ pub(crate) async fn watch(
 ) -> Result<Infallible> {
     let has_its_data =
         !updating.0.appliance.as_ref().is_some_and(|appliance| appliance.data_is_temporary);
+    let can_update = updating.status().await.backend != NO_TRY_BOOT;
     let health = || async {
         let agent = agent.get();
         Health {
             has_its_data,
+            can_update,
             has_network: network.as_ref().is_none_or(|it| !it.borrow().addresses.is_empty()),
             is_member: agent.is_some() && manager.leader().is_some(),
             answers: answers(&socket, ANSWER_WITHIN).await,

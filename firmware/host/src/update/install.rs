@@ -9,6 +9,7 @@ use ring::digest::{Context, SHA256};
 use semver::Version;
 
 use super::{
+    boot_settings::{BootSettings, SettingsError},
     card::{Card, CardError},
     medium::SECTOR,
 };
@@ -96,6 +97,9 @@ pub enum InstallError {
     /// The disk lost what was written.
     #[error("slot {0} failed read-back verification: the SD card is failing, replace it")]
     ReadBack(Slot),
+    /// The boot settings of the running slot could not be carried over.
+    #[error(transparent)]
+    Settings(#[from] SettingsError),
 }
 
 impl InstallError {
@@ -143,6 +147,10 @@ pub fn install(
     let read = digest(card, slot, header.slot.bytes, tell)?;
     if read != header.slot.sha256 {
         return Err(InstallError::ReadBack(slot));
+    }
+    let settings = BootSettings::of_slot(card, slot.other())?;
+    if !settings.is_empty() {
+        settings.write(card, slot)?;
     }
     Ok(Installed { slot, header, written })
 }

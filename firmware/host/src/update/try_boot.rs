@@ -6,12 +6,18 @@ use super::{
     attempts::{ATTEMPTS_SECTOR, Attempts},
     card::{Card, CardError},
 };
-use crate::{board::Sources, slot::Slot};
+use crate::{
+    board::Sources,
+    mailbox::{self, Mailbox},
+    slot::Slot,
+};
 
 /// The sector by which an emulator's firmware is asked to try, beside the record of attempts.
 pub const EMULATOR_SECTOR: u64 = ATTEMPTS_SECTOR + 1;
 /// What a kernel that knows Raspberry Pi's firmware passes on to it.
 const TRY_BOOT: &str = "0 tryboot";
+/// The [`TryBoot::name`] on a board that refuses trial boots.
+pub const NO_TRY_BOOT: &str = "unavailable";
 
 /// How the board has to reboot, so that the other slot is tried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,6 +37,12 @@ pub enum ArmError {
     /// The firmware refused.
     #[error("failed to request a trial boot of slot {0} from the board's firmware")]
     Firmware(Slot, #[source] io::Error),
+    /// The board could not roll back from the trial.
+    #[error(
+        "refusing a trial boot that could not be rolled back: the kernel module bramble_firmware \
+         is not loaded"
+    )]
+    Unavailable,
 }
 
 /// A way to boot a slot once. Whatever happens then, the boot after that is of the old slot, until
@@ -38,6 +50,11 @@ pub enum ArmError {
 pub trait TryBoot: Send {
     /// Its name, for people.
     fn name(&self) -> &'static str;
+
+    /// Whether the old slot boots again even if the new one never reaches PID 1.
+    fn is_one_shot(&self) -> bool {
+        true
+    }
 
     /// Arranges that the next reboot is into `trial`.
     ///
@@ -86,15 +103,19 @@ impl<F: RebootFlag> TryBoot for FlagTryBoot<F> {
     }
 }
 
-/// No firmware helps: the default changes, a record on the card says that it is a trial, and process
-/// 1 changes the default back first of all. A slot that never gets so far is left by the firmware's
-/// watchdog (`kernel_watchdog_partition`).
+/// For virtual machines whose firmware has no flag: the default changes, a record on the card marks
+/// it as a trial, and PID 1 changes the default back. A slot that never reaches PID 1 stays the
+/// default, so a Raspberry Pi never uses this.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct CountedTryBoot;
 
 impl TryBoot for CountedTryBoot {
     fn name(&self) -> &'static str {
         "counted"
+    }
+
+    fn is_one_shot(&self) -> bool {
+        false
     }
 
     fn arm(&mut self, card: &mut Card, trial: Slot) -> Result<Reboot, ArmError> {
@@ -104,6 +125,24 @@ impl TryBoot for CountedTryBoot {
             .and_then(|()| card.set_default(trial))
             .map_err(|error| ArmError::Card(trial, error))?;
         Ok(Reboot::Plain)
+    }
+}
+
+/// A Raspberry Pi whose firmware cannot be reached.
+#[derive(Debug, Clone, Copy)]
+struct NoTryBoot;
+
+impl TryBoot for NoTryBoot {
+    fn name(&self) -> &'static str {
+        NO_TRY_BOOT
+    }
+
+    fn is_one_shot(&self) -> bool {
+        false
+    }
+
+    fn arm(&mut self, _: &mut Card, _: Slot) -> Result<Reboot, ArmError> {
+        Err(ArmError::Unavailable)
     }
 }
 
@@ -146,26 +185,22 @@ impl RebootFlag for EmulatorFlag {
     }
 }
 
-/// The best way that this board has. `mailbox` is the firmware's, where there is one.
-pub fn choose_try_boot(
-    card: &mut Card,
-    sources: &Sources,
-    mailbox: Option<Box<dyn RebootFlag>>,
-) -> Box<dyn TryBoot> {
-    // Raspberry Pi's kernel alone has this attribute, and passes the reboot's argument on.
-    let throttled = sources.sys.join("devices/platform/soc/soc:firmware/get_throttled");
-    if throttled.exists() {
+/// Chooses how this board starts a trial boot.
+pub fn choose_try_boot(card: &mut Card, sources: &Sources) -> Box<dyn TryBoot> {
+    // Raspberry Pi's own kernel passes the reboot argument to the firmware.
+    if mailbox::vendor_attribute(sources).is_some() {
         return Box::new(KernelTryBoot);
     }
-    match mailbox {
-        Some(flag) => Box::new(FlagTryBoot(flag)),
-        None if EmulatorFlag::is_offered(card) => Box::new(FlagTryBoot(EmulatorFlag)),
-        None => Box::new(CountedTryBoot),
+    match Mailbox::open(sources) {
+        Ok(mailbox) => Box::new(FlagTryBoot(mailbox)),
+        Err(_) if mailbox::is_raspberry_pi(sources) => Box::new(NoTryBoot),
+        Err(_) if EmulatorFlag::is_offered(card) => Box::new(FlagTryBoot(EmulatorFlag)),
+        Err(_) => Box::new(CountedTryBoot),
     }
 }
 
-impl RebootFlag for Box<dyn RebootFlag> {
-    fn set(&mut self, card: &mut Card) -> io::Result<()> {
-        self.as_mut().set(card)
+impl RebootFlag for Mailbox {
+    fn set(&mut self, _: &mut Card) -> io::Result<()> {
+        self.try_other_slot_once().map_err(io::Error::other)
     }
 }

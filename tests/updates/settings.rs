@@ -1,0 +1,160 @@
+//! Overlays and kernel arguments: their trial boot, their rollback, and updates that inherit them.
+
+use std::{
+    fs,
+    io::{Cursor, Read},
+};
+
+use bramble_host::{
+    slot::Slot,
+    update::{BootSettings, SettingsState, begin_settings_trial, check_settings, commit_settings},
+};
+use bramble_tests::fake_firmware::Reset;
+use fatfs::{FileSystem, FsOptions};
+
+use crate::{
+    card::{Bench, SLOT_BYTES, SLOTS},
+    medium::{Loss, Power},
+    suite::{Machine, Way},
+};
+
+const OVERLAY: &[u8] = b"\xd0\x0d\xfe\xed an overlay";
+
+fn arguments(line: &str) -> BootSettings {
+    BootSettings::with_kernel_arguments(&[line.to_owned()])
+}
+
+/// Does what PID 1 does in one boot. `None` if the power failed.
+fn pid_1(
+    machine: &Machine,
+    power: &Power,
+    slot: Slot,
+    wanted: &BootSettings,
+) -> Option<SettingsState> {
+    let mut card = machine.card(power);
+    let applied = BootSettings::of_slot(&mut card, slot).expect("a slot that boots is readable");
+    let state = check_settings(&mut card, slot, &applied, wanted).ok()?;
+    match state {
+        SettingsState::Changed => {
+            begin_settings_trial(&mut card, slot, wanted, &mut || {}).ok()?;
+            machine.arm(power, slot.other()).ok()?;
+        }
+        SettingsState::OnTrial => commit_settings(&mut card, slot).ok()?,
+        _ => {}
+    }
+    Some(state)
+}
+
+fn boot(machine: &Machine, reset: Reset, wanted: &BootSettings) -> SettingsState {
+    pid_1(machine, &Power::steady(), machine.boot(reset).slot, wanted).expect("steady power")
+}
+
+fn apply(machine: &Machine, wanted: &BootSettings) {
+    assert_eq!(boot(machine, Reset::Power, wanted), SettingsState::Changed);
+    assert_eq!(boot(machine, Reset::Reboot, wanted), SettingsState::OnTrial);
+    assert_eq!(boot(machine, Reset::Power, wanted), SettingsState::Applied);
+}
+
+fn file(machine: &Machine, slot: Slot, path: &str) -> Option<Vec<u8>> {
+    let start = usize::try_from(SLOTS[usize::from(slot == Slot::B)]).unwrap();
+    let length = usize::try_from(SLOT_BYTES).unwrap();
+    let bytes = fs::read(&machine.image).unwrap()[start..][..length].to_vec();
+    let file_system = FileSystem::new(Cursor::new(bytes), FsOptions::new()).unwrap();
+    let mut content = Vec::new();
+    file_system.root_dir().open_file(path).ok()?.read_to_end(&mut content).unwrap();
+    Some(content)
+}
+
+#[test]
+fn settings_survive_an_update_and_can_be_removed() {
+    let bench = Bench::new();
+    let (machine, power) = (Machine::new(&bench, "card", Way::Mailbox), Power::steady());
+    fs::create_dir(bench.path("overlays")).unwrap();
+    fs::write(bench.path("overlays/hat.dtbo"), OVERLAY).unwrap();
+    let shipped = BootSettings::shipped_overlays(&mut machine.card(&power), Slot::A).unwrap();
+    let mut wanted = arguments("a=1  b");
+    wanted.add_overlay("w1-gpio", &bench.path(""), &shipped, true).unwrap();
+    wanted.add_overlay("hat.dtbo,addr=0x40", &bench.path(""), &shipped, true).unwrap();
+    apply(&machine, &wanted);
+    assert_eq!(machine.boot(Reset::Power).cmdline, "quiet version=1 a=1 b bramble.slot=b");
+
+    machine.install(&power, Slot::B, &bench.update(2), &bench).expect("an update");
+    machine.arm(&power, Slot::A).expect("a trial");
+    assert_eq!(machine.boot(Reset::Reboot).cmdline, "quiet version=2 a=1 b bramble.slot=a");
+    assert_eq!(pid_1(&machine, &power, Slot::A, &wanted), Some(SettingsState::Applied));
+    let none = BootSettings::default();
+    assert_eq!(pid_1(&machine, &power, Slot::A, &none), Some(SettingsState::Postponed));
+    assert_eq!(machine.card(&power).default_slot().unwrap(), Slot::B, "the update is on trial");
+    let config = String::from_utf8(file(&machine, Slot::A, "config.txt").unwrap()).unwrap();
+    let lines = "[all]\ndtoverlay=w1-gpio-pi5\ndtoverlay=custom-hat,addr=0x40\n";
+    assert!(config.contains(lines), "{config}");
+    assert_eq!(file(&machine, Slot::A, "overlays/custom-hat.dtbo").unwrap(), OVERLAY);
+    machine.card(&power).commit(Slot::A).unwrap();
+
+    apply(&machine, &none);
+    assert_eq!(machine.boot(Reset::Power).cmdline, "quiet version=2 bramble.slot=b");
+    let config = file(&machine, Slot::B, "config.txt").unwrap();
+    assert_eq!(config, include_bytes!("../../hardware/config.txt"));
+    assert_eq!(file(&machine, Slot::B, "overlays/custom-hat.dtbo"), None);
+}
+
+#[test]
+fn bad_settings_are_rolled_back_and_tried_three_times() {
+    let bench = Bench::new();
+    let machine = Machine::new(&bench, "card", Way::Mailbox);
+    let (good, bad) = (arguments("good"), arguments("bad"));
+    apply(&machine, &good);
+    for (reset, will_retry) in
+        [(Reset::Reboot, true), (Reset::Watchdog, true), (Reset::Power, false)]
+    {
+        assert_eq!(boot(&machine, Reset::Power, &bad), SettingsState::Changed);
+        assert!(machine.boot(Reset::Reboot).cmdline.contains(" bad "));
+        assert_eq!(boot(&machine, reset, &bad), SettingsState::Failed { will_retry });
+    }
+    assert_eq!(boot(&machine, Reset::Power, &bad), SettingsState::Failed { will_retry: false });
+    assert!(machine.boot(Reset::Power).cmdline.contains(" good "));
+    apply(&machine, &arguments("corrected"));
+}
+
+#[test]
+fn a_power_cut_at_any_write_leaves_a_card_that_boots_and_applies_the_settings() {
+    let bench = Bench::new();
+    let wanted = arguments("a=1");
+    let change = |machine: &Machine, power: &Power| {
+        pid_1(machine, power, machine.boot(Reset::Power).slot, &wanted)?;
+        pid_1(machine, power, machine.boot(Reset::Reboot).slot, &wanted)
+    };
+    let steady = Power::steady();
+    let whole = change(&Machine::new(&bench, "whole", Way::Mailbox), &steady);
+    assert_eq!(whole, Some(SettingsState::OnTrial));
+    for cut in 0..steady.writes() {
+        for loss in [Loss::All, Loss::Some, Loss::None] {
+            let machine = Machine::new(&bench, "cut", Way::Mailbox);
+            assert_eq!(change(&machine, &Power::failing_after(cut, loss)), None, "cut {cut}");
+            assert_eq!(machine.version(&machine.boot(Reset::Power)), 1, "cut {cut}, {loss:?}");
+            let states = [Reset::Power, Reset::Reboot, Reset::Reboot, Reset::Reboot]
+                .map(|reset| boot(&machine, reset, &wanted));
+            assert_eq!(states[3], SettingsState::Applied, "cut {cut}, {loss:?}: {states:?}");
+            assert!(machine.boot(Reset::Power).cmdline.contains(" a=1 "));
+        }
+    }
+}
+
+#[test]
+fn an_unusable_overlay_is_named_and_skipped() {
+    let bench = Bench::new();
+    fs::create_dir(bench.path("overlays")).unwrap();
+    fs::write(bench.path("overlays/source.dtbo"), "/dts-v1/;").unwrap();
+    fs::write(bench.path("overlays/huge.dtbo"), OVERLAY.repeat(20_000)).unwrap();
+    let mut settings = BootSettings::default();
+    for (name, cause) in [
+        ("typo", "built-in overlays: spi0"),
+        ("source", "not a compiled overlay"),
+        ("huge", "larger than 256 KiB"),
+    ] {
+        let added = settings.add_overlay(name, &bench.path(""), &["spi0".to_owned()], false);
+        let warning = added.unwrap_err();
+        assert!(warning.contains(name) && warning.contains(cause), "{warning}");
+    }
+    assert!(settings.is_empty());
+}
