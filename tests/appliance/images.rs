@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use crate::{
-    facts::{ask, data_size},
+    facts::{ask, data_size, used_memory},
     machine::{API_READY, Machine, Model, Settings},
-    observer::Observer,
+    observer::{Node, Observer},
     one_board::FOUNDING,
     segment::Segment,
 };
@@ -24,6 +24,13 @@ fn the_card_of_a_raspberry_pi_boots_to_a_ready_cluster_of_one() {
         ..Settings::default()
     };
     boots_to_a_ready_cluster_of_one(settings, "aarch64", "mmcblk0p4");
+}
+
+#[test]
+fn the_card_boots_on_raspi4b_with_two_gigabytes() {
+    let words = "bramble.watchdog=off".to_owned();
+    let settings = Settings { model: Model::Pi4, words, ..Settings::default() };
+    boots_to_a_ready_cluster_of_one(settings, "aarch64", "mmcblk1p4");
 }
 
 #[test]
@@ -53,4 +60,28 @@ fn boots_to_a_ready_cluster_of_one(settings: Settings, processor: &str, partitio
     assert!(facts.lines().any(|line| line == "0::/"), "cgroup v2 and no other: {facts}");
     let grown = data_size(&facts).expect("the size is told");
     assert!(grown > 1 << 30, "the data partition has grown to the card: {grown} bytes");
+    if model != Model::Pc {
+        scales_its_frequency_and_reads_the_mailbox(&observer, &node, model);
+    }
+}
+
+fn scales_its_frequency_and_reads_the_mailbox(observer: &Observer, node: &Node, model: Model) {
+    let line = "cd /sys; grep -H . devices/system/cpu/cpufreq/policy0/scaling_* \
+                kernel/bramble_firmware/t*; cat /proc/meminfo";
+    let facts = ask(observer, node, line);
+    println!("{facts}");
+    // QEMU's firmware always reports 25 °C and no throttling.
+    for fact in ["driver:cpufreq-dt", "governor:schedutil", "throttled:0", "temperature:25000"] {
+        assert!(facts.lines().any(|line| line.ends_with(fact)), "{fact}: {facts}");
+    }
+    let total = facts.lines().find_map(|line| line.strip_prefix("MemTotal:"));
+    let kibibytes: u64 =
+        total.and_then(|it| it.trim_end_matches("kB").trim().parse().ok()).unwrap();
+    assert_eq!(kibibytes > 1_800_000, model == Model::Pi4, "{facts}");
+    let used = used_memory(&facts).expect("memory is counted");
+    println!("memory in use, QEMU {model:?}: {} MB", used / 1_000_000);
+    let os = observer.get(&format!("/bramble/os?node={}", node.id)).expect("the OS status");
+    assert_eq!(os["backend"], "firmware", "{os}");
+    let inspected = observer.get(&format!("/nodes/{}", node.id)).expect("the node").to_string();
+    assert!(!inspected.contains("undervoltage"), "{inspected}");
 }

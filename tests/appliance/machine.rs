@@ -41,6 +41,8 @@ pub enum Model {
     Virt,
     /// The Raspberry Pi 3 B, from whose card image everything comes.
     Pi3,
+    /// The Raspberry Pi 4 B with 2 GB, from the same image. It needs QEMU 9 or later.
+    Pi4,
     /// A PC, `-M q35`.
     Pc,
 }
@@ -50,7 +52,7 @@ impl Model {
     pub fn image(self) -> PathBuf {
         given(match self {
             Self::Virt => "BRAMBLE_IMAGE_QEMU_ARM64",
-            Self::Pi3 => "BRAMBLE_IMAGE_RPI",
+            Self::Pi3 | Self::Pi4 => "BRAMBLE_IMAGE_RPI",
             Self::Pc => "BRAMBLE_IMAGE_QEMU_X86_64",
         })
     }
@@ -58,20 +60,25 @@ impl Model {
     /// Its processor, by the name that container images have for it.
     pub fn architecture(self) -> &'static str {
         match self {
-            Self::Virt | Self::Pi3 => "arm64",
+            Self::Virt | Self::Pi3 | Self::Pi4 => "arm64",
             Self::Pc => "amd64",
         }
     }
 
-    fn program(self) -> &'static str {
+    fn program(self) -> String {
         match self {
-            Self::Virt | Self::Pi3 => "qemu-system-aarch64",
-            Self::Pc => "qemu-system-x86_64",
+            Self::Virt | Self::Pi3 => "qemu-system-aarch64".to_owned(),
+            Self::Pi4 => given("BRAMBLE_QEMU_RASPI4B").display().to_string(),
+            Self::Pc => "qemu-system-x86_64".to_owned(),
         }
     }
 
     fn device_tree(self) -> Option<&'static str> {
-        (self == Self::Pi3).then_some("bcm2837-rpi-3-b.dtb")
+        match self {
+            Self::Pi3 => Some("bcm2837-rpi-3-b.dtb"),
+            Self::Pi4 => Some("bcm2711-rpi-4-b.dtb"),
+            Self::Virt | Self::Pc => None,
+        }
     }
 
     /// Its boot firmware. QEMU's Raspberry Pi has a mailbox and no flag behind it.
@@ -80,6 +87,7 @@ impl Model {
         match self {
             Self::Virt | Self::Pc => firmware,
             Self::Pi3 => firmware.without_flag().of_model("pi3"),
+            Self::Pi4 => firmware.without_flag().of_model("pi4"),
         }
     }
 }
@@ -208,7 +216,7 @@ impl Machine {
         let socket = self.folder.join(format!("{name}.qmp"));
         // A socket of the last run would be connected to in vain.
         let _ = std::fs::remove_file(&socket);
-        let mut command = in_namespace(&self.namespace, "KILL", self.settings.model.program());
+        let mut command = in_namespace(&self.namespace, "KILL", &self.settings.model.program());
         command
             .args(["-display", "none", "-monitor", "none", "-no-reboot"])
             .arg("-qmp")
@@ -222,6 +230,9 @@ impl Machine {
         if let Some(name) = self.settings.model.device_tree() {
             let tree = folder.join(name);
             self.card.extract(boot.slot.partition(), name, &tree);
+            if self.settings.model == Model::Pi4 {
+                crate::raspi4b_tree::adapt(&tree);
+            }
             command.arg("-dtb").arg(tree);
         }
         self.boot = Some(boot);
@@ -321,6 +332,7 @@ impl Machine {
             Model::Pc => &["-M", "q35", "-cpu", "max", "-smp", &processors, "-m", "512"],
             // The console is the second serial line, as on the board; the first is Bluetooth's.
             Model::Pi3 => &["-M", "raspi3b", "-serial", "null"],
+            Model::Pi4 => &["-M", "raspi4b", "-m", "2G", "-serial", "null"],
         };
         let (drive, devices) = match self.settings.model {
             Model::Virt | Model::Pc => (
@@ -330,7 +342,7 @@ impl Machine {
                     format!("virtio-net-pci,netdev=net,mac={mac},romfile="),
                 ],
             ),
-            Model::Pi3 => ("if=sd", vec![format!("usb-net,netdev=net,mac={mac}")]),
+            Model::Pi3 | Model::Pi4 => ("if=sd", vec![format!("usb-net,netdev=net,mac={mac}")]),
         };
         let drive = format!("file={card},{drive},format=raw{read_only}");
         let mut words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();

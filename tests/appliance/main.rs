@@ -10,6 +10,7 @@
 //!
 //! Emulated machines have the host's clock rate: a second of guest time is one of ours.
 
+mod boot_settings;
 mod busybox;
 mod card;
 mod command;
@@ -33,7 +34,9 @@ mod offers;
 mod one_board;
 mod power;
 mod power_cuts;
+mod previous_release;
 mod qmp;
+mod raspi4b_tree;
 mod secrets;
 mod segment;
 mod shares;

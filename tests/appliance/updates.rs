@@ -37,10 +37,10 @@ const WORDS: &str = "console=ttyAMA0 panic=10 quiet";
 const SERVICE: &str = "lasting";
 
 /// A board that is a cluster of its own, and who tells it what to do.
-struct Bench {
-    board: Machine,
-    observer: Observer,
-    node: Node,
+pub struct Bench {
+    pub board: Machine,
+    pub observer: Observer,
+    pub node: Node,
     // Last, for it is dropped last.
     segment: Segment,
 }
@@ -50,6 +50,11 @@ impl Bench {
         let segment = Segment::new();
         let mut board = Machine::with(&segment, 1, settings);
         board.boot().wait_for(FOUNDING, BOOT);
+        Self::of(segment, board)
+    }
+
+    /// Joins the cluster that a running `board` bootstraps.
+    pub fn of(segment: Segment, board: Machine) -> Self {
         let observer = Observer::join(&segment, 1);
         let node = observer.machine_at(&board.address());
         Self { board, observer, node, segment }
@@ -67,7 +72,11 @@ impl Bench {
 
     /// Runs `bramble os update` to its end, while the board restarts whenever it wants to. `look` is
     /// called again and again meanwhile, and may do worse to the board.
-    fn roll_out(&mut self, file: &std::path::Path, mut look: impl FnMut(&mut Machine)) -> Output {
+    pub fn roll_out(
+        &mut self,
+        file: &std::path::Path,
+        mut look: impl FnMut(&mut Machine),
+    ) -> Output {
         let file = file.to_str().expect("a path of plain letters");
         let Self { board, observer, .. } = self;
         let begun = Instant::now();
@@ -104,7 +113,7 @@ impl Bench {
     }
 
     /// The board is a member, takes tasks, and runs a slot for good.
-    fn runs(&self, slot: Slot) -> Value {
+    pub fn runs(&self, slot: Slot) -> Value {
         let status = self.status();
         assert_eq!(self.board.slot(), slot, "{status}");
         assert_eq!(default_slot(self.board.card()), slot, "{status}");

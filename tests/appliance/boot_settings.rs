@@ -1,0 +1,46 @@
+//! Kernel arguments from `bramble.toml` on a real image: a trial boot applies good ones and rolls
+//! back bad ones. `tests/updates/settings.rs` covers overlays, updates and power cuts.
+
+use bramble_host::slot::Slot;
+
+use crate::{
+    machine::{API_READY, BOOT, Machine, Settings},
+    qmp::End,
+    segment::Segment,
+};
+
+fn configure(board: &Machine, segment: &Segment, arguments: &str) {
+    let key = segment.key();
+    let settings = format!("[board]\nkernel_arguments = '{arguments}'\n[cluster]\nkey = '{key}'\n");
+    board.card().configure(&settings);
+}
+
+/// Boots the board, which prints `sign` and reboots.
+fn reboots(board: &mut Machine, slot: Slot, sign: &str) {
+    board.start().wait_for(sign, BOOT);
+    assert_eq!(board.wait_for_end(BOOT), End::Reset);
+    assert_eq!(board.slot(), slot);
+}
+
+#[test]
+fn good_kernel_arguments_are_committed_and_bad_ones_are_rolled_back() {
+    let segment = Segment::new();
+    let mut board = Machine::with(&segment, 1, Settings::default());
+    configure(&board, &segment, "bramble.watchdog=off");
+    reboots(&mut board, Slot::A, "applying the overlays and kernel arguments");
+    let console = board.boot();
+    assert_eq!(board.slot(), Slot::B);
+    assert!(console.says("disabled on the kernel command line"), "{}", console.tail());
+    assert_eq!(console.problems(), Vec::<String>::new());
+
+    board.cut_power();
+    // The kernel cannot start PID 1 without its initramfs.
+    configure(&board, &segment, "initcall_blacklist=populate_rootfs");
+    reboots(&mut board, Slot::B, "applying the overlays and kernel arguments");
+    reboots(&mut board, Slot::A, "Kernel panic");
+    let console = board.start();
+    console.wait_for("the trial boot failed and the previous ones are in use", BOOT);
+    console.wait_for(API_READY, BOOT);
+    assert_eq!(board.slot(), Slot::B);
+    assert!(console.says("disabled on the kernel command line"), "{}", console.tail());
+}

@@ -1,0 +1,62 @@
+//! A card flashed with the previous release takes this one as an update.
+
+use bramble_host::slot::Slot;
+
+use crate::{
+    card::Card,
+    command::{both, given},
+    facts::ask_with,
+    machine::{BOOT, Machine, Model, Settings},
+    segment::Segment,
+    updates::Bench,
+};
+
+/// What the previous release logs when it bootstraps a cluster.
+const BOOTSTRAPPING: &str = "founding a cluster";
+
+/// The previous release on a Raspberry Pi with 2 GB or more cannot reach the firmware's flag, and
+/// counts its trial on the card.
+#[test]
+fn the_previous_release_updates_with_a_counted_trial() {
+    updates(true);
+}
+
+#[test]
+fn the_previous_release_updates_with_the_tryboot_flag() {
+    updates(false);
+}
+
+#[test]
+fn the_raspberry_pi_image_has_the_slots_of_the_previous_release() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let old = Card::copy(&given("BRAMBLE_PREVIOUS_IMAGE"), &folder.path().join("old"), None);
+    let new = Card::copy(&Model::Pi3.image(), &folder.path().join("new"), None);
+    for partition in 1..=3 {
+        assert_eq!(old.extent(partition), new.extent(partition));
+    }
+}
+
+fn updates(has_no_flag: bool) {
+    let image = Some(given("BRAMBLE_PREVIOUS_IMAGE"));
+    let settings = Settings { model: Model::Pc, image, has_no_flag, ..Settings::default() };
+    let segment = Segment::new();
+    let mut board = Machine::with(&segment, 1, settings);
+    board.boot().wait_for(BOOTSTRAPPING, BOOT);
+    let mut bench = Bench::of(segment, board);
+    bench.observer.load_busybox_for(Model::Pc);
+    let volume = ["--mount", "source=photos,target=/photos"];
+    let in_volume = |bench: &Bench, line| ask_with(&bench.observer, &bench.node, &volume, line);
+    in_volume(&bench, "echo irreplaceable > /photos/one; sync");
+    let table = |bench: &Bench| [1, 2, 3, 4].map(|number| bench.board.card().extent(number));
+    let partitions = table(&bench);
+
+    let output = bench.roll_out(&given("BRAMBLE_UPDATE_QEMU_X86_64"), |_| {});
+    assert!(output.status.success(), "{}", both(&output));
+    bench.runs(Slot::B);
+    bench.board.cut_power();
+    bench.board.boot();
+    assert!(bench.runs(Slot::B)["failure"].is_null());
+    assert_eq!(table(&bench), partitions);
+    assert!(in_volume(&bench, "cat /photos/one").contains("irreplaceable"));
+    assert_eq!(bench.board.console().problems(), Vec::<String>::new());
+}
