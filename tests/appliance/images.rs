@@ -71,7 +71,12 @@ fn scales_its_frequency_and_reads_the_mailbox(observer: &Observer, node: &Node, 
     let facts = ask(observer, node, line);
     println!("{facts}");
     // QEMU's firmware always reports 25 °C and no throttling.
-    for fact in ["driver:cpufreq-dt", "governor:schedutil", "throttled:0", "temperature:25000"] {
+    let mut expected = vec!["throttled:0", "temperature:25000"];
+    // The Pi 3 runs on Debian 12's QEMU, whose firmware reports no CPU clock.
+    if model == Model::Pi4 {
+        expected.extend(["driver:cpufreq-dt", "governor:schedutil"]);
+    }
+    for fact in expected {
         assert!(facts.lines().any(|line| line.ends_with(fact)), "{fact}: {facts}");
     }
     let total = facts.lines().find_map(|line| line.strip_prefix("MemTotal:"));
