@@ -53,7 +53,7 @@ fn boots_to_a_ready_cluster_of_one(settings: Settings, processor: &str, partitio
     println!("process 1 started -> API ready, QEMU {model:?}: {:.3} s", ready / 1e3);
     let observer = Observer::join(&segment, 1);
     observer.load_busybox_for(model);
-    let node = observer.machine_at(&board.address());
+    let node = observer.wait_for_machines(1).remove(0);
     let facts = ask(&observer, &node, "uname -m; df -Pk /; cat /proc/diskstats /proc/self/cgroup");
     assert!(facts.starts_with(processor), "{facts}");
     assert!(facts.contains(partition), "the data is on the card: {facts}");

@@ -15,6 +15,9 @@ pub fn adapt(tree: &Path) {
             put(&["--type", "s", &format!("/soc/{node}"), "status", "disabled"]);
         }
     }
+    for node in ["/gpu", "/scb-bus@fc000000/gpu@7ec00000"] {
+        put(&["--type", "s", node, "status", "disabled"]);
+    }
     // The network adapter is on the USB 2 port, and the SD card on the radio's controller.
     put(&["--type", "s", "/soc/usb@7e980000", "dr_mode", "host"]);
     put(&["--delete", "/soc/mmc@7e300000", "mmc-pwrseq"]);
