@@ -30,7 +30,8 @@ fn the_card_of_a_raspberry_pi_boots_to_a_ready_cluster_of_one() {
 fn the_card_boots_on_raspi4b_with_two_gigabytes() {
     let words = "bramble.watchdog=off".to_owned();
     let settings = Settings { model: Model::Pi4, words, ..Settings::default() };
-    boots_to_a_ready_cluster_of_one(settings, "aarch64", "mmcblk1p4");
+    // The number of its SD card depends on the order in which the controllers are probed.
+    boots_to_a_ready_cluster_of_one(settings, "aarch64", "p4");
 }
 
 #[test]
