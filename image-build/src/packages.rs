@@ -303,7 +303,7 @@ mod tests {
             }
         }
         assert!(lock.find("raspi-firmware", "arm64").is_ok());
-        let error = lock.find("linux", "riscv64").unwrap_err().to_string();
+        let error = lock.find("linux-modules", "riscv64").unwrap_err().to_string();
         assert!(error.contains("cargo image lock"), "{error}");
     }
 }
