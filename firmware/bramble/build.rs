@@ -1,12 +1,10 @@
-//! Leaves the tables for unwinding out of the release binary, and all but one of functions that are the same. Puts
-//! those together that run together.
+//! Leaves the tables for unwinding out of the release binary, and all but one of functions that are the same.
 
 use std::{env, fs, io, path::Path};
 
 fn main() -> io::Result<()> {
     println!("cargo:rerun-if-changed=build.rs");
     println!("cargo:rerun-if-changed=release.ld");
-    println!("cargo:rerun-if-changed=order.ld");
     let is = |name: &str, value: &str| env::var(name).is_ok_and(|found| found == value);
     let is_static = is("CARGO_CFG_TARGET_ENV", "musl");
     // `cross` and Yocto link through GCC, which rejects these options and cannot link with release.ld.
@@ -15,10 +13,6 @@ fn main() -> io::Result<()> {
         link_by("release.ld")?;
         println!("cargo:rustc-link-arg-bins=--no-eh-frame-hdr");
         println!("cargo:rustc-link-arg-bins=--icf=all");
-        if env::var("CARGO_ENCODED_RUSTFLAGS").is_ok_and(|flags| flags.contains("symbol-mangling"))
-        {
-            link_by("order.ld")?;
-        }
     }
     Ok(())
 }
