@@ -46,6 +46,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("allocator", &[]),
     ("threads", &[]),
     ("durable", &[]),
+    ("units", &[]),
     ("config", &[]),
     ("update", &["cluster"]),
     ("compose", &[]),
@@ -78,6 +79,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "allocator",
             "threads",
             "durable",
+            "units",
         ],
     ),
 ];
@@ -130,7 +132,7 @@ fn crates_import_only_what_the_architecture_allows() {
         for import in product.lines().filter_map(|line| line.strip_prefix("bramble-")) {
             let import = import.split(['.', ' ', '=']).next().unwrap_or_default();
             let is_for_tokio = import == "threads" && product.contains("\ntokio");
-            let is_base = is_for_tokio || import == "durable";
+            let is_base = is_for_tokio || ["durable", "units"].contains(&import);
             assert!(is_base || allowed.contains(&import), "{name} must not import {import}");
         }
     }
@@ -183,7 +185,7 @@ fn crates_with_a_home_are_named_nowhere_else() {
 
 #[test]
 fn the_pure_crates_touch_nothing() {
-    for krate in ["cluster", "planner"] {
+    for krate in ["cluster", "planner", "units"] {
         for_each_source(&root().join("firmware").join(krate).join("src"), &mut |path, text| {
             if relative(path).ends_with("/tests.rs") || relative(path).contains("/tests/") {
                 return;

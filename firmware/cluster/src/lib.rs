@@ -78,7 +78,6 @@ mod running;
 mod sample;
 mod schedule;
 mod service;
-mod size;
 mod spec;
 mod stack_files;
 mod state;
@@ -147,7 +146,6 @@ pub use service::{
     EndpointMode, EndpointSpec, FailureAction, PortConfig, PortProtocol, PublishMode, Service,
     ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus,
 };
-pub use size::parse_size;
 pub use spec::{
     Constraint, ConstraintOperator, ContainerNetwork, ContainerSpec, Healthcheck, LogDriver, Mount,
     MountKind, NetworkAttachment, OnPartition, Placement, Propagation, ResourceLimits,

@@ -6,9 +6,12 @@ use std::{
     str::FromStr,
 };
 
+use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
 /// All addresses that begin with the same bits, `10.0.1.0/24`.
+///
+/// The fields are the stored encoding, which differs from that of [`IpNet`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Subnet {
     /// Its first address.
@@ -28,18 +31,8 @@ pub struct ParseSubnetError {
 impl Subnet {
     /// The subnet of `prefix` bits that an address is in. Too many bits count as all.
     pub fn new(address: IpAddr, prefix: u8) -> Self {
-        match address {
-            IpAddr::V4(address) => {
-                let prefix = prefix.min(32);
-                let mask = u32::MAX.checked_shl(32 - u32::from(prefix)).unwrap_or(0);
-                Self { first: Ipv4Addr::from_bits(address.to_bits() & mask).into(), prefix }
-            }
-            IpAddr::V6(address) => {
-                let prefix = prefix.min(128);
-                let mask = u128::MAX.checked_shl(128 - u32::from(prefix)).unwrap_or(0);
-                Self { first: Ipv6Addr::from_bits(address.to_bits() & mask).into(), prefix }
-            }
-        }
+        let network = IpNet::new(address, prefix).unwrap_or_else(|_| address.into());
+        Self { first: network.network(), prefix: network.prefix_len() }
     }
 
     /// Its first address.
@@ -92,7 +85,7 @@ impl Subnet {
 
     /// Whether an address is one of its own.
     pub fn contains(self, address: IpAddr) -> bool {
-        address.is_ipv4() == self.is_ipv4() && Self::new(address, self.prefix).first == self.first
+        Self::new(address, self.prefix).first == self.first
     }
 
     /// Whether any address is in both.
@@ -132,9 +125,8 @@ impl FromStr for Subnet {
     fn from_str(text: &str) -> Result<Self, ParseSubnetError> {
         let parse = || {
             let (address, prefix) = text.split_once('/')?;
-            let (address, prefix) = (address.parse::<IpAddr>().ok()?, prefix.parse::<u8>().ok()?);
-            let bits = if address.is_ipv4() { 32 } else { 128 };
-            (prefix <= bits).then(|| Self::new(address, prefix))
+            let network = IpNet::new(address.parse().ok()?, prefix.parse().ok()?).ok()?;
+            Some(Self::new(network.addr(), network.prefix_len()))
         };
         parse().ok_or_else(|| ParseSubnetError { text: text.to_owned() })
     }

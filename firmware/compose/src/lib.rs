@@ -39,9 +39,7 @@ mod shape;
 pub mod stack;
 mod template;
 mod unique;
-mod units;
 mod volume;
-mod words;
 mod yaml;
 
 pub use dotenv::read as read_environment;

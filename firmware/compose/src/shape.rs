@@ -1,5 +1,6 @@
 //! Values as what they are: sizes, times, lists, mappings; unknown keys are named and left out.
 
+use bramble_units::{DurationSyntax, format_duration, parse_duration, parse_signed_size};
 use serde_json::{Map, Value, json};
 
 use crate::{
@@ -7,7 +8,6 @@ use crate::{
     normalize::mapping,
     place::{MEMBER, Place, next},
     schema::{Fields, Kind, MODEL},
-    units, words,
 };
 
 /// Shapes a whole model.
@@ -63,7 +63,7 @@ fn one(
         };
     }
     let time = |value: &Value| {
-        let time = units::duration(&text(value)).map(units::write_duration);
+        let time = parse_duration(&text(value), DurationSyntax::Compose).map(format_duration);
         time.ok_or_else(|| wrong(value, "duration, such as 10s or 1m30s"))
     };
     let shaped = match kind {
@@ -78,7 +78,7 @@ fn one(
         Kind::Number | Kind::OptionalNumber => {
             number(&value).ok_or_else(|| wrong(&value, "number"))?
         }
-        Kind::Bytes => match units::bytes(&text(&value)) {
+        Kind::Bytes => match parse_signed_size(&text(&value)) {
             Some(0) => return Ok(None),
             Some(bytes) => bytes.to_string().into(),
             None => return Err(wrong(&value, "size, such as 512k or 50M")),
@@ -172,9 +172,9 @@ fn command(value: Value, kind: Kind, place: &Place) -> Result<Value, ComposeErro
     match (value, kind) {
         (Value::Array(list), _) => Ok(list.iter().map(text).collect()),
         (Value::String(line), Kind::Test) => Ok(json!(["CMD-SHELL", line])),
-        (Value::String(line), _) => match words::split(&line) {
-            Ok(words) => Ok(words.into()),
-            Err(reason) => Err(ComposeError::at(place, reason)),
+        (Value::String(line), _) => match bramble_units::split_command(&line) {
+            Some(words) => Ok(words.into()),
+            None => Err(ComposeError::at(place, format!("unterminated quote: {line}"))),
         },
         (other, _) => Err(ComposeError::at(
             place,

@@ -4,7 +4,6 @@
 //! either can go on where the other was. It knows more: dependencies, contents of secrets and configs
 //! that stand in the file or in a variable.
 
-mod base64;
 mod beside;
 mod fields;
 mod plan;
@@ -17,6 +16,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use base64::{Engine, prelude::BASE64_STANDARD};
 use serde_json::{Map, Value, json};
 
 use crate::{
@@ -127,7 +127,7 @@ fn objects(
             let mut written = json!({
                 "Name": object["name"],
                 "Labels": labels(&stack.name, &object["labels"]),
-                "Data": base64::write(&data),
+                "Data": BASE64_STANDARD.encode(&data),
             });
             if let Some(driver) = object["template_driver"].as_str() {
                 written["Templating"] = json!({"Name": driver});

@@ -57,23 +57,11 @@ fn table(settings: &[(&str, &str)]) -> Table {
 /// The words of a line, as a shell reads what Imager quotes. Empty if the line has an invalid byte
 /// or an unquoted expansion.
 fn words(line: &str) -> Vec<String> {
-    if line.contains(char::REPLACEMENT_CHARACTER) {
-        return Vec::new();
-    }
-    let (mut words, mut word, mut letters) = (Vec::new(), None::<String>, line.chars());
-    while let Some(letter) = letters.next() {
-        match letter {
-            '$' | '`' => return Vec::new(),
-            ' ' => words.extend(word.take()),
-            '\'' | '"' => {
-                word.get_or_insert_default().extend(letters.by_ref().take_while(|it| *it != letter))
-            }
-            '\\' => word.get_or_insert_default().extend(letters.next()),
-            _ => word.get_or_insert_default().push(letter),
-        }
-    }
-    words.extend(word);
-    words
+    let split = |line: &str| bramble_units::split_shell_words(line).unwrap_or_default();
+    let words = split(line);
+    // The added spaces change the word count only outside quotes.
+    let has_expansion = split(&line.replace(['$', '`'], " $ $ ")).len() != words.len();
+    if has_expansion || line.contains(char::REPLACEMENT_CHARACTER) { Vec::new() } else { words }
 }
 
 #[cfg(test)]
@@ -114,6 +102,14 @@ mod tests {
         assert_eq!((config.board.hostname.as_deref(), &config.wifi), (Some("attic"), &None));
         assert!(config.complete_by_imager(&script("'open' '' ''")).is_empty());
         assert_eq!(config.wifi.map(|wifi| wifi.password), Some(None));
+    }
+
+    #[test]
+    fn only_unquoted_expansions_are_rejected() {
+        assert_eq!(words("'#1' 'pa$$`word'"), ["#1", "pa$$`word"]);
+        for line in ["$SSID", "a `b`", "'a'$", "'open"] {
+            assert!(words(line).is_empty(), "{line}");
+        }
     }
 
     #[test]

@@ -175,7 +175,7 @@ fn ring(driver: Option<&LogDriver>) -> Result<(u64, u32), SpecError> {
     }
     let bytes = match option("max-size") {
         None => SEGMENT_BYTES * u64::from(SEGMENTS),
-        Some(text) => bramble_cluster::parse_size(text).ok_or_else(|| {
+        Some(text) => bramble_units::parse_size(text).ok_or_else(|| {
             SpecError::new(
                 "log_driver.max-size",
                 format!("invalid size `{text}`: expected a value such as 512k or 10m"),

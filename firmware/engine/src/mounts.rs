@@ -166,8 +166,7 @@ fn tmpfs(target: String, options: &str) -> Result<MountPoint, EngineError> {
     for word in options.split(',').filter(|word| !word.is_empty()) {
         match word.split_once('=') {
             Some(("size", size)) => {
-                mount.size_bytes =
-                    bramble_cluster::parse_size(size).ok_or_else(|| invalid(word))?;
+                mount.size_bytes = bramble_units::parse_size(size).ok_or_else(|| invalid(word))?;
             }
             Some(("mode", mode)) => {
                 mount.permissions = u32::from_str_radix(mode, 8).map_err(|_| invalid(word))?;

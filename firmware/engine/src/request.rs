@@ -110,8 +110,7 @@ fn spec(
 /// How much a container may write outside its volumes; 0 is no limit.
 pub(crate) fn storage_bytes(host: &HostConfig) -> Result<u64, EngineError> {
     host.storage_opt.iter().try_fold(0, |_, (name, value)| {
-        let bytes =
-            bramble_cluster::parse_size(value).filter(|_| name.eq_ignore_ascii_case("size"));
+        let bytes = bramble_units::parse_size(value).filter(|_| name.eq_ignore_ascii_case("size"));
         bytes.ok_or_else(|| {
             EngineError::invalid(format!(
                 "invalid storage option `{name}={value}`: expected a size, such as `size=2g`"

@@ -408,9 +408,7 @@ fn healthcheck(rest: &str, options: Vec<(String, String)>) -> Result<Healthcheck
 
 /// Reads `1m30s`.
 fn duration(name: &str, text: &str) -> Result<Duration, String> {
-    let duration = text.parse::<jiff::SignedDuration>().ok();
-    let duration = duration.and_then(|duration| Duration::try_from(duration).ok());
-    duration.ok_or_else(|| {
+    bramble_units::parse_duration(text, bramble_units::DurationSyntax::Lenient).ok_or_else(|| {
         format!("--{name}: invalid duration `{text}`: expected a value such as 30s or 1m30s")
     })
 }

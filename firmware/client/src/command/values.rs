@@ -7,43 +7,19 @@ pub(super) mod port;
 use std::{collections::BTreeMap, path::Path};
 
 use anyhow::{Context, Result, anyhow, bail};
-
-/// Nanoseconds in Docker's units of time.
-const UNITS: [(&str, i64); 7] = [
-    ("ns", 1),
-    ("us", 1_000),
-    ("µs", 1_000),
-    ("ms", 1_000_000),
-    ("s", 1_000_000_000),
-    ("m", 60 * 1_000_000_000),
-    ("h", 3_600 * 1_000_000_000),
-];
+use bramble_units::{DurationSyntax, parse_decimal, parse_duration};
 
 /// Nanoseconds of a duration as Go writes it: `1m30s`, `1.5h`, `0`.
 pub(super) fn duration(text: &str) -> Result<i64, String> {
-    let wrong =
-        || format!("invalid duration `{text}`: expected a value such as 10s, 1m30s or 500ms");
-    if text == "0" {
-        return Ok(0);
-    }
-    let mut rest = text;
-    let mut total: i64 = 0;
-    while !rest.is_empty() {
-        let digits = rest.find(|character: char| !character.is_ascii_digit() && character != '.');
-        let (number, after) = rest.split_at(digits.ok_or_else(wrong)?);
-        let units = after.find(|character: char| character.is_ascii_digit() || character == '.');
-        let (unit, after) = after.split_at(units.unwrap_or(after.len()));
-        let (_, nanoseconds) = UNITS.iter().find(|(name, _)| *name == unit).ok_or_else(wrong)?;
-        let part = decimal(number, *nanoseconds).ok_or_else(wrong)?;
-        total = total.checked_add(part).ok_or_else(wrong)?;
-        rest = after;
-    }
-    if text.is_empty() { Err(wrong()) } else { Ok(total) }
+    let duration = parse_duration(text, DurationSyntax::Go);
+    duration.and_then(|duration| duration.as_nanos().try_into().ok()).ok_or_else(|| {
+        format!("invalid duration `{text}`: expected a value such as 10s, 1m30s or 500ms")
+    })
 }
 
 /// Bytes of a size as Docker writes it: `64m`, `1.5g`, `512k`; powers of 1024.
 pub(super) fn bytes(text: &str) -> Result<i64, String> {
-    let bytes = bramble_cluster::parse_size(text).and_then(|bytes| bytes.try_into().ok());
+    let bytes = bramble_units::parse_size(text).and_then(|bytes| bytes.try_into().ok());
     bytes.ok_or_else(|| {
         format!("invalid size `{text}`: expected a value such as 64m, 1.5g or 1048576")
     })
@@ -51,31 +27,9 @@ pub(super) fn bytes(text: &str) -> Result<i64, String> {
 
 /// Billionths of a core: `0.5`.
 pub(super) fn cpus(text: &str) -> Result<i64, String> {
-    decimal(text, 1_000_000_000)
+    parse_decimal(text, 1_000_000_000)
+        .and_then(|billionths| billionths.try_into().ok())
         .ok_or_else(|| format!("invalid CPU count `{text}`: expected a number such as 0.5"))
-}
-
-/// A decimal number times `unit`, without floating point; `None` if it is none or does not fit.
-fn decimal(text: &str, unit: i64) -> Option<i64> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let is_number = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-    if whole.len() + fraction.len() == 0 || !is_number(whole) || !is_number(fraction) {
-        return None;
-    }
-    let whole: i64 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
-    let total = i128::from(whole) * i128::from(unit) + scaled_fraction(fraction, unit)?;
-    i64::try_from(total).ok()
-}
-
-/// `0.<fraction>` times `unit`, cut to a whole number.
-fn scaled_fraction(fraction: &str, unit: i64) -> Option<i128> {
-    let digits = fraction.get(..fraction.len().min(18))?;
-    if digits.is_empty() {
-        return Some(0);
-    }
-    let numerator: i128 = digits.parse().ok()?;
-    let denominator = 10_i128.pow(u32::try_from(digits.len()).ok()?);
-    Some(numerator * i128::from(unit) / denominator)
 }
 
 /// `name=value` or `name`, into a map.
@@ -174,29 +128,7 @@ pub(super) fn network(
 
 /// Words as a shell splits them: blanks separate, quotes hold together.
 pub(super) fn words(text: &str) -> Result<Vec<String>> {
-    let mut words = Vec::new();
-    let mut word: Option<String> = None;
-    let mut quote: Option<char> = None;
-    let mut characters = text.chars();
-    while let Some(character) = characters.next() {
-        match (quote, character) {
-            (Some(open), _) if character == open => quote = None,
-            (None, '\'' | '"') => {
-                quote = Some(character);
-                word.get_or_insert_default();
-            }
-            (None | Some('"'), '\\') => {
-                word.get_or_insert_default().extend(characters.next());
-            }
-            (None, _) if character.is_whitespace() => words.extend(word.take()),
-            _ => word.get_or_insert_default().push(character),
-        }
-    }
-    if let Some(open) = quote {
-        bail!("unterminated {open} in `{text}`");
-    }
-    words.extend(word);
-    Ok(words)
+    bramble_units::split_command(text).with_context(|| format!("unterminated quote in `{text}`"))
 }
 
 #[cfg(test)]

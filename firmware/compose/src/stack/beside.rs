@@ -2,9 +2,10 @@
 
 use std::{collections::BTreeMap, path::Path};
 
+use base64::{Engine, prelude::BASE64_STANDARD};
 use serde_json::{Value, json};
 
-use super::{Stack, base64, labels};
+use super::{Stack, labels};
 use crate::{error::ComposeError, files::Files};
 
 /// Bytes in the name of a config.
@@ -58,7 +59,7 @@ impl Stack {
                     let config = json!({
                         "Name": free_name(&self.name, &path, &self.configs),
                         "Labels": labels(&self.name, &Value::Null),
-                        "Data": base64::write(&content),
+                        "Data": BASE64_STANDARD.encode(&content),
                     });
                     self.configs.push(config.clone());
                     config["Name"].clone()

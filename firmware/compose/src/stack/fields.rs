@@ -8,7 +8,6 @@ use std::{
 use serde_json::{Map, Value};
 
 use super::{DEPENDS_LABEL, IMAGE_LABEL, STACK_LABEL};
-use crate::units;
 
 /// What differs in one field.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -237,7 +236,7 @@ fn collect(path: &str, name: &str, value: &Value, found: &mut BTreeMap<String, S
         }
         (Form::Time, value) => {
             let time = value.as_u64().map(Duration::from_nanos);
-            set(time.map_or_else(|| text(value), units::write_duration));
+            set(time.map_or_else(|| text(value), bramble_units::format_duration));
         }
         (Form::Processors, value) => {
             set(value.as_f64().map_or_else(|| text(value), |it| (it / 1e9).to_string()));

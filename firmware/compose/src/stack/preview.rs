@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, fmt};
 
+use base64::{Engine, prelude::BASE64_STANDARD};
 use serde_json::{Value, json};
 
 use super::{
@@ -192,7 +193,7 @@ fn first_difference(old: &Value, new: &Value) -> Option<(String, String)> {
         return None;
     }
     let text = |value: &Value| {
-        let bytes = super::base64::read(value.as_str().unwrap_or_default());
+        let bytes = BASE64_STANDARD.decode(value.as_str().unwrap_or_default()).unwrap_or_default();
         String::from_utf8(bytes).unwrap_or_else(|_| "(binary)".to_owned())
     };
     let (old, new) = (text(old), text(new));
@@ -215,10 +216,10 @@ fn first_difference(old: &Value, new: &Value) -> Option<(String, String)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stack::{STACK_LABEL, base64};
+    use crate::stack::STACK_LABEL;
 
     fn config(name: &str, text: &str) -> Value {
-        json!({"Name": name, "Labels": {STACK_LABEL: "shop"}, "Data": base64::write(text.as_bytes())})
+        json!({"Name": name, "Labels": {STACK_LABEL: "shop"}, "Data": BASE64_STANDARD.encode(text)})
     }
 
     fn known(spec: Value) -> Value {

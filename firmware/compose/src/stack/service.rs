@@ -1,12 +1,13 @@
 //! One service of a model as `POST /services/create` takes it.
 
+use bramble_units::{DurationSyntax, parse_duration, parse_signed_size};
 use serde_json::{Map, Value, json};
 
 use super::{DEPENDS_LABEL, IMAGE_LABEL, entries, labels, privileges};
 use crate::{
     error::ComposeError,
     place::{Place, next},
-    units, volume,
+    volume,
 };
 
 /// What a cluster has no use for.
@@ -169,8 +170,8 @@ fn dependencies(stack: &str, service: &Value) -> String {
 }
 
 fn nanoseconds(time: &Value) -> u64 {
-    let time = time.as_str().and_then(units::duration).unwrap_or_default();
-    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
+    let time = time.as_str().and_then(|text| parse_duration(text, DurationSyntax::Compose));
+    u64::try_from(time.unwrap_or_default().as_nanos()).unwrap_or(u64::MAX)
 }
 
 fn digits(value: &Value) -> u64 {
@@ -250,7 +251,7 @@ fn container(stack: &str, service: &Value, model: &Value) -> Result<Value, Strin
 }
 
 fn storage_size(name: &str, value: &Value) -> Result<i64, String> {
-    let bytes = value.as_i64().or_else(|| units::bytes(value.as_str()?));
+    let bytes = value.as_i64().or_else(|| parse_signed_size(value.as_str()?));
     let bytes = bytes.filter(|bytes| name == "size" && *bytes >= 0);
     bytes.ok_or_else(|| {
         format!(
@@ -341,7 +342,7 @@ fn mounts(stack: &str, service: &Value, model: &Value) -> Result<Value, String> 
             let mut options = options.split(',').filter_map(|option| option.split_once('='));
             options.find(|(known, _)| *known == name).map(|(_, value)| value)
         };
-        let size = option("size").and_then(units::bytes).unwrap_or_default();
+        let size = option("size").and_then(parse_signed_size).unwrap_or_default();
         let mode = option("mode").and_then(|mode| u32::from_str_radix(mode, 8).ok());
         all.push(json!({
             "Type": "tmpfs", "Target": target,

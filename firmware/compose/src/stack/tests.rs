@@ -84,7 +84,7 @@ configs: {conf: {content: 'a=${HOME_DIR:-b}'}}
     let files = [("/lab/compose.yml", text), ("/lab/password.txt", "geheim")];
     let stack = deploy(&files).expect("it is sound");
     assert_eq!(stack.secrets[0]["Data"], "Z2VoZWlt");
-    assert_eq!(stack.configs[0]["Data"], base64::write(b"a=b"));
+    assert_eq!(stack.configs[0]["Data"], "YT1i");
     let container = &stack.services[0]["TaskTemplate"]["ContainerSpec"];
     assert_eq!(container["Secrets"][0]["File"]["Name"], "password");
     assert_eq!(container["Configs"][0]["File"]["Mode"], 0o440);
@@ -247,7 +247,7 @@ configs: {site.conf: {content: own}}
     let stack = stack.with_files_beside(&Folder(files.into()), access).expect("readable files");
     let names: Vec<_> = stack.configs.iter().map(|it| it["Name"].as_str()).collect();
     assert_eq!(names, [Some("lab_site.conf"), Some("lab_site.conf-2"), Some("lab_run.sh")]);
-    assert_eq!(stack.configs[1]["Data"], base64::write(b"listen 80"));
+    assert_eq!(stack.configs[1]["Data"], "bGlzdGVuIDgw");
     let [other, web] = [0, 1].map(|it| &stack.services[it]["TaskTemplate"]["ContainerSpec"]);
     let sources = web["Mounts"].as_array().into_iter().flatten().map(|it| it["Source"].as_str());
     let kept = ["/lab/empty.json", "/lab/data", "/etc/localtime"].map(Some);
