@@ -8,13 +8,15 @@ use std::{
     time::Duration,
 };
 
-use bramble_cluster::NodeId;
+use bramble_cluster::{Command, NodeId};
 use bramble_manager::{BoxedStream, Dial, consensus::Consensus};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, DuplexStream, ReadHalf, WriteHalf},
     runtime::Handle,
     sync::watch,
 };
+
+use crate::versions::make_unknown;
 
 /// Bytes that a pipe holds.
 const PIPE: usize = 64 * 1024;
@@ -29,6 +31,7 @@ pub struct Fabric {
     cut: Arc<watch::Sender<BTreeSet<NodeId>>>,
     slow: Arc<Mutex<BTreeMap<NodeId, Duration>>>,
     parted: Arc<Mutex<Vec<[NodeId; 2]>>>,
+    unknown: Arc<Mutex<BTreeMap<NodeId, Command>>>,
 }
 
 impl Fabric {
@@ -70,6 +73,15 @@ impl Fabric {
     /// Makes it as quick as the others.
     pub fn speed_up(&self, node: NodeId) {
         self.slow.lock().unwrap().remove(&node);
+    }
+
+    /// Delivers `command` to a node as one from a later release. `None` delivers it unchanged again.
+    pub fn set_unknown_command(&self, node: NodeId, command: Option<Command>) {
+        let mut unknown = self.unknown.lock().unwrap();
+        match command {
+            Some(command) => unknown.insert(node, command),
+            None => unknown.remove(&node),
+        };
     }
 
     /// How a board reaches the others.
@@ -116,6 +128,9 @@ impl Fabric {
         while let Ok(length @ 1..) = read.read(&mut buffer).await {
             if self.parted.lock().unwrap().contains(&[from, to]) {
                 continue;
+            }
+            if let Some(command) = self.unknown.lock().unwrap().get(&to) {
+                make_unknown(&mut buffer[..length], command);
             }
             let delay = |node| self.slow.lock().unwrap().get(&node).copied();
             if let Some(delay) = delay(from).max(delay(to)) {

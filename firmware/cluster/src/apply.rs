@@ -124,13 +124,6 @@ impl ClusterState {
             Command::DistrustAuthorities { digest } => self.distrust_authorities(*digest, stamp),
             Command::SetUnlockKey { key } => self.set_unlock_key(key.as_ref(), stamp),
             Command::Volume(command) => self.apply_volume(command, stamp),
-            #[cfg(feature = "newer")]
-            Command::PutLamp { id, name } => {
-                self.lamps.check_new(*id, name)?;
-                let (version, name) = (stamp.version, name.clone());
-                self.lamps.put(crate::Lamp { id: *id, version, name });
-                Ok(Applied::Done)
-            }
         }
     }
 

@@ -319,14 +319,6 @@ pub enum Command {
     },
     /// Changes volumes.
     Volume(VolumeCommand),
-    /// See the feature.
-    #[cfg(feature = "newer")]
-    PutLamp {
-        /// Which.
-        id: u128,
-        /// Its name.
-        name: String,
-    },
 }
 
 /// A board that is let in.

@@ -66,8 +66,6 @@ mod local_volume;
 mod metric;
 mod network;
 mod network_map;
-#[cfg(feature = "newer")]
-mod newer;
 mod node;
 mod own_registry;
 mod owner;
@@ -130,8 +128,6 @@ pub use network_map::{
     MappedAuthority, MappedBoard, MappedEndpoint, MappedGuest, MappedNetwork, MappedTask,
     NetworkMap, NetworkMapChange,
 };
-#[cfg(feature = "newer")]
-pub use newer::Lamp;
 pub use node::{
     Availability, DRAINED_LABEL, Labels, Node, NodeDescription, NodeSpec, NodeState, NodeStatus,
     PROBLEMS_LABEL, Platform, Resources, Role, TunnelKey,

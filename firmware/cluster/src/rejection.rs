@@ -47,9 +47,6 @@ pub enum Kind {
     Container,
     /// A volume.
     Volume,
-    /// See the feature.
-    #[cfg(feature = "newer")]
-    Lamp,
 }
 
 impl Kind {
@@ -74,8 +71,6 @@ impl fmt::Display for Kind {
             Self::Config => "config",
             Self::Container => "container",
             Self::Volume => "volume",
-            #[cfg(feature = "newer")]
-            Self::Lamp => "lamp",
         })
     }
 }

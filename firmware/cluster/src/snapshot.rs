@@ -51,8 +51,6 @@ struct Snapshot {
     documents: Table<Document>,
     guests: Vec<Arc<Guest>>,
     volumes: Volumes,
-    #[cfg(feature = "newer")]
-    lamps: Table<crate::Lamp>,
 }
 
 impl Vocabulary {
@@ -93,8 +91,6 @@ fn snapshot(state: &ClusterState) -> Snapshot {
         documents: state.documents.clone(),
         guests: state.guests.values().cloned().collect(),
         volumes: state.volumes.clone(),
-        #[cfg(feature = "newer")]
-        lamps: state.lamps.clone(),
     }
 }
 
@@ -115,8 +111,6 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         networks: held.networks,
         documents: held.documents,
         volumes: held.volumes,
-        #[cfg(feature = "newer")]
-        lamps: held.lamps,
         ..ClusterState::default()
     };
     let mut specs = held.specs;

@@ -116,9 +116,6 @@ pub struct ContainerSpec {
     pub privileges: TaskPrivileges,
     /// Bytes that it may write outside its volumes; 0 is as many as there is room for.
     pub storage_bytes: u64,
-    /// See the feature.
-    #[cfg(feature = "newer")]
-    pub colour: Option<String>,
 }
 
 /// Something mounted into a container.

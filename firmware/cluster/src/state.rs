@@ -29,8 +29,6 @@ pub struct ClusterState {
     pub(crate) documents: Table<Document>,
     pub(crate) guests: Objects<ContainerId, Guest>,
     pub(crate) volumes: Volumes,
-    #[cfg(feature = "newer")]
-    pub(crate) lamps: Table<crate::Lamp>,
     pub(crate) index: Index,
     /// That of the task that was created last: the next one may share it.
     pub(crate) last_origin: Option<Arc<Origin>>,
@@ -132,12 +130,6 @@ impl ClusterState {
     /// Whether a service, a guest or a task that has not ended has an address.
     pub fn is_taken(&self, address: &Address) -> bool {
         self.index.is_taken(address)
-    }
-
-    /// See the feature.
-    #[cfg(feature = "newer")]
-    pub const fn lamps(&self) -> &Objects<u128, crate::Lamp> {
-        self.lamps.all()
     }
 
     /// The nodes that were removed, and when; they are refused.

@@ -83,6 +83,14 @@ fn damage_at_any_byte_is_noticed() {
 }
 
 #[test]
+fn a_state_with_unknown_fields_is_reported_as_newer() {
+    // A struct of 100 fields in 100 bytes, all zero.
+    let state = [&[100, 100], [0; 100].as_slice()].concat();
+    let bytes = frame(&Body { head: image(5).head, state }).expect("encoded");
+    assert!(matches!(decode(&bytes), Err(SnapshotError::Newer)), "{:?}", decode(&bytes));
+}
+
+#[test]
 fn the_bytes_of_a_snapshot_are_frozen() {
     let mut image = image(5);
     let body = Body { head: std::mem::take(&mut image.head), state: vec![1, 2, 3] };
