@@ -55,6 +55,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
         "client",
         &["cluster", "planner", "compose", "update", "images", "host", "config", "api-json"],
     ),
+    ("lab", &["network", "client"]),
     (
         "bramble",
         &[
@@ -76,6 +77,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "update",
             "compose",
             "client",
+            "lab",
             "allocator",
             "threads",
             "durable",
@@ -91,7 +93,7 @@ const CONFINED: &[(&str, &[&str], &str)] = &[
     ("nlink::", &["firmware/network"], "the netlink crate must be replaceable"),
     ("mdns_sd::", &["firmware/peering/src"], "finding boards is peering's"),
     ("rumqttc::", &["firmware/telemetry/src"], "reporting is telemetry's"),
-    ("anyhow::", &["firmware/bramble", "firmware/client"], "libraries name their errors"),
+    ("anyhow::", &["firmware/bramble", "firmware/client", "firmware/lab"], "libraries name their errors"),
 ];
 
 /// What the pure crates may not name: they have no clock, randomness, files, threads or tasks.

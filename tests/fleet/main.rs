@@ -40,6 +40,7 @@ mod network_faults;
 mod networks;
 mod page;
 mod postgres;
+mod power;
 mod registries;
 mod registry;
 mod releases;

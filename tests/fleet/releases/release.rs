@@ -45,6 +45,8 @@ impl Release {
     pub(super) fn restart(&self, lab: &Lab, node: u8) {
         lab.kill(node);
         self.run(lab, &format!("lab --dir {} start {node}", lab.folder().display()));
+        // The `lab start` of earlier releases does not bring the link back up.
+        lab.heal(node);
     }
 
     /// Runs this release's CLI against the first node.

@@ -7,8 +7,6 @@
 
 #![forbid(unsafe_code)]
 
-mod demo;
-mod lab;
 #[cfg(feature = "manual")]
 mod manual;
 #[cfg(test)]
@@ -35,9 +33,9 @@ enum Verb {
     #[command(flatten)]
     Server(Server),
     /// Manage a cluster of virtual nodes on this host
-    Lab(lab::Lab),
+    Lab(bramble_lab::Lab),
     /// Demonstrate failover on a cluster of virtual nodes
-    Demo(demo::Demo),
+    Demo(bramble_lab::Demo),
     #[command(flatten)]
     Client(bramble_client::Command),
 }

@@ -1,4 +1,4 @@
-//! The lab's folder: everything about a lab is found again from it.
+//! The lab's directory, which holds all of its state.
 
 use std::{
     fs,
@@ -10,39 +10,40 @@ use anyhow::{Context, Result, anyhow, bail};
 use bramble_network::{Gateway, Segment};
 use serde::{Deserialize, Serialize};
 
-/// The network of an isolated lab: any number of them can have the same.
+pub(crate) const DEFAULT_DIRECTORY: &str = "/run/bramble-lab";
+/// The subnet that all isolated labs use.
 const ISOLATED_NETWORK: Ipv4Addr = Ipv4Addr::new(10, 67, 0, 0);
 
-/// A lab's folder.
+/// A lab's directory.
 #[derive(Debug, Clone)]
-pub(crate) struct LabFolder {
+pub(crate) struct LabDirectory {
     path: PathBuf,
 }
 
-/// What distinguishes a lab from others.
+/// The options of `lab up`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct LabKind {
-    /// Nothing leads in or out.
+    /// The lab has no route to the host.
     pub(crate) is_isolated: bool,
-    /// Its boards have no cluster key: a person makes them a cluster.
-    pub(crate) is_by_hand: bool,
+    /// The nodes have no cluster key, so they do not form a cluster automatically.
+    pub(crate) is_standalone: bool,
 }
 
-/// What `lab.json` says.
+/// The content of `lab.json`.
 #[derive(Debug, Serialize, Deserialize)]
 struct Record {
-    boards: u8,
+    #[serde(rename = "boards")]
+    nodes: u8,
     /// The number of its gateway; an isolated lab has none.
     gateway: Option<u16>,
 }
 
-impl LabFolder {
+impl LabDirectory {
     /// The lab in `path`, whether or not there is one yet.
     pub(crate) fn new(path: &Path) -> Self {
         Self { path: path.to_owned() }
     }
 
-    /// Where it is.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
@@ -52,19 +53,19 @@ impl LabFolder {
         self.record_path().exists() || self.path.join("net").exists()
     }
 
-    /// The boards' network.
+    /// The nodes' network.
     pub(crate) fn segment(&self) -> Segment {
-        // Whoever asks for a board has read the record, so that it is damaged here for nobody.
+        // Callers have already read the record and reported any corruption.
         let gateway = self.gateway().ok().flatten();
         Segment::new(&self.path.join("net"), gateway.map_or(ISOLATED_NETWORK, Gateway::network))
     }
 
-    /// How this machine connects the boards; `None` if the lab is isolated, or there is none.
+    /// How this host connects the nodes; `None` if the lab is isolated, or there is none.
     pub(crate) fn gateway(&self) -> Result<Option<Gateway>> {
         Ok(self.record()?.and_then(|record| record.gateway).map(Gateway::new))
     }
 
-    /// The cgroup that holds the boards', from the root of each hierarchy.
+    /// The cgroup that holds the nodes', from the root of each hierarchy.
     pub(crate) fn cgroup(&self) -> String {
         if self.is_default() {
             return "bramble-lab".to_owned();
@@ -76,33 +77,33 @@ impl LabFolder {
         format!("bramble-lab{name}")
     }
 
-    /// Makes the folder, the network, and a configuration for each board. Starts nothing.
-    pub(crate) async fn create(&self, boards: u8, kind: LabKind) -> Result<()> {
-        let LabKind { is_isolated, is_by_hand } = kind;
+    /// Creates the directory, the network, and a configuration for each node. Starts nothing.
+    pub(crate) async fn create(&self, nodes: u8, kind: LabKind) -> Result<()> {
+        let LabKind { is_isolated, is_standalone } = kind;
         fs::create_dir_all(&self.path)
             .with_context(|| format!("cannot create {}", self.path.display()))?;
-        self.write_record(&Record { boards, gateway: None })?;
+        self.write_record(&Record { nodes, gateway: None })?;
         let mut key = [0; 32];
         getrandom::fill(&mut key)
             .map_err(|error| anyhow!("cannot generate a cluster key: {error}"))?;
         self.segment().create().await?;
         if !is_isolated {
-            self.connect(boards).await.context(
+            self.connect(nodes).await.context(
                 "cannot connect the lab to this host's network (`bramble lab up --isolated` \
                  skips this step)",
             )?;
         }
         let segment = self.segment();
-        for number in 1..=boards {
-            let folder = self.path.join(number.to_string());
-            // As on a card, paths that a board does not have are made on its disk.
-            fs::create_dir_all(folder.join("data/paths"))?;
+        for number in 1..=nodes {
+            let directory = self.path.join(number.to_string());
+            // As on an appliance, missing bind mount sources are created on the data disk.
+            fs::create_dir_all(directory.join("data/paths"))?;
             let mut config =
                 format!("[board]\nhostname = \"board{number}\"\ninterfaces = [\"eth0\"]\n");
-            if !is_by_hand {
+            if !is_standalone {
                 config += &format!("\n[cluster]\nkey = \"{}\"\n", hex::encode(key));
             }
-            fs::write(folder.join("bramble.toml"), config)?;
+            fs::write(directory.join("bramble.toml"), config)?;
             segment.attach(number).await?;
             if !is_isolated {
                 segment.route_out(number).await?;
@@ -111,25 +112,25 @@ impl LabFolder {
         Ok(())
     }
 
-    /// Takes the first free gateway of this machine. Two labs that start at once both try: an
-    /// interface's name is given once.
-    async fn connect(&self, boards: u8) -> Result<()> {
+    /// Takes the first free gateway of this host. Of two labs that start at once, only one
+    /// can create an interface with a given name.
+    async fn connect(&self, nodes: u8) -> Result<()> {
         for gateway in Gateway::free().await? {
             let segment = Segment::new(&self.path.join("net"), gateway.network());
             if segment.connect_machine(&gateway.interface()).await? {
-                self.write_record(&Record { boards, gateway: Some(gateway.number()) })?;
+                self.write_record(&Record { nodes, gateway: Some(gateway.number()) })?;
                 return Ok(gateway.open().await?);
             }
         }
         bail!("all subnets available to labs are in use on this host")
     }
 
-    /// How many boards it has; none if there is no lab.
+    /// The number of nodes; 0 if there is no lab.
     pub(crate) fn count(&self) -> Result<u8> {
-        Ok(self.record()?.map_or(0, |record| record.boards))
+        Ok(self.record()?.map_or(0, |record| record.nodes))
     }
 
-    /// Removes the network and the folder.
+    /// Removes the network and the directory.
     pub(crate) async fn remove(&self) -> Result<()> {
         if let Some(gateway) = self.gateway()? {
             gateway.close().await?;
@@ -157,7 +158,7 @@ impl LabFolder {
     }
 
     fn is_default(&self) -> bool {
-        self.path == Path::new(super::DEFAULT_FOLDER)
+        self.path == Path::new(DEFAULT_DIRECTORY)
     }
 
     fn record_path(&self) -> PathBuf {

@@ -1,4 +1,4 @@
-//! The lab's control groups, in whichever hierarchies the machine has.
+//! The lab's control groups, in whichever hierarchies the host has.
 
 use std::{
     fs, io,
@@ -23,13 +23,13 @@ pub(crate) fn remove(name: &str) -> Result<()> {
     Ok(())
 }
 
-/// With cgroup v2 alone the root is the one hierarchy; with v1 or hybrid, each folder in it is one.
+/// With cgroup v2 alone the root is the one hierarchy; with v1 or hybrid, each directory in it is one.
 fn hierarchies() -> Vec<PathBuf> {
-    let folders = fs::read_dir(ROOT).into_iter().flatten().flatten().map(|entry| entry.path());
-    std::iter::once(PathBuf::from(ROOT)).chain(folders.filter(|path| path.is_dir())).collect()
+    let directories = fs::read_dir(ROOT).into_iter().flatten().flatten().map(|entry| entry.path());
+    std::iter::once(PathBuf::from(ROOT)).chain(directories.filter(|path| path.is_dir())).collect()
 }
 
-/// Groups are removed from the leaves up, with `rmdir`: their files are the kernel's.
+/// Groups are removed from the leaves up, with `rmdir`: their files cannot be unlinked.
 fn remove_tree(group: &Path) -> io::Result<()> {
     for entry in fs::read_dir(group)? {
         let entry = entry?;

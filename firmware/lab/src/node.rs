@@ -1,7 +1,7 @@
-//! One virtual board, and those of a lab.
+//! A virtual node.
 
 use std::{
-    fs,
+    fs, io,
     net::Ipv4Addr,
     path::PathBuf,
     process::{Command, Stdio},
@@ -17,29 +17,30 @@ use nix::{
     unistd::Pid,
 };
 
-use super::{folder::LabFolder, mounts};
+use crate::{directory::LabDirectory, mounts, overview::Overview};
 
-/// How long a killed process may take to be gone.
-const DEATH_TIMEOUT: Duration = Duration::from_secs(10);
+/// The file that marks a node's cable as unplugged.
+const UNPLUGGED: &str = "unplugged";
+/// How long a killed process may take to exit.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// One virtual board of a lab.
+/// One virtual node of a lab.
 #[derive(Debug, Clone)]
-pub(crate) struct Board {
-    lab: LabFolder,
+pub(crate) struct Node {
+    lab: LabDirectory,
     number: u8,
 }
 
-impl Board {
-    pub(super) fn new(lab: LabFolder, number: u8) -> Self {
+impl Node {
+    pub(super) fn new(lab: LabDirectory, number: u8) -> Self {
         Self { lab, number }
     }
 
-    /// Which it is, from 1.
+    /// Nodes are numbered from 1.
     pub(crate) fn number(&self) -> u8 {
         self.number
     }
 
-    /// Its host name.
     pub(crate) fn hostname(&self) -> String {
         format!("board{}", self.number)
     }
@@ -49,8 +50,8 @@ impl Board {
         self.lab.segment().address(self.number)
     }
 
-    /// Its folder; what is in `data` is its disk.
-    pub(crate) fn folder(&self) -> PathBuf {
+    /// The node's directory. `data` in it is the node's disk.
+    pub(crate) fn directory(&self) -> PathBuf {
         self.lab.path().join(self.number.to_string())
     }
 
@@ -61,48 +62,57 @@ impl Board {
 
     /// The socket of its Docker Engine API.
     pub(crate) fn socket(&self) -> PathBuf {
-        self.folder().join("bramble.sock")
+        self.directory().join("bramble.sock")
     }
 
-    /// What its processes print.
+    /// The output of the node's processes.
     pub(crate) fn log(&self) -> PathBuf {
-        self.folder().join("log")
+        self.directory().join("log")
     }
 
-    /// Where the id of its process 1 stands, as the host counts.
+    /// The file that holds the supervisor's PID in the host's namespace.
     pub(crate) fn pid_file(&self) -> PathBuf {
-        self.folder().join("pid")
+        self.directory().join("pid")
     }
 
-    /// The id of its process 1, as the host counts, if the board has power.
+    /// The supervisor's PID in the host's namespace, if the node has power.
     pub(crate) fn pid(&self) -> Option<i32> {
         let pid = fs::read_to_string(self.pid_file()).ok()?.trim().parse().ok()?;
-        // The id may be another process's by now; a board's process 1 runs this lab's daemon.
+        // The PID may have been reused, so check that the process belongs to this node.
         let arguments = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
-        let folder = self.folder().into_os_string().into_encoded_bytes();
-        let is_ours = arguments.windows(folder.len()).any(|window| window == folder);
+        let directory = self.directory().into_os_string().into_encoded_bytes();
+        let is_ours = arguments.windows(directory.len()).any(|window| window == directory);
         let is_booting = arguments.windows(4).any(|window| window == b"boot");
         (is_ours || is_booting).then_some(pid)
     }
 
-    /// Gives it power. What a real board keeps in memory is forgotten; its data is kept.
+    /// Powers the node on, with its data but without the runtime files of its last boot.
     pub(crate) async fn start(&self) -> Result<()> {
         if self.pid().is_some() {
             bail!("node {} is already running", self.number);
         }
-        self.forget_memory()?;
+        self.clear_runtime_files()?;
+        self.set_link(self.is_plugged_in()).await?;
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["lab", "power-on", &self.number.to_string(), "--dir"]).arg(self.lab.path());
         command.stdin(Stdio::null());
         let status = self.lab.segment().spawn(self.number, command)?.wait()?;
+        // A concurrent `lab heal` leaves the link down until the node has a PID.
+        self.set_link(status.success() && self.is_plugged_in()).await?;
         if !status.success() {
             bail!("node {} failed to start: see {}", self.number, self.log().display());
         }
         Ok(())
     }
 
-    /// Cuts its power and waits until nothing of it runs. A board without power is no error.
+    /// Cuts the node's power. The link goes down too, or the kernel would still respond for the node.
     pub(crate) async fn kill(&self) -> Result<()> {
+        self.kill_processes().await?;
+        self.set_link(false).await
+    }
+
+    /// Kills all of the node's processes and waits until they have exited.
+    pub(crate) async fn kill_processes(&self) -> Result<()> {
         let Some(pid) = self.pid() else { return Ok(()) };
         match kill(Pid::from_raw(pid), Signal::SIGKILL) {
             Ok(()) | Err(Errno::ESRCH) => {}
@@ -110,7 +120,7 @@ impl Board {
         }
         let started = std::time::Instant::now();
         while fs::exists(format!("/proc/{pid}"))? && !is_zombie(pid) {
-            if started.elapsed() > DEATH_TIMEOUT {
+            if started.elapsed() > EXIT_TIMEOUT {
                 bail!("node {}: process {pid} did not exit", self.number);
             }
             tokio::time::sleep(Duration::from_millis(2)).await;
@@ -118,10 +128,12 @@ impl Board {
         Ok(())
     }
 
-    /// Kills its daemon; the keeper starts another.
+    /// Kills its daemon; the supervisor starts another.
     pub(crate) fn crash(&self) -> Result<()> {
-        let keeper = self.pid().with_context(|| format!("node {} is powered off", self.number))?;
-        let children = fs::read_to_string(format!("/proc/{keeper}/task/{keeper}/children"))?;
+        let supervisor =
+            self.pid().with_context(|| format!("node {} is powered off", self.number))?;
+        let children =
+            fs::read_to_string(format!("/proc/{supervisor}/task/{supervisor}/children"))?;
         for child in children.split_whitespace() {
             let arguments = fs::read(format!("/proc/{child}/cmdline")).unwrap_or_default();
             let mut arguments = arguments.split(|byte| *byte == 0);
@@ -133,23 +145,33 @@ impl Board {
         bail!("the daemon of node {} is not running", self.number)
     }
 
-    /// Pulls its cable, or plugs it in.
+    /// Unplugs or plugs in the node's cable. The state is independent of the node's power.
     pub(crate) async fn set_cable(&self, is_plugged_in: bool) -> Result<()> {
-        Ok(self.lab.segment().set_cable(self.number, is_plugged_in).await?)
+        let marker = self.directory().join(UNPLUGGED);
+        let result = if is_plugged_in { fs::remove_file(&marker) } else { fs::write(&marker, "") };
+        match result {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                Err(error).with_context(|| format!("cannot change {}", marker.display()))
+            }
+            _ => self.set_link(is_plugged_in && self.pid().is_some()).await,
+        }
     }
 
-    /// Whether its cable is plugged in.
-    pub(crate) async fn is_plugged_in(&self) -> Result<bool> {
-        Ok(self.lab.segment().is_plugged_in(self.number).await?)
+    pub(crate) fn is_plugged_in(&self) -> bool {
+        !self.directory().join(UNPLUGGED).exists()
     }
 
-    /// Runs a command on its network; fails if the command does. It finds names as the board does.
+    async fn set_link(&self, is_up: bool) -> Result<()> {
+        Ok(self.lab.segment().set_cable(self.number, is_up).await?)
+    }
+
+    /// Runs a command on its network; fails if the command does. It uses the node's DNS resolvers.
     pub(crate) fn exec(&self, command: &[String]) -> Result<()> {
         let (program, arguments) = command.split_first().context("no command specified")?;
         if self.lab.gateway()?.is_some() {
             unshare(CloneFlags::CLONE_NEWNS).context("cannot create a mount namespace")?;
-            mounts::part()?;
-            mounts::mount_resolvers(&self.folder())?;
+            mounts::make_private()?;
+            mounts::mount_resolvers(&self.directory())?;
         }
         let mut process = Command::new(program);
         process.args(arguments);
@@ -160,20 +182,14 @@ impl Board {
         Ok(())
     }
 
-    /// How many nodes it counts Ready, once the cluster has its leader and its voters; none before.
-    pub(crate) async fn ready_nodes(&self) -> Result<usize> {
-        let nodes: serde_json::Value = self.client()?.get("/nodes", &Query::new()).await?;
-        let nodes = nodes.as_array().context("invalid response from the node: expected a list")?;
-        let has_leader = nodes.iter().any(|node| node["ManagerStatus"]["Leader"] == true);
-        let ready = nodes.iter().filter(|node| node["Status"]["State"] == "ready").count();
-        let managers = nodes.iter().filter(|node| node["ManagerStatus"].is_object()).count();
-        // Until three vote, the cluster would not survive the loss of its leader.
-        Ok(if has_leader && (ready < 3 || managers >= 3) { ready } else { 0 })
+    /// The cluster as this node sees it.
+    pub(crate) async fn overview(&self) -> Result<Overview> {
+        self.client()?.get("/bramble/cluster", &Query::new()).await
     }
 
-    /// Whether its API answers.
-    pub(crate) async fn answers(&self) -> Result<()> {
-        let _: serde_json::Value = self.client()?.get("/version", &Query::new()).await?;
+    /// Succeeds if the API responds.
+    pub(crate) async fn ping(&self) -> Result<()> {
+        let _: serde::de::IgnoredAny = self.client()?.get("/version", &Query::new()).await?;
         Ok(())
     }
 
@@ -182,12 +198,12 @@ impl Board {
         Client::new(self.socket().to_str())
     }
 
-    /// Everything in its folder but its disk, its configuration and its log is memory.
-    fn forget_memory(&self) -> Result<()> {
-        for entry in fs::read_dir(self.folder())? {
+    /// Removes the files that a real node keeps in memory.
+    fn clear_runtime_files(&self) -> Result<()> {
+        for entry in fs::read_dir(self.directory())? {
             let entry = entry?;
             let name = entry.file_name();
-            if ["data", "bramble.toml", "log"].iter().any(|kept| name == *kept) {
+            if ["data", "bramble.toml", "log", UNPLUGGED].iter().any(|kept| name == *kept) {
                 continue;
             }
             if entry.file_type()?.is_dir() {
@@ -200,29 +216,29 @@ impl Board {
     }
 }
 
-impl LabFolder {
-    /// All boards; none if there is no lab.
-    pub(crate) fn boards(&self) -> Result<Vec<Board>> {
-        Ok((1..=self.count()?).map(|number| Board::new(self.clone(), number)).collect())
+impl LabDirectory {
+    /// All nodes; none if there is no lab.
+    pub(crate) fn nodes(&self) -> Result<Vec<Node>> {
+        Ok((1..=self.count()?).map(|number| Node::new(self.clone(), number)).collect())
     }
 
-    /// One board.
-    pub(crate) fn board(&self, number: u8) -> Result<Board> {
+    /// One node.
+    pub(crate) fn node(&self, number: u8) -> Result<Node> {
         match self.count()? {
             0 => {
                 bail!("no lab found in {}: start one with `bramble lab up`", self.path().display())
             }
-            count if (1..=count).contains(&number) => Ok(Board::new(self.clone(), number)),
+            count if (1..=count).contains(&number) => Ok(Node::new(self.clone(), number)),
             count => bail!("no such node {number}: the lab has nodes 1 to {count}"),
         }
     }
 
-    /// Copies the boards' logs out of the lab, for whoever wants to know why it did not come up.
-    pub(crate) fn keep_logs(&self) -> Option<PathBuf> {
+    /// Copies the nodes' logs out of the lab, to diagnose a failed start.
+    pub(crate) fn save_logs(&self) -> Option<PathBuf> {
         let kept = PathBuf::from(format!("{}-logs", self.path().display()));
         fs::create_dir_all(&kept).ok()?;
-        for board in self.boards().ok()? {
-            let _ = fs::copy(board.log(), kept.join(format!("board{}.log", board.number())));
+        for node in self.nodes().ok()? {
+            let _ = fs::copy(node.log(), kept.join(format!("board{}.log", node.number())));
         }
         Some(kept)
     }

@@ -1,0 +1,27 @@
+//! The lab's power switch and network cable.
+
+use crate::lab::Lab;
+
+#[test]
+fn a_node_responds_to_ping_only_with_power_and_a_cable() {
+    let lab = Lab::by_hand(2);
+    let responds = || {
+        let output = lab.on_board(1, "ping").args(["-c1", "-W1", "10.67.0.2"]).output();
+        output.expect("ping is installed").status.success()
+    };
+    assert!(responds());
+    lab.kill(2);
+    assert!(!responds(), "it has no power");
+    let listed = lab.bramble(&["lab", "ls", "--format", "json"]);
+    assert!(listed.contains(r#""has_power":false,"has_cable":true"#), "{listed}");
+    lab.heal(2);
+    assert!(!responds(), "a cable gives no power");
+    lab.cut(2);
+    lab.start(2);
+    assert!(!responds(), "its cable is still unplugged");
+    lab.heal(2);
+    lab.wait("it responds after `heal`", responds);
+    lab.kill(2);
+    lab.start(2);
+    lab.wait("it responds after `start`", responds);
+}
