@@ -29,6 +29,12 @@ jobs:
           umask 077
           base64 --decode <<<"$KEYS" | tar --extract --directory "$RUNNER_TEMP"
           cargo release --keys "$RUNNER_TEMP/keys" --url "$URL" --version "${GITHUB_REF_NAME#v}"
+      - name: Smoke test
+        run: |
+          (cd dist && sha256sum --check --quiet SHA256SUMS)
+          sudo tests/smoke dist/bramble-*-linux-amd64
+          sudo apt-get install -y -qq ./dist/bramble_*_amd64.deb
+          sudo tests/smoke /usr/bin/bramble
       - name: Hand out
         env:
           GH_TOKEN: ${{ github.token }}
