@@ -2,8 +2,8 @@
 //! marks are refused. Read [`MAY_IMPORT`] top to bottom: it is the architecture.
 
 mod circles;
-mod linking;
 mod manual;
+mod symbols;
 mod wording;
 
 use std::{
@@ -93,7 +93,11 @@ const CONFINED: &[(&str, &[&str], &str)] = &[
     ("nlink::", &["firmware/network"], "the netlink crate must be replaceable"),
     ("mdns_sd::", &["firmware/peering/src"], "finding boards is peering's"),
     ("rumqttc::", &["firmware/telemetry/src"], "reporting is telemetry's"),
-    ("anyhow::", &["firmware/bramble", "firmware/client", "firmware/lab"], "libraries name their errors"),
+    (
+        "anyhow::",
+        &["firmware/bramble", "firmware/client", "firmware/lab"],
+        "libraries name their errors",
+    ),
 ];
 
 /// What the pure crates may not name: they have no clock, randomness, files, threads or tasks.

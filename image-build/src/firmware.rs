@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context, Result, bail};
 use jiff::Timestamp;
 
-use crate::{output::limit, tools};
+use crate::tools;
 
 /// The variable by which whoever builds states the build's time (reproducible-builds.org). The
 /// firmware's clock never starts before it.
@@ -26,21 +26,16 @@ const MANUAL: &str = "BRAMBLE_MANUAL";
 pub(crate) const WHOLE: &str = "bramble";
 /// What a card carries: the firmware alone.
 pub(crate) const CARD: &str = "bramble-init";
-/// How large a release may be: it is on every card twice, and in the memory of every board.
-const BINARY_BYTES_MAX: u64 = 24_000_000;
+/// The subdirectory of the build directory for release binaries without symbols.
+const STRIPPED: &str = "stripped";
 
 /// What makes a binary static that is not linked with musl.
 const STATIC: &str =
     "target.'cfg(target_env = \"gnu\")'.rustflags=['-Ctarget-feature=+crt-static']";
 
-/// Names of functions that say what they were compiled for: `order.ld` tells them apart by that.
-const LONG_NAMES: &str =
-    "target.'cfg(target_env = \"musl\")'.rustflags=['-Csymbol-mangling-version=v0']";
-
-/// Instructions that come again and again become functions, as LLVM does unasked for Arm: 2 MB less.
-/// None that uses the stack pointer can, so variables are found by a frame pointer.
-const OUTLINED: &str = "target.x86_64-unknown-linux-musl.rustflags=['-Cllvm-args=-enable-machine-outliner',\
-    '-Cllvm-args=-machine-outliner-reruns=2','-Cforce-frame-pointers=yes']";
+/// Merges identical functions. Only lld has the option, and only musl targets link with it.
+const MERGE_FUNCTIONS: &str =
+    "target.'cfg(target_env = \"musl\")'.rustflags=['-Clink-arg=--icf=all']";
 
 /// Builds a program for `arch` (`x86_64`, `aarch64`) and returns the binary's path.
 pub(crate) fn build(program: &str, arch: &str, profile: &str) -> Result<PathBuf> {
@@ -50,7 +45,6 @@ pub(crate) fn build(program: &str, arch: &str, profile: &str) -> Result<PathBuf>
 }
 
 /// Builds a program for several architectures and returns the binaries' paths in their order.
-/// Side by side: most of a build is the linker's, which uses one processor.
 pub(crate) fn build_all(program: &str, archs: &[String], profile: &str) -> Result<Vec<PathBuf>> {
     let targets = archs.iter().map(|arch| target(arch)).collect::<Result<Vec<_>>>()?;
     cargo_build(program, &targets.iter().map(String::as_str).collect::<Vec<_>>(), profile)?;
@@ -92,7 +86,7 @@ fn cargo(verb: &str, program: &str, targets: &[&str], profile: &str) -> Command 
     cargo.args([verb, "--package", "bramble", "--bin", program, "--profile", profile]);
     cargo.args(["--config", STATIC]);
     if profile == "release" {
-        cargo.args(["--config", LONG_NAMES, "--config", OUTLINED]);
+        cargo.args(["--config", MERGE_FUNCTIONS]);
         cargo.args(short_paths().iter().flat_map(|flag| ["--config", flag]));
     }
     cargo.args(targets.iter().flat_map(|target| ["--target", target]));
@@ -127,16 +121,31 @@ fn short_paths() -> Vec<String> {
     registries.into_iter().flatten().flatten().map(flag).collect()
 }
 
-/// The path of what was built, if it is as small as promised.
+/// The path of the built program. For a release, that is a copy without symbols.
 fn binary(program: &str, target: &str, profile: &str) -> Result<PathBuf> {
-    let folder = if profile == "dev" { "debug" } else { profile };
-    let path = target_folder().join(target).join(folder).join(program);
-    let bytes =
-        fs::metadata(&path).with_context(|| format!("cannot find {}", path.display()))?.len();
-    if profile == "release" && std::env::var_os("CARGO_PROFILE_RELEASE_STRIP").is_none() {
-        limit(&format!("the firmware for {target}"), bytes, BINARY_BYTES_MAX)?;
+    let directory =
+        target_folder().join(target).join(if profile == "dev" { "debug" } else { profile });
+    if profile != "release" {
+        return Ok(directory.join(program));
     }
-    Ok(path)
+    let (built, stripped) = (directory.join(program), directory.join(STRIPPED).join(program));
+    let failed = || format!("failed to strip {}", built.display());
+    fs::create_dir_all(directory.join(STRIPPED)).with_context(failed)?;
+    let strip = match target.split_once('-') {
+        Some(("aarch64", _)) => {
+            tools::find("aarch64-linux-gnu-strip", "binutils-aarch64-linux-gnu")
+        }
+        _ => tools::find("x86_64-linux-gnu-strip", "binutils-x86-64-linux-gnu"),
+    };
+    let status = Command::new(strip?).arg("-o").args([&stripped, &built]).status();
+    anyhow::ensure!(status.with_context(failed)?.success(), failed());
+    Ok(stripped)
+}
+
+/// The unstripped original of a binary from [`build`]. Only the release profile has one.
+pub(crate) fn symbols(binary: &Path) -> Option<PathBuf> {
+    let directory = binary.parent().filter(|directory| directory.ends_with(STRIPPED))?;
+    Some(directory.with_file_name(binary.file_name()?))
 }
 
 /// Writes the program's manual pages, and what completes its words in shells, into a folder.

@@ -66,7 +66,7 @@ pub(crate) fn card(path: &Path, card: &Card, key: Option<&SecretKey>, profile: &
 }
 
 /// Refuses what is larger than promised.
-pub(crate) fn limit(what: &str, bytes: u64, max: u64) -> Result<()> {
+fn limit(what: &str, bytes: u64, max: u64) -> Result<()> {
     if bytes > max {
         bail!("{what} is {}, over the limit of {}", size(bytes), size(max));
     }

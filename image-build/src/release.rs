@@ -109,6 +109,7 @@ impl Release {
                 made_at,
             }
             .write(&out.join(&package))?;
+            names.extend(copy_symbols(&binary, out, &plain)?);
             names.extend([plain, package]);
         }
         Ok(names)
@@ -120,12 +121,14 @@ impl Release {
         let slot = folder.path().join("slot.img");
         let mut names = vec![self.card_name(board)];
         let key = |name: &str| self.keys.as_ref().map(|keys| keys.join(name));
+        let init = firmware::build(CARD, board.arch(), &self.profile)?;
+        names.extend(copy_symbols(&init, out, &format!("bramble-{}-{board}", self.version))?);
         image::build(&Order {
             board,
             out: Some(out.join(&names[0])),
             raw: false,
             slot: Some(slot.clone()),
-            firmware: Some(firmware::build(CARD, board.arch(), &self.profile)?),
+            firmware: Some(init),
             profile: self.profile.clone(),
             version: self.version.clone(),
             trust: ["current.pub", "recovery.pub"].into_iter().filter_map(key).collect(),
@@ -160,6 +163,14 @@ impl Release {
         print!("{}:\n{sums}", path.display());
         Ok(())
     }
+}
+
+/// Publishes the symbols of a binary as `STEM.symbols`, and returns that name.
+fn copy_symbols(binary: &Path, out: &Path, stem: &str) -> Result<Option<String>> {
+    let Some(symbols) = firmware::symbols(binary) else { return Ok(None) };
+    let name = format!("{stem}.symbols");
+    copy(&symbols, &out.join(&name))?;
+    Ok(Some(name))
 }
 
 fn copy(from: &Path, to: &Path) -> Result<()> {

@@ -16,6 +16,7 @@
 
 mod appliance;
 mod authority;
+mod backtrace;
 mod board;
 mod current_agent;
 mod daemon;

@@ -70,7 +70,7 @@ fn record_boot(places: &Places, report: &Report) {
 fn record_panics(run_dir: &Path) {
     let (previous, run_dir) = (std::panic::take_hook(), run_dir.to_owned());
     std::panic::set_hook(Box::new(move |panic| {
-        record(&run_dir, &format!("ERROR {panic}"));
+        record(&run_dir, &format!("ERROR {panic}\nbacktrace: {}", crate::backtrace::addresses()));
         previous(panic);
     }));
 }
@@ -129,5 +129,6 @@ mod tests {
         assert!(std::panic::catch_unwind(|| panic!("deliberate")).is_err());
         let log = texts(run.path()).join("\n");
         assert!(log.contains("ERROR panicked at") && log.contains("\n    deliberate"), "{log}");
+        assert!(log.contains("backtrace: 0x"), "{log}");
     }
 }

@@ -11,6 +11,8 @@ use crate::{
 const MEBIBYTES: usize = 128;
 /// What the boot firmware of the boards before the Pi 5 loads; the Pi 5 has it all in its EEPROM.
 const BOOT_FIRMWARE: &[&str] = &["start.elf", "fixup.dat", "start4.elf", "fixup4.dat"];
+/// Higher zstd levels take several times as long to save a few percent.
+const INITRAMFS_LEVEL: i32 = 9;
 const BOOT_FOLDER: &str = "usr/lib/raspi-firmware/";
 
 /// What goes into a slot.
@@ -56,7 +58,13 @@ impl Slot<'_> {
                 volume.file(&format!("licences/{name}.txt"), self.packages.expect(&path)?);
             }
         }
-        volume.file("bramble.cpio", self.initramfs);
+        // Uncompressed, a Pi's slot would exceed `IMAGE_WINDOW_LOG` and the image would double in size.
+        // The smaller slots of emulated boards fit, and emulated CPUs decompress slowly.
+        let initramfs = match self.kind {
+            Kind::Rpi => zstd::bulk::compress(&self.initramfs, INITRAMFS_LEVEL)?,
+            Kind::QemuArm64 | Kind::QemuX86 => self.initramfs,
+        };
+        volume.file("bramble.cpio", initramfs);
         Ok(volume)
     }
 

@@ -12,8 +12,11 @@ pub(crate) struct Module {
 }
 
 impl Initramfs {
-    /// Reads an archive of the kind `newc`.
+    /// Reads an archive of the kind `newc`, plain or compressed with zstd.
     pub(crate) fn read(archive: &[u8]) -> Self {
+        if !archive.starts_with(b"070701") {
+            return Self::read(&zstd::decode_all(archive).unwrap());
+        }
         let mut files = BTreeMap::new();
         let mut at = 0;
         loop {

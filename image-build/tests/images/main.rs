@@ -40,6 +40,7 @@ mod tests {
         radios::supplicant_is_included_with_its_licences(&built);
         radios::bluetooth_firmware_has_the_names_that_the_drivers_request(&built);
         holds_what_boards_need(&built, "raspberry-pi-");
+        has_room_for_the_largest_firmware(&built);
         slots_are_alike(&built);
     }
 
@@ -57,6 +58,15 @@ mod tests {
         holds_what_boards_need(&built, "qemu-x86_64");
         slots_are_alike(&built);
         assert_eq!(built.file(SLOT_A, "kernel8.img")[0x202..0x206], *b"HdrS");
+    }
+
+    /// The second slot is deduplicated only if the first fits zstd's window.
+    fn has_room_for_the_largest_firmware(built: &Built) {
+        // A 24 MB binary compresses to less than half.
+        const FIRMWARE_BYTES: usize = 12_000_000;
+        let bytes: usize =
+            built.names(SLOT_A).iter().map(|name| built.file(SLOT_A, name).len()).sum();
+        assert!(bytes + FIRMWARE_BYTES < 1 << bramble_host::disk::IMAGE_WINDOW_LOG, "{bytes}");
     }
 
     /// The compressed image is that image, and has its sum beside it.
