@@ -47,6 +47,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("threads", &[]),
     ("durable", &[]),
     ("units", &[]),
+    ("http", &[]),
     ("config", &[]),
     ("update", &["cluster"]),
     ("compose", &[]),
@@ -82,6 +83,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "threads",
             "durable",
             "units",
+            "http",
         ],
     ),
 ];
@@ -138,7 +140,7 @@ fn crates_import_only_what_the_architecture_allows() {
         for import in product.lines().filter_map(|line| line.strip_prefix("bramble-")) {
             let import = import.split(['.', ' ', '=']).next().unwrap_or_default();
             let is_for_tokio = import == "threads" && product.contains("\ntokio");
-            let is_base = is_for_tokio || ["durable", "units"].contains(&import);
+            let is_base = is_for_tokio || ["durable", "units", "http"].contains(&import);
             assert!(is_base || allowed.contains(&import), "{name} must not import {import}");
         }
     }

@@ -8,11 +8,7 @@
 //! from TLS to none, and credentials go to nobody but itself and whom it names for logging in.
 
 mod challenge;
-mod connection;
-mod download;
 mod inspect;
-mod origin;
-mod proxy;
 mod refusal;
 mod resolve;
 mod session;
@@ -23,23 +19,19 @@ use std::{
     fmt,
     net::Ipv4Addr,
     path::{Path, PathBuf},
-    sync::{Arc, OnceLock},
+    sync::Arc,
 };
 
 use bramble_cluster::ImageName;
-use rustls::{
-    ClientConfig, RootCertStore,
-    pki_types::{
-        CertificateDer,
-        pem::{self, PemObject},
-    },
+use bramble_http::{Client, Connector, Origin, Redirects};
+pub use bramble_http::{DownloadError, ParseProxyError, Proxies};
+use rustls::pki_types::{
+    CertificateDer,
+    pem::{self, PemObject},
 };
 use serde::{Deserialize, Serialize};
 
-use self::origin::Origin;
 pub use self::{
-    download::DownloadError,
-    proxy::{ParseProxyError, Proxies},
     refusal::{PullRefused, RegistryError},
     resolve::Resolved,
     session::{Answer, Call, Content, Session},
@@ -94,8 +86,7 @@ pub struct Registries(Arc<Inner>);
 #[derive(Default)]
 struct Inner {
     options: RegistryOptions,
-    /// Made when it is first needed: most boards pull seldom.
-    tls: OnceLock<Arc<ClientConfig>>,
+    connector: Connector,
 }
 
 impl fmt::Debug for Registries {
@@ -152,7 +143,14 @@ pub enum Access {
 impl Registries {
     /// Registries as a person wants them reached.
     pub fn new(options: RegistryOptions) -> Self {
-        Self(Arc::new(Inner { options, tls: OnceLock::new() }))
+        let connector = Connector::new(options.proxies.clone(), &options.authorities);
+        Self(Arc::new(Inner { options, connector }))
+    }
+
+    /// Requests the file at a URL, with the registries' proxies and CAs but no credentials.
+    pub async fn download(&self, address: &str) -> Result<Answer, DownloadError> {
+        let (server, response) = self.client().download(address, Redirects::Any).await?;
+        Ok(Answer::new(server.to_string(), response))
     }
 
     /// A conversation about the repository of `name`. Nobody is asked yet.
@@ -208,22 +206,8 @@ impl Registries {
         is_own || self.0.options.insecure.iter().any(|it| *it == host || *it == origin.host)
     }
 
-    fn proxies(&self) -> &Proxies {
-        &self.0.options.proxies
-    }
-
-    fn tls(&self) -> Arc<ClientConfig> {
-        let make = || {
-            let mut roots = RootCertStore::empty();
-            let known = webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter().cloned();
-            roots.add_parsable_certificates(known.chain(self.0.options.authorities.clone()));
-            let provider = Arc::new(rustls::crypto::ring::default_provider());
-            let config = ClientConfig::builder_with_provider(provider)
-                .with_safe_default_protocol_versions()
-                .expect("ring has what TLS 1.2 and 1.3 want");
-            Arc::new(config.with_root_certificates(roots).with_no_client_auth())
-        };
-        Arc::clone(self.0.tls.get_or_init(make))
+    fn client(&self) -> Client {
+        Client::new(self.0.connector.clone())
     }
 }
 

@@ -2,12 +2,13 @@
 
 use std::{io, mem, time::Duration};
 
+use bramble_http::{Body, Client, Origin, SendError, full_body};
 use bytes::{Bytes, BytesMut};
 use futures_util::{
     StreamExt, TryStreamExt,
     stream::{BoxStream, try_unfold},
 };
-use http_body_util::{BodyExt, Full, StreamBody};
+use http_body_util::{BodyExt, StreamBody};
 use hyper::{
     HeaderMap, Method, Request, Response, StatusCode, Uri,
     body::{Frame, Incoming},
@@ -18,8 +19,6 @@ use tokio::time::timeout;
 use super::{
     Access, Credentials, Registries, RegistryError,
     challenge::{self, Challenge},
-    connection::{Body, Connections, Unanswered},
-    origin::Origin,
     token,
 };
 
@@ -47,7 +46,9 @@ pub struct Session {
     /// What a token is asked for: `repository:library/nginx:pull`.
     scopes: Vec<String>,
     authorization: Option<HeaderValue>,
-    connections: Connections,
+    client: Client,
+    /// Servers to which the client may hold an idle connection.
+    connected: Vec<Origin>,
 }
 
 /// A request to a registry.
@@ -186,6 +187,7 @@ impl Session {
         access: Access,
     ) -> Self {
         let mut session = Self {
+            client: registries.client(),
             registries,
             registry: registry.to_owned(),
             repository: repository.to_owned(),
@@ -194,7 +196,7 @@ impl Session {
             credentials,
             scopes: Vec::new(),
             authorization: None,
-            connections: Connections::default(),
+            connected: Vec::new(),
         };
         if !repository.is_empty() {
             session.also(repository, access);
@@ -224,7 +226,8 @@ impl Session {
             credentials: self.credentials.clone(),
             scopes: self.scopes.clone(),
             authorization: self.authorization.clone(),
-            connections: Connections::default(),
+            client: self.registries.client(),
+            connected: Vec::new(),
         }
     }
 
@@ -371,7 +374,7 @@ impl Session {
         Ok(true)
     }
 
-    /// One request, one answer. A connection that was kept and turns out to be closed is made anew.
+    /// Sends one request. Retries once if it fails on a connection that may have been idle.
     async fn exchange(
         &mut self,
         server: &Origin,
@@ -380,12 +383,14 @@ impl Session {
     ) -> Result<Response<Incoming>, RegistryError> {
         loop {
             let can_repeat = !matches!(content, Content::Stream { .. });
-            let request = write(server, head, content);
-            let answered = self.connections.send(&self.registries, server, request).await;
-            match answered {
-                Ok(response) => return Ok(response),
-                Err(Unanswered { was_kept: true, .. }) if can_repeat => {}
-                Err(Unanswered { source, .. }) => {
+            let was_idle = self.connected.extract_if(.., |other| other == server).count() > 0;
+            match self.client.send(write(head, content)).await {
+                Ok(response) => {
+                    self.connected.push(server.clone());
+                    return Ok(response);
+                }
+                Err(SendError { was_connected: true, .. }) if was_idle && can_repeat => {}
+                Err(SendError { source, .. }) => {
                     let registry = match self.origin.as_ref() {
                         Some(origin) if origin == server => self.registry.clone(),
                         _ => format!("{} ({server})", self.registry),
@@ -402,34 +407,19 @@ impl Session {
 }
 
 /// A request as it goes over a connection. What can be sent once is taken out of `content`.
-fn write(server: &Origin, head: &Request<()>, content: &mut Content) -> Request<Body> {
+fn write(head: &Request<()>, content: &mut Content) -> Request<Body> {
     let (body, length): (Body, Option<u64>) = match content {
-        Content::Nothing => (full(Bytes::new()), None),
-        Content::Bytes(bytes) => (full(bytes.clone()), None),
+        Content::Nothing => (full_body(Bytes::new()), None),
+        Content::Bytes(bytes) => (full_body(bytes.clone()), None),
         Content::Stream { length, .. } => {
             let length = *length;
             let Content::Stream { chunks, .. } = mem::take(content) else { unreachable!() };
             (StreamBody::new(chunks.map_ok(Frame::data)).boxed_unsync(), Some(length))
         }
     };
-    let mut request = Request::new(body);
-    *request.method_mut() = head.method().clone();
-    let path = head.uri().path_and_query().map_or("/", |path| path.as_str());
-    // It was part of a whole address, so it is one.
-    *request.uri_mut() = path.parse().unwrap_or_default();
-    let headers = request.headers_mut();
-    *headers = head.headers().clone();
-    if let Ok(host) = HeaderValue::from_str(&server.authority()) {
-        headers.insert(header::HOST, host);
-    }
-    let agent = concat!("bramble/", env!("CARGO_PKG_VERSION"));
-    headers.insert(header::USER_AGENT, HeaderValue::from_static(agent));
+    let mut request = head.clone().map(|()| body);
     if let Some(length) = length {
-        headers.insert(header::CONTENT_LENGTH, length.into());
+        request.headers_mut().insert(header::CONTENT_LENGTH, length.into());
     }
     request
-}
-
-fn full(bytes: Bytes) -> Body {
-    Full::new(bytes).map_err(|never| match never {}).boxed_unsync()
 }

@@ -1,28 +1,30 @@
-//! Where a server is.
+//! The origin of a URL.
 
 use std::fmt;
 
 use hyper::{Uri, http::uri::Authority};
 
-/// A server: whether by TLS, its host, its port.
+/// The scheme, host and port of a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Origin {
-    pub(super) is_secure: bool,
+pub struct Origin {
+    /// Whether the scheme is `https`.
+    pub is_secure: bool,
     /// A name or an address, without brackets.
-    pub(super) host: String,
-    pub(super) port: u16,
+    pub host: String,
+    /// The TCP port.
+    pub port: u16,
 }
 
 impl Origin {
-    /// Reads `host` or `host:port`.
-    pub(super) fn parse(text: &str, is_secure: bool) -> Option<Self> {
+    /// Parses `host` or `host:port`.
+    pub fn parse(text: &str, is_secure: bool) -> Option<Self> {
         let authority: Authority = text.parse().ok()?;
         if authority.as_str().contains('@') {
             return None;
         }
         let port = match (authority.port_u16(), is_secure) {
             (Some(port), _) => port,
-            // What follows the host is no number.
+            // The port is not a number.
             _ if authority.as_str() != authority.host() => return None,
             (None, true) => 443,
             (None, false) => 80,
@@ -31,8 +33,8 @@ impl Origin {
         (!host.is_empty()).then_some(Self { is_secure, host, port })
     }
 
-    /// The server of a whole address.
-    pub(super) fn of(uri: &Uri) -> Option<Self> {
+    /// The origin of an absolute HTTP or HTTPS URL.
+    pub fn of(uri: &Uri) -> Option<Self> {
         let is_secure = match uri.scheme_str()? {
             "https" => true,
             "http" => false,
@@ -41,8 +43,8 @@ impl Origin {
         Self::parse(uri.authority()?.as_str(), is_secure)
     }
 
-    /// As a `Host` header has it.
-    pub(super) fn authority(&self) -> String {
+    /// The host, and the port unless it is the default.
+    fn authority(&self) -> String {
         let Self { is_secure, host, port } = self;
         let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
         match (is_secure, port) {
