@@ -1,7 +1,12 @@
 //! Changes to the text of `bramble.toml` that leave everything else in it as it was.
+//!
+//! `toml_edit` locates and formats values, which are then spliced into the text. Printing its
+//! document instead would convert CRLF line endings and drop the comments above a removed key.
 
 use bramble_config::{SyntaxError, heading, parse_file};
-use toml::{Table, Value, de::DeTable};
+use toml::{Table, Value};
+use toml_edit::Document;
+use toml_writer::{ToTomlValue, TomlStringBuilder};
 
 /// A setting cannot be changed.
 #[derive(Debug, thiserror::Error)]
@@ -54,10 +59,10 @@ impl Settings {
     /// Sets a setting: in place of what it was, or of its commented example, or below its section's
     /// heading.
     pub(crate) fn set(&mut self, section: &str, key: &str, value: Value) -> Result<(), EditError> {
-        let written = format!("{key} = {}", render(&value));
+        let written = convert(&value).to_string();
         let text = match self.span(section, key) {
-            Some(span) => replaced(&self.text, span, &render(&value)),
-            None => self.with_line(section, key, &written),
+            Some(span) => replaced(&self.text, span, &written),
+            None => self.with_line(section, key, &format!("{key} = {written}")),
         };
         let mut table = self.table.clone();
         let content = table.entry(section).or_insert_with(|| Table::new().into());
@@ -100,11 +105,7 @@ impl Settings {
 
     /// Where the value is in the text.
     fn span(&self, section: &str, key: &str) -> Option<std::ops::Range<usize>> {
-        let table = DeTable::parse(&self.text).ok()?;
-        let (_, section) = table.get_ref().iter().find(|(name, _)| name.get_ref() == section)?;
-        let (_, value) =
-            section.get_ref().as_table()?.iter().find(|(name, _)| name.get_ref() == key)?;
-        Some(value.span())
+        Document::parse(self.text.as_str()).ok()?.get(section)?.get(key)?.span()
     }
 
     fn with_line(&self, section: &str, key: &str, written: &str) -> String {
@@ -143,39 +144,20 @@ fn replaced(text: &str, range: std::ops::Range<usize>, with: &str) -> String {
     format!("{before}{with}{after}")
 }
 
-/// A value as TOML writes it, on one line.
-fn render(value: &Value) -> String {
+/// Converts a value to one that prints on a single line.
+fn convert(value: &Value) -> toml_edit::Value {
     match value {
-        Value::String(text) => quoted(text),
-        Value::Array(elements) => {
-            let elements: Vec<_> = elements.iter().map(render).collect();
-            format!("[{}]", elements.join(", "))
+        Value::String(text) => {
+            let escaped = TomlStringBuilder::new(text).as_basic().to_toml_value();
+            escaped.parse().unwrap_or_else(|_| text.into())
         }
-        Value::Table(table) => {
-            let entry =
-                |(key, value): (&String, &Value)| format!("{} = {}", quoted(key), render(value));
-            let entries: Vec<_> = table.iter().map(entry).collect();
-            format!("{{ {} }}", entries.join(", "))
-        }
-        Value::Integer(number) => number.to_string(),
-        Value::Boolean(truth) => truth.to_string(),
-        Value::Float(number) => format!("{number:?}"),
-        Value::Datetime(instant) => instant.to_string(),
+        Value::Array(elements) => elements.iter().map(convert).collect(),
+        Value::Table(table) => table.iter().map(|(key, value)| (key, convert(value))).collect(),
+        Value::Integer(number) => (*number).into(),
+        Value::Boolean(flag) => (*flag).into(),
+        Value::Float(number) => (*number).into(),
+        Value::Datetime(instant) => (*instant).into(),
     }
-}
-
-fn quoted(text: &str) -> String {
-    let mut quoted = String::from("\"");
-    for letter in text.chars() {
-        match letter {
-            '"' | '\\' => quoted.extend(['\\', letter]),
-            letter if letter.is_control() => {
-                quoted.push_str(&format!("\\u{:04X}", u32::from(letter)))
-            }
-            letter => quoted.push(letter),
-        }
-    }
-    quoted + "\""
 }
 
 #[cfg(test)]

@@ -46,7 +46,7 @@ fn lists_and_labels_are_written_on_one_line() {
     settings.set("board", "labels", labels.into()).expect("it is set");
     assert_eq!(
         settings.text(),
-        "[board]\nlabels = { \"room\" = \"attic\" }\ninterfaces = [\"a\", \"b\"]\n"
+        "[board]\nlabels = { room = \"attic\" }\ninterfaces = [\"a\", \"b\"]\n"
     );
 }
 
