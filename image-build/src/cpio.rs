@@ -1,7 +1,7 @@
 //! An initramfs: a `cpio` archive of the kind `newc`, which the kernel unpacks into its first root
 //! file system. Entries are sorted and carry one fixed time, so the same content is the same bytes.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, io::Write};
 
 use anyhow::{Context, Result};
 
@@ -59,8 +59,7 @@ impl Archive {
         for (number, (path, entry)) in (1..).zip(&self.entries) {
             append(&mut bytes, number, path, entry)?;
         }
-        let end = Entry { mode: 0, device: (0, 0), content: Vec::new() };
-        append(&mut bytes, 0, "TRAILER!!!", &end)?;
+        ::cpio::newc::trailer(&mut bytes)?;
         bytes.resize(bytes.len().next_multiple_of(512), 0);
         Ok(bytes)
     }
@@ -71,30 +70,10 @@ fn append(bytes: &mut Vec<u8>, number: u32, path: &str, entry: &Entry) -> Result
         .with_context(|| format!("/{path} is too large for an initramfs"))?;
     let links = if entry.mode == FOLDER { 2 } else { 1 };
     let (major, minor) = entry.device;
-    let fields = [
-        number,
-        entry.mode,
-        0, // user
-        0, // group
-        links,
-        0, // time
-        size,
-        0, // device it is on
-        0,
-        major,
-        minor,
-        u32::try_from(path.len() + 1)?,
-        0, // checksum, unused
-    ];
-    bytes.extend(b"070701");
-    for field in fields {
-        bytes.extend(format!("{field:08X}").bytes());
-    }
-    bytes.extend(path.bytes());
-    bytes.push(0);
-    bytes.resize(bytes.len().next_multiple_of(4), 0);
-    bytes.extend(&entry.content);
-    bytes.resize(bytes.len().next_multiple_of(4), 0);
+    let header = ::cpio::NewcBuilder::new(path).ino(number).mode(entry.mode).nlink(links);
+    let mut writer = header.rdev_major(major).rdev_minor(minor).write(bytes, size);
+    writer.write_all(&entry.content)?;
+    writer.finish()?;
     Ok(())
 }
 

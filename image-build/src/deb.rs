@@ -1,11 +1,6 @@
 //! What is inside a Debian package: an `ar` archive whose member `data.tar.*` holds the files.
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    io::{Cursor, Read},
-    path::Path,
-};
+use std::{collections::BTreeMap, fs, io::Read, path::Path};
 
 use anyhow::{Context, Result, bail};
 
@@ -27,17 +22,26 @@ enum Entry {
 impl Tree {
     /// Adds the files of the package at `path`.
     pub(crate) fn unpack(&mut self, path: &Path) -> Result<()> {
-        let bytes = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-        let (name, data) = data_member(&bytes)
-            .with_context(|| format!("{} is not a Debian package", path.display()))?;
-        let data: Box<dyn Read + '_> = match name.rsplit('.').next() {
-            Some("xz") => Box::new(liblzma::read::XzDecoder::new(Cursor::new(data))),
-            Some("zst") => Box::new(zstd::Decoder::with_buffer(Cursor::new(data))?),
-            Some("gz") => Box::new(flate2::read::GzDecoder::new(Cursor::new(data))),
-            Some("tar") => Box::new(Cursor::new(data)),
-            _ => bail!("{}: {name} uses an unsupported compression format", path.display()),
-        };
-        self.add_tar(data).with_context(|| format!("cannot unpack {}", path.display()))
+        let file =
+            fs::File::open(path).with_context(|| format!("cannot read {}", path.display()))?;
+        self.add_package(file).with_context(|| format!("cannot unpack {}", path.display()))
+    }
+
+    fn add_package(&mut self, package: impl Read) -> Result<()> {
+        let mut archive = ar::Archive::new(package);
+        while let Some(member) = archive.next_entry() {
+            let member = member.context("not a Debian package")?;
+            let name = String::from_utf8_lossy(member.header().identifier()).into_owned();
+            return match name.strip_prefix("data.tar") {
+                None => continue,
+                Some(".xz") => self.add_tar(liblzma::read::XzDecoder::new(member)),
+                Some(".zst") => self.add_tar(zstd::Decoder::new(member)?),
+                Some(".gz") => self.add_tar(flate2::read::GzDecoder::new(member)),
+                Some("") => self.add_tar(member),
+                Some(_) => bail!("{name} uses an unsupported compression format"),
+            };
+        }
+        bail!("data.tar is missing")
     }
 
     fn add_tar(&mut self, data: impl Read) -> Result<()> {
@@ -98,21 +102,6 @@ impl Tree {
         let all = self.entries.range(folder.to_owned()..).map(|(path, _)| path.as_str());
         all.take_while(move |path| path.starts_with(folder))
     }
-}
-
-/// The name and content of the member `data.tar.*`.
-fn data_member(bytes: &[u8]) -> Result<(&str, &[u8])> {
-    let mut rest = bytes.strip_prefix(b"!<arch>\n").context("not an `ar` archive")?;
-    while let Some((header, after)) = rest.split_at_checked(60) {
-        let name = str::from_utf8(&header[..16])?.trim_end().trim_end_matches('/');
-        let size: usize = str::from_utf8(&header[48..58])?.trim_end().parse()?;
-        let (content, after) = after.split_at_checked(size).context("the file is truncated")?;
-        if name.starts_with("data.tar") {
-            return Ok((name, content));
-        }
-        rest = after.get(size % 2..).unwrap_or_default();
-    }
-    bail!("data.tar is missing")
 }
 
 /// A path as archives write it, without the `./` or `/` before it.

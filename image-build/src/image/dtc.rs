@@ -77,7 +77,8 @@ impl Dtc {
     }
 }
 
-fn run(command: &mut Command) -> Result<Vec<u8>> {
+/// Runs a program and returns its standard output.
+pub(super) fn run(command: &mut Command) -> Result<Vec<u8>> {
     let program = super::file_name(Path::new(command.get_program()));
     let output = command.output().with_context(|| format!("failed to start {program}"))?;
     let error = String::from_utf8_lossy(&output.stderr);

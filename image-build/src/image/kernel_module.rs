@@ -12,6 +12,7 @@ use liblzma::{
     stream::{Check, Stream},
 };
 
+use super::dtc::run;
 use crate::{
     deb::Tree,
     modules::Modules,
@@ -93,7 +94,7 @@ fn compile(directory: &Path) -> Result<Vec<u8>> {
     }
     gcc.args(["MODNAME", "BASENAME"].map(|name| format!("-DKBUILD_{name}=\"{NAME}\"")));
     gcc.arg("-Wl,-T,arch/arch/arm64/module.lds").args(SOURCES).args(["-o", NAME]);
-    output_of(&mut gcc).context("failed to compile hardware/kernel for the locked kernel")?;
+    run(&mut gcc).context("failed to compile hardware/kernel for the locked kernel")?;
     Ok(fs::read(directory.join(NAME))?)
 }
 
@@ -108,15 +109,9 @@ fn check_symbols(module: &Path, symvers: &Path) -> Result<()> {
         })
         .collect();
     let mut nm = Command::new(tools::find("aarch64-linux-gnu-nm", "binutils-aarch64-linux-gnu")?);
-    let undefined = output_of(nm.args(["--undefined-only", "--just-symbols"]).arg(module))?;
+    let undefined = run(nm.args(["--undefined-only", "--just-symbols"]).arg(module))?;
+    let undefined = String::from_utf8_lossy(&undefined);
     let missing: Vec<&str> = undefined.lines().filter(|it| !exported.contains(it)).collect();
     ensure!(missing.is_empty(), "the locked kernel does not export {}", missing.join(", "));
     Ok(())
-}
-
-fn output_of(command: &mut Command) -> Result<String> {
-    let program = command.get_program().display().to_string();
-    let output = command.output().with_context(|| format!("failed to start {program}"))?;
-    ensure!(output.status.success(), "{program}: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
