@@ -24,8 +24,10 @@ use super::{
     space::{DiskFull, SpaceWatch, disk_full},
 };
 
+mod background_hasher;
 mod partial;
 
+pub(super) use background_hasher::BackgroundHasher;
 pub(super) use partial::PartialBlob;
 
 /// A blob could not be read or written.
@@ -83,6 +85,7 @@ fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> BlobEr
 }
 
 /// SHA-256, step by step.
+#[derive(Clone)]
 pub(super) struct Hasher(ring::digest::Context);
 
 impl Hasher {
@@ -201,7 +204,7 @@ impl BlobStore {
             .map_err(failed("create", &path))?;
         let space = SpaceWatch::new(&path, self.limits.reserve_bytes);
         let spool = Spool { path, folder: self.folder() };
-        Ok(BlobWriter { spool, file, hasher: Hasher::new(), size: 0, space })
+        Ok(BlobWriter { spool, file, hasher: BackgroundHasher::new(), size: 0, space })
     }
 
     /// Writes a blob that is in memory.
@@ -259,7 +262,7 @@ impl Drop for Spool {
 pub(super) struct BlobWriter {
     spool: Spool,
     file: File,
-    hasher: Hasher,
+    hasher: BackgroundHasher,
     size: u64,
     space: SpaceWatch,
 }

@@ -360,25 +360,13 @@ fn append<W: Write>(
     path: &str,
     size: u64,
     mode: u32,
-    mut content: impl Read,
+    content: impl Read,
 ) -> Result<(), BuildError> {
     let mut header = header(tar::EntryType::Regular, size, mode);
-    let mut counted = Counted { inner: &mut content, count: 0 };
-    tar.append_data(&mut header, path, &mut counted).map_err(BuildError::Write)?;
-    if counted.count == size { Ok(()) } else { Err(BuildError::Changed) }
-}
-
-struct Counted<R> {
-    inner: R,
-    count: u64,
-}
-
-impl<R: Read> Read for Counted<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.inner.read(buffer)?;
-        self.count += count as u64;
-        Ok(count)
-    }
+    // One byte more, to detect a file that has grown.
+    let mut content = content.take(size.saturating_add(1));
+    tar.append_data(&mut header, path, &mut content).map_err(BuildError::Write)?;
+    if content.limit() == 1 { Ok(()) } else { Err(BuildError::Changed) }
 }
 
 struct HashingWriter<W> {

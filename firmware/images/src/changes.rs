@@ -195,9 +195,9 @@ impl<W: Write> Changes<'_, W> {
         let mut header = ustar(EntryType::Regular, stat);
         let size = u64::try_from(stat.st_size).unwrap_or(0);
         header.set_size(size);
-        let mut content = Counted { inner: File::from(file).take(size), count: 0 };
+        let mut content = File::from(file).take(size);
         self.append(&mut header, None, &attributes, Some(&mut content))?;
-        if content.count == size {
+        if content.limit() == 0 {
             Ok(())
         } else {
             Err(ChangesError::Changed { path: self.shown() })
@@ -297,17 +297,4 @@ fn attributes(file: impl AsFd) -> io::Result<Vec<(String, Vec<u8>)>> {
         Ok((format!("SCHILY.xattr.{name}"), value))
     };
     attributes::of(file)?.into_iter().map(named).collect()
-}
-
-struct Counted<R> {
-    inner: R,
-    count: u64,
-}
-
-impl<R: Read> Read for Counted<R> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.inner.read(buffer)?;
-        self.count += count as u64;
-        Ok(count)
-    }
 }

@@ -14,7 +14,7 @@ use bramble_cluster::Digest;
 
 use super::{
     Limits,
-    blobs::{Hasher, write_sparse},
+    blobs::{BackgroundHasher, write_sparse},
     compression::{CHUNK_BYTES, Decoded},
     limits::OverLimit,
     space::{DiskFull, SpaceWatch, disk_full},
@@ -173,7 +173,7 @@ impl<'a> Unpacker<'a> {
     fn take(&mut self, blob: impl Read) -> Result<Digest, UnpackError> {
         let decoded = Decoded::new(blob, self.limits)
             .map_err(|error| self.unreadable(TarError::Read(error)))?;
-        let hashing = Hashing { inner: decoded, hasher: Hasher::new() };
+        let hashing = Hashing { inner: decoded, hasher: BackgroundHasher::new() };
         let mut archive = TarReader::new(hashing, self.limits.layer_entries, self.limits);
         while let Some(entry) = archive.next_entry().map_err(|error| self.unreadable(error))? {
             self.apply(&entry, &mut archive)?;
@@ -394,7 +394,7 @@ pub(super) fn fill(source: &mut impl Read, chunk: &mut [u8]) -> io::Result<usize
 
 struct Hashing<R> {
     inner: R,
-    hasher: Hasher,
+    hasher: BackgroundHasher,
 }
 
 impl<R: Read> Read for Hashing<R> {
