@@ -130,11 +130,6 @@ impl PeerStream {
     pub async fn receive<T: DeserializeOwned>(&mut self) -> Result<T, ReceiveError> {
         self.reader.receive().await
     }
-
-    /// Splits the connection, so that one task can receive while another sends.
-    pub fn into_split(self) -> (PeerReader, PeerWriter) {
-        (self.reader, self.writer)
-    }
 }
 
 impl PeerReader {

@@ -119,10 +119,8 @@ impl InstallError {
 
 /// The boards that an update must be for to suit this machine.
 pub fn family(sources: &Sources) -> String {
-    let compatible = std::fs::read(sources.proc.join("device-tree/compatible"));
-    let is_pi = compatible.is_ok_and(|bytes| bytes.starts_with(b"raspberrypi,"));
     match std::env::consts::ARCH {
-        "aarch64" if is_pi => "rpi".to_owned(),
+        "aarch64" if crate::mailbox::is_raspberry_pi(sources) => "rpi".to_owned(),
         "aarch64" => "qemu-arm64".to_owned(),
         other => format!("qemu-{other}"),
     }
