@@ -1,6 +1,8 @@
 //! Requests to a board's API.
 
 pub(crate) mod lines;
+#[cfg(test)]
+pub(crate) mod mock;
 
 mod outcome;
 
@@ -38,6 +40,11 @@ pub(crate) struct Refused {
     pub(crate) message: String,
     /// Whether what was asked for may happen all the same.
     is_uncertain: bool,
+}
+
+/// Whether the node responded with status 404.
+pub(crate) fn is_not_found(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<Refused>().is_some_and(|it| it.status == StatusCode::NOT_FOUND)
 }
 
 /// Parameters behind the `?` of a path.
@@ -125,6 +132,16 @@ impl Client {
     ) -> Result<T> {
         let body = serde_json::to_value(value)?;
         read(&self.change(Method::POST, path, query, &body).await?)
+    }
+
+    /// Posts JSON and ignores the response.
+    pub(crate) async fn submit(
+        &self,
+        path: &str,
+        query: &Query,
+        value: &impl Serialize,
+    ) -> Result<()> {
+        self.change(Method::POST, path, query, &serde_json::to_value(value)?).await.map(drop)
     }
 
     /// Deletes an object.
@@ -220,7 +237,7 @@ impl Requests for Client {
     }
 
     fn is_not_found(error: &anyhow::Error) -> bool {
-        error.downcast_ref::<Refused>().is_some_and(|it| it.status == hyper::StatusCode::NOT_FOUND)
+        is_not_found(error)
     }
 }
 

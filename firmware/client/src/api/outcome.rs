@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use anyhow::{Context, Error, Result};
-use hyper::{Method, StatusCode};
+use bramble_api_json::types::Version;
+use hyper::Method;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use super::{Client, Query, Refused, carried, escape};
+use super::{Client, Query, Refused, carried, escape, is_not_found};
 
 /// How long the managers may take to come back.
 const MANAGERS_WITHIN: Duration = Duration::from_secs(60);
@@ -69,13 +70,13 @@ impl Client {
         }
         let found = match self.get::<Value>(&object, &Query::new()).await {
             Ok(found) => Some(found),
-            Err(error) if is_missing(&error) => None,
+            Err(error) if is_not_found(&error) => None,
             Err(error) => return Err(error.context(lost)),
         };
         let is_made = match (&sign, &found) {
             (Sign::There, Some(_)) | (Sign::Gone, None) => true,
             (Sign::Later(version), Some(found)) => {
-                found["Version"]["Index"].as_u64().is_some_and(|index| index > *version)
+                read::<Version>(&found["Version"]).is_ok_and(|current| current.index > *version)
             }
             _ => false,
         };
@@ -93,11 +94,6 @@ pub(super) fn is_uncertain(error: &Error) -> bool {
     error.downcast_ref::<Refused>().is_some_and(|refused| refused.is_uncertain)
 }
 
-fn is_missing(error: &Error) -> bool {
-    let refused = error.downcast_ref::<Refused>();
-    refused.is_some_and(|refused| refused.status == StatusCode::NOT_FOUND)
-}
-
 /// An answer as what is expected of it.
 pub(crate) fn read<T: serde::de::DeserializeOwned>(answer: &Value) -> Result<T> {
     // From bytes, as all other answers: a second reader for each type would be in the binary, too.
@@ -107,12 +103,10 @@ pub(crate) fn read<T: serde::de::DeserializeOwned>(answer: &Value) -> Result<T> 
 #[cfg(test)]
 mod tests {
     use serde_json::json;
-    use tokio::{
-        io::{AsyncReadExt, AsyncWriteExt},
-        net::UnixListener,
-    };
+    use tokio::net::UnixListener;
 
     use super::*;
+    use crate::api::mock::answer;
 
     #[test]
     fn the_object_of_a_change_shows_whether_it_was_made() {
@@ -135,23 +129,6 @@ mod tests {
         // What was answered once cannot be read again.
         assert_eq!(sign(&post, "/bramble/accesses", &nothing, &web), None);
         assert_eq!(sign(&delete, "/images/a", &nothing, &Value::Null), None);
-    }
-
-    /// Answers each request as the next line of a script says, and returns what was asked.
-    async fn answer(listener: UnixListener, script: &[(&str, &str)]) -> Vec<String> {
-        let mut asked = Vec::new();
-        for (head, body) in script {
-            let (mut stream, _) = listener.accept().await.expect("a connection");
-            let mut request = Vec::new();
-            while !request.windows(4).any(|end| end == b"\r\n\r\n") {
-                stream.read_buf(&mut request).await.expect("a request");
-            }
-            let request = String::from_utf8_lossy(&request);
-            asked.push(request.split(" HTTP").next().unwrap_or_default().to_owned());
-            let answer = format!("HTTP/1.1 {head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-            stream.write_all(answer.as_bytes()).await.expect("an answer");
-        }
-        asked
     }
 
     #[tokio::test]

@@ -4,7 +4,7 @@ use anyhow::Result;
 use clap::Args;
 use serde_json::Value;
 
-use super::output::{InspectFormat, ListFormat, Table, fill, print};
+use super::output::{InspectFormat, ListFormat, Table, print};
 use crate::api::{Client, Query};
 
 /// Show the board itself: its problems, and how it started
@@ -17,18 +17,12 @@ pub struct Board {
 impl Board {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         let board: Value = client.get("/bramble/board", &Query::new()).await?;
-        match self.format.format.as_deref() {
-            Some("json") => return print(&format!("{board}\n")),
-            Some(template) => return print(&(fill(template, &board)? + "\n")),
-            None => {}
-        }
-        print(&describe(&board))?;
-        let phases = phases(&board["boot"]);
-        if let Some(phases) = phases {
+        self.format.print(&board, || {
+            print(&describe(&board))?;
+            let Some(phases) = phases(&board["boot"]) else { return Ok(()) };
             print("\n")?;
-            phases.print(&ListFormat::default())?;
-        }
-        Ok(())
+            phases.print(&ListFormat::default())
+        })
     }
 }
 

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::{
     human::{binary_size, capitalized, duration},
-    output::{InspectFormat, ListFormat, Table, fill, print, print_objects},
+    output::{InspectFormat, ListFormat, Table, print},
 };
 use crate::{
     api::{Client, Query, no_body},
@@ -105,8 +105,7 @@ impl Cluster {
             }
             Self::Watch => watch(client).await,
             Self::Inspect { format } => {
-                let swarm: Value = client.get("/swarm", &Query::new()).await?;
-                print_objects(&[swarm], &format)
+                format.inspect(client, ["/swarm".to_owned()], &Query::new()).await
             }
             Self::JoinToken { role, rotate, quiet } => {
                 join_token(client, role, rotate, quiet).await
@@ -141,7 +140,7 @@ impl Cluster {
             Self::Access(verb) => verb.run(client).await,
             Self::Leave { force } => {
                 let query = Query::new().with_flag("force", force);
-                let _: Value = client.post("/swarm/leave", &query, &Value::Null).await?;
+                client.submit("/swarm/leave", &query, &()).await?;
                 print("The node left the cluster.\n")
             }
         }
@@ -157,7 +156,7 @@ fn draw_key() -> Result<String> {
 }
 
 async fn replace_keys(client: &Client, key: &str) -> Result<()> {
-    let _: Value = client.post("/bramble/keys", &Query::new(), &json!({"Key": key})).await?;
+    client.submit("/bramble/keys", &Query::new(), &json!({"Key": key})).await?;
     eprintln!(
         "Rotated the cluster key, join tokens and CA. Put the new key in each node's \
          bramble.toml: a node needs it to rejoin after losing its data."
@@ -167,8 +166,7 @@ async fn replace_keys(client: &Client, key: &str) -> Result<()> {
 
 async fn update(client: &Client, swarm: &Swarm, query: Query) -> Result<()> {
     let query = query.with("version", swarm.version.index.to_string());
-    let _: Value = client.post("/swarm/update", &query, &swarm.spec).await?;
-    Ok(())
+    client.submit("/swarm/update", &query, &swarm.spec).await
 }
 
 async fn join_token(client: &Client, role: Role, rotate: bool, quiet: bool) -> Result<()> {
@@ -229,16 +227,11 @@ async fn info(client: &Client, format: &InspectFormat) -> Result<()> {
         }
         Err(error) => (Value::Null, Some(error)),
     };
-    match format.format.as_deref() {
-        Some("json") => return print(&format!("{overview}\n")),
-        Some(template) => return print(&(fill(template, &overview)? + "\n")),
-        None => {}
-    }
-    if let Some(error) = error {
-        return Err(error);
-    }
-    print(&headline(&overview))?;
-    boards(&overview).print(&ListFormat::default())
+    format.print(&overview, || {
+        error.map_or(Ok(()), Err)?;
+        print(&headline(&overview))?;
+        boards(&overview).print(&ListFormat::default())
+    })
 }
 
 fn headline(overview: &Value) -> String {

@@ -9,11 +9,10 @@ use anyhow::{Context, Result, bail};
 use bramble_api_json::types::document::{Document as ApiDocument, DocumentCreated, DocumentSpec};
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
-use serde_json::Value;
 
 use super::{
     human::{ago, short_id},
-    output::{InspectFormat, ListFormat, Table, print, print_objects},
+    output::{InspectFormat, ListFormat, Table, print},
     values::labels,
 };
 use crate::api::{Client, Query, escape};
@@ -108,11 +107,7 @@ impl Document {
                 table(client.get(&format!("/{kind}s"), &query).await?, &format).print(&format)
             }
             Self::Inspect { names, format } => {
-                let mut objects: Vec<Value> = Vec::new();
-                for name in &names {
-                    objects.push(client.get(&path(name), &Query::new()).await?);
-                }
-                print_objects(&objects, &format)
+                format.inspect(client, names.iter().map(|name| path(name)), &Query::new()).await
             }
             Self::Update { name, file } => {
                 let content = read(&file)?;
@@ -120,7 +115,7 @@ impl Document {
                 let query = Query::new().with("version", known.version.index.to_string());
                 let path = format!("{}/update", path(&known.id));
                 let spec = known.spec.with_content(&content);
-                client.post::<Value>(&path, &query, &spec).await?;
+                client.submit(&path, &query, &spec).await?;
                 print(&format!("{name}\n"))
             }
             Self::Rm { names } => {

@@ -18,7 +18,7 @@ use tokio::io::DuplexStream;
 
 use super::{
     human::{ago, decimal_size, short_id},
-    output::{InspectFormat, ListFormat, Table, print, print_objects},
+    output::{InspectFormat, ListFormat, Table, print},
     question::is_agreed,
     transfer::{Reader, body, open, progress},
 };
@@ -102,12 +102,8 @@ impl Image {
             #[cfg(target_os = "linux")]
             Self::Whoami { output } => whoami::write(&output),
             Self::Inspect { images, format } => {
-                let mut objects: Vec<Value> = Vec::new();
-                for name in &images {
-                    let path = format!("/images/{}/json", escape(name));
-                    objects.push(client.get(&path, &Query::new()).await?);
-                }
-                print_objects(&objects, &format)
+                let paths = images.iter().map(|name| format!("/images/{}/json", escape(name)));
+                format.inspect(client, paths, &Query::new()).await
             }
             Self::Rm { images, node, force } => {
                 for name in &images {

@@ -13,11 +13,11 @@ use bramble_api_json::{
 use bytes::{Buf, BytesMut};
 use clap::Args;
 use http_body_util::BodyExt;
-use hyper::{Method, StatusCode};
+use hyper::Method;
 
 use super::{human::short_id, ps::Names, values::duration};
 use crate::{
-    api::{Client, Query, Refused, escape, no_body},
+    api::{Client, Query, escape, is_not_found, no_body},
     disconnect,
 };
 
@@ -34,9 +34,9 @@ pub struct Logs {
     options: LogOptions,
 }
 
-/// Which part of a log, and how it is printed.
+/// The options that all `logs` commands share.
 #[derive(Debug, Clone, Default, Args)]
-pub struct LogOptions {
+pub(super) struct LogSelection {
     /// Follow log output
     #[arg(short, long)]
     follow: bool,
@@ -48,7 +48,28 @@ pub struct LogOptions {
     since: Option<String>,
     /// Show timestamps
     #[arg(short, long)]
-    timestamps: bool,
+    pub(super) timestamps: bool,
+}
+
+impl LogSelection {
+    /// The `tail`, `follow` and `since` parameters.
+    pub(super) fn query(&self) -> Result<Query> {
+        if self.tail != "all" && self.tail.parse::<u64>().is_err() {
+            bail!("invalid --tail `{}`: expected a number or `all`", self.tail);
+        }
+        let query = Query::new().with("tail", &self.tail).with_flag("follow", self.follow);
+        Ok(match &self.since {
+            Some(since) => query.with("since", instant(since)?),
+            None => query,
+        })
+    }
+}
+
+/// Selects and formats the logs of a service or task.
+#[derive(Debug, Clone, Default, Args)]
+pub struct LogOptions {
+    #[command(flatten)]
+    selection: LogSelection,
     /// Do not prefix lines with their task and node
     #[arg(long)]
     raw: bool,
@@ -70,25 +91,19 @@ impl Logs {
 
     /// What was said last.
     pub(super) fn last_lines(name: String, count: u32) -> Self {
-        Self { name, options: LogOptions { tail: count.to_string(), ..LogOptions::default() } }
+        let selection = LogSelection { tail: count.to_string(), ..LogSelection::default() };
+        Self { name, options: LogOptions { selection, ..LogOptions::default() } }
     }
 
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         let options = &self.options;
-        let is_all = options.tail == "all";
-        if !is_all && options.tail.parse::<u64>().is_err() {
-            bail!("invalid --tail `{}`: expected a number or `all`", options.tail);
-        }
-        let mut query = Query::new()
+        let query = options
+            .selection
+            .query()?
             .with("stdout", "1")
             .with("stderr", "1")
-            .with("tail", &options.tail)
-            .with_flag("follow", options.follow)
-            .with_flag("timestamps", options.timestamps)
+            .with_flag("timestamps", options.selection.timestamps)
             .with_flag("details", !options.raw);
-        if let Some(since) = &options.since {
-            query = query.with("since", instant(since)?);
-        }
         let response = self.open(client, &query).await?;
         let names = Names::fetch(client, options.no_resolve).await?;
         let mut printer = Printer { options, names, tasks: BTreeMap::new(), client };
@@ -120,23 +135,19 @@ impl Logs {
             Ok(response) => return Ok(response),
             Err(error) => error,
         };
-        let is_missing = |error: &anyhow::Error| {
-            let refused = error.downcast_ref::<Refused>();
-            refused.is_some_and(|refused| refused.status == StatusCode::NOT_FOUND)
-        };
-        if !is_missing(&error) {
+        if !is_not_found(&error) {
             return Err(error);
         }
         let task = format!("/tasks/{name}/logs");
         match client.send(Method::GET, &task, query, no_body()).await {
-            Err(error) if is_missing(&error) => bail!("no such service or task: {}", self.name),
+            Err(error) if is_not_found(&error) => bail!("no such service or task: {}", self.name),
             other => other,
         }
     }
 }
 
 /// An instant in seconds, from an instant or from a duration back from now.
-pub(super) fn instant(text: &str) -> Result<String> {
+fn instant(text: &str) -> Result<String> {
     if let Ok(at) = text.parse::<jiff::Timestamp>() {
         return Ok(format!("{}.{:09}", at.as_second(), at.subsec_nanosecond()));
     }
@@ -201,8 +212,10 @@ impl Printer<'_> {
 
     /// `[time ]details line` with the details put in front in short.
     async fn labelled(&mut self, content: &[u8]) -> Vec<u8> {
-        let mut parts = content.splitn(if self.options.timestamps { 3 } else { 2 }, |b| *b == b' ');
-        let time = self.options.timestamps.then(|| parts.next().unwrap_or_default().to_vec());
+        let mut parts =
+            content.splitn(if self.options.selection.timestamps { 3 } else { 2 }, |b| *b == b' ');
+        let time =
+            self.options.selection.timestamps.then(|| parts.next().unwrap_or_default().to_vec());
         let details = String::from_utf8_lossy(parts.next().unwrap_or_default()).into_owned();
         let text = parts.next().unwrap_or_default();
         let value = |key: &str| {

@@ -9,16 +9,14 @@ use bramble_api_json::types::network::{
     Ipam, IpamConfig, Network as ApiNetwork, NetworkCreated, NetworksPruned, NewNetwork,
 };
 use clap::{Args, Subcommand};
-use hyper::StatusCode;
-use serde_json::Value;
 
 use super::{
     human::short_id,
-    output::{InspectFormat, ListFormat, Table, print, print_objects},
+    output::{InspectFormat, ListFormat, Table, print},
     question::is_agreed,
     values::labels,
 };
-use crate::api::{Client, Query, Refused, escape};
+use crate::api::{Client, Query, escape, is_not_found};
 
 /// Networks: what containers reach each other by.
 #[derive(Debug, Subcommand)]
@@ -123,17 +121,13 @@ impl Network {
                 table(client.get("/networks", &query).await?, &format).print(&format)
             }
             Self::Inspect { networks, verbose, format } => {
-                let query = || Query::new().with_flag("verbose", verbose);
-                let mut objects: Vec<Value> = Vec::new();
-                for network in &networks {
-                    objects.push(client.get(&path(network), &query()).await?);
-                }
-                print_objects(&objects, &format)
+                let query = Query::new().with_flag("verbose", verbose);
+                format.inspect(client, networks.iter().map(|name| path(name)), &query).await
             }
             Self::Rm { networks, force } => {
                 for network in &networks {
                     match client.delete(&path(network), &Query::new()).await {
-                        Err(error) if force && is_missing(&error) => {}
+                        Err(error) if force && is_not_found(&error) => {}
                         removed => {
                             removed?;
                             print(&format!("{network}\n"))?;
@@ -148,8 +142,7 @@ impl Network {
                     return Ok(());
                 }
                 let query = Query::new().with_filters(&filters)?;
-                let pruned: NetworksPruned =
-                    client.post("/networks/prune", &query, &Value::Null).await?;
+                let pruned: NetworksPruned = client.post("/networks/prune", &query, &()).await?;
                 pruned.networks_deleted.iter().try_for_each(|name| print(&format!("{name}\n")))
             }
         }
@@ -181,10 +174,6 @@ impl Create {
 
 fn path(network: &str) -> String {
     format!("/networks/{}", escape(network))
-}
-
-fn is_missing(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<Refused>().is_some_and(|it| it.status == StatusCode::NOT_FOUND)
 }
 
 /// Ids of networks by name: services are attached by id.
@@ -240,7 +229,7 @@ fn table(mut networks: Vec<ApiNetwork>, format: &ListFormat) -> Table {
 #[cfg(test)]
 mod tests {
     use clap::Parser;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 

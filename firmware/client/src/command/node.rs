@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::{
     human::short_id,
     node_logs::NodeLogs,
-    output::{InspectFormat, ListFormat, Table, print, print_objects},
+    output::{InspectFormat, ListFormat, Table, print},
     ps::{self, TaskFormat},
     values::labels,
 };
@@ -133,12 +133,11 @@ impl Node {
             Self::Admit { boards, format } => admit(client, &boards, &format).await,
             Self::Logs(logs) => logs.run(client).await,
             Self::Inspect { nodes, format } => {
-                let mut objects: Vec<Value> = Vec::new();
+                let mut paths = Vec::new();
                 for node in &nodes {
-                    let node = resolve(client, node).await?;
-                    objects.push(client.get(&path(&node), &Query::new()).await?);
+                    paths.push(path(&resolve(client, node).await?));
                 }
-                print_objects(&objects, &format)
+                format.inspect(client, paths, &Query::new()).await
             }
             Self::Ps { nodes, format } => {
                 let mut filters = Vec::new();
@@ -222,8 +221,7 @@ pub(super) async fn update(
     let mut node: types::node::Node = client.get(&path(&name), &Query::new()).await?;
     change(&mut node.spec);
     let query = Query::new().with("version", node.version.index.to_string());
-    let _: Value = client.post(&format!("{}/update", path(&node.id)), &query, &node.spec).await?;
-    Ok(())
+    client.submit(&format!("{}/update", path(&node.id)), &query, &node.spec).await
 }
 
 fn path(node: &str) -> String {

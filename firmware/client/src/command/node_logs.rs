@@ -2,12 +2,12 @@
 
 use std::io::{self, Write};
 
-use anyhow::{Error, Result, anyhow, bail};
+use anyhow::{Error, Result, anyhow};
 use bramble_api_json::types::diagnostics::LogLine;
 use clap::Args;
 use hyper::{Method, StatusCode};
 
-use super::{logs::instant, printable::printable};
+use super::{logs::LogSelection, printable::printable};
 use crate::api::{Client, Query, Refused, lines::Lines, no_body};
 
 const PATH: &str = "/bramble/node/logs";
@@ -16,6 +16,10 @@ const LINE_BYTES: usize = 1 << 20;
 
 /// Which of a node's logs to print, and how.
 #[derive(Debug, Args)]
+#[command(mut_args(|arg| match arg.get_id().as_str() {
+    "tail" => arg.help("Number of lines to show from the end of the log"),
+    _ => arg,
+}))]
 pub struct NodeLogs {
     /// ID or hostname (default: the connected node)
     #[arg(value_name = "NODE")]
@@ -26,18 +30,8 @@ pub struct NodeLogs {
     /// Show the last kernel panic that an appliance saved
     #[arg(long, conflicts_with_all = ["kernel", "follow"])]
     panic: bool,
-    /// Follow log output
-    #[arg(short, long)]
-    follow: bool,
-    /// Number of lines to show from the end of the log
-    #[arg(short = 'n', long, value_name = "LINES", default_value = "all")]
-    tail: String,
-    /// Show logs since a timestamp (2026-01-31T12:00:00Z) or a relative time (10m)
-    #[arg(long, value_name = "WHEN")]
-    since: Option<String>,
-    /// Show timestamps
-    #[arg(short, long)]
-    timestamps: bool,
+    #[command(flatten)]
+    selection: LogSelection,
 }
 
 impl NodeLogs {
@@ -49,7 +43,7 @@ impl NodeLogs {
         let (mut lines, mut is_empty) = (Lines::of(response.into_body(), LINE_BYTES), true);
         while let Some(LogLine { time, text }) = lines.next().await? {
             is_empty = false;
-            let line = if self.timestamps { format!("{time} {text}") } else { text };
+            let line = if self.selection.timestamps { format!("{time} {text}") } else { text };
             match writeln!(io::stdout(), "{}", printable(&line)) {
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => break,
                 written => written?,
@@ -66,22 +60,13 @@ impl NodeLogs {
     }
 
     fn query(&self) -> Result<Query> {
-        if self.tail != "all" && self.tail.parse::<usize>().is_err() {
-            bail!("invalid --tail `{}`: expected a number or `all`", self.tail);
-        }
         let source = match (self.kernel, self.panic) {
             (true, _) => "kernel",
             (_, true) => "panic",
             _ => "daemon",
         };
-        let mut query = Query::new().with("source", source).with("tail", &self.tail);
-        if let Some(node) = self.node() {
-            query = query.with("node", node);
-        }
-        if let Some(since) = &self.since {
-            query = query.with("since", instant(since)?);
-        }
-        Ok(query.with_flag("follow", self.follow))
+        let query = self.selection.query()?.with("source", source);
+        Ok(self.node().into_iter().fold(query, |query, node| query.with("node", node)))
     }
 
     /// Names the node that lacks the route: the connected node must know it to forward it.

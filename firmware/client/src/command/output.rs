@@ -4,7 +4,10 @@ use std::io::{self, Write};
 
 use anyhow::{Result, bail};
 use clap::Args;
+use serde::Serialize;
 use serde_json::{Map, Value};
+
+use crate::api::{Client, Query};
 
 /// Bytes that a column takes at least, as in Docker's tables.
 const COLUMN_MIN: usize = 10;
@@ -31,6 +34,42 @@ pub struct InspectFormat {
     /// Output format: `json` or a template such as '{{.Spec.Name}}', '{{json .Spec}}'
     #[arg(short, long, value_name = "FORMAT")]
     pub(super) format: Option<String>,
+}
+
+impl InspectFormat {
+    /// Prints an object as JSON or through the template. Without `--format`, calls `describe`.
+    pub(super) fn print(
+        &self,
+        object: &impl Serialize,
+        describe: impl FnOnce() -> Result<()>,
+    ) -> Result<()> {
+        match self.format.as_deref() {
+            None => describe(),
+            Some("json") => print(&(serde_json::to_string(object)? + "\n")),
+            Some(template) => print(&(fill(template, &serde_json::to_value(object)?)? + "\n")),
+        }
+    }
+
+    /// Fetches objects and prints them with all their fields, including unknown ones.
+    pub(super) async fn inspect(
+        &self,
+        client: &Client,
+        paths: impl IntoIterator<Item = String>,
+        query: &Query,
+    ) -> Result<()> {
+        let mut objects = Vec::new();
+        for path in paths {
+            objects.push(client.get(&path, query).await?);
+        }
+        print_objects(&objects, self)
+    }
+}
+
+/// Prints warnings on standard error.
+pub(super) fn warn(warnings: &[String]) {
+    for warning in warnings {
+        eprintln!("warning: {warning}");
+    }
 }
 
 /// A list, one row a thing. A column that is in no heading is there for JSON and templates only.
@@ -129,7 +168,7 @@ pub(super) fn pretty(value: &Value) -> Result<String> {
     let mut bytes = Vec::new();
     let formatter = serde_json::ser::PrettyFormatter::with_indent(b"    ");
     let mut serializer = serde_json::Serializer::with_formatter(&mut bytes, formatter);
-    serde::Serialize::serialize(value, &mut serializer)?;
+    value.serialize(&mut serializer)?;
     Ok(String::from_utf8(bytes)?)
 }
 

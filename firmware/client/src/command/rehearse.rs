@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use super::{
     human::{ago, decimal_size},
     node::resolve,
-    output::{InspectFormat, fill, print},
+    output::{InspectFormat, print},
 };
 use crate::api::{Client, Query};
 
@@ -30,11 +30,7 @@ impl Rehearse {
             query = query.with("lose", resolve(client, name).await?);
         }
         let rehearsal: Rehearsal = client.get("/bramble/rehearsal", &query).await?;
-        match self.format.format.as_deref() {
-            None => print(&describe(&rehearsal, Timestamp::now())),
-            Some("json") => print(&(serde_json::to_string(&rehearsal)? + "\n")),
-            Some(template) => print(&(fill(template, &serde_json::to_value(&rehearsal)?)? + "\n")),
-        }
+        self.format.print(&rehearsal, || print(&describe(&rehearsal, Timestamp::now())))
     }
 }
 

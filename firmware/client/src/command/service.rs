@@ -9,13 +9,12 @@ use anyhow::{Context, Result, anyhow};
 use bramble_api_json::types::{self, service::ServiceCreated};
 use clap::Subcommand;
 use serde::Deserialize;
-use serde_json::Value;
 
 pub(super) use self::convergence::{Stuck, wait_for_all};
 use super::{
     human::{image_without_digest, short_id},
     logs::{LogOptions, Logs},
-    output::{InspectFormat, ListFormat, Table, print, print_objects},
+    output::{InspectFormat, ListFormat, Table, print, warn},
     ps::{self, TaskFormat},
     values::port::published,
 };
@@ -103,11 +102,7 @@ impl Service {
                 ps::list(client, filters, &format).await
             }
             Self::Inspect { services, format } => {
-                let mut objects: Vec<Value> = Vec::new();
-                for name in &services {
-                    objects.push(client.get(&path(name), &Query::new()).await?);
-                }
-                print_objects(&objects, &format)
+                format.inspect(client, services.iter().map(|name| path(name)), &Query::new()).await
             }
             Self::Scale { scales, detach } => scale(client, &scales, detach).await,
             Self::Update(update) => update.run(client).await,
@@ -159,12 +154,6 @@ async fn submit(client: &Client, service: &types::service::Service, query: Query
     let updated: Option<Updated> = client.post(&path, &query, &service.spec).await?;
     warn(&updated.unwrap_or_default().warnings.unwrap_or_default());
     Ok(())
-}
-
-fn warn(warnings: &[String]) {
-    for warning in warnings {
-        eprintln!("warning: {warning}");
-    }
 }
 
 async fn scale(client: &Client, scales: &[String], is_detached: bool) -> Result<()> {

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use super::{
     human::binary_size,
-    output::{InspectFormat, fill, print},
+    output::{InspectFormat, print},
 };
 use crate::api::{Client, Query};
 
@@ -27,11 +27,7 @@ pub struct Version {
 impl Info {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         let info: Value = client.get("/info", &Query::new()).await?;
-        match self.format.format.as_deref() {
-            Some("json") => print(&format!("{info}\n")),
-            Some(template) => print(&(fill(template, &info)? + "\n")),
-            None => print(&describe(&info)),
-        }
+        self.format.print(&info, || print(&describe(&info)))
     }
 }
 
@@ -78,26 +74,23 @@ impl Version {
             "Client": {"Version": env!("CARGO_PKG_VERSION")},
             "Server": board.as_ref().ok(),
         });
-        match self.format.format.as_deref() {
-            Some("json") => print(&format!("{both}\n"))?,
-            Some(template) => print(&(fill(template, &both)? + "\n"))?,
-            None => {
-                print(&format!("Client: Bramble {}\n", env!("CARGO_PKG_VERSION")))?;
-                if let Ok(board) = &board {
-                    let text = |key: &str| board[key].as_str().unwrap_or_default().to_owned();
-                    print(&format!(
-                        "Server: Bramble {}\n API version: {} (minimum {})\n OS/Arch: {}/{}\n \
+        self.format.print(&both, || {
+            print(&format!("Client: Bramble {}\n", env!("CARGO_PKG_VERSION")))?;
+            if let Ok(board) = &board {
+                let text = |key: &str| board[key].as_str().unwrap_or_default().to_owned();
+                print(&format!(
+                    "Server: Bramble {}\n API version: {} (minimum {})\n OS/Arch: {}/{}\n \
                          Kernel: {}\n",
-                        text("Version"),
-                        text("ApiVersion"),
-                        text("MinAPIVersion"),
-                        text("Os"),
-                        text("Arch"),
-                        text("KernelVersion"),
-                    ))?;
-                }
+                    text("Version"),
+                    text("ApiVersion"),
+                    text("MinAPIVersion"),
+                    text("Os"),
+                    text("Arch"),
+                    text("KernelVersion"),
+                ))?;
             }
-        }
+            Ok(())
+        })?;
         board.map(|_| ())
     }
 }

@@ -2,11 +2,10 @@
 
 use anyhow::Result;
 use clap::Subcommand;
-use serde_json::Value;
 
 use super::{
     logs::{LogOptions, Logs},
-    output::{InspectFormat, print_objects},
+    output::InspectFormat,
     ps::{self, TaskFormat},
 };
 use crate::api::{Client, Query, escape};
@@ -42,12 +41,8 @@ impl Task {
         match self {
             Self::Ls { format } => ps::list(client, Vec::new(), &format).await,
             Self::Inspect { tasks, format } => {
-                let mut objects: Vec<Value> = Vec::new();
-                for task in &tasks {
-                    let path = format!("/tasks/{}", escape(task));
-                    objects.push(client.get(&path, &Query::new()).await?);
-                }
-                print_objects(&objects, &format)
+                let paths = tasks.iter().map(|task| format!("/tasks/{}", escape(task)));
+                format.inspect(client, paths, &Query::new()).await
             }
             Self::Logs { task, options } => Logs::new(task, options).run(client).await,
         }

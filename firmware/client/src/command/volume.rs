@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use self::place::Place;
 use super::{
-    output::{InspectFormat, ListFormat, print, print_objects},
+    output::{InspectFormat, ListFormat, print, print_objects, warn},
     transfer::{follow, progress},
     values::labels,
 };
@@ -122,9 +122,7 @@ impl Volume {
                 print_objects(&objects, &format)
             }
             Self::Create { volume, node, label, opt } => {
-                for warning in label_warnings(&labels(&label), LabelTarget::Volume) {
-                    eprintln!("warning: {warning}");
-                }
+                warn(&label_warnings(&labels(&label), LabelTarget::Volume));
                 let query = Place::new(client, &volume, node.as_deref()).await?.query();
                 let body =
                     json!({"Name": volume, "Labels": labels(&label), "DriverOpts": labels(&opt)});

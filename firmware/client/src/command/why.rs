@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use super::{
     human::ago,
     node::resolve,
-    output::{InspectFormat, fill, print},
+    output::{InspectFormat, print},
 };
 use crate::api::{Client, Query};
 
@@ -26,11 +26,7 @@ impl Why {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         let query = Query::new().with("of", resolve(client, &self.name).await?);
         let why: Told = client.get("/bramble/why", &query).await?;
-        match self.format.format.as_deref() {
-            None => print(&describe(&why, Timestamp::now())),
-            Some("json") => print(&(serde_json::to_string(&why)? + "\n")),
-            Some(template) => print(&(fill(template, &serde_json::to_value(&why)?)? + "\n")),
-        }
+        self.format.print(&why, || print(&describe(&why, Timestamp::now())))
     }
 }
 

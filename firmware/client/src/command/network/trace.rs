@@ -11,7 +11,7 @@ use clap::Args;
 
 use super::super::{
     node::resolve,
-    output::{InspectFormat, fill, print},
+    output::{InspectFormat, print},
 };
 use crate::api::{Client, Query, escape};
 
@@ -38,11 +38,7 @@ impl Trace {
             query = query.with("node", &node.id);
         }
         let trace: Traced = client.get("/bramble/network/trace", &query).await?;
-        match self.format.format.as_deref() {
-            None => print(&describe(&trace))?,
-            Some("json") => print(&(serde_json::to_string(&trace)? + "\n"))?,
-            Some(template) => print(&(fill(template, &serde_json::to_value(&trace)?)? + "\n"))?,
-        }
+        self.format.print(&trace, || print(&describe(&trace)))?;
         if !trace.is_working {
             bail!("{}", trace.verdict);
         }

@@ -8,11 +8,11 @@ use anyhow::{Context, Result, bail};
 use bramble_api_json::types::volume::FileInVolume;
 use clap::Args;
 use http_body_util::BodyExt;
-use hyper::{Method, StatusCode};
+use hyper::Method;
 
 use super::place::{Place, upload};
 use crate::{
-    api::{Body, Client, Refused, no_body},
+    api::{Body, Client, is_not_found, no_body},
     command::transfer::{check_output, save},
 };
 
@@ -150,10 +150,8 @@ async fn into_volume(
     let found = client.get::<FileInVolume>(&place.path("/file"), &query).await;
     let is_folder = match found {
         Ok(found) => found.is_folder,
-        Err(error) => match error.downcast_ref::<Refused>() {
-            Some(refused) if refused.status == StatusCode::NOT_FOUND => false,
-            _ => return Err(error),
-        },
+        Err(error) if is_not_found(&error) => false,
+        Err(error) => return Err(error),
     };
     if is_folder || is_content || path.ends_with('/') {
         return Ok((path.to_owned(), None));

@@ -8,10 +8,10 @@ use std::{
 
 use anyhow::{Context, Result, bail, ensure};
 use bramble_api_json::types::volume::{BackupFile, ListedVolume, VOLUME_ID_HEADER};
+use bramble_api_json::types::{node::Node, service::Service};
 use bramble_compose::stack::STACK_LABEL;
 use clap::{ArgGroup, Args};
 use hyper::{Method, Response, body::Incoming};
-use serde_json::Value;
 
 use super::{
     backup::{compression, is_dump},
@@ -176,16 +176,15 @@ impl Restore {
     }
 
     async fn destination(&self, client: &Client, old: &ListedVolume) -> Result<Place> {
-        let nodes: Vec<Value> = client.get("/nodes", &Query::new()).await?;
+        let nodes: Vec<Node> = client.get("/nodes", &Query::new()).await?;
         let ready = |name: &str| {
-            nodes.iter().filter(|node| node["Status"]["State"] == "ready").find_map(|node| {
-                let (id, hostname) =
-                    (node["ID"].as_str()?, node["Description"]["Hostname"].as_str()?);
-                (id == name || hostname == name).then(|| Place {
+            let mut ready = nodes.iter().filter(|node| node.status.state == "ready");
+            ready.find(|node| node.id == name || node.description.hostname == name).map(|node| {
+                Place {
                     volume: old.name.clone(),
-                    node: Some(id.to_owned()),
-                    hostname: hostname.to_owned(),
-                })
+                    node: Some(node.id.clone()),
+                    hostname: node.description.hostname.clone(),
+                }
             })
         };
         // The name of the lost node only selects the volume, unless a new node has taken it.
@@ -280,8 +279,8 @@ async fn volumes_of<'a>(
     all: &'a [ListedVolume],
 ) -> Result<Vec<&'a ListedVolume>> {
     let query = Query::new().with_filters(&[format!("label={STACK_LABEL}={stack}")])?;
-    let services: Vec<Value> = client.get("/services", &query).await?;
-    let is_member = |name: &String| services.iter().any(|it| it["Spec"]["Name"] == **name);
+    let services: Vec<Service> = client.get("/services", &query).await?;
+    let is_member = |name: &String| services.iter().any(|it| it.spec.name == *name);
     let belongs = |it: &&ListedVolume| {
         it.labels.get(STACK_LABEL).is_some_and(|it| it == stack)
             || it.services.iter().any(is_member)

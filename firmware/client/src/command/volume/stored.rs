@@ -13,7 +13,7 @@ use crate::{
     api::{Client, Query},
     command::{
         human::{ago, decimal_size, short_id},
-        output::{ListFormat, Table},
+        output::{ListFormat, Table, warn},
     },
 };
 
@@ -71,9 +71,7 @@ impl Stored {
     pub(super) async fn fetch(client: &Client, from: Option<&str>) -> Result<Self> {
         let query = from.iter().fold(Query::new(), |query, from| query.with("location", from));
         let list: BackupList = client.get("/bramble/backups/files", &query).await?;
-        for warning in list.warnings {
-            eprintln!("warning: {warning}");
-        }
+        warn(&list.warnings);
         Ok(Self::new(list.backups))
     }
 

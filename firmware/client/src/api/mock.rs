@@ -1,0 +1,23 @@
+//! A scripted node for tests.
+
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::UnixListener,
+};
+
+/// Answers each request as the next line of a script says, and returns what was asked.
+pub(crate) async fn answer(listener: UnixListener, script: &[(&str, &str)]) -> Vec<String> {
+    let mut asked = Vec::new();
+    for (head, body) in script {
+        let (mut stream, _) = listener.accept().await.expect("a connection");
+        let mut request = Vec::new();
+        while !request.windows(4).any(|end| end == b"\r\n\r\n") {
+            stream.read_buf(&mut request).await.expect("a request");
+        }
+        let request = String::from_utf8_lossy(&request);
+        asked.push(request.split(" HTTP").next().unwrap_or_default().to_owned());
+        let answer = format!("HTTP/1.1 {head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        stream.write_all(answer.as_bytes()).await.expect("an answer");
+    }
+    asked
+}
