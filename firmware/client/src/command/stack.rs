@@ -8,10 +8,10 @@ mod watch;
 
 use anyhow::{Context, Result, bail};
 use bramble_api_json::{
-    deployment::{existing, preview, stacks, take},
+    deployment::{Preview, existing, preview, stacks, take},
     preparation::prepare,
 };
-use bramble_compose::stack::{Change, STACK_LABEL, Stack as Objects, plan, remarks, removal};
+use bramble_compose::stack::{STACK_LABEL, Stack as Objects, plan, remarks, removal};
 use clap::{Args, Subcommand};
 
 use self::{
@@ -21,11 +21,14 @@ use self::{
 };
 use super::{
     ending::Ending,
-    output::{ListFormat, Table, print},
+    output::{ListFormat, Table, print, warn},
     ps::{self, TaskFormat},
     service,
 };
 use crate::api::{Client, Query};
+
+/// The start of a preview's remark about a secret that the node refused to compare.
+const UNKNOWN_SECRET: &str = "cannot determine whether secret";
 
 /// Stacks: whole applications from Compose files.
 #[derive(Debug, Subcommand)]
@@ -114,13 +117,17 @@ impl Stack {
         match self {
             Self::Deploy(deploy) => deploy.run(client).await,
             Self::Diff { name, sources, prune, format } => {
-                let changes = async {
-                    let disk = Disk::default();
-                    changes(client, read(&sources, name.as_deref(), &disk)?, &disk, prune).await
+                let disk = Disk::default();
+                let is_unchanged = async {
+                    let wanted = read(&sources, name.as_deref(), &disk)?;
+                    let preview = diff(client, wanted, &disk, prune, &format).await?;
+                    if preview.remarks.iter().any(|remark| remark.starts_with(UNKNOWN_SECRET)) {
+                        bail!("failed to compare secrets");
+                    }
+                    Ok(preview.changes.is_empty())
                 };
-                let changes = changes.await.map_err(|error| Ending::failed(2, error))?;
-                print_changes(&changes, &format)?;
-                if changes.is_empty() { Ok(()) } else { Err(Ending::silent(1).into()) }
+                let is_unchanged = is_unchanged.await.map_err(|error| Ending::failed(2, error))?;
+                if is_unchanged { Ok(()) } else { Err(Ending::silent(1).into()) }
             }
             Self::Config(sources) => {
                 let model = sources.model("", &Disk::default())?;
@@ -159,7 +166,7 @@ impl Deploy {
         let disk = Disk::default();
         let wanted = self.read(&disk)?;
         if self.dry_run {
-            return print_changes(&changes(client, wanted, &disk, self.prune).await?, &self.format);
+            return diff(client, wanted, &disk, self.prune, &self.format).await.map(drop);
         }
         let has_files = !wanted.relative_paths.is_empty();
         let skipped = format!("/bramble/stacks/{}/skipped-files", wanted.name);
@@ -228,25 +235,21 @@ fn read(sources: &Sources, name: Option<&str>, disk: &Disk) -> Result<Objects> {
     Ok(stack)
 }
 
-/// What a deployment would change.
-async fn changes(
+/// Prints what a deployment would change.
+async fn diff(
     client: &Client,
     wanted: Objects,
     disk: &Disk,
     prune: bool,
-) -> Result<Vec<Change>> {
+    format: &PlanFormat,
+) -> Result<Preview> {
     let (wanted, _) = prepare(client, wanted, disk).await?;
     warn(&wanted.warnings);
     let existing = existing(client, &wanted.name).await?;
     let preview = preview(client, &wanted, &existing, prune).await?;
     warn(&preview.remarks);
-    Ok(preview.changes)
-}
-
-fn warn(warnings: &[String]) {
-    for warning in warnings {
-        eprintln!("warning: {warning}");
-    }
+    print_changes(&preview.changes, format)?;
+    Ok(preview)
 }
 
 async fn list(client: &Client, format: &ListFormat) -> Result<()> {
@@ -256,3 +259,6 @@ async fn list(client: &Client, format: &ListFormat) -> Result<()> {
     }
     table.print(format)
 }
+
+#[cfg(test)]
+mod tests;
