@@ -93,6 +93,8 @@ fn write(
     directory.create(bundle).map_err(fail(bundle.to_owned()))?;
     let order = postcard::to_stdvec(&Order::V1(written.order.clone())).unwrap_or_default();
     let resolv_conf = written.files.resolv_conf.clone().unwrap_or_else(board_resolv_conf);
+    let config = serde_json::to_vec(&written.config).map_err(io::Error::from);
+    let config = config.map_err(fail(layout.config(id)))?;
     let unfinished = layout.order(id).with_extension(UNFINISHED);
     for (path, contents) in [
         // First: whoever cleans up after us must see whose this is.
@@ -100,7 +102,7 @@ fn write(
         (bundle.join("hosts"), written.files.hosts.as_bytes()),
         (bundle.join("hostname"), written.files.hostname.as_bytes()),
         (bundle.join("resolv.conf"), resolv_conf.as_bytes()),
-        (layout.config(id), written.config.to_string().as_bytes()),
+        (layout.config(id), config.as_slice()),
     ] {
         fs::write(&path, contents).map_err(fail(path))?;
     }

@@ -6,7 +6,7 @@
 mod course;
 mod probe;
 
-use std::{collections::BTreeMap, convert::Infallible, fs, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
 use bramble_cluster::{ContainerId, Healthcheck, Timestamp};
 use bramble_threads::{JoinSet, spawn_blocking};
@@ -14,7 +14,8 @@ use tokio::time::{Instant, sleep_until};
 
 use self::course::Course;
 use crate::{
-    CallError, Checkup, ContainerState, Health, Keeper, Layout, keeper::clock::timestamp, spec,
+    CallError, Checkup, ContainerState, Health, Keeper, Layout, keeper::clock::timestamp,
+    runtime_spec::RuntimeSpec, spec,
 };
 
 /// Results of tests that are kept of a container; Docker keeps as many.
@@ -73,8 +74,7 @@ async fn tests_of(
 }
 
 fn test_of(layout: &Layout, id: ContainerId) -> Option<Healthcheck> {
-    let config = fs::read(layout.config(id)).ok()?;
-    let test = spec::healthcheck(&serde_json::from_slice(&config).ok()?)?;
+    let test = spec::healthcheck(&RuntimeSpec::load(layout, id).ok()?)?;
     probe::command(&test).is_some().then_some(test)
 }
 

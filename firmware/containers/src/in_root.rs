@@ -1,23 +1,22 @@
 //! Opens paths inside an image or a container as if its root were `/`: no link leads outside.
 
 use std::{
-    fs::File,
+    fs::{File, Permissions},
     io::{self, Read},
-    os::fd::OwnedFd,
-    path::{Component, Path, PathBuf},
+    os::{fd::OwnedFd, unix::fs::PermissionsExt},
+    path::Path,
 };
 
-use rustix::{
-    fs::{CWD, Mode, OFlags, ResolveFlags, mkdirat, open, openat, openat2},
-    io::Errno,
-};
+use pathrs::{Root, error::ErrorKind, flags::OpenFlags};
+use rustix::fs::{Mode, OFlags, open};
+
+/// The mode of new directories and files.
+const MODE: u32 = 0o755;
 
 /// Opens `path`, which may be absolute, below `root`.
 pub(crate) fn open_at(root: &Path, path: &Path, flags: OFlags) -> io::Result<OwnedFd> {
-    let directory = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    let root = open(root, directory, Mode::empty())?;
-    let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
-    Ok(openat2(root, path, flags | OFlags::CLOEXEC, Mode::empty(), resolve)?)
+    let flags = OpenFlags::from_bits_retain(flags.bits().into());
+    Ok(open_root(root)?.open_subpath(path, flags).map_err(os_error)?.into())
 }
 
 /// Reads a regular file of at most `limit` bytes; of a longer one, its beginning.
@@ -33,36 +32,43 @@ pub(crate) fn read(root: &Path, path: &Path, limit: u64) -> io::Result<Vec<u8>> 
 
 /// Makes a folder below `root`, and those above it, where they are not there yet.
 pub(crate) fn make_folders(root: &Path, path: &Path) -> io::Result<()> {
-    let folder = OFlags::PATH | OFlags::DIRECTORY;
-    match open_at(root, path, folder) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        found => return found.map(drop),
+    let (root, path) = (open_root(root)?, Path::new("/").join(path));
+    if root.open_subpath(&path, OpenFlags::O_PATH | OpenFlags::O_DIRECTORY).is_ok() {
+        return Ok(());
     }
-    let mut made = PathBuf::from("/");
-    for component in path.components() {
-        let Component::Normal(name) = component else { continue };
-        match mkdirat(open_at(root, &made, folder)?, name, Mode::from_raw_mode(0o755)) {
-            Ok(()) | Err(Errno::EXIST) => made.push(name),
-            Err(errno) => return Err(errno.into()),
-        }
+    // One level at a time, because `mkdir_all` rejects `..` after a missing directory.
+    for level in path.ancestors().collect::<Vec<_>>().into_iter().rev().skip(1) {
+        root.mkdir_all(level, &Permissions::from_mode(MODE)).map_err(os_error)?;
     }
     Ok(())
 }
 
 /// Makes an empty file in `root` itself, unless something is called that already.
 pub(crate) fn make_file(root: &Path, name: &str) -> io::Result<()> {
-    let folder = open_at(root, Path::new("/"), OFlags::PATH | OFlags::DIRECTORY)?;
-    let flags = OFlags::CREATE | OFlags::EXCL | OFlags::WRONLY | OFlags::CLOEXEC;
-    match openat(folder, name, flags, Mode::from_raw_mode(0o755)) {
-        Ok(_) | Err(Errno::EXIST) => Ok(()),
-        Err(errno) => Err(errno.into()),
+    let flags = OpenFlags::O_EXCL | OpenFlags::O_WRONLY;
+    let created = open_root(root)?.create_file(name, flags, &Permissions::from_mode(MODE));
+    match created.map_err(os_error) {
+        Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
+        _ => Ok(()),
     }
 }
 
 /// Opens a directory by an ordinary path.
 pub(crate) fn directory(path: &Path) -> io::Result<OwnedFd> {
-    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    Ok(rustix::fs::openat(CWD, path, flags, Mode::empty())?)
+    Ok(open(path, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?)
+}
+
+/// Unlike `Root::open`, this follows a link: `root` itself is trusted.
+fn open_root(root: &Path) -> io::Result<Root> {
+    let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
+    Ok(Root::from_fd(open(root, flags, Mode::empty())?))
+}
+
+fn os_error(error: pathrs::error::Error) -> io::Error {
+    match error.kind() {
+        ErrorKind::OsError(Some(code)) => io::Error::from_raw_os_error(code),
+        _ => io::Error::other(error),
+    }
 }
 
 #[cfg(test)]
@@ -90,6 +96,10 @@ mod tests {
             make_folders(&root, Path::new("/link/new/er")).unwrap();
             assert!(root.join("var/new/er").is_dir());
         }
+        make_folders(&root, Path::new("/missing/../../../made")).unwrap();
+        assert!(root.join("made").is_dir() && !base.path().join("made").exists());
+        let missing = read(&root, Path::new("/nothing"), 1).unwrap_err();
+        assert_eq!(missing.kind(), io::ErrorKind::NotFound);
         assert_eq!(read(&root, Path::new("/secret"), 2).unwrap(), b"in");
         make_file(&root, "secret").unwrap();
         make_file(&root, "new").unwrap();

@@ -62,6 +62,7 @@ mod protocol;
 mod quota;
 mod request;
 mod root;
+mod runtime_spec;
 mod seccomp;
 mod spec;
 mod status;

@@ -15,10 +15,10 @@ mod terminal;
 
 use std::{
     ffi::OsString,
-    fs, io,
+    io,
     io::IoSlice,
     os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd},
-    path::{Path, PathBuf},
+    path::PathBuf,
     process::ExitCode,
 };
 
@@ -37,6 +37,7 @@ use self::{executor::ProgramExecutor, program::Guards, terminal::Console};
 use crate::{
     Layout, cgroups,
     protocol::{HelperReport, cut_reason},
+    runtime_spec::RuntimeSpec,
     spec::{UNCONFINED, WITH_INIT},
 };
 
@@ -111,16 +112,16 @@ impl Arguments {
 
 /// Creates a container and starts it.
 fn start(arguments: &Arguments) -> Result<HelperReport, String> {
-    let config = read_json(&arguments.layout.config(arguments.id))?;
-    let annotations = &config["annotations"];
+    let spec = RuntimeSpec::load(&arguments.layout, arguments.id)
+        .map_err(|error| format!("{}: {error}", arguments.layout.config(arguments.id).display()))?;
     let executor = ProgramExecutor(Guards {
-        is_unconfined: annotations[UNCONFINED].is_string(),
-        has_init: annotations[WITH_INIT].is_string(),
+        is_unconfined: spec.annotation(UNCONFINED).is_some(),
+        has_init: spec.annotation(WITH_INIT).is_some(),
     });
     let builder = ContainerBuilder::new(arguments.id.to_string(), SyscallType::default());
     let builder = builder.with_root_path(arguments.layout.oci_states()).map_err(chain)?;
     let mut builder = builder.with_executor(executor);
-    let console = match config["process"]["terminal"].as_bool() {
+    let console = match spec.process().and_then(|process| process.terminal()) {
         Some(true) => Some(Console::listen(&arguments.layout, arguments.id)?),
         _ => None,
     };
@@ -143,8 +144,7 @@ fn start(arguments: &Arguments) -> Result<HelperReport, String> {
     report_created(arguments, pid, master)?;
     if cgroups::is_unified() {
         let cgroup = arguments.layout.container_cgroup(arguments.id);
-        let rules = &config["linux"]["resources"]["devices"];
-        devices::attach(&cgroup, rules).map_err(|error| {
+        devices::attach(&cgroup, spec.device_rules()).map_err(|error| {
             format!("failed to apply the container's device rules: {}", chain(error))
         })?;
     }
@@ -180,11 +180,6 @@ fn send_files(socket: &OwnedFd, packet: &[u8], files: &[RawFd]) -> io::Result<()
     let slices = [IoSlice::new(packet)];
     sendmsg::<()>(socket.as_raw_fd(), &slices, control, MsgFlags::MSG_NOSIGNAL, None)?;
     Ok(())
-}
-
-fn read_json(path: &Path) -> Result<serde_json::Value, String> {
-    let text = fs::read(path).map_err(|error| format!("{}: {error}", path.display()))?;
-    serde_json::from_slice(&text).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// libcontainer's own version of `nix` names process ids by another type.

@@ -12,10 +12,13 @@ use nix::{
     mount::{MsFlags, mount},
     sched::{CloneFlags, unshare},
 };
-use rustix::fs::{Mode, OFlags, ResolveFlags, mkdirat, openat2};
-use serde_json::Value;
+use rustix::fs::{Mode, OFlags};
 
-use crate::{Layout, in_root::open_at};
+use crate::{
+    Layout,
+    in_root::{make_folders, open_at},
+    runtime_spec::RuntimeSpec,
+};
 
 /// The root of a container with all that is mounted in it.
 #[derive(Debug)]
@@ -41,16 +44,8 @@ pub(crate) fn of_running(pid: u32) -> io::Result<ContainerRoot> {
 
 /// That of a container that ended, from what it was started with.
 pub(crate) fn of_ended(layout: &Layout, id: ContainerId) -> io::Result<ContainerRoot> {
-    let config: Value = serde_json::from_slice(&fs::read(layout.config(id))?)?;
-    let binds = config["mounts"].as_array().into_iter().flatten().filter(|it| it["type"] == "bind");
-    let binds = binds.map(|bind| Bind {
-        source: bind["source"].as_str().unwrap_or_default().into(),
-        target: bind["destination"].as_str().unwrap_or_default().to_owned(),
-        is_read_only: bind["options"]
-            .as_array()
-            .is_some_and(|options| options.iter().any(|option| option == "ro")),
-    });
-    ContainerRoot::at_rest(config["root"]["path"].as_str().unwrap_or_default(), binds.collect())
+    let spec = RuntimeSpec::load(layout, id)?;
+    ContainerRoot::at_rest(spec.rootfs(), spec.binds().collect())
 }
 
 /// A folder or file of the board that a container has somewhere.
@@ -85,7 +80,7 @@ fn mounted(root: &Path, binds: &[Bind]) -> io::Result<ContainerRoot> {
     let folder = crate::in_root::directory(root)?;
     for Bind { source, target, is_read_only } in binds {
         if source.is_dir() {
-            make_folders(&folder, target)?;
+            make_folders(root, Path::new(target))?;
         }
         let place = match open_at(root, Path::new(target), OFlags::PATH) {
             // A file that is mounted when the container starts: there is nothing of it before.
@@ -105,21 +100,4 @@ fn mounted(root: &Path, binds: &[Bind]) -> io::Result<ContainerRoot> {
     }
     let mounts = fs::File::open("/proc/thread-self/ns/mnt")?;
     Ok(ContainerRoot { folder, _mounts: Some(mounts.into()) })
-}
-
-/// Makes what is missing of a path, as it is made when the container starts.
-fn make_folders(root: &OwnedFd, path: &str) -> io::Result<()> {
-    let mut done = String::new();
-    let mut parent = root.try_clone()?;
-    for name in path.split('/').filter(|name| !matches!(*name, "" | "." | "..")) {
-        match mkdirat(&parent, name, Mode::from_raw_mode(0o755)) {
-            Ok(()) | Err(rustix::io::Errno::EXIST) => {}
-            Err(errno) => return Err(errno.into()),
-        }
-        done = format!("{done}/{name}");
-        let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
-        parent = openat2(root, done.as_str(), flags, Mode::empty(), resolve)?;
-    }
-    Ok(())
 }

@@ -3,46 +3,21 @@
 //! libcontainer knows seccomp only through a C library. The filter is written here and applied by
 //! the helper's executor, just before the container's program is executed.
 
-#[cfg(target_arch = "aarch64")]
-mod aarch64;
-#[cfg(target_arch = "aarch64")]
-mod arm;
+mod architecture;
 mod filter;
 mod profile;
-#[cfg(target_arch = "x86_64")]
-mod x86;
-#[cfg(target_arch = "x86_64")]
-mod x86_64;
 
 use std::{io, mem::size_of};
 
 use nix::{libc, sys::prctl};
 
+use self::architecture::ARCHITECTURES;
 pub(crate) use self::filter::Instruction;
-
-/// An architecture whose programs this board runs.
-struct Architecture {
-    /// As the kernel names it to filters (`AUDIT_ARCH_*`).
-    audit: u32,
-    /// Names and numbers of its system calls.
-    numbers: &'static str,
-}
-
-#[cfg(target_arch = "x86_64")]
-const ARCHITECTURES: [Architecture; 2] = [
-    Architecture { audit: 0xc000_003e, numbers: x86_64::NUMBERS },
-    Architecture { audit: 0x4000_0003, numbers: x86::NUMBERS },
-];
-#[cfg(target_arch = "aarch64")]
-const ARCHITECTURES: [Architecture; 2] = [
-    Architecture { audit: 0xc000_00b7, numbers: aarch64::NUMBERS },
-    Architecture { audit: 0x4000_0028, numbers: arm::NUMBERS },
-];
 
 /// The filter for a container with these capabilities, a bit each.
 pub(crate) fn program(capabilities: u64) -> Vec<Instruction> {
     let programs = ARCHITECTURES.iter().map(|architecture| {
-        let rules = profile::rules(architecture.numbers, capabilities);
+        let rules = profile::rules(architecture.number, capabilities);
         (architecture.audit, filter::by_number(&rules))
     });
     filter::by_architecture(programs)

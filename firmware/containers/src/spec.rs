@@ -9,22 +9,26 @@ mod process;
 mod signal;
 mod user;
 
-use std::path::PathBuf;
+use std::{collections::HashMap, path::PathBuf};
 
-use bramble_cluster::{ContainerId, ContainerSpec, Healthcheck, Labels, LogDriver};
-use serde_json::{Value, json};
+use bramble_cluster::{ContainerId, ContainerSpec, Healthcheck, LogDriver};
+use oci_spec::{
+    OciSpecError,
+    runtime::{RootBuilder, SpecBuilder},
+};
 
 use self::mounts::Mounts;
-pub(crate) use self::{
-    capabilities::mask_of,
-    names::{HostFiles, board_resolv_conf},
-};
 pub use self::{
     linux::LEAST_MEMORY,
     user::{file_owner, identity},
 };
+pub(crate) use self::{
+    names::{HostFiles, board_resolv_conf},
+    process::write_exec,
+};
 use crate::{
-    ContainerRequest, ExecRequest, Layout, Namespace, protocol::OrderV1, volumes::NewVolume,
+    ContainerRequest, Layout, Namespace, protocol::OrderV1, runtime_spec::RuntimeSpec,
+    volumes::NewVolume,
 };
 
 /// How long a container has to stop if nobody says otherwise.
@@ -61,11 +65,17 @@ impl SpecError {
     }
 }
 
+impl From<OciSpecError> for SpecError {
+    fn from(error: OciSpecError) -> Self {
+        Self::new("specification", error.to_string())
+    }
+}
+
 /// Everything that the bundle is written from.
 #[derive(Debug)]
 pub(crate) struct Written {
     /// The OCI runtime specification.
-    pub(crate) config: Value,
+    pub(crate) config: RuntimeSpec,
     /// What the keeper must know besides.
     pub(crate) order: OrderV1,
     /// `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf`.
@@ -82,59 +92,50 @@ pub(crate) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Writt
     let hostname = names::hostname(spec, request.id)?;
     let (added, dropped) = (&spec.capabilities_added, &spec.capabilities_dropped);
     let capabilities = match request.privileges.is_privileged {
-        true => capabilities::all(),
+        true => capabilities::own(),
         false => capabilities::effective(capabilities::own(), added, dropped)?,
     };
-    let process = process::write(request, &hostname, &capabilities)?;
-    let mounts = mounts::write(layout, request)?;
+    let process = process::write(request, &hostname, capabilities)?;
+    let Mounts { entries, volumes, folders } = mounts::write(layout, request)?;
     let files = names::files(spec, &hostname, &request.network)?;
-    let mut config = json!({
-        "ociVersion": "1.2.0",
-        "process": process,
-        "root": { "path": request.rootfs, "readonly": spec.is_read_only },
-        "hostname": hostname,
-        "mounts": mounts.entries,
-        "annotations": annotations(request),
-        "linux": linux::write(layout, request)?,
-    });
-    if request.sharing.hostname != Namespace::Own {
-        // It would be given to whom it is shared with.
-        config["hostname"].take();
-    }
-    let Mounts { volumes, folders, .. } = mounts;
-    Ok(Written { config, order: order(request)?, files, volumes, folders })
+    let mut config = SpecBuilder::default()
+        .version("1.2.0")
+        .process(process)
+        .root(RootBuilder::default().path(&request.rootfs).readonly(spec.is_read_only).build()?)
+        .mounts(entries)
+        .annotations(annotations(request))
+        .linux(linux::write(layout, request)?)
+        .build()?;
+    // In a shared UTS namespace, this would rename the namespace's owner.
+    config.set_hostname((request.sharing.hostname == Namespace::Own).then_some(hostname));
+    Ok(Written { config: RuntimeSpec(config), order: order(request)?, files, volumes, folders })
 }
 
-/// Writes the process description of an exec, given the container's specification.
-pub(crate) fn write_exec(config: &Value, request: &ExecRequest) -> Result<Value, SpecError> {
-    process::write_exec(config, request)
+/// The health check of a created container.
+pub(crate) fn healthcheck(spec: &RuntimeSpec) -> Option<Healthcheck> {
+    serde_json::from_str(spec.annotation(HEALTHCHECK)?).ok()
 }
 
-/// How to tell that a container works, as its specification keeps it.
-pub(crate) fn healthcheck(config: &Value) -> Option<Healthcheck> {
-    serde_json::from_str(config["annotations"][HEALTHCHECK].as_str()?).ok()
-}
-
-fn annotations(request: &ContainerRequest) -> Value {
+fn annotations(request: &ContainerRequest) -> HashMap<String, String> {
     let ContainerSpec { labels, has_init, healthcheck, .. } = &request.spec;
     // Only Bramble decides these, not a label.
     let own = [UNCONFINED, WITH_INIT, HEALTHCHECK, EXPOSED_PORTS];
     let labels = labels.iter().filter(|(key, _)| !own.contains(&key.as_str()));
-    let mut all: Labels = labels.map(|(key, value)| (key.clone(), value.clone())).collect();
+    let mut all: HashMap<_, _> = labels.map(|(key, value)| (key.clone(), value.clone())).collect();
     if request.privileges.is_privileged || request.privileges.is_unconfined {
         all.insert(UNCONFINED.to_owned(), "1".to_owned());
     }
     if *has_init == Some(true) {
         all.insert(WITH_INIT.to_owned(), "1".to_owned());
     }
-    if let Some(healthcheck) = healthcheck {
-        all.insert(HEALTHCHECK.to_owned(), json!(healthcheck).to_string());
+    if let Some(Ok(healthcheck)) = healthcheck.as_ref().map(serde_json::to_string) {
+        all.insert(HEALTHCHECK.to_owned(), healthcheck);
     }
     if !request.exposed_ports.is_empty() {
         let ports: Vec<&str> = request.exposed_ports.iter().map(String::as_str).collect();
         all.insert(EXPOSED_PORTS.to_owned(), ports.join(","));
     }
-    json!(all)
+    all
 }
 
 fn order(request: &ContainerRequest) -> Result<OrderV1, SpecError> {

@@ -10,10 +10,10 @@ use std::{
 
 use bramble_cluster::{ContainerId, Labels, Timestamp};
 use bramble_threads::blocking;
-use serde_json::Value;
 
 use crate::{
-    Layout, OptionError, VolumeError, bundle,
+    Bind, Layout, OptionError, VolumeError, bundle,
+    runtime_spec::RuntimeSpec,
     volumes::{self, ANONYMOUS_LABEL, About, BackupRecord, NewVolume, VolumeIdentity},
 };
 
@@ -238,17 +238,13 @@ fn read(folder: &Path, name: &str) -> Volume {
 
 /// The volumes that a container sees.
 pub(crate) fn mounted(layout: &Layout, id: ContainerId) -> BTreeSet<String> {
-    let config: Value = fs::read(layout.config(id))
-        .ok()
-        .and_then(|text| serde_json::from_slice(&text).ok())
-        .unwrap_or_default();
-    let mounts = config["mounts"].as_array().into_iter().flatten();
+    let Ok(spec) = RuntimeSpec::load(layout, id) else { return BTreeSet::new() };
     let folder = layout.volumes();
-    let name = |mount: &Value| {
-        let below = Path::new(mount["source"].as_str()?).strip_prefix(&folder).ok()?;
+    let name = |bind: Bind| {
+        let below = bind.source.strip_prefix(&folder).ok()?;
         Some(below.iter().next()?.to_str()?.to_owned())
     };
-    mounts.filter_map(name).collect()
+    spec.binds().filter_map(name).collect()
 }
 
 /// The total size of the files below a directory, counting hard links once. Blocks.

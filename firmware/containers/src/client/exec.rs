@@ -16,6 +16,7 @@ use super::{CallError, Shared, terminal::Terminal};
 use crate::{
     ExecId, ExecRequest, Layout, Refusal,
     protocol::{Answer, Request},
+    runtime_spec::RuntimeSpec,
     spec,
 };
 
@@ -120,15 +121,13 @@ fn write_description(
     request: &ExecRequest,
 ) -> Result<(), CallError> {
     let fail = |path: PathBuf| move |source| CallError::File { path, source };
-    let config = layout.config(id);
-    let text = match fs::read(&config) {
+    let container = match RuntimeSpec::load(layout, id) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             return Err(Refusal::NotFound { id }.into());
         }
-        result => result.map_err(fail(config.clone()))?,
+        result => result.map_err(fail(layout.config(id)))?,
     };
-    let config = serde_json::from_slice(&text).map_err(|error| fail(config)(error.into()))?;
-    let process = spec::write_exec(&config, request)?;
+    let text = serde_json::to_vec(&spec::write_exec(&container, request)?);
     let path = layout.exec(id, exec);
-    fs::write(&path, process.to_string()).map_err(fail(path))
+    text.map_err(io::Error::from).and_then(|text| fs::write(&path, text)).map_err(fail(path))
 }

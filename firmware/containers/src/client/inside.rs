@@ -1,13 +1,15 @@
 //! Looking into containers, from the daemon's side. None of it disturbs the keeper.
 
-use std::{fs, io, path::PathBuf};
+use std::{io, path::PathBuf};
 
 use bramble_cluster::ContainerId;
 use bramble_threads::spawn_blocking;
-use serde_json::Value;
 
 use super::Keeper;
-use crate::{ContainerRoot, ContainerState, Layout, Process, Usage, processes, root, usage};
+use crate::{
+    ContainerRoot, ContainerState, Layout, Process, Usage, processes, root,
+    runtime_spec::RuntimeSpec, usage,
+};
 
 impl Keeper {
     /// What a container sees as `/`, with its volumes, whether it runs or not.
@@ -24,18 +26,13 @@ impl Keeper {
 
     /// Where a container's root file system is mounted on the board, without its volumes.
     pub async fn rootfs(&self, id: impl Into<ContainerId>) -> io::Result<PathBuf> {
-        let config = self.config(id.into()).await?;
-        Ok(PathBuf::from(config["root"]["path"].as_str().unwrap_or_default()))
+        Ok(self.spec(id.into()).await?.rootfs().to_owned())
     }
 
     /// The user and the group that a container's program began as.
     pub async fn user(&self, id: impl Into<ContainerId>) -> io::Result<(u32, u32)> {
-        let config = self.config(id.into()).await?;
-        let number = |name: &str| {
-            let number = config["process"]["user"][name].as_u64();
-            number.and_then(|number| u32::try_from(number).ok()).unwrap_or(0)
-        };
-        Ok((number("uid"), number("gid")))
+        let spec = self.spec(id.into()).await?;
+        Ok(spec.process().map_or((0, 0), |process| (process.user().uid(), process.user().gid())))
     }
 
     /// The processes of a container.
@@ -58,9 +55,8 @@ impl Keeper {
         }
     }
 
-    async fn config(&self, id: ContainerId) -> io::Result<Value> {
-        let read = self.blocking(move |layout| fs::read(layout.config(id))).await?;
-        Ok(serde_json::from_slice(&read?)?)
+    async fn spec(&self, id: ContainerId) -> io::Result<RuntimeSpec> {
+        self.blocking(move |layout| RuntimeSpec::load(layout, id)).await?
     }
 
     async fn blocking<T: Send + 'static>(

@@ -1,11 +1,12 @@
 //! The data that a container mounts, and whether it overlaps data that is being copied or replaced.
 
-use std::{fs, path::Path};
+use std::path::Path;
 
 use bramble_cluster::{ContainerId, MountKind};
-use serde_json::Value;
 
-use crate::{ContainerRequest, Layout, mount_table::MountTable, volume_store};
+use crate::{
+    ContainerRequest, Layout, mount_table::MountTable, runtime_spec::RuntimeSpec, volume_store,
+};
 
 /// A volume or host path that a container mounts.
 #[derive(Debug)]
@@ -31,16 +32,10 @@ impl Mounted {
 
     /// The mounts of a created container, with symbolic links resolved. Blocks.
     pub(super) fn of(layout: &Layout, id: ContainerId) -> Vec<Self> {
-        let config = fs::read(layout.config(id)).unwrap_or_default();
-        let config: Value = serde_json::from_slice(&config).unwrap_or_default();
-        let table = MountTable::read().unwrap_or_default();
-        let paths = config["mounts"].as_array().into_iter().flatten().filter_map(|mount| {
-            let source = mount["source"].as_str().filter(|it| it.starts_with('/'))?;
-            let mut options = mount["options"].as_array().into_iter().flatten();
-            Some(Self {
-                source: table.resolve(Path::new(source)).to_string_lossy().into_owned(),
-                is_writable: !options.any(|option| option == "ro" || option == "rro"),
-            })
+        let (spec, table) = (RuntimeSpec::load(layout, id), MountTable::read().unwrap_or_default());
+        let paths = spec.iter().flat_map(RuntimeSpec::binds).map(|bind| Self {
+            source: table.resolve(&bind.source).to_string_lossy().into_owned(),
+            is_writable: !bind.is_read_only,
         });
         paths.chain(volume_store::mounted(layout, id).into_iter().map(Self::volume)).collect()
     }

@@ -12,7 +12,7 @@ use std::{
 };
 
 use nix::libc;
-use serde_json::Value;
+use oci_spec::runtime::{LinuxDeviceCgroup, LinuxDeviceType};
 
 /// The devices that every container has: major and minor number; no minor is any.
 const DEVICES: [(i32, Option<i32>); 10] = [
@@ -46,20 +46,20 @@ struct Rule {
 
 impl Rule {
     /// As the specification has it; `None` if it allows nothing.
-    fn read(rule: &Value) -> Option<Self> {
-        if rule["allow"] != Value::Bool(true) {
+    fn read(rule: &LinuxDeviceCgroup) -> Option<Self> {
+        if !rule.allow() {
             return None;
         }
-        let number = |name: &str| rule[name].as_i64().and_then(|it| i32::try_from(it).ok());
-        let access = rule["access"].as_str().unwrap_or("rwm");
+        let number = |number: Option<i64>| number.and_then(|it| i32::try_from(it).ok());
+        let access = rule.access().as_deref().unwrap_or("rwm");
         let refused = ACCESSES.iter().filter(|(letter, _)| !access.contains(*letter));
-        let kind = match rule["type"].as_str() {
-            Some("b") => Some(BLOCK),
-            Some("c") => Some(CHARACTER),
+        let kind = match rule.typ() {
+            Some(LinuxDeviceType::B) => Some(BLOCK),
+            Some(LinuxDeviceType::C) => Some(CHARACTER),
             _ => None,
         };
         let refused = refused.fold(0, |all, (_, bit)| all | bit);
-        Some(Self { kind, major: number("major"), minor: number("minor"), refused })
+        Some(Self { kind, major: number(rule.major()), minor: number(rule.minor()), refused })
     }
 
     /// Whether it lets everything be used.
@@ -80,8 +80,8 @@ struct Instruction {
 
 /// Attaches the filter to a cgroup of the unified hierarchy. `rules` are those of the container's
 /// specification.
-pub(super) fn attach(cgroup: &Path, rules: &Value) -> io::Result<()> {
-    let rules: Vec<Rule> = rules.as_array().into_iter().flatten().filter_map(Rule::read).collect();
+pub(super) fn attach(cgroup: &Path, rules: &[LinuxDeviceCgroup]) -> io::Result<()> {
+    let rules: Vec<Rule> = rules.iter().filter_map(Rule::read).collect();
     if rules.iter().any(Rule::is_everything) {
         return Ok(());
     }

@@ -16,10 +16,7 @@ use std::{
     path::Path,
 };
 
-use libcontainer::{
-    oci_spec::runtime::{Process, User},
-    syscall::syscall::create_syscall,
-};
+use libcontainer::syscall::syscall::create_syscall;
 use nix::{
     errno::Errno,
     libc,
@@ -27,13 +24,15 @@ use nix::{
     sys::prctl,
     unistd::{Gid, Pid, Uid, chdir, getcwd, setgroups, setresgid, setresuid, setsid},
 };
+use oci_spec::runtime::{Process, User};
+use rustix::thread::CapabilitySet;
 
 use super::{
     Arguments, chain,
     program::{self, Guards, capabilities},
-    read_json, report_created, rights, terminal,
+    report_created, rights, terminal,
 };
-use crate::{cgroups::Entrance, protocol::HelperReport, spec::UNCONFINED};
+use crate::{cgroups::Entrance, protocol::HelperReport, runtime_spec::ExecSpec};
 
 /// What a further process is and where.
 struct Order<'a> {
@@ -54,11 +53,9 @@ pub(super) fn run(
     has_terminal: bool,
 ) -> Result<HelperReport, String> {
     let path = arguments.layout.bundle(arguments.id).join(format!("exec-{name}.json"));
-    let description = read_json(&path);
+    let text = fs::read(&path).map_err(|error| format!("{}: {error}", path.display()));
     drop(fs::remove_file(&path));
-    let description = description?;
-    let is_unconfined = description[UNCONFINED].as_bool() == Some(true);
-    let process: Process = serde_json::from_value(description).map_err(chain)?;
+    let ExecSpec { process, is_unconfined } = serde_json::from_slice(&text?).map_err(chain)?;
     let cgroup = arguments.layout.container_cgroup(arguments.id);
     let order = Order {
         process,
@@ -176,7 +173,7 @@ fn close_all_but(kept: RawFd) -> nix::Result<()> {
 }
 
 /// Leaves root's rights in use: `program::execute` gives them up.
-fn become_user(user: &User, capabilities: u64) -> nix::Result<()> {
+fn become_user(user: &User, capabilities: CapabilitySet) -> io::Result<()> {
     rights::bound(capabilities)?;
     let groups = user.additional_gids().iter().flatten().map(|group| Gid::from_raw(*group));
     setgroups(&groups.collect::<Vec<_>>())?;

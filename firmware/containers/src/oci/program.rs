@@ -11,7 +11,6 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use libcontainer::oci_spec::runtime::{Box as ConsoleSize, Process};
 use nix::{
     errno::Errno,
     libc,
@@ -22,9 +21,11 @@ use nix::{
     },
     unistd::{AccessFlags, Uid, access, execve, fchown},
 };
+use oci_spec::runtime::{Box as ConsoleSize, Process};
+use rustix::thread::CapabilitySet;
 
 use super::{init, rights};
-use crate::{TerminalSize, seccomp, spec::mask_of};
+use crate::{TerminalSize, seccomp};
 
 /// Exit codes of a program that cannot be executed, as shells have them.
 const NOT_FOUND: i32 = 127;
@@ -50,6 +51,9 @@ pub(super) enum ExecuteError {
     /// The kernel refused something.
     #[error("failed to set up the container process: {0}")]
     System(#[from] Errno),
+    /// Capabilities could not be dropped.
+    #[error("failed to drop capabilities: {0}")]
+    Capabilities(#[source] io::Error),
     /// The kernel refused the filter of system calls.
     #[error("seccomp: {0}")]
     Filter(#[source] io::Error),
@@ -68,7 +72,7 @@ pub(super) fn execute(process: &Process, guards: Guards) -> Result<Infallible, E
     let capabilities = capabilities(process);
     let filter = match guards.is_unconfined {
         true => Vec::new(),
-        false => seccomp::program(capabilities),
+        false => seccomp::program(capabilities.bits()),
     };
     let user = process.user().uid();
     own_streams(Uid::from_raw(user));
@@ -82,7 +86,8 @@ pub(super) fn execute(process: &Process, guards: Guards) -> Result<Infallible, E
         seccomp::apply(&filter).map_err(ExecuteError::Filter)?;
     }
     // As the kernel does when such a user executes a program.
-    rights::keep(if user == 0 { capabilities } else { 0 })?;
+    rights::keep(if user == 0 { capabilities } else { CapabilitySet::empty() })
+        .map_err(ExecuteError::Capabilities)?;
     if guards.has_init {
         init::split()?;
     }
@@ -116,12 +121,11 @@ pub(super) fn check(process: &Process) -> Result<(), String> {
     }
 }
 
-/// What the container may ever do, a bit for each capability.
-pub(super) fn capabilities(process: &Process) -> u64 {
+/// The bounding set of a process.
+pub(super) fn capabilities(process: &Process) -> CapabilitySet {
     let bounding = process.capabilities().as_ref().and_then(|sets| sets.bounding().as_ref());
-    let names: Vec<String> =
-        bounding.into_iter().flatten().map(|name| format!("CAP_{name}")).collect();
-    mask_of(names.iter().map(String::as_str))
+    let names = bounding.into_iter().flatten().map(ToString::to_string);
+    names.filter_map(|name| CapabilitySet::from_name(&name)).collect()
 }
 
 fn arguments(process: &Process) -> &[String] {

@@ -110,16 +110,11 @@ const FAMILIES: &[Case] = &[
 ];
 
 /// The rules for the system calls of one architecture, ascending from 0 without a gap.
-pub(super) fn rules(numbers: &'static str, capabilities: u64) -> Vec<Rule> {
-    let numbers: BTreeMap<&str, u32> = numbers
-        .split(' ')
-        .filter_map(|entry| entry.split_once('='))
-        .filter_map(|(name, number)| Some((name, number.parse().ok()?)))
-        .collect();
+pub(super) fn rules(number: fn(&str) -> Option<u32>, capabilities: u64) -> Vec<Rule> {
     let mut verdicts = BTreeMap::new();
     let mut set = |name: &str, verdict| {
-        if let Some(number) = numbers.get(name) {
-            verdicts.insert(*number, verdict);
+        if let Some(number) = number(name) {
+            verdicts.insert(number, verdict);
         }
     };
     for name in ALWAYS.split(' ') {

@@ -1,4 +1,5 @@
 use super::{
+    architecture::{ARM, Architecture, X86},
     filter::{ENOSYS, EPERM, Instruction},
     *,
 };
@@ -41,11 +42,7 @@ fn refused(error: u16) -> u32 {
 }
 
 fn number_of(architecture: &Architecture, name: &str) -> u32 {
-    let entry = architecture
-        .numbers
-        .split(' ')
-        .find(|entry| entry.split_once('=').is_some_and(|(known, _)| known == name));
-    entry.and_then(|entry| entry.split_once('=')).unwrap().1.parse().unwrap()
+    (architecture.number)(name).unwrap()
 }
 
 #[test]
@@ -53,7 +50,7 @@ fn every_number_gets_the_verdict_of_its_rule() {
     let program = program(1 << 18);
     assert!(program.len() < 4096, "the kernel takes no more: {}", program.len());
     for architecture in &ARCHITECTURES {
-        let rules = profile::rules(architecture.numbers, 1 << 18);
+        let rules = profile::rules(architecture.number, 1 << 18);
         assert_eq!(rules[0].0, 0);
         for number in 0..1_000 {
             let (_, verdict) = rules.iter().rev().find(|(from, _)| *from <= number).unwrap();
@@ -119,4 +116,25 @@ fn capabilities_open_their_calls() {
 fn x32_calls_are_refused() {
     let program = program(u64::MAX);
     assert_eq!(run(&program, ARCHITECTURES[0].audit, 0x4000_0000, 0), refused(EPERM));
+}
+
+/// An update of the `syscalls` crate must not change the filter unnoticed.
+#[test]
+fn every_abi_allows_exactly_the_recorded_numbers() {
+    let mut lines = include_str!("allowed.txt").lines().skip(1);
+    for architecture in X86.iter().chain(&ARM) {
+        for capabilities in [0, u64::MAX] {
+            let line = lines.next().unwrap();
+            let expected = line.split(' ').skip(2).flat_map(|range| {
+                let (first, last) = range.split_once('-').unwrap_or((range, range));
+                first.parse::<u32>().unwrap()..=last.parse().unwrap()
+            });
+            let rules = filter::by_number(&profile::rules(architecture.number, capabilities));
+            let program = filter::by_architecture([(architecture.audit, rules)].into_iter());
+            let allowed = (0..1_000)
+                .chain(0xf_0000..0xf_0100)
+                .filter(|number| run(&program, architecture.audit, *number, 0) == ALLOWED);
+            assert_eq!(allowed.collect::<Vec<_>>(), expected.collect::<Vec<_>>(), "{line}");
+        }
+    }
 }

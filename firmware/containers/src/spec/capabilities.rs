@@ -1,120 +1,66 @@
 //! Capabilities: Docker's default set, what is added and what is dropped.
 
+use oci_spec::runtime::LinuxCapabilities;
+use rustix::thread::{CapabilitySet, capabilities};
+
 use super::SpecError;
 
-/// All capabilities, by their numbers in the kernel.
-const ALL: [&str; 41] = [
-    "CAP_CHOWN",
-    "CAP_DAC_OVERRIDE",
-    "CAP_DAC_READ_SEARCH",
-    "CAP_FOWNER",
-    "CAP_FSETID",
-    "CAP_KILL",
-    "CAP_SETGID",
-    "CAP_SETUID",
-    "CAP_SETPCAP",
-    "CAP_LINUX_IMMUTABLE",
-    "CAP_NET_BIND_SERVICE",
-    "CAP_NET_BROADCAST",
-    "CAP_NET_ADMIN",
-    "CAP_NET_RAW",
-    "CAP_IPC_LOCK",
-    "CAP_IPC_OWNER",
-    "CAP_SYS_MODULE",
-    "CAP_SYS_RAWIO",
-    "CAP_SYS_CHROOT",
-    "CAP_SYS_PTRACE",
-    "CAP_SYS_PACCT",
-    "CAP_SYS_ADMIN",
-    "CAP_SYS_BOOT",
-    "CAP_SYS_NICE",
-    "CAP_SYS_RESOURCE",
-    "CAP_SYS_TIME",
-    "CAP_SYS_TTY_CONFIG",
-    "CAP_MKNOD",
-    "CAP_LEASE",
-    "CAP_AUDIT_WRITE",
-    "CAP_AUDIT_CONTROL",
-    "CAP_SETFCAP",
-    "CAP_MAC_OVERRIDE",
-    "CAP_MAC_ADMIN",
-    "CAP_SYSLOG",
-    "CAP_WAKE_ALARM",
-    "CAP_BLOCK_SUSPEND",
-    "CAP_AUDIT_READ",
-    "CAP_PERFMON",
-    "CAP_BPF",
-    "CAP_CHECKPOINT_RESTORE",
-];
+/// Docker's default set.
+const DEFAULT: CapabilitySet = CapabilitySet::CHOWN
+    .union(CapabilitySet::DAC_OVERRIDE)
+    .union(CapabilitySet::FSETID)
+    .union(CapabilitySet::FOWNER)
+    .union(CapabilitySet::MKNOD)
+    .union(CapabilitySet::NET_RAW)
+    .union(CapabilitySet::SETGID)
+    .union(CapabilitySet::SETUID)
+    .union(CapabilitySet::SETFCAP)
+    .union(CapabilitySet::SETPCAP)
+    .union(CapabilitySet::NET_BIND_SERVICE)
+    .union(CapabilitySet::SYS_CHROOT)
+    .union(CapabilitySet::KILL)
+    .union(CapabilitySet::AUDIT_WRITE);
 
-/// What a container has if nobody says otherwise: Docker's list.
-const DEFAULT: [&str; 14] = [
-    "CAP_CHOWN",
-    "CAP_DAC_OVERRIDE",
-    "CAP_FSETID",
-    "CAP_FOWNER",
-    "CAP_MKNOD",
-    "CAP_NET_RAW",
-    "CAP_SETGID",
-    "CAP_SETUID",
-    "CAP_SETFCAP",
-    "CAP_SETPCAP",
-    "CAP_NET_BIND_SERVICE",
-    "CAP_SYS_CHROOT",
-    "CAP_KILL",
-    "CAP_AUDIT_WRITE",
-];
-
-/// The capabilities of a container, in the order of their numbers.
+/// The capabilities of a container.
 ///
-/// As Docker reads the two lists: `ALL` in the added list starts from all, `ALL` in the dropped
-/// list starts from none, and what is named in the other list still counts. Nobody can give what
-/// this process does not have (`own`, a bit each): a name is refused, `ALL` is all of those.
+/// As in Docker, `ALL` in the added list starts from all, `ALL` in the dropped list starts from none,
+/// and the other list still applies. A container gets only what this process has (`own`): any other
+/// name is rejected, and `ALL` means `own`.
 pub(super) fn effective(
-    own: u64,
+    own: CapabilitySet,
     added: &[String],
     dropped: &[String],
-) -> Result<Vec<&'static str>, SpecError> {
-    let has = |name: &str| own & mask_of(std::iter::once(name)) != 0;
+) -> Result<CapabilitySet, SpecError> {
     let (added, adds_all) = read("capabilities_added", added)?;
     let (dropped, drops_all) = read("capabilities_dropped", dropped)?;
-    if let Some(name) = added.iter().find(|name| !has(name)) {
-        let reason = format!("capability {name} is not available on this node");
+    if let Some((name, _)) = (added - own).iter_names().next() {
+        let reason = format!("capability CAP_{name} is not available on this node");
         return Err(SpecError::new("capabilities_added", reason));
     }
-    let is_given = |name: &&str| match (adds_all, drops_all) {
-        (true, _) => !dropped.contains(name),
-        (false, true) => added.contains(name),
-        (false, false) => {
-            added.contains(name) || (DEFAULT.contains(name) && !dropped.contains(name))
-        }
-    };
-    Ok(ALL.into_iter().filter(is_given).filter(|name| has(name)).collect())
+    Ok(match (adds_all, drops_all) {
+        (true, _) => own - dropped,
+        (false, true) => added,
+        (false, false) => ((DEFAULT & own) - dropped) | added,
+    })
 }
 
-/// The capabilities that this process can give, a bit each; all if the kernel does not say.
-pub(super) fn own() -> u64 {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let line = status.lines().find_map(|line| line.strip_prefix("CapPrm:"));
-    line.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(u64::MAX)
+/// The capabilities that this process can give; all if the kernel does not report them.
+pub(super) fn own() -> CapabilitySet {
+    capabilities(None).map_or(CapabilitySet::all(), |sets| sets.permitted)
 }
 
-/// All capabilities that this process can give.
-pub(super) fn all() -> Vec<&'static str> {
-    let own = own();
-    let has = |name: &&str| own & mask_of(std::iter::once(*name)) != 0;
-    ALL.into_iter().filter(has).collect()
+/// Sets only the bounding set. The helper reduces the others itself, after it has used them to install
+/// the seccomp filter.
+pub(super) fn bounded(set: CapabilitySet) -> LinuxCapabilities {
+    let names = set.iter_names().filter_map(|(name, _)| name.parse().ok());
+    let mut sets = LinuxCapabilities::default();
+    sets.set_bounding(Some(names.collect()));
+    sets.set_effective(None).set_permitted(None).set_inheritable(None).set_ambient(None);
+    sets
 }
 
-/// A bit for each capability, by its number in the kernel.
-pub(crate) fn mask_of<'a>(names: impl Iterator<Item = &'a str>) -> u64 {
-    names
-        .filter_map(|name| ALL.iter().position(|known| *known == name))
-        .fold(0, |mask, number| mask | 1 << number)
-}
-
-fn read(field: &str, names: &[String]) -> Result<(Vec<&'static str>, bool), SpecError> {
-    let mut known = Vec::new();
+fn read(field: &str, names: &[String]) -> Result<(CapabilitySet, bool), SpecError> {
+    let mut known = CapabilitySet::empty();
     let mut is_all = false;
     for name in names {
         let upper = name.to_ascii_uppercase();
@@ -123,13 +69,12 @@ fn read(field: &str, names: &[String]) -> Result<(Vec<&'static str>, bool), Spec
             is_all = true;
             continue;
         }
-        let found = ALL.iter().find(|known| known.strip_prefix("CAP_") == Some(short));
-        known.push(*found.ok_or_else(|| {
+        known |= CapabilitySet::from_name(short).ok_or_else(|| {
             SpecError::new(
                 field,
                 format!("unknown capability `{name}`: expected a name such as CAP_NET_ADMIN"),
             )
-        })?);
+        })?;
     }
     Ok((known, is_all))
 }
@@ -138,25 +83,25 @@ fn read(field: &str, names: &[String]) -> Result<(Vec<&'static str>, bool), Spec
 mod tests {
     use super::*;
 
-    fn of(added: &[&str], dropped: &[&str]) -> Vec<&'static str> {
+    fn of(added: &[&str], dropped: &[&str]) -> CapabilitySet {
         let owned =
             |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
-        effective(u64::MAX, &owned(added), &owned(dropped)).unwrap()
+        effective(CapabilitySet::all(), &owned(added), &owned(dropped)).unwrap()
     }
 
     #[test]
     fn the_lists_are_read_as_docker_reads_them() {
-        assert_eq!(of(&[], &[]).len(), DEFAULT.len());
-        assert!(of(&["NET_ADMIN"], &[]).contains(&"CAP_NET_ADMIN"));
-        assert!(!of(&[], &["cap_chown"]).contains(&"CAP_CHOWN"));
-        assert_eq!(of(&["CHOWN"], &["ALL"]), ["CAP_CHOWN"]);
-        assert_eq!(of(&["ALL"], &[]).len(), ALL.len());
-        assert_eq!(of(&["ALL"], &["SYS_ADMIN"]).len(), ALL.len() - 1);
+        assert_eq!(of(&[], &[]).bits(), 0xa804_25fb, "CapBnd of a Docker container");
+        assert!(of(&["NET_ADMIN"], &[]).contains(CapabilitySet::NET_ADMIN));
+        assert!(!of(&[], &["cap_chown"]).contains(CapabilitySet::CHOWN));
+        assert_eq!(of(&["CHOWN"], &["ALL"]), CapabilitySet::CHOWN);
+        assert_eq!(of(&["ALL"], &[]), CapabilitySet::all());
+        assert_eq!(of(&["ALL"], &["SYS_ADMIN"]), !CapabilitySet::SYS_ADMIN);
     }
 
     #[test]
     fn a_capability_that_is_none_is_refused_by_field() {
-        let error = effective(u64::MAX, &["CAP_FLY".to_owned()], &[]).unwrap_err();
+        let error = effective(CapabilitySet::all(), &["CAP_FLY".to_owned()], &[]).unwrap_err();
         assert_eq!(
             error.to_string(),
             "capabilities_added: unknown capability `CAP_FLY`: expected a name such as CAP_NET_ADMIN"
@@ -165,14 +110,17 @@ mod tests {
 
     #[test]
     fn nobody_gives_what_he_does_not_have() {
-        let own = !(1 << 24);
+        let own = !CapabilitySet::SYS_RESOURCE;
         let error = effective(own, &["SYS_RESOURCE".to_owned()], &[]).unwrap_err();
         assert!(error.reason.contains("CAP_SYS_RESOURCE is not available on this node"), "{error}");
-        assert_eq!(effective(own, &["ALL".to_owned()], &[]).unwrap().len(), ALL.len() - 1);
+        assert_eq!(effective(own, &["ALL".to_owned()], &[]).unwrap(), own);
     }
 
     #[test]
-    fn bits_are_the_kernels() {
-        assert_eq!(mask_of(["CAP_CHOWN", "CAP_SYS_ADMIN"].into_iter()), 1 | 1 << 21);
+    fn every_capability_has_the_same_name_in_the_specification() {
+        let sets = bounded(CapabilitySet::all());
+        let names = sets.bounding().iter().flatten().map(ToString::to_string);
+        let set: CapabilitySet = names.filter_map(|name| CapabilitySet::from_name(&name)).collect();
+        assert_eq!(set.bits(), (1 << 41) - 1);
     }
 }

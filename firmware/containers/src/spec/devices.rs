@@ -7,7 +7,7 @@ use std::{
 };
 
 use nix::libc::{major, minor};
-use serde_json::{Value, json};
+use oci_spec::runtime::{LinuxDevice, LinuxDeviceCgroup, LinuxDeviceType};
 
 use super::SpecError;
 use crate::{Device, Privileges};
@@ -20,14 +20,15 @@ const DEVICES: usize = 4_096;
 
 /// The nodes in the container, and the rules on what may be used.
 pub(super) struct Devices {
-    pub(super) nodes: Vec<Value>,
-    pub(super) rules: Vec<Value>,
+    pub(super) nodes: Vec<LinuxDevice>,
+    pub(super) rules: Vec<LinuxDeviceCgroup>,
 }
 
 pub(super) fn write(privileges: &Privileges) -> Result<Devices, SpecError> {
     let everything = privileges.is_privileged;
-    let mut devices =
-        Devices { nodes: Vec::new(), rules: vec![json!({ "allow": everything, "access": "rwm" })] };
+    let mut default = LinuxDeviceCgroup::default();
+    default.set_allow(everything).set_access(Some("rwm".to_owned()));
+    let mut devices = Devices { nodes: Vec::new(), rules: vec![default] };
     if everything {
         devices.add_folder(Path::new("/dev"), Path::new("/dev"), "rwm", DEPTH);
     }
@@ -77,7 +78,7 @@ impl Devices {
         }
         match node(&path, target, access).map_err(missing)? {
             Some((node, rule)) => {
-                self.nodes.retain(|other| other["path"] != node["path"]);
+                self.nodes.retain(|other| other.path() != node.path());
                 self.nodes.push(node);
                 self.rules.push(rule);
                 Ok(())
@@ -112,30 +113,28 @@ impl Devices {
 }
 
 /// A device's node and the rule that lets it be used; `None` if the path is something else.
-fn node(path: &Path, target: &Path, access: &str) -> io::Result<Option<(Value, Value)>> {
+fn node(
+    path: &Path,
+    target: &Path,
+    access: &str,
+) -> io::Result<Option<(LinuxDevice, LinuxDeviceCgroup)>> {
     let metadata = fs::symlink_metadata(path)?;
     let kind = match metadata.file_type() {
-        kind if kind.is_char_device() => "c",
-        kind if kind.is_block_device() => "b",
+        kind if kind.is_char_device() => LinuxDeviceType::C,
+        kind if kind.is_block_device() => LinuxDeviceType::B,
         _ => return Ok(None),
     };
     let (major, minor) = (major(metadata.rdev()), minor(metadata.rdev()));
-    let node = json!({
-        "path": target,
-        "type": kind,
-        "major": major,
-        "minor": minor,
-        "fileMode": metadata.mode() & 0o777,
-        "uid": metadata.uid(),
-        "gid": metadata.gid(),
-    });
-    let rule =
-        json!({ "allow": true, "type": kind, "major": major, "minor": minor, "access": access });
+    let mut node = LinuxDevice::default();
+    node.set_path(target.to_owned()).set_typ(kind).set_major(major.into()).set_minor(minor.into());
+    node.set_file_mode(Some(metadata.mode() & 0o777));
+    node.set_uid(Some(metadata.uid())).set_gid(Some(metadata.gid()));
+    let rule = allow(kind, Some(major), Some(minor), access);
     Ok(Some((node, rule)))
 }
 
 /// `c 189:* rwm`, as cgroups have it.
-fn read_rule(text: &str) -> Option<Value> {
+fn read_rule(text: &str) -> Option<LinuxDeviceCgroup> {
     let mut words = text.split_whitespace();
     let (kind, numbers, access) = (words.next()?, words.next()?, words.next()?);
     let (major, minor) = numbers.split_once(':')?;
@@ -143,17 +142,27 @@ fn read_rule(text: &str) -> Option<Value> {
     if !is_known || words.next().is_some() {
         return None;
     }
-    let mut rule = json!({ "allow": true, "type": kind, "access": access });
-    for (name, number) in [("major", major), ("minor", minor)] {
-        if number != "*" {
-            rule[name] = json!(number.parse::<u32>().ok()?);
-        }
-    }
-    Some(rule)
+    let number = |text: &str| if text == "*" { Some(None) } else { text.parse().ok().map(Some) };
+    Some(allow(kind.parse().ok()?, number(major)?, number(minor)?, access))
+}
+
+/// A rule that allows access to devices. A missing number matches any.
+fn allow(
+    kind: LinuxDeviceType,
+    major: Option<u32>,
+    minor: Option<u32>,
+    access: &str,
+) -> LinuxDeviceCgroup {
+    let mut rule = LinuxDeviceCgroup::default();
+    rule.set_allow(true).set_typ(Some(kind)).set_access(Some(access.to_owned()));
+    rule.set_major(major.map(i64::from)).set_minor(minor.map(i64::from));
+    rule
 }
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     fn device(source: &str, access: &str) -> Privileges {
@@ -164,9 +173,9 @@ mod tests {
     #[test]
     fn a_device_is_a_node_and_the_right_to_use_it() {
         let devices = write(&device("/dev/null", "rw")).unwrap();
-        assert_eq!(devices.nodes[0]["path"], json!("/dev/null"));
+        assert_eq!(devices.nodes[0].path(), Path::new("/dev/null"));
         let rule = json!({ "allow": true, "type": "c", "major": 1, "minor": 3, "access": "rw" });
-        assert_eq!(devices.rules, [json!({ "allow": false, "access": "rwm" }), rule]);
+        assert_eq!(json!(devices.rules), json!([{ "allow": false, "access": "rwm" }, rule]));
     }
 
     #[test]
@@ -180,7 +189,7 @@ mod tests {
     #[test]
     fn rules_are_read_as_cgroups_have_them() {
         let rule = json!({ "allow": true, "type": "c", "major": 189, "access": "rmw" });
-        assert_eq!(read_rule("c 189:* rmw"), Some(rule));
+        assert_eq!(json!(read_rule("c 189:* rmw")), rule);
         for text in ["", "c 189 rwm", "x 1:2 r", "c 1:2 q", "c 1:2 r more", "c one:2 r"] {
             assert_eq!(read_rule(text), None, "{text}");
         }

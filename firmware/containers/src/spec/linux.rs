@@ -1,7 +1,12 @@
 //! The Linux part of a specification: namespaces, cgroup and limits, what is hidden.
 
+use std::collections::HashMap;
+
 use bramble_cluster::{Labels, ResourceLimits};
-use serde_json::{Value, json};
+use oci_spec::runtime::{
+    Linux, LinuxBuilder, LinuxCpu, LinuxMemory, LinuxNamespaceBuilder, LinuxNamespaceType,
+    LinuxPids, LinuxResources,
+};
 
 use super::{SpecError, devices};
 use crate::{ContainerRequest, Layout, Namespace, NetworkMode, Share, cgroups};
@@ -31,48 +36,45 @@ const MASKED: [&str; 11] = [
 const READ_ONLY: [&str; 5] =
     ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
-pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Value, SpecError> {
-    let mut namespaces = vec![json!({ "type": "mount" })];
-    let sharing = &request.sharing;
-    for (kind, whose) in
-        [("pid", &sharing.processes), ("ipc", &sharing.ipc), ("uts", &sharing.hostname)]
-    {
-        match whose {
-            Namespace::Own => namespaces.push(json!({ "type": kind })),
+pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Linux, SpecError> {
+    let namespace = |kind: LinuxNamespaceType| LinuxNamespaceBuilder::default().typ(kind);
+    let mut namespaces = vec![namespace(LinuxNamespaceType::Mount).build()?];
+    for (kind, owner) in [
+        (LinuxNamespaceType::Pid, &request.sharing.processes),
+        (LinuxNamespaceType::Ipc, &request.sharing.ipc),
+        (LinuxNamespaceType::Uts, &request.sharing.hostname),
+    ] {
+        match owner {
+            Namespace::Own => namespaces.push(namespace(kind).build()?),
             Namespace::Board => {}
-            Namespace::Of(process) => {
-                let path = format!("/proc/{process}/ns/{kind}");
-                namespaces.push(json!({ "type": kind, "path": path }));
+            Namespace::Of(pid) => {
+                namespaces.push(namespace(kind).path(format!("/proc/{pid}/ns/{kind}")).build()?);
             }
         }
     }
     if cgroups::is_unified() {
-        namespaces.push(json!({ "type": "cgroup" }));
+        namespaces.push(namespace(LinuxNamespaceType::Cgroup).build()?);
     }
-    let has_network = match &request.network {
-        NetworkMode::Own(network) => {
-            namespaces.push(json!({ "type": "network", "path": network.namespace }));
-            true
-        }
-        NetworkMode::Board => false,
-    };
+    if let NetworkMode::Own(network) = &request.network {
+        namespaces.push(namespace(LinuxNamespaceType::Network).path(&network.namespace).build()?);
+    }
     let devices = devices::write(&request.privileges)?;
     let mut resources = resources(&request.resources, &request.share, has_swap())?;
-    resources["devices"] = json!(devices.rules);
-    Ok(json!({
-        "cgroupsPath": layout.container_cgroup(request.id),
-        "namespaces": namespaces,
-        "resources": resources,
-        "devices": devices.nodes,
-        "sysctl": sysctls(&request.spec.sysctls, has_network)?,
-        "maskedPaths": hidden(&request.privileges.masked_paths, &MASKED),
-        "readonlyPaths": hidden(&request.privileges.read_only_paths, &READ_ONLY),
-    }))
+    resources.set_devices(Some(devices.rules));
+    Ok(LinuxBuilder::default()
+        .cgroups_path(layout.container_cgroup(request.id))
+        .namespaces(namespaces)
+        .resources(resources)
+        .devices(devices.nodes)
+        .sysctl(sysctls(&request.spec.sysctls, request.network != NetworkMode::Board)?)
+        .masked_paths(hidden(&request.privileges.masked_paths, &MASKED))
+        .readonly_paths(hidden(&request.privileges.read_only_paths, &READ_ONLY))
+        .build()?)
 }
 
 /// Which paths are kept from a container.
-fn hidden(asked: &Option<Vec<String>>, usual: &[&str]) -> Value {
-    asked.as_ref().map_or_else(|| json!(usual), |paths| json!(paths))
+fn hidden(asked: &Option<Vec<String>>, usual: &[&str]) -> Vec<String> {
+    asked.clone().unwrap_or_else(|| usual.iter().map(ToString::to_string).collect())
 }
 
 /// Whether containers can swap, and be kept from it: cgroup v1 often cannot.
@@ -81,47 +83,47 @@ fn has_swap() -> bool {
     swaps.lines().count() > 1 && std::path::Path::new("/sys/fs/cgroup/cgroup.controllers").exists()
 }
 
-fn resources(limits: &ResourceLimits, share: &Share, has_swap: bool) -> Result<Value, SpecError> {
-    let mut resources = json!({});
+fn resources(
+    limits: &ResourceLimits,
+    share: &Share,
+    has_swap: bool,
+) -> Result<LinuxResources, SpecError> {
+    let signed = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
+    let (mut memory, mut cpu, mut pids) =
+        (LinuxMemory::default(), LinuxCpu::default(), LinuxPids::default());
     if limits.limit_memory_bytes != 0 {
         if limits.limit_memory_bytes < LEAST_MEMORY {
             let reason = format!("{} is below the minimum of 6 MiB", limits.limit_memory_bytes);
             return Err(SpecError::new("resources.limit_memory_bytes", reason));
         }
-        let limit = i64::try_from(limits.limit_memory_bytes).unwrap_or(i64::MAX);
-        resources["memory"] = json!({ "limit": limit });
-        if has_swap {
-            // Memory and swap together, as Docker has it: a limit that swap undoes is none.
-            let usual = limit.saturating_mul(2);
-            let asked = share.memory_and_swap_bytes;
-            resources["memory"]["swap"] = json!(if asked == 0 { usual } else { asked });
-        }
+        let limit = signed(limits.limit_memory_bytes);
+        // As in Docker, memory and swap together default to twice the limit.
+        let swap =
+            unless_default(share.memory_and_swap_bytes).unwrap_or_else(|| limit.saturating_mul(2));
+        memory.set_limit(Some(limit)).set_swap(has_swap.then_some(swap));
     }
+    memory.set_reservation(unless_default(share.kept_memory_bytes));
     if limits.limit_nano_cpus != 0 {
         let quota = (limits.limit_nano_cpus / (1_000_000_000 / CPU_PERIOD)).max(LEAST_QUOTA);
-        let quota = i64::try_from(quota).unwrap_or(i64::MAX);
-        resources["cpu"] = json!({ "quota": quota, "period": CPU_PERIOD });
+        cpu.set_quota(Some(signed(quota))).set_period(Some(CPU_PERIOD));
     }
-    if share.kept_memory_bytes != 0 {
-        resources["memory"]["reservation"] = json!(share.kept_memory_bytes);
-    }
-    if share.cpu_weight != 0 {
-        resources["cpu"]["shares"] = json!(share.cpu_weight);
-    }
-    for (name, list) in [("cpus", &share.cpus), ("mems", &share.memory_nodes)] {
-        if !list.is_empty() {
-            resources["cpu"][name] = json!(list);
-        }
-    }
-    if limits.limit_pids != 0 {
-        let limit = i64::try_from(limits.limit_pids).unwrap_or(i64::MAX);
-        resources["pids"] = json!({ "limit": limit });
-    }
+    cpu.set_shares(unless_default(share.cpu_weight));
+    cpu.set_cpus(unless_default(share.cpus.clone()));
+    cpu.set_mems(unless_default(share.memory_nodes.clone()));
+    pids.set_limit(signed(limits.limit_pids));
+    // An empty section would still require its cgroup controller.
+    let mut resources = LinuxResources::default();
+    resources.set_memory(unless_default(memory));
+    resources.set_cpu(unless_default(cpu)).set_pids(unless_default(pids));
     Ok(resources)
 }
 
+fn unless_default<T: Default + PartialEq>(value: T) -> Option<T> {
+    (value != T::default()).then_some(value)
+}
+
 /// Kernel parameters of the container's own namespaces; others are the board's.
-fn sysctls(asked: &Labels, has_network: bool) -> Result<Value, SpecError> {
+fn sysctls(asked: &Labels, has_network: bool) -> Result<HashMap<String, String>, SpecError> {
     const IPC: [&str; 8] = [
         "kernel.msgmax",
         "kernel.msgmnb",
@@ -153,12 +155,12 @@ fn sysctls(asked: &Labels, has_network: bool) -> Result<Value, SpecError> {
             return Err(SpecError::new(field, "contains a NUL byte"));
         }
     }
-    let mut sysctls = Labels::new();
+    let mut sysctls = HashMap::new();
     if has_network {
         // As in Docker: programs that are not root listen at port 80 too, and ping.
         sysctls.insert("net.ipv4.ip_unprivileged_port_start".to_owned(), "0".to_owned());
         sysctls.insert("net.ipv4.ping_group_range".to_owned(), "0 2147483647".to_owned());
     }
     sysctls.extend(asked.clone());
-    Ok(json!(sysctls))
+    Ok(sysctls)
 }

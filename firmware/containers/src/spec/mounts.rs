@@ -6,7 +6,7 @@ use std::{
 };
 
 use bramble_cluster::{ContainerId, ContainerSpec, Mount, MountKind, Propagation, SUBPATH_LABEL};
-use serde_json::{Value, json};
+use oci_spec::runtime::Mount as OciMount;
 
 use super::{SpecError, bundle_file};
 use crate::{
@@ -24,7 +24,7 @@ const SYSTEMD: &str = "/sys/fs/cgroup/systemd";
 
 /// The mounts of a container.
 pub(super) struct Mounts {
-    pub(super) entries: Vec<Value>,
+    pub(super) entries: Vec<OciMount>,
     pub(super) volumes: Vec<NewVolume>,
     /// Folders of the board that have to be made.
     pub(super) folders: Vec<PathBuf>,
@@ -50,7 +50,7 @@ pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Mount
             return Err(SpecError::new(format!("{field}.target"), reason));
         }
         // What is asked for replaces what every container has there.
-        system.retain(|entry| entry["destination"] != json!(target));
+        system.retain(|entry| *entry.destination() != target);
         mounts.add(layout, request.id, &field, mount, target)?;
     }
     for (index, file) in request.files.iter().enumerate() {
@@ -77,13 +77,9 @@ pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Mount
     }
     // A mount hides earlier mounts below its target, so parents go first. System mounts stay in
     // front: a bind of the host's `/dev` is meant to cover the default `/dev/pts` and `/dev/shm`.
-    mounts.entries.sort_by_key(depth);
+    mounts.entries.sort_by_key(|entry| entry.destination().components().count());
     mounts.entries.splice(..0, system);
     Ok(mounts)
-}
-
-fn depth(entry: &Value) -> usize {
-    Path::new(entry["destination"].as_str().unwrap_or_default()).components().count()
 }
 
 impl Mounts {
@@ -117,7 +113,7 @@ impl Mounts {
     /// The kernel's own file systems may be written.
     fn open_system(&mut self) {
         for entry in &mut self.entries {
-            if let Some(options) = entry["options"].as_array_mut() {
+            if let Some(options) = entry.options_mut() {
                 options.retain(|option| option != "ro");
             }
         }
@@ -125,7 +121,7 @@ impl Mounts {
 
     /// The board's own folder stands in for the container's.
     fn share(&mut self, path: &str) {
-        self.entries.retain(|entry| entry["destination"] != json!(path));
+        self.entries.retain(|entry| entry.destination() != Path::new(path));
         if Path::new(path).is_dir() {
             self.entries.push(entry(path, "bind", Path::new(path), &["rbind", "rprivate"]));
         }
@@ -193,7 +189,7 @@ impl Mounts {
 }
 
 /// What every container has.
-fn defaults(spec: &ContainerSpec, is_privileged: bool) -> Vec<Value> {
+fn defaults(spec: &ContainerSpec, is_privileged: bool) -> Vec<OciMount> {
     let shared = spec.shared_memory_bytes;
     let shared = format!("size={}", if shared == 0 { SHARED_MEMORY } else { shared });
     let safe = ["nosuid", "noexec", "nodev"];
@@ -230,8 +226,12 @@ fn defaults(spec: &ContainerSpec, is_privileged: bool) -> Vec<Value> {
     all
 }
 
-fn entry(target: impl AsRef<Path>, kind: &str, source: &Path, options: &[&str]) -> Value {
-    json!({ "destination": target.as_ref(), "type": kind, "source": source, "options": options })
+fn entry(target: impl AsRef<Path>, kind: &str, source: &Path, options: &[&str]) -> OciMount {
+    let mut mount = OciMount::default();
+    mount.set_destination(target.as_ref().to_owned()).set_source(Some(source.to_owned()));
+    mount.set_typ(Some(kind.to_owned()));
+    mount.set_options(Some(options.iter().map(ToString::to_string).collect()));
+    mount
 }
 
 fn target(field: &str, text: &str) -> Result<PathBuf, SpecError> {

@@ -2,13 +2,19 @@
 
 use bramble_cluster::{ContainerSpec, Ulimit};
 use nix::sys::resource::{Resource, getrlimit};
-use serde_json::{Value, json};
+use oci_spec::runtime::{
+    BoxBuilder, PosixRlimit, PosixRlimitBuilder, PosixRlimitType, Process, ProcessBuilder, User,
+};
+use rustix::thread::CapabilitySet;
 
 use super::{
-    SpecError, UNCONFINED, capabilities,
+    SpecError, capabilities,
     user::{Identity, Tables},
 };
-use crate::{ContainerRequest, ExecRequest};
+use crate::{
+    ContainerRequest, ExecRequest,
+    runtime_spec::{ExecSpec, RuntimeSpec},
+};
 
 /// Where programs are looked for unless the image says otherwise.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -19,8 +25,8 @@ const DEFAULT_FILES: (u64, u64) = (65_536, 524_288);
 pub(super) fn write(
     request: &ContainerRequest,
     hostname: &str,
-    capabilities: &[&str],
-) -> Result<Value, SpecError> {
+    capabilities: CapabilitySet,
+) -> Result<Process, SpecError> {
     let spec = &request.spec;
     let tables = Tables::read(&request.rootfs);
     let mut identity = tables.find("user", &spec.user)?;
@@ -33,20 +39,20 @@ pub(super) fn write(
             format!("{} is out of range: expected -1000 to 1000", spec.oom_score_adjustment);
         return Err(SpecError::new("oom_score_adjustment", reason));
     }
-    let mut process = json!({
-        "terminal": spec.has_terminal,
-        "user": user(&identity),
-        "args": arguments(spec)?,
-        "env": environment(spec, hostname, &identity)?,
-        "cwd": absolute("directory", &spec.directory)?,
-        "capabilities": capability_sets(capabilities),
-        "rlimits": limits(&spec.ulimits)?,
-        "noNewPrivileges": request.privileges.has_no_new_privileges,
-    });
+    let mut process = ProcessBuilder::default()
+        .terminal(spec.has_terminal)
+        .user(user(&identity))
+        .args(arguments(spec)?)
+        .env(environment(spec, hostname, &identity)?)
+        .cwd(absolute("directory", &spec.directory)?)
+        .capabilities(capabilities::bounded(capabilities))
+        .rlimits(limits(&spec.ulimits)?)
+        .no_new_privileges(request.privileges.has_no_new_privileges)
+        .build()?;
     // A container that says nothing is not to inherit what protects the keeper. It is raised where
     // that is so, and otherwise left alone: a keeper without privileges may not lower anything.
     if spec.oom_score_adjustment != 0 || own_oom_score_adjustment() < 0 {
-        process["oomScoreAdj"] = json!(spec.oom_score_adjustment);
+        process.set_oom_score_adj(Some(spec.oom_score_adjustment));
     }
     Ok(process)
 }
@@ -57,15 +63,19 @@ fn own_oom_score_adjustment() -> i32 {
 }
 
 /// An exec's process: the container's, with what the request says.
-pub(super) fn write_exec(config: &Value, request: &ExecRequest) -> Result<Value, SpecError> {
+pub(crate) fn write_exec(
+    container: &RuntimeSpec,
+    request: &ExecRequest,
+) -> Result<ExecSpec, SpecError> {
     if request.command.is_empty() {
         return Err(SpecError::new("command", "must not be empty"));
     }
-    let mut process = config["process"].clone();
-    process["terminal"] = json!(request.has_terminal);
-    process["args"] = json!(checked("command", &request.command)?);
-    let mut environment: Vec<String> =
-        serde_json::from_value(process["env"].take()).unwrap_or_default();
+    let process = container.process().cloned();
+    let mut process =
+        process.ok_or_else(|| SpecError::new("process", "missing from the bundle"))?;
+    process.set_terminal(Some(request.has_terminal));
+    process.set_args(Some(checked("command", &request.command)?));
+    let mut environment = process.env_mut().take().unwrap_or_default();
     for entry in checked("environment", &request.environment)? {
         set(&mut environment, entry);
     }
@@ -73,47 +83,42 @@ pub(super) fn write_exec(config: &Value, request: &ExecRequest) -> Result<Value,
         environment.push("TERM=xterm".to_owned());
     }
     if let Some(size) = request.terminal_size.filter(|_| request.has_terminal) {
-        process["consoleSize"] = json!({ "height": size.rows, "width": size.columns });
+        let size = BoxBuilder::default().height(size.rows).width(size.columns).build()?;
+        process.set_console_size(Some(size));
     }
     if !request.directory.is_empty() {
-        process["cwd"] = json!(absolute("directory", &request.directory)?);
+        process.set_cwd(absolute("directory", &request.directory)?.into());
     }
     if !request.user.is_empty() {
-        let rootfs = config["root"]["path"].as_str().unwrap_or_default();
-        let tables = Tables::read(std::path::Path::new(rootfs));
+        let tables = Tables::read(container.rootfs());
         let identity = tables.find("user", &request.user)?;
-        move_home(&mut environment, &config["process"]["user"], &tables, &identity);
-        process["user"] = user(&identity);
+        move_home(&mut environment, process.user().uid(), &tables, &identity);
+        process.set_user(user(&identity));
     }
-    process["env"] = json!(environment);
+    process.set_env(Some(environment));
     if request.is_privileged {
-        process["capabilities"] = capability_sets(&capabilities::all());
-        process[UNCONFINED] = json!(true);
+        process.set_capabilities(Some(capabilities::bounded(capabilities::own())));
     }
-    Ok(process)
+    Ok(ExecSpec { process, is_unconfined: request.is_privileged })
 }
 
 /// Another user is at home elsewhere, unless somebody chose a home for all.
-fn move_home(environment: &mut Vec<String>, owner: &Value, tables: &Tables, identity: &Identity) {
-    let owner = owner["uid"].to_string();
+fn move_home(environment: &mut Vec<String>, owner: u32, tables: &Tables, identity: &Identity) {
+    let owner = owner.to_string();
     let owner = tables.find("user", &owner).map(|owner| format!("HOME={}", owner.home));
     if owner.is_ok_and(|home| environment.contains(&home)) {
         set(environment, format!("HOME={}", identity.home));
     }
 }
 
-fn user(identity: &Identity) -> Value {
+fn user(identity: &Identity) -> User {
     // The own group among the further ones, as after a login: a program that changes its group stays in
     // it, and does not get what a file denies to that group.
     let mut groups = vec![identity.group];
     groups.extend(identity.further_groups.iter().filter(|group| **group != identity.group));
-    json!({ "uid": identity.user, "gid": identity.group, "additionalGids": groups })
-}
-
-/// What the process may ever have. The helper's executor takes the rest away: it needs more than that
-/// itself, to put the filter of system calls in place.
-fn capability_sets(names: &[&str]) -> Value {
-    json!({ "bounding": names })
+    let mut user = User::default();
+    user.set_uid(identity.user).set_gid(identity.group).set_additional_gids(Some(groups));
+    user
 }
 
 fn arguments(spec: &ContainerSpec) -> Result<Vec<String>, SpecError> {
@@ -157,35 +162,20 @@ fn set(all: &mut Vec<String>, entry: String) {
     }
 }
 
-fn limits(ulimits: &[Ulimit]) -> Result<Value, SpecError> {
-    const NAMES: [&str; 16] = [
-        "as",
-        "core",
-        "cpu",
-        "data",
-        "fsize",
-        "locks",
-        "memlock",
-        "msgqueue",
-        "nice",
-        "nofile",
-        "nproc",
-        "rss",
-        "rtprio",
-        "rttime",
-        "sigpending",
-        "stack",
-    ];
+fn limits(ulimits: &[Ulimit]) -> Result<Vec<PosixRlimit>, SpecError> {
     // Not more than the keeper has: raising it again is not everybody's right.
     let (soft, hard) = DEFAULT_FILES;
     let own = getrlimit(Resource::RLIMIT_NOFILE).map_or(hard, |(_, hard)| hard);
     let (soft, hard) = (soft.min(own), hard.min(own));
-    let mut all = vec![json!({ "type": "RLIMIT_NOFILE", "soft": soft, "hard": hard })];
+    let limit = |kind: PosixRlimitType, soft: u64, hard: u64| {
+        PosixRlimitBuilder::default().typ(kind).soft(soft).hard(hard).build()
+    };
+    let mut all = vec![limit(PosixRlimitType::RlimitNofile, soft, hard)?];
     for (index, ulimit) in ulimits.iter().enumerate() {
         let field = || format!("ulimits[{index}]");
-        if !NAMES.contains(&ulimit.name.as_str()) {
-            return Err(SpecError::new(field(), format!("unknown ulimit `{}`", ulimit.name)));
-        }
+        let kind = format!("RLIMIT_{}", ulimit.name.to_ascii_uppercase()).parse();
+        let kind =
+            kind.map_err(|_| SpecError::new(field(), format!("unknown ulimit `{}`", ulimit.name)))?;
         // -1 is without limit, which the kernel writes as all bits set.
         let bound = |value: i64| match value {
             -1 => Ok(u64::MAX),
@@ -196,11 +186,10 @@ fn limits(ulimits: &[Ulimit]) -> Result<Value, SpecError> {
         if soft > hard {
             return Err(SpecError::new(field(), "the soft limit exceeds the hard limit"));
         }
-        let name = format!("RLIMIT_{}", ulimit.name.to_ascii_uppercase());
-        all.retain(|limit| limit["type"] != json!(name));
-        all.push(json!({ "type": name, "soft": soft, "hard": hard }));
+        all.retain(|limit| limit.typ() != kind);
+        all.push(limit(kind, soft, hard)?);
     }
-    Ok(Value::Array(all))
+    Ok(all)
 }
 
 /// An absolute directory; nothing said is the root.

@@ -1,9 +1,12 @@
 use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
-use bramble_cluster::{Healthcheck, Mount, MountKind, Propagation, ResourceLimits, Ulimit};
+use bramble_cluster::{Healthcheck, Labels, Mount, MountKind, Propagation, ResourceLimits, Ulimit};
+use serde_json::{Value, json};
 
 use super::*;
-use crate::{NetworkMode, Owner, Privileges, Share, Sharing, volumes::ANONYMOUS_LABEL};
+use crate::{
+    ExecRequest, NetworkMode, Owner, Privileges, Share, Sharing, volumes::ANONYMOUS_LABEL,
+};
 
 fn request(change: impl FnOnce(&mut ContainerRequest)) -> ContainerRequest {
     let mut request = ContainerRequest {
@@ -25,8 +28,16 @@ fn request(change: impl FnOnce(&mut ContainerRequest)) -> ContainerRequest {
     request
 }
 
+/// A bundle, with its specification as the JSON that the helper reads.
+struct Written {
+    config: Value,
+    order: OrderV1,
+    volumes: Vec<NewVolume>,
+}
+
 fn written(change: impl FnOnce(&mut ContainerRequest)) -> Written {
-    write(&Layout::new("/run/b", "/data/b", "/bramble"), &request(change)).unwrap()
+    let written = write(&Layout::new("/run/b", "/data/b", "/bramble"), &request(change)).unwrap();
+    Written { config: json!(written.config), order: written.order, volumes: written.volumes }
 }
 
 fn texts(list: &[&str]) -> Vec<String> {
@@ -209,4 +220,52 @@ fn mounts_follow_the_system_mounts_in_order_of_depth() {
     let position = |target| mounts.iter().position(|it| it["destination"] == target).unwrap();
     let order = ["/dev/shm", "/dev", "/a", "/etc", "/a/b", "/etc/hosts", "/a/b/c"].map(position);
     assert!(order.is_sorted(), "{order:?}");
+}
+
+/// The builders of `oci-spec` start from a sample container, with a host name, limits and capabilities.
+#[test]
+fn no_default_of_the_library_reaches_the_specification() {
+    let keys = |value: &Value| {
+        value.as_object().unwrap().keys().map(String::as_str).collect::<Vec<_>>().join(" ")
+    };
+    let config = written(|request| {
+        request.sharing.hostname = Namespace::Of(9);
+        request.spec.oom_score_adjustment = 5;
+    })
+    .config;
+    assert_eq!(keys(&config), "annotations linux mounts ociVersion process root");
+    assert_eq!(
+        keys(&config["process"]),
+        "args capabilities cwd env noNewPrivileges oomScoreAdj rlimits terminal user"
+    );
+    assert_eq!(keys(&config["process"]["capabilities"]), "bounding");
+    let linux = &config["linux"];
+    assert_eq!(
+        keys(linux),
+        "cgroupsPath devices maskedPaths namespaces readonlyPaths resources sysctl"
+    );
+    assert_eq!(linux["resources"], json!({ "devices": [{ "allow": false, "access": "rwm" }] }));
+    assert_eq!(linux["namespaces"][3], json!({ "type": "uts", "path": "/proc/9/ns/uts" }));
+    assert_eq!(config["root"], json!({ "path": "/nowhere", "readonly": false }));
+}
+
+#[test]
+fn an_exec_works_with_the_bundle_and_the_helper_of_an_older_release() {
+    let unlimited = json!([{ "type": "RLIMIT_MEMLOCK", "soft": u64::MAX, "hard": u64::MAX }]);
+    let older = json!({
+        "ociVersion": "1.2.0", "hostname": null, "root": { "path": "/nowhere", "readonly": false },
+        "process": {
+            "user": { "uid": 0, "gid": 0, "additionalGids": [0] }, "args": ["/program"], "cwd": "/",
+            "env": ["A=1"], "capabilities": { "bounding": ["CAP_CHOWN"] }, "rlimits": unlimited,
+        },
+    });
+    let older = serde_json::from_value(older).unwrap();
+    for is_privileged in [false, true] {
+        let request = ExecRequest { command: texts(&["id"]), is_privileged, ..Default::default() };
+        let exec = json!(write_exec(&older, &request).unwrap());
+        assert_eq!((&exec["args"], &exec["env"]), (&json!(["id"]), &json!(["A=1"])));
+        assert_eq!(exec[UNCONFINED], is_privileged);
+        let read: crate::runtime_spec::ExecSpec = serde_json::from_value(exec).unwrap();
+        assert_eq!(json!(read.process.rlimits()), unlimited);
+    }
 }

@@ -22,7 +22,7 @@ fn the_kernel_asks_the_program_at_each_access() {
     fs::create_dir(&cgroup).unwrap();
     // kmsg may be written, and not read.
     let rule = json!({ "allow": true, "type": "c", "major": 1, "minor": 11, "access": "w" });
-    attach_at(&cgroup, &[Rule::read(&rule).unwrap()]).unwrap();
+    attach_at(&cgroup, &[Rule::read(&serde_json::from_value(rule).unwrap()).unwrap()]).unwrap();
     let folder = tempfile::tempdir_in("/dev").unwrap();
     let node = folder.path().join("kmsg");
     let line = format!(
