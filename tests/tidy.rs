@@ -21,9 +21,13 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("images", &["cluster"]),
     ("network", &["cluster"]),
     ("host", &["cluster", "update"]),
-    ("agent", &["cluster", "planner", "peering", "containers", "images", "network", "host"]),
-    ("build", &["cluster", "containers", "images", "engine"]),
-    ("engine", &["cluster", "planner", "containers", "images", "network"]),
+    ("workload", &["cluster", "containers", "images", "network"]),
+    (
+        "agent",
+        &["cluster", "planner", "peering", "containers", "images", "network", "host", "workload"],
+    ),
+    ("build", &["cluster", "containers", "images", "workload", "engine"]),
+    ("engine", &["cluster", "planner", "containers", "images", "network", "workload"]),
     ("storage", &["cluster", "planner", "containers", "images", "engine"]),
     ("manager", &["cluster", "planner", "peering"]),
     // The API shows a board's containers and images as they are, without a copy of their types.
@@ -34,6 +38,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "peering",
             "containers",
             "images",
+            "workload",
             "agent",
             "engine",
             "build",
@@ -67,6 +72,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "images",
             "network",
             "host",
+            "workload",
             "agent",
             "engine",
             "build",
@@ -152,11 +158,14 @@ fn the_architecture_shows_who_may_import_whom() {
     let text = fs::read_to_string(root().join("ARCHITECTURE.md")).expect("it is there");
     let mut lines = text.lines().skip_while(|line| !line.contains("may import"));
     let header = lines.next().expect("a table");
-    let (from, to) = header.find("may import").zip(header.find("holds")).expect("its columns");
+    let from = header.find("may import").expect("its column");
     let mut rows = BTreeMap::new();
     for line in lines.take_while(|line| line.starts_with("  ")) {
         let (name, ring) = line[..from].split_once('/').expect("a folder and its ring");
-        rows.insert(name.trim(), (ring.trim(), &line[from..to]));
+        rows.insert(
+            name.trim(),
+            (ring.trim(), line[from..].split("  ").next().unwrap_or_default()),
+        );
     }
     let edge = rows.iter().filter(|(_, (ring, _))| *ring == "edge").map(|(name, _)| *name);
     for (krate, allowed) in MAY_IMPORT {

@@ -23,6 +23,7 @@ mod diagnostics;
 mod disks;
 mod dockerd;
 mod downloads;
+mod effective_spec;
 mod failover;
 mod footprint;
 mod formation;

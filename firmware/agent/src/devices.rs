@@ -2,9 +2,9 @@
 
 use std::{io, sync::Arc, thread, time::Duration};
 
-use bramble_cluster::{BoardDevice, DeviceUse, TaskPrivileges};
-use bramble_containers::{Device, Namespace, Privileges, Sharing};
+use bramble_cluster::{BoardDevice, DeviceUse};
 use bramble_host::{Announcements, Places, Sources, devices};
+use bramble_workload::DeviceMapping;
 use tokio::sync::watch;
 
 /// What is plugged in is announced in parts, and then its drivers are loaded.
@@ -62,36 +62,23 @@ impl WatchedDevices {
     }
 }
 
-/// What a task's container may do on this board; what the board lacks, in a person's words.
-pub(crate) fn privileges(
-    asked: &TaskPrivileges,
+/// Finds the devices that a task uses among those of this node.
+pub(crate) fn resolve(
+    used: &[DeviceUse],
     known: &[BoardDevice],
-) -> Result<(Privileges, Sharing), String> {
+) -> Result<Vec<DeviceMapping>, String> {
     let device = |used: &DeviceUse| {
         let source = used.source.find(known);
         let source =
             source.ok_or_else(|| format!("device {} not found on this node", used.source))?;
         let target = if used.target.is_empty() { source } else { used.target.as_str() };
-        Ok(Device { source: source.into(), target: target.into(), access: used.access.clone() })
+        Ok(DeviceMapping {
+            path_on_host: source.to_owned(),
+            path_in_container: target.to_owned(),
+            cgroup_permissions: used.access.clone(),
+        })
     };
-    // Nothing is hidden from who may do everything.
-    let nothing_hidden = asked.is_privileged.then(Vec::new);
-    let privileges = Privileges {
-        is_privileged: asked.is_privileged,
-        is_unconfined: asked.is_unconfined,
-        has_no_new_privileges: asked.has_no_new_privileges,
-        devices: asked.devices.iter().map(device).collect::<Result<_, String>>()?,
-        device_rules: Vec::new(),
-        masked_paths: nothing_hidden.clone(),
-        read_only_paths: nothing_hidden,
-    };
-    let namespace = |is_shared| if is_shared { Namespace::Board } else { Namespace::Own };
-    let sharing = Sharing {
-        processes: namespace(asked.shares_processes),
-        ipc: namespace(asked.shares_memory),
-        hostname: Namespace::Own,
-    };
-    Ok((privileges, sharing))
+    used.iter().map(device).collect()
 }
 
 #[cfg(test)]
@@ -107,21 +94,17 @@ mod tests {
             usb: Some(UsbDevice { vendor: 0x10c4, product: 0xea60, serial: String::new() }),
             ..BoardDevice::default()
         };
-        let mut asked = TaskPrivileges { shares_processes: true, ..TaskPrivileges::default() };
-        asked.devices =
-            ["usb:10c4:ea60:/dev/zigbee:rw", "/dev/fuse"].map(|it| it.parse().unwrap()).into();
-        let (privileges, sharing) = privileges(&asked, &[stick]).unwrap();
-        let device = |source: &str, target: &str, access: &str| Device {
-            source: source.into(),
-            target: target.into(),
-            access: access.to_owned(),
+        let used = ["usb:10c4:ea60:/dev/zigbee:rw", "/dev/fuse"].map(|it| it.parse().unwrap());
+        let device = |source: &str, target: &str, access: &str| DeviceMapping {
+            path_on_host: source.into(),
+            path_in_container: target.into(),
+            cgroup_permissions: access.to_owned(),
         };
         assert_eq!(
-            privileges.devices,
+            resolve(&used, &[stick]).unwrap(),
             [device("/dev/ttyUSB3", "/dev/zigbee", "rw"), device("/dev/fuse", "/dev/fuse", "rwm")]
         );
-        assert_eq!((sharing.processes, sharing.ipc), (Namespace::Board, Namespace::Own));
-        let missing = super::privileges(&asked, &[]).unwrap_err();
+        let missing = resolve(&used, &[]).unwrap_err();
         assert_eq!(missing, "device usb:10c4:ea60 not found on this node");
     }
 }

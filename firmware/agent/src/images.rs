@@ -52,11 +52,7 @@ impl Images {
     /// The image of a task, once it is here. Waits as long as it takes; an error is for good.
     pub(crate) async fn get(&self, task: &AssignedTask) -> Result<Digest, String> {
         let text = &task.spec.container.image.name;
-        let found = match task.image {
-            Some(image) => self.store.find(image),
-            None => self.store.resolve(text).ok(),
-        };
-        if let Some(image) = found {
+        if let Some(image) = self.find(task) {
             return self.check(text, &image);
         }
         let name: ImageName = text.parse().map_err(|error| chain(&error))?;
@@ -88,6 +84,14 @@ impl Images {
             tracing::info!(name = text, reason, ?pause, "failed to pull image");
             self.tell(task.id, format!("{reason}; retrying in {} s", pause.as_secs()));
             self.wait(&task, pause).await;
+        }
+    }
+
+    /// The image of a task, if this node has it.
+    pub(crate) fn find(&self, task: &AssignedTask) -> Option<StoredImage> {
+        match task.image {
+            Some(image) => self.store.find(image),
+            None => self.store.resolve(&task.spec.container.image.name).ok(),
         }
     }
 

@@ -8,14 +8,13 @@ use std::{
     time::Duration,
 };
 
-use bramble_cluster::{AssignedTask, Assignment, ContainerId, ContainerNetwork, TaskId, chain};
-use bramble_containers::{
-    CallError, ContainerRequest, ContainerState, Keeper, NetworkMode, OwnNetwork, Owner, Refusal,
-    Share, limit_size,
+use bramble_cluster::{
+    AssignedTask, Assignment, ContainerId, ContainerNetwork, ContainerSpec, Digest, TaskId, chain,
 };
-use bramble_images::ImageStore;
-use bramble_network::{ContainerLinks, LinkedContainer, RESOLVER_INSIDE};
+use bramble_containers::{CallError, ContainerState, Keeper, NetworkMode, Owner, Refusal};
+use bramble_network::{ContainerLinks, LinkedContainer};
 use bramble_threads::JoinSet;
+use bramble_workload::{EffectiveSpec, Runtime, TASK_ROOTFS, Workload, own_network};
 use tokio::{
     sync::{Mutex, OwnedMutexGuard, Semaphore},
     time::sleep,
@@ -27,7 +26,6 @@ use crate::{
     devices::{self, Devices},
     documents::{self, Documents},
     images::Images,
-    merge::merge,
     template::{self, BoardFacts},
     volumes,
     work::tasks,
@@ -35,8 +33,6 @@ use crate::{
 
 /// Containers whose files are made at the same time.
 const PREPARING: usize = 4;
-/// The names of tasks' root file systems begin with this.
-const ROOTFS_OF_TASK: &str = "task-";
 
 /// What a job came to.
 #[derive(Debug)]
@@ -68,8 +64,7 @@ pub(crate) struct Jobs {
 /// What jobs are done with.
 #[derive(Clone)]
 pub(crate) struct Tools {
-    pub(crate) keeper: Keeper,
-    pub(crate) images: ImageStore,
+    pub(crate) runtime: Runtime,
     /// Gets the images that are not here.
     pub(crate) supply: Images,
     pub(crate) board: BoardFacts,
@@ -94,8 +89,8 @@ impl Tools {
         devices: Devices,
     ) -> Self {
         let preparing = Arc::new(Semaphore::new(PREPARING));
-        let images = supply.store.clone();
-        Self { keeper, images, supply, board, links, devices, preparing }
+        let runtime = Runtime { keeper, images: supply.store.clone() };
+        Self { runtime, supply, board, links, devices, preparing }
     }
 }
 
@@ -113,9 +108,8 @@ impl Jobs {
     /// Takes away what an earlier daemon had begun for tasks and nobody can go on with: files of
     /// containers that were never started, root file systems of those that have ended.
     pub(crate) async fn clean(&self, assignment: &Assignment) {
-        let Tools { keeper, images, links, .. } = &self.tools;
-        let known = keeper.containers();
-        let known = Arc::clone(&known.borrow());
+        let Tools { runtime, links, .. } = &self.tools;
+        let known = Arc::clone(&runtime.keeper.containers().borrow());
         let live: BTreeSet<TaskId> = tasks(&known)
             .into_iter()
             .filter(|(_, state)| {
@@ -128,22 +122,18 @@ impl Jobs {
             let is_live = live.iter().any(|task| ContainerId::from(*task) == id);
             if let Some(task) = assignment.tasks.iter().find(owner).filter(|_| is_live) {
                 links.keep(id, linked(task));
-            } else if !is_live && let Err(error) = links.cut(id).await {
-                tracing::warn!(%id, error = chain(&error), "failed to remove a container's network interface");
+            } else if !is_live {
+                self.tools.unlink(id).await;
             }
         }
         let live: BTreeSet<String> = live.into_iter().map(rootfs_name).collect();
-        for name in images.containers() {
-            if name.starts_with(ROOTFS_OF_TASK)
-                && !live.contains(owning_rootfs(&name))
-                && let Err(error) = images.unmount(&name).await
-            {
-                tracing::warn!(name, error = chain(&error), "failed to remove a root file system");
-            }
-        }
-        for id in keeper.unstarted().into_iter().filter_map(|(_, owner)| owner.task()) {
-            if let Err(error) = keeper.remove(id).await {
-                tracing::warn!(%id, error = chain(&error), "failed to remove a container's files");
+        let mut names = runtime.images.containers();
+        names.retain(|name| name.starts_with(TASK_ROOTFS) && !live.contains(owning_rootfs(name)));
+        runtime.remove_rootfs(names).await;
+        runtime.remove_unstarted(|owner| owner.task().is_some()).await;
+        for task in assignment.tasks.iter().filter(|task| known.contains_key(&task.id.into())) {
+            if let Err(error) = self.tools.record_spec(task).await {
+                tracing::warn!(id = %task.id, error, "failed to record the task's effective spec");
             }
         }
     }
@@ -181,7 +171,7 @@ impl Jobs {
 
     /// Starts a prepared task.
     pub(crate) fn start(&mut self, id: TaskId) {
-        let keeper = self.tools.keeper.clone();
+        let keeper = self.tools.runtime.keeper.clone();
         self.running.spawn(async move {
             let started = keeper.start(id).await.map(|_| ()).map_err(|error| chain(&error));
             Done { id, outcome: Outcome::Started(started) }
@@ -191,7 +181,7 @@ impl Jobs {
     /// Asks a task's container to stop after a `pause`; the keeper kills it after `grace`, or its own
     /// period.
     pub(crate) fn stop(&mut self, id: TaskId, pause: Duration, grace: Option<Duration>) {
-        let keeper = self.tools.keeper.clone();
+        let keeper = self.tools.runtime.keeper.clone();
         self.running.spawn(async move {
             sleep(pause).await;
             match keeper.stop(id, grace).await {
@@ -207,12 +197,12 @@ impl Jobs {
         let (tools, turn) = (self.tools.clone(), self.turn(id));
         self.running.spawn(async move {
             let _turn = turn.take().await;
-            tools.unlink(id).await;
-            if let Err(error) = tools.keeper.forget_files(id).await {
+            tools.unlink(id.into()).await;
+            if let Err(error) = tools.runtime.keeper.forget_files(id).await {
                 tracing::warn!(%id, error = chain(&error), "failed to remove the task's secrets");
             }
             tools.unmount(id).await;
-            if let Err(error) = tools.keeper.release_volumes(id).await {
+            if let Err(error) = tools.runtime.keeper.release_volumes(id).await {
                 tracing::warn!(%id, error = chain(&error), "failed to unmount the task's volumes");
             }
             Done { id, outcome: Outcome::Nothing }
@@ -226,10 +216,8 @@ impl Jobs {
         self.turns.remove(&id);
         self.running.spawn(async move {
             let _turn = turn.take().await;
-            if let Err(error) = tools.keeper.remove(id).await {
-                tracing::warn!(%id, error = chain(&error), "failed to remove the task's container");
-            }
-            tools.unlink(id).await;
+            tools.runtime.remove(id.into()).await;
+            tools.unlink(id.into()).await;
             tools.unmount(id).await;
             Done { id, outcome: Outcome::Removed }
         });
@@ -258,11 +246,11 @@ impl Tools {
             image = self.supply.get(&task) => image?,
             () = give_up.cancelled() => return Err("cancelled".to_owned()),
         };
-        volumes::verify(&self.keeper, &self.board, &task).await?;
+        volumes::verify(&self.runtime.keeper, &self.board, &task).await?;
         let mut spec = template::fill(&task, &self.board).map_err(|error| chain(&error))?;
         let content = Content {
             images: &self.supply,
-            keeper: &self.keeper,
+            keeper: &self.runtime.keeper,
             node: self.board.id,
             task: task.id,
             rootfs: rootfs_name(task.id),
@@ -271,35 +259,45 @@ impl Tools {
         content.provide(&mut spec.mounts).await?;
         // What is local is quick, and does not wait behind downloads.
         let _slot = self.preparing.acquire().await.map_err(|error| chain(&error))?;
-        let config = self.images.config(image).await.map_err(|error| chain(&error))?;
         let files = documents::files(&task, &self.board, &spec, &documents);
         let files = files.map_err(|error| chain(&error))?;
-        let (privileges, sharing) = devices::privileges(&spec.privileges, &self.devices.borrow())?;
-        let exposed_ports = merge(&mut spec, config);
-        let rootfs_name = rootfs_name(task.id);
-        let (mounted, network) =
-            tokio::join!(self.images.mount(&rootfs_name, image), self.network(&task));
-        let rootfs = mounted.map_err(|error| chain(&error))?;
-        let limited = limit_size(self.images.written_to(&rootfs_name), spec.storage_bytes);
-        limited.await.map_err(|error| chain(&error))?;
-        let request = ContainerRequest {
-            id: task.id.into(),
-            owner: Owner::Task(task.id),
-            spec,
-            exposed_ports,
-            resources: task.spec.resources,
-            log_driver: task.spec.log_driver.clone(),
-            rootfs,
-            network: network?,
-            log: None,
-            share: Share::default(),
-            privileges,
-            sharing,
-            files,
-        };
-        self.keeper.create(request).await.map_err(|error| chain(&error))?;
+        let spec = self.effective_spec(&task, spec, image).await?;
+        let name = rootfs_name(task.id);
+        let (rootfs, network) = tokio::join!(
+            self.runtime.create_rootfs(&name, image, false, &spec.host),
+            self.network(&task)
+        );
+        let rootfs = rootfs.map_err(|error| chain(&error))?;
+        let workload = Workload::new(task.id.into(), Owner::Task(task.id), spec, rootfs, network?);
+        self.runtime.create(Workload { files, ..workload }).await.map_err(|error| chain(&error))?;
         // A volume that was deleted in the meantime has just been created again, empty.
-        volumes::verify(&self.keeper, &self.board, &task).await
+        volumes::verify(&self.runtime.keeper, &self.board, &task).await
+    }
+
+    /// Resolves the devices and image defaults of a task whose templates are expanded.
+    async fn effective_spec(
+        &self,
+        task: &AssignedTask,
+        spec: ContainerSpec,
+        image: Digest,
+    ) -> Result<EffectiveSpec, String> {
+        let devices = devices::resolve(&spec.privileges.devices, &self.devices.borrow())?;
+        let mut spec = EffectiveSpec::new(spec, &task.spec.resources, task.spec.log_driver.clone());
+        spec.host.devices = devices;
+        let image = self.runtime.images.config(image).await.map_err(|error| chain(&error))?;
+        spec.with_image(image).map_err(|error| chain(&error))
+    }
+
+    /// Records the effective spec of a container that an older release started without one.
+    async fn record_spec(&self, task: &AssignedTask) -> Result<(), String> {
+        let (layout, id) = (self.runtime.keeper.layout(), task.id.into());
+        if EffectiveSpec::load(layout, id).is_some() {
+            return Ok(());
+        }
+        let image = self.supply.find(task).ok_or("image not found on this node")?;
+        let spec = template::fill(task, &self.board).map_err(|error| chain(&error))?;
+        let spec = self.effective_spec(task, spec, image.digest).await?;
+        spec.save(layout, id).map_err(|error| chain(&error))
     }
 
     /// Makes the network that the task's container has.
@@ -313,24 +311,20 @@ impl Tools {
         let ip = container.places.first().map(|place| place.ip);
         let namespace = self.links.link(task.id.into(), container).await;
         let namespace = namespace.map_err(|error| chain(&error))?;
-        let resolver = ip.map(|_| RESOLVER_INSIDE.into());
-        Ok(NetworkMode::Own(OwnNetwork { namespace, ip, resolver }))
+        Ok(own_network(namespace, ip))
     }
 
     /// Removes a task's root file system and the mounts of its content images.
     async fn unmount(&self, id: TaskId) {
-        let (rootfs, mut names) = (rootfs_name(id), self.images.containers());
+        let (rootfs, mut names) = (rootfs_name(id), self.runtime.images.containers());
         names.retain(|name| *name != rootfs && owning_rootfs(name) == rootfs);
-        for name in names.iter().chain([&rootfs]) {
-            if let Err(error) = self.images.unmount(name).await {
-                tracing::warn!(%id, error = chain(&error), "failed to remove the task's file system");
-            }
-        }
+        names.push(rootfs);
+        self.runtime.remove_rootfs(names).await;
     }
 
     /// Gives back the network of a container that has ended.
-    async fn unlink(&self, id: TaskId) {
-        if let Err(error) = self.links.cut(id.into()).await {
+    async fn unlink(&self, id: ContainerId) {
+        if let Err(error) = self.links.cut(id).await {
             tracing::warn!(%id, error = chain(&error), "failed to remove the task's network interface");
         }
     }
@@ -347,5 +341,5 @@ fn linked(task: &AssignedTask) -> LinkedContainer {
 
 /// Names a task's root file system in the store. Others there are not the agent's.
 fn rootfs_name(id: TaskId) -> String {
-    format!("{ROOTFS_OF_TASK}{id}")
+    format!("{TASK_ROOTFS}{id}")
 }

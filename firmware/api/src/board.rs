@@ -62,9 +62,6 @@ pub trait Containers: Send + Sync + 'static {
     /// Where the root file system of one is mounted, without its volumes.
     async fn rootfs(&self, container: ContainerId) -> io::Result<PathBuf>;
 
-    /// The user and the group that the program of one began as.
-    async fn user(&self, container: ContainerId) -> io::Result<(u32, u32)>;
-
     /// The processes of one.
     async fn processes(&self, container: ContainerId) -> Vec<Process>;
 

@@ -17,19 +17,16 @@ mod stats;
 pub(crate) mod subject;
 mod top;
 
-use std::{
-    collections::{BTreeMap, BTreeSet, btree_map::Entry},
-    sync::Arc,
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use axum::{
     Json,
     extract::State,
     routing::{delete, get, post},
 };
-use bramble_agent::{LocalContainer, merge};
-use bramble_cluster::{Digest, Labels, TaskId, Timestamp};
-use bramble_images::ImageConfig;
+use bramble_agent::LocalContainer;
+use bramble_cluster::{Labels, TaskId, Timestamp};
+use bramble_workload::EffectiveSpec;
 use serde_json::Value;
 
 use self::listed::{FILTERS, Listed, setting};
@@ -84,7 +81,7 @@ async fn list(
     let limit = parameter(&parameters, "limit").and_then(|limit| limit.parse().ok());
     let limit = limit.filter(|limit| *limit > 0);
     let is_all = flag(&parameters, "all") || is_narrow || limit.is_some();
-    let mut containers = all(&api, of_tasks(&api).await);
+    let mut containers = all(&api, of_tasks(&api));
     if flag(&parameters, "size") {
         measure(&api, &mut containers).await;
     }
@@ -117,7 +114,7 @@ async fn list(
 /// All containers of this board, as `docker system df` has them.
 pub(crate) async fn disk_usage(api: &Api) -> Vec<Value> {
     let now = now();
-    let mut containers = all(api, of_tasks(api).await);
+    let mut containers = all(api, of_tasks(api));
     measure(api, &mut containers).await;
     containers.iter().map(|container| container.to_json(now)).collect()
 }
@@ -134,29 +131,27 @@ async fn measure(api: &Api, containers: &mut [Listed]) {
 }
 
 /// The containers of this board's tasks, each with what its image says and the ports it listens on.
-async fn of_tasks(api: &Api) -> Vec<(LocalContainer, BTreeSet<String>)> {
-    let (mut containers, mut images) = (Vec::new(), BTreeMap::new());
-    for mut container in api.containers.list() {
-        let exposed = add_image(api, &mut container, &mut images).await;
-        containers.push((container, exposed));
-    }
-    containers
+fn of_tasks(api: &Api) -> Vec<(LocalContainer, BTreeSet<String>)> {
+    let complete = |mut container| {
+        let exposed = add_image(api, &mut container);
+        (container, exposed)
+    };
+    api.containers.list().into_iter().map(complete).collect()
 }
 
-/// Adds what a container has from its image to what its service says. Returns the ports that it
-/// listens on (`80/tcp`), which only the image names. `images` holds those that were read already.
-async fn add_image(
-    api: &Api,
-    container: &mut LocalContainer,
-    images: &mut BTreeMap<Digest, ImageConfig>,
-) -> BTreeSet<String> {
-    let Some(task) = &mut container.task else { return BTreeSet::new() };
-    let Some(digest) = task.image else { return BTreeSet::new() };
-    if let Entry::Vacant(entry) = images.entry(digest) {
-        let Ok(config) = api.images.config(digest).await else { return BTreeSet::new() };
-        entry.insert(config);
-    }
-    merge(&mut Arc::make_mut(&mut task.spec).container, images[&digest].clone())
+/// Applies the effective spec to a container's task, and returns its exposed ports.
+fn add_image(api: &Api, container: &mut LocalContainer) -> BTreeSet<String> {
+    let effective = EffectiveSpec::load(api.engine.keeper().layout(), container.id.into());
+    let (Some(task), Some(EffectiveSpec { config, mounts, .. })) = (&mut container.task, effective)
+    else {
+        return BTreeSet::new();
+    };
+    let spec = &mut Arc::make_mut(&mut task.spec).container;
+    spec.entrypoint = config.entrypoint.unwrap_or_default();
+    spec.arguments = config.cmd.unwrap_or_default();
+    (spec.environment, spec.labels, spec.mounts) = (config.env, config.labels, mounts);
+    (spec.user, spec.directory, spec.hostname) = (config.user, config.working_dir, config.hostname);
+    config.exposed_ports
 }
 
 /// All containers of this board, its own and those of `tasks`.

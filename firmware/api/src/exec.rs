@@ -86,7 +86,7 @@ async fn create(
     }
     Detaching::parse(&asked.detach_keys)?;
     let container = Subject::find(&api, &id)?;
-    container.running(&api)?;
+    container.running()?;
     let id = api.execs.create(api.cluster.node, container.id(), asked)?;
     let exec = api.execs.find(&id)?;
     tell(&api.engine, &exec, &format!("exec_create: {}", exec.asked.cmd.join(" ")), None);
@@ -112,7 +112,7 @@ async fn start(
     let (parts, body) = request.into_parts();
     let asked: Start = body::read(body::json(&parts.headers, body).await?)?;
     let exec = api.execs.find(&id)?;
-    let run = Subject::find(&api, &exec.container)?.running(&api)?;
+    let run = Subject::find(&api, &exec.container)?.running()?;
     exec.begin()?;
     exec.set_size(asked.console_size);
     if asked.detach {
@@ -137,7 +137,7 @@ async fn start_by_websocket(
     request: Request,
 ) -> Result<Response, ApiError> {
     let exec = api.execs.find(&id)?;
-    let run = Subject::find(&api, &exec.container)?.running(&api)?;
+    let run = Subject::find(&api, &exec.container)?.running()?;
     exec.begin()?;
     websocket::answer(request, move |line| async move {
         // A start is not broken off half-way.

@@ -17,7 +17,7 @@ use std::{
 };
 
 use axum::Router;
-use bramble_build::{Builder, KeeperCommands};
+use bramble_build::Builder;
 use bramble_cluster::{
     Cluster as ClusterObject, ClusterId, ClusterSpec, ClusterState, Command, Digest, Entry, Image,
     JoinSecrets, NewTask, Node, NodeId, NodeState, Outcome, Restarts, Role, ServiceId, Slot,
@@ -184,8 +184,7 @@ impl World {
         let networks = networks.expect("a folder");
         let options = Options { keeper: keeper.clone(), images: images.clone(), networks };
         let engine = Engine::open(options).expect("a folder");
-        let commands = KeeperCommands::new(keeper.clone(), engine.clone());
-        let builder = Builder::new(images.clone(), Arc::new(commands));
+        let builder = Builder::new(engine.clone());
         let api = Arc::new(Api {
             builder,
             cluster,

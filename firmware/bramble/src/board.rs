@@ -140,10 +140,6 @@ impl Containers for ThisBoard {
         self.keeper.rootfs(container).await
     }
 
-    async fn user(&self, container: ContainerId) -> io::Result<(u32, u32)> {
-        self.keeper.user(container).await
-    }
-
     async fn processes(&self, container: ContainerId) -> Vec<Process> {
         self.keeper.processes(container).await
     }

@@ -147,7 +147,7 @@ fn summarize(container: &Container) -> ContainerSummary {
     ContainerSummary {
         name: container.name.clone(),
         image: container.config.image.clone(),
-        state: container.status().to_owned(),
+        state: container.state.status().to_owned(),
         exit_code: container.state.exit_code,
         restarts: container.state.restarts,
         error: container.state.error.clone(),

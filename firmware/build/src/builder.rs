@@ -2,13 +2,15 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt, fs,
+    fs,
     io::{self, Read},
     path::PathBuf,
     sync::{Arc, Mutex, PoisonError},
 };
 
 use bramble_cluster::{ImageName, Platform, chain};
+use bramble_containers::Owner;
+use bramble_engine::Engine;
 use bramble_images::{DocumentError, Draft, ImageStore, StoredImage, Workbench, native_platform};
 use bramble_threads::blocking;
 use rustix::fs::OFlags;
@@ -17,7 +19,6 @@ use tokio::io::AsyncRead;
 use crate::{
     arguments::Arguments,
     building::{Building, FindImage, ROOTFS, platform_of, short, shown},
-    command::RunCommand,
     dockerfile::{DOCKERFILE_BYTES, Dockerfile, Instruction, Stage, Step},
     download::{fetch, is_address},
     error::BuildError,
@@ -39,16 +40,10 @@ const ARCHITECTURES: [&str; 10] =
     ["amd64", "x86_64", "arm64", "aarch64", "arm", "386", "ppc64le", "riscv64", "s390x", "loong64"];
 
 /// Builds images on this board. Cheap to clone.
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 pub struct Builder {
     images: ImageStore,
-    commands: Arc<dyn RunCommand>,
-}
-
-impl fmt::Debug for Builder {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Builder").field("images", &self.images).finish_non_exhaustive()
-    }
+    engine: Engine,
 }
 
 /// A build that can begin.
@@ -62,20 +57,21 @@ pub struct Build {
 }
 
 impl Builder {
-    /// Builds with these images and commands.
-    pub fn new(images: ImageStore, commands: Arc<dyn RunCommand>) -> Self {
-        Self { images, commands }
+    /// A builder that uses the engine's image store, supervisor and networks.
+    pub fn new(engine: Engine) -> Self {
+        Self { images: engine.runtime().images.clone(), engine }
     }
 
-    /// Takes away what builds of an earlier daemon left.
+    /// Removes what the builds of an earlier daemon left.
     pub async fn clean(&self) {
-        self.commands.clean().await;
-        let names = self.images.containers().into_iter();
-        for name in names.filter(|name| name.starts_with(ROOTFS)) {
-            if let Err(error) = self.images.unmount(&name).await {
-                tracing::warn!(name, %error, "failed to remove a build's root file system");
-            }
+        let runtime = self.engine.runtime();
+        for container in runtime.keeper.list().iter().filter(|it| it.owner == Owner::Build) {
+            runtime.remove(container.id).await;
         }
+        runtime.remove_unstarted(|owner| owner == Owner::Build).await;
+        let mut names = self.images.containers();
+        names.retain(|name| name.starts_with(ROOTFS));
+        runtime.remove_rootfs(names).await;
     }
 
     /// Takes a context, an archive of files, and reads its Dockerfile.
@@ -134,7 +130,7 @@ impl Build {
         let building = Building {
             others,
             bench: Arc::clone(&bench),
-            commands: builder.commands,
+            engine: builder.engine,
             find,
             output,
             context,
@@ -229,9 +225,7 @@ impl Building {
         let (base, wanted) = (with.apply(&stage.base)?, with.apply(&stage.platform)?);
         let wanted = if wanted.is_empty() { platform.clone() } else { parse_platform(&wanted)? };
         let draft = self.base(&base, &wanted).await?;
-        let document: serde_json::Value =
-            serde_json::from_str(draft.document()).map_err(DocumentError::Json)?;
-        let mut run = RunConfig::read(document["config"].clone()).map_err(DocumentError::Json)?;
+        let mut run = RunConfig::of_image(draft.document()).map_err(DocumentError::Json)?;
         run.complete_path();
         let triggers = std::mem::take(&mut run.on_build);
         self.output

@@ -7,10 +7,11 @@ use std::{
 };
 
 use bramble_cluster::{ContainerId, Digest, Platform};
+use bramble_engine::Engine;
 use bramble_images::{DocumentError, Draft, ImageConfig, Workbench, native_platform};
 use futures_util::future::BoxFuture;
 
-use crate::{command::RunCommand, error::BuildError, output::Output, request::BuildRequest};
+use crate::{error::BuildError, output::Output, request::BuildRequest};
 
 /// The names of builds' root file systems begin with this.
 pub(crate) const ROOTFS: &str = "build-";
@@ -22,7 +23,7 @@ pub type FindImage =
 pub(crate) struct Building {
     pub(crate) bench: Arc<Workbench>,
     pub(crate) request: BuildRequest,
-    pub(crate) commands: Arc<dyn RunCommand>,
+    pub(crate) engine: Engine,
     pub(crate) output: Output,
     /// Images whose steps may be taken as they are.
     pub(crate) others: Vec<Draft>,

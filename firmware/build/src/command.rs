@@ -1,43 +1,26 @@
 //! Commands of a build: each in a container of its own, whose root is the draft.
 
-use std::{collections::BTreeSet, io, path::PathBuf, sync::Arc};
+use std::{io, path::PathBuf};
 
-use async_trait::async_trait;
-use bramble_cluster::{
-    ContainerId, ContainerSpec, LogDriver, Mount, ResourceLimits, Ulimit, chain,
-};
-use bramble_containers::{
-    Attached, Attachment, CallError, ContainerRequest, ContainerState, CreateError, Keeper,
-    LogStream, NetworkMode, Owner, Privileges, Share, Sharing,
-};
+use bramble_cluster::{ContainerId, ContainerSpec, LogDriver, ResourceLimits, Ulimit};
+use bramble_containers::{Attached, Attachment, CallError, ContainerState, LogStream, Owner};
 use bramble_engine::{Engine, EngineError};
+use bramble_workload::{EffectiveSpec, PrepareError, Runtime, Workload};
 
 use crate::{
     dockerfile::RunNetwork,
     output::{Gone, Output},
 };
 
-/// A command to run.
-#[derive(Debug, Clone)]
-pub struct Command {
-    /// Names its container.
-    pub id: ContainerId,
-    /// Its root file system, mounted.
-    pub rootfs: PathBuf,
-    /// The program and its arguments.
-    pub arguments: Vec<String>,
-    /// `NAME=value` each.
-    pub environment: Vec<String>,
-    /// Where it starts.
-    pub directory: String,
-    /// Who runs it.
-    pub user: String,
-    /// What is mounted into it.
-    pub mounts: Vec<Mount>,
-    /// Its network.
-    pub network: RunNetwork,
-    /// What a client says of all commands.
-    pub surroundings: Surroundings,
+/// One `RUN` instruction.
+#[derive(Debug)]
+pub(crate) struct Command {
+    pub(crate) id: ContainerId,
+    pub(crate) rootfs: PathBuf,
+    /// The process and its mounts.
+    pub(crate) spec: ContainerSpec,
+    pub(crate) network: RunNetwork,
+    pub(crate) surroundings: Surroundings,
 }
 
 /// What a client says of all commands of a build.
@@ -61,7 +44,7 @@ pub enum RunCommandError {
     Gone(#[from] Gone),
     /// Its container could not be made.
     #[error(transparent)]
-    Create(#[from] CreateError),
+    Create(#[from] PrepareError),
     /// Its network could not be made.
     #[error(transparent)]
     Network(#[from] EngineError),
@@ -76,85 +59,49 @@ pub enum RunCommandError {
     NotStarted(String),
 }
 
-/// Who runs commands.
-#[async_trait]
-pub trait RunCommand: Send + Sync + 'static {
-    /// Takes away what builds of an earlier daemon left.
-    async fn clean(&self);
-
-    /// Runs a command to its end, tells what it says, and returns its exit code. Nothing of it is left
-    /// then, whatever happens.
-    async fn run(&self, command: Command, output: &Output) -> Result<i32, RunCommandError>;
-}
-
-/// Runs commands in the keeper's containers, which have the networks of the engine's.
-#[derive(Debug, Clone)]
-pub struct KeeperCommands {
-    keeper: Keeper,
-    engine: Engine,
-}
-
-impl KeeperCommands {
-    /// Runs commands by this keeper.
-    pub const fn new(keeper: Keeper, engine: Engine) -> Self {
-        Self { keeper, engine }
-    }
-
-    /// Runs a container that has its network, and passes on what it says.
-    async fn follow(
-        &self,
-        command: Command,
-        network: NetworkMode,
+impl Command {
+    /// Runs the command, forwards its output and returns its exit code. Always removes its container.
+    pub(crate) async fn run(
+        self,
+        engine: &Engine,
         output: &Output,
     ) -> Result<i32, RunCommandError> {
-        let id = command.id;
-        self.keeper.create(request(command, network)).await?;
-        let mut attachment = self.keeper.attach(id).await?;
-        self.keeper.start(id).await?;
-        pass_on(&mut attachment, output).await?;
-        let mut containers = self.keeper.containers();
-        loop {
-            let state = containers.borrow_and_update().get(&id).map(|it| it.state.clone());
-            match state {
-                Some(ContainerState::Exited(exit)) => return Ok(exit.code),
-                Some(ContainerState::NotStarted { reason, .. }) => {
-                    return Err(RunCommandError::NotStarted(reason));
-                }
-                None => return Err(CallError::Gone.into()),
-                Some(ContainerState::Starting | ContainerState::Running { .. }) => {}
-            }
-            containers.changed().await.map_err(|_| CallError::Gone)?;
-        }
-    }
-}
-
-#[async_trait]
-impl RunCommand for KeeperCommands {
-    async fn clean(&self) {
-        let containers = Arc::clone(&self.keeper.containers().borrow());
-        let left = containers.values().filter(|container| container.owner == Owner::Build);
-        let unstarted = self.keeper.unstarted().into_iter();
-        let unstarted = unstarted.filter(|(_, owner)| *owner == Owner::Build).map(|(id, _)| id);
-        for id in left.map(|container| container.id).chain(unstarted) {
-            remove(&self.keeper, id).await;
-        }
-    }
-
-    async fn run(&self, command: Command, output: &Output) -> Result<i32, RunCommandError> {
-        let id = command.id;
-        let network = match command.network {
+        let Self { id, rootfs, spec, network, surroundings } = self;
+        let Surroundings { resources, shared_memory_bytes, hosts, ulimits } = surroundings;
+        let spec = ContainerSpec { shared_memory_bytes, hosts, ulimits, ..spec };
+        // Only the client gets the output.
+        let log = LogDriver { name: "none".to_owned(), ..LogDriver::default() };
+        let spec = EffectiveSpec::new(spec, &resources, Some(log));
+        let network = match network {
             RunNetwork::Default => "default",
             RunNetwork::Board => "host",
             RunNetwork::Nothing => "none",
         };
-        let network = self.engine.lend_network(id, network).await?;
+        let network = engine.lend_network(id, network).await?;
+        let workload = Workload::new(id, Owner::Build, spec, rootfs, network);
         let result = tokio::select! {
-            result = self.follow(command, network, output) => result,
+            result = follow(engine.runtime(), workload, output) => result,
             gone = output.gone() => Err(gone.into()),
         };
-        remove(&self.keeper, id).await;
-        self.engine.take_network(id).await;
+        engine.release(id).await;
         result
+    }
+}
+
+async fn follow(
+    runtime: &Runtime,
+    workload: Workload,
+    output: &Output,
+) -> Result<i32, RunCommandError> {
+    let id = workload.id;
+    runtime.create(workload).await?;
+    let mut attachment = runtime.keeper.attach(id).await?;
+    runtime.keeper.start(id).await?;
+    pass_on(&mut attachment, output).await?;
+    match runtime.keeper.wait(id).await {
+        Some(ContainerState::Exited(exit)) => Ok(exit.code),
+        Some(ContainerState::NotStarted { reason, .. }) => Err(RunCommandError::NotStarted(reason)),
+        _ => Err(CallError::Gone.into()),
     }
 }
 
@@ -180,43 +127,4 @@ async fn pass_on(attachment: &mut Attachment, output: &Output) -> Result<(), Run
         }
     }
     Ok(())
-}
-
-async fn remove(keeper: &Keeper, id: ContainerId) {
-    if let Err(error) = keeper.remove(id).await {
-        tracing::warn!(%id, error = chain(&error), "failed to remove a build container");
-    }
-}
-
-fn request(command: Command, network: NetworkMode) -> ContainerRequest {
-    let Command { id, rootfs, surroundings, .. } = command;
-    let Surroundings { resources, shared_memory_bytes, hosts, ulimits } = surroundings;
-    let spec = ContainerSpec {
-        arguments: command.arguments,
-        environment: command.environment,
-        directory: command.directory,
-        user: command.user,
-        mounts: command.mounts,
-        shared_memory_bytes,
-        hosts,
-        ulimits,
-        ..ContainerSpec::default()
-    };
-    // What it says goes to the client alone.
-    let log_driver = Some(LogDriver { name: "none".to_owned(), ..LogDriver::default() });
-    ContainerRequest {
-        files: Vec::new(),
-        id,
-        owner: Owner::Build,
-        spec,
-        exposed_ports: BTreeSet::new(),
-        resources,
-        log_driver,
-        log: None,
-        share: Share::default(),
-        privileges: Privileges::default(),
-        sharing: Sharing::default(),
-        rootfs,
-        network,
-    }
 }

@@ -43,7 +43,7 @@ mod stage;
 
 pub use builder::{Build, Builder, parse_platform};
 pub use building::FindImage;
-pub use command::{Command, KeeperCommands, RunCommand, RunCommandError, Surroundings};
+pub use command::{RunCommandError, Surroundings};
 pub use dockerfile::{DockerfileError, RunNetwork};
 pub use error::BuildError;
 pub use output::{Gone, Output, Told};

@@ -1,9 +1,13 @@
 //! How containers of an image run, and what instructions change about it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::{Map, Value, json};
+use bramble_images::ConfigJson;
+use bramble_workload::{
+    Config, HealthConfig, Passthrough,
+    json::{self, nullable},
+};
+use serde::{Deserialize, Serialize};
 
 use crate::{
     dockerfile::{CommandLine, Healthcheck, Instruction, Step},
@@ -21,51 +25,44 @@ const CHANGES: &str =
 #[serde(rename_all = "PascalCase", default)]
 pub struct RunConfig {
     /// Who runs it.
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     pub user: String,
     /// Ports that it listens on.
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeMap::is_empty")]
-    pub exposed_ports: BTreeMap<String, Map<String, Value>>,
+    #[serde(with = "json::set", skip_serializing_if = "BTreeSet::is_empty")]
+    pub exposed_ports: BTreeSet<String>,
     /// `NAME=value`
-    #[serde(deserialize_with = "or_default")]
+    #[serde(deserialize_with = "nullable")]
     pub env: Vec<String>,
     /// The arguments, or the program.
-    #[serde(deserialize_with = "or_default")]
+    #[serde(deserialize_with = "nullable")]
     pub cmd: Vec<String>,
     /// How to tell that it works.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub healthcheck: Option<Value>,
+    pub healthcheck: Option<HealthConfig>,
     /// Paths that want a volume.
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "BTreeMap::is_empty")]
-    pub volumes: BTreeMap<String, Map<String, Value>>,
+    #[serde(with = "json::set", skip_serializing_if = "BTreeSet::is_empty")]
+    pub volumes: BTreeSet<String>,
     /// Where it starts.
-    #[serde(deserialize_with = "or_default")]
+    #[serde(deserialize_with = "nullable")]
     pub working_dir: String,
     /// The program.
-    #[serde(deserialize_with = "or_default")]
+    #[serde(deserialize_with = "nullable")]
     pub entrypoint: Vec<String>,
     /// Instructions for images that are made of it.
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub on_build: Vec<String>,
     /// Labels.
-    #[serde(deserialize_with = "or_default")]
+    #[serde(deserialize_with = "nullable")]
     pub labels: BTreeMap<String, String>,
     /// What asks it to end.
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "String::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "String::is_empty")]
     pub stop_signal: String,
     /// What commands are given to.
-    #[serde(deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
     pub shell: Vec<String>,
     /// What nobody changes here.
     #[serde(flatten)]
-    rest: Map<String, Value>,
-}
-
-/// Docker writes `null` for nothing.
-fn or_default<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(
-    deserializer: D,
-) -> Result<T, D::Error> {
-    Ok(Option::deserialize(deserializer)?.unwrap_or_default())
+    rest: Passthrough,
 }
 
 /// A change makes no sense.
@@ -82,19 +79,35 @@ pub enum ChangeConfigError {
     Invalid(String),
 }
 
-impl RunConfig {
-    /// Reads the `config` of an image or a container.
-    ///
-    /// # Errors
-    /// If it has another shape.
-    pub fn read(value: Value) -> Result<Self, serde_json::Error> {
-        Ok(Option::deserialize(value)?.unwrap_or_default())
+/// The part of a container's configuration that `docker commit` stores in the image.
+impl From<Config> for RunConfig {
+    fn from(config: Config) -> Self {
+        Self {
+            user: config.user,
+            exposed_ports: config.exposed_ports,
+            env: config.env,
+            cmd: config.cmd.unwrap_or_default(),
+            healthcheck: config.healthcheck,
+            volumes: config.volumes,
+            working_dir: config.working_dir,
+            entrypoint: config.entrypoint.unwrap_or_default(),
+            on_build: config.on_build.unwrap_or_default(),
+            labels: config.labels,
+            stop_signal: config.stop_signal,
+            shell: config.shell.unwrap_or_default(),
+            rest: Passthrough::default(),
+        }
     }
+}
 
-    /// The same as JSON.
-    pub fn to_value(&self) -> Value {
-        // Its fields are texts, lists and maps of texts: all of it can be written.
-        serde_json::to_value(self).unwrap_or_default()
+impl RunConfig {
+    /// Reads the `config` of an image's configuration document.
+    pub(crate) fn of_image(document: &str) -> Result<Self, serde_json::Error> {
+        #[derive(Deserialize)]
+        struct Document {
+            config: Option<RunConfig>,
+        }
+        Ok(serde_json::from_str::<Document>(document)?.config.unwrap_or_default())
     }
 
     /// Applies what `docker commit --change` says, an instruction each.
@@ -208,8 +221,8 @@ impl RunConfig {
                 format!("VOLUME [{}]", paths.join(" "))
             }
             Instruction::Healthcheck(healthcheck) => {
-                let value = healthcheck_value(healthcheck);
-                let comment = format!("HEALTHCHECK {value}");
+                let value = health_config(healthcheck);
+                let comment = format!("HEALTHCHECK {}", ConfigJson::of(&value));
                 self.healthcheck = Some(value);
                 comment
             }
@@ -246,7 +259,7 @@ impl RunConfig {
             let reason = "VOLUME specified can not be an empty string";
             return Err(ChangeConfigError::Invalid(reason.to_owned()));
         }
-        self.volumes.extend(paths.iter().map(|path| (path.clone(), Map::new())));
+        self.volumes.extend(paths.iter().cloned());
         Ok(())
     }
 
@@ -272,7 +285,7 @@ impl RunConfig {
             return Err(failed());
         }
         for port in first..=last {
-            self.exposed_ports.insert(format!("{port}/{protocol}"), Map::new());
+            self.exposed_ports.insert(format!("{port}/{protocol}"));
         }
         Ok(())
     }
@@ -290,23 +303,16 @@ fn quoted(words: &[String]) -> String {
     format!("[{}]", words.iter().map(|word| format!("{word:?}")).collect::<Vec<_>>().join(" "))
 }
 
-fn healthcheck_value(healthcheck: &Healthcheck) -> Value {
+fn health_config(healthcheck: &Healthcheck) -> HealthConfig {
     let test = match &healthcheck.command {
         None => vec!["NONE".to_owned()],
         Some(CommandLine::Exec(words)) => [&["CMD".to_owned()][..], words].concat(),
         Some(CommandLine::Shell(text)) => vec!["CMD-SHELL".to_owned(), text.clone()],
     };
-    let mut value = json!({"Test": test});
-    let names = ["Interval", "Timeout", "StartPeriod", "StartInterval"];
-    for (name, time) in names.iter().zip(healthcheck.times) {
-        if let Some(time) = time.filter(|time| !time.is_zero()) {
-            value[name] = json!(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
-        }
-    }
-    if healthcheck.retries > 0 {
-        value["Retries"] = json!(healthcheck.retries);
-    }
-    value
+    let ([interval, timeout, start_period, start_interval], retries) =
+        (healthcheck.times, healthcheck.retries);
+    bramble_cluster::Healthcheck { test, interval, timeout, retries, start_period, start_interval }
+        .into()
 }
 
 #[cfg(test)]

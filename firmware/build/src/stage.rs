@@ -2,10 +2,11 @@
 
 use std::{io, path::PathBuf, sync::Arc};
 
-use bramble_cluster::{Digest, Mount, MountKind as Mounted};
+use bramble_cluster::{ContainerSpec, Digest, Mount, MountKind as Mounted};
 use bramble_containers::file_owner;
-use bramble_images::{Change, Draft, Limits, NewLayer, Workbench};
+use bramble_images::{Change, ConfigJson, Draft, Limits, NewLayer, Workbench};
 use bramble_threads::blocking;
+use futures_util::FutureExt;
 use ring::digest::{SHA256, digest};
 
 use crate::{
@@ -83,8 +84,8 @@ impl StageBuild<'_> {
     /// Looks for what an earlier build made by this step.
     async fn find(&mut self, created_by: &str, content: &str) -> Result<Found, BuildError> {
         let parent = self.draft.id().to_string();
-        let run = self.run.to_value().to_string();
-        let parts = [&*parent, created_by, content, &run, &self.author];
+        let run = ConfigJson::of(&self.run);
+        let parts = [&*parent, created_by, content, &run.to_string(), &self.author];
         let text = parts.map(|part| format!("{}:{part}", part.len())).concat();
         let mut key = [0; 32];
         key.copy_from_slice(digest(&SHA256, text.as_bytes()).as_ref());
@@ -95,7 +96,6 @@ impl StageBuild<'_> {
         let own = self.building.bench.cached(key).await;
         // Files that a command had mounted are not in the history of an image.
         let others = if content.is_empty() { &self.building.others[..] } else { &[] };
-        let run = self.run.to_value();
         let other = || others.iter().find_map(|it| it.step_after(&self.draft, created_by, &run));
         let is_new = own.is_none();
         match own.or_else(other) {
@@ -118,7 +118,7 @@ impl StageBuild<'_> {
         created_by: String,
         layer: Option<NewLayer>,
     ) -> Result<(), BuildError> {
-        let (run, author) = (self.run.to_value(), self.author.clone());
+        let (run, author) = (ConfigJson::of(&self.run), self.author.clone());
         let change = Change { run, created_by, author, comment: String::new() };
         self.draft = self.draft.then(change, layer, &Limits::default())?;
         self.building.note(key, &self.draft);
@@ -186,14 +186,18 @@ impl StageBuild<'_> {
         let name = rootfs_name(id);
         let bench = &self.building.bench;
         let variables = environment.into_iter().map(|(name, value)| format!("{name}={value}"));
-        let command = Command {
-            id,
-            rootfs: bench.mount(&name, &self.draft).await?,
+        let spec = ContainerSpec {
             arguments: arguments.clone(),
             environment: self.run.env.iter().cloned().chain(variables).collect(),
             directory: self.run.working_dir.clone(),
             user: self.run.user.clone(),
             mounts,
+            ..ContainerSpec::default()
+        };
+        let command = Command {
+            id,
+            rootfs: bench.mount(&name, &self.draft).await?,
+            spec,
             network: match run.network {
                 RunNetwork::Default => self.building.request.network,
                 network => network,
@@ -202,7 +206,7 @@ impl StageBuild<'_> {
         };
         let shown = id.to_string()[..12].to_owned();
         self.building.output.say(format!(" ---> Running in {shown}\n")).await?;
-        let code = self.building.commands.run(command, &self.building.output).await;
+        let code = command.run(&self.building.engine, &self.building.output).boxed().await;
         if !matches!(code, Ok(0)) {
             bench.unmount(&name).await?;
             let (code, command) = (code?, arguments.join(" "));

@@ -34,7 +34,7 @@ impl Engine {
     /// If it is gone, or there are too many attachments.
     pub async fn attach(&self, id: Id) -> Result<Conversation, EngineError> {
         let container = self.get(id)?;
-        let (keeper, run) = (self.inner.keeper.clone(), container.state.run);
+        let (keeper, run) = (self.keeper().clone(), container.state.run);
         let attachment = keeper.attach(run).await?;
         self.tell(Event::of(&container, "attach"));
         let (has_terminal, is_input_once) = (container.config.tty, container.config.stdin_once);

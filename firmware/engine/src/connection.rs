@@ -3,8 +3,8 @@
 use bramble_cluster::ContainerId;
 
 use crate::{
-    asked::Endpoint,
     container::Container,
+    endpoint::Endpoint,
     engine::Engine,
     error::EngineError,
     id::Id,

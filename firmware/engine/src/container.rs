@@ -2,14 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use bramble_cluster::{ContainerId, Digest, Propagation, Timestamp};
+use bramble_cluster::{ContainerId, Digest, Labels, Mount, MountKind, Propagation, Timestamp};
+use bramble_containers::ANONYMOUS_LABEL;
 use bramble_planner::restart::RestartRule;
+use bramble_workload::{Config, HostConfig};
 use serde::{Deserialize, Serialize};
 
-use crate::{
-    asked::{Config, Endpoint, HostConfig},
-    id::Id,
-};
+use crate::{endpoint::Endpoint, id::Id};
 
 /// A container of this board.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -131,18 +130,48 @@ pub enum Phase {
     Exited,
 }
 
-impl Container {
-    /// Where it is, in Docker's words.
+impl State {
+    /// Docker's name for the state.
     pub fn status(&self) -> &'static str {
-        match self.state.phase {
+        match self.phase {
             Phase::Created => "created",
-            Phase::Running if self.state.is_paused => "paused",
+            Phase::Running if self.is_paused => "paused",
             Phase::Running => "running",
             Phase::Restarting => "restarting",
             Phase::Exited => "exited",
         }
     }
+}
 
+impl MountPoint {
+    pub(crate) fn to_mount(&self) -> Mount {
+        let kind = match self.kind {
+            MountType::Bind => {
+                MountKind::Bind { source: self.source.clone(), propagation: self.propagation }
+            }
+            MountType::Volume => MountKind::Volume {
+                name: self.source.clone(),
+                labels: self.volume_labels(),
+                is_not_filled: self.is_not_filled,
+                options: self.options.clone(),
+            },
+            MountType::Tmpfs => {
+                MountKind::Tmpfs { size_bytes: self.size_bytes, mode: self.permissions }
+            }
+        };
+        Mount { kind, target: self.target.clone(), is_read_only: self.is_read_only }
+    }
+
+    pub(crate) fn volume_labels(&self) -> Labels {
+        let mut labels = self.labels.clone();
+        if self.is_anonymous {
+            labels.insert(ANONYMOUS_LABEL.to_owned(), String::new());
+        }
+        labels
+    }
+}
+
+impl Container {
     /// Whether it runs now.
     pub fn is_running(&self) -> bool {
         self.state.phase == Phase::Running

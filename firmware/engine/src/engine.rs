@@ -7,22 +7,19 @@ use std::{
 };
 
 use bramble_cluster::{ContainerId, Digest};
-use bramble_containers::{
-    ContainerStatus, Keeper, LogError, LogQuery, LogReader, VolumeStore, limit_size,
-};
+use bramble_containers::{ContainerStatus, Keeper, LogError, LogQuery, LogReader, VolumeStore};
 use bramble_images::{ImageStore, StoredImage};
+use bramble_workload::{Config, HostConfig, Runtime};
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard, broadcast, watch};
 
 use crate::{
-    asked::{Config, Endpoint, HostConfig},
     container::{Container, Phase, State},
-    defaults,
+    endpoint::Endpoint,
     error::EngineError,
     event::{Event, now},
     id::Id,
     mounts, names,
     networks::{self, Networks, Wishes},
-    request,
     store::Store,
 };
 
@@ -55,8 +52,7 @@ pub struct Engine {
 /// What all handles share.
 #[derive(Debug)]
 pub(crate) struct Inner {
-    pub(crate) keeper: Keeper,
-    pub(crate) images: ImageStore,
+    pub(crate) runtime: Runtime,
     pub(crate) networks: Networks,
     store: Store,
     members: RwLock<BTreeMap<Id, Member>>,
@@ -112,7 +108,8 @@ impl Engine {
         let members = containers.into_iter().map(|it| (it.id, Member::new(it))).collect();
         let (events, _) = broadcast::channel(EVENTS);
         let (members, wake, recent) = (RwLock::new(members), Notify::new(), Default::default());
-        let inner = Inner { keeper, images, networks, store, members, events, recent, wake };
+        let runtime = Runtime { keeper, images };
+        let inner = Inner { runtime, networks, store, members, events, recent, wake };
         Ok(Self { inner: Arc::new(inner) })
     }
 
@@ -160,7 +157,12 @@ impl Engine {
 
     /// Who runs containers, for whoever runs more in them.
     pub fn keeper(&self) -> &Keeper {
-        &self.inner.keeper
+        &self.inner.runtime.keeper
+    }
+
+    /// The supervisor and the image store.
+    pub fn runtime(&self) -> &Runtime {
+        &self.inner.runtime
     }
 
     /// Reads what a container wrote, in all of its runs since the board started.
@@ -168,7 +170,7 @@ impl Engine {
     /// # Errors
     /// If it cannot be read.
     pub fn logs(&self, id: Id, query: LogQuery) -> Result<LogReader, LogError> {
-        let log = self.inner.keeper.layout().lasting_log(&id.to_string());
+        let log = self.keeper().layout().lasting_log(&id.to_string());
         // It may not have run yet, or the board may have begun anew.
         let folder = log.parent().unwrap_or(&log);
         let made = std::fs::create_dir_all(folder);
@@ -200,22 +202,10 @@ impl Engine {
     /// If it cannot be mounted.
     pub async fn rootfs(&self, id: Id) -> Result<PathBuf, EngineError> {
         let container = self.get(id)?;
-        Ok(self.mount(&container).await?)
-    }
-
-    /// The keeper's name for what a container runs, for whoever runs more in it.
-    ///
-    /// # Errors
-    /// If it does not run, or is paused.
-    pub fn running(&self, id: Id) -> Result<ContainerId, EngineError> {
-        let container = self.get(id)?;
-        match (container.is_running(), container.state.is_paused) {
-            (true, false) => Ok(container.state.run),
-            (true, true) => Err(EngineError::Conflict(format!(
-                "Container {id} is paused, unpause the container before exec"
-            ))),
-            (false, _) => Err(EngineError::Conflict(format!("container {id} is not running"))),
-        }
+        Ok(self
+            .runtime()
+            .mount(&id.to_string(), container.image, !container.host.auto_remove)
+            .await?)
     }
 
     /// Makes a container. It does not run yet.
@@ -225,10 +215,10 @@ impl Engine {
     pub async fn create(&self, asked: Asked) -> Result<Arc<Container>, EngineError> {
         let Asked { name, image, mut config, host, endpoints } = asked;
         let image = image.map_or_else(|| config.image.clone(), |digest| digest.to_string());
-        let image = self.inner.images.resolve(&image);
+        let image = self.runtime().images.resolve(&image);
         let image =
             image.map_err(|source| EngineError::NoImage { name: config.image.clone(), source })?;
-        defaults::complete(&mut config, self.inner.images.config(image.digest).await?);
+        config.merge(self.runtime().images.config(image.digest).await?.into());
         check(&config, &host)?;
         let id = Id::draw();
         if config.hostname.is_empty() {
@@ -244,18 +234,14 @@ impl Engine {
         let container = new(id, &image, config, host, endpoints, mounts);
         let container = self.enter(container, name)?;
         let made = async {
-            self.mount(&container).await?;
-            let limited = limit_size(
-                self.inner.images.written_to(&id.to_string()),
-                request::storage_bytes(&container.host)?,
-            );
-            limited.await.map_err(|error| EngineError::invalid(bramble_cluster::chain(&error)))?;
+            let (name, host) = (id.to_string(), &container.host);
+            self.runtime().create_rootfs(&name, image.digest, !host.auto_remove, host).await?;
             self.change(id, |_| {}).await.map(drop)
         };
         if let Err(error) = made.await {
             self.forget(id);
             self.inner.store.lock().await.remove(id).await?;
-            self.inner.images.unmount(&id.to_string()).await?;
+            self.runtime().images.unmount(&id.to_string()).await?;
             return Err(error);
         }
         self.tell(Event::of(&container, "create"));
@@ -279,14 +265,6 @@ impl Engine {
         let container = self.change(id, |_| {}).await?;
         self.tell(Event::of(&container, "rename").with("oldName", format!("/{old}")));
         Ok(())
-    }
-
-    async fn mount(&self, container: &Container) -> Result<PathBuf, bramble_images::RootfsError> {
-        let (images, name) = (&self.inner.images, container.id.to_string());
-        match container.host.auto_remove {
-            true => images.mount(&name, container.image).await,
-            false => images.mount_kept(&name, container.image).await,
-        }
     }
 
     /// Takes up a new container under its name, or one that is free.
@@ -363,7 +341,7 @@ impl Engine {
 
     /// What the keeper has of a run.
     pub(crate) fn status(&self, run: ContainerId) -> Option<ContainerStatus> {
-        self.inner.keeper.containers().borrow().get(&run).cloned()
+        self.keeper().containers().borrow().get(&run).cloned()
     }
 
     fn forget(&self, id: Id) {
@@ -438,8 +416,7 @@ fn check_free(members: &BTreeMap<Id, Member>, name: &str) -> Result<(), EngineEr
 
 /// Refuses what would only fail when the container starts.
 fn check(config: &Config, host: &HostConfig) -> Result<(), EngineError> {
-    let has_words = |words: &Option<Vec<String>>| words.as_ref().is_some_and(|it| !it.is_empty());
-    if !has_words(&config.entrypoint) && !has_words(&config.cmd) {
+    if config.command_line().is_empty() {
         return Err(EngineError::invalid("no command specified"));
     }
     let policy = host.restart_policy.name.as_str();
@@ -465,7 +442,7 @@ fn check(config: &Config, host: &HostConfig) -> Result<(), EngineError> {
              with --device",
         ));
     }
-    request::check(host)
+    Ok(host.validate()?)
 }
 
 #[cfg(test)]

@@ -5,6 +5,8 @@ use std::{io, path::PathBuf};
 use bramble_containers::{CallError, CreateError};
 use bramble_images::{ConfigError, ResolveError, RootfsError};
 
+use bramble_workload::{InvalidConfig, PrepareError};
+
 use crate::{
     id::Id,
     networks::{InvalidWish, JoinError},
@@ -108,11 +110,22 @@ impl From<InvalidWish> for EngineError {
     }
 }
 
-impl From<CreateError> for EngineError {
-    fn from(error: CreateError) -> Self {
+impl From<InvalidConfig> for EngineError {
+    fn from(error: InvalidConfig) -> Self {
+        Self::Invalid(error.0)
+    }
+}
+
+impl From<PrepareError> for EngineError {
+    fn from(error: PrepareError) -> Self {
         match error {
-            CreateError::Invalid(invalid) => Self::Invalid(invalid.to_string()),
-            error => Self::Files(error),
+            PrepareError::Rootfs(error) => Self::Rootfs(error),
+            PrepareError::Invalid(_)
+            | PrepareError::Quota(_)
+            | PrepareError::Create(CreateError::Invalid(_)) => {
+                Self::Invalid(bramble_cluster::chain(&error))
+            }
+            PrepareError::Create(error) => Self::Files(error),
         }
     }
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bramble_cluster::chain;
-use bramble_containers::{Bind, ContainerRoot, host_path, identity};
+use bramble_containers::{Bind, ContainerRoot, host_path};
 use bramble_threads::spawn_blocking;
 
 use crate::{
@@ -14,7 +14,6 @@ use crate::{
     engine::Engine,
     error::EngineError,
     id::Id,
-    request::labels,
 };
 
 impl Engine {
@@ -25,7 +24,7 @@ impl Engine {
     pub async fn root(&self, id: Id) -> Result<ContainerRoot, EngineError> {
         let container = self.get(id)?;
         if container.is_running()
-            && let Ok(root) = self.inner.keeper.root(container.state.run).await
+            && let Ok(root) = self.keeper().root(container.state.run).await
         {
             return Ok(root);
         }
@@ -37,16 +36,6 @@ impl Engine {
         root.map_err(|source| EngineError::File { path, source })
     }
 
-    /// The user and the group that a container's program begins as.
-    ///
-    /// # Errors
-    /// If its image has no such user.
-    pub async fn user(&self, id: Id) -> Result<(u32, u32), EngineError> {
-        let user = self.get(id)?.config.user.clone();
-        let found = identity(&self.rootfs(id).await?, &user);
-        found.map_err(|error| EngineError::Invalid(error.to_string()))
-    }
-
     /// What a container has of its board, as it has it when it starts.
     async fn binds(&self, container: &Container, rootfs: &Path) -> Result<Vec<Bind>, EngineError> {
         let mut binds = Vec::new();
@@ -55,19 +44,19 @@ impl Engine {
                 MountType::Tmpfs => continue,
                 MountType::Bind => {
                     let source = PathBuf::from(&mount.source);
-                    host_path(self.inner.keeper.layout(), &source).unwrap_or(source)
+                    host_path(self.keeper().layout(), &source).unwrap_or(source)
                 }
                 MountType::Volume => match self.volumes().find(&mount.source).await {
                     Some(volume) => volume.path,
                     // Who copies something into a container that has not run yet finds it there later.
                     None if !mount.options.is_empty() => {
-                        let (labels, options) = (labels(mount), mount.options.clone());
+                        let (labels, options) = (mount.volume_labels(), mount.options.clone());
                         let made = self.volumes().create(&mount.source, labels, options).await;
                         made.map_err(|error| EngineError::Invalid(chain(&error)))?.path
                     }
                     None => {
                         let target = (!mount.is_not_filled).then(|| mount.target.clone().into());
-                        let (labels, rootfs) = (labels(mount), rootfs.to_owned());
+                        let (labels, rootfs) = (mount.volume_labels(), rootfs.to_owned());
                         let volumes = self.volumes();
                         let made = volumes.make(&mount.source, labels, rootfs, target).await;
                         made.map_err(|error| EngineError::Invalid(chain(&error)))?.path

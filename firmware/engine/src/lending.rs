@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use bramble_cluster::ContainerId;
 use bramble_containers::NetworkMode;
+use bramble_workload::{Config, HostConfig};
 
 use crate::{
-    Config, Engine, EngineError, HostConfig,
+    Engine, EngineError,
     networks::{self, Joining, Wishes},
 };
 
@@ -31,10 +32,5 @@ impl Engine {
         let (container, names, resolvers) = (String::new(), Vec::new(), Vec::new());
         let joining = Joining { run, container, names, wishes, resolvers };
         Ok(self.networks().join(joining).await?)
-    }
-
-    /// Takes a run's network away.
-    pub async fn take_network(&self, run: ContainerId) {
-        self.networks().leave(run).await;
     }
 }

@@ -10,8 +10,8 @@
 //! - **run**: one time that it runs. To the keeper, which starts nothing twice, each run is a container
 //!   of its own (`bramble_containers`), owned by the board.
 //! - **record**: a container's file on the data folder.
-//! - **asked**: what a request says, in Docker's own words and shapes ([`Config`], [`HostConfig`]). It is
-//!   kept as it was asked, and told again by `docker inspect`.
+//! - **configuration**: the request, merged with the image's defaults (`bramble_workload`). The record
+//!   stores it, and `docker inspect` returns it.
 //!
 //! # On the disk
 //! ```text
@@ -28,11 +28,10 @@
 
 #![forbid(unsafe_code)]
 
-mod asked;
 mod attach;
 mod connection;
 mod container;
-mod defaults;
+mod endpoint;
 mod engine;
 mod error;
 mod event;
@@ -44,19 +43,15 @@ mod mounts;
 mod names;
 mod networks;
 mod removal;
-mod request;
 mod run;
 mod store;
 mod supervision;
 mod volumes;
 mod waiting;
 
-pub use asked::{
-    Config, DeviceMapping, Endpoint, HostConfig, IpamConfig, LogConfig, MountRequest, PortBinding,
-    RestartPolicy, UlimitRequest,
-};
 pub use attach::Conversation;
 pub use container::{Container, MountPoint, MountType, Phase, State};
+pub use endpoint::{Endpoint, IpamConfig};
 pub use engine::{Asked, Ended, Engine, Options};
 pub use error::EngineError;
 pub use event::Event;

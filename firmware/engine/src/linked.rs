@@ -30,7 +30,7 @@ impl Engine {
 fn variables(name: &str, alias: &str, other: &Container, ip: IpAddr) -> Vec<String> {
     let prefix = alias.to_uppercase().replace('-', "_");
     let mut all = vec![format!("{prefix}_NAME=/{name}/{alias}")];
-    let ports = other.config.exposed_ports.keys().filter_map(|port| {
+    let ports = other.config.exposed_ports.iter().filter_map(|port| {
         let (number, protocol) = port.split_once('/').unwrap_or((port, "tcp"));
         Some((number.parse::<u16>().ok()?, protocol))
     });

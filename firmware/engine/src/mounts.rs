@@ -1,15 +1,11 @@
 //! What is mounted into a container: read from the several ways in which Docker lets people say it.
 
-use std::{
-    collections::BTreeMap,
-    path::{Component, Path, PathBuf},
-};
+use std::{collections::BTreeMap, path::Path};
 
 use bramble_cluster::Propagation;
-use serde::Deserialize;
+use bramble_workload::{Config, HostConfig, MountRequest, clean_target as clean};
 
 use crate::{
-    asked::{Config, HostConfig, MountRequest},
     container::{MountPoint, MountType},
     error::EngineError,
     id::Id,
@@ -49,7 +45,7 @@ pub(crate) fn read(
         let target = clean(target)?;
         mounts.insert(target.clone(), tmpfs(target, options)?);
     }
-    for target in config.volumes.keys() {
+    for target in &config.volumes {
         let target = clean(target)?;
         mounts.entry(target.clone()).or_insert_with(|| anonymous(target));
     }
@@ -119,7 +115,7 @@ fn at_length(asked: &MountRequest) -> Result<MountPoint, EngineError> {
         }
         "volume" => {
             let options = asked.volume_options.clone().unwrap_or_default();
-            if options.rest.get("Subpath").is_some_and(|path| path != "") {
+            if options.subpath.is_some_and(|path| !path.is_empty()) {
                 let reason = "volume-subpath is not supported: mount the whole volume";
                 return Err(EngineError::invalid(reason));
             }
@@ -129,9 +125,7 @@ fn at_length(asked: &MountRequest) -> Result<MountPoint, EngineError> {
                 mount.source = volume_name(&asked.source)?;
             }
             (mount.is_not_filled, mount.labels) = (options.no_copy, options.labels);
-            let driver = options.rest.get("DriverConfig").and_then(|driver| driver.get("Options"));
-            mount.options =
-                driver.and_then(|it| BTreeMap::deserialize(it).ok()).unwrap_or_default();
+            mount.options = options.driver_config.and_then(|it| it.options).unwrap_or_default();
         }
         "tmpfs" => {
             let options = asked.tmpfs_options.clone().unwrap_or_default();
@@ -197,25 +191,6 @@ fn volume_name(name: &str) -> Result<String, EngineError> {
     )))
 }
 
-/// A target without what means nothing, as its text says it: `/data/` and `/data/x/..` are `/data`.
-fn clean(target: &str) -> Result<String, EngineError> {
-    let path = Path::new(target);
-    let mut clean = PathBuf::new();
-    for part in path.components() {
-        match part {
-            Component::ParentDir => drop(clean.pop()),
-            part => clean.push(part),
-        }
-    }
-    let text = clean.to_string_lossy().into_owned();
-    if !path.is_absolute() || text == "/" {
-        let reason =
-            format!("invalid mount path: '{target}' mount path must be absolute, and not /");
-        return Err(EngineError::invalid(reason));
-    }
-    Ok(text)
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -225,7 +200,7 @@ mod tests {
     fn of(host: serde_json::Value) -> Result<Vec<MountPoint>, EngineError> {
         let host: HostConfig = serde_json::from_value(host).unwrap();
         let mut config = Config::default();
-        config.volumes.insert("/data/".to_owned(), json!({}));
+        config.volumes.insert("/data/".to_owned());
         read(&config, &host, |_| Ok(vec![bind("/srv:/srv").unwrap()]))
     }
 

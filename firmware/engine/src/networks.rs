@@ -24,8 +24,9 @@ use bramble_cluster::{
     Attachment, ContainerId, Guest, Network, NetworkId, NetworkMap, NetworkSpec, NodeId, Rejection,
     Subnet, Version,
 };
-use bramble_containers::{NetworkMode as ContainerNetwork, OwnNetwork};
-use bramble_network::{ContainerLinks, LinkError, LinkedContainer, RESOLVER_INSIDE};
+use bramble_containers::NetworkMode as ContainerNetwork;
+use bramble_network::{ContainerLinks, LinkError, LinkedContainer};
+use bramble_workload::own_network;
 
 pub use self::{
     addresses::{AddressError, SubnetError},
@@ -334,10 +335,7 @@ impl Networks {
         let ip = wanted.places.last().map(|place| place.ip);
         self.0.store.remember(run, &wanted);
         match self.0.links.link(run, wanted).await {
-            Ok(namespace) => {
-                let resolver = ip.map(|_| RESOLVER_INSIDE.into());
-                Ok(ContainerNetwork::Own(OwnNetwork { namespace, ip, resolver }))
-            }
+            Ok(namespace) => Ok(own_network(namespace, ip)),
             Err(error) => {
                 self.0.store.forget(run);
                 Err(error.into())

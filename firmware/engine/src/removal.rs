@@ -30,7 +30,7 @@ impl Engine {
         let restarts = container.state.phase == Phase::Restarting;
         if container.is_running() || (restarts && !is_forced) {
             if !is_forced {
-                let (status, name) = (container.status(), &container.name);
+                let (status, name) = (container.state.status(), &container.name);
                 let advice = match status {
                     "paused" => "unpause and then stop",
                     _ => "stop",
@@ -63,9 +63,9 @@ impl Engine {
     pub(crate) async fn take_away(&self, id: Id, with_volumes: bool) -> Result<(), EngineError> {
         let container = self.get(id)?;
         let name = id.to_string();
-        let log = self.inner.keeper.layout().lasting_logs().join(&name);
+        let log = self.keeper().layout().lasting_logs().join(&name);
         let (unmounted, removed) =
-            tokio::join!(self.inner.images.unmount(&name), remove_folder(log));
+            tokio::join!(self.inner.runtime.images.unmount(&name), remove_folder(log));
         unmounted?;
         removed?;
         if with_volumes {
@@ -84,7 +84,7 @@ impl Engine {
         let (mut gone, mut bytes) = (Vec::new(), 0);
         let ended = |it: &Container| matches!(it.state.phase, Phase::Created | Phase::Exited);
         for container in self.list().into_iter().filter(|it| ended(it) && is_meant(it)) {
-            let written = self.inner.images.written(&container.id.to_string()).await;
+            let written = self.inner.runtime.images.written(&container.id.to_string()).await;
             match self.remove(container.id, false, false).await {
                 Ok(()) => {
                     gone.push(container.id);

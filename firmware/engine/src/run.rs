@@ -1,25 +1,22 @@
 //! Starting a container, and ending what runs.
 
-use std::{io, time::Duration};
+use std::{collections::BTreeMap, io, time::Duration};
 
 use bramble_cluster::{ContainerId, chain};
 use bramble_containers::{
-    CallError, Layout, Namespace, NetworkMode, OwnNetwork, Refusal, Sharing, create_host_path,
-    signal_number,
+    CallError, Layout, NetworkMode, Owner, Refusal, create_host_path, signal_number,
 };
-use bramble_network::RESOLVER_INSIDE;
 use bramble_threads::spawn_blocking;
+use bramble_workload::{EffectiveSpec, HostConfig, RestartPolicy, Workload, own_network};
 use tokio::time::timeout;
 
 use crate::{
-    asked::{HostConfig, RestartPolicy},
     connection::joining,
-    container::{Container, MountType, Phase},
+    container::{Container, MountPoint, MountType, Phase},
     engine::{Engine, draw_run},
     error::EngineError,
     event::{Event, now},
     id::Id,
-    request::{self, Place},
     waiting::Condition,
 };
 
@@ -89,7 +86,7 @@ impl Engine {
                 Ok(())
             }
             Err(error) => {
-                self.clear(container.state.run).await;
+                self.release(container.state.run).await;
                 let (reason, code) = (chain(&error), exit_code(&error));
                 self.change(id, |container| {
                     let state = &mut container.state;
@@ -112,16 +109,26 @@ impl Engine {
 
     async fn prepare_and_start(&self, container: &Container) -> Result<u32, EngineError> {
         let (id, run) = (container.id, container.state.run);
-        make_folders(self.inner.keeper.layout().clone(), container).await?;
+        make_folders(self.keeper().layout().clone(), container).await?;
         let (rootfs, network) = tokio::join!(self.rootfs(id), self.network(container));
         let (network, rootfs) = (network?, rootfs?);
-        let log = self.inner.keeper.layout().lasting_log(&id.to_string());
-        let (sharing, board) = (self.sharing(container)?, self.networks().board(run));
-        let linked = self.linked(container);
-        let place = Place { rootfs, log, network, sharing, board, linked };
-        let request = request::write(container, place)?;
-        self.inner.keeper.create(request).await?;
-        self.inner.keeper.start(run).await.map_err(|error| match error {
+        let Container { config, host, mounts, .. } = container;
+        let mut spec = EffectiveSpec {
+            config: config.clone(),
+            host: host.clone(),
+            mounts: mounts.iter().map(MountPoint::to_mount).collect(),
+            stop_grace_period: config.stop_grace_period(),
+        };
+        // The container's own variables come last and take precedence.
+        spec.config.env.splice(..0, self.linked(container));
+        let workload = Workload {
+            gateway: self.networks().board(run),
+            peers: self.peers(host)?,
+            log: Some(self.keeper().layout().lasting_log(&id.to_string())),
+            ..Workload::new(run, Owner::Board, spec, rootfs, network)
+        };
+        self.runtime().create(workload).await?;
+        self.keeper().start(run).await.map_err(|error| match error {
             CallError::Refused(Refusal::NotStarted { reason }) => {
                 // What counts is what was to be executed, and why it was not.
                 let reason =
@@ -155,23 +162,14 @@ impl Engine {
         let namespace = format!("/proc/{}/ns/net", other.state.pid).into();
         let has = self.networks().container(other.state.run);
         let ip = has.and_then(|has| has.places.last().map(|place| place.ip));
-        let resolver = ip.map(|_| RESOLVER_INSIDE.into());
-        Ok(NetworkMode::Own(OwnNetwork { namespace, ip, resolver }))
+        Ok(own_network(namespace, ip))
     }
 
-    fn sharing(&self, container: &Container) -> Result<Sharing, EngineError> {
-        let HostConfig { pid_mode, ipc_mode, uts_mode, .. } = &container.host;
-        let whose = |mode: &str| match (mode, mode.strip_prefix("container:")) {
-            ("host", _) => Ok(Namespace::Board),
-            (_, Some(name)) => Ok(Namespace::Of(self.running_other(name)?.state.pid)),
-            ("" | "private" | "shareable" | "none", _) => Ok(Namespace::Own),
-            _ => Err(EngineError::invalid(format!("invalid mode: {mode}"))),
-        };
-        Ok(Sharing {
-            processes: whose(pid_mode)?,
-            ipc: whose(ipc_mode)?,
-            hostname: whose(uts_mode)?,
-        })
+    /// The PIDs of the containers whose namespaces a container joins.
+    fn peers(&self, host: &HostConfig) -> Result<BTreeMap<String, u32>, EngineError> {
+        let modes = [&host.pid_mode, &host.ipc_mode, &host.uts_mode].into_iter();
+        let names = modes.filter_map(|mode| mode.strip_prefix("container:"));
+        names.map(|name| Ok((name.to_owned(), self.running_other(name)?.state.pid))).collect()
     }
 
     fn running_other(&self, name: &str) -> Result<std::sync::Arc<Container>, EngineError> {
@@ -185,12 +183,9 @@ impl Engine {
         }
     }
 
-    /// Takes away all that a run needed.
-    pub(crate) async fn clear(&self, run: ContainerId) {
-        let (removed, ()) = tokio::join!(self.inner.keeper.remove(run), self.networks().leave(run));
-        if let Err(error) = removed {
-            tracing::warn!(%run, error = chain(&error), "failed to clean up after a container exited");
-        }
+    /// Removes the container and the network endpoints of a run or a build step.
+    pub async fn release(&self, run: ContainerId) {
+        tokio::join!(self.runtime().remove(run), self.networks().leave(run));
     }
 
     /// Asks a container to end by a signal, or by its own, and kills it if it does not within a time,
@@ -214,17 +209,17 @@ impl Engine {
         let run = container.state.run;
         let grace = match seconds {
             Some(seconds) => u64::try_from(seconds).map_or(Duration::MAX, Duration::from_secs),
-            None => request::grace(&container.config).unwrap_or(GRACE),
+            None => container.config.stop_grace_period().unwrap_or(GRACE),
         };
         match signal {
-            Some(signal) => gone_is_fine(self.inner.keeper.signal(run, signal).await)?,
+            Some(signal) => gone_is_fine(self.keeper().signal(run, signal).await)?,
             // The keeper sees it through even if this daemon does not.
-            None => gone_is_fine(self.inner.keeper.stop(run, Some(grace)).await)?,
+            None => gone_is_fine(self.keeper().stop(run, Some(grace)).await)?,
         }
         self.thaw(&container).await?;
         let mut ended = Box::pin(ended);
         if timeout(grace, &mut ended).await.is_err() {
-            gone_is_fine(self.inner.keeper.signal(run, KILL).await)?;
+            gone_is_fine(self.keeper().signal(run, KILL).await)?;
             if timeout(KILLING, &mut ended).await.is_err() {
                 let reason = format!("container {id} was killed but has not exited");
                 return Err(EngineError::Conflict(reason));
@@ -253,7 +248,7 @@ impl Engine {
         }
         // First: on a busy board its end is told before the keeper has answered.
         self.tell(Event::of(&container, "kill").with("signal", signal));
-        gone_is_fine(self.inner.keeper.signal(container.state.run, signal).await)?;
+        gone_is_fine(self.keeper().signal(container.state.run, signal).await)?;
         if ends {
             self.thaw(&container).await?;
         }
@@ -301,7 +296,7 @@ impl Engine {
         if !reason.is_empty() {
             return Err(EngineError::Conflict(reason));
         }
-        self.inner.keeper.pause(container.state.run, is_paused).await?;
+        self.keeper().pause(container.state.run, is_paused).await?;
         self.change(id, |container| container.state.is_paused = is_paused).await?;
         self.tell(Event::of(&container, if is_paused { "pause" } else { "unpause" }));
         Ok(())
@@ -326,11 +321,11 @@ impl Engine {
                           container";
             return Err(EngineError::Conflict(reason.to_owned()));
         }
-        let host = request::updated(&container.host, asked);
+        let host = container.host.updated(asked);
         // All of it has to make sense together, or the container would not start again.
-        let (limits, share) = (request::limits(asked), request::share(&host)?);
+        let (limits, share) = (asked.limits(), host.share()?);
         if container.is_running() {
-            self.inner.keeper.limit(container.state.run, limits, share).await?;
+            self.keeper().limit(container.state.run, limits, share).await?;
         }
         let container = self.change(id, |container| {
             container.host = host;
@@ -369,7 +364,7 @@ impl Engine {
     /// What is frozen does not hear that it should end.
     async fn thaw(&self, container: &Container) -> Result<(), EngineError> {
         if container.state.is_paused {
-            self.inner.keeper.pause(container.state.run, false).await?;
+            self.keeper().pause(container.state.run, false).await?;
             self.change(container.id, |container| container.state.is_paused = false).await?;
         }
         Ok(())

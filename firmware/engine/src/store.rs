@@ -144,7 +144,7 @@ mod tests {
             Container { id: Id::draw(), name: "web".into(), ..Container::default() };
         container.config.env = vec!["A=1".to_owned()];
         container.host.memory = 1 << 30;
-        container.host.rest.insert("BlkioWeight".to_owned(), 300.into());
+        container.host.rest = serde_json::from_str(r#"{"BlkioWeight":300}"#).unwrap();
         store.lock().await.save(&container).await.unwrap();
         let newer = folder.path().join("newer.json");
         fs::write(&newer, r#"{"version":2,"container":{}}"#).unwrap();

@@ -31,7 +31,7 @@ impl Engine {
     /// Keeps the records of containers right and starts again what wants it, until the returned future is
     /// dropped. What runs, runs on.
     pub async fn supervise(self) -> Infallible {
-        let mut runs = self.inner.keeper.containers();
+        let mut runs = self.keeper().containers();
         self.take_over().await;
         // Ends with this future.
         let mut health = JoinSet::new();
@@ -67,7 +67,7 @@ impl Engine {
 
     /// Tells when a container is found to work, and when it no longer does.
     async fn tell_health(self) -> Infallible {
-        let mut checkups = self.inner.keeper.checkups();
+        let mut checkups = self.keeper().checkups();
         let mut before: BTreeMap<ContainerId, Health> = BTreeMap::new();
         loop {
             let found: BTreeMap<ContainerId, Health> =
@@ -93,7 +93,7 @@ impl Engine {
 
     /// Goes on where the last daemon was; or, if the board has begun anew, starts what belongs to it.
     async fn take_over(&self) {
-        let mark = self.inner.keeper.layout().bundles().join(MARK);
+        let mark = self.keeper().layout().bundles().join(MARK);
         let is_new_board = !mark.is_dir();
         if let Err(error) = fs::create_dir_all(&mark) {
             tracing::warn!(%error, "failed to write the boot marker; the next daemon start will be treated as a \
@@ -257,7 +257,7 @@ impl Engine {
             ended.count += 1;
             ended.code = exit.code;
         });
-        self.clear(container.state.run).await;
+        self.release(container.state.run).await;
         noted.map(drop)
     }
 

@@ -12,7 +12,7 @@ use crate::{
 impl Engine {
     /// The volumes of this board.
     pub fn volumes(&self) -> VolumeStore {
-        VolumeStore::new(self.inner.keeper.layout().clone())
+        VolumeStore::new(self.keeper().layout().clone())
     }
 
     /// The names of the containers that mount each volume, whether they run or not.

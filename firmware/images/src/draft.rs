@@ -37,13 +37,30 @@ pub struct NewLayer {
 #[derive(Debug, Clone, Default)]
 pub struct Change {
     /// How containers of the image run: the `config` of its configuration, in Docker's words.
-    pub run: Value,
+    pub run: ConfigJson,
     /// What made it, for the image's history: an instruction, a command.
     pub created_by: String,
     /// Who; empty is nobody new.
     pub author: String,
     /// What a person says to it.
     pub comment: String,
+}
+
+/// The serialized `config` object of an image, which the store does not interpret.
+#[derive(Debug, Clone, Default)]
+pub struct ConfigJson(Value);
+
+impl ConfigJson {
+    /// Serializes a configuration.
+    pub fn of(config: &impl Serialize) -> Self {
+        Self(json!(config))
+    }
+}
+
+impl std::fmt::Display for ConfigJson {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.0.fmt(formatter)
+    }
 }
 
 impl Draft {
@@ -143,7 +160,7 @@ impl Draft {
         }
         let layers: Vec<String> = next.layers.iter().map(Digest::to_string).collect();
         document.insert("created".to_owned(), created);
-        document.insert("config".to_owned(), run);
+        document.insert("config".to_owned(), run.0);
         document.insert("rootfs".to_owned(), json!({"type": "layers", "diff_ids": layers}));
         next.document = Value::Object(document).to_string();
         Ok(next)
@@ -151,7 +168,7 @@ impl Draft {
 
     /// What a step made of `before`, if this image was made by the same step of the same image: its
     /// history says so. Containers of it run as `run` says.
-    pub fn step_after(&self, before: &Self, created_by: &str, run: &Value) -> Option<Self> {
+    pub fn step_after(&self, before: &Self, created_by: &str, run: &ConfigJson) -> Option<Self> {
         let mut document: Map<String, Value> = serde_json::from_str(&self.document).ok()?;
         let earlier: Map<String, Value> = serde_json::from_str(&before.document).ok()?;
         let steps = |document: &Map<String, Value>| {
@@ -168,7 +185,7 @@ impl Draft {
         history.truncate(earlier.len() + 1);
         let names: Vec<String> = layers.iter().map(Digest::to_string).collect();
         document.insert("created".to_owned(), step["created"].clone());
-        document.insert("config".to_owned(), run.clone());
+        document.insert("config".to_owned(), run.0.clone());
         document.insert("history".to_owned(), Value::Array(history));
         document.insert("rootfs".to_owned(), json!({"type": "layers", "diff_ids": names}));
         Some(Self {

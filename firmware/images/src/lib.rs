@@ -93,7 +93,7 @@ pub use compressor::{Compression, Compressor};
 pub use config::ImageConfig;
 pub use content_digest::ContentDigest;
 pub use differences::{Difference, DifferenceKind};
-pub use draft::{Change, Draft, NewLayer};
+pub use draft::{Change, ConfigJson, Draft, NewLayer};
 pub use exchange::{BoardSource, ServeError};
 pub use fetch::FetchError;
 pub use files::{FileInfo, Files, FilesError, Unpacking};

@@ -325,3 +325,27 @@ async fn a_board_that_leaves_waits_until_it_may() {
     assert!(leaving.await.expect("ends"));
     assert!(!board.agent().await.leave(Duration::from_millis(50)).await, "nobody said it may");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_daemon_derives_the_effective_spec_that_an_older_release_did_not_store() {
+    let (board, mut door) = Board::start().await;
+    let agent = board.agent().await;
+    let mut leader = session(&mut door).await;
+    let tasks = [board.sleeper(1)];
+    leader.assign(&tasks).await;
+    leader.until(&tasks, TaskState::Running).await;
+    let (layout, id) = (agent.keeper().layout().clone(), tasks[0].id.into());
+    let load = || bramble_workload::EffectiveSpec::load(&layout, id);
+    let stored = load().expect("it is stored at creation");
+    assert_eq!(stored.config.entrypoint, Some(vec!["/bin/sh".to_owned()]), "from the image");
+    agent.shut_down();
+    std::fs::remove_file(layout.bundle(id).join("effective-spec.json")).expect("it exists");
+    let _agent = board.agent().await;
+    let derived = async {
+        while load().is_none() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, derived).await.expect("it is derived");
+    assert_eq!(load(), Some(stored));
+}

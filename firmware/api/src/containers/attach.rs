@@ -227,7 +227,7 @@ pub(super) async fn resize(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
-    let run = Subject::find(&api, &name)?.running(&api)?;
+    let run = Subject::find(&api, &name)?.running()?;
     let size = |name: &str| {
         let text = parameter(&parameters, name).unwrap_or_default();
         text.parse().map_err(|_| {

@@ -12,7 +12,8 @@ use axum::{
 };
 use bramble_cluster::ContainerId;
 use bramble_containers::{ContainerState, signal_number};
-use bramble_engine::{Change, Condition, Container, HostConfig, RestartPolicy};
+use bramble_engine::{Change, Condition, Container};
+use bramble_workload::{HostConfig, RestartPolicy};
 use futures_util::stream;
 use serde_json::{Value, json};
 

@@ -10,8 +10,9 @@ use axum::{
 };
 use bramble_build::parse_platform;
 use bramble_cluster::{Platform, chain};
-use bramble_engine::{Asked, Config, HostConfig};
-use serde_json::{Map, Value, json};
+use bramble_engine::Asked;
+use bramble_workload::{Config, HostConfig, Passthrough};
+use serde_json::{Value, json};
 
 use crate::{
     api::Api,
@@ -24,10 +25,8 @@ use crate::{
 };
 
 /// What changes nothing here, and what is so anyway: no warning is worth it.
-const AS_IT_IS: [(&str, &[&str]); 8] = [
+const AS_IT_IS: [(&str, &[&str]); 6] = [
     ("ArgsEscaped", &[]),
-    ("OnBuild", &[]),
-    ("Shell", &[]),
     ("ContainerIDFile", &[]),
     ("Runtime", &["runc", "io.containerd.runc.v2"]),
     ("CgroupnsMode", &["private"]),
@@ -89,7 +88,8 @@ fn check_platform(image: &str, has: &Platform, wanted: &str) -> Result<(), ApiEr
 }
 
 /// A warning for each thing that was asked for and is not done.
-pub(super) fn unused(prefix: &str, rest: &Map<String, Value>) -> Vec<String> {
+pub(super) fn unused(prefix: &str, rest: &Passthrough) -> Vec<String> {
+    let Value::Object(rest) = json!(rest) else { return Vec::new() };
     let is_news = |(name, value): &(&String, &Value)| {
         // Without a limit, as Docker's client says it.
         if **value == json!(-1) {
@@ -129,9 +129,9 @@ mod tests {
             "CpusetMems": "",
             "MemorySwappiness": -1,
             "Isolation": "hyperv",
-            "Shell": ["/bin/sh"],
+            "ArgsEscaped": true,
         });
-        let warnings = unused("HostConfig.", rest.as_object().expect("an object"));
+        let warnings = unused("HostConfig.", &read(rest).expect("an object"));
         assert_eq!(
             warnings,
             [

@@ -1,6 +1,6 @@
 //! `GET /containers/{id}/json`: all that Docker tells of a container.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use axum::{
     Json,
@@ -31,7 +31,7 @@ pub(super) async fn inspect(
     let (mut shown, run) = match Subject::find(&api, &name)? {
         Subject::Own(container) => (own(&container, &api.engine), container.state.run),
         Subject::Task(mut container) => {
-            let exposed = add_image(&api, &mut container, &mut BTreeMap::new()).await;
+            let exposed = add_image(&api, &mut container);
             let run = container.id.into();
             let mut shown = of_task(&api, *container);
             let exposed = exposed.into_iter().map(|port| (port, json!({})));
@@ -62,7 +62,7 @@ fn own(container: &Container, engine: &Engine) -> Value {
         "Path": program,
         "Args": arguments,
         "State": {
-            "Status": container.status(),
+            "Status": container.state.status(),
             "Running": container.is_running() || state.phase == Phase::Restarting,
             "Paused": state.is_paused,
             "Restarting": state.phase == Phase::Restarting,

@@ -95,7 +95,7 @@ impl Listed {
             command: command_line(&words.concat()),
             created: container.created_at,
             since: since.unwrap_or(container.created_at),
-            state: container.status(),
+            state: container.state.status(),
             exit_code: has_ended.then_some(state.exit_code),
             labels: config.labels.clone(),
             networks: networking::networks(engine.networks(), container),

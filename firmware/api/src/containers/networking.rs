@@ -44,8 +44,8 @@ pub(super) fn networks(networks: &Networks, container: &Container) -> BTreeMap<S
             "Links": links,
             "Aliases": (!asked.aliases.is_empty()).then_some(&asked.aliases),
             "MacAddress": if is_there { hardware.as_str() } else { &asked.mac_address },
-            "DriverOpts": asked.rest.get("DriverOpts"),
-            "GwPriority": asked.rest.get("GwPriority").cloned().unwrap_or_else(|| json!(0)),
+            "DriverOpts": asked.driver_opts,
+            "GwPriority": asked.gw_priority,
             "NetworkID": id.map(|id| id.to_string()).unwrap_or_default(),
             "EndpointID": if is_there { container.id.to_string() } else { String::new() },
             "Gateway": gateway(true),
@@ -82,7 +82,7 @@ pub(super) fn ports(networks: &Networks, container: &Container) -> Vec<Value> {
 
 /// The ports that a running container listens on (`80/tcp`), and those of the board that lead there.
 fn held(networks: &Networks, container: &Container) -> BTreeMap<String, Vec<(IpAddr, u16)>> {
-    let exposed = container.config.exposed_ports.keys();
+    let exposed = container.config.exposed_ports.iter();
     let mut all: BTreeMap<_, _> = exposed.map(|port| (port.clone(), Vec::new())).collect();
     let has = networks.container(container.state.run).unwrap_or_default();
     for port in has.ports {

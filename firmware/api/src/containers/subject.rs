@@ -6,10 +6,10 @@ use std::{
 };
 
 use bramble_agent::LocalContainer;
-use bramble_cluster::{ContainerId, Digest};
-use bramble_containers::{ContainerRoot, ContainerState};
+use bramble_cluster::ContainerId;
+use bramble_containers::{ContainerRoot, ContainerState, identity};
 use bramble_engine::{Container, EngineError};
-use serde_json::{Value, json};
+use bramble_workload::{Config, EffectiveSpec};
 
 use super::listed::{Listed, setting};
 use crate::{api::Api, error::ApiError, tasks::json::name_in_service};
@@ -64,13 +64,13 @@ impl Subject {
     }
 
     /// The keeper's name for what runs in it, for whoever runs more there.
-    pub(crate) fn running(&self, api: &Api) -> Result<ContainerId, ApiError> {
-        match self {
-            Self::Own(container) => Ok(api.engine.running(container.id)?),
-            Self::Task(task) => self
-                .run()
-                .ok_or_else(|| ApiError::Conflict(format!("container {} is not running", task.id))),
+    pub(crate) fn running(&self) -> Result<ContainerId, ApiError> {
+        let id = self.id();
+        if matches!(self, Self::Own(container) if container.state.is_paused) {
+            let reason = format!("Container {id} is paused, unpause the container before exec");
+            return Err(ApiError::Conflict(reason));
         }
+        self.run().ok_or_else(|| ApiError::Conflict(format!("container {id} is not running")))
     }
 
     /// The keeper's name for what runs in it, paused or not; `None` if nothing does.
@@ -131,40 +131,22 @@ impl Subject {
         Ok(folder.to_string_lossy().into_owned())
     }
 
-    /// The image that it stands on.
-    pub(crate) fn image(&self) -> Option<Digest> {
+    /// Its configuration, including the image's defaults.
+    pub(crate) fn config(&self, api: &Api) -> Result<Config, ApiError> {
         match self {
-            Self::Own(container) => Some(container.image),
-            Self::Task(container) => container.task.as_ref()?.image,
-        }
-    }
-
-    /// How it runs, in Docker's words.
-    pub(crate) fn config(&self) -> Value {
-        match self {
-            Self::Own(container) => serde_json::to_value(&container.config).unwrap_or_default(),
-            Self::Task(container) => container.task.as_ref().map_or(Value::Null, |task| {
-                let spec = &task.spec.container;
-                json!({
-                    "User": spec.user,
-                    "Env": spec.environment,
-                    "Cmd": spec.arguments,
-                    "Entrypoint": spec.entrypoint,
-                    "WorkingDir": spec.directory,
-                    "Labels": spec.labels,
-                })
-            }),
+            Self::Own(container) => Ok(container.config.clone()),
+            Self::Task(task) => {
+                let spec = EffectiveSpec::load(api.engine.keeper().layout(), task.id.into());
+                let reason =
+                    || format!("the configuration of container {} is unavailable", task.id);
+                spec.map(|spec| spec.config).ok_or_else(|| ApiError::Conflict(reason()))
+            }
         }
     }
 
     /// The user and the group that its program begins as.
     pub(crate) async fn user(&self, api: &Api) -> Result<(u32, u32), ApiError> {
-        match self {
-            Self::Own(container) => Ok(api.engine.user(container.id).await?),
-            Self::Task(task) => {
-                let user = api.containers.user(task.id.into()).await;
-                user.map_err(|error| ApiError::internal(&error))
-            }
-        }
+        let user = identity(&self.rootfs(api).await?, &self.config(api)?.user);
+        user.map_err(|error| ApiError::BadRequest(error.to_string()))
     }
 }

@@ -47,7 +47,7 @@ pub(super) async fn top(
     parameters: Parameters,
 ) -> Result<Json<Value>, ApiError> {
     let columns = columns(parameter(&parameters, "ps_args").unwrap_or(USUAL))?;
-    let run = Subject::find(&api, &id)?.running(&api)?;
+    let run = Subject::find(&api, &id)?.running()?;
     let board =
         Board { now: now(), memory_bytes: api.board.facts().description.resources.memory_bytes };
     let processes = api.containers.processes(run).await;

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::api::Api;
 
 /// The containers of tasks have root file systems by this name.
-pub(crate) const OF_TASK: &str = "task-";
+pub(crate) use bramble_workload::TASK_ROOTFS as OF_TASK;
 
 /// An image on one board.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

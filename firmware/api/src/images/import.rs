@@ -10,7 +10,7 @@ use axum::{
 };
 use bramble_build::{RunConfig, parse_platform};
 use bramble_cluster::{ImageName, chain};
-use bramble_images::{Change, native_platform};
+use bramble_images::{Change, ConfigJson, native_platform};
 use futures_util::TryStreamExt;
 use serde_json::json;
 use tokio_util::io::StreamReader;
@@ -61,7 +61,7 @@ pub(super) async fn create(
         message if message.is_empty() => "Imported from -".to_owned(),
         message => message,
     };
-    let change = Change { run: run.to_value(), comment, ..Change::default() };
+    let change = Change { run: ConfigJson::of(&run), comment, ..Change::default() };
     let archive = StreamReader::new(Box::pin(body.into_data_stream().map_err(io::Error::other)));
     messages::answer(move |_| async move {
         let imported = api.images.import_files(archive, platform, change, names).await;

@@ -17,7 +17,7 @@ use bramble_api::{
     Api, Client, Cluster, Connections, Execs, JoinTokens, Live, Owner, PageCertificate, Power,
     Router, ServerCertificate, Socket, Uploads,
 };
-use bramble_build::{Builder, KeeperCommands};
+use bramble_build::Builder;
 use bramble_cluster::{NodeDescription, Timestamp, chain};
 use bramble_config::Config;
 use bramble_containers::Keeper;
@@ -367,8 +367,7 @@ async fn serve(
     let cluster = Cluster::new(manager, dials, Arc::new(vitals), Arc::new(tokens));
     let (containers, images) = (Arc::clone(&board), images.clone());
     let system = Arc::new(updating.clone());
-    let commands = Arc::new(KeeperCommands::new(keeper.clone(), parts.engine.clone()));
-    let builder = Builder::new(images.clone(), commands);
+    let builder = Builder::new(parts.engine.clone());
     builder.clean().await;
     let socket = Arc::clone(&membership.socket);
     let api = Arc::new(Api {

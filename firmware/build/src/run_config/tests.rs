@@ -4,7 +4,7 @@ use super::RunConfig;
 
 #[test]
 fn changes_of_a_commit_are_those_of_a_dockerfile() {
-    let mut config = RunConfig::read(json!({
+    let mut config: RunConfig = serde_json::from_value(json!({
         "Env": ["PATH=/bin", "A=1"], "Cmd": ["old"], "Entrypoint": null, "WorkingDir": "/srv",
         "Labels": null, "Tty": false, "ExposedPorts": {"80/tcp": {}},
     }))
@@ -20,7 +20,7 @@ fn changes_of_a_commit_are_those_of_a_dockerfile() {
     ];
     config.change(&changes.map(str::to_owned)).unwrap();
     assert_eq!(
-        config.to_value(),
+        json!(config),
         json!({
             "Env": ["PATH=/bin", "A=2", "B=1"], "Cmd": [], "Entrypoint": ["/program"],
             "ExposedPorts": {"80/tcp": {}, "53/udp": {}, "8000/tcp": {}, "8001/tcp": {}},

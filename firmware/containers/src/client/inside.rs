@@ -7,7 +7,7 @@ use bramble_threads::spawn_blocking;
 
 use super::Keeper;
 use crate::{
-    ContainerRoot, ContainerState, Layout, Process, Usage, processes, root,
+    ContainerRoot, ContainerState, ContainerStatus, Layout, Process, Usage, processes, root,
     runtime_spec::RuntimeSpec, usage,
 };
 
@@ -29,12 +29,6 @@ impl Keeper {
         Ok(self.spec(id.into()).await?.rootfs().to_owned())
     }
 
-    /// The user and the group that a container's program began as.
-    pub async fn user(&self, id: impl Into<ContainerId>) -> io::Result<(u32, u32)> {
-        let spec = self.spec(id.into()).await?;
-        Ok(spec.process().map_or((0, 0), |process| (process.user().uid(), process.user().gid())))
-    }
-
     /// The processes of a container.
     pub async fn processes(&self, id: impl Into<ContainerId>) -> Vec<Process> {
         let id = id.into();
@@ -46,6 +40,16 @@ impl Keeper {
         let id = id.into();
         let Some(pid) = self.pid(id) else { return Usage::default() };
         self.blocking(move |layout| usage::look(layout, id, pid)).await.unwrap_or_default()
+    }
+
+    /// Waits until a container exits or fails to start; `None` if it or the supervisor is gone.
+    pub async fn wait(&self, id: ContainerId) -> Option<ContainerState> {
+        let is_live = |it: &ContainerStatus| {
+            matches!(it.state, ContainerState::Starting | ContainerState::Running { .. })
+        };
+        let mut containers = self.containers();
+        let all = containers.wait_for(|all| !all.get(&id).is_some_and(is_live)).await.ok()?;
+        all.get(&id).map(|container| container.state.clone())
     }
 
     fn pid(&self, id: ContainerId) -> Option<u32> {

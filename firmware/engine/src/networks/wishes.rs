@@ -3,9 +3,10 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use bramble_cluster::PortProtocol;
+use bramble_workload::{Config, HostConfig, PortBinding};
 
 use super::BRIDGE;
-use crate::asked::{Config, Endpoint, HostConfig, PortBinding};
+use crate::endpoint::Endpoint;
 
 /// What a container wants of networks makes no sense.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -93,7 +94,7 @@ impl Wishes {
             }
         }
         if host.publish_all_ports {
-            for port in config.exposed_ports.keys() {
+            for port in &config.exposed_ports {
                 let (target, protocol) = target(port)?;
                 let is_same = |it: &WantedPort| (it.target, it.protocol) == (target, protocol);
                 if !ports.iter().any(is_same) {
@@ -128,13 +129,12 @@ fn place(network: &str, endpoint: &Endpoint) -> Result<WantedPlace, InvalidWish>
             theirs.trim_start_matches('/').to_owned(),
         )
     });
-    let priority = endpoint.rest.get("GwPriority").and_then(serde_json::Value::as_i64);
     Ok(WantedPlace {
         network: network.to_owned(),
         aliases: endpoint.aliases.clone(),
         ips: ips.collect::<Result<_, _>>()?,
         links: links.collect(),
-        gateway_priority: priority.unwrap_or(0),
+        gateway_priority: endpoint.gw_priority,
     })
 }
 

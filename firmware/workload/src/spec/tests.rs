@@ -1,6 +1,29 @@
-use std::time::Duration;
+use std::collections::BTreeSet;
+
+use bramble_cluster::{Healthcheck, TaskPrivileges, Ulimit};
+use bramble_containers::{ContainerRequest, Namespace, NetworkMode, Owner, Share};
 
 use super::*;
+use crate::Workload;
+
+fn request(spec: EffectiveSpec) -> ContainerRequest {
+    let id = ContainerId::from_random(1);
+    Workload::new(id, Owner::Board, spec, "/".into(), NetworkMode::Board).request().unwrap()
+}
+
+/// Sends a task's specification along the whole path to the supervisor's request.
+fn merge(spec: &mut ContainerSpec, image: ImageConfig) -> BTreeSet<String> {
+    let effective = EffectiveSpec::new(spec.clone(), &ResourceLimits::default(), None);
+    let request = request(effective.with_image(image).unwrap());
+    *spec = request.spec;
+    request.exposed_ports
+}
+
+fn own_volume(target: String) -> Mount {
+    let (name, labels, options) = (String::new(), Labels::new(), Labels::new());
+    let kind = MountKind::Volume { name, labels, is_not_filled: false, options };
+    Mount { kind, target, is_read_only: false }
+}
 
 fn texts(list: &[&str]) -> Vec<String> {
     list.iter().map(|text| (*text).to_owned()).collect()
@@ -72,6 +95,8 @@ fn an_entrypoint_takes_the_images_command_away() {
     for (entrypoint, arguments, expected) in [
         (&[][..], &[][..], (&["/entry"][..], &["of", "image"][..])),
         (&[], &["mine"], (&["/entry"], &["mine"])),
+        (&[""], &["mine"], (&[], &["mine"])),
+        (&[""], &[], (&[], &[])),
         (&["/mine"], &[], (&["/mine"], &[])),
         (&["/mine"], &["a", "b"], (&["/mine"], &["a", "b"])),
     ] {
@@ -88,7 +113,7 @@ fn environment_and_labels_are_merged_by_name() {
         spec.environment = texts(&["A=mine", "PATH", "B=2"]);
         spec.labels = labels(&[("from", "service"), ("mine", "1")]);
     });
-    assert_eq!(spec.environment, texts(&["{{=literal", "A=mine", "PATH", "B=2"]));
+    assert_eq!(spec.environment, texts(&["A=mine", "PATH", "B=2", "{{=literal"]));
     assert_eq!(spec.labels, labels(&[("from", "service"), ("mine", "1"), ("version", "1")]));
 }
 
@@ -122,4 +147,67 @@ fn a_healthcheck_is_merged_field_by_field() {
     ] {
         assert_eq!(merged(|spec| spec.healthcheck = Some(own)).healthcheck, Some(expected));
     }
+}
+
+#[test]
+fn image_volumes_are_normalized() {
+    let volumes = texts(&["/data", "/data/", "/x/../data"]).into_iter().collect();
+    let mut spec = ContainerSpec::default();
+    merge(&mut spec, ImageConfig { volumes, ..ImageConfig::default() });
+    assert_eq!(spec.mounts, [own_volume("/data".to_owned())]);
+}
+
+#[test]
+fn every_setting_of_a_task_reaches_the_supervisor() {
+    let mut expected = merged(|_| {});
+    expected.image.name = "web:1".to_owned();
+    (expected.hostname, expected.groups) = ("web".to_owned(), texts(&["video"]));
+    (expected.has_terminal, expected.has_open_stdin, expected.is_read_only) = (true, true, true);
+    expected.stop_grace_period = Some(Duration::from_millis(1_500));
+    expected.hosts = texts(&["10.0.0.1 db database", "fd00::1 six"]);
+    (expected.dns_servers, expected.dns_search) = (texts(&["10.0.0.2"]), texts(&["lan"]));
+    (expected.dns_options, expected.has_init) = (texts(&["ndots:2"]), Some(true));
+    expected.sysctls = labels(&[("kernel.shmmax", "1")]);
+    expected.capabilities_added = texts(&["CAP_NET_ADMIN"]);
+    expected.capabilities_dropped = texts(&["CAP_KILL"]);
+    expected.ulimits = vec![Ulimit { name: "nofile".to_owned(), soft: 1, hard: -1 }];
+    (expected.oom_score_adjustment, expected.shared_memory_bytes) = (5, 1 << 20);
+    let privileges = TaskPrivileges {
+        devices: Vec::new(),
+        is_privileged: true,
+        is_unconfined: true,
+        has_no_new_privileges: true,
+        shares_processes: true,
+        shares_memory: false,
+    };
+    let limits = ResourceLimits {
+        limit_nano_cpus: 1,
+        limit_memory_bytes: 2,
+        limit_pids: 3,
+        ..ResourceLimits::default()
+    };
+    let log = Some(LogDriver { name: "local".to_owned(), options: labels(&[("max-size", "1m")]) });
+    let task = ContainerSpec { privileges, storage_bytes: 123_456, ..expected.clone() };
+    let reserving = ResourceLimits { reserved_memory_bytes: 9, ..limits };
+    let spec = EffectiveSpec::new(task, &reserving, log.clone());
+    assert_eq!(spec.host.storage_bytes(), Ok(123_456));
+    let ContainerRequest { spec, resources, share, log_driver, privileges, sharing, .. } =
+        request(spec);
+    assert_eq!((spec, resources, share, log_driver), (expected, limits, Share::default(), log));
+    assert!(
+        privileges.is_privileged && privileges.is_unconfined && privileges.has_no_new_privileges
+    );
+    assert_eq!(privileges.masked_paths, Some(Vec::new()));
+    assert_eq!((sharing.processes, sharing.ipc), (Namespace::Board, Namespace::Own));
+}
+
+#[test]
+fn the_next_daemon_reads_a_saved_spec() {
+    let directory = tempfile::tempdir().unwrap();
+    let (layout, id) = (Layout::new(directory.path(), "/", "/"), ContainerId::from_random(1));
+    assert_eq!(EffectiveSpec::load(&layout, id), None);
+    fs::create_dir_all(layout.bundle(id)).unwrap();
+    let spec = EffectiveSpec::default().with_image(image()).unwrap();
+    spec.save(&layout, id).unwrap();
+    assert_eq!(EffectiveSpec::load(&layout, id), Some(spec));
 }

@@ -1,0 +1,75 @@
+
+use serde_json::json;
+
+use super::*;
+
+#[test]
+fn swap_can_be_updated_alone_where_memory_is_limited_already() {
+    let limited = HostConfig { memory: 100 << 20, ..HostConfig::default() };
+    let asked = |memory_swap| HostConfig { memory_swap, ..HostConfig::default() };
+    let host = limited.updated(&asked(200 << 20));
+    assert_eq!((host.memory, host.memory_swap), (100 << 20, 200 << 20));
+    assert!(host.share().is_ok());
+    assert!(limited.updated(&asked(50 << 20)).share().is_err(), "it would not start again");
+}
+
+fn host(value: serde_json::Value) -> HostConfig {
+    serde_json::from_value(value).unwrap()
+}
+
+#[test]
+fn processor_time_may_be_said_in_two_ways() {
+    let limit = |value| host(value).limits().limit_nano_cpus;
+    assert_eq!(limit(json!({ "NanoCpus": 1_500_000_000 })), 1_500_000_000);
+    assert_eq!(limit(json!({ "CpuQuota": 50_000 })), 500_000_000);
+    assert_eq!(limit(json!({ "CpuQuota": 10_000, "CpuPeriod": 20_000 })), 500_000_000);
+    assert_eq!(limit(json!({ "CpuQuota": -1 })), 0);
+}
+
+#[test]
+fn less_memory_than_a_container_needs_is_refused_when_it_is_asked_for() {
+    assert!(host(json!({ "Memory": 4 << 20 })).validate().is_err());
+    for memory in [0, 6 << 20] {
+        assert!(host(json!({ "Memory": memory })).validate().is_ok(), "{memory}");
+    }
+}
+
+#[test]
+fn further_hosts_are_lines_the_board_among_them() {
+    let asked = host(json!({ "ExtraHosts": ["db:10.0.0.1", "six=[::1]", "me:host-gateway"] }));
+    let lines = hosts(&asked, [1, 2, 3, 4].into()).unwrap();
+    assert_eq!(lines, ["10.0.0.1 db", "::1 six", "1.2.3.4 me"]);
+    assert!(hosts(&host(json!({ "ExtraHosts": ["db"] })), [1, 2, 3, 4].into()).is_err());
+}
+
+#[test]
+fn security_options_are_known_or_refused() {
+    let of = |option: &str| privileges(&host(json!({ "SecurityOpt": [option] })));
+    assert!(of("seccomp=unconfined").unwrap().is_unconfined);
+    assert!(!of("seccomp=builtin").unwrap().has_no_new_privileges);
+    assert!(of("no-new-privileges").unwrap().has_no_new_privileges);
+    assert!(!of("no-new-privileges:false").unwrap().has_no_new_privileges);
+    for option in ["seccomp={}", "magic=on"] {
+        assert!(of(option).is_err(), "{option}");
+    }
+}
+
+#[test]
+fn a_share_that_cannot_be_is_refused_in_dockers_words() {
+    let of = |value| host(value).share();
+    let asked = json!({
+        "CpuShares": 512, "CpusetCpus": "0-1,3", "Memory": 100, "MemoryReservation": 50,
+        "MemorySwap": -1,
+    });
+    let share = of(asked).unwrap();
+    assert_eq!((share.cpu_weight, &*share.cpus, share.memory_and_swap_bytes), (512, "0-1,3", -1));
+    for wrong in [
+        json!({ "Memory": 10, "MemoryReservation": 50 }),
+        json!({ "MemorySwap": 50 }),
+        json!({ "Memory": 60, "MemorySwap": 50 }),
+        json!({ "CpusetCpus": "2-1" }),
+        json!({ "CpusetMems": "a" }),
+    ] {
+        assert!(of(wrong.clone()).is_err(), "{wrong}");
+    }
+}
