@@ -7,6 +7,7 @@ mod guests;
 mod images;
 mod networks;
 mod nodes;
+mod os_rollout;
 mod services;
 mod tasks;
 mod volumes;
@@ -124,6 +125,7 @@ impl ClusterState {
             Command::DistrustAuthorities { digest } => self.distrust_authorities(*digest, stamp),
             Command::SetUnlockKey { key } => self.set_unlock_key(key.as_ref(), stamp),
             Command::Volume(command) => self.apply_volume(command, stamp),
+            Command::OsRollout(command) => self.apply_os_rollout(command, stamp),
         }
     }
 

@@ -5,9 +5,9 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Access, AccessId, Address, CertificateAuthority, Cluster, ClusterSpec, ContainerId,
     DesiredState, Digest, DocumentId, DocumentSpec, Endpoint, Guest, Image, JoinSecrets, NetworkId,
-    NetworkSpec, Node, NodeDescription, NodeId, NodeSpec, NodeState, PasswordHash, Restarts, Role,
-    ServiceId, ServiceSpec, Slot, Subnet, TaskCause, TaskId, TaskReport, Timestamp, UnlockKey,
-    UpdateStatus, Version, VolumeCommand,
+    NetworkSpec, Node, NodeDescription, NodeId, NodeSpec, NodeState, OsRolloutCommand,
+    PasswordHash, Restarts, Role, ServiceId, ServiceSpec, Slot, Subnet, TaskCause, TaskId,
+    TaskReport, Timestamp, UnlockKey, UpdateStatus, Version, VolumeCommand,
 };
 
 /// What the log holds: commands that were proposed together, and when.
@@ -319,6 +319,8 @@ pub enum Command {
     },
     /// Changes volumes.
     Volume(VolumeCommand),
+    /// Changes the OS rollout. See [`crate::ClusterState::can_replicate_os_rollout`].
+    OsRollout(OsRolloutCommand),
 }
 
 /// A board that is let in.

@@ -67,6 +67,7 @@ mod metric;
 mod network;
 mod network_map;
 mod node;
+mod os_rollout;
 mod own_registry;
 mod owner;
 mod privileges;
@@ -131,6 +132,9 @@ pub use network_map::{
 pub use node::{
     Availability, DRAINED_LABEL, Labels, Node, NodeDescription, NodeSpec, NodeState, NodeStatus,
     PROBLEMS_LABEL, Platform, Resources, Role, TunnelKey,
+};
+pub use os_rollout::{
+    AvailabilityChange, OsRollout, OsRolloutCommand, OsRolloutState, OsStep, UpdatingNode,
 };
 pub use own_registry::{REGISTRY_PORT, REGISTRY_PORT_ALWAYS};
 pub use owner::{FIRST_VISIT, PasswordHash};

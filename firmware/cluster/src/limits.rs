@@ -68,6 +68,8 @@ pub const TEXT_BYTES: usize = 32_768;
 pub const SPEC_BYTES: usize = 512 * 1_024;
 /// Bytes in a message or error of a task; longer ones are cut.
 pub const MESSAGE_BYTES: usize = 512;
+/// Progress messages that an OS rollout keeps.
+pub const OS_ROLLOUT_MESSAGES: usize = 16;
 /// Reports in one command.
 pub const REPORTS: usize = 10_000;
 /// The least memory that a container may be limited to (Docker's limit).

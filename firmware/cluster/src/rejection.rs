@@ -47,6 +47,8 @@ pub enum Kind {
     Container,
     /// A volume.
     Volume,
+    /// The OS rollout.
+    OsRollout,
 }
 
 impl Kind {
@@ -71,6 +73,7 @@ impl fmt::Display for Kind {
             Self::Config => "config",
             Self::Container => "container",
             Self::Volume => "volume",
+            Self::OsRollout => "OS rollout",
         })
     }
 }

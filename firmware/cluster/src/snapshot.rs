@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use self::written_task::{Origins, WrittenTask};
 use crate::{
     Access, Cluster, ClusterState, Command, Document, Guest, Image, Network, Node, NodeId,
-    PasswordHash, Service, ServiceId, Task, TaskId, TaskSpec, Timestamp, Version, Volumes,
+    OsRollout, PasswordHash, Service, ServiceId, Task, TaskId, TaskSpec, Timestamp, Version,
+    Volumes,
     format::{self, FormatError, Used, Vocabulary},
     table::Table,
 };
@@ -51,6 +52,7 @@ struct Snapshot {
     documents: Table<Document>,
     guests: Vec<Arc<Guest>>,
     volumes: Volumes,
+    os_rollout: Option<Arc<OsRollout>>,
 }
 
 impl Vocabulary {
@@ -91,6 +93,7 @@ fn snapshot(state: &ClusterState) -> Snapshot {
         documents: state.documents.clone(),
         guests: state.guests.values().cloned().collect(),
         volumes: state.volumes.clone(),
+        os_rollout: state.os_rollout.clone(),
     }
 }
 
@@ -111,6 +114,7 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         networks: held.networks,
         documents: held.documents,
         volumes: held.volumes,
+        os_rollout: held.os_rollout,
         ..ClusterState::default()
     };
     let mut specs = held.specs;

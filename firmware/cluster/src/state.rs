@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
     Access, AccessId, Address, Cluster, ContainerId, Digest, Document, DocumentId, DocumentKind,
-    Guest, Image, ImageName, ImageReference, Network, NetworkId, Node, NodeId, Origin,
+    Guest, Image, ImageName, ImageReference, Network, NetworkId, Node, NodeId, Origin, OsRollout,
     PasswordHash, Resources, Service, ServiceId, Slot, Task, TaskId, Timestamp, Version, Volumes,
     index::Index,
     table::{Objects, Table},
@@ -29,6 +29,7 @@ pub struct ClusterState {
     pub(crate) documents: Table<Document>,
     pub(crate) guests: Objects<ContainerId, Guest>,
     pub(crate) volumes: Volumes,
+    pub(crate) os_rollout: Option<Arc<OsRollout>>,
     pub(crate) index: Index,
     /// That of the task that was created last: the next one may share it.
     pub(crate) last_origin: Option<Arc<Origin>>,
@@ -50,6 +51,7 @@ impl PartialEq for ClusterState {
             && self.documents == other.documents
             && self.guests == other.guests
             && self.volumes == other.volumes
+            && self.os_rollout == other.os_rollout
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! This crate owns every decision of a bramble that is not made by a person: what the leader does
 //! with the cluster ([`plan_cluster`]), what a board does with its tasks ([`plan_node`]), who founds
-//! a cluster that is not there yet ([`founding`]), which board is updated next ([`os_update`]), and when a
+//! a cluster that is not there yet ([`founding`]), the steps of an OS rollout ([`os_update`]), and when a
 //! container that is one board's alone runs again ([`restart`]). It also says [`why`] things are as they are,
 //! and what would become of them if boards were lost ([`rehearsal`]).
 //! It touches nothing: time, observations and ids come in as arguments, and what should be done goes

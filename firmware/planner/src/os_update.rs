@@ -1,240 +1,207 @@
-//! Rolling an operating-system update out over the boards, one at a time.
+//! Decides the steps of an OS rollout: drain a node, reboot it, wait for the commit, restore it.
 //!
-//! Each board: drain, try, wait until it is kept, activate. The plan follows from what the boards
-//! say, so whoever drives it may go away and come back: a board that was drained for an update says
-//! so by a label, and goes on where it was.
+//! Each step follows from the rollout and the nodes' current status, so any [`Driver`] can continue
+//! where another stopped. That includes the CLI of an older release, which marks the node that it
+//! drained only with a label.
 
-use std::{collections::BTreeSet, time::Duration};
+mod driver;
 
-use bramble_cluster::NodeId;
+use std::time::Duration;
 
-/// How long a drained board's tasks may take to go.
-const DRAIN_LIMIT: Duration = Duration::from_secs(120);
-/// How long a board may be away or on trial: two boots, and the minutes that a trial is watched.
-const AWAY_LIMIT: Duration = Duration::from_secs(15 * 60);
+use bramble_cluster::{NodeId, OsRollout, OsRolloutState, OsStep};
 
-/// A board as whoever drives the roll-out sees it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Board {
-    /// Its node.
-    pub node: NodeId,
+pub use self::driver::Driver;
+
+/// How long a drained node's tasks may take to stop.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a node may be unreachable or on trial: two boots and the trial period.
+const REBOOT_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+
+/// A node as the driver observes it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Node {
+    /// Its ID.
+    pub id: NodeId,
     /// Its host name.
     pub name: String,
-    /// Whether the cluster holds it for ready.
+    /// Whether the cluster lists it as ready.
     pub is_ready: bool,
     /// Whether it votes.
     pub is_voter: bool,
     /// Whether it leads.
     pub is_leader: bool,
-    /// Whether the roll-out is driven from it: it is taken last, for that ends with its reboot.
+    /// Whether the driver depends on it. Such a node is updated last.
     pub is_driver: bool,
-    /// Whether it was drained for this.
-    pub is_drained_for_us: bool,
-    /// How many tasks run on it.
-    pub tasks: usize,
-    /// What it says of its system; `None` while it does not answer.
+    /// Whether its availability is `pause`.
+    pub is_paused: bool,
+    /// Whether it has the label of a node that was drained for an update.
+    pub has_drained_label: bool,
+    /// Whether tasks run on it.
+    pub has_tasks: bool,
+    /// Its OS status; `None` while it does not respond.
     pub system: Option<System>,
-    /// For how long it has been as it is.
-    pub since: Duration,
+    /// How long the other fields have been unchanged. The [`Driver`] sets this.
+    pub unchanged_for: Duration,
 }
 
-/// What a board says of its system.
+/// A node's OS status.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct System {
-    /// The version that runs.
+    /// The running version.
     pub version: String,
-    /// The slot that it runs from: an update may have the version that it replaces.
+    /// The running slot. An update may have the same version as the OS that it replaces.
     pub slot: String,
-    /// Whether it runs on trial.
+    /// Whether this is a trial boot.
     pub is_trial: bool,
-    /// The version that lies in the other slot, whole.
+    /// The version that is staged in the other slot.
     pub staged: Option<String>,
-    /// The last update that failed, and why.
+    /// The version of the last update that was rolled back, and the reason.
     pub failure: Option<(String, String)>,
 }
 
-/// What is wanted.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Goal {
-    /// The version.
-    pub version: String,
-    /// The boards that are to run it.
-    pub boards: BTreeSet<NodeId>,
-    /// Whether the cluster holds updates back: no other board is begun with.
-    pub is_held: bool,
-}
+/// A step and its reason.
+pub type Decision = (OsStep, String);
 
-/// What to do next.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Step {
-    /// Give a board's tasks away, and label it.
-    Drain(NodeId),
-    /// Boot a board's other slot.
-    Try(NodeId),
-    /// Let a board take tasks again, and take the label away.
-    Activate(NodeId),
-    /// Look again in a moment.
-    Wait,
-    /// The boards run what is wanted.
-    Finished,
-    /// Something is wrong; nothing more is touched.
-    Stopped,
-}
-
-/// The next step, and why, in the operator's words.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Decision {
-    /// What to do.
-    pub step: Step,
-    /// Why.
-    pub reason: String,
-}
-
-fn decide(step: Step, reason: impl Into<String>) -> Decision {
-    Decision { step, reason: reason.into() }
-}
-
-/// What to do next. `boards` are all of the cluster, those that are not to be updated, too.
-pub fn next_step(goal: &Goal, boards: &[Board]) -> Decision {
-    let mut under_way = boards.iter().filter(|board| is_under_way(board));
-    if let Some(board) = under_way.next() {
-        if let Some(other) = under_way.next() {
-            // Never begun like this, but people may drain and try boards by hand.
-            let reason = format!("{} and {} are both being updated", board.name, other.name);
-            return decide(Step::Stopped, reason);
-        }
-        return go_on(goal, boards, board);
-    }
-    let targets = || boards.iter().filter(|board| goal.boards.contains(&board.node));
-    if let Some((board, reason)) = targets().find_map(|board| Some((board, failure(goal, board)?)))
+/// The next step of an active rollout. `nodes` are all members, not only those to be updated.
+/// While updates are held, the current node is completed and no other is started.
+pub fn next_step(rollout: &OsRollout, nodes: &[Node], is_held: bool) -> Decision {
+    let target = &rollout.target;
+    if rollout.state == OsRolloutState::Cancelling
+        && !rollout.current.is_some_and(|current| current.is_rebooting)
     {
-        let text = format!("{} rolled back from {}: {reason}", board.name, goal.version);
-        return decide(Step::Stopped, text);
+        return (OsStep::Stop, format!("the rollout of {target} was cancelled"));
     }
-    let Some(board) = targets().filter(|board| !is_done(goal, board)).min_by_key(|board| {
-        (board.is_driver, board.is_leader, board.is_voter, board.name.clone(), board.node)
-    }) else {
-        return decide(Step::Finished, format!("all nodes run {}", goal.version));
+    let in_progress = match rollout.current {
+        Some(current) => match nodes.iter().find(|node| node.id == current.id) {
+            None => return (OsStep::Stop, format!("node {} has left the cluster", current.id)),
+            found => found,
+        },
+        None => nodes.iter().find(|node| node.is_updating()),
     };
-    if goal.is_held {
-        return decide(Step::Wait, "updates are on hold");
+    if let Some(node) = in_progress {
+        return continue_with(rollout, nodes, node);
     }
-    if let Some(away) = boards.iter().find(|board| is_away(board)) {
-        return wait_for(away, AWAY_LIMIT, "is unreachable: no node is updated until it returns");
+    let targets = || nodes.iter().filter(|node| rollout.nodes.contains(&node.id));
+    if let Some((node, reason)) = targets().find_map(|node| Some((node, node.failure(target)?))) {
+        return (OsStep::Stop, format!("{} rolled back from {target}: {reason}", node.name));
     }
-    if board.system.as_ref().and_then(|system| system.staged.as_ref()) != Some(&goal.version) {
-        let text = format!("{} does not have {} staged: upload it again", board.name, goal.version);
-        return decide(Step::Stopped, text);
+    let Some(node) = targets()
+        .filter(|node| !node.has_committed(target))
+        .min_by_key(|node| (node.is_driver, node.is_leader, node.is_voter, &node.name, node.id))
+    else {
+        return (OsStep::Finish, format!("all nodes run {target}"));
+    };
+    let name = &node.name;
+    if is_held {
+        return (OsStep::Wait, "updates are on hold".to_owned());
     }
-    if let Err(reason) = may_take(boards, board) {
-        return decide(Step::Stopped, reason);
+    if let Some(away) = nodes.iter().find(|node| node.is_unreachable()) {
+        return away.wait(REBOOT_TIMEOUT, "is unreachable: no node is updated until it returns");
     }
-    if boards.len() == 1 {
-        let text = format!("{} is the only node: its tasks stop while it reboots", board.name);
-        return decide(Step::Try(board.node), text);
+    if !node.has_staged(target) {
+        return (OsStep::Stop, format!("{name} does not have {target} staged: upload it again"));
     }
-    decide(
-        Step::Drain(board.node),
-        format!("{} is next: moving its tasks to other nodes", board.name),
-    )
+    if let Some(reason) = quorum_loss(nodes, node) {
+        return (OsStep::Stop, reason);
+    }
+    if nodes.len() == 1 {
+        let reason = format!("{name} is the only node: its tasks stop while it reboots");
+        return (OsStep::Try(node.id), reason);
+    }
+    let step = OsStep::Drain { node: node.id, is_paused: node.is_paused };
+    (step, format!("{name} is next: moving its tasks to other nodes"))
 }
 
-/// The one board that was begun with.
-fn go_on(goal: &Goal, boards: &[Board], board: &Board) -> Decision {
-    let name = &board.name;
-    let system = match &board.system {
-        Some(system) if board.is_ready => system,
-        _ => return wait_for(board, AWAY_LIMIT, "reboots"),
+/// The next step for the node whose update has begun.
+fn continue_with(rollout: &OsRollout, nodes: &[Node], node: &Node) -> Decision {
+    let (name, target, restore) = (&node.name, &rollout.target, OsStep::Restore(node.id));
+    let Some(System { version, slot, is_trial, .. }) =
+        node.system.as_ref().filter(|_| node.is_ready)
+    else {
+        return node.wait(REBOOT_TIMEOUT, "reboots");
     };
-    if system.is_trial {
-        return wait_for(
-            board,
-            AWAY_LIMIT,
-            "is in a trial boot, which is committed if it stays healthy",
-        );
+    if *is_trial {
+        return node
+            .wait(REBOOT_TIMEOUT, "is in a trial boot, which is committed if it stays healthy");
     }
-    // Before whether it is done: the old system may have the version that is wanted.
-    if failure(goal, board).is_some() {
-        let text = format!(
-            "{name} rolled back to its previous OS in slot {} and accepts tasks again",
-            system.slot
-        );
-        return decide(Step::Activate(board.node), text);
+    // Checked first, because the previous OS may have the target version.
+    if node.failure(target).is_some() {
+        let rest = format!("to its previous OS in slot {slot} and accepts tasks again");
+        return (restore, format!("{name} rolled back {rest}"));
     }
-    if !goal.boards.contains(&board.node) || is_done(goal, board) {
-        let text = format!("{name} runs {} from slot {}", system.version, system.slot);
-        return decide(Step::Activate(board.node), text);
+    if !rollout.nodes.contains(&node.id) || node.has_committed(target) {
+        return (restore, format!("{name} runs {version} from slot {slot}"));
     }
-    if system.staged.as_ref() != Some(&goal.version) {
-        let text = format!("{name} does not have {} staged and accepts tasks again", goal.version);
-        return decide(Step::Activate(board.node), text);
+    if !node.has_staged(target) {
+        return (restore, format!("{name} does not have {target} staged and accepts tasks again"));
     }
-    if board.tasks > 0 {
-        return wait_for(board, DRAIN_LIMIT, "is draining");
+    if node.has_tasks && nodes.len() > 1 {
+        return node.wait(DRAIN_TIMEOUT, "is draining");
     }
-    let others = boards.iter().filter(|other| other.node != board.node);
-    if let Some(away) = others.into_iter().find(|other| is_away(other)) {
-        return wait_for(away, AWAY_LIMIT, "is unreachable: no node reboots until it returns");
+    // An operator or an older CLI may have started on another node.
+    if let Some(other) = nodes.iter().find(|other| other.id != node.id && other.is_updating()) {
+        return (OsStep::Stop, format!("{name} and {} are both being updated", other.name));
     }
-    match may_take(boards, board) {
-        Ok(()) => {
-            let text = format!("{name} reboots from slot {} into {}", system.slot, goal.version);
-            decide(Step::Try(board.node), text)
+    if let Some(away) = nodes.iter().find(|other| other.is_unreachable()) {
+        return away.wait(REBOOT_TIMEOUT, "is unreachable: no node reboots until it returns");
+    }
+    match quorum_loss(nodes, node) {
+        Some(reason) => (OsStep::Stop, reason),
+        None => (OsStep::Try(node.id), format!("{name} reboots from slot {slot} into {target}")),
+    }
+}
+
+/// Why rebooting `node` would cost the quorum, if it would. With a single voter that is
+/// unavoidable, and therefore allowed.
+fn quorum_loss(nodes: &[Node], node: &Node) -> Option<String> {
+    let voters = || nodes.iter().filter(|node| node.is_voter);
+    let total = voters().count();
+    let left = voters().filter(|other| other.id != node.id && !other.is_unreachable()).count();
+    (node.is_voter && total > 1 && left <= total / 2).then(|| {
+        format!(
+            "without {}, only {left} of {total} managers would be left and the cluster would lose \
+             quorum",
+            node.name
+        )
+    })
+}
+
+impl Node {
+    fn is_updating(&self) -> bool {
+        self.has_drained_label || self.system.as_ref().is_some_and(|system| system.is_trial)
+    }
+
+    fn is_unreachable(&self) -> bool {
+        !self.is_ready || self.system.is_none()
+    }
+
+    fn has_staged(&self, target: &str) -> bool {
+        self.system.as_ref().is_some_and(|system| system.staged.as_deref() == Some(target))
+    }
+
+    /// A staged update of the running version is a later build, which is still to be booted.
+    fn has_committed(&self, target: &str) -> bool {
+        let system = self.system.as_ref();
+        system.is_some_and(|it| !it.is_trial && it.version == target && it.staged.is_none())
+    }
+
+    /// Why the node rolled back from `target`. Staging it again allows another attempt.
+    fn failure(&self, target: &str) -> Option<&str> {
+        let system = self.system.as_ref()?;
+        let (version, reason) = system.failure.as_ref()?;
+        (version == target && system.staged.is_none()).then_some(reason)
+    }
+
+    fn wait(&self, timeout: Duration, status: &str) -> Decision {
+        if self.unchanged_for <= timeout {
+            return (OsStep::Wait, format!("{} {status}", self.name));
         }
-        Err(reason) => decide(Step::Stopped, reason),
+        let minutes = self.unchanged_for.as_secs() / 60;
+        (OsStep::Stop, format!("{} {status} (waiting for {minutes} minutes)", self.name))
     }
 }
 
-fn is_under_way(board: &Board) -> bool {
-    board.is_drained_for_us || board.system.as_ref().is_some_and(|system| system.is_trial)
-}
-
-fn is_away(board: &Board) -> bool {
-    !board.is_ready || board.system.is_none()
-}
-
-/// Whether a board runs what is wanted, for good.
-fn is_done(goal: &Goal, board: &Board) -> bool {
-    let runs = |system: &System| {
-        // What is staged and of the same version was made later, and is wanted, too.
-        !system.is_trial && system.version == goal.version && system.staged.is_none()
-    };
-    board.system.as_ref().is_some_and(runs)
-}
-
-/// Why a board did not keep the update. Sent again, it may try again.
-fn failure<'board>(goal: &Goal, board: &'board Board) -> Option<&'board str> {
-    let system = board.system.as_ref()?;
-    let (version, reason) = system.failure.as_ref()?;
-    (*version == goal.version && system.staged.is_none()).then_some(reason)
-}
-
-/// Whether the cluster can decide while a board is away. A cluster with one voter stands still
-/// meanwhile; it has nobody else.
-fn may_take(boards: &[Board], board: &Board) -> Result<(), String> {
-    let voters = boards.iter().filter(|board| board.is_voter).count();
-    if !board.is_voter || voters <= 1 {
-        return Ok(());
-    }
-    let there = |other: &&Board| other.is_voter && !is_away(other) && other.node != board.node;
-    let left = boards.iter().filter(there).count();
-    if left > voters / 2 {
-        return Ok(());
-    }
-    Err(format!(
-        "without {}, only {left} of {voters} managers would be left and the cluster would lose \
-         quorum",
-        board.name
-    ))
-}
-
-fn wait_for(board: &Board, limit: Duration, what: &str) -> Decision {
-    if board.since <= limit {
-        return decide(Step::Wait, format!("{} {what}", board.name));
-    }
-    let minutes = board.since.as_secs() / 60;
-    decide(Step::Stopped, format!("{} {what} (waiting for {minutes} minutes)", board.name))
-}
-
+#[cfg(test)]
+mod simulation;
 #[cfg(test)]
 mod tests;

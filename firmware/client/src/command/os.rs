@@ -1,6 +1,7 @@
 //! `bramble os …`
 
 mod download;
+mod local;
 mod rollout;
 mod send;
 

@@ -1,0 +1,45 @@
+//! Commands about the OS rollout.
+
+use std::sync::{Arc, LazyLock};
+
+use super::Stamp;
+use crate::{Applied, ClusterState, Command, OsRollout, OsRolloutCommand, Outcome, format};
+
+impl ClusterState {
+    /// The latest OS rollout.
+    pub fn os_rollout(&self) -> Option<&OsRollout> {
+        self.os_rollout.as_deref()
+    }
+
+    /// Whether a [`Command::OsRollout`] may be proposed. Nodes that are down count, because they
+    /// could not read the log when they return.
+    pub fn can_replicate_os_rollout(&self) -> bool {
+        static USED: LazyLock<format::Used> =
+            LazyLock::new(|| format::used(&Command::OsRollout(OsRolloutCommand::Cancel)));
+        let mut members = self.nodes.values().filter(|node| !node.has_left);
+        self.os_rollout.is_some()
+            || members.all(|node| node.description.understands.lacks(&USED).is_none())
+    }
+
+    pub(super) fn apply_os_rollout(&mut self, command: &OsRolloutCommand, stamp: Stamp) -> Outcome {
+        if let OsRolloutCommand::Start { nodes, .. } = command
+            && let Some(unknown) = nodes.iter().find(|node| self.member(**node).is_none())
+        {
+            return Err(self.no_node(*unknown));
+        }
+        let (rollout, change) = OsRollout::after(self.os_rollout(), command, stamp.version)?;
+        self.os_rollout = Some(Arc::new(rollout));
+        if let Some(change) = change.filter(|change| self.node(change.node).is_some()) {
+            self.change_node(change.node, stamp, |node| {
+                let before = node.spec.clone();
+                change.apply(&mut node.spec);
+                let is_changed = node.spec != before;
+                if is_changed {
+                    node.wanted_since = stamp.version;
+                }
+                is_changed
+            })?;
+        }
+        Ok(Applied::Done)
+    }
+}
