@@ -27,8 +27,9 @@ use bramble_host::{
     power,
     watchdog::Watchdog,
 };
+use bramble_node::hostname;
 
-use crate::{Daemon, hostname, log};
+use crate::{Daemon, log};
 
 /// The argument by which process 1 starts the daemon proper.
 pub(crate) const DAEMON: &str = "appliance-daemon";
@@ -94,8 +95,7 @@ fn prepare(
     report.problems.extend(problems);
     let data = places.bramble();
     fs::DirBuilder::new().recursive(true).mode(0o700).create(&data)?;
-    let name =
-        hostname::of_this_board(config.board.hostname.as_deref(), &data, &mut report.problems);
+    let name = hostname::resolve(config.board.hostname.as_deref(), &data, &mut report.problems);
     if let Err(error) = nix::unistd::sethostname(&name) {
         report.problems.push(format!("failed to set the hostname to {name}: {error}"));
     }

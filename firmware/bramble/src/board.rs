@@ -14,11 +14,13 @@ use bramble_api::{
     types::os::{OsProgress, OsStatus},
 };
 use bramble_cluster::{ContainerId, Metric, NetworkMap, TaskId};
+use bramble_config::Config;
 use bramble_containers::{
     CallError, ContainerRoot, ExecIo, ExecRequest, Keeper, LogError, LogQuery, Process, Usage,
 };
 use bramble_host::{Sources, boot::Report};
 use bramble_network::LINK_PREFIX;
+use bramble_node::{CurrentAgent, HealthWarnings};
 use bramble_peering::Peering;
 use futures_util::{
     FutureExt,
@@ -27,7 +29,7 @@ use futures_util::{
 use nix::sys::utsname::{UtsName, uname};
 use tokio::{net::TcpStream, sync::mpsc};
 
-use crate::{current_agent::CurrentAgent, problems::Problems, updating::Updating};
+use crate::updating::Updating;
 
 /// The exit code of what was killed.
 const KILLED: i32 = 137;
@@ -36,10 +38,12 @@ const KILLED: i32 = 137;
 pub(crate) struct ThisBoard {
     /// Where it keeps its data.
     pub(crate) data_dir: PathBuf,
+    /// The settings that the daemon started with.
+    pub(crate) config: Config,
     /// How it started; `None` where Bramble is not process 1.
     pub(crate) report: Option<Report>,
     /// What is wrong with it.
-    pub(crate) problems: Problems,
+    pub(crate) problems: HealthWarnings,
     /// Its containers.
     pub(crate) keeper: Keeper,
     /// The other boards.

@@ -13,12 +13,13 @@ use bramble_containers::{
     keeper::{self, KeeperEnd, KeeperOptions, exit_code},
 };
 use bramble_host::{Places, boot::imagers_script, consoles::Consoles};
+use bramble_node::HealthWarnings;
 use clap::{
     Args,
     builder::{PathBufValueParser, TypedValueParser},
 };
 
-use crate::{log, problems::Problems};
+use crate::log;
 
 /// Where a board keeps what must survive a power cut.
 const DATA_DIR: &str = "/var/lib/bramble";
@@ -104,10 +105,10 @@ impl Daemon {
     }
 
     fn run_kept(self, config: Config) -> Result<()> {
-        crate::diagnostics::set_config(&config);
         let raft = runtime::raft().context("cannot start the Raft runtime")?;
         let runtime = runtime::general().context("cannot start the daemon's runtime")?;
-        let ended = runtime.block_on(node::run(&self, config, Problems::default(), raft.handle()));
+        let ended =
+            runtime.block_on(node::run(&self, config, HealthWarnings::default(), raft.handle()));
         if let Err(error) = &ended {
             log::record(&self.run_dir, &format!("ERROR the daemon failed: {error:#}"));
         }

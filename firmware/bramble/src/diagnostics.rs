@@ -7,10 +7,7 @@ mod redactor;
 mod sensitive;
 mod settings;
 
-use std::{
-    collections::BTreeSet,
-    sync::{Arc, OnceLock},
-};
+use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
 use bramble_api::{
@@ -22,7 +19,6 @@ use bramble_api::{
     },
 };
 use bramble_cluster::NodeId;
-use bramble_config::Config;
 use bramble_engine::Container;
 use bramble_host::{
     Places,
@@ -41,18 +37,6 @@ const LOGS: [(&str, NodeLogSource); 3] = [
     ("kernel", NodeLogSource::Kernel),
     ("panic", NodeLogSource::Panic),
 ];
-
-/// The settings that this daemon started with.
-static CONFIG: OnceLock<Config> = OnceLock::new();
-
-/// Records the daemon's settings, which its reports list and redact.
-pub(crate) fn set_config(config: &Config) {
-    CONFIG.get_or_init(|| config.clone());
-}
-
-fn config() -> &'static Config {
-    CONFIG.get().expect("the daemon records its settings before it serves the API")
-}
 
 #[async_trait]
 impl Diagnostics for ThisBoard {
@@ -80,6 +64,7 @@ impl Diagnostics for ThisBoard {
         let (containers, volumes) = (sources.engine.list(), sources.engine.volumes().list().await);
         let (boot, map, tasks) = (self.report.clone(), self.network_map(), self.list());
         let state = Arc::clone(&sources.cluster.states.borrow());
+        let config = self.config.clone();
         bramble_threads::blocking(move || {
             let observed = hardware::observe(&Places::default(), boot.as_ref());
             report.hardware = observed.into_iter().map(hardware_row).collect();
@@ -87,7 +72,7 @@ impl Diagnostics for ThisBoard {
             report.cluster = ClusterSummary::from_cluster(&state);
 
             let mut sensitive = Sensitive::default();
-            sensitive.add_config(config());
+            sensitive.add_config(&config);
             sensitive.add_cluster(&state);
             sensitive.add_network_map(&map);
             for task in tasks.into_iter().filter_map(|container| container.task) {
@@ -124,7 +109,7 @@ fn describe(board: &ThisBoard, sources: &ReportSources) -> NodeReport {
         warnings: warnings
             .map(|it| HealthWarning { kind: it.source.to_owned(), text: it.text })
             .collect(),
-        settings: settings::allowed(config()),
+        settings: settings::allowed(&board.config),
         ..NodeReport::default()
     }
 }

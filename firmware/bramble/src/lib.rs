@@ -15,27 +15,17 @@
 #![forbid(unsafe_code)]
 
 mod appliance;
-mod authority;
 mod backtrace;
 mod board;
-mod current_agent;
 mod daemon;
-mod damage;
-mod departure;
 mod diagnostics;
-mod guests;
-mod hostname;
 mod log;
-mod members;
 mod membership;
 mod networking;
 mod owner_page;
-mod problems;
-mod registries;
 mod registry;
 mod remote;
 mod reporting;
-mod seeking;
 mod updating;
 
 use std::{path::PathBuf, process::ExitCode};

@@ -10,10 +10,9 @@ use bramble_manager::{
     Manager,
     consensus::{AloneError, UnlockError},
 };
+use bramble_node::{CurrentAgent, discovery::Request, leave};
 use bramble_peering::{Applicant, JoinError, JoinToken, Membership as Known, Peering};
 use tokio::sync::{Notify, mpsc, oneshot};
-
-use crate::{current_agent::CurrentAgent, departure, seeking::Request};
 
 /// This board's membership.
 pub(crate) struct OwnMembership {
@@ -77,10 +76,15 @@ impl Membership for OwnMembership {
     async fn found(&self, spec: ClusterSpec, availability: Availability) -> Result<(), BoardError> {
         let (done, answer) = oneshot::channel();
         // Without a seeker nobody answers.
-        let _ = self.requests.send(Request::Found { spec, availability, done }).await;
-        answer
-            .await
-            .unwrap_or_else(|_| Err(BoardError::Failed("this node is shutting down".to_owned())))
+        let _ = self.requests.send(Request::Bootstrap { spec, availability, done }).await;
+        match answer.await {
+            Ok(Ok(true)) => Ok(()),
+            Ok(Ok(false)) => {
+                Err(BoardError::InUse("this node is already part of a cluster".to_owned()))
+            }
+            Ok(Err(error)) => Err(BoardError::Failed(chain(&error))),
+            Err(_) => Err(BoardError::Failed("this node is shutting down".to_owned())),
+        }
     }
 
     async fn join(&self, token: JoinToken, managers: Vec<SocketAddr>) -> Result<(), JoinError> {
@@ -98,11 +102,11 @@ impl Membership for OwnMembership {
     }
 
     async fn leave(&self) -> Result<(), BoardError> {
-        departure::begin(&self.data_dir).map_err(|error| BoardError::Failed(chain(&error)))?;
+        leave::begin(&self.data_dir).map_err(|error| BoardError::Failed(chain(&error)))?;
         if let Some(agent) = self.agent.get() {
             agent.shut_down();
         }
-        departure::stop_tasks(&self.keeper).await;
+        leave::stop_tasks(&self.keeper).await;
         self.socket.rest();
         self.restart.notify_one();
         Ok(())

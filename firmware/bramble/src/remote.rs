@@ -8,6 +8,7 @@ use bramble_api::{Api, RegistryServer, Remote, Router, ServerCertificate};
 use bramble_cluster::{Generation, NetworkMap, chain};
 use bramble_host::{Sources, neighbour::is_of_the_machine};
 use bramble_manager::Manager;
+use bramble_node::{CurrentAgent, HealthWarnings};
 use bramble_peering::{
     Peering,
     access::{optional_server_config, server_config},
@@ -15,7 +16,7 @@ use bramble_peering::{
 use bramble_planner::network_map;
 use tokio::{net::TcpListener, sync::watch, time::sleep};
 
-use crate::{current_agent::CurrentAgent, problems::Problems, registry};
+use crate::registry;
 
 /// Between two attempts to listen where another program does.
 const LISTEN_AGAIN: Duration = Duration::from_secs(10);
@@ -29,7 +30,7 @@ pub(crate) struct Computers {
     pub(crate) peering: Peering,
     pub(crate) manager: Manager,
     pub(crate) agent: CurrentAgent,
-    pub(crate) problems: Problems,
+    pub(crate) problems: HealthWarnings,
 }
 
 impl Computers {
@@ -73,7 +74,7 @@ impl Computers {
     }
 }
 
-async fn listen(address: SocketAddr, problems: &Problems) -> TcpListener {
+async fn listen(address: SocketAddr, problems: &HealthWarnings) -> TcpListener {
     loop {
         match TcpListener::bind(address).await {
             Ok(listener) => {

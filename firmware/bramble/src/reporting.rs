@@ -13,13 +13,14 @@ use bramble_config::MqttConfig;
 use bramble_containers::ContainerState;
 use bramble_host::mailbox::Throttled;
 use bramble_manager::Manager;
+use bramble_node::{CurrentAgent, HealthWarnings};
 use bramble_peering::{Membership, Peering};
 use bramble_telemetry::{BoardReport, BrokerConfig, Offers, Order, Power, Reporter, Sources};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tracing::{info, warn};
 
 use self::updates::Updates;
-use crate::{current_agent::CurrentAgent, problems::Problems, updating::Updating};
+use crate::updating::Updating;
 
 /// Commands that may wait for the one before them.
 const ORDERS: usize = 16;
@@ -30,7 +31,7 @@ pub(crate) struct Reporting {
     pub(crate) manager: Manager,
     pub(crate) agent: CurrentAgent,
     pub(crate) peering: Peering,
-    pub(crate) problems: Problems,
+    pub(crate) problems: HealthWarnings,
     pub(crate) updating: Updating,
     /// What the firmware says of the power supply, if it says anything.
     pub(crate) power: watch::Receiver<Option<Throttled>>,
@@ -181,7 +182,7 @@ async fn follow_orders(
 }
 
 /// Has new problems told at once.
-async fn follow_problems(problems: Problems, news: Arc<Notify>) -> Result<Infallible> {
+async fn follow_problems(problems: HealthWarnings, news: Arc<Notify>) -> Result<Infallible> {
     let mut watch = problems.watch();
     loop {
         watch.changed().await.context("health warning channel closed")?;

@@ -7,7 +7,6 @@
 mod health;
 mod one_way;
 mod trial;
-mod vocabulary;
 
 use std::{
     fs,
@@ -26,8 +25,8 @@ use bramble_host::{
     boot::Report,
     slot::Slot,
     update::{
-        ArmError, Card, InstallError, Ledger, NO_TRY_BOOT, Reboot, RunningSystem, Trust,
-        choose_try_boot, family, install,
+        ArmError, Card, InstallError, Ledger, Reboot, RunningSystem, Trust, choose_try_boot,
+        family, install,
     },
 };
 use bramble_peering::Peering;
@@ -39,7 +38,7 @@ use tokio::{
 use tokio_util::io::SyncIoBridge;
 use tracing::info;
 
-pub(crate) use self::{one_way::commit_before_import, trial::watch, vocabulary::understands};
+pub(crate) use self::{one_way::commit_before_import, trial::watch};
 
 /// Whose updates are accepted.
 const TRUST: &str = "/etc/bramble/trust";
@@ -242,7 +241,7 @@ impl Updating {
                 return Err(BoardError::InUse("the staged update is in the active slot".to_owned()));
             }
             let mut way = choose_try_boot(&mut card, &Sources::default());
-            if way.name() == NO_TRY_BOOT {
+            if !way.is_available() {
                 return Err(BoardError::Unsupported(ArmError::Unavailable.to_string()));
             }
             ledger.write(&this.0.data_dir).map_err(|error| failed(&error))?;
@@ -258,7 +257,7 @@ impl Updating {
         self.changing(|this| {
             let (appliance, mut card) = this.open()?;
             card.commit(appliance.slot).map_err(|error| failed(&error))?;
-            vocabulary::keep(&this.0.data_dir);
+            bramble_node::capabilities::commit(&this.0.data_dir);
             this.0.peering.set_vocabulary(Vocabulary::own().clone());
             let mut ledger = Ledger::read(&this.0.data_dir);
             ledger.kept();

@@ -45,6 +45,6 @@ pub use ledger::{Failure, Ledger, LedgerError, Staged, Trial};
 pub use medium::{Medium, SECTOR};
 pub use settings_trial::{SettingsState, begin_settings_trial, check_settings, commit_settings};
 pub use try_boot::{
-    ArmError, CountedTryBoot, EMULATOR_SECTOR, EmulatorFlag, FlagTryBoot, KernelTryBoot,
-    NO_TRY_BOOT, Reboot, RebootFlag, TryBoot, choose_try_boot, emulator,
+    ArmError, CountedTryBoot, EMULATOR_SECTOR, EmulatorFlag, FlagTryBoot, KernelTryBoot, Reboot,
+    RebootFlag, TryBoot, choose_try_boot, emulator,
 };

@@ -5,9 +5,8 @@ use std::convert::Infallible;
 use anyhow::{Context, Result};
 use bramble_host::led::{Led, Sign};
 use bramble_manager::Manager;
+use bramble_node::HealthWarnings;
 use bramble_peering::{Membership, Peering};
-
-use crate::problems::Problems;
 
 /// Shows what the board is, whenever that changes.
 ///
@@ -17,7 +16,7 @@ pub(crate) async fn run(
     mut led: Led,
     peering: Peering,
     manager: Manager,
-    problems: Problems,
+    problems: HealthWarnings,
 ) -> Result<Infallible> {
     let mut membership = peering.membership();
     let mut leadership = manager.leadership();

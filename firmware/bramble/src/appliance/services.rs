@@ -16,6 +16,7 @@ use bramble_host::{
 };
 use bramble_manager::Manager;
 use bramble_network::uplink::{Origin, Status};
+use bramble_node::HealthWarnings;
 use bramble_peering::Peering;
 use bramble_threads::{JoinSet, spawn_blocking};
 use tokio::{
@@ -25,7 +26,7 @@ use tokio::{
 use tracing::warn;
 
 use super::led;
-use crate::{networking, problems::Problems};
+use crate::networking;
 
 /// How long a board without an address waits before it seeks its cluster all the same: a cable may
 /// be missing for ever, and what is on this board's disk should run.
@@ -54,7 +55,7 @@ pub(crate) type PowerSupply = watch::Sender<Option<Throttled>>;
 /// Brings the network up, and says what becomes of it.
 pub(crate) fn start_network(
     config: &Config,
-    problems: &Problems,
+    problems: &HealthWarnings,
     power: &PowerSupply,
     tasks: &mut Tasks,
 ) -> watch::Receiver<Status> {
@@ -90,7 +91,7 @@ pub(crate) async fn wait_for_address(mut network: watch::Receiver<Status>) {
 pub(crate) fn start_light(
     peering: &Peering,
     manager: &Manager,
-    problems: &Problems,
+    problems: &HealthWarnings,
     tasks: &mut Tasks,
 ) {
     if let Some(led) = Led::of_this_board(&Sources::default()) {
@@ -105,7 +106,10 @@ pub(crate) fn say_ready(report: Option<&Report>) {
     Consoles::print(&format!("API ready after {} ms", now.saturating_sub(kernel)));
 }
 
-async fn report(mut status: watch::Receiver<Status>, problems: Problems) -> Result<Infallible> {
+async fn report(
+    mut status: watch::Receiver<Status>,
+    problems: HealthWarnings,
+) -> Result<Infallible> {
     loop {
         let texts = network_problems(&status.borrow_and_update());
         problems.set("network", texts);
@@ -129,7 +133,7 @@ fn network_problems(status: &Status) -> Vec<String> {
 /// Polls the firmware for undervoltage and throttling.
 async fn watch_power(
     mailbox: Mailbox,
-    problems: Problems,
+    problems: HealthWarnings,
     power: PowerSupply,
 ) -> Result<Infallible> {
     loop {

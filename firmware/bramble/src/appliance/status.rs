@@ -10,11 +10,10 @@ use anyhow::Result;
 use bramble_cluster::chain;
 use bramble_host::{Places, boot::Report, kernel_log, status_file};
 use bramble_network::uplink::Status;
+use bramble_node::HealthWarnings;
 use bramble_peering::Peering;
 use tokio::{sync::watch, time::sleep};
 use tracing::info;
-
-use crate::problems::Problems;
 
 /// Long enough for DHCP and discovery, so that a normal start writes nothing.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
@@ -35,7 +34,7 @@ pub(crate) async fn run(
     disk: PathBuf,
     network: watch::Receiver<Status>,
     peering: Peering,
-    problems: Problems,
+    problems: HealthWarnings,
 ) -> Result<Infallible> {
     for _ in 0..CHECKS {
         sleep(CHECK_INTERVAL).await;
@@ -56,7 +55,7 @@ pub(crate) async fn run(
 pub(crate) fn record_failure(run_dir: &Path, error: &anyhow::Error) {
     let Ok(Some(Report { disk: Some(disk), problems, .. })) = Report::load(run_dir) else { return };
     let failure = [format!("the daemon failed: {error:#}")];
-    store(&disk, Some(section("Problems", failure.iter().chain(&problems))));
+    store(&disk, Some(section("HealthWarnings", failure.iter().chain(&problems))));
 }
 
 impl Facts {
@@ -75,7 +74,7 @@ impl Facts {
             addresses.map(|it| format!("{} {}/{}", it.interface, it.address, it.prefix));
         let gateway = network.gateway.map(|address| format!("gateway {address}"));
         let sections = [
-            section("Problems", problems),
+            section("HealthWarnings", problems),
             section("Cluster", [cluster]),
             section("Addresses", addresses.chain(gateway)),
         ];
@@ -129,7 +128,10 @@ mod tests {
             (Facts { is_member: false, ..healthy() }, "not a member"),
             (Facts { is_member: false, ..healthy() }, "eth0 192.168.1.7/24"),
             (Facts { network: Status::default(), ..healthy() }, "Addresses:\n  none"),
-            (Facts { problems: vec!["no cable".into()], ..healthy() }, "Problems:\n  no cable"),
+            (
+                Facts { problems: vec!["no cable".into()], ..healthy() },
+                "HealthWarnings:\n  no cable",
+            ),
         ] {
             let text = facts.describe().unwrap();
             assert!(text.contains(expected), "{text}");

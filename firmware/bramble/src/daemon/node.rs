@@ -2,8 +2,8 @@
 //!
 //! The order is the order of need: whom nobody needs starts last and ends first.
 
+mod discovery;
 mod ending;
-mod seeker;
 
 use std::{
     convert::Infallible,
@@ -26,11 +26,16 @@ use bramble_host::{Sources, boot::Report, clock, mailbox::Throttled};
 use bramble_images::{ImageStore, ImageStoreOptions};
 use bramble_manager::{Manager, ManagerConfig};
 use bramble_network::{ContainerLinks, serve_containers_alone};
+use bramble_node::{
+    CurrentAgent, HealthWarnings, authority, capabilities, corruption, health, leave,
+    overlay_containers, registries,
+};
 use bramble_peering::{
     BoxedStream, ClusterKey, Discovery, PORT, PeerStream, Peering, PeeringConfig, Protocol,
 };
 use bramble_storage::backup::BackupState;
 use bramble_threads::JoinSet;
+use futures_util::{FutureExt, TryFutureExt};
 use tokio::{
     runtime::Handle,
     signal::unix::{SignalKind, signal},
@@ -44,15 +49,10 @@ use crate::{
         services::{self, PowerSupply},
         status,
     },
-    authority,
     board::ThisBoard,
-    current_agent::CurrentAgent,
-    damage, departure, guests,
     membership::OwnMembership,
     networking::{self, shared_address},
     owner_page::{self, Settings},
-    problems::{self, Problems},
-    registries::registries,
     remote::Computers,
     reporting::Reporting,
     updating::{self, PowerSwitch, Updating},
@@ -89,7 +89,7 @@ struct Parts {
     manager: Manager,
     agent: CurrentAgent,
     restart: Arc<Notify>,
-    problems: Problems,
+    problems: HealthWarnings,
     power: PowerSwitch,
     updating: Updating,
 }
@@ -101,7 +101,7 @@ struct Parts {
 pub(crate) async fn run(
     daemon: &Daemon,
     config: Config,
-    problems: Problems,
+    problems: HealthWarnings,
     raft: &Handle,
 ) -> Result<End> {
     let report = load_report(daemon, &problems);
@@ -115,11 +115,11 @@ pub(crate) async fn run(
     let start_network = || services::start_network(&config, &problems, &supply, &mut tasks);
     let network = daemon.appliance.then(start_network);
     let start = async || start(daemon, &config, report.as_ref(), &problems, raft).await;
-    let parts = damage::start(&daemon.data_dir, daemon.recover, &problems, start).await?;
+    let parts = corruption::start(&daemon.data_dir, daemon.recover, &problems, start).await?;
     let keeper = parts.keeper.clone();
     tasks.spawn(async { Ok(bramble_containers::attend(keeper).await?) });
     let (requests, asked) = mpsc::channel(REQUESTS);
-    seeker::spawn(daemon, &config, &parts, network.clone(), asked, &mut tasks)?;
+    discovery::spawn(daemon, &config, &parts, network.clone(), asked, &mut tasks)?;
     let started = parts.updating.start().await;
     let socket = Arc::new(Socket::bind(&daemon.socket()).await?);
     let membership = Arc::new(OwnMembership {
@@ -128,7 +128,7 @@ pub(crate) async fn run(
         manager: parts.manager.clone(),
         keeper: parts.keeper.clone(),
         agent: parts.agent.clone(),
-        seeks: seeker::seeks(daemon, &config)?,
+        seeks: discovery::seeks(daemon, &config)?,
         requests,
         socket: Arc::clone(&socket),
         restart: Arc::clone(&parts.restart),
@@ -147,11 +147,8 @@ pub(crate) async fn run(
     if let Some(mqtt) = config.mqtt.clone() {
         tasks.spawn(reporting(&parts, supply.subscribe(), page).run(mqtt, api));
     }
-    let Parts { updating, manager, agent, engine, peering, problems, .. } = &parts;
-    tasks.spawn(problems::show(problems.clone(), peering.clone()));
-    tasks.spawn(problems::disk::watch(daemon.data_dir.clone(), manager.clone(), problems.clone()));
-    tasks.spawn(problems::cluster::watch(peering.clone(), manager.clone(), problems.clone()));
-    tasks.spawn(problems::ports::watch(agent.clone(), engine.clone(), problems.clone()));
+    watch_health(daemon, &parts, &mut tasks);
+    let Parts { updating, manager, agent, .. } = &parts;
     let (manager, agent) = (manager.clone(), agent.clone());
     let asked = daemon.socket();
     tasks.spawn(updating::watch(updating.clone(), started, manager, agent, network, asked));
@@ -170,6 +167,18 @@ pub(crate) async fn run(
         ending::end(end, &parts, &socket, tasks).await;
     }
     end
+}
+
+fn watch_health(daemon: &Daemon, parts: &Parts, tasks: &mut JoinSet<Result<Infallible>>) {
+    let Parts { manager, agent, engine, peering, problems, .. } = parts;
+    tasks.spawn(health::publish(problems.clone(), peering.clone()).err_into());
+    tasks.spawn(
+        health::disk::watch(daemon.data_dir.clone(), manager.clone(), problems.clone()).map(Ok),
+    );
+    tasks.spawn(
+        health::cluster::watch(peering.clone(), manager.clone(), problems.clone()).err_into(),
+    );
+    tasks.spawn(health::ports::watch(agent.clone(), engine.clone(), problems.clone()).err_into());
 }
 
 fn reporting(
@@ -197,7 +206,7 @@ fn end_by(asked: Option<Power>) -> End {
 }
 
 /// How process 1 started the board, and what it found wrong; a machine has no such report.
-fn load_report(daemon: &Daemon, problems: &Problems) -> Option<Report> {
+fn load_report(daemon: &Daemon, problems: &HealthWarnings) -> Option<Report> {
     match Report::load(&daemon.run_dir) {
         Ok(report) => {
             let texts = report.iter().flat_map(|report| report.problems.clone());
@@ -216,22 +225,23 @@ async fn start(
     daemon: &Daemon,
     config: &Config,
     report: Option<&Report>,
-    problems: &Problems,
+    problems: &HealthWarnings,
     raft: &Handle,
 ) -> Result<Parts> {
     let mut description = describe(config)?;
     let keeper = Keeper::connect(&daemon.layout().socket()).await?;
-    if departure::is_under_way(&daemon.data_dir) {
-        departure::stop_tasks(&keeper).await;
+    if leave::is_in_progress(&daemon.data_dir) {
+        leave::stop_tasks(&keeper).await;
     }
-    departure::finish(&daemon.data_dir)?;
-    let registries = registries(&config.images, problems);
+    leave::finish(&daemon.data_dir)
+        .context("failed to remove the state of the cluster that this node left")?;
+    let registries = registries::from_config(&config.images, problems);
     let options = ImageStoreOptions::new(daemon.layout().images());
     let options = ImageStoreOptions { registries, ..options };
     let images = bramble_threads::spawn_blocking(|| ImageStore::open(options)).await??;
     // Without a report an appliance cannot know, and says no more than it did.
     let is_trial = report.map_or(daemon.appliance, |report| report.is_trial);
-    description.understands = updating::understands(&daemon.data_dir, is_trial);
+    description.understands = capabilities::at_start(&daemon.data_dir, is_trial);
     let settings = peering_config(daemon, config, &description)?;
     let peering = Peering::start_with_raft_runtime(settings, raft.clone())
         .await
@@ -319,7 +329,7 @@ async fn run_agent(daemon: &Daemon, parts: &Parts) -> Result<End> {
     parts.agent.set(agent.clone());
     tokio::select! {
         error = agent.failed() => {
-            if departure::is_under_way(&daemon.data_dir) {
+            if leave::is_in_progress(&daemon.data_dir) {
                 // Leaving the cluster ended it, and asks for a restart when its tasks have stopped.
                 std::future::pending::<()>().await;
             }
@@ -346,11 +356,14 @@ async fn serve(
 ) -> Result<(Arc<Api>, Router)> {
     let Parts { keeper, images, peering, manager, agent, problems, updating, .. } = parts;
     let engine = parts.engine.clone();
-    tasks.spawn(authority::follow(agent.clone(), peering.clone()));
-    tasks.spawn(guests::run(engine.networks().clone(), agent.clone(), manager.clone()));
+    tasks.spawn(authority::follow(agent.clone(), peering.clone()).err_into());
+    tasks.spawn(
+        overlay_containers::run(engine.networks().clone(), agent.clone(), manager.clone()).map(Ok),
+    );
     tasks.spawn(async move { Ok(engine.supervise().await) });
     let board = Arc::new(ThisBoard {
         data_dir: daemon.data_dir.clone(),
+        config: config.clone(),
         report: report.cloned(),
         problems: problems.clone(),
         keeper: keeper.clone(),
@@ -414,7 +427,7 @@ async fn serve(
 async fn reconcile_volumes(
     api: Arc<Api>,
     agent: CurrentAgent,
-    problems: Problems,
+    problems: HealthWarnings,
 ) -> Result<Infallible> {
     let maps = agent.wait().await.network_map();
     let warn = move |warnings| problems.set("volumes", warnings);
@@ -477,7 +490,7 @@ fn peering_config(
         directory: daemon.data_dir.join("peering"),
         listen: config.board.listen.unwrap_or(anywhere),
         cluster_key: config.cluster.key.map(|key| ClusterKey::from_bytes(key.bytes())),
-        applies: seeker::applies(daemon, config),
+        applies: discovery::applies(daemon, config),
         discovery: Discovery::Mdns(networking::settings::seek_on(config)),
         description: description.clone(),
         // A machine without a clock starts from here.

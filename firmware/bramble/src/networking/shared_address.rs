@@ -4,10 +4,9 @@ use std::{convert::Infallible, net::Ipv4Addr, time::Duration};
 
 use anyhow::{Context, Result};
 use bramble_api::{ApiError, Router, offer_shared_address};
+use bramble_node::{CurrentAgent, HealthWarnings};
 use tokio::time::sleep;
 use tracing::{debug, info};
-
-use crate::{current_agent::CurrentAgent, problems::Problems};
 
 /// Who finds that the setting cannot be used.
 const SETTING: &str = "address_shared";
@@ -23,7 +22,7 @@ pub(crate) async fn run(
     api: Router,
     configured: Option<Ipv4Addr>,
     agent: CurrentAgent,
-    problems: Problems,
+    problems: HealthWarnings,
 ) -> Result<Infallible> {
     tokio::select! {
         never = offer(api, configured, &problems) => match never {},
@@ -31,7 +30,7 @@ pub(crate) async fn run(
     }
 }
 
-async fn offer(api: Router, configured: Option<Ipv4Addr>, problems: &Problems) -> Infallible {
+async fn offer(api: Router, configured: Option<Ipv4Addr>, problems: &HealthWarnings) -> Infallible {
     let mut is_refused = false;
     while let Some(address) = configured {
         match offer_shared_address(&api, address).await {
@@ -59,7 +58,7 @@ async fn offer(api: Router, configured: Option<Ipv4Addr>, problems: &Problems) -
     std::future::pending().await
 }
 
-async fn report(agent: &CurrentAgent, problems: &Problems) -> Result<Infallible> {
+async fn report(agent: &CurrentAgent, problems: &HealthWarnings) -> Result<Infallible> {
     let mut problem = agent.wait().await.address_problem();
     loop {
         let text = problem.borrow_and_update().clone();

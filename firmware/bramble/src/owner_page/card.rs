@@ -12,10 +12,9 @@ use anyhow::{Context, Result};
 use bramble_api::{Router, set_owner_password};
 use bramble_config::{OwnerPassword, with_owner_password};
 use bramble_host::{Places, disk, fat32::Volume, update};
+use bramble_node::HealthWarnings;
 use tokio::time::sleep;
 use tracing::{debug, info};
-
-use crate::problems::Problems;
 
 /// The card's settings.
 const FILE: &str = "bramble.toml";
@@ -38,7 +37,7 @@ pub(crate) async fn keep_password(
     api: Router,
     password: OwnerPassword,
     settings: Settings,
-    problems: Problems,
+    problems: HealthWarnings,
 ) -> Result<Infallible> {
     let hash = loop {
         match set_owner_password(&api, password.text()).await {

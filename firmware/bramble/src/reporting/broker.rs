@@ -6,10 +6,9 @@ use std::{convert::Infallible, time::Duration};
 use bramble_api::{Router, deploy_stack};
 use bramble_config::MqttConfig;
 use bramble_manager::Manager;
+use bramble_node::HealthWarnings;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
-
-use crate::problems::Problems;
 
 /// A cluster that runs something dissolves into no other: boards have this long to find each other first.
 const FORMING: Duration = Duration::from_secs(60);
@@ -21,7 +20,7 @@ pub(super) async fn keep(
     mqtt: &MqttConfig,
     api: &Router,
     manager: &Manager,
-    problems: &Problems,
+    problems: &HealthWarnings,
 ) -> Infallible {
     if let (Some(_), Some(user), Some(password)) = (mqtt.broker, &mqtt.username, &mqtt.password) {
         drop(timeout(FORMING, manager.state().wait_for(|state| state.is_used())).await);

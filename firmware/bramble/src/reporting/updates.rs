@@ -6,6 +6,7 @@ use anyhow::{Context, Result, bail};
 use bramble_api::{Api, Archive, Router, newest_image, start_system, system_of};
 use bramble_cluster::{ClusterState, NodeId, NodeState};
 use bramble_host::update::peek_head;
+use bramble_node::HealthWarnings;
 use bramble_telemetry::Offers;
 use semver::Version;
 use tokio::{
@@ -15,8 +16,6 @@ use tokio::{
 };
 use tokio_util::io::StreamReader;
 use tracing::{info, warn};
-
-use crate::problems::Problems;
 
 /// Between two questions to servers; Docker Hub counts them.
 const ASK_EVERY: Duration = Duration::from_secs(12 * 3_600);
@@ -34,7 +33,7 @@ pub(super) struct Updates<'a> {
     /// Where the newest system is.
     pub(super) address: Option<&'a str>,
     pub(super) offers: &'a watch::Sender<Offers>,
-    pub(super) problems: &'a Problems,
+    pub(super) problems: &'a HealthWarnings,
 }
 
 impl Updates<'_> {

@@ -12,11 +12,12 @@ use bramble_api::BoardError;
 use bramble_cluster::{Command, DesiredState, chain};
 use bramble_containers::ContainerState;
 use bramble_host::{
-    Places,
-    update::{Ledger, NO_TRY_BOOT, Reboot},
+    Places, Sources,
+    update::{Ledger, Reboot, choose_try_boot},
 };
 use bramble_manager::Manager;
 use bramble_network::uplink::Status;
+use bramble_node::CurrentAgent;
 use tokio::sync::watch;
 use tracing::{error, info, warn};
 
@@ -25,7 +26,6 @@ use super::{
     health::{HEALTHY, Health, PATIENCE, answers, patience},
     now,
 };
-use crate::current_agent::CurrentAgent;
 
 /// How often the daemon may start in a trial.
 const STARTS_MAX: u32 = 5;
@@ -43,6 +43,8 @@ pub(crate) struct Started {
     starts: u32,
     /// Whether it noticed that a trial is over.
     has_ended: bool,
+    /// Whether an OS on trial could start the next trial boot.
+    can_update: bool,
 }
 
 impl Updating {
@@ -71,7 +73,7 @@ impl Updating {
     where
         Look: Future<Output = Health>,
     {
-        let Started { is_trial, starts, has_ended } = started;
+        let Started { is_trial, starts, has_ended, .. } = started;
         if !is_trial {
             return Ok(has_ended);
         }
@@ -123,7 +125,9 @@ impl Updating {
         }
         let has_ended = is_news && ledger.trial.is_none();
         let starts = ledger.trial.map_or(0, |trial| trial.starts);
-        Ok(Started { is_trial: !is_default, starts, has_ended })
+        let can_update =
+            is_default || choose_try_boot(&mut card, &Sources::default()).is_available();
+        Ok(Started { is_trial: !is_default, starts, has_ended, can_update })
     }
 }
 
@@ -142,7 +146,7 @@ pub(crate) async fn watch(
 ) -> Result<Infallible> {
     let has_its_data =
         !updating.0.appliance.as_ref().is_some_and(|appliance| appliance.data_is_temporary);
-    let can_update = updating.status().await.backend != NO_TRY_BOOT;
+    let can_update = started.as_ref().is_ok_and(|started| started.can_update);
     let health = || async {
         let agent = agent.get();
         Health {

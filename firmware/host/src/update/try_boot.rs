@@ -16,8 +16,6 @@ use crate::{
 pub const EMULATOR_SECTOR: u64 = ATTEMPTS_SECTOR + 1;
 /// What a kernel that knows Raspberry Pi's firmware passes on to it.
 const TRY_BOOT: &str = "0 tryboot";
-/// The [`TryBoot::name`] on a board that refuses trial boots.
-pub const NO_TRY_BOOT: &str = "unavailable";
 
 /// How the board has to reboot, so that the other slot is tried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,6 +48,11 @@ pub enum ArmError {
 pub trait TryBoot: Send {
     /// Its name, for people.
     fn name(&self) -> &'static str;
+
+    /// Whether [`TryBoot::arm`] can succeed on this board.
+    fn is_available(&self) -> bool {
+        true
+    }
 
     /// Whether the old slot boots again even if the new one never reaches PID 1.
     fn is_one_shot(&self) -> bool {
@@ -134,7 +137,11 @@ struct NoTryBoot;
 
 impl TryBoot for NoTryBoot {
     fn name(&self) -> &'static str {
-        NO_TRY_BOOT
+        "unavailable"
+    }
+
+    fn is_available(&self) -> bool {
+        false
     }
 
     fn is_one_shot(&self) -> bool {

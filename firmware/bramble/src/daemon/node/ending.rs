@@ -7,12 +7,12 @@ use std::{
 
 use anyhow::{Result, anyhow};
 use bramble_api::Socket;
+use bramble_node::leave;
 use bramble_threads::JoinSet;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::{End, Parts};
-use crate::departure;
 
 /// How long the cluster has to start replacements elsewhere when this board ends in order.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -55,7 +55,7 @@ pub(super) async fn first_failure(
             Ok(Err(error)) => error,
             Err(error) => anyhow!(error).context("a daemon component panicked"),
         };
-        if !departure::is_under_way(data_dir) {
+        if !leave::is_in_progress(data_dir) {
             return error;
         }
     }

@@ -1,52 +1,50 @@
-//! Who the members of the cluster are: this board hears of it by its own log, if it has one, and by the map of
-//! the network. Whichever is newer counts.
+//! The cluster's member list, from the Raft log or the network map, whichever is newer.
 
 use std::{convert::Infallible, sync::Arc};
 
-use anyhow::{Context, Result};
 use bramble_cluster::{ClusterId, ClusterState, NetworkMap};
 use bramble_manager::Manager;
 use bramble_peering::{MemberList, Peering};
 use tokio::sync::watch;
 
-use crate::current_agent::CurrentAgent;
+use crate::{CurrentAgent, Stopped};
 
-/// Tells peering who the members are, whenever that changes.
+/// Passes the member list to peering whenever it changes.
 ///
 /// # Errors
-/// Only when the agent or the manager have ended.
-pub(crate) async fn follow(
+/// If a component that it depends on stops.
+pub async fn follow(
     agent: CurrentAgent,
     manager: Manager,
     peering: Peering,
-) -> Result<Infallible> {
+) -> Result<Infallible, Stopped> {
     let mut states = manager.state();
-    // There is an agent from when this board is a member on.
-    let (_nobody, mut maps) = watch::channel(Arc::default());
-    let (mut has_agent, mut told) = (false, None::<MemberList>);
+    // The agent exists only once this node is a member.
+    let (_sender, mut maps) = watch::channel(Arc::default());
+    let (mut has_agent, mut published) = (false, None::<MemberList>);
     loop {
         let cluster = peering.membership().borrow().member().map(|member| member.cluster);
         let known = members(cluster, &states.borrow_and_update(), &maps.borrow_and_update());
         if let Some(known) = known
-            && told.as_ref().is_none_or(|told| !is_same(told, &known))
+            && published.as_ref().is_none_or(|published| !is_same(published, &known))
         {
             peering.set_members(known.clone());
-            told = Some(known);
+            published = Some(known);
         }
         tokio::select! {
-            changed = states.changed() => changed.context("the manager has stopped")?,
-            changed = maps.changed(), if has_agent => changed.context("the agent has stopped")?,
+            changed = states.changed() => changed.map_err(|_| Stopped("the manager"))?,
+            changed = maps.changed(), if has_agent => changed.map_err(|_| Stopped("the agent"))?,
             agent = agent.wait(), if !has_agent => (maps, has_agent) = (agent.network_map(), true),
         }
     }
 }
 
-/// Whether two lists name the same nodes, whatever else became of the cluster between them.
+/// Compares two lists without their versions.
 fn is_same(one: &MemberList, other: &MemberList) -> bool {
     one.keys == other.keys && one.removed == other.removed
 }
 
-/// `None` as long as nothing was heard. The log may be that of a cluster which this board has just left.
+/// `None` while no list is known. The log may belong to a cluster that this node has just left.
 fn members(
     cluster: Option<ClusterId>,
     state: &ClusterState,
@@ -59,7 +57,7 @@ fn members(
         let keys = state.nodes().values().map(|node| (node.id, node.key));
         (state.version(), keys.collect())
     } else {
-        // None at all from a leader with an older firmware.
+        // Empty if the leader runs an older release.
         (map.generation.version, map.members.clone())
     };
     let members = MemberList { version, keys, removed };
@@ -73,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_board_without_a_log_has_the_members_from_the_map() {
+    fn a_node_without_a_log_has_the_members_from_the_map() {
         let (cluster, no_log) = (ClusterId::from_random(1), ClusterState::default());
         assert_eq!(members(Some(cluster), &no_log, &NetworkMap::default()), None);
         let keys = [(NodeId::from_random(9), Digest::from_bytes([7; 32]))].into();

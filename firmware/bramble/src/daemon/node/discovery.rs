@@ -1,34 +1,34 @@
-//! What this board does to be in a cluster.
+//! Starts cluster discovery as the configuration requires.
 
 use std::convert::Infallible;
 
 use anyhow::Result;
 use bramble_config::Config;
 use bramble_network::uplink::Status;
+use bramble_node::{
+    discovery::{Discovery, Intent, Invitation, Request, announce},
+    leave, members,
+};
 use bramble_peering::JoinToken;
 use bramble_threads::JoinSet;
+use futures_util::TryFutureExt;
 use tokio::sync::{mpsc, watch};
 use tracing::info;
 
 use super::{Parts, Unusable};
-use crate::{
-    appliance::services,
-    daemon::Daemon,
-    departure, members,
-    seeking::{Intent, Invitation, Request, Seeker, announce},
-};
+use crate::{appliance::services, daemon::Daemon};
 
-/// Whether it looks for one by itself.
+/// Whether the node discovers a cluster automatically.
 pub(super) fn seeks(daemon: &Daemon, config: &Config) -> Result<bool> {
     Ok(!matches!(intent(daemon, config)?, Intent::Wait))
 }
 
-/// Whether it asks any cluster's owner to let it in. Nobody can type anything on a board with a card.
+/// Whether the node requests approval from any cluster. An appliance has no shell to join from.
 pub(super) fn applies(daemon: &Daemon, config: &Config) -> bool {
     !config.cluster.names_one() && config.cluster.ask.unwrap_or(daemon.appliance)
 }
 
-/// Starts who brings this board into a cluster.
+/// Starts discovery and the loops that keep peering informed.
 pub(super) fn spawn(
     daemon: &Daemon,
     config: &Config,
@@ -38,31 +38,31 @@ pub(super) fn spawn(
     tasks: &mut JoinSet<Result<Infallible>>,
 ) -> Result<()> {
     let Parts { peering, manager, agent, .. } = parts;
-    tasks.spawn(announce(peering.clone(), manager.clone()));
-    tasks.spawn(members::follow(agent.clone(), manager.clone(), peering.clone()));
+    tasks.spawn(announce(peering.clone(), manager.clone()).err_into());
+    tasks.spawn(members::follow(agent.clone(), manager.clone(), peering.clone()).err_into());
     let intent = intent(daemon, config)?;
-    if departure::has_left(&daemon.data_dir) && peering.membership().borrow().member().is_none() {
+    if leave::has_left(&daemon.data_dir) && peering.membership().borrow().member().is_none() {
         info!("this node left its cluster: run `docker swarm init` or `docker swarm join`");
     }
     let (peering, data_dir) = (peering.clone(), daemon.data_dir.clone());
-    let seeker = Seeker::new(peering, manager.clone(), data_dir, intent, requests);
+    let discovery = Discovery::new(peering, manager.clone(), data_dir, intent, requests);
     tasks.spawn(async move {
         if let Some(network) = network {
             services::wait_for_address(network).await;
         }
-        seeker.run().await
+        Ok(discovery.run().await?)
     });
     Ok(())
 }
 
-/// What this board does by itself as long as it is in no cluster.
+/// What the node does automatically while it has no cluster.
 fn intent(daemon: &Daemon, config: &Config) -> Result<Intent> {
     let invitation = invitation(config)?;
     Ok(match invitation {
-        _ if departure::has_left(&daemon.data_dir) => Intent::Wait,
-        Some(invitation) => Intent::Show(invitation),
-        None if config.cluster.names_one() => Intent::Seek,
-        None if applies(daemon, config) => Intent::Apply,
+        _ if leave::has_left(&daemon.data_dir) => Intent::Wait,
+        Some(invitation) => Intent::PresentToken(invitation),
+        None if config.cluster.names_one() => Intent::Discover,
+        None if applies(daemon, config) => Intent::RequestApproval,
         None => Intent::Wait,
     })
 }

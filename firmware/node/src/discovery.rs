@@ -1,21 +1,22 @@
-//! How a board comes to be in a cluster: looks at its neighbours, asks the planner, and does it; or does
-//! what a person asks for.
+//! Cluster discovery: observes the neighbours and carries out the planner's decision to bootstrap,
+//! join or merge. It also serves `docker swarm init` and `join`, so that only one of them acts at a time.
 
-mod by_hand;
+mod manual;
 
 use std::{
     collections::BTreeMap,
     convert::Infallible,
+    error::Error,
     net::SocketAddr,
     path::PathBuf,
-    sync::Arc,
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result};
-use bramble_cluster::{ClusterId, ClusterState, NodeId, chain};
-use bramble_manager::{Leadership, Manager};
-use bramble_peering::{Founding, JoinError, JoinRefusal, JoinToken, Neighbours, Peering};
+use bramble_cluster::{ClusterId, NodeId, chain};
+use bramble_manager::Manager;
+use bramble_peering::{
+    Founding, JoinError, JoinRefusal, JoinToken, MemberStatus, Neighbours, Peering,
+};
 use bramble_planner::founding::{self, ClusterFacts, ClusterStatus, FoundingStep, Neighbour};
 use tokio::{
     sync::mpsc,
@@ -23,82 +24,92 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-pub(crate) use self::by_hand::Request;
-use crate::departure;
+pub use self::manual::Request;
+use crate::{Stopped, leave};
 
-/// How long to wait before a neighbour that did not let us in is asked again.
-const ASK_AGAIN: Duration = Duration::from_millis(500);
-/// How often the manager at a token's address is asked.
-const TOKEN_AGAIN: Duration = Duration::from_secs(5);
-/// A member looks at its neighbours this often even if nothing changed: its leader may be gone.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
-/// A board that seeks nothing has nothing to look at before a person asks for something.
-const NEVER: Duration = Duration::from_secs(365 * 24 * 3_600);
+/// The delay after a neighbour refused to admit this node.
+const JOIN_RETRY: Duration = Duration::from_millis(500);
+/// The delay after a join token was refused.
+const TOKEN_RETRY: Duration = Duration::from_secs(5);
+/// A member also polls, because its leader may have disappeared.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The token of a configuration, and where to show it.
-#[derive(Debug, Clone)]
-pub(crate) struct Invitation {
-    /// The token.
-    pub(crate) token: JoinToken,
-    /// Managers' addresses.
-    pub(crate) addresses: Vec<SocketAddr>,
+/// This node could not change its membership.
+#[derive(Debug, thiserror::Error)]
+#[error("failed to {action}")]
+pub struct DiscoveryError {
+    action: &'static str,
+    source: Box<dyn Error + Send + Sync>,
 }
 
-/// Keeps this board in a cluster.
+fn failed_to<E: Error + Send + Sync + 'static>(
+    action: &'static str,
+) -> impl Fn(E) -> DiscoveryError {
+    move |error| DiscoveryError { action, source: error.into() }
+}
+
+/// The join token of the configuration, and where to present it.
+#[derive(Debug, Clone)]
+pub struct Invitation {
+    /// The token.
+    pub token: JoinToken,
+    /// The managers' addresses.
+    pub addresses: Vec<SocketAddr>,
+}
+
+/// Brings this node into a cluster.
 #[derive(Debug)]
-pub(crate) struct Seeker {
+pub struct Discovery {
     peering: Peering,
     manager: Manager,
-    /// Where the board notes that it left a cluster.
     data_dir: PathBuf,
     intent: Intent,
     requests: mpsc::Receiver<Request>,
-    heard: BTreeMap<NodeId, Hearing>,
+    histories: BTreeMap<NodeId, History>,
     rivals: Vec<ClusterId>,
 }
 
-/// What a board without a cluster does by itself.
+/// What a node without a cluster does automatically.
 #[derive(Debug, Clone)]
-pub(crate) enum Intent {
-    /// Nothing: a person says what.
+pub enum Intent {
+    /// Nothing.
     Wait,
-    /// It joins, or founds with, whoever has its cluster key.
-    Seek,
-    /// It asks every cluster that it hears of until an owner lets it in; if there is none, it founds one.
-    Apply,
-    /// It shows its token, then as [`Intent::Seek`].
-    Show(Invitation),
+    /// It joins, or bootstraps with, nodes that have its cluster key.
+    Discover,
+    /// It requests approval from every cluster that it finds, and bootstraps one if there is none.
+    RequestApproval,
+    /// It presents its token, and then continues as [`Intent::Discover`].
+    PresentToken(Invitation),
 }
 
-/// What we remember of a neighbour besides what it announces.
+/// This node's history with a neighbour.
 #[derive(Debug, Clone, Copy)]
-struct Hearing {
+struct History {
     since: Instant,
     refusals: u32,
 }
 
-impl Seeker {
-    /// A seeker that has heard nothing yet.
-    pub(crate) fn new(
+impl Discovery {
+    /// Creates the controller. `requests` are served while it runs.
+    pub fn new(
         peering: Peering,
         manager: Manager,
         data_dir: PathBuf,
         intent: Intent,
         requests: mpsc::Receiver<Request>,
     ) -> Self {
-        let (heard, rivals) = (BTreeMap::new(), Vec::new());
-        Self { peering, manager, data_dir, intent, requests, heard, rivals }
+        let (histories, rivals) = (BTreeMap::new(), Vec::new());
+        Self { peering, manager, data_dir, intent, requests, histories, rivals }
     }
 
-    /// Seeks while there is no cluster, and afterwards watches for one that this one should
-    /// dissolve into. Does what people ask for at any time.
+    /// Discovers a cluster, and afterwards watches for one that an unused cluster should merge into.
     ///
     /// # Errors
-    /// If this board cannot keep what it needs to be a member.
-    pub(crate) async fn run(mut self) -> Result<Infallible> {
+    /// If this node cannot store its membership.
+    pub async fn run(mut self) -> Result<Infallible, DiscoveryError> {
         if self.is_member() {
-            departure::is_over(&self.data_dir);
-        } else if let Intent::Show(invitation) = self.intent.clone() {
+            leave::clear(&self.data_dir);
+        } else if let Intent::PresentToken(invitation) = self.intent.clone() {
             self.join_by_token(&invitation).await;
         }
         let mut neighbours = self.peering.neighbours();
@@ -106,11 +117,11 @@ impl Seeker {
         let began = Instant::now();
         let mut leaderless_since = Some(began);
         loop {
-            if self.is_content() {
+            if self.is_settled() {
                 tokio::select! {
                     Ok(()) = leadership.changed() => {}
-                    () = sleep(NEVER) => {}
                     Some(request) = self.requests.recv() => self.serve(request).await,
+                    else => std::future::pending().await,
                 }
                 continue;
             }
@@ -122,7 +133,7 @@ impl Seeker {
             let considered = self.consider(&found, began);
             let me = self.peering.node_id();
             let step = founding::decide(me, &status, began.elapsed(), &considered);
-            let pause = self.take(step, &found, began).await?;
+            let pause = self.carry_out(step, &found, began).await?;
             tokio::select! {
                 Ok(()) = neighbours.changed() => {}
                 Ok(()) = leadership.changed() => {}
@@ -136,35 +147,35 @@ impl Seeker {
         self.peering.membership().borrow().member().is_some()
     }
 
-    /// Whether it has no use for other clusters. Without a key anybody could say that he has the better one:
-    /// such a board gives its own up only while it is alone there, and nobody's.
-    fn is_content(&self) -> bool {
+    /// Whether other clusters are ignored. Without a key any host could claim to have a better cluster,
+    /// so such a node gives up its own only while that has one node and no administrator.
+    fn is_settled(&self) -> bool {
         match self.intent {
             Intent::Wait => !self.is_member(),
-            Intent::Apply => {
+            Intent::RequestApproval => {
                 let state = self.manager.state().borrow().clone();
                 let is_fresh = state.nodes().len() == 1 && state.owner_password().is_none();
                 self.is_member() && (state.is_used() || !is_fresh)
             }
-            Intent::Seek | Intent::Show(_) => false,
+            Intent::Discover | Intent::PresentToken(_) => false,
         }
     }
 
-    /// Does one step and says how long to wait for something new.
-    async fn take(
+    /// Carries out a step and returns the time until the next.
+    async fn carry_out(
         &mut self,
         step: FoundingStep,
         found: &Neighbours,
         began: Instant,
-    ) -> Result<Duration> {
+    ) -> Result<Duration, DiscoveryError> {
         match step {
             FoundingStep::Wait { until } => Ok(until.saturating_sub(began.elapsed())),
             FoundingStep::Join { via, cluster } => self.join(via, cluster, found).await,
             FoundingStep::Found => {
                 let draft =
-                    self.peering.draft_founding().context("failed to bootstrap a cluster")?;
-                self.found(draft).await?;
-                Ok(LOOK_AGAIN)
+                    self.peering.draft_founding().map_err(failed_to("bootstrap a cluster"))?;
+                self.bootstrap(draft).await?;
+                Ok(POLL_INTERVAL)
             }
             FoundingStep::Stay { rivals } => {
                 if rivals != self.rivals {
@@ -174,17 +185,17 @@ impl Seeker {
                     }
                     self.rivals = rivals;
                 }
-                Ok(LOOK_AGAIN)
+                Ok(POLL_INTERVAL)
             }
-            FoundingStep::Dissolve { via, into } => self.dissolve(via, into, found).await,
+            FoundingStep::Dissolve { via, into } => self.merge(via, into, found).await,
         }
     }
 
-    async fn found(&self, draft: Founding) -> Result<()> {
+    async fn bootstrap(&self, draft: Founding) -> Result<(), DiscoveryError> {
         info!(cluster = %draft.cluster.id, "bootstrapping a cluster");
         let cluster = draft.cluster.clone();
-        self.manager.found(draft).await.context("failed to bootstrap a cluster")?;
-        self.peering.adopt(&cluster).context("failed to bootstrap a cluster")
+        self.manager.found(draft).await.map_err(failed_to("bootstrap a cluster"))?;
+        self.peering.adopt(&cluster).map_err(failed_to("bootstrap a cluster"))
     }
 
     async fn join(
@@ -192,61 +203,61 @@ impl Seeker {
         via: NodeId,
         cluster: ClusterId,
         found: &Neighbours,
-    ) -> Result<Duration> {
-        let Some(neighbour) = found.get(&via) else { return Ok(ASK_AGAIN) };
+    ) -> Result<Duration, DiscoveryError> {
+        let Some(neighbour) = found.get(&via) else { return Ok(JOIN_RETRY) };
         match self.peering.join(&neighbour.peer()).await {
             Ok(()) => {
                 info!(%cluster, %via, "joined the cluster");
-                Ok(LOOK_AGAIN)
+                Ok(POLL_INTERVAL)
             }
             Err(error) => {
                 self.refused_by(via, cluster, &error);
-                Ok(ASK_AGAIN)
+                Ok(JOIN_RETRY)
             }
         }
     }
 
-    /// Gives up a cluster in which nothing was ever created, once the other one has given us a
-    /// place. The daemon starts afresh as soon as it sees the new membership.
-    async fn dissolve(
+    /// Gives up an unused cluster once the other has admitted this node. The daemon restarts when it
+    /// sees the new membership.
+    async fn merge(
         &mut self,
         via: NodeId,
         into: ClusterId,
         found: &Neighbours,
-    ) -> Result<Duration> {
-        let Some(neighbour) = found.get(&via) else { return Ok(ASK_AGAIN) };
+    ) -> Result<Duration, DiscoveryError> {
+        let Some(neighbour) = found.get(&via) else { return Ok(JOIN_RETRY) };
         let place = match self.peering.ask_for_place(&neighbour.peer()).await {
             Ok(place) => place,
             Err(error) => {
                 self.refused_by(via, into, &error);
-                return Ok(ASK_AGAIN);
+                return Ok(JOIN_RETRY);
             }
         };
         info!(%into, %via, "this cluster is unused; merging into the other cluster");
-        self.peering.take_place(place).context("failed to join the other cluster")?;
-        self.manager.dissolve().await.context("failed to discard the unused cluster")?;
-        Ok(LOOK_AGAIN)
+        self.peering.take_place(place).map_err(failed_to("join the other cluster"))?;
+        self.manager.dissolve().await.map_err(failed_to("discard the unused cluster"))?;
+        Ok(POLL_INTERVAL)
     }
 
     fn refused_by(&mut self, via: NodeId, cluster: ClusterId, error: &JoinError) {
-        let most = self.heard.values().map(|hearing| hearing.refusals).max().unwrap_or(0);
-        let Some(hearing) = self.heard.get_mut(&via) else { return };
+        let most = self.histories.values().map(|history| history.refusals).max().unwrap_or(0);
+        let Some(history) = self.histories.get_mut(&via) else { return };
         let is_waiting = matches!(error, JoinError::Refused { refusal: JoinRefusal::Waiting, .. });
-        if !is_waiting || hearing.refusals == 0 {
+        if !is_waiting || history.refusals == 0 {
             info!(%cluster, %via, error = %chain(error), "not admitted yet");
         }
-        // All others are asked before this one is again, however long they have refused.
-        hearing.refusals = most.saturating_add(1);
+        // Every other neighbour is tried before this one again.
+        history.refusals = most.saturating_add(1);
     }
 
-    /// Shows the token until somebody lets us in, or a person has the board do something else.
+    /// Presents the token until this node is a member, by the token or by a request.
     async fn join_by_token(&mut self, invitation: &Invitation) {
         while !self.is_member() {
             match self.peering.join_with_token(&invitation.token, &invitation.addresses).await {
                 Ok(()) => return info!("joined the cluster with a join token"),
                 Err(error) => warn!(error = %chain(&error), "the join token was not accepted"),
             }
-            if let Ok(Some(request)) = timeout(TOKEN_AGAIN, self.requests.recv()).await {
+            if let Ok(Some(request)) = timeout(TOKEN_RETRY, self.requests.recv()).await {
                 self.serve(request).await;
             }
         }
@@ -259,11 +270,11 @@ impl Seeker {
         let state = self.manager.state().borrow().clone();
         let leadership = self.manager.leadership().borrow().clone();
         ClusterStatus::Member {
-            // What is announced of it, so that both sides of a meeting compare the same facts.
+            // The announced values, so that both clusters compare the same facts.
             cluster: ClusterFacts {
                 id: member.cluster,
                 founded_at: member.founded_at,
-                // What is locked was used.
+                // Only a used cluster can be locked.
                 is_used: state.is_used() || self.manager.is_locked(),
             },
             is_leader: leadership.is_leader_here,
@@ -273,21 +284,21 @@ impl Seeker {
 
     /// The neighbours as the planner sees them.
     fn consider(&mut self, found: &Neighbours, began: Instant) -> BTreeMap<NodeId, Neighbour> {
-        self.heard.retain(|id, _| found.contains_key(id));
+        self.histories.retain(|id, _| found.contains_key(id));
         let consider = |(id, neighbour): (&NodeId, &bramble_peering::Neighbour)| {
-            let now = Hearing { since: Instant::now(), refusals: 0 };
-            let hearing = *self.heard.entry(*id).or_insert(now);
+            let now = History { since: Instant::now(), refusals: 0 };
+            let history = *self.histories.entry(*id).or_insert(now);
             let cluster = neighbour.announcement.cluster;
             let considered = Neighbour {
                 cluster: cluster.map(|cluster| ClusterFacts {
                     id: cluster.id,
                     founded_at: cluster.founded_at,
-                    // Only a manager knows; a worker's word for "unused" is no reason to dissolve.
+                    // Only a manager knows this, so the planner ignores the value of a worker.
                     is_used: cluster.is_used,
                 }),
                 is_manager: cluster.is_some_and(|cluster| cluster.is_manager),
-                first_heard: hearing.since.saturating_duration_since(began),
-                refusals: hearing.refusals,
+                first_heard: history.since.saturating_duration_since(began),
+                refusals: history.refusals,
             };
             (*id, considered)
         };
@@ -295,33 +306,25 @@ impl Seeker {
     }
 }
 
-/// Tells peering what to announce of this board's place in the cluster, whenever that changes.
+/// Passes this node's role to peering, which announces it.
 ///
 /// # Errors
-/// Only when the manager has ended.
-pub(crate) async fn announce(peering: Peering, manager: Manager) -> Result<Infallible> {
+/// If a component that it depends on stops.
+pub async fn announce(peering: Peering, manager: Manager) -> Result<Infallible, Stopped> {
     let mut state = manager.state();
     let mut leadership = manager.leadership();
     loop {
         let known = state.borrow_and_update().clone();
         let leading = leadership.borrow_and_update().clone();
-        peering.set_status(situation(&known, &leading, peering.node_id()));
+        peering.set_status(MemberStatus {
+            is_manager: leading.voters.contains(&peering.node_id()),
+            is_leader: leading.is_leader_here,
+            is_used: known.is_used(),
+        });
         peering.set_join_secrets(known.cluster().map(|cluster| cluster.join_secrets.clone()));
         tokio::select! {
-            changed = state.changed() => changed.context("the manager has stopped")?,
-            changed = leadership.changed() => changed.context("the manager has stopped")?,
+            changed = state.changed() => changed.map_err(|_| Stopped("the manager"))?,
+            changed = leadership.changed() => changed.map_err(|_| Stopped("the manager"))?,
         }
-    }
-}
-
-fn situation(
-    state: &Arc<ClusterState>,
-    leadership: &Leadership,
-    me: NodeId,
-) -> bramble_peering::MemberStatus {
-    bramble_peering::MemberStatus {
-        is_manager: leadership.voters.contains(&me),
-        is_leader: leadership.is_leader_here,
-        is_used: state.is_used(),
     }
 }

@@ -1,34 +1,32 @@
-//! Ports that a service publishes and something of this board has, too. Connections go to the service if
-//! that is a program, and to a container of the board's own if it publishes the port.
+//! Health warnings for ports that a service publishes and this node also uses. A service takes the
+//! traffic from a host process, and loses it to a standalone container.
 
 use std::{collections::BTreeMap, convert::Infallible, time::Duration};
 
-use anyhow::{Context, Result};
 use bramble_cluster::{NetworkMap, NodeId, PortProtocol, PublishMode};
 use bramble_engine::Engine;
 use bramble_host::{Sources, listeners::listeners};
 use tokio::time::{sleep, timeout};
 
-use super::Problems;
-use crate::current_agent::CurrentAgent;
+use crate::{CurrentAgent, HealthWarnings, Stopped};
 
-/// Between two looks, while services publish ports: programs come and go by themselves.
-const LOOK_AGAIN: Duration = Duration::from_secs(60);
-/// A program of ours that makes room for a service has this long.
-const MAKE_ROOM: Duration = Duration::from_secs(5);
+/// Host processes can start listening at any time.
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
+/// How long Bramble's own listeners have to release a port to a service.
+const RELEASE_GRACE: Duration = Duration::from_secs(5);
 
-/// The ports that this board sends to services, and the names of those.
+/// Published ports, and the name of the service or container behind each.
 type Published = BTreeMap<(PortProtocol, u16), String>;
 
-/// Watches for as long as the board runs.
+/// Keeps these warnings current.
 ///
 /// # Errors
-/// Only when the agent has ended.
-pub(crate) async fn watch(
+/// If a component that it depends on stops.
+pub async fn watch(
     agent: CurrentAgent,
     engine: Engine,
-    problems: Problems,
-) -> Result<Infallible> {
+    warnings: HealthWarnings,
+) -> Result<Infallible, Stopped> {
     let agent = agent.wait().await;
     let mut maps = agent.network_map();
     loop {
@@ -36,16 +34,15 @@ pub(crate) async fn watch(
         let is_any = !published.is_empty();
         let mut texts = Vec::new();
         if is_any {
-            sleep(MAKE_ROOM).await;
-            texts = kept(&published, &of_containers(&engine));
-            let look = move || shadowed(&published, &Sources::default());
-            let looked = bramble_threads::spawn_blocking(look).await;
-            texts.extend(looked.context("failed to check the node's listening ports")?);
+            sleep(RELEASE_GRACE).await;
+            texts = taken_by_containers(&published, &of_containers(&engine));
+            let check = move || shadowed(&published, &Sources::default());
+            texts.extend(bramble_threads::blocking(check).await);
         }
-        problems.set("ports", texts);
-        let wait = if is_any { LOOK_AGAIN } else { Duration::MAX };
+        warnings.set("ports", texts);
+        let wait = if is_any { POLL_INTERVAL } else { Duration::MAX };
         if let Ok(changed) = timeout(wait, maps.changed()).await {
-            changed.context("the agent has stopped")?;
+            changed.map_err(|_| Stopped("the agent"))?;
         }
     }
 }
@@ -64,7 +61,7 @@ fn published(map: &NetworkMap, me: NodeId) -> Published {
     published
 }
 
-/// The ports that lead to containers of the board's own, and the names of those.
+/// The ports that standalone containers publish.
 fn of_containers(engine: &Engine) -> Published {
     let running = engine.list().into_iter().filter(|container| container.is_running());
     let ports = running.flat_map(|container| {
@@ -75,8 +72,8 @@ fn of_containers(engine: &Engine) -> Published {
     ports.collect()
 }
 
-/// What to say of each container that has a service's port.
-fn kept(published: &Published, own: &Published) -> Vec<String> {
+/// A warning for each container that publishes a service's port.
+fn taken_by_containers(published: &Published, own: &Published) -> Vec<String> {
     let texts = published.iter().filter_map(|((protocol, port), service)| {
         let container = own.get(&(*protocol, *port))?;
         Some(format!(
@@ -88,7 +85,7 @@ fn kept(published: &Published, own: &Published) -> Vec<String> {
     texts.collect()
 }
 
-/// What to say of each program that nobody reaches at its port any more.
+/// A warning for each host process that a published port makes unreachable.
 fn shadowed(published: &Published, sources: &Sources) -> Vec<String> {
     let mut texts = Vec::new();
     for listener in listeners(sources) {
@@ -136,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_behind_a_published_port_is_a_problem_while_it_listens() -> Result<()> {
+    fn a_process_behind_a_published_port_causes_a_warning() -> std::io::Result<()> {
         let program = TcpListener::bind("127.0.0.1:0")?;
         let port = program.local_addr()?.port();
         let published = published(&map(PublishMode::Ingress, port), NodeId::from_random(1));
@@ -150,17 +147,17 @@ mod tests {
     }
 
     #[test]
-    fn a_container_that_has_a_services_port_is_a_problem() {
+    fn a_container_that_publishes_a_services_port_causes_a_warning() {
         let published = published(&map(PublishMode::Ingress, 80), NodeId::from_random(1));
         let own = |port| Published::from([((PortProtocol::Tcp, port), "site".to_owned())]);
-        let texts = kept(&published, &own(80));
+        let texts = taken_by_containers(&published, &own(80));
         assert!(texts[0].starts_with("port 80/tcp is published by service web: "), "{texts:?}");
         assert!(texts[0].ends_with("publish another port, or remove site"), "{texts:?}");
-        assert_eq!(kept(&published, &own(81)), Vec::<String>::new());
+        assert_eq!(taken_by_containers(&published, &own(81)), Vec::<String>::new());
     }
 
     #[test]
-    fn a_boards_own_port_matters_where_its_task_is() {
+    fn a_host_mode_port_counts_only_where_its_task_runs() {
         let map = map(PublishMode::Host, 22);
         assert!(published(&map, NodeId::from_random(1)).is_empty());
         assert_eq!(published(&map, NodeId::from_random(2)).len(), 1);

@@ -1,39 +1,37 @@
-//! What the other boards show to be wrong: a second board with our identity, or with our name.
+//! Health warnings for duplicate node identities and host names.
 
 use std::convert::Infallible;
 
-use anyhow::{Context, Result};
 use bramble_cluster::{ClusterState, NodeState};
 use bramble_manager::Manager;
 use bramble_peering::Peering;
 
-use super::Problems;
+use crate::{HealthWarnings, Stopped};
 
-/// Watches for as long as the board runs. Only managers know all names.
+/// Keeps these warnings current. Only managers know all host names.
 ///
 /// # Errors
-/// Only when peering or the manager have ended.
-pub(crate) async fn watch(
+/// If a component that it depends on stops.
+pub async fn watch(
     peering: Peering,
     manager: Manager,
-    problems: Problems,
-) -> Result<Infallible> {
+    warnings: HealthWarnings,
+) -> Result<Infallible, Stopped> {
     let mut found = peering.problems();
     let mut state = manager.state();
     loop {
         let texts = found.borrow_and_update().iter().map(ToString::to_string).collect();
-        problems.set("identity", texts);
-        problems.set("name", shared_names(&state.borrow_and_update()));
+        warnings.set("identity", texts);
+        warnings.set("name", duplicate_names(&state.borrow_and_update()));
         tokio::select! {
-            changed = found.changed() => changed.context("peering has stopped")?,
-            changed = state.changed() => changed.context("the manager has stopped")?,
+            changed = found.changed() => changed.map_err(|_| Stopped("peering"))?,
+            changed = state.changed() => changed.map_err(|_| Stopped("the manager"))?,
         }
     }
 }
 
-/// Names that several boards have, but for those that are gone. Names identify nobody, so this
-/// hurts people alone.
-fn shared_names(state: &ClusterState) -> Vec<String> {
+/// Warnings for host names that several live nodes have. Names only matter to people.
+fn duplicate_names(state: &ClusterState) -> Vec<String> {
     let mut names: Vec<&str> = state
         .nodes()
         .values()

@@ -1,29 +1,29 @@
-//! Registries of images, as `bramble.toml` wants them reached.
+//! Builds the registry client from `[images]` in `bramble.toml`.
 
 use bramble_cluster::chain;
 use bramble_config::ImagesConfig;
 use bramble_images::{Proxies, Registries, RegistryOptions};
 
-use crate::problems::Problems;
+use crate::HealthWarnings;
 
-/// An authority that cannot be read is a problem, and the others serve on.
-pub(crate) fn registries(config: &ImagesConfig, problems: &Problems) -> Registries {
+/// An unreadable CA file or an invalid proxy raises a health warning and is ignored.
+pub fn from_config(config: &ImagesConfig, warnings: &HealthWarnings) -> Registries {
     let mut options = RegistryOptions {
         insecure: config.insecure_registries.clone(),
         mirrors: config.mirrors.clone(),
         authorities: Vec::new(),
-        proxies: proxies(config, problems),
+        proxies: proxies(config, warnings),
     };
     if let Some(path) = &config.ca
         && let Err(error) = options.add_authorities(path)
     {
-        problems.add("configuration", format!("[images] ca: {}", chain(&error)));
+        warnings.add("configuration", format!("[images] ca: {}", chain(&error)));
     }
     Registries::new(options)
 }
 
-/// What the file says, or else what the environment does: on machines, a service's unit.
-fn proxies(config: &ImagesConfig, problems: &Problems) -> Proxies {
+/// The configured proxy, or else the one in the environment.
+fn proxies(config: &ImagesConfig, warnings: &HealthWarnings) -> Proxies {
     let variable = |name: &str| {
         let value = std::env::var(name).or_else(|_| std::env::var(name.to_ascii_lowercase()));
         value.unwrap_or_default()
@@ -36,7 +36,7 @@ fn proxies(config: &ImagesConfig, problems: &Problems) -> Proxies {
         }
     };
     proxies.unwrap_or_else(|error| {
-        problems.add("configuration", format!("[images] proxy: {}", chain(&error)));
+        warnings.add("configuration", format!("[images] proxy: {}", chain(&error)));
         Proxies::default()
     })
 }

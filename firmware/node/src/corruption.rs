@@ -1,18 +1,25 @@
-//! What an appliance does when what it kept is damaged, by a worn card or a repair of its file
-//! system: it puts that aside, says so, and goes on as a board without it. A daemon on a machine
-//! says what is wrong and leaves it to the machine's owner.
+//! Recovery from corrupt state at startup. An appliance quarantines the files, raises a health warning
+//! and continues without them. A daemon on a Linux host exits and leaves them to the administrator.
 
-use std::{fs, io, path::Path};
+use std::{error::Error, fs, io, iter, path::Path};
 
-use anyhow::{Context, Result};
+use bramble_cluster::chain;
 use bramble_images::{IndexError, OpenStoreError};
 
-use crate::problems::Problems;
+use crate::HealthWarnings;
 
-/// The folder, in the data folder, of what was put aside last.
-const ASIDE: &str = "damaged";
+/// The quarantine directory, in the data directory.
+const QUARANTINE: &str = "damaged";
 /// The source of the health warnings. They last until the daemon restarts.
 const SOURCE: &str = "damage";
+
+/// Corrupt files could not be moved to the quarantine directory.
+#[derive(Debug, thiserror::Error)]
+#[error("failed to quarantine corrupt state: {cause}")]
+pub struct QuarantineError {
+    cause: String,
+    source: io::Error,
+}
 
 /// Files that are only valid together, and so are quarantined together. No group includes volumes,
 /// bind directories, or the layers and writable files of containers.
@@ -43,61 +50,57 @@ const RECOVERIES_MAX: usize = 3;
 
 /// Runs `attempt` and turns reports of corrupt files into health warnings. If the daemon `recovers`,
 /// corrupt files that prevent the start are quarantined and `attempt` runs again.
-pub(crate) async fn start<T>(
+///
+/// # Errors
+/// Those of `attempt`, or [`QuarantineError`].
+pub async fn start<T, E: AsRef<dyn Error + Send + Sync> + From<QuarantineError>>(
     data_dir: &Path,
     recovers: bool,
-    problems: &Problems,
-    attempt: impl AsyncFn() -> Result<T>,
-) -> Result<T> {
-    let (root, warnings) = (data_dir.to_owned(), problems.clone());
+    warnings: &HealthWarnings,
+    attempt: impl AsyncFn() -> Result<T, E>,
+) -> Result<T, E> {
+    let (root, listener) = (data_dir.to_owned(), warnings.clone());
     bramble_durable::corruption::set_listener(move |path, consequence| {
         let path = path.strip_prefix(&root).unwrap_or(path).display();
-        warnings.add(SOURCE, format!("corrupt file {path}: {consequence}"));
+        listener.add(SOURCE, format!("corrupt file {path}: {consequence}"));
     });
-    let mut recoveries = 0;
-    loop {
+    for _ in 0..RECOVERIES_MAX {
         match attempt().await {
-            Err(error) if recovers && recoveries < RECOVERIES_MAX => {
-                put_aside(data_dir, problems, error)?
-            }
+            Err(error) if recovers && recover(data_dir, warnings, error.as_ref())? => {}
             result => return result,
         }
-        recoveries += 1;
     }
+    attempt().await
 }
 
-/// Quarantines the files that caused `error`, or returns the error if corruption is not its cause.
-fn put_aside(data_dir: &Path, problems: &Problems, error: anyhow::Error) -> Result<()> {
-    let group = if is_about_cluster(&error) { Some(CLUSTER) } else { image_group(&error) };
-    let Some(group) = group else { return Err(error) };
-    tracing::error!("quarantining corrupt state: {error:#}");
-    quarantine(data_dir, group.paths)
-        .with_context(|| format!("failed to quarantine corrupt state: {error:#}"))?;
-    problems.add(SOURCE, group.warning);
-    Ok(())
+/// Quarantines the files that caused `error`. Returns `false` if corruption is not its cause.
+fn recover(
+    data_dir: &Path,
+    warnings: &HealthWarnings,
+    error: &(dyn Error + 'static),
+) -> Result<bool, QuarantineError> {
+    let mut causes = iter::successors(Some(error), |error| (*error).source());
+    let Some(group) = causes.find_map(corrupt_group) else { return Ok(false) };
+    let cause = chain(error);
+    tracing::error!("quarantining corrupt state: {cause}");
+    quarantine(data_dir, group.paths).map_err(|source| QuarantineError { cause, source })?;
+    warnings.add(SOURCE, group.warning);
+    Ok(true)
 }
 
-fn is_about_cluster(error: &anyhow::Error) -> bool {
-    let is_peering = |error: &bramble_peering::StartError| error.is_damage();
-    let is_manager = |error: &bramble_manager::consensus::StartError| error.is_damage();
-    error.chain().any(|cause| {
-        cause.downcast_ref().is_some_and(is_peering) || cause.downcast_ref().is_some_and(is_manager)
-    })
-}
-
-fn image_group(error: &anyhow::Error) -> Option<Group> {
-    error.chain().find_map(|cause| match cause.downcast_ref()? {
-        OpenStoreError::Index(IndexError::Damaged { path, .. }) => {
-            Some(if path.ends_with("pushed") { ARTIFACTS } else { IMAGES })
-        }
-        _ => None,
-    })
+fn corrupt_group(cause: &(dyn Error + 'static)) -> Option<Group> {
+    if let Some(OpenStoreError::Index(IndexError::Damaged { path, .. })) = cause.downcast_ref() {
+        return Some(if path.ends_with("pushed") { ARTIFACTS } else { IMAGES });
+    }
+    let is_corrupt = cause.downcast_ref().is_some_and(bramble_peering::StartError::is_damage)
+        || cause.downcast_ref().is_some_and(bramble_manager::consensus::StartError::is_damage);
+    is_corrupt.then_some(CLUSTER)
 }
 
 /// Moves paths to the quarantine directory. Each replaces only its own earlier copy.
 fn quarantine(data_dir: &Path, paths: &[&str]) -> io::Result<()> {
     for path in paths {
-        let (source, target) = (data_dir.join(path), data_dir.join(ASIDE).join(path));
+        let (source, target) = (data_dir.join(path), data_dir.join(QUARANTINE).join(path));
         if !source.try_exists()? {
             continue;
         }
@@ -112,38 +115,41 @@ fn quarantine(data_dir: &Path, paths: &[&str]) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use anyhow::anyhow;
     use bramble_cluster::format::Vocabulary;
     use bramble_host::update::Ledger;
     use bramble_manager::consensus::SnapshotError;
     use bramble_peering::{IdentityError, StartError};
 
     use super::*;
-    use crate::updating::understands;
+    use crate::capabilities::at_start;
 
-    fn damaged_identity(data_dir: &Path) -> anyhow::Error {
+    /// The daemon's errors have context around their cause.
+    #[derive(Debug, thiserror::Error)]
+    #[error("failed to start")]
+    struct Context(#[source] StartError);
+
+    fn corrupt_identity(data_dir: &Path) -> Context {
         let path = data_dir.join("peering/identity");
-        anyhow!(StartError::Identity(IdentityError::Damaged { path }))
-            .context("no talk with others")
+        Context(StartError::Identity(IdentityError::Damaged { path }))
     }
 
     #[test]
-    fn damaged_knowledge_of_the_cluster_is_put_aside_whole_and_told() {
+    fn corrupt_cluster_state_is_quarantined_together_and_reported() {
         let data = tempfile::tempdir().unwrap();
         let data = data.path();
         for file in ["peering/identity", "consensus/log/1", "volumes/kept/data/words"] {
             fs::create_dir_all(data.join(file).parent().unwrap()).unwrap();
             fs::write(data.join(file), file).unwrap();
         }
-        let problems = Problems::default();
-        put_aside(data, &problems, damaged_identity(data)).unwrap();
+        let warnings = HealthWarnings::default();
+        assert!(recover(data, &warnings, &corrupt_identity(data)).unwrap());
         assert!(!data.join("peering").exists() && !data.join("consensus").exists());
         assert!(data.join("damaged/consensus/log/1").exists());
         assert!(data.join("volumes/kept/data/words").exists());
-        assert!(problems.texts()[0].contains("as a new one"), "{:?}", problems.texts());
+        assert!(warnings.texts()[0].contains("as a new one"), "{:?}", warnings.texts());
         // A second time, with less to lose.
         fs::create_dir(data.join("peering")).unwrap();
-        put_aside(data, &problems, damaged_identity(data)).unwrap();
+        assert!(recover(data, &warnings, &corrupt_identity(data)).unwrap());
         assert!(data.join("damaged/consensus").exists());
     }
 
@@ -151,44 +157,44 @@ mod tests {
     #[tokio::test]
     async fn corrupt_update_state_is_reported_and_does_not_prevent_a_trial_boot() {
         let data = tempfile::tempdir().unwrap();
-        let (data, problems) = (data.path(), Problems::default());
-        let read = async || Ok((Ledger::read(data), understands(data, true)));
+        let (data, warnings) = (data.path(), HealthWarnings::default());
+        let read = async || {
+            Ok::<_, Box<dyn Error + Send + Sync>>((Ledger::read(data), at_start(data, true)))
+        };
         Ledger { counter: 7, ..Ledger::default() }.write(data).unwrap();
-        understands(data, false);
-        assert_eq!(start(data, true, &problems, read).await.unwrap().0.counter, 7);
-        assert_eq!(problems.texts(), [""; 0]);
+        at_start(data, false);
+        assert_eq!(start(data, true, &warnings, read).await.unwrap().0.counter, 7);
+        assert_eq!(warnings.texts(), [""; 0]);
 
         for file in ["os.json", "vocabulary"] {
             let intact = fs::read(data.join(file)).unwrap();
             for corrupt in [&vec![0xa5; intact.len()][..], &intact[..intact.len() / 3], b""] {
                 fs::write(data.join(file), corrupt).unwrap();
-                let (_, vocabulary) = start(data, true, &problems, read).await.unwrap();
+                let (_, vocabulary) = start(data, true, &warnings, read).await.unwrap();
                 assert_eq!(vocabulary, *Vocabulary::own());
-                let texts = problems.texts();
+                let texts = warnings.texts();
                 let expected = format!("corrupt file {file}:");
                 assert!(matches!(&texts[..], [it] if it.contains(&expected)), "{texts:?}");
-                problems.set(SOURCE, Vec::new());
+                warnings.set(SOURCE, Vec::new());
             }
             fs::write(data.join(file), intact).unwrap();
         }
     }
 
     #[test]
-    fn what_is_not_damage_is_left_alone() {
+    fn other_errors_quarantine_nothing() {
         let data = tempfile::tempdir().unwrap();
         fs::create_dir(data.path().join("peering")).unwrap();
-        let problems = Problems::default();
+        let warnings = HealthWarnings::default();
         let unreadable = SnapshotError::File {
             action: "read",
             path: data.path().join("consensus/snapshot/snapshot"),
             source: io::Error::from_raw_os_error(5),
         };
         let unreadable = bramble_manager::consensus::StartError::Snapshot(unreadable);
-        for error in [anyhow!(StartError::Randomness), anyhow!(unreadable)] {
-            let text = error.to_string();
-            let left = put_aside(data.path(), &problems, error).unwrap_err();
-            assert_eq!(left.to_string(), text);
-            assert!(data.path().join("peering").exists() && problems.texts().is_empty());
+        for error in [&StartError::Randomness as &(dyn Error + 'static), &unreadable] {
+            assert!(!recover(data.path(), &warnings, error).unwrap());
+            assert!(data.path().join("peering").exists() && warnings.texts().is_empty());
         }
     }
 }

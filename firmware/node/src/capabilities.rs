@@ -1,0 +1,66 @@
+//! The schema capabilities that this node announces.
+//!
+//! The cluster commits nothing that a node could not read. A trial boot may roll back at any time, so
+//! until it is committed the node announces the previous OS's capabilities.
+
+use std::{fs, path::Path};
+
+use bramble_cluster::format::{Vocabulary, decode, encode};
+use tracing::warn;
+
+/// The file in the data directory with the capabilities of the last committed OS.
+const FILE: &str = "vocabulary";
+
+/// The capabilities to announce when the daemon starts.
+pub fn at_start(data_dir: &Path, is_trial: bool) -> Vocabulary {
+    let path = data_dir.join(FILE);
+    let report = |_: &_| bramble_durable::corruption::report(&path, "no data was lost");
+    let committed = fs::read(&path).ok().and_then(|bytes| decode(&bytes).inspect_err(report).ok());
+    if is_trial {
+        // The previous OS may predate the file.
+        return committed.unwrap_or_else(|| Vocabulary::own().clone());
+    }
+    commit(data_dir);
+    Vocabulary::own().clone()
+}
+
+/// Records the running OS's capabilities, because it is committed.
+pub fn commit(data_dir: &Path) {
+    let (path, own) = (data_dir.join(FILE), encode(Vocabulary::own()));
+    // Restarting the daemon must not wear the SD card.
+    if fs::read(&path).is_ok_and(|committed| committed == own) {
+        return;
+    }
+    if let Err(error) = bramble_durable::write(&path, &own) {
+        warn!(%error, "failed to record this version's schema capabilities for the next trial boot");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_trial_boot_announces_the_committed_capabilities() {
+        let data = tempfile::tempdir().unwrap();
+        let (data, own, old) = (data.path(), Vocabulary::own(), Vocabulary::default());
+        assert_eq!(at_start(data, true), *own, "there is no file");
+        assert!(!data.join(FILE).exists(), "it is not committed yet");
+        fs::write(data.join(FILE), encode(&old)).unwrap();
+        assert_eq!(at_start(data, true), old);
+        commit(data);
+        assert_eq!(at_start(data, true), *own);
+    }
+
+    #[test]
+    fn a_committed_os_writes_its_capabilities_once() {
+        let data = tempfile::tempdir().unwrap();
+        let path = data.path().join(FILE);
+        fs::write(&path, encode(&Vocabulary::default())).unwrap();
+        assert_eq!(at_start(data.path(), false), *Vocabulary::own());
+        let written = fs::metadata(&path).unwrap().modified().unwrap();
+        assert_eq!(at_start(data.path(), false), *Vocabulary::own());
+        assert_eq!(fs::metadata(&path).unwrap().modified().unwrap(), written);
+        assert_eq!(decode::<Vocabulary>(&fs::read(&path).unwrap()).as_ref(), Ok(Vocabulary::own()));
+    }
+}

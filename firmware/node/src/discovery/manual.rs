@@ -1,0 +1,82 @@
+//! `docker swarm init` and `docker swarm join`.
+
+use std::net::SocketAddr;
+
+use bramble_cluster::{Availability, ClusterSpec, NodeSpec, Role};
+use bramble_peering::{JoinError, JoinToken};
+use tokio::sync::oneshot;
+use tracing::{error, info};
+
+use super::{Discovery, DiscoveryError, failed_to};
+use crate::leave;
+
+/// A request of the administrator, with the channel for its result.
+#[derive(Debug)]
+pub enum Request {
+    /// Bootstraps a cluster.
+    Bootstrap {
+        /// The cluster's settings.
+        spec: ClusterSpec,
+        /// This node's availability.
+        availability: Availability,
+        /// Receives `false` if this node is already a member.
+        done: oneshot::Sender<Result<bool, DiscoveryError>>,
+    },
+    /// Joins a cluster with a token.
+    Join {
+        /// The token.
+        token: JoinToken,
+        /// The managers' addresses.
+        managers: Vec<SocketAddr>,
+        /// Receives the result.
+        done: oneshot::Sender<Result<(), JoinError>>,
+    },
+}
+
+impl Discovery {
+    pub(super) async fn serve(&mut self, request: Request) {
+        // A client that has disconnected can see the result in `docker info`.
+        match request {
+            Request::Bootstrap { spec, availability, done } => {
+                let _ = done.send(self.bootstrap_manually(spec, availability).await);
+            }
+            Request::Join { token, managers, done } => {
+                let _ = done.send(self.join_manually(&token, &managers).await);
+            }
+        }
+    }
+
+    async fn bootstrap_manually(
+        &self,
+        spec: ClusterSpec,
+        availability: Availability,
+    ) -> Result<bool, DiscoveryError> {
+        if self.is_member() {
+            return Ok(false);
+        }
+        let mut draft = self.peering.draft_founding().map_err(failed_to("bootstrap a cluster"))?;
+        draft.cluster.spec = spec;
+        draft.node.spec = NodeSpec { availability, role: Some(Role::Manager), ..draft.node.spec };
+        self.bootstrap(draft).await?;
+        leave::clear(&self.data_dir);
+        Ok(true)
+    }
+
+    /// The caller has checked that any current cluster is unused. The daemon restarts when it sees the
+    /// new membership, and then discards the old log.
+    async fn join_manually(
+        &self,
+        token: &JoinToken,
+        managers: &[SocketAddr],
+    ) -> Result<(), JoinError> {
+        let place = self.peering.ask_by_token(token, managers).await?;
+        let (into, was_member) = (place.cluster(), self.is_member());
+        self.peering.take_place(place)?;
+        if was_member && let Err(error) = leave::discard_log_at_next_start(&self.data_dir) {
+            error!(%error, "failed to mark the unused cluster's Raft log for removal");
+        }
+        leave::clear(&self.data_dir);
+        info!(%into, "joined the cluster manually");
+        Ok(())
+    }
+}

@@ -1,0 +1,164 @@
+//! Health warnings: faults that the administrator should know about, and that do not stop the node.
+
+pub mod cluster;
+pub mod disk;
+pub mod ports;
+
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
+
+use bramble_cluster::{Metric, PROBLEMS_LABEL};
+use bramble_peering::Peering;
+use tokio::{sync::watch, time::sleep};
+use tracing::{info, warn};
+
+use crate::Stopped;
+
+/// The minimum time between changes of the label. Each change is a write to the Raft log.
+const LABEL_INTERVAL: Duration = Duration::from_secs(60);
+const WARNINGS_MAX: usize = 32;
+const TEXT_BYTES_MAX: usize = 256;
+const LABEL_BYTES_MAX: usize = 2_048;
+
+/// One health warning.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HealthWarning {
+    /// The component that raised it: `boot`, `configuration`, `network`, ...
+    pub source: &'static str,
+    /// The fault and its remedy.
+    pub text: String,
+}
+
+/// The node's health warnings, oldest first. Clones share them.
+#[derive(Debug, Clone, Default)]
+pub struct HealthWarnings(Arc<watch::Sender<Vec<HealthWarning>>>);
+
+impl HealthWarnings {
+    /// Raises a warning, unless it is already active.
+    pub fn add(&self, source: &'static str, text: impl Into<String>) {
+        let text = bounded(text.into(), TEXT_BYTES_MAX);
+        let is_new = self.0.send_if_modified(|warnings| {
+            let warning = HealthWarning { source, text: text.clone() };
+            let is_new = warnings.len() < WARNINGS_MAX && !warnings.contains(&warning);
+            if is_new {
+                warnings.push(warning);
+            }
+            is_new
+        });
+        if is_new {
+            warn!(%source, "problem: {text}");
+        }
+    }
+
+    /// Replaces all warnings of `source`.
+    pub fn set(&self, source: &'static str, texts: Vec<String>) {
+        let texts: Vec<String> =
+            texts.into_iter().map(|text| bounded(text, TEXT_BYTES_MAX)).collect();
+        let is_changed = self.0.send_if_modified(|warnings| {
+            let before = warnings.len();
+            warnings.retain(|warning| warning.source != source || texts.contains(&warning.text));
+            before != warnings.len()
+        });
+        if is_changed && texts.is_empty() {
+            info!(%source, "health warning cleared");
+        }
+        for text in texts {
+            self.add(source, text);
+        }
+    }
+
+    /// The texts of the active warnings.
+    pub fn texts(&self) -> Vec<String> {
+        self.0.borrow().iter().map(|warning| warning.text.clone()).collect()
+    }
+
+    /// The number of warnings by source. `power` is always present.
+    pub fn metric(&self) -> Metric {
+        let mut counts = BTreeMap::from([("power", 0_u8)]);
+        for warning in self.0.borrow().iter() {
+            *counts.entry(warning.source).or_default() += 1;
+        }
+        let metric =
+            Metric::gauge("bramble_board_problems", "Active health warnings on the node, by kind.");
+        let add =
+            |metric: Metric, (source, count)| metric.with(&[("kind", source)], f64::from(count));
+        counts.into_iter().fold(metric, add)
+    }
+
+    /// The value of the node's label: all texts, if there are any.
+    fn label(&self) -> Option<String> {
+        let texts = self.texts();
+        (!texts.is_empty()).then(|| bounded(texts.join("; "), LABEL_BYTES_MAX))
+    }
+
+    /// Subscribes to the warnings.
+    pub fn watch(&self) -> watch::Receiver<Vec<HealthWarning>> {
+        self.0.subscribe()
+    }
+}
+
+/// Publishes the warnings as an engine label of the node.
+///
+/// # Errors
+/// If a component that it depends on stops.
+pub async fn publish(warnings: HealthWarnings, peering: Peering) -> Result<Infallible, Stopped> {
+    let mut watch = warnings.watch();
+    let mut published = None;
+    loop {
+        watch.mark_unchanged();
+        let label = warnings.label();
+        if label != published {
+            peering.set_label(PROBLEMS_LABEL, label.clone());
+            published = label;
+            sleep(LABEL_INTERVAL).await;
+        }
+        watch.changed().await.map_err(|_| Stopped("the health warning channel"))?;
+    }
+}
+
+/// Replaces control characters and truncates the text to `max` bytes.
+fn bounded(text: String, max: usize) -> String {
+    let mut text: String =
+        text.chars().map(|letter| if letter.is_control() { ' ' } else { letter }).collect();
+    if text.len() > max {
+        text.truncate(text.floor_char_boundary(max));
+        text.push('…');
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warnings_are_deduplicated_and_cleared_by_source() {
+        let warnings = HealthWarnings::default();
+        let mut watch = warnings.watch();
+        warnings.add("network", "no cable");
+        warnings.add("network", "no cable");
+        warnings.add("boot", "a\nb");
+        assert_eq!(warnings.label().as_deref(), Some("no cable; a b"));
+        assert!(watch.has_changed().unwrap_or_default());
+        watch.borrow_and_update();
+        warnings.set("network", vec!["no address".into(), "no cable".into()]);
+        assert_eq!(warnings.texts(), ["no cable", "a b", "no address"]);
+        warnings.set("network", vec!["no address".into()]);
+        warnings.set("boot", Vec::new());
+        assert_eq!(warnings.texts(), ["no address"]);
+        watch.borrow_and_update();
+        warnings.set("boot", Vec::new());
+        assert!(!watch.has_changed().unwrap_or(true));
+        assert!(warnings.clone().label().is_some());
+    }
+
+    #[test]
+    fn the_list_is_bounded() {
+        let warnings = HealthWarnings::default();
+        for number in 0..100 {
+            warnings.add("boot", format!("{number}{}", "ö".repeat(1_000)));
+        }
+        let label = warnings.label().unwrap_or_default();
+        assert!(warnings.texts().len() == WARNINGS_MAX);
+        assert!(label.len() < LABEL_BYTES_MAX + 4, "{}", label.len());
+    }
+}

@@ -1,0 +1,115 @@
+//! Leaving a cluster permanently.
+//!
+//! The cluster state is erased at the next daemon start, when nothing uses it, so a power cut does not
+//! change the outcome. The node then has a new identity and does not discover clusters automatically.
+
+use std::{fs, io, path::Path};
+
+use bramble_containers::Keeper;
+use bramble_peering::forget_identity;
+use futures_util::future::join_all;
+
+/// Marks a node that is leaving.
+const LEAVING: &str = "leaving";
+/// Marks a node that has left, which disables discovery.
+const LEFT: &str = "left";
+/// Marks a Raft log that belongs to a cluster that this node has left for another.
+const MOVED: &str = "moved";
+/// How long a task has to stop when its node leaves.
+const STOP_GRACE: std::time::Duration = std::time::Duration::from_secs(10);
+
+/// Commits this node to leaving.
+///
+/// # Errors
+/// If the marker cannot be written.
+pub fn begin(data_dir: &Path) -> io::Result<()> {
+    bramble_durable::write(&data_dir.join(LEAVING), b"")
+}
+
+/// Whether this node is leaving.
+pub fn is_in_progress(data_dir: &Path) -> bool {
+    data_dir.join(LEAVING).exists()
+}
+
+/// Whether this node left its cluster and has not joined another.
+pub fn has_left(data_dir: &Path) -> bool {
+    data_dir.join(LEFT).exists()
+}
+
+/// Marks the Raft log for removal, because this node has joined another cluster.
+pub(crate) fn discard_log_at_next_start(data_dir: &Path) -> io::Result<()> {
+    bramble_durable::write(&data_dir.join(MOVED), b"")
+}
+
+/// Erases the state of a cluster that this node has left. Call it before anything reads that state.
+///
+/// # Errors
+/// If a file cannot be removed.
+pub fn finish(data_dir: &Path) -> io::Result<()> {
+    let is_leaving = is_in_progress(data_dir);
+    if is_leaving || data_dir.join(MOVED).exists() {
+        match fs::remove_dir_all(data_dir.join("consensus")) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => bramble_durable::remove_file(&data_dir.join(MOVED))?,
+        }
+    }
+    if is_leaving {
+        forget_identity(&data_dir.join("peering")).map_err(io::Error::other)?;
+        bramble_durable::write(&data_dir.join(LEFT), b"")?;
+        bramble_durable::remove_file(&data_dir.join(LEAVING))?;
+        tracing::info!("this node has left its cluster");
+    }
+    Ok(())
+}
+
+/// Enables discovery again, because this node is in a cluster.
+pub(crate) fn clear(data_dir: &Path) {
+    if let Err(error) = bramble_durable::remove_file(&data_dir.join(LEFT)) {
+        tracing::warn!(%error, "failed to re-enable automatic cluster discovery");
+    }
+}
+
+/// Stops and removes the tasks. Standalone containers keep running.
+pub async fn stop_tasks(keeper: &Keeper) {
+    let containers = keeper.list();
+    let tasks = containers.iter().filter(|container| container.owner.task().is_some());
+    let stops = tasks.map(|container| async {
+        let stopped = keeper.stop(container.id, Some(STOP_GRACE)).await;
+        stopped.and(keeper.remove(container.id).await)
+    });
+    for stopped in join_all(stops).await {
+        if let Err(error) = stopped {
+            tracing::warn!(%error, "failed to remove a container");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn leaving_erases_only_the_cluster_state() {
+        let directory = tempfile::tempdir().unwrap();
+        let data = directory.path();
+        for file in ["consensus/log/1", "peering/identity", "peering/membership", "images/index"] {
+            fs::create_dir_all(data.join(file).parent().unwrap()).unwrap();
+            fs::write(data.join(file), file).unwrap();
+        }
+        finish(data).unwrap();
+        assert!(data.join("consensus").exists() && !has_left(data), "it does not leave yet");
+        begin(data).unwrap();
+        finish(data).unwrap();
+        assert!(has_left(data) && !is_in_progress(data));
+        let is_there = |file| data.join(file).exists();
+        assert!(!is_there("consensus") && !is_there("peering/identity"));
+        assert!(!is_there("peering/membership") && is_there("images/index"));
+        clear(data);
+        assert!(!has_left(data));
+        fs::create_dir_all(data.join("consensus/log")).unwrap();
+        fs::write(data.join("peering/membership"), "of the other").unwrap();
+        discard_log_at_next_start(data).unwrap();
+        finish(data).unwrap();
+        assert!(!is_there("consensus") && is_there("peering/membership") && !has_left(data));
+    }
+}
