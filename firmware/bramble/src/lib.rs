@@ -10,7 +10,7 @@
 //! Two programs are made of it: `bramble-init` is what cards carry, and these parts are all that it
 //! has; `bramble` has the command line, the lab and the demonstration too.
 //!
-//! This crate wires the others together, and drives OS updates and cluster discovery.
+//! This crate wires the others together, and installs and commits OS updates.
 
 #![forbid(unsafe_code)]
 
@@ -22,6 +22,7 @@ mod diagnostics;
 mod log;
 mod membership;
 mod networking;
+mod os_requests;
 mod owner_page;
 mod registry;
 mod remote;

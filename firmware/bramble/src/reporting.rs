@@ -13,7 +13,7 @@ use bramble_config::MqttConfig;
 use bramble_containers::ContainerState;
 use bramble_host::mailbox::Throttled;
 use bramble_manager::Manager;
-use bramble_node::{CurrentAgent, HealthWarnings};
+use bramble_node::{CurrentAgent, HealthWarnings, os_rollout::OsRollouts};
 use bramble_peering::{Membership, Peering};
 use bramble_telemetry::{BoardReport, BrokerConfig, Offers, Order, Power, Reporter, Sources};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -44,10 +44,15 @@ impl Reporting {
     ///
     /// # Errors
     /// Only when another part of the board has ended.
-    pub(crate) async fn run(self, mqtt: MqttConfig, api: (Arc<Api>, Router)) -> Result<Infallible> {
+    pub(crate) async fn run(
+        self,
+        mqtt: MqttConfig,
+        api: (Arc<Api>, Router),
+        rollouts: OsRollouts,
+    ) -> Result<Infallible> {
         let backups = Arc::clone(&api.0.backups);
         let offers = watch::Sender::default();
-        let lead = self.clone().lead(mqtt.clone(), api, &offers);
+        let lead = self.clone().lead(mqtt.clone(), api, &rollouts, &offers);
         let broker = BrokerConfig {
             url: mqtt.url,
             username: mqtt.username,
@@ -90,6 +95,7 @@ impl Reporting {
         self,
         mqtt: MqttConfig,
         (board, api): (Arc<Api>, Router),
+        rollouts: &OsRollouts,
         offers: &watch::Sender<Offers>,
     ) -> Result<Infallible> {
         let (mut leadership, problems) = (self.manager.leadership(), &self.problems);
@@ -97,6 +103,7 @@ impl Reporting {
             board: &board,
             api: &api,
             address: mqtt.updates.as_deref(),
+            rollouts,
             offers,
             problems,
         };
@@ -161,7 +168,9 @@ async fn follow_orders(
                 ("rebooting this node".to_owned(), ended.err().map(|error| chain(&error)))
             }
             Order::UpdateSystem(node) => {
-                offers.send_if_modified(|offers| offers.installing.insert(node));
+                offers.send_if_modified(|offers| {
+                    !offers.installing.contains(&node) && offers.staging.insert(node)
+                });
                 (format!("updating the OS of node {node}"), None)
             }
             Order::Change(command, what) => {

@@ -12,7 +12,9 @@ pub struct Offers {
     pub images: Vec<(ImageReference, Digest)>,
     /// The boards for which there is a newer system, and its version.
     pub systems: BTreeMap<NodeId, String>,
-    /// The boards that are getting it, or wait for their turn.
+    /// The nodes on which it was requested and is being staged.
+    pub staging: BTreeSet<NodeId>,
+    /// The nodes of the active OS rollout.
     pub installing: BTreeSet<NodeId>,
 }
 
@@ -42,7 +44,7 @@ impl Offers {
         json!({
             "installed_version": installed,
             "latest_version": self.systems.get(&node.id).unwrap_or(installed),
-            "in_progress": self.installing.contains(&node.id),
+            "in_progress": self.staging.contains(&node.id) || self.installing.contains(&node.id),
         })
     }
 }

@@ -4,6 +4,7 @@
 
 mod discovery;
 mod ending;
+mod health;
 
 use std::{
     convert::Infallible,
@@ -27,8 +28,8 @@ use bramble_images::{ImageStore, ImageStoreOptions};
 use bramble_manager::{Manager, ManagerConfig};
 use bramble_network::{ContainerLinks, serve_containers_alone};
 use bramble_node::{
-    CurrentAgent, HealthWarnings, authority, capabilities, corruption, health, leave,
-    overlay_containers, registries,
+    CurrentAgent, HealthWarnings, authority, capabilities, corruption, leave,
+    os_rollout::OsRollouts, overlay_containers, registries,
 };
 use bramble_peering::{
     BoxedStream, ClusterKey, Discovery, PORT, PeerStream, Peering, PeeringConfig, Protocol,
@@ -52,6 +53,7 @@ use crate::{
     board::ThisBoard,
     membership::OwnMembership,
     networking::{self, shared_address},
+    os_requests::OsRequests,
     owner_page::{self, Settings},
     remote::Computers,
     reporting::Reporting,
@@ -144,10 +146,12 @@ pub(crate) async fn run(
             tasks.spawn(status::run(disk, network, peering.clone(), problems.clone()));
         }
     }
+    let rollouts = OsRollouts::new(parts.manager.clone());
+    tasks.spawn(rollouts.clone().run(OsRequests(api.1.clone()), problems.clone()).err_into());
     if let Some(mqtt) = config.mqtt.clone() {
-        tasks.spawn(reporting(&parts, supply.subscribe(), page).run(mqtt, api));
+        tasks.spawn(reporting(&parts, supply.subscribe(), page).run(mqtt, api, rollouts));
     }
-    watch_health(daemon, &parts, &mut tasks);
+    health::spawn(daemon, &parts, &mut tasks);
     let Parts { updating, manager, agent, .. } = &parts;
     let (manager, agent) = (manager.clone(), agent.clone());
     let asked = daemon.socket();
@@ -167,18 +171,6 @@ pub(crate) async fn run(
         ending::end(end, &parts, &socket, tasks).await;
     }
     end
-}
-
-fn watch_health(daemon: &Daemon, parts: &Parts, tasks: &mut JoinSet<Result<Infallible>>) {
-    let Parts { manager, agent, engine, peering, problems, .. } = parts;
-    tasks.spawn(health::publish(problems.clone(), peering.clone()).err_into());
-    tasks.spawn(
-        health::disk::watch(daemon.data_dir.clone(), manager.clone(), problems.clone()).map(Ok),
-    );
-    tasks.spawn(
-        health::cluster::watch(peering.clone(), manager.clone(), problems.clone()).err_into(),
-    );
-    tasks.spawn(health::ports::watch(agent.clone(), engine.clone(), problems.clone()).err_into());
 }
 
 fn reporting(
@@ -417,8 +409,7 @@ async fn serve(
         tasks.spawn(computers.serve());
     }
     let (configured, agent) = (config.network.address_shared, agent.clone());
-    let sharing = shared_address::run(router.clone(), configured, agent, problems.clone());
-    tasks.spawn(sharing);
+    tasks.spawn(shared_address::run(router.clone(), configured, agent, problems.clone()));
     tasks.spawn(async move { Ok(socket.serve(own).await) });
     tasks.spawn(serve_boards(incoming, others));
     Ok((api, router))

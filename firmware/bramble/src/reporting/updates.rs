@@ -1,12 +1,20 @@
-//! The leader looks for newer images and a newer system, and installs that on one board after the other.
+//! The leader looks for newer images and a newer system, and starts OS rollouts on request.
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
+    sync::Arc,
+    time::Duration,
+};
 
-use anyhow::{Context, Result, bail};
-use bramble_api::{Api, Archive, Router, newest_image, start_system, system_of};
-use bramble_cluster::{ClusterState, NodeId, NodeState};
+use anyhow::{Context, Result};
+use bramble_api::{Api, Archive, Router, newest_image, system_of};
+use bramble_cluster::{ClusterState, NodeId, NodeState, OsRolloutCommand};
 use bramble_host::update::peek_head;
-use bramble_node::HealthWarnings;
+use bramble_node::{
+    HealthWarnings,
+    os_rollout::{OsRollouts, WARNING_SOURCE},
+};
 use bramble_telemetry::Offers;
 use semver::Version;
 use tokio::{
@@ -15,14 +23,16 @@ use tokio::{
     time::{Instant, sleep, timeout, timeout_at},
 };
 use tokio_util::io::StreamReader;
-use tracing::{info, warn};
+use tracing::warn;
+
+use crate::os_requests::OsRequests;
 
 /// Between two questions to servers; Docker Hub counts them.
 const ASK_EVERY: Duration = Duration::from_secs(12 * 3_600);
 /// Between two looks at the cluster.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How long a board may take: the download, two boots, and its trial.
-const INSTALLING: Duration = Duration::from_secs(30 * 60);
+/// How long a node may take to download and write an update.
+const STAGING_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// The first bytes of an update, which say what it is.
 const HEAD_BYTES: u64 = 8 * 1_024;
 
@@ -32,6 +42,7 @@ pub(super) struct Updates<'a> {
     pub(super) api: &'a Router,
     /// Where the newest system is.
     pub(super) address: Option<&'a str>,
+    pub(super) rollouts: &'a OsRollouts,
     pub(super) offers: &'a watch::Sender<Offers>,
     pub(super) problems: &'a HealthWarnings,
 }
@@ -42,6 +53,7 @@ impl Updates<'_> {
             ended = self.offer_images() => ended,
             ended = self.offer_systems() => ended,
             ended = self.install_systems() => ended,
+            ended = self.show_rollout() => ended,
         }
     }
 
@@ -123,54 +135,50 @@ impl Updates<'_> {
         Ok(Box::new(StreamReader::new(answer.chunks())))
     }
 
+    /// Stages the update on every node for which it was requested, and then starts one rollout. The
+    /// queue is in memory, so no node may reboot before it is empty.
     async fn install_systems(&self) -> Result<Infallible> {
-        let (mut offers, mut states) = (self.offers.subscribe(), self.board.cluster.states.clone());
+        let mut offers = self.offers.subscribe();
         loop {
-            offers.wait_for(|offers| !offers.installing.is_empty()).await?;
-            let goes_ahead = |state: &Arc<ClusterState>| {
-                let mut boards = state.nodes().values().filter(|node| !node.has_left);
-                state.cluster().is_some_and(|cluster| !cluster.spec.holds_updates)
-                    && boards.all(|node| node.status.state == NodeState::Ready)
-            };
-            states.wait_for(goes_ahead).await.context("the manager has stopped")?;
-            // This board comes last: who else waits, it forgets when it starts again.
-            let next = offers
-                .borrow()
-                .installing
-                .iter()
-                .copied()
-                .min_by_key(|it| *it == self.board.cluster.node);
-            let Some(node) = next else { continue };
-            self.problems.set("updates", Vec::new());
-            match timeout(INSTALLING, self.install(node)).await.context("timed out").flatten() {
-                Ok(()) => {
-                    self.offers.send_modify(|offers| offers.installing.retain(|it| *it != node))
-                }
-                Err(error) => {
-                    let name = states.borrow().node(node).map(|it| it.description.hostname.clone());
-                    let name = name.unwrap_or_else(|| node.to_string());
-                    self.problems.add("updates", format!("failed to update {name}: {error:#}"));
-                    // What failed on one board is not tried on the next.
-                    self.offers.send_modify(|offers| offers.installing.clear());
-                }
+            offers.wait_for(|offers| !offers.staging.is_empty()).await?;
+            self.problems.set(WARNING_SOURCE, Vec::new());
+            if let Err(error) = self.stage_and_start().await {
+                self.problems.add(WARNING_SOURCE, format!("{error:#}"));
+                self.offers.send_modify(|offers| offers.staging.clear());
             }
         }
     }
 
-    async fn install(&self, node: NodeId) -> Result<()> {
-        let before = system_of(self.api, node).await?;
-        start_system(self.api, node, self.download().await?).await?;
-        info!(%node, "a node is starting a trial boot of its new OS");
+    async fn stage_and_start(&self) -> Result<()> {
+        let (mut target, mut nodes) = (String::new(), BTreeSet::new());
         loop {
-            sleep(PAUSE).await;
-            let Ok(system) = system_of(self.api, node).await else { continue };
-            match system.failure {
-                _ if system.is_appliance && system.slot != before.slot && !system.is_trial => {
-                    return Ok(());
-                }
-                Some(failure) if before.failure.as_ref() != Some(&failure) => bail!(failure.reason),
-                _ => {}
-            }
+            let next = self.offers.borrow().staging.difference(&nodes).next().copied();
+            let Some(node) = next else { break };
+            let stage =
+                async { OsRequests(self.api.clone()).stage(node, self.download().await?).await };
+            let staged = timeout(STAGING_TIMEOUT, stage).await.context("timed out").flatten();
+            target = staged.with_context(|| {
+                let state = self.board.cluster.states.borrow();
+                let name = state.node(node).map(|it| it.description.hostname.clone());
+                format!("failed to update {}", name.unwrap_or_else(|| node.to_string()))
+            })?;
+            nodes.insert(node);
+        }
+        let start = OsRolloutCommand::Start { target, nodes: nodes.clone() };
+        self.rollouts.submit(start).await.context("failed to start the OS update")?;
+        self.offers.send_modify(|offers| offers.staging.retain(|node| !nodes.contains(node)));
+        Ok(())
+    }
+
+    /// Shows the nodes of the active rollout as being updated, whichever front end started it.
+    async fn show_rollout(&self) -> Result<Infallible> {
+        loop {
+            let changed = self.rollouts.wait_for(|rollout| {
+                let nodes = rollout.map(|rollout| rollout.nodes).unwrap_or_default();
+                (nodes != self.offers.borrow().installing).then_some(nodes)
+            });
+            let nodes = changed.await?;
+            self.offers.send_modify(|offers| offers.installing = nodes);
         }
     }
 }

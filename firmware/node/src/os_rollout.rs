@@ -1,0 +1,224 @@
+//! The leader's side of an OS rollout: stores it and runs the planner's [`Driver`] on it.
+//!
+//! While a member runs a release that cannot read a replicated rollout, the leader keeps the same
+//! object in memory and changes only the nodes' specs, which every release understands. Such a
+//! rollout ends with the leader's term.
+
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use bramble_cluster::{
+    Availability, Command, DRAINED_LABEL, NodeId, NodeState, OsRollout, OsRolloutCommand,
+    OsRolloutState, Rejection, Role, Version, chain,
+};
+use bramble_manager::{Manager, consensus::ProposeError};
+use bramble_planner::os_update::{Driver, Node, System};
+use futures_util::future::join_all;
+use tokio::{
+    sync::{Mutex, watch},
+    time::{sleep, timeout},
+};
+use tracing::{info, warn};
+
+use crate::{HealthWarnings, Stopped};
+
+/// The source of the health warning about a failed update.
+pub const WARNING_SOURCE: &str = "updates";
+/// A node that takes longer to report its OS status counts as unreachable.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The requests that a rollout makes to any node of the cluster.
+pub trait Nodes {
+    /// The node's OS status; `None` if it does not respond.
+    fn system(&self, node: NodeId) -> impl Future<Output = Option<System>> + Send;
+
+    /// Reboots the node into its staged OS. The error is the node's message.
+    fn try_boot(&self, node: NodeId) -> impl Future<Output = Result<(), String>> + Send;
+}
+
+/// A change to the rollout was not applied.
+#[derive(Debug, thiserror::Error)]
+pub enum RolloutError {
+    /// It is invalid or stale.
+    #[error(transparent)]
+    Rejected(#[from] Rejection),
+    /// The cluster could not commit it.
+    #[error(transparent)]
+    Propose(#[from] ProposeError),
+}
+
+/// The cluster's OS rollout, as the leader sees it. Clones share it.
+#[derive(Debug, Clone)]
+pub struct OsRollouts {
+    manager: Manager,
+    /// The rollout of a cluster that cannot replicate it.
+    local: watch::Sender<Option<OsRollout>>,
+    /// Serializes changes, as the Raft log does for a replicated rollout.
+    submitting: Arc<Mutex<()>>,
+}
+
+impl OsRollouts {
+    /// The rollouts of `manager`'s cluster.
+    pub fn new(manager: Manager) -> Self {
+        Self { manager, local: watch::Sender::default(), submitting: Arc::default() }
+    }
+
+    /// The latest rollout.
+    pub fn latest(&self) -> Option<OsRollout> {
+        let local = self.local.borrow().clone();
+        local.or_else(|| self.manager.state().borrow().os_rollout().cloned())
+    }
+
+    /// Waits until `select` returns a value for the active rollout, or for its absence.
+    ///
+    /// # Errors
+    /// If the manager stops.
+    pub async fn wait_for<T>(
+        &self,
+        select: impl Fn(Option<OsRollout>) -> Option<T>,
+    ) -> Result<T, Stopped> {
+        let (mut states, mut local) = (self.manager.state(), self.local.subscribe());
+        loop {
+            if let Some(value) = select(self.latest().filter(|it| it.state.is_active())) {
+                return Ok(value);
+            }
+            tokio::select! {
+                changed = states.changed() => changed.map_err(|_| Stopped("the manager"))?,
+                _ = local.changed() => {}
+            }
+        }
+    }
+
+    /// Starts, advances or cancels the rollout. Call it on the leader.
+    ///
+    /// # Errors
+    /// If the command is rejected, or the cluster cannot commit it.
+    pub async fn submit(&self, command: OsRolloutCommand) -> Result<(), RolloutError> {
+        let _submitting = self.submitting.lock().await;
+        let (state, local) = (self.manager.state().borrow().clone(), self.local.borrow().clone());
+        let is_local_active = local.as_ref().is_some_and(|rollout| rollout.state.is_active());
+        if state.can_replicate_os_rollout() && !is_local_active {
+            self.propose(Command::OsRollout(command)).await?;
+            self.local.send_replace(None);
+            return Ok(());
+        }
+        let entry = Version(local.as_ref().map_or(0, |rollout| rollout.version.0) + 1);
+        let (rollout, change) = OsRollout::after(local.as_ref(), &command, entry)?;
+        if let Some(change) = change
+            && let Some(node) = state.node(change.node)
+        {
+            let mut spec = node.spec.clone();
+            change.apply(&mut spec);
+            self.propose(Command::UpdateNode { id: node.id, version: node.version, spec }).await?;
+        }
+        self.local.send_replace(Some(rollout));
+        Ok(())
+    }
+
+    /// Drives rollouts whenever this node leads. Start it only after the node has recorded the
+    /// outcome of its own trial boot, or the driver would reboot it again after a rollback.
+    ///
+    /// # Errors
+    /// If the manager stops.
+    pub async fn run(
+        self,
+        nodes: impl Nodes,
+        warnings: HealthWarnings,
+    ) -> Result<Infallible, Stopped> {
+        let (mut leadership, me) = (self.manager.leadership(), self.manager.node_id());
+        loop {
+            leadership
+                .wait_for(|it| it.is_leader_here)
+                .await
+                .map_err(|_| Stopped("the manager"))?;
+            tokio::select! {
+                stopped = self.drive(&nodes, &warnings) => return stopped,
+                _ = leadership.wait_for(|it| it.leader.is_some_and(|leader| leader != me)) => {}
+            }
+            self.local.send_replace(None);
+        }
+    }
+
+    async fn drive(
+        &self,
+        nodes: &impl Nodes,
+        warnings: &HealthWarnings,
+    ) -> Result<Infallible, Stopped> {
+        loop {
+            let started = self.wait_for(|rollout| Some(rollout?.started)).await?;
+            warnings.set(WARNING_SOURCE, Vec::new());
+            let mut driver = Driver::default();
+            while let Some(rollout) = self.latest().filter(|it| it.started == started) {
+                if rollout.state == OsRolloutState::Stopped {
+                    warnings
+                        .add(WARNING_SOURCE, format!("OS update stopped: {}", rollout.message()));
+                }
+                if !rollout.state.is_active() {
+                    break;
+                }
+                if let Err(error) = self.step(&mut driver, &rollout, nodes).await {
+                    warn!(error = chain(&error), "failed to record a step of the OS rollout");
+                }
+                sleep(Driver::INTERVAL).await;
+            }
+        }
+    }
+
+    async fn step(
+        &self,
+        driver: &mut Driver,
+        rollout: &OsRollout,
+        nodes: &impl Nodes,
+    ) -> Result<(), RolloutError> {
+        let observed = self.observe(nodes).await;
+        let state = self.manager.state().borrow().clone();
+        let is_held = state.cluster().is_some_and(|cluster| cluster.spec.holds_updates);
+        let Some((command, reboot)) = driver.poll(rollout, observed, is_held, self.manager.now())
+        else {
+            return Ok(());
+        };
+        if let OsRolloutCommand::Step { message, .. } = &command
+            && message != rollout.message()
+        {
+            info!("OS rollout: {message}");
+        }
+        self.submit(command).await?;
+        if let Some(node) = reboot
+            && let Err(error) = nodes.try_boot(node).await
+        {
+            driver.reboot_failed(node, &error);
+        }
+        Ok(())
+    }
+
+    async fn observe(&self, nodes: &impl Nodes) -> Vec<Node> {
+        let (state, me) = (self.manager.state().borrow().clone(), self.manager.node_id());
+        let mut observed = Vec::new();
+        for node in state.nodes().values().filter(|node| !node.has_left) {
+            observed.push(Node {
+                id: node.id,
+                name: node.description.hostname.clone(),
+                is_ready: node.status.state == NodeState::Ready,
+                is_voter: node.role == Role::Manager,
+                is_leader: node.id == me,
+                is_driver: node.id == me,
+                is_paused: node.spec.availability == Availability::Pause,
+                has_drained_label: node.spec.labels.contains_key(DRAINED_LABEL),
+                has_tasks: state.running_on(node.id) > 0,
+                ..Node::default()
+            });
+        }
+        let mut requests = Vec::new();
+        for node in observed.iter_mut().filter(|node| node.is_ready) {
+            requests.push(async {
+                node.system = timeout(STATUS_TIMEOUT, nodes.system(node.id)).await.ok().flatten();
+            });
+        }
+        join_all(requests).await;
+        observed
+    }
+
+    async fn propose(&self, command: Command) -> Result<(), RolloutError> {
+        let outcomes = self.manager.propose(vec![command]).await?;
+        outcomes.into_iter().try_for_each(|outcome| Ok(outcome.map(drop)?))
+    }
+}
