@@ -37,6 +37,8 @@ struct Benchmark {
     note: Option<String>,
     swarm: Option<String>,
     #[serde(default)]
+    cpu_bound: bool,
+    #[serde(default)]
     headline: bool,
 }
 
@@ -79,14 +81,14 @@ impl Catalog {
         Ok(())
     }
 
-    /// Compares lines of `ID|VALUE|UNIT` with the targets. Time targets are multiplied by `slowdown`.
+    /// Compares lines of `ID|VALUE|UNIT` with the targets. CPU-bound targets are multiplied by `slowdown`.
     pub fn compare(&self, measurements: &str, slowdown: f64) -> Result<Report> {
         ensure!(slowdown.is_finite(), "invalid slowdown `{slowdown}`: expected a finite number");
         let worst = self.worst(measurements)?;
         let mut report = Report::default();
         for benchmark in &self.benchmarks {
-            let Benchmark { id, unit, .. } = benchmark;
-            let scale = if unit == "s" || unit == "ms" { slowdown } else { 1.0 };
+            let id = &benchmark.id;
+            let scale = if benchmark.cpu_bound { slowdown } else { 1.0 };
             let limit = benchmark.target.map(|target| (target * scale * 1e3).round() / 1e3);
             let value = worst.get(id.as_str()).copied();
             let failure = match value {

@@ -22,7 +22,7 @@ fn no_file_imports_one_that_imports_it() {
     let mut circles = BTreeSet::new();
     for entry in fs::read_dir(root().join("firmware")).expect("firmware/ is there") {
         let folder = entry.expect("an entry").path();
-        let files = read_files(&folder.join("src"));
+        let files = read_files(&folder.join("src"), true);
         let imports = |(file, names): (&Name, &BTreeSet<Name>)| {
             let others = names.iter().map(|name| file_of(&files, name, 0));
             (file.clone(), others.filter(|other| !file.starts_with(other)).collect())
@@ -34,6 +34,35 @@ fn no_file_imports_one_that_imports_it() {
         }
     }
     assert!(circles.is_empty(), "these files import each other: {circles:#?}");
+}
+
+/// Handlers import the state in `api.rs`, so it must import none of them. Neither exemption applies.
+#[test]
+fn no_import_cycle_passes_through_api_rs() {
+    let files = read_files(&root().join("firmware/api/src"), false);
+    assert_eq!(cycle_through(&files, "api"), None);
+}
+
+#[test]
+fn a_cycle_through_a_parent_module_is_found() {
+    let name = |path: &str| path.split("::").map(str::to_owned).collect::<Name>();
+    let files = [("api", "exec::Programs"), ("exec", "exec::run"), ("exec::run", "api::Api")];
+    let files = files.map(|(file, import)| (name(file), [name(import)].into())).into();
+    assert_eq!(cycle_through(&files, "api"), Some(["api", "exec", "api"].map(name).into()));
+}
+
+/// A cycle through `start`, when each top-level module counts as one with all of its children.
+fn cycle_through(files: &Files, start: &str) -> Option<Vec<Name>> {
+    let mut imports = Files::new();
+    for (file, names) in files {
+        let Some(module) = file.get(..1) else { continue };
+        let others =
+            names.iter().filter_map(|name| Some(file_of(files, name, 0).get(..1)?.to_vec()));
+        imports.entry(module.to_vec()).or_default().extend(others.filter(|other| other != module));
+    }
+    let start = vec![start.to_owned()];
+    assert!(imports.contains_key(&start), "there is no module {start:?}");
+    shortest_circle(&imports, &start)
 }
 
 /// The shortest way along the imports from a file back to itself, written from its first by name.
@@ -65,7 +94,7 @@ fn file_of(files: &Files, name: &[String], steps: usize) -> Name {
     }
 }
 
-fn read_files(folder: &Path) -> Files {
+fn read_files(folder: &Path, allows_split_impls: bool) -> Files {
     let mut texts = BTreeMap::new();
     for_each_source(folder, &mut |path, text| {
         let path = path.strip_prefix(folder).expect("it is inside").with_extension("");
@@ -87,7 +116,7 @@ fn read_files(folder: &Path) -> Files {
             }
         }
         let extends = |name: &String| text.contains(&format!("impl {name} {{"));
-        names.retain(|name| !name.last().is_some_and(extends));
+        names.retain(|name| !(allows_split_impls && name.last().is_some_and(extends)));
         (file.clone(), names)
     };
     texts.iter().map(names).collect()

@@ -223,7 +223,7 @@ fn the_pure_crates_touch_nothing() {
             if relative(path).ends_with("/tests.rs") || relative(path).contains("/tests/") {
                 return;
             }
-            for (index, line) in text.lines().take_while(|line| !is_test_part(line)).enumerate() {
+            for (index, line) in product_lines(text) {
                 let code = line.split("//").next().unwrap_or_default();
                 for word in IMPURE {
                     let place = format!("{}:{}", relative(path), index + 1);
@@ -240,7 +240,7 @@ fn no_source_file_is_too_long() {
         if relative(path).ends_with("/tests.rs") || relative(path).contains("/tests/") {
             return;
         }
-        let lines = text.lines().take_while(|line| !is_test_part(line)).count();
+        let lines = product_lines(text).count();
         assert!(lines <= FILE_LINES_MAX, "{}: {lines} lines", relative(path));
     });
 }
@@ -354,13 +354,38 @@ fn dependencies(manifest: &toml::Value) -> impl Iterator<Item = String> {
     tables.flat_map(|table| table.keys().cloned())
 }
 
-fn is_test_part(line: &str) -> bool {
-    line.trim() == "#[cfg(test)]"
+/// The lines outside `#[cfg(test)]` items, with their indexes. Relies on rustfmt's indentation.
+fn product_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    let (mut test_item_indent, mut is_block) = (None, false);
+    text.lines().enumerate().filter(move |(_, line)| {
+        let code = line.trim_start();
+        let indent = line.len() - code.len();
+        let Some(item_indent) = test_item_indent else {
+            test_item_indent = (code == "#[cfg(test)]").then_some(indent);
+            return test_item_indent.is_none();
+        };
+        // Inside a block, a multi-line string can have any line at the item's indentation.
+        is_block |= code.ends_with('{');
+        let is_end = if is_block {
+            matches!(code, "}" | "};" | "},")
+        } else {
+            code.ends_with([';', '}', ','])
+        };
+        if indent == item_indent && is_end && !code.starts_with("//") {
+            (test_item_indent, is_block) = (None, false);
+        }
+        false
+    })
+}
+
+#[test]
+fn code_after_a_test_item_is_still_checked() {
+    let text = "#[cfg(test)]\nmod tests;\nuse a;\n#[cfg(test)]\nfn b() {\n    c();\n}\nuse d;";
+    assert_eq!(product_lines(text).collect::<Vec<_>>(), [(2, "use a;"), (7, "use d;")]);
 }
 
 fn code_lines(text: &str) -> impl Iterator<Item = &str> {
-    let product = text.lines().take_while(|line| !is_test_part(line));
-    product.filter(|line| !line.trim_start().starts_with("//"))
+    product_lines(text).map(|(_, line)| line).filter(|line| !line.trim_start().starts_with("//"))
 }
 
 fn for_each_source(folder: &Path, check: &mut dyn FnMut(&Path, &str)) {

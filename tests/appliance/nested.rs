@@ -1,6 +1,4 @@
-//! A daemon in a container. Services are never privileged: system calls that begin a container are
-//! kept from one, so that what it runs inside comes no further than to its cgroup. That is what
-//! the kernel refuses where nobody makes room for it.
+//! A daemon in a privileged container creates its own cgroups and runs a container.
 
 use crate::{
     command::given,
@@ -11,17 +9,8 @@ use crate::{
     segment::Segment,
 };
 
-/// A folder for its data, and capabilities, among them to let itself make cgroups.
-const CAPABLE: [&str; 8] = [
-    "--mount",
-    "type=volume,source=inner,target=/data",
-    "--cap-add",
-    "SYS_ADMIN",
-    "--cap-add",
-    "NET_ADMIN",
-    "--cap-add",
-    "SYS_RESOURCE",
-];
+const PRIVILEGED: [&str; 4] =
+    ["--mount", "type=volume,source=inner,target=/data", "--label", "bramble.privileged=true"];
 /// What runs there. The daemon has a loopback of its own board's, and another port.
 const LINE: &str = r#"
 mount -o remount,bind,rw /sys/fs/cgroup
@@ -40,7 +29,8 @@ for second in $(seq 60); do /bramble node ls | grep -q Leader && break; sleep 1;
 /bramble image whoami --output /tmp/whoami.tar
 /bramble image load /tmp/whoami.tar
 /bramble service create --detach --quiet --network host --limit-memory 32m --name web whoami
-for second in $(seq 30); do /bramble service ps --no-trunc web | grep -q Failed && break; sleep 1; done
+for second in $(seq 30); do /bramble service ls | grep -q 1/1 && break; sleep 1; done
+echo replicas: $(/bramble service ls | grep -o 1/1)
 echo controllers: $(cat /sys/fs/cgroup/cgroup.subtree_control)
 echo processes: $(cat /sys/fs/cgroup/cgroup.procs)
 tail -n 5 /tmp/log
@@ -56,12 +46,10 @@ fn a_daemon_in_a_container_makes_room_for_the_cgroups_of_its_own() {
     let observer = Observer::join(&segment, 1);
     observer.load_busybox_with(Model::Pc, &[&given("BRAMBLE_BINARY")]);
     let node = observer.machine_at(&board.address());
-    let facts = ask_with(&observer, &node, &CAPABLE, LINE);
+    let facts = ask_with(&observer, &node, &PRIVILEGED, LINE);
     let line = |start: &str| facts.lines().find_map(|line| line.strip_prefix(start));
     let controllers = line("controllers:").unwrap_or_default();
     assert!(["cpu", "memory", "pids"].iter().all(|name| controllers.contains(name)), "{facts}");
     assert_eq!(line("processes:").map(str::trim), Some(""), "all have moved: {facts}");
-    // Its first container got behind its cgroup: what is said of it is not about that.
-    let error = facts.lines().find(|line| line.contains("failed to start task"));
-    assert!(error.is_some_and(|line| line.contains("exec process")), "{facts}");
+    assert_eq!(line("replicas:").map(str::trim), Some("1/1"), "{facts}");
 }

@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// How long anything in the cluster may take before a test gives up on it. Emulated boards are slow.
-pub const PATIENCE: Duration = Duration::from_secs(200);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(200);
 /// Between two looks: most are answered by the leader, which is an emulated board and has other things
 /// to do.
 const PACE: Duration = Duration::from_millis(120);
@@ -189,8 +189,12 @@ impl Observer {
 
     /// Runs a busybox service of one shell line, pinned by further `options`, and does not wait.
     pub fn serve(&self, name: &str, options: &[&str], line: &str) {
-        let create =
-            ["service", "create", "--detach", "--quiet", "--network", "host", "--name", name];
+        self.serve_on_default_network(name, &[&["--network", "host"], options].concat(), line);
+    }
+
+    /// As [`Self::serve`], without host networking.
+    pub fn serve_on_default_network(&self, name: &str, options: &[&str], line: &str) {
+        let create = ["service", "create", "--detach", "--quiet", "--name", name];
         let what = [busybox::IMAGE, "sh", "-c", line];
         self.insist(&[&create[..], options, &what[..]].concat());
     }
@@ -277,7 +281,7 @@ impl Observer {
 
     /// As [`Self::wait`], with so long between two looks.
     pub fn wait_at(&self, pace: Duration, what: &str, holds: impl FnMut() -> bool) -> Duration {
-        wait_at(pace, what, PATIENCE, || self.story(), holds)
+        wait_at(pace, what, WAIT_TIMEOUT, || self.story(), holds)
     }
 
     /// What it has printed and knows, for whoever must find out why a test failed.

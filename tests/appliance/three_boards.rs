@@ -50,7 +50,7 @@ fn three_boards_are_one_cluster_and_replace_what_a_lost_one_ran() {
     assert_eq!(before.iter().filter(|node| node.is_leader).count(), 1, "{before:#?}");
     observer.load_busybox();
     let options = [&ON_MACHINES[..], &["--replicas", "6"]].concat();
-    observer.serve("web", &options, "exec sleep 100000");
+    observer.serve_on_default_network("web", &options, "exec sleep 100000");
     for lost_is_leader in [false, true] {
         observer.wait("six tasks on three machines", || {
             let running = observer.running("web");

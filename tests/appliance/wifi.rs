@@ -10,7 +10,7 @@ use crate::{
     card::SETTINGS,
     command::{both, given},
     machine::{API_READY, BOOT, Machine, Model},
-    observer::{Observer, PATIENCE},
+    observer::{Observer, WAIT_TIMEOUT},
     one_board::FOUNDING,
     segment::Segment,
 };
@@ -74,7 +74,7 @@ fn wpa2(lab: &Lab) {
     lab.shell(&format!("kill -9 {killed}"));
     lab.expect_warning(mark, "wpa_supplicant exited");
     lab.expect_connection();
-    lab.board.console().wait_after(mark, "health warning cleared", PATIENCE);
+    lab.board.console().wait_after(mark, "health warning cleared", WAIT_TIMEOUT);
     assert_no_secret(&lab.shell(&format!("cd /proc/{}; cat cmdline environ", lab.supplicant())));
     assert_eq!(lab.shell("busybox nsenter -t 1 -n iw wlan0 get power_save"), "Power save: off");
     assert!(lab.shell("iw reg get").contains("country DE"));
@@ -208,7 +208,7 @@ impl Lab {
     }
 
     fn expect_warning(&self, mark: usize, text: &str) {
-        let line = self.board.console().wait_after(mark, text, PATIENCE);
+        let line = self.board.console().wait_after(mark, text, WAIT_TIMEOUT);
         println!("{:6.1} s {}", line.at.as_secs_f64(), line.text);
         let is_warning = || self.board.console().problems().iter().any(|it| it.contains(text));
         self.observer.wait(&format!("`{text}` is a health warning"), is_warning);

@@ -17,7 +17,7 @@ enum Command {
     Check {
         /// File with one ID|VALUE|UNIT per line
         measurements: PathBuf,
-        /// Factor applied to time targets on a slower machine
+        /// Factor applied to CPU-bound targets on a slower machine
         #[arg(long, default_value_t = 1.0)]
         slowdown: f64,
     },
@@ -41,7 +41,7 @@ fn main() -> Result<()> {
             let text = fs::read_to_string(&measurements)
                 .with_context(|| format!("failed to read {}", measurements.display()))?;
             let report = catalog.compare(&text, slowdown)?;
-            print!("Time targets are multiplied by {slowdown}.\n{}", report.text);
+            print!("CPU-bound targets are multiplied by {slowdown}.\n{}", report.text);
             ensure!(report.failed.is_empty(), "benchmarks failed: {}", report.failed.join(", "));
         }
     }

@@ -1,7 +1,7 @@
 use super::{Catalog, read, root};
 
 const SAMPLE: &str = r#"benchmark = [
-    { id = "start", section = "A", what = "Start", unit = "s", target = 2 },
+    { id = "start", section = "A", what = "Start", unit = "s", target = 2, cpu_bound = true },
     { id = "memory", section = "A", what = "Memory", unit = "MiB", target = 10, result = 8 },
 ]"#;
 
@@ -23,8 +23,10 @@ fn a_missing_measurement_fails_and_is_shown() {
 }
 
 #[test]
-fn a_slow_machine_relaxes_only_time_targets() {
+fn a_slow_machine_relaxes_only_cpu_bound_targets() {
     assert_eq!(failed("start|3|s\nmemory|11|MiB", 1.5), ["memory"]);
+    let timer_driven = Catalog::parse(&SAMPLE.replace(", cpu_bound = true", "")).unwrap();
+    assert_eq!(timer_driven.compare("start|3|s\nmemory|9|MiB", 1.5).unwrap().failed, ["start"]);
 }
 
 #[test]

@@ -9,21 +9,7 @@ use crate::lab::Lab;
 /// Cuts the board that `choose` names and tells the worst recovery as the figure `what`.
 fn replaces_what_ran_on(choose: impl Fn(u8, u8) -> bool, what: &str) {
     let lab = Lab::with_whoami(3);
-    lab.docker(
-        1,
-        &[
-            "service",
-            "create",
-            "--quiet",
-            "--name",
-            "web",
-            "--replicas",
-            "6",
-            "--network",
-            "host",
-            "whoami",
-        ],
-    );
+    lab.docker(1, &["service", "create", "--quiet", "--name", "web", "--replicas", "6", "whoami"]);
     let mut worst = 0.0_f64;
     for run in 0..figures::rounds(10) {
         lab.wait_until_whole();
@@ -46,6 +32,7 @@ fn replaces_what_ran_on(choose: impl Fn(u8, u8) -> bool, what: &str) {
         lab.heal(victim);
     }
     figures::tell(what, worst, "s");
+    assert!(worst < 15.0, "a failover took {worst:.1} s, which no busy machine explains");
 }
 
 #[test]
@@ -73,11 +60,11 @@ fn busy_board() -> Lab {
 fn a_crashed_daemon_finds_its_containers_again() {
     let lab = busy_board();
     let before = lab.container_processes(1);
-    let daemon = lab.own_processes(1);
     for _ in 0..5 {
+        let daemon = lab.daemon(1);
         lab.crash(1);
         lab.wait("another daemon answers", || {
-            lab.own_processes(1) != daemon && lab.running(1, "web").len() == 3
+            lab.daemon(1).is_some_and(|new| Some(new) != daemon) && lab.running(1, "web").len() == 3
         });
     }
     assert_eq!(lab.container_processes(1), before, "the very same containers");

@@ -7,6 +7,9 @@ use bramble_tests::figures;
 use crate::lab::{Lab, binary};
 
 const MIB: f64 = 1_048_576.0;
+/// ELF segment types. Only a dynamically linked program names an interpreter.
+const PT_LOAD: usize = 1;
+const PT_INTERP: usize = 3;
 
 /// A figure of `/proc/<pid>/smaps_rollup`, in bytes, summed over processes.
 fn memory(processes: &[u32], field: &str) -> f64 {
@@ -46,11 +49,13 @@ fn an_idle_board_is_small_and_fifty_containers_add_little() {
     assert_eq!(own.len(), 2, "a keeper and a daemon");
     let idle = memory(&own, "Rss:");
     println!("of which its own share: {:.1} MiB", memory(&own, "Pss:") / MIB);
-    let what = "memory-idle";
-    figures::tell(what, idle / MIB, "MiB");
+    figures::tell("memory-idle", idle / MIB, "MiB");
+    let anonymous = memory(&own, "Anonymous:") / MIB;
+    figures::tell("memory-idle-anonymous", anonymous, "MiB");
+    assert!(anonymous < 64.0, "even an unoptimized build is small: {anonymous} MiB");
 
     let create = ["service", "create", "--detach", "--quiet", "--name", "many", "--replicas", "50"];
-    lab.docker(1, &[&create[..], &["--network", "host", "whoami"]].concat());
+    lab.docker(1, &[&create[..], &["whoami"]].concat());
     lab.wait("fifty tasks run", || lab.running(1, "many").len() == 50);
     std::thread::sleep(Duration::from_secs(10));
     assert_eq!(lab.own_processes(1), own, "no process of ours for a container");
@@ -88,5 +93,11 @@ fn an_idle_cluster_writes_nothing_for_a_minute() {
 #[test]
 fn the_binary_needs_no_other_file() {
     let bytes = fs::read(binary()).expect("the binary can be read");
-    assert!(!bytes.windows(13).any(|window| window == b"/lib64/ld-lin"), "it is static");
+    assert!(bytes.starts_with(b"\x7fELF\x02\x01"), "a 64-bit little-endian ELF file");
+    let number = |offset: usize, length: usize| {
+        bytes[offset..][..length].iter().rfold(0, |number, byte| number << 8 | usize::from(*byte))
+    };
+    let (table, size, count) = (number(0x20, 8), number(0x36, 2), number(0x38, 2));
+    let segments: Vec<_> = (0..count).map(|index| number(table + index * size, 4)).collect();
+    assert!(segments.contains(&PT_LOAD) && !segments.contains(&PT_INTERP), "{segments:?}");
 }

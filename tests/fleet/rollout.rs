@@ -9,10 +9,7 @@ use crate::lab::Lab;
 #[test]
 fn a_killed_container_is_replaced() {
     let lab = Lab::with_whoami(1);
-    lab.docker(
-        1,
-        &["service", "create", "--quiet", "--name", "web", "--network", "host", "whoami"],
-    );
+    lab.docker(1, &["service", "create", "--quiet", "--name", "web", "whoami"]);
     let mut worst = 0.0_f64;
     for _ in 0..figures::rounds(5) {
         lab.wait("the task runs", || {
@@ -44,7 +41,7 @@ fn fifty_replicas_run_on_one_board_and_are_updated_one_by_one() {
     let create = ["service", "create", "--detach", "--quiet", "--name", "many", "--replicas", "50"];
     let updates = ["--update-parallelism=1", "--update-delay=0s", "--update-monitor=0s"];
     let asked = Instant::now();
-    lab.docker(1, &[&create[..], &updates[..], &["--network", "host", "whoami"]].concat());
+    lab.docker(1, &[&create[..], &updates[..], &["whoami"]].concat());
     // The list of tasks, a hundred times a second, would take a tenth of the processors.
     let counted = || lab.get(1, "/services?status=true").unwrap_or_default();
     lab.wait("fifty tasks run", || counted()[0]["ServiceStatus"]["RunningTasks"] == 50);

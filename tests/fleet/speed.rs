@@ -2,6 +2,7 @@
 //! `tests/run bench` runs them.
 
 mod backups;
+mod containers;
 mod mesh;
 mod writes;
 

@@ -131,17 +131,20 @@ async fn a_server_that_refuses_what_it_does_not_know_is_asked_anew() {
     board.wait(8, |status| has(status, second, Origin::Dhcp)).await;
 }
 
-/// Where the kernel knows no VLANs, that is told instead.
+#[tokio::test]
+async fn a_vlan_that_the_kernel_rejects_is_a_health_warning() {
+    let network = Network::new([10, 67, 105, 0].into()).await;
+    // The ID is reserved, so kernels with VLAN support reject it too.
+    let mut board = network.start(Settings { vlan: Some(4095), ..network.settings() });
+    let is_warning = |text: &String| text.starts_with("cannot create eth0.4095 for VLAN 4095");
+    board.wait(3, |status| status.problems.iter().any(is_warning)).await;
+}
+
 #[tokio::test]
 async fn a_board_can_live_on_a_vlan() {
     let network = Network::new([10, 67, 105, 0].into()).await;
-    let is_known = run(&network, 2, "ip link add link eth0 name eth0.10 type vlan id 10");
-    if !is_known {
-        let mut board = network.start(Settings { vlan: Some(10), ..network.settings() });
-        let is_told = |text: &String| text.starts_with("cannot create eth0.10 for VLAN 10");
-        board.wait(3, |status| status.problems.iter().any(is_told)).await;
-        return;
-    }
+    let is_supported = run(&network, 2, "ip link add link eth0 name eth0.10 type vlan id 10");
+    assert!(is_supported, "this test needs a kernel with 802.1Q support");
     assert!(run(&network, 2, "ip link set eth0.10 up"));
     let server_address = Ipv4Addr::new(10, 77, 10, 1);
     assert!(run(&network, 2, "ip address add 10.77.10.1/24 dev eth0.10"));
