@@ -123,7 +123,7 @@ pub use image_name::{ImageName, ParseImageNameError};
 pub use local_volume::{VOLUME_LABEL, VolumePlace};
 pub use metric::{Metric, MetricKind, Sample, whole};
 pub use network::{
-    Address, ENCRYPTED_OPTION, Endpoint, INGRESS, Network, NetworkDriver, NetworkSpec, SubnetSpec,
+    Address, ENCRYPTED_OPTION, INGRESS, Network, NetworkDriver, NetworkSpec, SubnetSpec,
 };
 pub use network_map::{
     MappedAuthority, MappedBoard, MappedEndpoint, MappedGuest, MappedNetwork, MappedTask,
@@ -143,8 +143,8 @@ pub use rejection::{Applied, Kind, Outcome, Rejection};
 pub use running::Replicas;
 pub use schedule::{SCHEDULE_LABEL, Schedule, TIME_ZONE_LABEL};
 pub use service::{
-    EndpointMode, EndpointSpec, FailureAction, PortConfig, PortProtocol, PublishMode, Service,
-    ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus,
+    Endpoint, EndpointMode, EndpointSpec, FailureAction, PortConfig, PortProtocol, PublishMode,
+    Service, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus,
 };
 pub use spec::{
     Constraint, ConstraintOperator, ContainerNetwork, ContainerSpec, Healthcheck, LogDriver, Mount,

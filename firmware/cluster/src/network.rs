@@ -4,7 +4,7 @@ use std::{cmp::Ordering, net::IpAddr};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Kind, Labels, Named, NetworkId, PortConfig, Subnet, Timestamp, Version, limits};
+use crate::{Kind, Labels, Named, NetworkId, Subnet, Timestamp, Version, limits};
 
 /// The name of the network that every container has an address on, unless it asks for its board's
 /// network or for none: published ports and the way out of the cluster lead through it.
@@ -98,15 +98,6 @@ impl PartialOrd for Address {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
-}
-
-/// How a service is reached now, as the leader arranged it.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Endpoint {
-    /// Its virtual addresses, one a network and family; what they reach is a running task.
-    pub addresses: Vec<Address>,
-    /// Its ports, those that the cluster was to choose among them.
-    pub ports: Vec<PortConfig>,
 }
 
 impl NetworkDriver {

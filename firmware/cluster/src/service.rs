@@ -5,9 +5,18 @@ use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Content, Endpoint, Kind, Labels, Named, ServiceId, Slot, TaskSpec, Timestamp, Version,
+    Address, Content, Kind, Labels, Named, ServiceId, Slot, TaskSpec, Timestamp, Version,
     VolumePlace, limits,
 };
+
+/// How a service is reached now, as the leader arranged it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Endpoint {
+    /// Its virtual addresses, one a network and family; what they reach is a running task.
+    pub addresses: Vec<Address>,
+    /// Its ports, those that the cluster was to choose among them.
+    pub ports: Vec<PortConfig>,
+}
 
 /// What a person wants to run.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

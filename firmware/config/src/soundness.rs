@@ -4,7 +4,8 @@ use std::net::SocketAddr;
 
 use serde::{Deserialize, Deserializer, de::Error};
 
-use crate::text::BACKSLASH;
+pub(crate) const BACKSLASH: &str = "a backslash in double quotes starts an escape sequence: put \
+     the value in single quotes, 'like\\this'";
 
 /// Bytes that a key may have to be repeated in a message. A longer one is rather a slip: a secret
 /// on the wrong side of the equals sign.

@@ -12,7 +12,7 @@ use std::{collections::BTreeMap, ops::Range};
 use toml::Table;
 
 use self::encoding::{Char, Encoding, INVALID};
-use crate::soundness::{discreet, line_at};
+use crate::soundness::{BACKSLASH, discreet, line_at};
 
 const RICH_TEXT: &str = "the file is rich text (RTF): save bramble.toml as plain text (in \
      TextEdit, choose Format > Make Plain Text)";
@@ -20,8 +20,6 @@ const UTF_32: &str = "the file is UTF-32: save bramble.toml as UTF-8";
 const FENCE: &str = "Markdown code fence: remove this line";
 const BAD_BYTE: &str =
     "invalid byte or control character: retype the line and save bramble.toml as UTF-8";
-pub(crate) const BACKSLASH: &str = "a backslash in double quotes starts an escape sequence: put \
-     the value in single quotes, 'like\\this'";
 const CURLY: &str = "ambiguous curly quotes: retype the value in straight quotes, \"like this\", \
      with smart quotes and smart dashes turned off";
 const GUESSED: &str = "the secret has non-ASCII characters but is not UTF-8, so reading it as \
