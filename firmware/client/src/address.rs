@@ -164,9 +164,10 @@ mod tests {
             assert_eq!(address.to_string(), format!("unix://{DEFAULT_SOCKET}"));
         }
         assert!(Address::parse(Some("ssh://pi"), None).is_err());
-        let nowhere = Address::parse(Some("tcp://10.0.0.1:2376"), Some(Path::new("/nowhere")));
+        let nowhere =
+            Address::parse(Some("tcp://10.0.0.1:2376"), Some(Path::new("/proc/self/missing")));
         let error = nowhere.expect_err("there are no certificates").to_string();
-        assert!(error.contains("/nowhere/ca.pem"), "{error}");
+        assert!(error.contains("/proc/self/missing/ca.pem"), "{error}");
     }
 
     #[test]

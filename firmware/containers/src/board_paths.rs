@@ -77,14 +77,14 @@ mod tests {
     fn what_is_missing_is_kept_in_the_data_folder_if_that_has_room_for_it() {
         let folder = tempfile::tempdir().expect("a folder");
         let layout = Layout::new("/run/b", folder.path(), "/bramble");
-        let source = Path::new("/home/docker/data");
+        let source = &folder.path().join("missing/data");
         assert_eq!(find(&layout, source), BoardPath::Missing);
         fs::create_dir(layout.paths()).expect("made");
-        let kept = folder.path().join("paths/home/docker/data");
+        let kept = folder.path().join("paths").join(source.strip_prefix("/").expect("absolute"));
         assert_eq!(find(&layout, source), BoardPath::ToMake(kept.clone()));
         fs::create_dir_all(&kept).expect("made");
         assert_eq!(find(&layout, source), BoardPath::There(kept));
-        assert_eq!(find(&layout, Path::new("/proc")), BoardPath::There("/proc".into()));
+        assert_eq!(find(&layout, folder.path()), BoardPath::There(folder.path().into()));
     }
 
     #[test]

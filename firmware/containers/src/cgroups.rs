@@ -202,7 +202,8 @@ mod tests {
         let mount = tempfile::tempdir().unwrap();
         fs::create_dir_all(mount.path().join("bramble/one")).unwrap();
         fs::write(mount.path().join("bramble/one").join(file), text).unwrap();
-        let hierarchies = Hierarchies { mounts: vec!["/nowhere".into(), mount.path().into()] };
+        let hierarchies =
+            Hierarchies { mounts: vec!["/proc/self/missing".into(), mount.path().into()] };
         (mount, hierarchies)
     }
 

@@ -258,7 +258,7 @@ mod tests {
         for (name, text) in files {
             fs::write(folder.path().join(name), text).unwrap();
         }
-        Files(vec!["/nowhere".into(), folder.path().to_owned()]).usage(is_unified)
+        Files(vec!["/proc/self/missing".into(), folder.path().to_owned()]).usage(is_unified)
     }
 
     #[test]

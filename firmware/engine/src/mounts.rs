@@ -253,7 +253,7 @@ mod tests {
             json!({ "Binds": ["/a:/b", "/c:/b"] }),
             json!({ "Binds": ["/a:/"] }),
             json!({ "Mounts": [{ "Type": "npipe", "Target": "/b" }] }),
-            json!({ "Mounts": [{ "Type": "bind", "Source": "/not/there", "Target": "/b" }] }),
+            json!({ "Mounts": [{ "Type": "bind", "Source": "/proc/self/missing", "Target": "/b" }] }),
             json!({ "Tmpfs": { "/b": "size=much" } }),
         ] {
             assert!(matches!(of(host.clone()), Err(EngineError::Invalid(_))), "{host}");

@@ -86,6 +86,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
     fn only_a_changed_text_is_written_and_the_length_stays() {
         let directory = tempfile::tempdir().unwrap();
         let mut medium = partition(directory.path());

@@ -219,6 +219,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
     fn an_enabled_device_needs_a_driver_or_a_reason() {
         let error = check(ENABLE, &[], "", &[]);
         assert!(error.contains(r#"test,spi-v2: /spi in board with overlays ["extra"]"#), "{error}");
@@ -228,6 +229,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
     fn an_overlay_must_fit_the_tree() {
         let error = check(r#"&missing { status = "okay"; };"#, &[], "", &[]);
         assert!(error.contains("fdtoverlay failed"), "{error}");
@@ -236,6 +238,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
     fn every_overlay_must_be_listed_for_a_known_soc() {
         let error = check(ENABLE, &[("other.dtso", "")], "", &["test,spi"]);
         assert_eq!(error, "other.dtso is missing from overlays.toml");

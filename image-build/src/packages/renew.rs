@@ -339,6 +339,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
     fn changing_the_series_changes_only_the_kernel_and_becomes_the_default() {
         let before = newest(lists().path(), "7.2", NOW).unwrap();
         let later = snapshot_time().unwrap();

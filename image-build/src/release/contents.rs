@@ -171,6 +171,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
     fn the_crates_of_the_program_are_listed_with_their_sums() {
         let list = describe("1.2.3", Timestamp::UNIX_EPOCH, &[Kind::Rpi]).unwrap();
         let list: Value = serde_json::from_str(&list).unwrap();

@@ -177,6 +177,7 @@ mod tests {
     use crate::deb::Tree;
 
     #[test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
     fn a_package_has_the_program_its_service_and_its_manual() {
         let folder = tempfile::tempdir().unwrap();
         let manual = folder.path().join("manual");

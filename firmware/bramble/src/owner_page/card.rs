@@ -133,6 +133,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
     fn a_cards_password_gives_way_in_place() {
         use std::process::Command;
         let run = |command: &mut Command| {

@@ -51,6 +51,7 @@ fn copy(scene: &TempDir, source: &str, destination: &str, owner: (u32, u32)) -> 
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn files_and_folders_go_where_docker_puts_them() {
     let scene = scene();
     let at = |name: &str| scene.path().join("root").join(name);
@@ -91,6 +92,7 @@ fn files_and_folders_go_where_docker_puts_them() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn no_path_leaves_the_context_or_the_image() {
     let scene = scene();
     let select = |source: &str| {
@@ -109,6 +111,7 @@ fn no_path_leaves_the_context_or_the_image() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn equal_files_have_equal_digests_and_others_have_others() {
     let (one, other) = (scene(), scene());
     let digest = |scene: &TempDir, source: &str| {
@@ -128,6 +131,7 @@ fn equal_files_have_equal_digests_and_others_have_others() {
 
 /// What was in the place of `..` made way for the copy: all of the folder above, and above the root.
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_copy_to_the_folder_above_a_new_one_takes_nothing_away() {
     let scene = scene();
     for destination in ["new/..", "/new/../..", "..", "new/../../..", "/folder/sub/.."] {
@@ -143,6 +147,7 @@ fn a_copy_to_the_folder_above_a_new_one_takes_nothing_away() {
 
 /// What is mounted for a command, or unpacked, is named by its place on the board, where links lead elsewhere.
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_link_in_a_context_leads_to_no_file_of_the_board() {
     let scene = scene();
     let context = scene.path().canonicalize().expect("a folder").join("context");
@@ -159,6 +164,7 @@ fn a_link_in_a_context_leads_to_no_file_of_the_board() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn no_copy_whatever_it_is_called_reaches_out() {
     const NAMES: [&str; 16] = [
         "..", "..", "/", "/", ".", "out", "link", "folder", "up", "to-old", "*", "?", "[a-z]*",

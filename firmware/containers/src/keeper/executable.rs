@@ -94,6 +94,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
     fn it_runs_and_nobody_can_write_to_it() {
         assert!(nix::unistd::geteuid().is_root(), "this test makes a mount and must run as root");
         let folder = tempfile::tempdir().unwrap();

@@ -166,8 +166,10 @@ fn nonsense_is_refused_by_field() {
         let request = request(|request| change(&mut request.spec));
         assert_eq!(write(&layout, &request).unwrap_err().field, field);
     }
-    let bind =
-        MountKind::Bind { source: "/does/not/exist".to_owned(), propagation: Propagation::Private };
+    let bind = MountKind::Bind {
+        source: "/proc/self/missing".to_owned(),
+        propagation: Propagation::Private,
+    };
     let volume = MountKind::Volume {
         name: "../up".to_owned(),
         labels: Labels::new(),

@@ -99,13 +99,14 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
     fn what_is_left_wrong_is_an_error() {
         let run = |program: &str| {
-            repair(Path::new(program), Path::new("/nowhere"), Repair::Preen, &mut || {})
+            repair(Path::new(program), Path::new("/proc/self/missing"), Repair::Preen, &mut || {})
         };
         assert!(run("/bin/true").is_ok());
         // Exit code 1: something was wrong and is right now.
         assert!(run("/bin/false").is_ok());
-        assert!(matches!(run("/nowhere/e2fsck"), Err(CheckError::Run { .. })));
+        assert!(matches!(run("/proc/self/missing/e2fsck"), Err(CheckError::Run { .. })));
     }
 }

@@ -60,6 +60,7 @@ fn padded(text: &str, length: usize) -> Vec<u8> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn a_padded_file_is_overwritten_where_it_is() {
     let before = padded("[board]\n", 16 << 10);
     let image = volume(&[("README.txt", b"read me"), ("bramble.toml", &before), ("z", b"z")]);
@@ -86,6 +87,7 @@ fn a_padded_file_is_overwritten_where_it_is() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn a_file_grows_within_its_last_cluster_and_beyond() {
     let image = volume(&[("bramble.toml", b"[board]\n"), ("other", &[7; 5_000])]);
     let mut disk = open(&image);
@@ -105,6 +107,7 @@ fn a_file_grows_within_its_last_cluster_and_beyond() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn an_empty_file_gets_its_first_cluster() {
     let image = volume(&[("bramble.toml", b"")]);
     let mut disk = open(&image);
@@ -117,6 +120,7 @@ fn an_empty_file_gets_its_first_cluster() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn a_full_volume_refuses_and_keeps_what_it_had() {
     let image = volume(&[("bramble.toml", b"[board]\n")]);
     let mut disk = open(&image);
@@ -135,6 +139,7 @@ fn a_full_volume_refuses_and_keeps_what_it_had() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn what_is_no_card_is_refused_in_words() {
     let image = volume(&[("bramble.txt", b"")]);
     let mut disk = open(&image);
@@ -151,6 +156,7 @@ fn what_is_no_card_is_refused_in_words() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn a_file_of_one_sector_is_found_where_it_is() {
     let content = padded("[all]\nboot_partition=2\n", 512);
     let image = volume(&[("autoboot.txt", &content), ("longer", &[7; 513]), ("empty", b"")]);
@@ -171,6 +177,7 @@ fn a_file_of_one_sector_is_found_where_it_is() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn a_chain_that_loops_has_an_end() {
     let image = volume(&[("bramble.toml", &[b'#'; 5_000])]);
     let mut disk = open(&image);
@@ -209,6 +216,7 @@ fn walk(bytes: &[u8]) {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn damaged_volumes_are_walked_without_panic() {
     let sound = head(&volume(&[("bramble.toml", b"[board]\n")]));
     let strategy = proptest::collection::vec(

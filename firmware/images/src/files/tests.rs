@@ -125,6 +125,7 @@ fn a_look_tells_of_a_link_and_where_it_leads_inside() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn no_archive_reaches_out_of_its_root() {
     let scene = Scene::new();
     let outside = scene.folder.path().join("secret");
@@ -150,6 +151,7 @@ fn no_archive_reaches_out_of_its_root() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn links_of_the_container_are_followed_as_it_follows_them() {
     let scene = Scene::new();
     symlink("/data/deep", scene.root().join("link")).unwrap();
@@ -165,6 +167,7 @@ fn links_of_the_container_are_followed_as_it_follows_them() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn what_a_thing_is_can_be_kept() {
     let scene = Scene::new();
     let options = Unpacking { keeps_kinds: true, ..Unpacking::default() };
@@ -212,6 +215,7 @@ fn what_is_packed_can_get_another_name() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_whole_folder_comes_back_with_its_own_owner_and_permissions() {
     let scene = Scene::new();
     let data = scene.root().join("data");
@@ -234,6 +238,7 @@ fn a_whole_folder_comes_back_with_its_own_owner_and_permissions() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_volumes_files_keep_their_attributes_and_access_control_lists() {
     use rustix::fs::{XattrFlags, lgetxattr, lsetxattr};
 
@@ -317,6 +322,7 @@ fn input_that_is_not_a_volume_archive_is_refused() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_volume_can_have_more_directories_than_are_kept_in_memory() {
     let parent = vec!["d".repeat(250); 14].join("/");
     let names: Vec<String> = (0..5_000).map(|number| format!("{parent}/{number}/")).collect();

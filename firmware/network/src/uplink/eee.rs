@@ -56,6 +56,7 @@ mod tests {
 
     /// No virtual interface has EEE, but the kernel validates a request before it asks the driver.
     #[tokio::test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
     async fn the_kernel_accepts_the_request() {
         nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("tests run as root");
         disable("lo").await.unwrap();

@@ -393,6 +393,7 @@ mod tests {
 
     /// Needs root, for the port's sockets. Nothing is sent.
     #[tokio::test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
     async fn a_cable_that_is_moved_between_two_looks_has_servers_asked_anew() {
         let links = Kernel::open().expect("netlink").links().await.expect("the interfaces");
         let link = watch::Sender::new(links.into_iter().find(|it| it.is_loopback).expect("lo"));

@@ -32,6 +32,7 @@ async fn found_cluster(station: &Station) -> Manager {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn boards_with_one_key_find_each_other_and_no_others() -> anyhow::Result<()> {
     let segment = Segment::new()?;
     let start = Instant::now();
@@ -67,6 +68,7 @@ async fn boards_with_one_key_find_each_other_and_no_others() -> anyhow::Result<(
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn a_founded_cluster_is_seen_and_joined_and_an_address_may_change() -> anyhow::Result<()> {
     let segment = Segment::new()?;
     let (one, two, three) =
@@ -119,6 +121,7 @@ async fn a_founded_cluster_is_seen_and_joined_and_an_address_may_change() -> any
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn the_leader_answers_to_bramble_local() -> anyhow::Result<()> {
     let segment = Segment::new()?;
     let (one, two, three) =
@@ -160,6 +163,7 @@ async fn resolve() -> BTreeSet<IpAddr> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn a_copied_card_is_noticed_by_both() -> anyhow::Result<()> {
     let segment = Segment::new()?;
     let one = segment.board(1, Some(KEY))?;
@@ -181,6 +185,7 @@ async fn a_copied_card_is_noticed_by_both() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn a_restarted_board_is_no_copy_of_itself() -> anyhow::Result<()> {
     let segment = Segment::new()?;
     let witness = segment.board(3, Some(KEY))?;
@@ -205,6 +210,7 @@ async fn a_restarted_board_is_no_copy_of_itself() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn who_says_farewell_or_is_doubted_in_vain_is_forgotten() -> anyhow::Result<()> {
     let segment = Segment::new()?;
     let (one, two, three) =
@@ -229,6 +235,7 @@ async fn who_says_farewell_or_is_doubted_in_vain_is_forgotten() -> anyhow::Resul
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn a_pulled_cable_ends_urgent_conversations_within_seconds() -> anyhow::Result<()> {
     let segment = Segment::new()?;
     let (one, two) = (segment.board(1, Some(KEY))?, segment.board(2, Some(KEY))?);

@@ -255,6 +255,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
     fn a_backup_of_files_is_not_a_dump_but_the_output_of_tar_is() {
         let (directory, mut archive) = (tempfile::tempdir().unwrap(), Vec::new());
         Files::of_volume(directory.path()).unwrap().pack("/.", &mut archive).unwrap();

@@ -28,8 +28,9 @@ fn what_is_no_card_is_refused_in_words() {
 
 #[test]
 fn what_cannot_be_opened_is_named() {
-    let error = Medium::open(Path::new("/nowhere/at/all"), false).expect_err("it is not there");
-    assert_eq!(error.to_string(), "cannot open /nowhere/at/all");
+    let error =
+        Medium::open(Path::new("/proc/self/missing/at/all"), false).expect_err("it is not there");
+    assert_eq!(error.to_string(), "cannot open /proc/self/missing/at/all");
     let error = Medium::open(Path::new("/dev/null"), true).expect_err("it is no card");
     assert!(error.to_string().contains("neither a file nor a block device"), "{error}");
 }

@@ -47,6 +47,7 @@ fn image(length: usize) -> tempfile::NamedTempFile {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn an_image_is_written_and_read_back() {
     let disk = Loop::new(40 << 20, &[]);
     let image = image((33 << 20) + 512);
@@ -63,6 +64,7 @@ fn an_image_is_written_and_read_back() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_small_a_mounted_a_swapping_and_a_protected_disk_are_refused() {
     let small = Loop::new(1 << 20, &[]);
     let image = image(2 << 20);

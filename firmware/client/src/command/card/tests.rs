@@ -46,6 +46,7 @@ fn image(folder: &Path) -> Result<PathBuf> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn a_copy_is_made_only_of_an_image_that_a_trusted_key_signed() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let (image, copy) = (image(folder.path())?, folder.path().join("copy.img"));
@@ -76,6 +77,7 @@ fn config(image: &Path) -> Result<(Config, String)> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn an_image_is_changed_in_place_with_its_checksum() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let image = image(folder.path())?;
@@ -126,6 +128,7 @@ fn an_image_is_changed_in_place_with_its_checksum() -> Result<()> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn a_value_that_a_board_would_refuse_changes_nothing() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let image = image(folder.path())?;
@@ -148,6 +151,7 @@ fn a_value_that_a_board_would_refuse_changes_nothing() -> Result<()> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn a_copy_is_changed_and_the_image_is_not() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let image = image(folder.path())?;
@@ -162,6 +166,7 @@ fn a_copy_is_changed_and_the_image_is_not() -> Result<()> {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn a_compressed_image_needs_a_place_for_the_changed_one() -> Result<()> {
     let folder = tempfile::tempdir()?;
     let image = image(folder.path())?;

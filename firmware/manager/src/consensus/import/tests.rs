@@ -108,6 +108,7 @@ fn final_state(converted: &Converted) -> ClusterState {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn replaying_the_log_gives_the_snapshot_that_the_old_release_wrote() {
     let manager = Manager::unpack(1);
     let (head, state) = reader::snapshot(&manager.directory.join(SNAPSHOT_FOLDER)).unwrap();
@@ -120,6 +121,7 @@ fn replaying_the_log_gives_the_snapshot_that_the_old_release_wrote() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn the_result_does_not_depend_on_the_snapshot_or_commit_position() {
     let manager = Manager::unpack(1);
     let expected = final_state(&manager.converted());
@@ -138,6 +140,7 @@ fn the_result_does_not_depend_on_the_snapshot_or_commit_position() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn a_power_cut_after_any_step_loses_nothing() {
     let manager = Manager::unpack(1);
     fs::write(manager.directory.join(FILLING_FILE), "").unwrap();
@@ -173,6 +176,7 @@ async fn a_power_cut_after_any_step_loses_nothing() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn a_full_disk_leaves_the_old_data_for_the_next_start() {
     let manager = Manager::unpack(1);
     let image = manager.root.path().join("disk");
@@ -188,6 +192,7 @@ async fn a_full_disk_leaves_the_old_data_for_the_next_start() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 async fn a_torn_last_frame_is_dropped() {
     let manager = Manager::unpack(1);
     let expected = manager.converted();
@@ -199,6 +204,7 @@ async fn a_torn_last_frame_is_dropped() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn later_segments_can_replace_uncommitted_entries() {
     let manager = Manager::unpack(1);
     let log = manager.old_log();
@@ -212,6 +218,7 @@ fn later_segments_can_replace_uncommitted_entries() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn a_demoted_manager_keeps_only_its_vote() {
     let manager = Manager::unpack(1);
     let old = manager.old_log().summary;
@@ -224,6 +231,7 @@ fn a_demoted_manager_keeps_only_its_vote() {
 }
 
 #[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 fn corrupt_incomplete_or_foreign_data_is_refused_and_left_unchanged() {
     let manager = Manager::unpack(1);
     let assert_refused = |node| {
