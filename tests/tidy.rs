@@ -1,5 +1,5 @@
 //! The shape of the source tree: who may import whom, how long a file may grow, which names and
-//! marks are refused. Read [`MAY_IMPORT`] top to bottom: it is the architecture.
+//! marks are refused. The import table is the code map in ARCHITECTURE.md.
 
 mod circles;
 mod manual;
@@ -11,104 +11,6 @@ use std::{
     fs,
     path::{Path, PathBuf},
 };
-
-/// Every crate of the firmware, and the crates of ours that it may import.
-const MAY_IMPORT: &[(&str, &[&str])] = &[
-    ("cluster", &[]),
-    ("planner", &["cluster"]),
-    ("peering", &["cluster"]),
-    ("containers", &["cluster"]),
-    ("images", &["cluster"]),
-    ("network", &["cluster"]),
-    ("host", &["cluster", "update"]),
-    ("workload", &["cluster", "containers", "images", "network"]),
-    (
-        "agent",
-        &["cluster", "planner", "peering", "containers", "images", "network", "host", "workload"],
-    ),
-    ("build", &["cluster", "containers", "images", "workload", "engine"]),
-    ("engine", &["cluster", "planner", "containers", "images", "network", "workload"]),
-    ("storage", &["cluster", "planner", "containers", "images", "engine"]),
-    ("manager", &["cluster", "planner", "peering"]),
-    // The API shows a board's containers and images as they are, without a copy of their types.
-    (
-        "api",
-        &[
-            "cluster",
-            "peering",
-            "containers",
-            "images",
-            "workload",
-            "agent",
-            "engine",
-            "build",
-            "storage",
-            "manager",
-            "compose",
-        ],
-    ),
-    (
-        "node",
-        &[
-            "cluster",
-            "planner",
-            "config",
-            "peering",
-            "containers",
-            "images",
-            "host",
-            "agent",
-            "engine",
-            "manager",
-        ],
-    ),
-    ("telemetry", &["cluster", "agent", "manager"]),
-    ("allocator", &[]),
-    ("threads", &[]),
-    ("durable", &[]),
-    ("units", &[]),
-    ("http", &[]),
-    ("config", &[]),
-    ("update", &["cluster"]),
-    ("compose", &[]),
-    // Not the API itself, which needs Linux.
-    (
-        "client",
-        &["cluster", "planner", "compose", "update", "images", "host", "config", "api-json"],
-    ),
-    ("lab", &["network", "client"]),
-    (
-        "bramble",
-        &[
-            "cluster",
-            "planner",
-            "peering",
-            "containers",
-            "images",
-            "network",
-            "host",
-            "workload",
-            "agent",
-            "engine",
-            "build",
-            "storage",
-            "manager",
-            "api",
-            "node",
-            "telemetry",
-            "config",
-            "update",
-            "compose",
-            "client",
-            "lab",
-            "allocator",
-            "threads",
-            "durable",
-            "units",
-            "http",
-        ],
-    ),
-];
 
 /// Crates whose name may stand in few places, and why.
 const CONFINED: &[(&str, &[&str], &str)] = &[
@@ -150,53 +52,39 @@ const FILE_LINES_MAX: usize = 500;
 
 #[test]
 fn crates_import_only_what_the_architecture_allows() {
+    let mut table = import_table();
     for entry in fs::read_dir(root().join("firmware")).expect("firmware/ is there") {
         let folder = entry.expect("an entry").path();
-        let name = folder.file_name().and_then(|name| name.to_str()).expect("a name").to_owned();
-        let (_, allowed) = MAY_IMPORT
-            .iter()
-            .find(|(krate, _)| *krate == name)
-            .unwrap_or_else(|| panic!("firmware/{name} is not in MAY_IMPORT"));
+        let name = folder.file_name().and_then(|name| name.to_str()).expect("a name");
+        let allowed = table.remove(name).unwrap_or_else(|| panic!("ARCHITECTURE.md: no {name}/"));
         let manifest = fs::read_to_string(folder.join("Cargo.toml")).expect("a manifest");
         let product = manifest.split("[dev-dependencies]").next().unwrap_or_default();
         for import in product.lines().filter_map(|line| line.strip_prefix("bramble-")) {
             let import = import.split(['.', ' ', '=']).next().unwrap_or_default();
             let is_for_tokio = import == "threads" && product.contains("\ntokio");
             let is_base = is_for_tokio || ["durable", "units", "http"].contains(&import);
-            assert!(is_base || allowed.contains(&import), "{name} must not import {import}");
+            assert!(is_base || allowed.contains(import), "{name} must not import {import}");
         }
     }
+    assert!(table.is_empty(), "ARCHITECTURE.md shows crates that do not exist: {table:?}");
 }
 
-/// People read the same table in ARCHITECTURE.md; there, `edge` means every crate of that ring.
-#[test]
-fn the_architecture_shows_who_may_import_whom() {
+/// The crates that each crate may import. A ring's name stands for all of its crates.
+fn import_table() -> BTreeMap<String, BTreeSet<String>> {
     let text = fs::read_to_string(root().join("ARCHITECTURE.md")).expect("it is there");
     let mut lines = text.lines().skip_while(|line| !line.contains("may import"));
-    let header = lines.next().expect("a table");
-    let from = header.find("may import").expect("its column");
-    let mut rows = BTreeMap::new();
+    let from = lines.next().and_then(|header| header.find("may import")).expect("a table");
+    let mut rows = Vec::new();
     for line in lines.take_while(|line| line.starts_with("  ")) {
-        let (name, ring) = line[..from].split_once('/').expect("a folder and its ring");
-        rows.insert(
-            name.trim(),
-            (ring.trim(), line[from..].split("  ").next().unwrap_or_default()),
-        );
+        let (name, ring) = line[..from].split_once('/').expect("a directory and its ring");
+        rows.push((name.trim(), ring.trim(), line[from..].split("  ").next().unwrap_or_default()));
     }
-    let edge = rows.iter().filter(|(_, (ring, _))| *ring == "edge").map(|(name, _)| *name);
-    for (krate, allowed) in MAY_IMPORT {
-        let (_, shown) = rows.get(krate).unwrap_or_else(|| panic!("ARCHITECTURE.md: no {krate}/"));
-        let shown = shown.split_whitespace().flat_map(|word| match word {
-            "-" | "+" => Vec::new(),
-            "all" => rows.keys().copied().filter(|name| name != krate).collect(),
-            "edge" => edge.clone().collect(),
-            name => vec![name],
-        });
-        let (shown, allowed): (BTreeSet<_>, BTreeSet<_>) =
-            (shown.collect(), allowed.iter().copied().collect());
-        assert_eq!(shown, allowed, "ARCHITECTURE.md and MAY_IMPORT differ about {krate}");
-    }
-    assert_eq!(rows.len(), MAY_IMPORT.len(), "ARCHITECTURE.md shows crates that are not there");
+    let allowed = |words: &str| {
+        let is_named = |name, ring| words.split(' ').any(|it| [name, ring, "all"].contains(&it));
+        let named = rows.iter().filter(|(name, ring, _)| is_named(*name, *ring));
+        named.map(|(name, ..)| (*name).to_owned()).collect()
+    };
+    rows.iter().map(|(name, _, words)| ((*name).to_owned(), allowed(words))).collect()
 }
 
 #[test]
@@ -272,7 +160,7 @@ fn no_file_has_marks_of_unfinished_work() {
 
 #[test]
 fn every_crate_opens_with_what_it_owns() {
-    for (krate, _) in MAY_IMPORT {
+    for krate in import_table().keys() {
         let folder = root().join("firmware").join(krate).join("src");
         let path =
             [folder.join("lib.rs"), folder.join("main.rs")].into_iter().find(|path| path.exists());
@@ -284,7 +172,7 @@ fn every_crate_opens_with_what_it_owns() {
 
 #[test]
 fn unsafe_code_is_only_where_the_kernel_demands_it() {
-    for (krate, _) in MAY_IMPORT {
+    for krate in import_table().keys() {
         if ["allocator", "host", "containers", "network"].contains(krate) {
             continue;
         }

@@ -1,6 +1,5 @@
 //! `/bramble/accesses`: the computers that are no boards and may use this API.
 
-pub mod json;
 pub(crate) mod token;
 
 use std::{sync::Arc, time::Duration};
@@ -12,6 +11,10 @@ use axum::{
     http::{HeaderMap, Method, StatusCode},
     routing::{delete, get, post},
 };
+use bramble_api_types::{
+    access::{Bundle, NewAccess},
+    json::{InvalidField, rfc3339},
+};
 use bramble_cluster::{Access, AccessId, Command, Digest, Version};
 use bramble_peering::{
     access::{Credentials, pem},
@@ -19,15 +22,11 @@ use bramble_peering::{
 };
 use serde_json::{Value, json};
 
-use self::{
-    json::{Bundle, NewAccess},
-    token::token_digest,
-};
+use self::token::token_digest;
 use crate::{
     api::Api,
     body,
     error::ApiError,
-    json::{InvalidField, rfc3339},
     leader,
     random::random,
     routes::{Answerer, Right, Routes},

@@ -8,12 +8,12 @@ use axum::{
     http::StatusCode,
     routing::{get, post},
 };
+use bramble_api_types::live as json;
 use bramble_peering::Applicant;
 
 use crate::{
     api::Api,
     error::ApiError,
-    live::json,
     routes::{Answerer, Routes},
 };
 

@@ -13,17 +13,18 @@ use axum::{
     extract::{Path, State},
     routing::{get, post, put},
 };
+use bramble_api_types::volume::FinishedBackup;
 use bramble_storage::backup::{ServiceRules, service_rules, targets};
 
-pub use self::cluster_access::backups;
 use crate::{
     api::Api,
     error::ApiError,
     lookup,
     parameters::{Parameters, parameter},
     routes::{Answerer, Routes},
-    volumes::listed::FinishedBackup,
 };
+
+pub use self::cluster_access::backups;
 
 pub(crate) fn routes() -> Routes {
     Routes::answered_by(Answerer::NamedBoard)

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
+use bramble_api_types::swarm::JoinTokens;
 use bramble_cluster::{
     Applied, Cluster as ClusterObject, ClusterState, Command, NodeId, Outcome, Timestamp, Vitals,
 };
@@ -9,10 +10,7 @@ use bramble_manager::{Dial, Leadership, Manager, consensus::ProposeError, why::D
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
-use crate::{
-    error::ApiError, events::feed::Feed, pool::Pool, services::written::WrittenServices,
-    swarm::json::JoinTokens,
-};
+use crate::{error::ApiError, events::feed::Feed, pool::Pool, services::written::WrittenServices};
 
 /// What the boards' sensors say, by node; empty where this board cannot know.
 pub type ReadVitals = Arc<dyn Fn() -> BTreeMap<NodeId, Vitals> + Send + Sync>;

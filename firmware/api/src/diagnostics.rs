@@ -2,8 +2,6 @@
 //!
 //! The named node responds from what it has, so neither route needs a leader or a cluster.
 
-pub mod json;
-
 use std::{convert::Infallible, fmt, sync::Arc, time::Duration};
 
 use async_trait::async_trait;
@@ -15,16 +13,18 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
+use bramble_api_types::{
+    diagnostics::{LogLine, NodeReport},
+    json::InvalidField,
+};
 use bramble_engine::Engine;
 use futures_util::{StreamExt, stream::BoxStream};
 
-use self::json::{LogLine, NodeReport};
 use crate::{
     api::Api,
     board::BoardError,
     cluster::Cluster,
     error::ApiError,
-    json::InvalidField,
     membership::Membership,
     metrics,
     operating_system::OperatingSystem,

@@ -1,7 +1,5 @@
 //! `/secrets` and `/configs`: what containers get as files. What is in a secret, no answer says.
 
-pub mod json;
-
 use std::sync::Arc;
 
 use axum::{
@@ -11,9 +9,9 @@ use axum::{
     http::{HeaderMap, StatusCode},
     routing::{delete, get, post},
 };
+use bramble_api_types::document::{Comparison, Document, DocumentCreated, DocumentSpec};
 use bramble_cluster::{Command, DocumentId, DocumentKind};
 
-use self::json::{Comparison, Document, DocumentCreated, DocumentSpec};
 use crate::{
     api::Api,
     body,

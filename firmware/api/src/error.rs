@@ -6,12 +6,13 @@ use axum::{
     http::{HeaderName, StatusCode},
     response::{IntoResponse, Response},
 };
+use bramble_api_types::json::InvalidField;
 use bramble_cluster::{Kind, Rejection, chain};
 use bramble_engine::{CreateNetworkError, EngineError, JoinError, RemoveNetworkError};
 use bramble_manager::consensus::ProposeError;
 use serde_json::json;
 
-use crate::{board::BoardError, json::InvalidField};
+use crate::board::BoardError;
 
 /// Why a request cannot be done.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

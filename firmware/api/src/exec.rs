@@ -17,13 +17,13 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
+use bramble_api_types::frames::{Channel, frame};
 use bramble_cluster::{ContainerId, chain};
 use bramble_containers::{CallError, ExecRequest, Refusal};
 use bramble_engine::{Engine, Event};
 use serde_json::{Value, json};
 use tokio::io::{AsyncWriteExt, duplex};
 
-pub use self::record::Execs;
 use self::{
     conversation::{Streams, converse},
     record::{Exec, Progress},
@@ -36,12 +36,13 @@ use crate::{
     detach::Detaching,
     error::ApiError,
     forward::{self, FORWARDED},
-    frames::{Channel, frame},
     hijack::{Line, Shape, hijack, join},
     parameters::{Parameters, parameter},
     routes::{Answerer, Routes},
     websocket,
 };
+
+pub use self::record::Execs;
 
 /// Bytes that wait between an exec and its client.
 const WAITING: usize = 64 * 1_024;

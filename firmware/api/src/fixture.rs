@@ -17,6 +17,7 @@ use std::{
 };
 
 use axum::Router;
+use bramble_api_types::swarm::JoinTokens;
 use bramble_build::Builder;
 use bramble_cluster::{
     Cluster as ClusterObject, ClusterId, ClusterSpec, ClusterState, Command, Digest, Entry, Image,
@@ -34,10 +35,6 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::sync::{Notify, watch};
 
-pub(crate) use self::{
-    board::{FakeBoard, admission, node_id},
-    client::{Answer, Client, Following},
-};
 use crate::{
     api::Api,
     cluster::Cluster,
@@ -47,7 +44,11 @@ use crate::{
     owner::recognition::Owner,
     registry::uploads::Uploads,
     router::router,
-    swarm::json::JoinTokens,
+};
+
+pub(crate) use self::{
+    board::{FakeBoard, admission, node_id},
+    client::{Answer, Client, Following},
 };
 
 /// Bytes that a pipe between two boards holds.

@@ -4,8 +4,6 @@
 //! list is the same wherever it is asked for, and what is removed is removed everywhere. `?node=` asks
 //! for one board's. What they take is about a board's disk, so `/system/df` tells of one.
 
-pub mod json;
-
 pub(crate) mod bring;
 mod create;
 pub(crate) mod credentials;
@@ -32,12 +30,12 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{delete, get, post},
 };
+use bramble_api_types::image::ImageSummary;
 use bramble_cluster::{ImageName, chain};
 use bramble_images::ConfigError;
 use serde_json::{Value, json};
 
 use self::{
-    json::ImageSummary,
     known::{HELD, KnownImage, find, known},
     meaning::Meaning,
     removal::{NEEDED, Order},

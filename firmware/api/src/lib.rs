@@ -23,9 +23,6 @@
 
 #![forbid(unsafe_code)]
 
-pub mod frames;
-pub mod types;
-
 // Who the API is for and what it is on.
 mod api;
 mod backups;
@@ -39,13 +36,9 @@ mod admission;
 mod body;
 mod detach;
 mod error;
-mod escaping;
 mod filters;
 mod forward;
 mod hijack;
-mod json;
-#[expect(unreachable_pub, reason = "public in bramble-api-json")]
-mod label_warnings;
 mod leader;
 mod lookup;
 mod messages;
@@ -61,7 +54,6 @@ mod transfers;
 mod unsupported;
 mod volume_survey;
 mod websocket;
-mod words;
 
 // The nouns. Each has a line in `router`, too.
 mod absent;
@@ -115,7 +107,6 @@ pub use cluster::{Cluster, Propose, ReadVitals, WriteTokens};
 pub use connections::{Client, Connections, Limits, Opened};
 pub use diagnostics::{Diagnostics, NodeLogQuery, NodeLogSource, NodeLogStream, ReportSources};
 pub use error::ApiError;
-pub use escaping::escape;
 pub use exec::Execs;
 pub use forward::{FORWARDED, READ_ONLY};
 pub use images::meaning::newest_image;
@@ -136,7 +127,7 @@ pub use registry::{
 pub use remote::Remote;
 pub use router::router;
 pub use server::{ServeError, Socket};
-pub use stacks::{deploy_stack, deployment};
-pub use swarm::{json::JoinTokens, offer_shared_address};
+pub use stacks::deploy_stack;
+pub use swarm::offer_shared_address;
 pub use tls::serve_tls;
 pub use volumes::volume_reconciler;

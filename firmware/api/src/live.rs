@@ -2,8 +2,6 @@
 //!
 //! However many look, it is drawn once; while nobody does, not at all.
 
-pub mod json;
-
 mod drawing;
 mod picture;
 mod viewers;

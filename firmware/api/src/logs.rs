@@ -19,21 +19,22 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
+use bramble_api_types::frames::{Channel, frame};
 use bramble_cluster::TaskId;
 use bramble_containers::LogQuery;
 use futures_util::{StreamExt, stream};
 use tokio::sync::mpsc;
 
-pub(crate) use self::line::Style;
 use self::source::Subject;
 use crate::{
     api::Api,
     error::ApiError,
-    frames::{Channel, frame},
     lookup,
     parameters::{Parameters, flag, instant, parameter},
     routes::{Answerer, Routes},
 };
+
+pub(crate) use self::line::Style;
 
 /// Frames that may wait for a slow client.
 const FRAMES: usize = 256;

@@ -2,15 +2,13 @@
 
 use std::sync::Arc;
 
+use bramble_api_types::builtin::{self, BUILTIN, Builtin};
 use bramble_cluster::{
     ClusterState, Document, DocumentId, DocumentKind, Image, ImageName, Network, Node, NodeId,
     Service, ServiceId, Task, TaskId,
 };
 
-use crate::{
-    error::ApiError,
-    networks::builtin::{self, BUILTIN, Builtin},
-};
+use crate::error::ApiError;
 
 /// A network that a request names.
 #[derive(Debug, Clone, Copy)]

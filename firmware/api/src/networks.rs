@@ -1,11 +1,6 @@
 //! `/networks`: what containers reach each other by. Each board has some of its own, for containers that are
 //! its own; others span the cluster. A board answers for its own, and asks the leader for the rest.
 
-pub mod attachment;
-pub mod json;
-
-pub(crate) mod builtin;
-
 mod own;
 mod request;
 mod shared;
@@ -20,14 +15,16 @@ use axum::{
     http::{HeaderMap, Method, Request, StatusCode},
     routing::{delete, get, post},
 };
+use bramble_api_types::{
+    builtin::BUILTIN,
+    network::{Network, NetworkCreated, NetworksPruned},
+};
 use bramble_cluster::Rejection;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use tower::ServiceExt;
 
 use self::{
-    builtin::BUILTIN,
-    json::{Network, NetworkCreated, NetworksPruned},
     request::Wanted,
     shared::{FILTERS, PRUNE_FILTERS, founded, is_admitted},
 };

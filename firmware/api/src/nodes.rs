@@ -1,7 +1,5 @@
 //! `/nodes`: the boards that are members.
 
-pub mod json;
-
 use std::sync::Arc;
 
 use axum::{
@@ -11,10 +9,13 @@ use axum::{
     http::{HeaderMap, StatusCode},
     routing::{delete, get, post},
 };
+use bramble_api_types::{
+    node::{ManagerStatus, Node, NodeSpec, is_manager, shown_role},
+    words::word,
+};
 use bramble_cluster::{ClusterState, Command, NodeState, Role};
 use bramble_manager::Leadership;
 
-use self::json::{ManagerStatus, Node, NodeSpec, is_manager, shown_role};
 use crate::{
     api::Api,
     body,
@@ -25,7 +26,6 @@ use crate::{
     parameters::{Parameters, flag, parameter, version},
     routes::{Answerer, Routes},
     swarm::authority,
-    words::word,
 };
 
 const FILTERS: [&str; 7] =

@@ -1,12 +1,10 @@
 //! What the API needs of the board's operating system.
 
 use async_trait::async_trait;
+use bramble_api_types::os::{OsProgress, OsStatus};
 use tokio::sync::mpsc;
 
-use crate::{
-    board::{Archive, BoardError},
-    os::json::{OsProgress, OsStatus},
-};
+use crate::board::{Archive, BoardError};
 
 /// The operating system that a board runs.
 #[async_trait]

@@ -1,8 +1,6 @@
 //! `/bramble/os` and `/bramble/power`: the operating system and the power of this board, or of
 //! another one by `?node=`.
 
-pub mod json;
-
 use std::sync::Arc;
 
 use axum::{
@@ -13,12 +11,12 @@ use axum::{
     response::Response,
     routing::{get, post},
 };
+use bramble_api_types::os::{OsProgress, OsStatus};
 use bramble_cluster::NodeId;
 use futures_util::TryStreamExt;
 use tokio::sync::mpsc;
 use tokio_util::io::{ReaderStream, StreamReader};
 
-use self::json::{OsProgress, OsStatus};
 use crate::{
     api::Api,
     board::Archive,

@@ -15,6 +15,15 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
+use bramble_api_types::{
+    image::ImageSummary,
+    json::rfc3339,
+    live::Readings,
+    service::{Service, ServiceStatus},
+    swarm::Swarm,
+    task::Task,
+    words::word,
+};
 use bramble_cluster::{NodeId, Vitals};
 use futures_util::stream;
 use serde_json::{Value, json};
@@ -22,16 +31,9 @@ use serde_json::{Value, json};
 use crate::{
     api::Api,
     containers,
-    images::json::ImageSummary,
-    json::rfc3339,
-    live::json::Readings,
     membership::Standing,
     nodes,
     routes::{Answerer, Routes},
-    services::json::{Service, ServiceStatus},
-    swarm::json::Swarm,
-    tasks::json::Task,
-    words::word,
 };
 
 /// Between two messages of the live stream: a person sees no more.

@@ -15,12 +15,13 @@ use axum::{
     http::{HeaderMap, Method, StatusCode},
     routing::{get, post},
 };
+use bramble_api_types::access::Bundle;
 use bramble_cluster::Command;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::{
-    access::{self, json::Bundle},
+    access,
     api::Api,
     body,
     error::ApiError,

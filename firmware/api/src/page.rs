@@ -21,11 +21,11 @@ use axum::{
     response::{Html, IntoResponse, Response},
     routing::{get, post},
 };
+use bramble_api_types::access::Bundle;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::{
-    access::json::Bundle,
     api::Api,
     connections::Client,
     error::ApiError,

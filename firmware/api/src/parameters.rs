@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use axum::extract::Query;
+use bramble_api_types::json::InvalidField;
 use bramble_cluster::{Timestamp, Version};
 
-use crate::{error::ApiError, json::InvalidField};
+use crate::error::ApiError;
 
 /// Parameters behind the `?`.
 pub(crate) type Parameters = Query<BTreeMap<String, String>>;

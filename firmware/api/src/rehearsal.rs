@@ -1,7 +1,5 @@
 //! `/bramble/rehearsal`: what would become of the cluster if boards were lost. Nothing is changed.
 
-pub mod json;
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -12,19 +10,22 @@ use axum::{
     extract::{RawQuery, State},
     routing::get,
 };
+use bramble_api_types::{
+    rehearsal::{Move, Rehearsal, Volume, Wait},
+    volume::ListedVolume,
+};
 use bramble_cluster::{ClusterState, NodeId, Role, counted};
 use bramble_manager::rehearsal::{Rehearsal as Rehearsed, rehearse};
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 
-use self::json::{Move, Rehearsal, Volume, Wait};
 use crate::{
     api::Api,
     error::ApiError,
     leader, lookup,
     parameters::every,
     routes::{Answerer, Routes},
-    volumes::{everywhere, listed::ListedVolume},
+    volumes::everywhere,
 };
 
 /// One at a time: each keeps a processor busy, and one of few threads.

@@ -1,13 +1,6 @@
 //! `/services`: what people want to run.
 
-pub mod container;
 pub(crate) mod data;
-pub mod document;
-pub mod endpoint;
-pub mod json;
-pub mod mount;
-mod privileges;
-pub mod task_spec;
 pub(crate) mod written;
 
 mod request;
@@ -22,17 +15,19 @@ use axum::{
     response::IntoResponse,
     routing::{delete, get, post},
 };
+use bramble_api_types::{
+    json::InvalidField,
+    service::{Service, ServiceCreated, ServiceStatus},
+};
 use bramble_cluster::{Applied, ClusterState, Command, Content, Kind, Rejection, ServiceId};
 use serde_json::{Value, json};
 
-use self::json::{Service, ServiceCreated, ServiceStatus};
 use crate::{
     api::Api,
     body,
     error::ApiError,
     filters::Filters,
     images::{credentials, meaning},
-    json::InvalidField,
     leader, lookup,
     parameters::{Parameters, flag, parameter, version},
     random::random,

@@ -1,14 +1,7 @@
 //! `/bramble/stacks`: whole applications from Compose files. A board that is sent one makes the same requests
 //! of the API as `bramble stack deploy` does.
 
-#[expect(dead_code, unreachable_pub, reason = "clients use the rest through bramble-api-json")]
-pub(crate) mod content;
-pub mod deployment;
-pub mod json;
-
 mod layout;
-#[expect(unreachable_pub, reason = "public in bramble-api-json")]
-mod preparation;
 mod sent;
 mod upload;
 
@@ -22,18 +15,18 @@ use axum::{
     middleware::map_request,
     routing::{get, post},
 };
+use bramble_api_types::stack::{
+    ListedStack, StackChange, StackPlan,
+    deployment::{Preview, Requests, existing, preview, stacks, take},
+    preparation::prepare,
+};
 use bramble_compose::{
     ComposeError,
     stack::{Existing, Stack, Step, plan, removal},
 };
 use serde_json::Value;
 
-use self::{
-    deployment::{Preview, Requests, existing, preview, stacks, take},
-    json::{ListedStack, StackChange, StackPlan},
-    preparation::prepare,
-    sent::Sent,
-};
+use self::sent::Sent;
 use crate::{
     admission::admitted,
     api::Api,

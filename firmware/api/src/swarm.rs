@@ -1,7 +1,5 @@
 //! `/swarm`: the cluster as one object, and how a board comes into it and out of it.
 
-pub mod json;
-
 pub(crate) mod authority;
 
 mod init;
@@ -10,7 +8,6 @@ mod keys;
 mod leave;
 pub(crate) mod lock;
 mod members;
-mod settings;
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -24,10 +21,10 @@ use axum::{
     http::{HeaderMap, Method, StatusCode},
     routing::{get, post},
 };
+use bramble_api_types::swarm::{Swarm, SwarmSpec};
 use bramble_cluster::{ClusterState, Command, Version};
 use serde_json::{Value, json};
 
-use self::json::{Swarm, SwarmSpec};
 use crate::{
     api::Api,
     body,

@@ -12,6 +12,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
+use bramble_api_types::{node::is_manager, swarm::Swarm};
 use bramble_cluster::{ClusterState, NodeId, Role};
 use serde_json::Value;
 
@@ -23,9 +24,7 @@ use crate::{
     error::ApiError,
     leader, lookup,
     membership::Standing,
-    nodes::json::is_manager,
     routes::{Answerer, Right, Routes},
-    swarm::json::Swarm,
 };
 
 /// The cluster's part of `/info`, for boards without its state.

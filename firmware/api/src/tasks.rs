@@ -1,7 +1,5 @@
 //! `/tasks`: each run of a service's container.
 
-pub mod json;
-
 use std::sync::Arc;
 
 use axum::{
@@ -10,9 +8,12 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
+use bramble_api_types::{
+    task::{Task, name_in_service},
+    words::word,
+};
 use bramble_cluster::{ClusterState, DesiredState, Labels, Service, TaskSpec};
 
-use self::json::{Task, name_in_service};
 use crate::{
     api::Api,
     error::ApiError,
@@ -20,7 +21,6 @@ use crate::{
     lookup,
     parameters::{Parameters, parameter},
     routes::{Answerer, Routes},
-    words::word,
 };
 
 const FILTERS: [&str; 8] =

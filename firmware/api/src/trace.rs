@@ -4,8 +4,6 @@
 //! The leader says where requests should go ([`way`]); the board that is asked compares that with the map
 //! that its network is made from, and tries to connect ([`findings`]).
 
-pub mod json;
-
 mod findings;
 mod way;
 
@@ -17,12 +15,12 @@ use std::{
 };
 
 use axum::{Json, body::Body, extract::State, http::Method, routing::get};
+use bramble_api_types::trace::Trace;
 use bramble_cluster::{PortConfig, PublishMode};
 use futures_util::{StreamExt, stream};
 
 use self::{
     findings::{Findings, Tried},
-    json::Trace,
     way::Way,
 };
 use crate::{

@@ -14,6 +14,7 @@ use axum::{
     extract::{Request, State},
     http::{HeaderMap, StatusCode, header},
 };
+use bramble_api_types::stack::content::inode_identity;
 use bramble_cluster::{DIRECTORY_LABEL, Labels, NodeId, NodeState};
 use bramble_containers::{Layout, host_path};
 use futures_util::future::join_all;
@@ -26,7 +27,6 @@ use crate::{
     body::{self, JSON_BYTES},
     error::ApiError,
     forward, others,
-    stacks::content::inode_identity,
 };
 
 /// Only nodes ask this route. The response holds driver options, which can contain passwords.
@@ -61,9 +61,9 @@ pub(crate) struct Report {
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct FoundVolume {
     pub(crate) name: String,
-    #[serde(deserialize_with = "crate::json::nullable")]
+    #[serde(deserialize_with = "bramble_api_types::json::nullable")]
     pub(crate) labels: Labels,
-    #[serde(deserialize_with = "crate::json::nullable")]
+    #[serde(deserialize_with = "bramble_api_types::json::nullable")]
     pub(crate) options: Labels,
     /// Lists the files that the last delivery did not write; empty if there are none.
     pub(crate) skipped: String,

@@ -5,7 +5,6 @@ pub(crate) mod catalog;
 pub(crate) mod everywhere;
 pub(crate) mod files;
 mod json;
-pub mod listed;
 mod migration;
 mod transport;
 
@@ -21,12 +20,12 @@ use axum::{
     http::{HeaderMap, StatusCode},
     routing::{delete, get, post},
 };
+use bramble_api_types::task::name_in_service;
 use bramble_containers::{ANONYMOUS_LABEL, CreateVolumeError, VolumeError};
 use bramble_engine::Event;
 use bramble_manager::volumes::is_needed;
 
 use self::json::{NewVolume, UsageData, VolumeList, VolumesPruned};
-pub use self::transport::volume_reconciler;
 use crate::{
     api::Api,
     body,
@@ -34,9 +33,10 @@ use crate::{
     filters::Filters,
     parameters::{Parameters, flag, parameter},
     routes::{Answerer, Routes},
-    tasks::json::name_in_service,
     unsupported,
 };
+
+pub use self::transport::volume_reconciler;
 
 const FILTERS: [&str; 4] = ["dangling", "driver", "label", "name"];
 const PRUNE_FILTERS: [&str; 3] = ["all", "label", "label!"];

@@ -1,21 +1,21 @@
 //! `/bramble/why`: why a service, a task or a board is as it is.
 
-pub mod json;
-
 use std::sync::Arc;
 
 use axum::{Json, extract::State, routing::get};
+use bramble_api_types::{
+    json::rfc3339,
+    why::{Decision, Fact, Why},
+};
 use bramble_cluster::{ClusterState, DesiredState, Node, Service, Slot, Task};
 use bramble_manager::{
     Subject,
     why::{self, Explanation},
 };
 
-use self::json::{Decision, Fact, Why};
 use crate::{
     api::Api,
     error::ApiError,
-    json::rfc3339,
     leader, lookup,
     parameters::{Parameters, parameter},
     routes::{Answerer, Routes},

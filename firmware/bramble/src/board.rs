@@ -11,8 +11,8 @@ use async_trait::async_trait;
 use bramble_agent::{Agent, LocalContainer};
 use bramble_api::{
     Archive, Board, BoardError, Containers, Facts, Log, OperatingSystem, Power, StartedExec,
-    types::os::{OsProgress, OsStatus},
 };
+use bramble_api_types::os::{OsProgress, OsStatus};
 use bramble_cluster::{ContainerId, Metric, NetworkMap, TaskId};
 use bramble_config::Config;
 use bramble_containers::{

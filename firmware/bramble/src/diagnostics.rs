@@ -13,10 +13,10 @@ use async_trait::async_trait;
 use bramble_api::{
     Board, BoardError, Containers, Diagnostics, NodeLogQuery, NodeLogSource, NodeLogStream,
     ReportSources, Standing,
-    types::diagnostics::{
-        ClusterSummary, ContainerSummary, HardwareRow, HardwareStatus, HealthWarning,
-        MembershipReport, NodeReport, Peer,
-    },
+};
+use bramble_api_types::diagnostics::{
+    ClusterSummary, ContainerSummary, HardwareRow, HardwareStatus, HealthWarning, MembershipReport,
+    NodeReport, Peer,
 };
 use bramble_cluster::NodeId;
 use bramble_engine::Container;

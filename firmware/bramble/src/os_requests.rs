@@ -5,7 +5,8 @@ use axum::{
     body::{Body, Bytes, to_bytes},
     http::Request,
 };
-use bramble_api::{Archive, JSON_BYTES, Router, system_of, types::os::OsProgress};
+use bramble_api::{Archive, JSON_BYTES, Router, system_of};
+use bramble_api_types::os::OsProgress;
 use bramble_cluster::NodeId;
 use bramble_node::os_rollout::Nodes;
 use bramble_planner::os_update::System;

@@ -15,10 +15,8 @@ use std::{
     time::Duration,
 };
 
-use bramble_api::{
-    Archive, BoardError, Power,
-    types::os::{OsFailure, OsProgress, OsStatus},
-};
+use bramble_api::{Archive, BoardError, Power};
+use bramble_api_types::os::{OsFailure, OsProgress, OsStatus};
 use bramble_cluster::{chain, format::Vocabulary};
 use bramble_host::{
     Sources,

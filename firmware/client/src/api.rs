@@ -9,8 +9,7 @@ mod outcome;
 use std::{collections::BTreeMap, path::Path};
 
 use anyhow::{Context, Result, anyhow};
-use bramble_api_json::deployment::Requests;
-pub(crate) use bramble_api_json::escape;
+use bramble_api_types::stack::deployment::Requests;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, combinators::BoxBody};
 use hyper::{Method, Request, Response, StatusCode, body::Incoming, header};
@@ -18,8 +17,11 @@ use hyper_util::rt::TokioIo;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
-pub(crate) use self::outcome::read;
 use crate::{address::Address, disconnect};
+
+pub(crate) use bramble_api_types::escape;
+
+pub(crate) use self::outcome::read;
 
 /// What a request carries.
 pub(crate) type Body = BoxBody<Bytes, std::io::Error>;

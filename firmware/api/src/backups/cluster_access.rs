@@ -8,6 +8,7 @@ use axum::{
     extract::Request,
     http::{Method, StatusCode},
 };
+use bramble_api_types::volume::FinishedBackup;
 use bramble_cluster::{
     BackupName, ClusterState, Command, DesiredState, NetworkMap, NodeId, TaskId,
 };
@@ -17,10 +18,7 @@ use bramble_storage::backup::{
 };
 use serde::de::DeserializeOwned;
 
-use crate::{
-    api::Api, error::ApiError, forward, leader, routes::Right, transfers::streamed,
-    volumes::listed::FinishedBackup,
-};
+use crate::{api::Api, error::ApiError, forward, leader, routes::Right, transfers::streamed};
 
 /// The backup operations of the node that serves `api`.
 pub fn backups(api: &Arc<Api>) -> Backups {

@@ -12,6 +12,7 @@ use axum::{
     http::{Method, StatusCode},
     response::{IntoResponse, Response},
 };
+use bramble_api_types::volume::VOLUME_ID_HEADER;
 use bramble_cluster::{BackupKind, BackupName, ParseIdError};
 use bramble_engine::Event;
 use bramble_storage::backup::RestoreOptions;
@@ -26,7 +27,6 @@ use crate::{
     forward, leader,
     parameters::{Parameters, flag, parameter},
     transfers::reader,
-    volumes::listed::VOLUME_ID_HEADER,
 };
 
 pub(super) async fn restore(

@@ -12,6 +12,10 @@ use axum::{
     extract::{Path, State},
     http::Method,
 };
+use bramble_api_types::{
+    json::rfc3339,
+    volume::{BackupFile, BackupList, FinishedBackup},
+};
 use bramble_cluster::{BackupName, BackupTarget, NodeId};
 use bramble_storage::backup::{Deposit, StoredBackup, series_of, targets};
 use futures_util::future::join_all;
@@ -22,11 +26,9 @@ use crate::{
     api::Api,
     error::ApiError,
     forward,
-    json::rfc3339,
     others::others,
     parameters::{Parameters, parameter},
     transfers::{reader_with_timeout, streamed},
-    volumes::listed::{BackupFile, BackupList, FinishedBackup},
 };
 
 const LIST_TIMEOUT: Duration = Duration::from_secs(30);

@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bramble_api_types::json::InvalidField;
 use bramble_build::{BuildRequest, RunNetwork, Surroundings, parse_platform};
 use bramble_cluster::{ResourceLimits, Ulimit, chain};
 use serde::{Deserialize, de::DeserializeOwned};
 
-use crate::{error::ApiError, json::InvalidField};
+use crate::error::ApiError;
 
 /// What says nothing here: how the client shows it, and what is always so.
 const IGNORED: [&str; 6] = ["version", "rm", "forcerm", "buildid", "session", "isolation"];

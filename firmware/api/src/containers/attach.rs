@@ -8,6 +8,7 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
+use bramble_api_types::frames::{Channel, frame};
 use bramble_containers::{Attached, Input, LogQuery, LogReader, LogStream};
 use bramble_engine::Conversation;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split};
@@ -17,7 +18,6 @@ use crate::{
     api::Api,
     detach::Detaching,
     error::ApiError,
-    frames::{Channel, frame},
     hijack::{Line, Shape, hijack},
     parameters::{Parameters, flag, parameter},
     websocket,

@@ -8,6 +8,7 @@ use axum::{
     extract::State,
     http::{HeaderMap, StatusCode},
 };
+use bramble_api_types::{LabelTarget, label_warnings};
 use bramble_build::parse_platform;
 use bramble_cluster::{Platform, chain};
 use bramble_engine::Asked;
@@ -19,7 +20,6 @@ use crate::{
     body::{self, read},
     error::ApiError,
     images::bring::bring,
-    label_warnings::{LabelTarget, label_warnings},
     parameters::{Parameters, parameter},
     unsupported::leftovers,
 };

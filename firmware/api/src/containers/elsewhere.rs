@@ -8,6 +8,7 @@ use axum::{
     middleware::Next,
     response::{IntoResponse, Response},
 };
+use bramble_api_types::task::name_in_service;
 use bramble_cluster::{NetworkMap, NodeId};
 use futures_util::future::join_all;
 use tokio::time::timeout;
@@ -19,7 +20,6 @@ use crate::{
     forward::{self, FORWARDED},
     lookup,
     parameters::{Parameters, parameter},
-    tasks::json::name_in_service,
 };
 
 /// How long the other boards have to say whether they have a container.

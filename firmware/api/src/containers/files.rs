@@ -12,6 +12,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
+use bramble_api_types::json::rfc3339;
 use bramble_cluster::{Timestamp, chain};
 use bramble_containers::ContainerRoot;
 use bramble_images::{DifferenceKind, FileInfo, Files, FilesError, Unpacking};
@@ -21,7 +22,6 @@ use super::subject::Subject;
 use crate::{
     api::Api,
     error::ApiError,
-    json::rfc3339,
     parameters::{Parameters, flag, parameter},
     transfers::{archive, on_thread, reader},
 };

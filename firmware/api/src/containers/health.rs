@@ -1,10 +1,11 @@
 //! Whether containers work, as Docker writes it.
 
+use bramble_api_types::json::rfc3339;
 use bramble_cluster::ContainerId;
 use bramble_containers::{Checkup, Health, Probe};
 use serde_json::{Value, json};
 
-use crate::{api::Api, json::rfc3339};
+use crate::api::Api;
 
 /// Docker's word for it.
 pub(super) const fn word(health: Health) -> &'static str {

@@ -7,6 +7,7 @@ use axum::{
     extract::{Path, State},
 };
 use bramble_agent::LocalContainer;
+use bramble_api_types::{json::rfc3339, mount::Mount};
 use bramble_cluster::{Labels, TaskSpec, Timestamp};
 use bramble_containers::ContainerState;
 use bramble_engine::{Container, Engine, Phase};
@@ -19,7 +20,7 @@ use super::{
     networking,
     subject::Subject,
 };
-use crate::{api::Api, error::ApiError, json::rfc3339, services::mount::Mount};
+use crate::{api::Api, error::ApiError};
 
 /// What Docker says where nothing was asked for.
 const NEVER: &str = "0001-01-01T00:00:00Z";

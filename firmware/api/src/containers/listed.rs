@@ -8,6 +8,7 @@ use std::{
 };
 
 use bramble_agent::LocalContainer;
+use bramble_api_types::{builtin, task::name_in_service, words::word};
 use bramble_cluster::{
     AssignedTask, ClusterState, ContainerNetwork, ImageName, Labels, NetworkMap, NodeId,
     PublishMode, Timestamp,
@@ -17,10 +18,7 @@ use bramble_engine::{Container, Engine, Phase};
 use serde_json::{Value, json};
 
 use super::{health, mounts, networking, now};
-use crate::{
-    api::Api, error::ApiError, filters::Filters, networks::builtin, tasks::json::name_in_service,
-    words::word,
-};
+use crate::{api::Api, error::ApiError, filters::Filters};
 
 /// What a list can be narrowed to.
 pub(super) const FILTERS: [&str; 16] = [

@@ -1,5 +1,6 @@
 //! What the containers of this board use, by the names that cAdvisor gave it: dashboards look for those.
 
+use bramble_api_types::service::STACK_LABEL;
 use bramble_cluster::{Metric, whole};
 use bramble_containers::{Process, Usage};
 
@@ -8,7 +9,7 @@ use super::{
     now,
     subject::Subject,
 };
-use crate::{api::Api, services::json::STACK_LABEL};
+use crate::api::Api;
 
 /// Containers that are told of; each has some thirty numbers.
 const CONTAINERS: usize = 500;

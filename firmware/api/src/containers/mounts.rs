@@ -3,11 +3,10 @@
 use std::path::Path;
 
 use bramble_agent::LocalContainer;
+use bramble_api_types::words::word;
 use bramble_cluster::{Mount, MountKind, Propagation};
 use bramble_engine::{Container, Engine, MountPoint, MountType};
 use serde_json::{Value, json};
-
-use crate::words::word;
 
 /// The mounts of a board's own container. Memory that was asked for in short is not among it, as in Docker.
 pub(super) fn mounts(engine: &Engine, container: &Container) -> Vec<Value> {

@@ -2,10 +2,9 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
+use bramble_api_types::builtin;
 use bramble_engine::{Container, Networks};
 use serde_json::{Value, json};
-
-use crate::networks::builtin;
 
 /// The networks of a container by name, and its place on each.
 pub(super) fn networks(networks: &Networks, container: &Container) -> BTreeMap<String, Value> {

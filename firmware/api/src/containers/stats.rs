@@ -9,6 +9,7 @@ use axum::{
     http::header,
     response::{IntoResponse, Response},
 };
+use bramble_api_types::json::{nanoseconds, rfc3339};
 use bramble_cluster::Timestamp;
 use bramble_containers::{Traffic, Usage};
 use futures_util::stream;
@@ -18,7 +19,6 @@ use super::{now, subject::Subject};
 use crate::{
     api::Api,
     error::ApiError,
-    json::{nanoseconds, rfc3339},
     parameters::{Parameters, flag, parameter},
 };
 

@@ -6,13 +6,14 @@ use std::{
 };
 
 use bramble_agent::LocalContainer;
+use bramble_api_types::task::name_in_service;
 use bramble_cluster::ContainerId;
 use bramble_containers::{ContainerRoot, ContainerState, identity};
 use bramble_engine::{Container, EngineError};
 use bramble_workload::{Config, EffectiveSpec};
 
 use super::listed::{Listed, setting};
-use crate::{api::Api, error::ApiError, tasks::json::name_in_service};
+use crate::{api::Api, error::ApiError};
 
 /// A container of this board.
 #[derive(Debug, Clone)]

@@ -3,12 +3,13 @@
 use std::{collections::BTreeMap, fmt::Display, sync::Arc};
 
 use axum::body::Bytes;
+use bramble_api_types::words::word;
 use bramble_cluster::{Change, Changes, Document, DocumentKind, Node, Service, TaskId};
 use bramble_containers::{ContainerState, ContainerStatus};
 use bramble_engine::Event as OwnEvent;
 use serde_json::{Value, json};
 
-use crate::{filters::Filters, words::word};
+use crate::filters::Filters;
 
 /// The filters that name what an event is about.
 const SUBJECTS: [&str; 8] =

@@ -2,6 +2,7 @@
 
 use std::{future::pending, io, time::Duration};
 
+use bramble_api_types::frames::{Channel, HEADER_BYTES, header};
 use bramble_containers::{ExecIo, Terminal, TerminalStream};
 use futures_util::future::select_all;
 use tokio::{
@@ -10,11 +11,7 @@ use tokio::{
 };
 
 use super::{record::Exec, request::Create};
-use crate::{
-    detach::Detaching,
-    frames::{Channel, HEADER_BYTES, header},
-    hijack::Line,
-};
+use crate::{detach::Detaching, hijack::Line};
 
 /// Bytes that are read at once.
 const PIECE: usize = 32 * 1_024;

@@ -1,8 +1,7 @@
 //! What clients ask of execs, as Docker writes it.
 
+use bramble_api_types::json::nullable;
 use serde::Deserialize;
-
-use crate::json::nullable;
 
 /// The body of `POST /containers/{id}/exec`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]

@@ -1,11 +1,9 @@
+use bramble_api_types::frames::{Channel, HEADER_BYTES, Header};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::record;
-use crate::{
-    fixture::{FakeBoard, World, containers, node_id},
-    frames::{Channel, HEADER_BYTES, Header},
-};
+use crate::fixture::{FakeBoard, World, containers, node_id};
 
 /// What a program said, and how it ended.
 #[derive(Debug, PartialEq, Eq)]

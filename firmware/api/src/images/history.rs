@@ -1,8 +1,9 @@
 //! `docker history`: how an image came to be, layer by layer.
 
+use bramble_api_types::image::references;
 use serde_json::{Value, json};
 
-use super::{json::references, known::KnownImage};
+use super::known::KnownImage;
 
 /// The steps of an image, newest first; `config` is as in the OCI image specification.
 pub(super) fn history(known: &KnownImage, config: &Value) -> Value {

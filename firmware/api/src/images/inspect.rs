@@ -1,13 +1,12 @@
 //! Images as `docker image ls` and `docker image inspect` show them.
 
+use bramble_api_types::{
+    image::{ImageSummary, references},
+    json::{integer, rfc3339},
+};
 use serde_json::{Map, Value, json};
 
-use super::{
-    json::{ImageSummary, references},
-    known::KnownImage,
-    selection::built_at,
-};
-use crate::json::{integer, rfc3339};
+use super::{known::KnownImage, selection::built_at};
 
 /// What a container's configuration says where an image does not.
 fn unsaid() -> Value {

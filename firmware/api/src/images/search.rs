@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use axum::{Json, extract::State};
+use bramble_api_types::image::references;
 use serde_json::{Value, json};
 
-use super::{json::references, known::known};
+use super::known::known;
 use crate::{
     api::Api,
     error::ApiError,

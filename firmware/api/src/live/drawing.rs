@@ -2,14 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use bramble_api_types::{
+    live::{self as json, Board, Port, Update},
+    service::STACK_LABEL,
+    words::word,
+};
 use bramble_cluster::{ClusterState, Node, NodeId, PROBLEMS_LABEL, Service, Slot, Task, TaskCause};
 use serde::Serialize;
 
-use super::{
-    json::{self, Board, Port, Update},
-    picture::Picture,
-};
-use crate::{api::Api, applicants, overview::readings, services::json::STACK_LABEL, words::word};
+use super::picture::Picture;
+use crate::{api::Api, applicants, overview::readings};
 
 /// The picture of this moment. What is as it was shares its text with the one before.
 pub(super) fn draw(before: &Picture, api: &Api) -> Picture {

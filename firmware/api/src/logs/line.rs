@@ -1,12 +1,12 @@
 //! Lines of logs on the wire: as Docker's clients read them, and as boards pass them on.
 
+use bramble_api_types::frames::{Channel, frame};
 use bramble_cluster::TaskId;
 use bramble_containers::{LogEntry, LogStream};
 
 use super::source::Source;
 use crate::{
     error::ApiError,
-    frames::{Channel, frame},
     parameters::{Parameters, flag},
 };
 

@@ -1,16 +1,14 @@
 //! Reading what another board passes on.
 
 use axum::body::{Body, BodyDataStream};
+use bramble_api_types::frames::{Channel, HEADER_BYTES, Header};
 use futures_util::{StreamExt, stream};
 
 use super::{
     line::received,
     merge::{Entries, Entry},
 };
-use crate::{
-    error::ApiError,
-    frames::{Channel, HEADER_BYTES, Header},
-};
+use crate::error::ApiError;
 
 /// Bytes of a frame from another board at most; a board cuts longer lines.
 const FRAME_BYTES: usize = 1 << 20;
@@ -85,7 +83,8 @@ mod tests {
     use bramble_containers::{LogEntry, LogStream};
 
     use super::*;
-    use crate::{frames::frame, logs::line::passed_on};
+    use crate::logs::line::passed_on;
+    use bramble_api_types::frames::frame;
 
     fn line(at_nanoseconds: u64) -> LogEntry {
         let (stream, line) = (LogStream::Output, format!("line {at_nanoseconds}").into());

@@ -1,10 +1,8 @@
+use bramble_api_types::frames::{Channel, frame};
 use bramble_cluster::{Command, TaskId};
 use bramble_containers::{LogEntry, LogStream};
 
-use crate::{
-    fixture::{FakeBoard, World, create, web},
-    frames::{Channel, frame},
-};
+use crate::fixture::{FakeBoard, World, create, web};
 
 fn line(at_nanoseconds: u64, line: &str) -> LogEntry {
     let (stream, line) = (LogStream::Output, line.into());

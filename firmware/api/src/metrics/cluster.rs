@@ -4,12 +4,13 @@
 
 use std::collections::BTreeMap;
 
+use bramble_api_types::words::word;
 use bramble_cluster::{
     ClusterState, DesiredState, DocumentKind, Metric, NodeState, TaskState, whole,
 };
 use bramble_manager::Leadership;
 
-use crate::{api::Api, containers, words::word};
+use crate::{api::Api, containers};
 
 /// The board as a member, and the consensus as it sees it.
 pub(super) fn of_member(api: &Api) -> Vec<Metric> {

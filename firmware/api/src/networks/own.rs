@@ -3,15 +3,13 @@
 use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
+use bramble_api_types::network::{Container, Network, NetworkCreated, NetworksPruned};
 use bramble_cluster::{Network as ClusterNetwork, NetworkSpec, Timestamp};
 use bramble_engine::{BRIDGE, Endpoint, Event};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{
-    json::{Container, Network, NetworkCreated, NetworksPruned},
-    shared::is_admitted,
-};
+use super::shared::is_admitted;
 use crate::{
     api::Api, body, error::ApiError, filters::Filters, lookup::begins, parameters::moment,
 };
@@ -116,7 +114,7 @@ pub(super) fn create(
     if spec.name.is_empty() || spec.name.contains(['/', ' ']) {
         return Err(ApiError::BadRequest(format!("invalid network name {:?}", spec.name)));
     }
-    if super::builtin::find(&spec.name).is_some() {
+    if bramble_api_types::builtin::find(&spec.name).is_some() {
         let message = format!("operation is not permitted on predefined {} network", spec.name);
         return Err(ApiError::Refused { status: StatusCode::FORBIDDEN, message });
     }

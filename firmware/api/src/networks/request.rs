@@ -3,14 +3,18 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
+use bramble_api_types::{
+    json::InvalidField,
+    network::{IpamConfig, NewNetwork, OVERLAY},
+    words::parse_word,
+};
 use bramble_cluster::{
     Availability, ClusterState, ENCRYPTED_OPTION, NetworkDriver, NetworkSpec, Node, NodeState,
     SubnetSpec,
 };
 use serde_json::Value;
 
-use super::json::{IpamConfig, NewNetwork, OVERLAY};
-use crate::{body, error::ApiError, json::InvalidField, unsupported, words::parse_word};
+use crate::{body, error::ApiError, unsupported};
 
 /// The options that networks of the home have.
 const HOME_OPTIONS: [&str; 3] = ["parent", "macvlan_mode", "ipvlan_mode"];

@@ -9,11 +9,14 @@ use axum::{
     http::{HeaderMap, StatusCode},
     routing::{delete, get, post},
 };
+use bramble_api_types::{
+    builtin::BUILTIN,
+    json::rfc3339,
+    network::{Network, NetworkCreated, NetworksPruned},
+};
 use bramble_cluster::{ClusterState, Command, NetworkId};
 
 use super::{
-    builtin::BUILTIN,
-    json::{Network, NetworkCreated, NetworksPruned},
     request::{self, Wanted},
     usage,
 };
@@ -22,7 +25,6 @@ use crate::{
     body,
     error::ApiError,
     filters::Filters,
-    json::rfc3339,
     lookup::{self, NamedNetwork},
     parameters::{Parameters, flag, moment, parameter},
     random::random,

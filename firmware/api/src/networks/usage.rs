@@ -2,15 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use bramble_api_types::{
+    attachment::with_prefix,
+    network::{Container, Service, Task as ServiceTask},
+    task::container_name,
+};
 use bramble_cluster::{
     Address, ClusterState, Guest, Network, NetworkId, NodeId, NodeState, Task, TaskState,
 };
-
-use super::{
-    attachment::with_prefix,
-    json::{Container, Service, Task as ServiceTask},
-};
-use crate::tasks::json::container_name;
 
 /// Whether anybody needs the network.
 pub(super) fn is_used(state: &ClusterState, id: NetworkId) -> bool {

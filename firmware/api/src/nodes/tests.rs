@@ -1,5 +1,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
+use bramble_api_types::node::NodeSpec;
 use bramble_cluster::{
     Availability, ClusterState, Command, Digest, NodeDescription, NodeId, NodeState, NodeStatus,
     Platform, Role, Timestamp, Version,
@@ -7,7 +8,7 @@ use bramble_cluster::{
 use bramble_manager::Leadership;
 use serde_json::{Value, json};
 
-use super::{json::NodeSpec, shown};
+use super::shown;
 use crate::fixture::{World, node, node_id};
 
 #[tokio::test]

@@ -1,7 +1,6 @@
-use crate::{
-    fixture::{World, node_id},
-    os::json::{OsProgress, OsStatus},
-};
+use bramble_api_types::os::{OsProgress, OsStatus};
+
+use crate::fixture::{World, node_id};
 
 fn lines(body: &[u8]) -> Vec<OsProgress> {
     let text = String::from_utf8_lossy(body);

@@ -2,10 +2,11 @@
 
 use std::num::NonZeroU32;
 
+use bramble_api_types::json::InvalidField;
 use bramble_cluster::PasswordHash;
 use ring::pbkdf2;
 
-use crate::{error::ApiError, json::InvalidField, random::random};
+use crate::{error::ApiError, random::random};
 
 /// How often a password is hashed: about a second on a Raspberry Pi 3.
 const ROUNDS: u32 = 600_000;

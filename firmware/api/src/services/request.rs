@@ -2,17 +2,16 @@
 
 use std::sync::Arc;
 
+use bramble_api_types::{container::write_image, json::InvalidField, service as json};
 use bramble_cluster::{
     ClusterState, ContainerNetwork, DocumentId, PortConfig, PublishMode, Rejection, ServiceSpec,
 };
 use serde_json::Value;
 
-use super::{container::write_image, data, json};
+use super::data;
 use crate::{
     body,
     error::ApiError,
-    json::InvalidField,
-    label_warnings,
     lookup::{self, NamedNetwork},
     unsupported,
 };
@@ -62,7 +61,7 @@ pub(super) fn translate(
     }
     warnings.extend(port_warnings(&spec));
     warnings.extend(log_warning(&spec));
-    warnings.extend(label_warnings::of_service(&spec));
+    warnings.extend(bramble_api_types::service_label_warnings(&spec));
     warnings.extend(data::copy_warning(&spec));
     Ok((spec, warnings))
 }

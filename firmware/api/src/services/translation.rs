@@ -2,6 +2,11 @@
 
 use std::{sync::Arc, time::Duration};
 
+use bramble_api_types::{
+    container::{self, read_image},
+    service::{ON_PARTITION_LABEL, ServiceSpec as Wire, UpdateConfig as WireUpdateConfig},
+    task_spec,
+};
 use bramble_cluster::{
     Constraint, ConstraintOperator, ContainerSpec, Digest, EndpointMode, EndpointSpec,
     FailureAction, Healthcheck, ImageReference, Labels, LogDriver, Mount, MountKind,
@@ -16,11 +21,6 @@ use proptest::{
 };
 use serde_json::json;
 
-use super::{
-    container::{self, read_image},
-    json::{ON_PARTITION_LABEL, ServiceSpec as Wire, UpdateConfig as WireUpdateConfig},
-    task_spec,
-};
 use crate::unsupported;
 
 fn text() -> impl Strategy<Value = String> {

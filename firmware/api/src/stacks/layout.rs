@@ -17,20 +17,24 @@ use axum::{
     extract::{Path, State},
     http::HeaderMap,
 };
+use bramble_api_types::{
+    container::write_image,
+    mount::Mount,
+    service as json,
+    stack::{Layout, LayoutRequest},
+};
 use bramble_cluster::{DIRECTORY_LABEL, ServiceSpec};
 use bramble_compose::stack::STACK_LABEL;
 use bramble_images::Credentials;
 use futures_util::future::join_all;
 
 use self::facts::{Facts, Refusal};
-use super::json::{Layout, LayoutRequest};
 use crate::{
     api::Api,
     body,
     error::ApiError,
     images::{credentials, declared_volumes::declared_volumes},
-    label_warnings,
-    services::{container::write_image, data, json, mount::Mount},
+    services::data,
     volume_survey::{Query, Survey},
 };
 
@@ -126,7 +130,7 @@ fn decide(facts: &Facts) -> Result<Layout, Refusal> {
             .and_then(|()| data::check_options(state, survey, spec, previous))
             .map_err(|reason| (spec.name.clone(), reason))?;
         warnings.extend(data::copy_warning(spec));
-        warnings.extend(label_warnings::of_service(spec));
+        warnings.extend(bramble_api_types::service_label_warnings(spec));
         layout.warnings.extend(warnings.iter().map(|it| format!("{}: {it}", spec.name)));
     }
     for spec in order::deployment_order(facts, services) {

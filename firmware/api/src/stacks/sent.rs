@@ -8,14 +8,17 @@ use std::{
 };
 
 use base64::{Engine, prelude::BASE64_STANDARD};
+use bramble_api_types::{
+    json::InvalidField,
+    stack::content::{FileData, FileEntry, FileTree},
+};
 use bramble_compose::{
     Environment, Files, Request, load,
     stack::{Access, Stack, stack},
 };
 use serde::Deserialize;
 
-use super::content::{FileData, FileEntry, FileTree};
-use crate::{error::ApiError, json::InvalidField};
+use crate::error::ApiError;
 
 /// What the Compose file itself is called in errors.
 const COMPOSE: &str = "compose.yaml";

@@ -8,12 +8,12 @@ use axum::{
     extract::{Path, State},
     http::Method,
 };
+use bramble_api_types::stack::content::ContentImage;
 use bramble_cluster::{Digest, chain};
 use futures_util::{TryStreamExt, future::join_all};
 use tokio::time::timeout;
 use tokio_util::io::StreamReader;
 
-use super::content::ContentImage;
 use crate::{api::Api, error::ApiError, forward, images::bring::bring, others::others};
 
 /// How many other nodes receive a copy.

@@ -1,10 +1,10 @@
 //! The cluster's certificate authority, as `docker swarm ca` shows and replaces it.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
+use bramble_api_types::swarm::TlsInfo;
 use bramble_cluster::{Cluster, Command, Node};
 use bramble_peering::{access, authority};
 
-use super::json::TlsInfo;
 use crate::{api::Api, error::ApiError};
 
 /// The present authority. Clients compare it with those of the nodes to see how far a change has come.

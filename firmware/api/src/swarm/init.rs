@@ -11,21 +11,19 @@ use axum::{
     extract::{Path, State},
     http::HeaderMap,
 };
+use bramble_api_types::{
+    json::{InvalidField, nullable},
+    swarm::SwarmSpec,
+    words::parse_word,
+};
 use bramble_cluster::{Availability, ClusterSpec, Command, NodeId, Role, UnlockKey, validate};
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{already, json::SwarmSpec, members};
+use super::{already, members};
 use crate::{
-    api::Api,
-    board::BoardError,
-    body,
-    error::ApiError,
-    json::{InvalidField, nullable},
-    lookup,
-    membership::Standing,
+    api::Api, board::BoardError, body, error::ApiError, lookup, membership::Standing,
     random::random,
-    words::parse_word,
 };
 
 /// Where a board says that a person wants its cluster to be theirs.

@@ -12,6 +12,7 @@ use axum::{
     extract::{Path, State},
     http::{HeaderMap, HeaderValue, header},
 };
+use bramble_api_types::{json::nullable, words::parse_word};
 use bramble_cluster::{Availability, NodeId, Role, chain};
 use bramble_peering::{JoinError, JoinRefusal, JoinToken, JoinTokens, PORT};
 use serde::{Deserialize, Serialize};
@@ -19,10 +20,7 @@ use serde_json::json;
 use tokio::{net::lookup_host, time::timeout};
 
 use super::{already, members};
-use crate::{
-    api::Api, body, error::ApiError, json::nullable, lookup, membership::Standing,
-    words::parse_word,
-};
+use crate::{api::Api, body, error::ApiError, lookup, membership::Standing};
 
 /// Where a board asks whether a token is its cluster's.
 pub(super) const RECOGNISE: &str = "/bramble/swarm/tokens/{id}";

@@ -8,11 +8,12 @@ use axum::{
     extract::State,
     http::{HeaderMap, StatusCode},
 };
+use bramble_api_types::json::InvalidField;
 use bramble_cluster::{BoardKey, ClusterSpec, Command, JoinSecrets};
 use serde::Deserialize;
 
 use super::authority;
-use crate::{api::Api, body, error::ApiError, json::InvalidField, random::random};
+use crate::{api::Api, body, error::ApiError, random::random};
 
 /// The cluster's next key, 64 hexadecimal digits, as `bramble.toml` has it.
 #[derive(Debug, Deserialize)]

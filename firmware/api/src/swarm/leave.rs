@@ -7,6 +7,7 @@ use axum::{
     extract::State,
     http::{HeaderMap, HeaderValue, Method, header},
 };
+use bramble_api_types::node::Node;
 use bramble_cluster::{Command, NodeState, Role};
 use tokio::time::{Instant, sleep};
 
@@ -15,7 +16,7 @@ use crate::{
     error::ApiError,
     leader,
     membership::Standing,
-    nodes::{self, json::Node},
+    nodes,
     parameters::{Parameters, flag},
     routes::Right,
 };

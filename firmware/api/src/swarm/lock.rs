@@ -13,10 +13,11 @@ use axum::{
     http::{HeaderMap, StatusCode},
 };
 use base64::{Engine, engine::general_purpose::STANDARD_NO_PAD};
+use bramble_api_types::json::nullable;
 use bramble_cluster::{Cluster, Command, UnlockKey, Version};
 use serde::{Deserialize, Serialize};
 
-use crate::{api::Api, body, error::ApiError, json::nullable, others::ask_all, random::random};
+use crate::{api::Api, body, error::ApiError, others::ask_all, random::random};
 
 /// What every unlock key begins with.
 const PREFIX: &str = "SWMKEY-1-";

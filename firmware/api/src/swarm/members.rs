@@ -3,20 +3,14 @@
 use std::time::Duration;
 
 use axum::{body::Body, http::Method};
+use bramble_api_types::{node::Node, words::word};
 use bramble_cluster::{
     Availability, ClusterState, Command, NodeId, NodeSpec, NodeState, Role, Version,
 };
 use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
-use crate::{
-    api::Api,
-    error::ApiError,
-    leader, lookup,
-    nodes::{self, json::Node},
-    routes::Right,
-    words::word,
-};
+use crate::{api::Api, error::ApiError, leader, lookup, nodes, routes::Right};
 
 /// How long a board that has just joined is waited for.
 const SETTLE: Duration = Duration::from_secs(8);

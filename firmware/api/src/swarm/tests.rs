@@ -6,12 +6,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use bramble_api_types::swarm::SwarmSpec;
 use bramble_cluster::{
     ClusterSpec, Command, JoinSecrets, NodeDescription, Role, UnlockKey, limits,
 };
 use serde_json::{Value, json};
 
-use super::{json::SwarmSpec, offer_shared_address};
+use super::offer_shared_address;
 use crate::fixture::{Client, FakeBoard, World, node_id};
 
 #[tokio::test]

@@ -1,14 +1,12 @@
 //! The engine itself: `docker version` and `docker info`.
 
+use bramble_api_types::{json::is_default, node::NETWORK_DRIVERS, swarm::Swarm};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::{
     board::Facts,
-    json::is_default,
-    nodes::json::NETWORK_DRIVERS,
     prefix::{API_VERSION, MIN_API_VERSION},
-    swarm::json::Swarm,
 };
 
 /// What the cluster adds to `docker info`.

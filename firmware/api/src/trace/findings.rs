@@ -2,12 +2,10 @@
 
 use std::{io, time::Duration};
 
+use bramble_api_types::trace::{Finding, Step, Trace};
 use bramble_cluster::{NetworkMap, PortConfig, PublishMode, TaskId};
 
-use super::{
-    json::{Finding, Step, Trace},
-    way::{Place, Way},
-};
+use super::way::{Place, Way};
 
 /// What was connected to.
 #[derive(Debug, Clone, PartialEq, Eq)]

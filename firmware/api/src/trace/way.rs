@@ -2,13 +2,14 @@
 
 use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
+use bramble_api_types::{task::name_in_service, words::word};
 use bramble_cluster::{
     ClusterState, ContainerNetwork, DesiredState, PortConfig, PortProtocol, Service, Slot, Task,
     TaskState,
 };
 use serde::{Deserialize, Serialize};
 
-use crate::{error::ApiError, lookup, tasks::json::name_in_service, words::word};
+use crate::{error::ApiError, lookup};
 
 /// Services that are named when there is none of the name that was asked for.
 const NAMES: usize = 10;

@@ -8,18 +8,16 @@ use std::{
 };
 
 use axum::{Json, extract::State, http::HeaderMap};
+use bramble_api_types::{
+    json::rfc3339,
+    volume::{ListedBackup, ListedVolume},
+};
 use bramble_cluster::{NetworkMap, NodeId, Timestamp, VolumeState};
 
-use super::{
-    catalog,
-    json::Volume,
-    listed::{ListedBackup, ListedVolume},
-    users,
-};
+use super::{catalog, json::Volume, users};
 use crate::{
     api::Api,
     forward::FORWARDED,
-    json::rfc3339,
     others,
     parameters::{Parameters, flag, parameter},
 };

@@ -12,11 +12,12 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
+use bramble_api_types::volume::FileInVolume;
 use bramble_cluster::{BackupKind, Labels, chain};
 use bramble_containers::{CreateVolumeError, VisitedVolume};
 use bramble_images::{Compression, Compressor, Files, FilesError, Unpacking};
 
-use super::{listed::FileInVolume, missing, tell};
+use super::{missing, tell};
 use crate::{
     api::Api,
     backups::backups,

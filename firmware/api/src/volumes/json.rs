@@ -2,9 +2,8 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
+use bramble_api_types::json::{nullable, rfc3339};
 use serde::{Deserialize, Serialize};
-
-use crate::json::{nullable, rfc3339};
 
 /// A volume as `docker volume inspect` shows it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,6 +8,7 @@ use axum::{
     extract::{Path, State},
     response::Response,
 };
+use bramble_api_types::volume::MoveProgress;
 use bramble_cluster::{ClusterState, Command, NodeId, Version, VolumeCommand, VolumeId};
 use bramble_manager::volumes::{MoveError, plan_move};
 use serde::{Deserialize, Serialize};
@@ -18,7 +19,6 @@ use tokio::{
 
 use super::{
     catalog::{self, POLL_INTERVAL},
-    listed::MoveProgress,
     missing,
 };
 use crate::{

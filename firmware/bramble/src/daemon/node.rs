@@ -15,9 +15,10 @@ use std::{
 use anyhow::{Context, Result, anyhow};
 use bramble_agent::{Agent, AgentConfig};
 use bramble_api::{
-    Api, Client, Cluster, Connections, Execs, JoinTokens, Live, Owner, PageCertificate, Power,
-    Router, ServerCertificate, Socket, Uploads,
+    Api, Client, Cluster, Connections, Execs, Live, Owner, PageCertificate, Power, Router,
+    ServerCertificate, Socket, Uploads,
 };
+use bramble_api_types::swarm::JoinTokens;
 use bramble_build::Builder;
 use bramble_cluster::{NodeDescription, Timestamp, chain};
 use bramble_config::Config;

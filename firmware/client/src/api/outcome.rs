@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Error, Result};
-use bramble_api_json::types::Version;
+use bramble_api_types::Version;
 use hyper::Method;
 use serde_json::Value;
 use tokio::time::{Instant, sleep};

@@ -5,7 +5,7 @@ mod access;
 use std::io::Write as _;
 
 use anyhow::{Context, Result, anyhow};
-use bramble_api_json::types::swarm::Swarm;
+use bramble_api_types::swarm::Swarm;
 use clap::{Subcommand, ValueEnum};
 use http_body_util::BodyExt;
 use hyper::Method;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use bramble_api_json::types::document::{Document as ApiDocument, DocumentCreated, DocumentSpec};
+use bramble_api_types::document::{Document as ApiDocument, DocumentCreated, DocumentSpec};
 use clap::{Args, Subcommand};
 use jiff::Timestamp;
 

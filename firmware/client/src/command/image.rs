@@ -9,7 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use bramble_api_json::types::{image::ImageSummary, node::Node};
+use bramble_api_types::{image::ImageSummary, node::Node};
 use clap::Subcommand;
 use http_body_util::BodyExt;
 use hyper::Method;

@@ -6,9 +6,9 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use bramble_api_json::{
+use bramble_api_types::{
+    self as types,
     frames::{Channel, HEADER_BYTES, Header},
-    types,
 };
 use bytes::{Buf, BytesMut};
 use clap::Args;
@@ -260,7 +260,7 @@ impl Printer<'_> {
 
 #[cfg(test)]
 mod tests {
-    use bramble_api_json::frames::frame;
+    use bramble_api_types::frames::frame;
 
     use super::*;
 

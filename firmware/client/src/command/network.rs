@@ -5,7 +5,7 @@ mod trace;
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use bramble_api_json::types::network::{
+use bramble_api_types::network::{
     Ipam, IpamConfig, Network as ApiNetwork, NetworkCreated, NetworksPruned, NewNetwork,
 };
 use clap::{Args, Subcommand};

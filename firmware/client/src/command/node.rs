@@ -1,7 +1,7 @@
 //! `bramble node …`
 
 use anyhow::Result;
-use bramble_api_json::types;
+use bramble_api_types as types;
 use clap::{Subcommand, ValueEnum};
 use hyper::Method;
 use serde_json::Value;

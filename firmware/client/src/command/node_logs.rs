@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use anyhow::{Error, Result, anyhow};
-use bramble_api_json::types::diagnostics::LogLine;
+use bramble_api_types::diagnostics::LogLine;
 use clap::Args;
 use hyper::{Method, StatusCode};
 

@@ -8,7 +8,7 @@ mod send;
 use std::path::PathBuf;
 
 use anyhow::{Result, bail};
-use bramble_api_json::types::{node::Node, os::OsStatus};
+use bramble_api_types::{node::Node, os::OsStatus};
 use clap::{Args, Subcommand};
 use serde_json::Value;
 

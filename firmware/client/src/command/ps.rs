@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use bramble_api_json::types;
+use bramble_api_types as types;
 use clap::Args;
 use jiff::Timestamp;
 

@@ -1,7 +1,7 @@
 //! `bramble rehearse …`
 
 use anyhow::Result;
-use bramble_api_json::types::rehearsal::{Rehearsal, Volume};
+use bramble_api_types::rehearsal::{Rehearsal, Volume};
 use clap::Args;
 use jiff::Timestamp;
 
@@ -77,7 +77,7 @@ fn data(volume: &Volume, now: Timestamp) -> String {
 
 #[cfg(test)]
 mod tests {
-    use bramble_api_json::types::rehearsal::{Move, Wait};
+    use bramble_api_types::rehearsal::{Move, Wait};
 
     use super::*;
 

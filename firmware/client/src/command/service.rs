@@ -6,11 +6,10 @@ mod options;
 mod update;
 
 use anyhow::{Context, Result, anyhow};
-use bramble_api_json::types::{self, service::ServiceCreated};
+use bramble_api_types::{self as types, service::ServiceCreated};
 use clap::Subcommand;
 use serde::Deserialize;
 
-pub(super) use self::convergence::{Stuck, wait_for_all};
 use super::{
     human::{image_without_digest, short_id},
     logs::{LogOptions, Logs},
@@ -19,6 +18,8 @@ use super::{
     values::port::published,
 };
 use crate::api::{Client, Query, escape};
+
+pub(super) use self::convergence::{Stuck, wait_for_all};
 
 /// Services: what the cluster runs.
 #[derive(Debug, Subcommand)]

@@ -7,7 +7,7 @@ mod waiting;
 mod watch;
 
 use anyhow::{Context, Result, bail};
-use bramble_api_json::{
+use bramble_api_types::stack::{
     deployment::{Preview, existing, preview, stacks, take},
     preparation::prepare,
 };

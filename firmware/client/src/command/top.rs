@@ -15,7 +15,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use bramble_api_json::types::live::Change;
+use bramble_api_types::live::Change;
 use clap::Args;
 use hyper::Method;
 use ratatui_crossterm::crossterm::event::Event;

@@ -9,7 +9,7 @@ mod stored;
 mod subject;
 
 use anyhow::{Context, Result, anyhow, bail};
-use bramble_api_json::{LabelTarget, label_warnings, types::volume::MoveProgress};
+use bramble_api_types::{LabelTarget, label_warnings, volume::MoveProgress};
 use clap::{Args, Subcommand};
 use hyper::{Method, body::Incoming};
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! `bramble why …`
 
 use anyhow::Result;
-use bramble_api_json::types::why::Why as Told;
+use bramble_api_types::why::Why as Told;
 use clap::Args;
 use jiff::Timestamp;
 
@@ -48,7 +48,7 @@ fn describe(why: &Told, now: Timestamp) -> String {
 
 #[cfg(test)]
 mod tests {
-    use bramble_api_json::types::why::{Decision, Fact};
+    use bramble_api_types::why::{Decision, Fact};
 
     use super::*;
 

@@ -8,6 +8,7 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
+use bramble_api_types::stack::Layout;
 use bramble_cluster::{DIRECTORY_LABEL, Labels, NodeId, ServiceSpec, TaskState, VolumeState};
 use serde_json::json;
 
@@ -17,7 +18,6 @@ use super::{
 };
 use crate::{
     services::data::{has_same_target, holds_data, mounts, source_of},
-    stacks::json::Layout,
     volume_survey::{FoundPath, Query},
 };
 

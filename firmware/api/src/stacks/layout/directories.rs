@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
+use bramble_api_types::stack::{Layout, PathKind};
 use bramble_cluster::{
     CONTENT_LABEL, DIRECTORY_LABEL, Labels, MountKind, SUBPATH_LABEL, ServiceSpec,
 };
@@ -15,10 +16,7 @@ use super::{
     facts::{Facts, Refusal, RelativeMount},
     paths::{below, file_name, lineage, looks_like_file, volume_name},
 };
-use crate::{
-    services::data::{mounts, source_of},
-    stacks::json::{Layout, PathKind},
-};
+use crate::services::data::{mounts, source_of};
 
 /// The label of a volume whose relative path is a file. Its value is the file's name in the volume.
 const FILE_LABEL: &str = "bramble.file";

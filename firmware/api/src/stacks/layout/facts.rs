@@ -5,12 +5,12 @@ use std::{
     sync::Arc,
 };
 
+use bramble_api_types::stack::LocalPath;
 use bramble_cluster::{ClusterState, Labels, Mount, MountKind, NodeId, Service, ServiceSpec};
 use bramble_compose::stack::STACK_LABEL;
 
 use crate::{
     services::data::{mounts, source_of},
-    stacks::json::LocalPath,
     volume_survey::Survey,
 };
 

@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use bramble_api_json::types::access::{Bundle, NewAccess};
+use bramble_api_types::access::{Bundle, NewAccess};
 use clap::Subcommand;
 use jiff::Timestamp;
 use serde_json::Value;

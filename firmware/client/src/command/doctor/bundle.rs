@@ -7,7 +7,7 @@ use std::{
 };
 
 use anyhow::Result;
-use bramble_api_json::types::diagnostics::LogLine;
+use bramble_api_types::diagnostics::LogLine;
 use flate2::{Compression, write::GzEncoder};
 use jiff::Timestamp;
 

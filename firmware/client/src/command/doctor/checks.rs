@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use bramble_api_json::types::diagnostics::{HardwareStatus, NodeReport};
+use bramble_api_types::diagnostics::{HardwareStatus, NodeReport};
 
 use super::survey::{Failure, Survey, SurveyedNode};
 use crate::command::human;

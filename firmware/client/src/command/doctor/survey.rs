@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, Result, bail};
-use bramble_api_json::types::diagnostics::{ClusterSummary, NodeReport};
+use bramble_api_types::diagnostics::{ClusterSummary, NodeReport};
 use futures_util::{StreamExt, stream};
 use jiff::Timestamp;
 use tokio::time::timeout;

@@ -1,6 +1,6 @@
 use std::{collections::BTreeMap, io::Read, time::Duration};
 
-use bramble_api_json::types::{
+use bramble_api_types::{
     diagnostics::{
         ClusterSummary, HardwareRow, HardwareStatus, HealthWarning, LogLine, NodeReport,
         NodeSummary, ServiceSummary,

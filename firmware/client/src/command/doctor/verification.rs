@@ -1,6 +1,6 @@
 //! The hardware verification table of `hardware/README.md`, filled in for one node.
 
-use bramble_api_json::types::diagnostics::{HardwareStatus, NodeReport};
+use bramble_api_types::diagnostics::{HardwareStatus, NodeReport};
 
 use super::survey::Survey;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use bramble_api_json::types::{
+use bramble_api_types::{
     node::Node,
     trace::{Finding, Step, Trace as Traced},
 };

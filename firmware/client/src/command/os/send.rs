@@ -7,12 +7,15 @@ use std::{
 };
 
 use anyhow::{Context, Result, anyhow};
-use bramble_api_json::types::os::{OsProgress, OsStatus};
+use bramble_api_types::os::{OsProgress, OsStatus};
 use bramble_update::{Header, peek_head};
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
 use http_body_util::{BodyExt, StreamBody};
-use hyper::{Method, body::Frame, body::Incoming};
+use hyper::{
+    Method,
+    body::{Frame, Incoming},
+};
 use indicatif::{ProgressBar, ProgressStyle};
 use tokio::{fs::File, io::AsyncReadExt};
 

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use anyhow::Result;
-use bramble_api_json::types::{
+use bramble_api_types::{
     container::DnsConfig,
     endpoint::EndpointSpec,
     service::{Global, Replicated, ReplicatedJob, ServiceMode, ServiceSpec},

@@ -1,7 +1,7 @@
 //! Options that `service create` and `service update` share: each says one thing or nothing.
 
 use anyhow::{Result, bail};
-use bramble_api_json::types::{
+use bramble_api_types::{
     container::{ContainerSpec, Healthcheck},
     endpoint::EndpointSpec,
     service::{ServiceSpec, UpdateConfig},

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use bramble_api_json::types::{
+use bramble_api_types::{
     container::ContainerSpec, endpoint::Port, service::ServiceSpec, task_spec::Placement,
 };
 use clap::Args;

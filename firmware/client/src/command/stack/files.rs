@@ -8,7 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use bramble_api_json::{
+use bramble_api_types::stack::{
     content::{ContentImage, FileData, FileEntry, FileTree},
     deployment::Requests,
 };
@@ -84,7 +84,7 @@ fn describe(path: &Path, metadata: &Metadata) -> io::Result<FileEntry> {
 fn attributes(metadata: &Metadata) -> (Access, String) {
     use std::os::unix::fs::MetadataExt;
     let (mode, user, group) = (metadata.mode() & 0o7777, metadata.uid(), metadata.gid());
-    (Access { mode, user, group }, bramble_api_json::content::inode_identity(metadata))
+    (Access { mode, user, group }, bramble_api_types::stack::content::inode_identity(metadata))
 }
 
 /// Windows has no execute bit, so every file gets one, as in `docker build`.

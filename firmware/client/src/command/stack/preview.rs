@@ -1,7 +1,7 @@
 //! What a deployment would change, said before it does.
 
 use anyhow::Result;
-use bramble_api_json::types::stack::StackChange;
+use bramble_api_types::stack::StackChange;
 use bramble_compose::stack::Change;
 use clap::Args;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Result, bail};
-use bramble_api_json::{deployment::existing, types};
+use bramble_api_types::{self as types, stack::deployment::existing};
 use bramble_compose::stack::Existing;
 use serde_json::Value;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use bramble_api_json::types::live::{self, Board, Change, Readings, Service, Task};
+use bramble_api_types::live::{self, Board, Change, Readings, Service, Task};
 use bramble_cluster::counted;
 
 use crate::api::read;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bramble_api_json::types::live::{Board, Readings, Service, Task};
+use bramble_api_types::live::{Board, Readings, Service, Task};
 
 use super::{
     cluster::{Cluster, lacks},

@@ -1,7 +1,7 @@
 //! `--secret db-password` and `--config source=site,target=/etc/site.conf,mode=0440`
 
 use anyhow::{Context, Result, bail};
-use bramble_api_json::types::document_reference::{ConfigReference, FileTarget, SecretReference};
+use bramble_api_types::document_reference::{ConfigReference, FileTarget, SecretReference};
 
 /// Permission bits of a config if nobody says otherwise; a secret's are the board's affair.
 const CONFIG_MODE: u32 = 0o444;

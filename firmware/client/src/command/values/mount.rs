@@ -1,7 +1,7 @@
 //! `--mount type=volume,source=data,target=/data,readonly`
 
 use anyhow::{Context, Result, anyhow, bail};
-use bramble_api_json::types::mount::{BindOptions, Mount, TmpfsOptions, VolumeOptions};
+use bramble_api_types::mount::{BindOptions, Mount, TmpfsOptions, VolumeOptions};
 
 use super::bytes;
 

@@ -1,7 +1,7 @@
 //! `-p 8080:80/tcp` and `-p published=8080,target=80,mode=host`, and how such ports are shown
 
 use anyhow::{Result, anyhow, bail};
-use bramble_api_json::types::endpoint::Port;
+use bramble_api_types::endpoint::Port;
 
 /// Reads what is published; a range gives several ports.
 pub(in crate::command) fn ports(text: &str) -> Result<Vec<Port>> {

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use bramble_api_json::types::volume::FinishedBackup;
+use bramble_api_types::volume::FinishedBackup;
 use bramble_cluster::BackupName;
 use clap::Args;
 use hyper::{Method, header};

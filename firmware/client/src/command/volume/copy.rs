@@ -5,7 +5,7 @@ mod local;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use bramble_api_json::types::volume::FileInVolume;
+use bramble_api_types::volume::FileInVolume;
 use clap::Args;
 use http_body_util::BodyExt;
 use hyper::Method;

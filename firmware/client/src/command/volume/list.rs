@@ -1,7 +1,7 @@
 //! `bramble volume ls`
 
 use anyhow::Result;
-use bramble_api_json::types::volume::ListedVolume;
+use bramble_api_types::volume::ListedVolume;
 
 use super::place;
 use crate::{

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Result, bail};
-use bramble_api_json::types::volume::ListedVolume;
+use bramble_api_types::volume::ListedVolume;
 use hyper::{Method, Response, body::Incoming};
 
 use crate::{

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, bail};
-use bramble_api_json::types::volume::{BackupFile, BackupList, ListedVolume};
+use bramble_api_types::volume::{BackupFile, BackupList, ListedVolume};
 use bramble_cluster::{BackupName, BackupTarget};
 use bramble_planner::backup::{Candidate, Lineage, latest};
 use clap::Args;

@@ -1,7 +1,7 @@
 //! Which of the volumes with one name a restore applies to.
 
 use anyhow::Result;
-use bramble_api_json::types::volume::ListedVolume;
+use bramble_api_types::volume::ListedVolume;
 use bramble_planner::backup::Lineage;
 
 use super::place::{choose, is_available, is_on, only, prefer};

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     json::{InvalidField, Version, integer, is_default, nullable, rfc3339},
-    swarm::json::TlsInfo,
+    swarm::TlsInfo,
     words::{parse_word, word},
 };
 
@@ -240,11 +240,11 @@ fn machine(architecture: &str) -> &str {
 }
 
 /// Whether a node manages, as clients see it.
-pub(crate) fn is_manager(node: &ClusterNode) -> bool {
+pub fn is_manager(node: &ClusterNode) -> bool {
     shown_role(node) == Role::Manager && !node.has_left
 }
 
 /// The role that clients see: the pinned one, else the one the planner chose.
-pub(crate) fn shown_role(node: &ClusterNode) -> Role {
+pub fn shown_role(node: &ClusterNode) -> Role {
     node.spec.role.unwrap_or(node.role)
 }

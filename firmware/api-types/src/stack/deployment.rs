@@ -10,7 +10,7 @@ use bramble_compose::{
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use crate::{documents::json::Comparison, escaping::escape, services::json::ServiceSpec};
+use crate::{document::Comparison, escape, service::ServiceSpec};
 
 /// A way to a board's API.
 pub trait Requests: Sync {

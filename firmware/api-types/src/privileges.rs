@@ -28,7 +28,7 @@ pub struct Seccomp {
 }
 
 impl Privileges {
-    pub(super) fn from_cluster(privileges: &TaskPrivileges) -> Self {
+    pub fn from_cluster(privileges: &TaskPrivileges) -> Self {
         let mode = if privileges.is_unconfined { "unconfined" } else { "" };
         Self {
             no_new_privileges: privileges.has_no_new_privileges,
@@ -36,7 +36,7 @@ impl Privileges {
         }
     }
 
-    pub(super) fn into_cluster(self, field: &str) -> Result<TaskPrivileges, InvalidField> {
+    pub fn into_cluster(self, field: &str) -> Result<TaskPrivileges, InvalidField> {
         let is_unconfined = match self.seccomp.mode.as_str() {
             "" | "default" => false,
             "unconfined" => true,

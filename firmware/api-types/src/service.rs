@@ -9,13 +9,11 @@ use bramble_cluster::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{
-    endpoint::{Endpoint, EndpointSpec},
-    task_spec::TaskSpec,
-};
 use crate::{
+    attachment::NetworkAttachment,
+    endpoint::{Endpoint, EndpointSpec},
     json::{InvalidField, Version, duration, is_default, nanoseconds, nullable, rfc3339},
-    networks::attachment::NetworkAttachment,
+    task_spec::TaskSpec,
     words::{parse_word, word},
 };
 
@@ -27,7 +25,7 @@ pub const ON_PARTITION_LABEL: &str = "bramble.on-partition";
 const RELOAD_LABEL: &str = "bramble.reload";
 
 /// The label that `docker stack deploy` puts on every service.
-pub(crate) const STACK_LABEL: &str = "com.docker.stack.namespace";
+pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 
 /// A service as `docker service inspect` shows it.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -245,7 +243,7 @@ impl Service {
 
 impl ServiceStatus {
     /// As the cluster counts it.
-    pub(crate) fn of(state: &ClusterState, service: &ClusterService) -> Self {
+    pub fn of(state: &ClusterState, service: &ClusterService) -> Self {
         let replicas = state.replicas(service);
         let count = |tasks| u64::try_from(tasks).unwrap_or(u64::MAX);
         Self {

@@ -1,12 +1,13 @@
 //! The swarm object: the cluster as Docker sees it.
 
+mod settings;
+
 use std::{collections::BTreeMap, net::IpAddr};
 
 use bramble_cluster::{Cluster, ClusterSpec, limits};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::settings;
 use crate::json::{InvalidField, Version, nullable, rfc3339};
 
 /// The name that Docker's clients expect of the one swarm there is.
@@ -161,12 +162,12 @@ impl SwarmSpec {
     }
 
     /// Whether managers should ask for a key when they start; `None` if that is not said.
-    pub(crate) fn locks_managers(&self) -> Option<bool> {
+    pub fn locks_managers(&self) -> Option<bool> {
         self.settings.get("EncryptionConfig")?.get("AutoLockManagers")?.as_bool()
     }
 
     /// A number that `docker swarm ca --rotate` raises, if it is said.
-    pub(crate) fn rotation(&self) -> Option<u64> {
+    pub fn rotation(&self) -> Option<u64> {
         self.settings.get("CAConfig")?.get("ForceRotate")?.as_u64()
     }
 

@@ -38,7 +38,7 @@ pub struct ImageSummary {
 
 impl ImageSummary {
     /// One that the cluster knows, with the boards that hold it; when it was built is not known.
-    pub(crate) fn from_cluster(image: &ClusterImage) -> Self {
+    pub fn from_cluster(image: &ClusterImage) -> Self {
         let names: Vec<String> = image.names.iter().cloned().collect();
         let (repo_tags, repo_digests) = references(&image.digest.to_string(), &names);
         Self {
@@ -57,7 +57,7 @@ impl ImageSummary {
 
 /// The short names with their tags, and with the digest; names are in full, those without a tag say of
 /// which repository the image is.
-pub(super) fn references(digest: &str, names: &[String]) -> (Vec<String>, Vec<String>) {
+pub fn references(digest: &str, names: &[String]) -> (Vec<String>, Vec<String>) {
     let is_tagged = |name: &&String| name.rsplit('/').next().is_some_and(|it| it.contains(':'));
     let parse = |name: &String| name.parse::<ImageName>().ok();
     let tags = names.iter().filter(is_tagged).filter_map(parse).map(|name| name.familiar());

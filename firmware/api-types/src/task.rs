@@ -6,9 +6,10 @@ use bramble_cluster::{ClusterState, PublishMode, Slot, Task as ClusterTask, Task
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    attachment::TaskAttachment,
+    endpoint::Port,
     json::{Version, is_default, nullable, rfc3339},
-    networks::attachment::TaskAttachment,
-    services::{endpoint::Port, task_spec::TaskSpec},
+    task_spec::TaskSpec,
     words::word,
 };
 
@@ -151,12 +152,12 @@ impl PortStatus {
 }
 
 /// `web.2.<id>`: the name of a task's container.
-pub(crate) fn container_name(task: &ClusterTask) -> String {
+pub fn container_name(task: &ClusterTask) -> String {
     format!("{}.{}", name_in_service(&task.service_name, task.slot), task.id)
 }
 
 /// `web.2`, or for a global service its name and the node.
-pub(crate) fn name_in_service(service: &str, slot: Slot) -> String {
+pub fn name_in_service(service: &str, slot: Slot) -> String {
     match slot {
         Slot::Replica(number) => format!("{service}.{number}"),
         Slot::Node(node) => format!("{service}.{node}"),

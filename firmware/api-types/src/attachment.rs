@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use bramble_cluster::{Address, ClusterState, Network, PublishMode, Task};
 use serde::{Deserialize, Serialize};
 
-use super::{builtin, json::IpamConfig};
 use crate::{
+    builtin,
     json::{Version, is_default, nullable, rfc3339},
+    network::IpamConfig,
     words::word,
 };
 
@@ -134,7 +135,7 @@ impl NetworkAttachment {
 
 impl VirtualAddress {
     /// As Docker writes it; `None` if the network is gone.
-    pub(crate) fn from_cluster(state: &ClusterState, address: &Address) -> Option<Self> {
+    pub fn from_cluster(state: &ClusterState, address: &Address) -> Option<Self> {
         let network = state.networks().get(&address.network)?;
         let addr = with_prefix(network, address)?;
         Some(Self { network_id: address.network.to_string(), addr })
@@ -144,7 +145,7 @@ impl VirtualAddress {
 impl TaskAttachment {
     /// The places of a task. All tasks have one on the network that published ports lead through;
     /// Docker shows it only if the service publishes some.
-    pub(crate) fn of(state: &ClusterState, task: &Task) -> Vec<Self> {
+    pub fn of(state: &ClusterState, task: &Task) -> Vec<Self> {
         let is_published = state.service(task.service).is_some_and(|service| {
             service.spec.endpoint.ports.iter().any(|port| port.mode == PublishMode::Ingress)
         });
@@ -192,7 +193,7 @@ impl AttachedNetwork {
 }
 
 /// An address with the length of its network's prefix, `10.0.1.7/24`.
-pub(crate) fn with_prefix(network: &Network, address: &Address) -> Option<String> {
+pub fn with_prefix(network: &Network, address: &Address) -> Option<String> {
     let subnet = network.subnet_of(address.ip)?;
     Some(format!("{}/{}", address.ip, subnet.prefix()))
 }

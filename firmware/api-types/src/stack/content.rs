@@ -57,12 +57,12 @@ pub enum FileData {
 
 impl FileEntry {
     /// A directory that is known only as the parent of a file.
-    pub(crate) const fn implied_directory() -> Self {
+    pub const fn implied_directory() -> Self {
         let access = Access { mode: 0o755, user: 0, group: 0 };
         Self { data: FileData::Directory, access, modified: 0, identity: String::new() }
     }
 
-    pub(crate) const fn size(&self) -> u64 {
+    pub const fn size(&self) -> u64 {
         match &self.data {
             FileData::OnDisk(_, size) => *size,
             FileData::InMemory(bytes) => bytes.len() as u64,
@@ -91,10 +91,7 @@ pub struct ContentImage {
 
 impl ContentImage {
     /// Reads `sources`, which maps paths in the volume to local paths.
-    pub(crate) fn pack(
-        tree: &impl FileTree,
-        sources: &BTreeMap<String, String>,
-    ) -> io::Result<Self> {
+    pub fn pack(tree: &impl FileTree, sources: &BTreeMap<String, String>) -> io::Result<Self> {
         let entries = scan(tree, sources)?;
         let layer = write_layer(&entries, Hasher::new())?.finish();
         let rootfs = json!({"diff_ids": [layer.0.to_string()], "type": "layers"});

@@ -38,7 +38,7 @@ impl From<bramble_cluster::Version> for Version {
 }
 
 /// An instant as Docker writes it: RFC 3339, with as many digits of a second as there are.
-pub(crate) fn rfc3339(at: Timestamp) -> String {
+pub fn rfc3339(at: Timestamp) -> String {
     i64::try_from(at.as_millis())
         .ok()
         .and_then(|milliseconds| jiff::Timestamp::from_millisecond(milliseconds).ok())
@@ -46,12 +46,12 @@ pub(crate) fn rfc3339(at: Timestamp) -> String {
 }
 
 /// Nanoseconds, as Docker writes durations.
-pub(crate) fn nanoseconds(duration: Duration) -> i64 {
+pub fn nanoseconds(duration: Duration) -> i64 {
     i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)
 }
 
 /// The duration of so many nanoseconds; a negative one names its field.
-pub(crate) fn duration(field: &str, nanoseconds: i64) -> Result<Duration, InvalidField> {
+pub fn duration(field: &str, nanoseconds: i64) -> Result<Duration, InvalidField> {
     u64::try_from(nanoseconds)
         .map(Duration::from_nanos)
         .map_err(|_| InvalidField::new(field, "a duration cannot be negative"))
@@ -66,22 +66,22 @@ pub(crate) fn optional_duration(
 }
 
 /// An amount that JSON may give as any integer, and that cannot be negative.
-pub(crate) fn amount(field: &str, value: i64) -> Result<u64, InvalidField> {
+pub fn amount(field: &str, value: i64) -> Result<u64, InvalidField> {
     u64::try_from(value).map_err(|_| InvalidField::new(field, "must not be negative"))
 }
 
 /// An amount as JSON carries it; JSON's integers end at 2⁶³ - 1.
-pub(crate) fn integer(value: u64) -> i64 {
+pub fn integer(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }
 
 /// Whether a value is what its type starts with; such fields are left out of the JSON.
-pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
 /// Reads `null` as absent, as Go does.
-pub(crate) fn nullable<'de, D, T>(deserializer: D) -> Result<T, D::Error>
+pub fn nullable<'de, D, T>(deserializer: D) -> Result<T, D::Error>
 where
     D: Deserializer<'de>,
     T: Default + Deserialize<'de>,

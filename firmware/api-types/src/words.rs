@@ -9,18 +9,18 @@ use bramble_cluster::{
 use crate::json::InvalidField;
 
 /// A choice that Docker writes as a word.
-pub(crate) trait Word: Copy + PartialEq + 'static {
+pub trait Word: Copy + PartialEq + 'static {
     /// Every choice and its word.
     const WORDS: &'static [(Self, &'static str)];
 }
 
 /// The word of a choice.
-pub(crate) fn word<T: Word>(choice: T) -> &'static str {
+pub fn word<T: Word>(choice: T) -> &'static str {
     T::WORDS.iter().find(|(candidate, _)| *candidate == choice).map_or("", |(_, word)| *word)
 }
 
 /// The choice of a word; the empty word is the default choice.
-pub(crate) fn parse_word<T: Word + Default>(field: &str, text: &str) -> Result<T, InvalidField> {
+pub fn parse_word<T: Word + Default>(field: &str, text: &str) -> Result<T, InvalidField> {
     if text.is_empty() {
         return Ok(T::default());
     }

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// What Docker calls what makes a network over all boards.
-pub(crate) const OVERLAY: &str = "overlay";
+pub const OVERLAY: &str = "overlay";
 
 /// A network as `docker network inspect` shows it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -255,7 +255,7 @@ impl Network {
 
 impl IpamConfig {
     /// The subnets that a network has.
-    pub(crate) fn of(network: &ClusterNetwork) -> Vec<Self> {
+    pub fn of(network: &ClusterNetwork) -> Vec<Self> {
         let subnets = network.subnets.iter().map(|subnet| {
             let range = network.asked(*subnet).and_then(|asked| asked.range);
             let gateway = network.gateway(*subnet);

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use bramble_cluster::{ClusterState, Node, Service, Task};
 use serde::{Deserialize, Serialize};
 
-use crate::{json::rfc3339, os::json::OsStatus, tasks::json::name_in_service, words::word};
+use crate::{json::rfc3339, os::OsStatus, task::name_in_service, words::word};
 
 /// One line of a node's log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,12 +8,12 @@ use bramble_cluster::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{
-    document::{ConfigReference, SecretReference},
+use crate::{
+    document_reference::{ConfigReference, SecretReference},
+    json::{InvalidField, is_default, nanoseconds, nullable, optional_duration},
     mount::Mount,
     privileges::Privileges,
 };
-use crate::json::{InvalidField, is_default, nanoseconds, nullable, optional_duration};
 
 /// A container as a service's specification describes it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -309,7 +309,7 @@ fn capability(name: &str) -> String {
 }
 
 /// `name:tag@digest`, the digest once it is known.
-pub(crate) fn write_image(image: &ImageReference) -> String {
+pub fn write_image(image: &ImageReference) -> String {
     match image.digest {
         Some(digest) => format!("{}@{digest}", image.name),
         None => image.name.clone(),
@@ -317,7 +317,7 @@ pub(crate) fn write_image(image: &ImageReference) -> String {
 }
 
 /// Reads `name[:tag][@digest]`, and makes the name complete in the short form that people know.
-pub(crate) fn read_image(text: &str) -> Result<ImageReference, ParseImageNameError> {
+pub fn read_image(text: &str) -> Result<ImageReference, ParseImageNameError> {
     let name: ImageName = text.parse()?;
     Ok(ImageReference { name: name.familiar(), digest: name.digest() })
 }

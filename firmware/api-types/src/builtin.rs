@@ -1,35 +1,35 @@
 //! The networks that every board has, without anybody creating them.
 
-use super::json::{Ipam, Network};
+use crate::network::{Ipam, Network};
 
 /// A network that every board has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Builtin {
+pub struct Builtin {
     /// Its name.
-    pub(crate) name: &'static str,
+    pub name: &'static str,
     /// Its id, fixed so that every board says the same.
-    pub(crate) id: &'static str,
+    pub id: &'static str,
     /// What makes it.
-    pub(crate) driver: &'static str,
+    pub driver: &'static str,
     /// What a list says of where it is. Clients offer services those of the swarm alone.
-    pub(crate) scope: &'static str,
+    pub scope: &'static str,
 }
 
 /// The networks that every board has. Services may name any.
-pub(crate) const BUILTIN: [Builtin; 3] = [
+pub const BUILTIN: [Builtin; 3] = [
     Builtin { name: "bridge", id: "bramblebridge000000000001", driver: "bridge", scope: "local" },
     Builtin { name: "host", id: "bramblehost00000000000001", driver: "host", scope: "swarm" },
     Builtin { name: "none", id: "bramblenone00000000000001", driver: "null", scope: "local" },
 ];
 
 /// The network of that name or id.
-pub(crate) fn find(text: &str) -> Option<&'static Builtin> {
+pub fn find(text: &str) -> Option<&'static Builtin> {
     BUILTIN.iter().find(|network| network.name == text || network.id == text)
 }
 
 impl Builtin {
     /// As Docker writes it; it is as old as the cluster.
-    pub(super) fn to_json(self, created: String) -> Network {
+    pub fn to_json(self, created: String) -> Network {
         Network {
             name: self.name.to_owned(),
             id: self.id.to_owned(),

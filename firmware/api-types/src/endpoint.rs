@@ -4,8 +4,8 @@ use bramble_cluster::{ClusterState, EndpointSpec as ClusterEndpointSpec, PortCon
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    attachment::VirtualAddress,
     json::{InvalidField, is_default, nullable},
-    networks::attachment::VirtualAddress,
     words::{parse_word, word},
 };
 
@@ -62,7 +62,7 @@ pub struct Port {
 
 impl Endpoint {
     /// As Docker writes it.
-    pub(super) fn from_cluster(state: &ClusterState, service: &Service) -> Self {
+    pub fn from_cluster(state: &ClusterState, service: &Service) -> Self {
         let spec = &service.spec.endpoint;
         // What the leader has not arranged yet has the numbers that were asked for.
         let arranged = &service.endpoint.ports;
@@ -79,14 +79,14 @@ impl Endpoint {
 }
 
 impl EndpointSpec {
-    pub(super) fn from_cluster(endpoint: &ClusterEndpointSpec) -> Self {
+    pub fn from_cluster(endpoint: &ClusterEndpointSpec) -> Self {
         Self {
             mode: word(endpoint.mode).to_owned(),
             ports: endpoint.ports.iter().map(Port::from_cluster).collect(),
         }
     }
 
-    pub(super) fn into_cluster(self) -> Result<ClusterEndpointSpec, InvalidField> {
+    pub fn into_cluster(self) -> Result<ClusterEndpointSpec, InvalidField> {
         let ports = self.ports.into_iter().enumerate();
         Ok(ClusterEndpointSpec {
             mode: parse_word("EndpointSpec.Mode", &self.mode)?,
@@ -99,7 +99,7 @@ impl EndpointSpec {
 
 impl Port {
     /// As Docker writes it.
-    pub(crate) fn from_cluster(port: &PortConfig) -> Self {
+    pub fn from_cluster(port: &PortConfig) -> Self {
         Self {
             name: port.name.clone(),
             protocol: word(port.protocol).to_owned(),

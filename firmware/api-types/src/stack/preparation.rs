@@ -11,9 +11,9 @@ use bramble_compose::{
 use serde_json::{Value, json};
 
 use super::{
+    Layout, LayoutRequest, LocalPath, PathKind,
     content::{ContentImage, FileData, FileTree},
     deployment::Requests,
-    json::{Layout, LayoutRequest, LocalPath, PathKind},
 };
 
 /// Returns the stack as it is deployed, and the images to upload before its services change.

@@ -2,7 +2,7 @@
 
 use bramble_cluster::{Labels, MountKind, ServiceSpec};
 
-use self::LabelTarget::{Container, Service, Volume};
+use crate::LabelTarget::{Container, Service, Volume};
 
 /// The kind of object that a label is set on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -52,7 +52,7 @@ pub fn label_warnings(labels: &Labels, target: LabelTarget) -> Vec<String> {
 }
 
 /// The warnings for the labels of a service, its container and its volumes.
-pub(crate) fn of_service(spec: &ServiceSpec) -> Vec<String> {
+pub fn service_label_warnings(spec: &ServiceSpec) -> Vec<String> {
     let mut warnings = label_warnings(&spec.labels, Service);
     warnings.extend(label_warnings(&spec.task.container.labels, Container));
     for mount in &spec.task.container.mounts {

@@ -9,11 +9,11 @@ use bramble_cluster::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::container::ContainerSpec;
 use crate::{
+    attachment::NetworkAttachment,
+    container::ContainerSpec,
     json::{InvalidField, amount, integer, is_default, nanoseconds, nullable, optional_duration},
-    networks::attachment::NetworkAttachment,
-    nodes::json::Platform,
+    node::Platform,
     words::{parse_word, word},
 };
 

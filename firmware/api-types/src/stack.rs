@@ -1,12 +1,16 @@
 //! Stacks in JSON, and what a deployment would change.
 
+pub mod content;
+pub mod deployment;
+pub mod preparation;
+
 use std::collections::BTreeMap;
 
 use bramble_compose::stack::{Change, Difference};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::services::mount::Mount;
+use crate::mount::Mount;
 
 /// A stack, as a list shows it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,27 +81,27 @@ impl From<&Difference> for FieldChange {
 /// Asks the leader where the data of a stack belongs.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub(crate) struct LayoutRequest {
+pub struct LayoutRequest {
     /// The services, in which relative paths are still bind mounts.
-    pub(crate) services: Vec<Value>,
+    pub services: Vec<Value>,
     /// The relative paths, by the source of their bind mounts.
-    pub(crate) paths: BTreeMap<String, LocalPath>,
+    pub paths: BTreeMap<String, LocalPath>,
 }
 
 /// A relative path as the client finds it.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub(crate) struct LocalPath {
+pub struct LocalPath {
     /// The normalized path: `.`, `./data` or `../shared.conf`.
-    pub(crate) relative: String,
-    pub(crate) kind: PathKind,
+    pub relative: String,
+    pub kind: PathKind,
     /// Lets the leader recognize a node that sees the client's own files.
-    pub(crate) identity: String,
+    pub identity: String,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum PathKind {
+pub enum PathKind {
     #[default]
     Missing,
     Directory,
@@ -109,14 +113,14 @@ pub(crate) enum PathKind {
 /// The leader's response to a [`LayoutRequest`].
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub(crate) struct Layout {
+pub struct Layout {
     /// The services' names and mounts, in the order in which to deploy them.
-    pub(crate) services: Vec<(String, Vec<Mount>)>,
+    pub services: Vec<(String, Vec<Mount>)>,
     /// For each `bramble.directory`, the local paths to send, by their path in the volume.
-    pub(crate) contents: BTreeMap<String, BTreeMap<String, String>>,
+    pub contents: BTreeMap<String, BTreeMap<String, String>>,
     /// The volumes to create first, each with the id of its node.
-    pub(crate) adoptions: Vec<(String, Value)>,
-    pub(crate) warnings: Vec<String>,
+    pub adoptions: Vec<(String, Value)>,
+    pub warnings: Vec<String>,
     /// The service that cannot be deployed, and the reason.
-    pub(crate) refusal: Option<(String, String)>,
+    pub refusal: Option<(String, String)>,
 }

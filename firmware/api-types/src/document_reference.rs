@@ -54,7 +54,7 @@ pub struct FileTarget {
 }
 
 impl SecretReference {
-    pub(super) fn from_cluster(file: &DocumentFile) -> Self {
+    pub fn from_cluster(file: &DocumentFile) -> Self {
         Self {
             file: FileTarget::from_cluster(file),
             secret_id: file.id.to_string(),
@@ -62,14 +62,14 @@ impl SecretReference {
         }
     }
 
-    pub(super) fn into_cluster(self, field: &str) -> Result<DocumentFile, InvalidField> {
+    pub fn into_cluster(self, field: &str) -> Result<DocumentFile, InvalidField> {
         let Self { file, secret_id, secret_name } = self;
         file.into_cluster(DocumentKind::Secret, (&secret_id, secret_name), field)
     }
 }
 
 impl ConfigReference {
-    pub(super) fn from_cluster(file: &DocumentFile) -> Self {
+    pub fn from_cluster(file: &DocumentFile) -> Self {
         Self {
             file: FileTarget::from_cluster(file),
             config_id: file.id.to_string(),
@@ -77,7 +77,7 @@ impl ConfigReference {
         }
     }
 
-    pub(super) fn into_cluster(self, field: &str) -> Result<DocumentFile, InvalidField> {
+    pub fn into_cluster(self, field: &str) -> Result<DocumentFile, InvalidField> {
         let Self { file, config_id, config_name } = self;
         file.into_cluster(DocumentKind::Config, (&config_id, config_name), field)
     }

@@ -1,0 +1,42 @@
+//! The wire types of the Docker Engine API and of Bramble's own endpoints, with their conversions
+//! to and from cluster objects.
+//!
+//! The daemon and the CLI share these types, so the crate is portable and does no I/O. Field names
+//! are released: a Rust name may change only with a `serde` rename that keeps the JSON key.
+
+#![forbid(unsafe_code)]
+
+pub mod access;
+pub mod attachment;
+pub mod builtin;
+pub mod container;
+pub mod diagnostics;
+pub mod document;
+pub mod document_reference;
+pub mod endpoint;
+pub mod frames;
+pub mod image;
+pub mod json;
+pub mod live;
+pub mod mount;
+pub mod network;
+pub mod node;
+pub mod os;
+pub mod rehearsal;
+pub mod service;
+pub mod stack;
+pub mod swarm;
+pub mod task;
+pub mod task_spec;
+pub mod trace;
+pub mod volume;
+pub mod why;
+pub mod words;
+
+mod escaping;
+mod label_warnings;
+mod privileges;
+
+pub use escaping::escape;
+pub use json::{InvalidField, Version};
+pub use label_warnings::{LabelTarget, label_warnings, service_label_warnings};
