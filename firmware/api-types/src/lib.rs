@@ -25,6 +25,7 @@ pub mod os;
 pub mod rehearsal;
 pub mod service;
 pub mod stack;
+pub mod submitted;
 pub mod swarm;
 pub mod task;
 pub mod task_spec;

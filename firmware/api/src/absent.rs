@@ -1,6 +1,7 @@
 //! What Docker has and Bramble has not yet: words that say what to do instead.
 
 use axum::http::{Method, Uri};
+use bramble_control::ControlError;
 
 use crate::error::ApiError;
 
@@ -12,7 +13,7 @@ pub(crate) async fn unknown(method: Method, uri: Uri) -> ApiError {
         "images" => "use `docker pull` or `docker load` to add images",
         "volumes" => "a volume cannot be updated: remove and recreate it",
         "plugins" | "swarm" => "Bramble does not support this endpoint",
-        _ => return ApiError::Missing(format!("page not found: {method} {path}")),
+        _ => return ControlError::Missing(format!("page not found: {method} {path}")).into(),
     };
-    ApiError::Unsupported(format!("{method} {path} is not supported: {advice}"))
+    ControlError::Unsupported(format!("{method} {path} is not supported: {advice}")).into()
 }

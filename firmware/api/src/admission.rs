@@ -7,26 +7,23 @@ use axum::{
     extract::{Request, State},
     http::{HeaderValue, StatusCode, header},
     middleware::{self, Next},
-    response::{IntoResponse, Response},
+    response::Response,
 };
+use bramble_control::{Control, ControlError, membership::MembershipState, peer::READ_ONLY};
 
 use crate::{
-    api::Api,
     containers::elsewhere,
     error::ApiError,
-    exec,
-    forward::{self, READ_ONLY},
-    leader,
-    membership::Standing,
+    exec, forward, leader,
     routes::{Answerer, Right, Route, Routes},
     websocket,
 };
 
 /// The routes of nouns, each behind all that a request has to pass.
-pub(crate) fn admitted(api: &Arc<Api>, nouns: &[fn() -> Routes]) -> Router<Arc<Api>> {
+pub(crate) fn admitted(control: &Arc<Control>, nouns: &[fn() -> Routes]) -> Router<Arc<Control>> {
     let mut router = Router::new();
     for Route { path, answerer, right, methods } in nouns.iter().flat_map(|routes| routes()) {
-        let passage = (Arc::clone(api), answerer, right);
+        let passage = (Arc::clone(control), answerer, right);
         let methods = methods.route_layer(middleware::from_fn_with_state(passage, admit));
         router = router.route(path, methods);
     }
@@ -38,30 +35,30 @@ pub(crate) fn admitted(api: &Arc<Api>, nouns: &[fn() -> Routes]) -> Router<Arc<A
 /// whoever asks; it says for whom. `http://localhost` is what programs write there that must write
 /// something for a WebSocket; no web site can.
 async fn admit(
-    State((api, answerer, right)): State<(Arc<Api>, Answerer, Right)>,
+    State((control, answerer, right)): State<(Arc<Control>, Answerer, Right)>,
     request: Request,
     next: Next,
-) -> Response {
+) -> Result<Response, ApiError> {
     let headers = request.headers();
     let is_no_site =
         |origin: &HeaderValue| origin == "http://localhost" && websocket::is_asked_for(headers);
     if headers.get(header::ORIGIN).is_some_and(|origin| !is_no_site(origin)) {
         let message = "cross-origin browser requests to this API are not allowed".to_owned();
-        return ApiError::Refused { status: StatusCode::FORBIDDEN, message }.into_response();
+        return Err(ControlError::Refused { status: StatusCode::FORBIDDEN, message }.into());
     }
     if right == Right::Change && request.headers().contains_key(READ_ONLY) {
-        return ApiError::ReadOnly.into_response();
+        return Err(ControlError::ReadOnly.into());
     }
-    match answerer {
+    Ok(match answerer {
         Answerer::ThisBoard => next.run(request).await,
-        Answerer::NamedBoard => forward::answer(&api, request, next).await,
-        Answerer::Container => elsewhere::answer(&api, request, next).await,
-        Answerer::Exec => exec::answer(&api, request, next).await,
-        Answerer::LeaderIfAny if api.membership.standing() == Standing::Apart => {
+        Answerer::NamedBoard => forward::answer(&control, request, next).await?,
+        Answerer::Container => elsewhere::answer(&control, request, next).await,
+        Answerer::Exec => exec::answer(&control, request, next).await,
+        Answerer::LeaderIfAny if control.membership.state() == MembershipState::Standalone => {
             next.run(request).await
         }
         Answerer::Leader | Answerer::LeaderIfAny => {
-            leader::answer(&api, right, request, next).await
+            leader::answer(&control, right, request, next).await?
         }
-    }
+    })
 }

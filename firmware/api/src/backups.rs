@@ -14,12 +14,11 @@ use axum::{
     routing::{get, post, put},
 };
 use bramble_api_types::volume::FinishedBackup;
+use bramble_control::{Control, ControlError, lookup};
 use bramble_storage::backup::{ServiceRules, service_rules, targets};
 
 use crate::{
-    api::Api,
     error::ApiError,
-    lookup,
     parameters::{Parameters, parameter},
     routes::{Answerer, Routes},
 };
@@ -40,27 +39,27 @@ pub(crate) fn routes() -> Routes {
 }
 
 async fn back_up_now(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
 ) -> Result<Json<FinishedBackup>, ApiError> {
     // In its own task, which continues if the client disconnects.
-    let backup = bramble_threads::spawn(async move { backups(&api).back_up_now(&name).await });
-    let (file, bytes) = backup.await.map_err(|error| ApiError::internal(&error))??;
+    let backup = bramble_threads::spawn(async move { backups(&control).back_up_now(&name).await });
+    let (file, bytes) = backup.await.map_err(|error| ControlError::internal(&error))??;
     Ok(Json(FinishedBackup { file, bytes }))
 }
 
 /// `GET /bramble/backups?of=NODE`
 async fn rules(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<ServiceRules>, ApiError> {
-    let state = api.cluster.state();
+    let state = control.cluster.state();
     let node = lookup::node(&state, parameter(&parameters, "of").unwrap_or_default())?;
     Ok(Json(service_rules(&state, node.id)))
 }
 
-async fn all_targets(State(api): State<Arc<Api>>) -> Json<Vec<String>> {
-    Json(targets(&api.cluster.state()).into_iter().collect())
+async fn all_targets(State(control): State<Arc<Control>>) -> Json<Vec<String>> {
+    Json(targets(&control.cluster.state()).into_iter().collect())
 }
 
 #[cfg(test)]

@@ -2,18 +2,38 @@
 
 use axum::{
     body::Body,
+    extract::{FromRequest, Request},
     http::{HeaderMap, header},
 };
+use bramble_control::{ControlError, peer::JSON_BYTES};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::error::ApiError;
 
-/// Bytes in a body of JSON. The largest thing anybody sends is a service's specification.
-pub const JSON_BYTES: usize = 2 * 1_024 * 1_024;
+/// Reads a whole body.
+pub(crate) async fn bytes(body: Body, bytes_max: usize) -> Result<axum::body::Bytes, ControlError> {
+    axum::body::to_bytes(body, bytes_max).await.map_err(|_| {
+        let message = format!("the body is incomplete or longer than {bytes_max} bytes");
+        ControlError::BadRequest(message)
+    })
+}
+
+/// Extracts a typed JSON body.
+#[derive(Debug)]
+pub(crate) struct JsonBody<T>(pub(crate) T);
+
+impl<T: DeserializeOwned, S: Sync> FromRequest<S> for JsonBody<T> {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
+        let (parts, body) = request.into_parts();
+        Ok(Self(read(json(&parts.headers, body).await?)?))
+    }
+}
 
 /// Reads a whole body as JSON, without its nulls.
-pub(crate) async fn json(headers: &HeaderMap, body: Body) -> Result<Value, ApiError> {
+pub(crate) async fn json(headers: &HeaderMap, body: Body) -> Result<Value, ControlError> {
     json_within(JSON_BYTES, headers, body).await
 }
 
@@ -22,28 +42,25 @@ pub(crate) async fn json_within(
     bytes_max: usize,
     headers: &HeaderMap,
     body: Body,
-) -> Result<Value, ApiError> {
+) -> Result<Value, ControlError> {
     let declared = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
     if declared.is_some_and(|declared| !declared.starts_with("application/json")) {
         let message = format!(
             "unsupported content type {}: expected application/json",
             declared.unwrap_or("")
         );
-        return Err(ApiError::BadRequest(message));
+        return Err(ControlError::BadRequest(message));
     }
-    let bytes = axum::body::to_bytes(body, bytes_max).await.map_err(|_| {
-        let message = format!("the body is incomplete or longer than {bytes_max} bytes");
-        ApiError::BadRequest(message)
-    })?;
-    serde_json::from_slice(&bytes)
-        .map(without_nulls)
-        .map_err(|error| ApiError::BadRequest(format!("invalid JSON in the request body: {error}")))
+    let bytes = bytes(body, bytes_max).await?;
+    serde_json::from_slice(&bytes).map(without_nulls).map_err(|error| {
+        ControlError::BadRequest(format!("invalid JSON in the request body: {error}"))
+    })
 }
 
 /// Reads JSON as what an endpoint understands.
-pub(crate) fn read<T: DeserializeOwned>(body: Value) -> Result<T, ApiError> {
+pub(crate) fn read<T: DeserializeOwned>(body: Value) -> Result<T, ControlError> {
     serde_json::from_value(body)
-        .map_err(|error| ApiError::BadRequest(format!("invalid request body: {error}")))
+        .map_err(|error| ControlError::BadRequest(format!("invalid request body: {error}")))
 }
 
 /// JSON without its nulls: to Go's programs they are what is not there.

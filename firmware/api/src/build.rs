@@ -19,6 +19,10 @@ use axum::{
 };
 use bramble_build::{Build, BuildError, FindImage, Output, Told};
 use bramble_cluster::{ImageName, Timestamp, chain};
+use bramble_control::{
+    Control, ControlError,
+    filters::{Filters, moment},
+};
 use futures_util::{TryStreamExt, stream};
 use serde_json::{Value, json};
 use tokio::{sync::mpsc, time::timeout};
@@ -26,11 +30,9 @@ use tokio_util::io::StreamReader;
 
 use self::request::Asked;
 use crate::{
-    api::Api,
     error::ApiError,
-    filters::Filters,
     images::{bring, credentials::Logins},
-    parameters::{Parameters, moment, parameter},
+    parameters::{Parameters, parameter},
     routes::{Answerer, Routes},
 };
 
@@ -51,37 +53,38 @@ pub(crate) fn routes() -> Routes {
 
 /// Whoever wants BuildKit asks for this first. It then starts BuildKit in a container by itself.
 async fn no_buildkit() -> ApiError {
-    ApiError::Unsupported(
+    ControlError::Unsupported(
         "this node has no built-in BuildKit: use buildx, which runs it in a container, or the \
          classic `docker build`"
             .to_owned(),
     )
+    .into()
 }
 
 /// Builds an image and streams what happens, as lines of JSON. What is wrong with the request itself
 /// has a status code of its own.
 async fn build(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     RawQuery(query): RawQuery,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let find = bring::for_build(Arc::clone(&api), Logins::of_request(&headers));
+    let find = bring::for_build(Arc::clone(&control), Logins::of_request(&headers));
     let asked = match request::read(query.as_deref().unwrap_or_default()) {
         Ok(asked) => asked,
         Err(error) => {
             // A client that is still sending hears no answer.
             let _ = axum::body::to_bytes(body, UNREAD_BYTES).await;
-            return Err(error);
+            return Err(error.into());
         }
     };
     let Asked { request, is_quiet } = asked;
     let names: Vec<ImageName> = request.names.iter().cloned().collect();
     let archive = StreamReader::new(Box::pin(body.into_data_stream().map_err(io::Error::other)));
-    let prepared = api.builder.prepare(request, archive).await;
-    let build = prepared.map_err(|error| ApiError::BadRequest(chain(&error)))?;
+    let prepared = control.builder.prepare(request, archive).await;
+    let build = prepared.map_err(|error| ControlError::BadRequest(chain(&error)))?;
     let (output, told) = Output::new();
-    bramble_threads::spawn(run(api, build, find, names, output));
+    bramble_threads::spawn(run(control, build, find, names, output));
     let listener = Listener { told, is_quiet, said: String::new() };
     let lines = stream::unfold(listener, |mut listener| async move {
         let line = listener.next().await?;
@@ -142,11 +145,17 @@ fn keep(said: &mut String, text: &str) {
 }
 
 /// Runs a build to its end. If the client goes away, that is soon.
-async fn run(api: Arc<Api>, build: Build, find: FindImage, names: Vec<ImageName>, output: Output) {
+async fn run(
+    control: Arc<Control>,
+    build: Build,
+    find: FindImage,
+    names: Vec<ImageName>,
+    output: Output,
+) {
     let told = match build.run(find, output.clone()).await {
         Ok(image) => {
             // Whoever builds an image wants to use it, on whichever board.
-            api.board.images_listed().await;
+            control.node.images_listed().await;
             if output.tell(Told::Image(image.digest)).await.is_err() {
                 return;
             }
@@ -171,7 +180,7 @@ async fn run(api: Arc<Api>, build: Build, find: FindImage, names: Vec<ImageName>
 
 /// `POST /build/prune`
 async fn prune(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<Value>, ApiError> {
     let filters = Filters::parse(parameter(&parameters, "filters"), &["until", "id"])?;
@@ -186,7 +195,7 @@ async fn prune(
         before = before.min(moment("until", until, now)?);
     }
     let before = SystemTime::UNIX_EPOCH + Duration::from_millis(before.as_millis());
-    let forgotten = api.images.forget_steps(before).await;
+    let forgotten = control.images.forget_steps(before).await;
     let steps: Vec<String> = forgotten.steps.iter().map(|step| step.hex()).collect();
     let steps = (!steps.is_empty()).then_some(steps);
     Ok(Json(json!({"CachesDeleted": steps, "SpaceReclaimed": forgotten.bytes})))

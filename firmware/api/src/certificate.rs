@@ -13,6 +13,7 @@ use axum::{
     routing::post,
 };
 use bramble_cluster::{Digest, NetworkMap, Timestamp};
+use bramble_control::{Control, ControlError};
 use bramble_peering::{
     access::{self, SERVER_LIFETIME, ServerKey},
     authority::{self, Authority, AuthorityError},
@@ -25,7 +26,6 @@ use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::sleep};
 
 use crate::{
-    api::Api,
     body,
     error::ApiError,
     leader,
@@ -49,25 +49,25 @@ pub(crate) fn routes() -> Routes {
 
 /// `POST /bramble/certificate`: a worker wants its next certificate.
 async fn certify(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<String>, ApiError> {
     let wanted: Wanted = body::read(body::json(&headers, body).await?)?;
-    sign(&api, &wanted)?.map(Json).ok_or(ApiError::Seeking)
+    Ok(Json(sign(&control, &wanted)?.ok_or(ControlError::Discovering)?))
 }
 
 /// Signs a certificate; `None` if this board has not the authority's key.
-fn sign(api: &Api, wanted: &Wanted) -> Result<Option<String>, ApiError> {
-    let state = api.cluster.state();
+fn sign(control: &Control, wanted: &Wanted) -> Result<Option<String>, ControlError> {
+    let state = control.cluster.state();
     let Some(cluster) = state.cluster() else { return Ok(None) };
     let Wanted { public_key, hostname, addresses } = wanted;
     let signed = Authority::load(&cluster.authority).and_then(|authority| {
-        authority.sign_server(public_key, hostname, addresses, (api.cluster.now)())
+        authority.sign_server(public_key, hostname, addresses, (control.cluster.now)())
     });
     // Behind it is what leads those who know a former authority alone to the present one.
     let signed = signed.map(|signed| signed + &access::pem(&authority::links(cluster)));
-    signed.map(Some).map_err(|error| ApiError::internal(&error))
+    signed.map(Some).map_err(|error| ControlError::internal(&error))
 }
 
 /// The certificate that this board shows. Clones share it.
@@ -93,13 +93,13 @@ impl ServerCertificate {
     /// If no key can be drawn.
     pub async fn keep(
         &self,
-        api: &Api,
+        control: &Control,
         map: watch::Receiver<Arc<NetworkMap>>,
     ) -> Result<Infallible, AuthorityError> {
         let key = ServerKey::draw()?;
         let mut last: Option<(Wanted, Option<Digest>, Timestamp)> = None;
         loop {
-            let description = api.board.facts().description;
+            let description = control.node.facts().description;
             let own = description.addresses.iter().map(|address| address.ip());
             // It may be this board's at any moment.
             let shared = map.borrow().shared_address;
@@ -109,12 +109,12 @@ impl ServerCertificate {
                 hostname: description.hostname,
                 addresses: own.chain(shared).collect(),
             };
-            let now = (api.cluster.now)();
+            let now = (control.cluster.now)();
             let is_good = |(said, by, at): &(Wanted, Option<Digest>, Timestamp)| {
                 *said == wanted && *by == signer && now.since(*at) < SERVER_LIFETIME * 2 / 3
             };
             if !last.as_ref().is_some_and(is_good) {
-                match get(api, &key, &wanted).await {
+                match get(control, &key, &wanted).await {
                     Ok(certified) => {
                         self.0.send_replace(Some(Arc::new(certified)));
                         last = Some((wanted, signer, now));
@@ -129,16 +129,22 @@ impl ServerCertificate {
     }
 }
 
-async fn get(api: &Api, key: &ServerKey, wanted: &Wanted) -> Result<CertifiedKey, ApiError> {
-    let signed = match sign(api, wanted)? {
+async fn get(
+    control: &Control,
+    key: &ServerKey,
+    wanted: &Wanted,
+) -> Result<CertifiedKey, ControlError> {
+    let signed = match sign(control, wanted)? {
         Some(signed) => signed,
         None => {
-            let body = serde_json::to_vec(wanted).map_err(|error| ApiError::internal(&error))?;
+            let body =
+                serde_json::to_vec(wanted).map_err(|error| ControlError::internal(&error))?;
             let path = "/bramble/certificate";
-            let answer = leader::ask(api, Right::Change, Method::POST, path, body.into()).await?;
-            let answer = answer.ok_or(ApiError::Seeking)?;
-            serde_json::from_slice(&answer).map_err(|error| ApiError::internal(&error))?
+            let answer =
+                leader::ask(control, Right::Change, Method::POST, path, body.into()).await?;
+            let answer = answer.ok_or(ControlError::Discovering)?;
+            serde_json::from_slice(&answer).map_err(|error| ControlError::internal(&error))?
         }
     };
-    key.certified(&signed).map_err(|error| ApiError::internal(&error))
+    key.certified(&signed).map_err(|error| ControlError::internal(&error))
 }

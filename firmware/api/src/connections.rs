@@ -27,6 +27,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bramble_cluster::{AccessId, NodeId};
+use bramble_control::ControlError;
 use bramble_peering::BoxedStream;
 use futures_util::{FutureExt, future::BoxFuture};
 use hyper::{body::Incoming, service::service_fn};
@@ -39,7 +40,6 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
-pub(crate) use self::hold::{Held, Hold};
 use self::{
     quotes::Quoted,
     register::{Doing, Full, Number, Register},
@@ -50,6 +50,8 @@ use crate::{
     parameters::{Parameters, flag},
     prefix,
 };
+
+pub(crate) use self::hold::{Held, Hold};
 
 /// How long a new connection may be silent before its first request.
 const FIRST_REQUEST: Duration = Duration::from_secs(5);
@@ -331,9 +333,9 @@ async fn tracked(place: Place, router: Router, request: Request) -> Result<Respo
 }
 
 fn full(what: &str) -> ApiError {
-    ApiError::Unavailable(format!(
+    ApiError(ControlError::Unavailable(format!(
         "too many {what} are open on this node: close some, or try again later"
-    ))
+    )))
 }
 
 /// Whether the answer has no end of its own.
@@ -356,7 +358,7 @@ fn is_stream(request: &Request) -> bool {
 pub(crate) async fn answer(router: Router, request: Request) -> Result<Response, Infallible> {
     match prefix::strip(request) {
         Ok(request) => router.oneshot(request).await,
-        Err(refusal) => Ok(refusal.into_response()),
+        Err(refusal) => Ok(ApiError(refusal).into_response()),
     }
 }
 

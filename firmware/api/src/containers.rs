@@ -26,14 +26,13 @@ use axum::{
 };
 use bramble_agent::LocalContainer;
 use bramble_cluster::{Labels, TaskId, Timestamp};
+use bramble_control::{Control, ControlError, filters::Filters};
 use bramble_workload::EffectiveSpec;
 use serde_json::Value;
 
 use self::listed::{FILTERS, Listed, setting};
 use crate::{
-    api::Api,
     error::ApiError,
-    filters::Filters,
     images::held::OF_TASK,
     parameters::{Parameters, flag, parameter},
     routes::{Answerer, Routes},
@@ -72,7 +71,7 @@ pub(crate) fn routes() -> Routes {
 }
 
 async fn list(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<Vec<Value>>, ApiError> {
     let filters = Filters::parse(parameter(&parameters, "filters"), &FILTERS)?;
@@ -81,15 +80,15 @@ async fn list(
     let limit = parameter(&parameters, "limit").and_then(|limit| limit.parse().ok());
     let limit = limit.filter(|limit| *limit > 0);
     let is_all = flag(&parameters, "all") || is_narrow || limit.is_some();
-    let mut containers = all(&api, of_tasks(&api));
+    let mut containers = all(&control, of_tasks(&control));
     if flag(&parameters, "size") {
-        measure(&api, &mut containers).await;
+        measure(&control, &mut containers).await;
     }
     containers.sort_by_key(|container| std::cmp::Reverse(container.created));
     let position = |name: &str| {
         let is_it =
             |it: &Listed| it.name == name.trim_start_matches('/') || it.id.starts_with(name);
-        let missing = || ApiError::NoSuchContainer { name: name.to_owned() };
+        let missing = || ControlError::NoSuchContainer { name: name.to_owned() };
         containers.iter().position(is_it).ok_or_else(missing)
     };
     // The newest come first.
@@ -112,36 +111,36 @@ async fn list(
 }
 
 /// All containers of this board, as `docker system df` has them.
-pub(crate) async fn disk_usage(api: &Api) -> Vec<Value> {
+pub(crate) async fn disk_usage(control: &Control) -> Vec<Value> {
     let now = now();
-    let mut containers = all(api, of_tasks(api));
-    measure(api, &mut containers).await;
+    let mut containers = all(control, of_tasks(control));
+    measure(control, &mut containers).await;
     containers.iter().map(|container| container.to_json(now)).collect()
 }
 
 /// Adds how much room containers take.
-async fn measure(api: &Api, containers: &mut [Listed]) {
-    let usage = api.images.usage().await;
+async fn measure(control: &Control, containers: &mut [Listed]) {
+    let usage = control.images.usage().await;
     for container in containers {
         let name = if container.is_task { OF_TASK } else { "" };
-        let written = api.images.written(&format!("{name}{}", container.id)).await;
+        let written = control.images.written(&format!("{name}{}", container.id)).await;
         let image = container.image_id.parse().map_or(0, |image| usage.of(image));
         container.sizes = Some((written, written + image));
     }
 }
 
 /// The containers of this board's tasks, each with what its image says and the ports it listens on.
-fn of_tasks(api: &Api) -> Vec<(LocalContainer, BTreeSet<String>)> {
+fn of_tasks(control: &Control) -> Vec<(LocalContainer, BTreeSet<String>)> {
     let complete = |mut container| {
-        let exposed = add_image(api, &mut container);
+        let exposed = add_image(control, &mut container);
         (container, exposed)
     };
-    api.containers.list().into_iter().map(complete).collect()
+    control.containers.list().into_iter().map(complete).collect()
 }
 
 /// Applies the effective spec to a container's task, and returns its exposed ports.
-fn add_image(api: &Api, container: &mut LocalContainer) -> BTreeSet<String> {
-    let effective = EffectiveSpec::load(api.engine.keeper().layout(), container.id.into());
+fn add_image(control: &Control, container: &mut LocalContainer) -> BTreeSet<String> {
+    let effective = EffectiveSpec::load(control.engine.keeper().layout(), container.id.into());
     let (Some(task), Some(EffectiveSpec { config, mounts, .. })) = (&mut container.task, effective)
     else {
         return BTreeSet::new();
@@ -155,35 +154,35 @@ fn add_image(api: &Api, container: &mut LocalContainer) -> BTreeSet<String> {
 }
 
 /// All containers of this board, its own and those of `tasks`.
-fn all(api: &Api, tasks: Vec<(LocalContainer, BTreeSet<String>)>) -> Vec<Listed> {
-    let setting = setting(api);
-    let volumes = api.engine.keeper().layout().volumes();
+fn all(control: &Control, tasks: Vec<(LocalContainer, BTreeSet<String>)>) -> Vec<Listed> {
+    let setting = setting(control);
+    let volumes = control.engine.keeper().layout().volumes();
     let tasks = tasks.into_iter().map(|(it, exposed)| {
-        let health = health::of(api, it.id.into());
+        let health = health::of(control, it.id.into());
         let mounts = mounts::mounts_of_task(&volumes, &it);
         Listed { health, mounts, ..Listed::of_task(&setting, it) }.exposing(&exposed)
     });
-    let own = api.engine.list();
+    let own = control.engine.list();
     let own = own.iter().map(|container| {
-        let health = health::of(api, container.state.run);
-        Listed { health, ..Listed::of_own(&api.engine, container) }
+        let health = health::of(control, container.state.run);
+        Listed { health, ..Listed::of_own(&control.engine, container) }
     });
     own.chain(tasks).collect()
 }
 
 /// What events tell of a task's container: its labels, its image and its name.
-pub(crate) fn attributes(api: &Api, task: TaskId) -> Labels {
-    let container = api.containers.list().into_iter().find(|container| container.id == task);
+pub(crate) fn attributes(control: &Control, task: TaskId) -> Labels {
+    let container = control.containers.list().into_iter().find(|container| container.id == task);
     let Some(container) = container else { return Labels::new() };
-    let Listed { mut labels, image, name, .. } = Listed::of_task(&setting(api), container);
+    let Listed { mut labels, image, name, .. } = Listed::of_task(&setting(control), container);
     labels.extend([("image".to_owned(), image), ("name".to_owned(), name)]);
     labels
 }
 
 /// How many containers of this board run, are paused, and do neither.
-pub(crate) fn count(api: &Api) -> (usize, usize, usize) {
-    let tasks = api.containers.list().into_iter().map(|it| (it, BTreeSet::new()));
-    let all = all(api, tasks.collect());
+pub(crate) fn count(control: &Control) -> (usize, usize, usize) {
+    let tasks = control.containers.list().into_iter().map(|it| (it, BTreeSet::new()));
+    let all = all(control, tasks.collect());
     let in_state = |states: &[&str]| all.iter().filter(|it| states.contains(&it.state)).count();
     let (running, paused) = (in_state(&["running", "restarting"]), in_state(&["paused"]));
     (running, paused, all.len() - running - paused)

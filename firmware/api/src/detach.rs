@@ -1,6 +1,6 @@
 //! The keys by which somebody at a terminal leaves a program and lets it run.
 
-use crate::error::ApiError;
+use bramble_control::ControlError;
 
 /// Control and `p`, then control and `q`: what goes without saying.
 const USUAL: [u8; 2] = [0x10, 0x11];
@@ -19,7 +19,7 @@ impl Detaching {
     ///
     /// # Errors
     /// If there is no such key.
-    pub(crate) fn parse(text: &str) -> Result<Self, ApiError> {
+    pub(crate) fn parse(text: &str) -> Result<Self, ControlError> {
         let key = |word: &str| match *word.as_bytes() {
             [key] => Some(key),
             [b'c', b't', b'r', b'l', b'-', key @ (b'a'..=b'z' | b'@' | b'['..=b'_')] => {
@@ -31,7 +31,7 @@ impl Detaching {
             "" => Some(USUAL.to_vec()),
             text => text.split(',').map(key).collect(),
         };
-        let invalid = || ApiError::BadRequest(format!("Invalid detach keys ({text}) provided"));
+        let invalid = || ControlError::BadRequest(format!("Invalid detach keys ({text}) provided"));
         Ok(Self { keys: keys.ok_or_else(invalid)?, typed: 0 })
     }
 

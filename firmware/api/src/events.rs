@@ -1,9 +1,6 @@
 //! `/events`: what happens to services and nodes, and to what is the asked board's own, in Docker's
 //! words.
 
-mod event;
-pub(crate) mod feed;
-
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use axum::{
@@ -14,6 +11,11 @@ use axum::{
     routing::get,
 };
 use bramble_containers::KeeperEvent;
+use bramble_control::{
+    Control,
+    events::event::{Event, Written, now},
+    filters::Filters,
+};
 use futures_util::{
     StreamExt, TryStreamExt,
     stream::{self, BoxStream},
@@ -24,12 +26,9 @@ use tokio_util::{
     io::StreamReader,
 };
 
-use self::event::{Event, Written, now};
 use crate::{
-    api::Api,
     containers,
     error::ApiError,
-    filters::Filters,
     forward,
     parameters::{Parameters, instant, parameter},
     routes::{Answerer, Routes},
@@ -65,11 +64,14 @@ pub(crate) fn routes() -> Routes {
 
 /// What happens from now on, until the time that the request gives. Of the past, the last things that
 /// happened on this board are known.
-async fn events(State(api): State<Arc<Api>>, parameters: Parameters) -> Result<Response, ApiError> {
+async fn events(
+    State(control): State<Arc<Control>>,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
     let filters = Filters::parse(parameter(&parameters, "filters"), &FILTERS)?;
     let until = instant(&parameters, "until")?;
-    let (past, own) = own_events(&api, instant(&parameters, "since")?);
-    let cluster = cluster_events(&api).await;
+    let (past, own) = own_events(&control, instant(&parameters, "since")?);
+    let cluster = cluster_events(&control).await;
     let left = until.map(|until| Duration::from_nanos(until.saturating_sub(now())));
     let over = async move {
         match left {
@@ -88,8 +90,8 @@ async fn events(State(api): State<Arc<Api>>, parameters: Parameters) -> Result<R
 }
 
 /// `GET /bramble/cluster-events`: what happens to what all boards share.
-async fn of_cluster(State(api): State<Arc<Api>>) -> Response {
-    answer(state_events(&api))
+async fn of_cluster(State(control): State<Arc<Control>>) -> Response {
+    answer(state_events(&control))
 }
 
 fn answer(events: impl stream::Stream<Item = Arc<Written>> + Send + 'static) -> Response {
@@ -98,8 +100,11 @@ fn answer(events: impl stream::Stream<Item = Arc<Written>> + Send + 'static) -> 
 }
 
 /// What happened on this board since a time, and what happens from now on.
-fn own_events(api: &Arc<Api>, since: Option<u64>) -> (Vec<Event>, BoxStream<'static, Event>) {
-    let (past, receiver) = api.engine.events();
+fn own_events(
+    control: &Arc<Control>,
+    since: Option<u64>,
+) -> (Vec<Event>, BoxStream<'static, Event>) {
+    let (past, receiver) = control.engine.events();
     let past = past.into_iter().filter(move |it| since.is_some_and(|at| it.at_nanoseconds >= at));
     let past = past.map(Event::of_board).collect();
     let news = stream::unfold(receiver, |mut receiver| async move {
@@ -112,20 +117,20 @@ fn own_events(api: &Arc<Api>, since: Option<u64>) -> (Vec<Event>, BoxStream<'sta
             }
         }
     });
-    (past, stream::select(news, task_events(api)).boxed())
+    (past, stream::select(news, task_events(control)).boxed())
 }
 
 /// What happens to the containers of this board's tasks.
-fn task_events(api: &Arc<Api>) -> BoxStream<'static, Event> {
-    let runs = api.engine.keeper().events();
-    let events = stream::unfold((Arc::clone(api), runs), |(api, mut runs)| async move {
+fn task_events(control: &Arc<Control>) -> BoxStream<'static, Event> {
+    let runs = control.engine.keeper().events();
+    let events = stream::unfold((Arc::clone(control), runs), |(control, mut runs)| async move {
         loop {
             match runs.recv().await {
                 Ok(KeeperEvent::Container(status)) => {
                     if let Some(event) =
-                        Event::of_task(&status, |task| containers::attributes(&api, task))
+                        Event::of_task(&status, |task| containers::attributes(&control, task))
                     {
-                        return Some((event, (api, runs)));
+                        return Some((event, (control, runs)));
                     }
                 }
                 Ok(_) | Err(RecvError::Lagged(_)) => {}
@@ -137,13 +142,13 @@ fn task_events(api: &Arc<Api>) -> BoxStream<'static, Event> {
 }
 
 /// What happens in the cluster: by this board's own state if it has one, or else as the leader says.
-async fn cluster_events(api: &Arc<Api>) -> BoxStream<'static, Arc<Written>> {
-    if !api.cluster.state().nodes().is_empty() {
-        return state_events(api);
+async fn cluster_events(control: &Arc<Control>) -> BoxStream<'static, Arc<Written>> {
+    if !control.cluster.state().nodes().is_empty() {
+        return state_events(control);
     }
-    let Some(leader) = (api.cluster.leader)() else { return stream::pending().boxed() };
+    let Some(leader) = (control.cluster.leader)() else { return stream::pending().boxed() };
     let request = Request::builder().uri(OF_CLUSTER).body(Body::empty()).unwrap_or_default();
-    match forward::to(api, leader, request).await {
+    match forward::to(control, leader, request).await {
         Ok(response) if response.status().is_success() => {
             let body = response.into_body().into_data_stream().map_err(std::io::Error::other);
             let codec = LinesCodec::new_with_max_length(LINE_BYTES);
@@ -159,8 +164,8 @@ async fn cluster_events(api: &Arc<Api>) -> BoxStream<'static, Arc<Written>> {
     }
 }
 
-fn state_events(api: &Api) -> BoxStream<'static, Arc<Written>> {
-    api.cluster.feed.listen(&api.cluster.states).boxed()
+fn state_events(control: &Control) -> BoxStream<'static, Arc<Written>> {
+    control.cluster.feed.listen(&control.cluster.states).boxed()
 }
 
 #[cfg(test)]

@@ -3,8 +3,6 @@
 //! The id of an exec begins with that of its board, so that any board can pass on what is about it.
 
 mod conversation;
-mod record;
-mod request;
 
 use std::sync::Arc;
 
@@ -20,29 +18,30 @@ use axum::{
 use bramble_api_types::frames::{Channel, frame};
 use bramble_cluster::{ContainerId, chain};
 use bramble_containers::{CallError, ExecRequest, Refusal};
+use bramble_control::{
+    Control, ControlError,
+    exec::{
+        record::{self, Exec, Progress},
+        request::{Create, Start},
+    },
+    peer::FORWARDED,
+};
 use bramble_engine::{Engine, Event};
 use serde_json::{Value, json};
 use tokio::io::{AsyncWriteExt, duplex};
 
-use self::{
-    conversation::{Streams, converse},
-    record::{Exec, Progress},
-    request::{Create, Start},
-};
+use self::conversation::{Streams, converse};
 use crate::{
-    api::Api,
     body,
     containers::subject::Subject,
     detach::Detaching,
     error::ApiError,
-    forward::{self, FORWARDED},
+    forward,
     hijack::{Line, Shape, hijack, join},
     parameters::{Parameters, parameter},
     routes::{Answerer, Routes},
     websocket,
 };
-
-pub use self::record::Execs;
 
 /// Bytes that wait between an exec and its client.
 const WAITING: usize = 64 * 1_024;
@@ -61,14 +60,16 @@ pub(crate) fn routes() -> Routes {
 }
 
 /// Has the board answer that has the exec in the request's path.
-pub(crate) async fn answer(api: &Api, request: Request, next: Next) -> Response {
+pub(crate) async fn answer(control: &Control, request: Request, next: Next) -> Response {
     let (mut parts, body) = request.into_parts();
     let id = Path::<String>::from_request_parts(&mut parts, &()).await;
     let request = Request::from_parts(parts, body);
     let node = id.ok().and_then(|Path(id)| record::node(&id));
     match node {
-        Some(node) if node != api.cluster.node && !request.headers().contains_key(FORWARDED) => {
-            forward::to(api, node, request).await.unwrap_or_else(IntoResponse::into_response)
+        Some(node)
+            if node != control.cluster.node && !request.headers().contains_key(FORWARDED) =>
+        {
+            forward::to(control, node, request).await.map_err(ApiError).into_response()
         }
         _ => next.run(request).await,
     }
@@ -76,21 +77,21 @@ pub(crate) async fn answer(api: &Api, request: Request, next: Next) -> Response 
 
 /// `POST /containers/{id}/exec`
 async fn create(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(id): Path<String>,
     headers: HeaderMap,
     request: Request,
 ) -> Result<(StatusCode, Json<Value>), ApiError> {
     let asked: Create = body::read(body::json(&headers, request.into_body()).await?)?;
     if asked.cmd.is_empty() {
-        return Err(ApiError::BadRequest("No exec command specified".to_owned()));
+        return Err(ControlError::BadRequest("No exec command specified".to_owned()).into());
     }
     Detaching::parse(&asked.detach_keys)?;
-    let container = Subject::find(&api, &id)?;
+    let container = Subject::find(&control, &id)?;
     container.running()?;
-    let id = api.execs.create(api.cluster.node, container.id(), asked)?;
-    let exec = api.execs.find(&id)?;
-    tell(&api.engine, &exec, &format!("exec_create: {}", exec.asked.cmd.join(" ")), None);
+    let id = control.execs.create(control.cluster.node, container.id(), asked)?;
+    let exec = control.execs.find(&id)?;
+    tell(&control.engine, &exec, &format!("exec_create: {}", exec.asked.cmd.join(" ")), None);
     Ok((StatusCode::CREATED, Json(json!({"Id": id}))))
 }
 
@@ -106,25 +107,25 @@ fn tell(engine: &Engine, exec: &Exec, action: &str, code: Option<i32>) {
 
 /// `POST /exec/{id}/start`
 async fn start(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(id): Path<String>,
     request: Request,
 ) -> Result<Response, ApiError> {
     let (parts, body) = request.into_parts();
     let asked: Start = body::read(body::json(&parts.headers, body).await?)?;
-    let exec = api.execs.find(&id)?;
-    let run = Subject::find(&api, &exec.container)?.running()?;
+    let exec = control.execs.find(&id)?;
+    let run = Subject::find(&control, &exec.container)?.running()?;
     exec.begin()?;
     exec.set_size(asked.console_size);
     if asked.detach {
-        let streams = launch(&api, &exec, run).await.map_err(ApiError::BadRequest)?;
+        let streams = launch(&control, &exec, run).await.map_err(ControlError::BadRequest)?;
         bramble_threads::spawn(async move { converse(streams, None, false, &exec).await });
         return Ok(StatusCode::OK.into_response());
     }
     // The exec goes on when its client has gone.
     let (near, far) = duplex(WAITING);
     bramble_threads::spawn(async move {
-        attend(launch(&api, &exec, run).await, exec, Box::new(near), !asked.tty).await
+        attend(launch(&control, &exec, run).await, exec, Box::new(near), !asked.tty).await
     });
     let request = Request::from_parts(parts, Body::empty());
     Ok(hijack(request, Shape::of(asked.tty), |line| join(line, far)))
@@ -133,21 +134,22 @@ async fn start(
 /// `GET /bramble/exec/{id}/ws`: the same for browsers. When the client goes, the terminal is hung up: nobody
 /// types `exit` before he closes a tab.
 async fn start_by_websocket(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(id): Path<String>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let exec = api.execs.find(&id)?;
-    let run = Subject::find(&api, &exec.container)?.running()?;
+    let exec = control.execs.find(&id)?;
+    let run = Subject::find(&control, &exec.container)?.running()?;
     exec.begin()?;
     websocket::answer(request, move |line| async move {
         // A start is not broken off half-way.
         let launching =
-            bramble_threads::spawn(async move { (launch(&api, &exec, run).await, exec) });
+            bramble_threads::spawn(async move { (launch(&control, &exec, run).await, exec) });
         if let Ok((launched, exec)) = launching.await {
             attend(launched, exec, line, false).await;
         }
     })
+    .map_err(ApiError)
 }
 
 /// Joins an exec and its client, who also hears why it cannot run.
@@ -172,7 +174,7 @@ async fn attend(
 ///
 /// # Errors
 /// In words for a person.
-async fn launch(api: &Api, exec: &Arc<Exec>, run: ContainerId) -> Result<Streams, String> {
+async fn launch(control: &Control, exec: &Arc<Exec>, run: ContainerId) -> Result<Streams, String> {
     let asked = &exec.asked;
     let request = ExecRequest {
         command: asked.cmd.clone(),
@@ -188,7 +190,7 @@ async fn launch(api: &Api, exec: &Arc<Exec>, run: ContainerId) -> Result<Streams
         chain(error)
     };
     let (io, preparation) = conversation::prepare(asked).map_err(|error| failed(&error))?;
-    let started = match api.containers.exec(run, request, io).await {
+    let started = match control.containers.exec(run, request, io).await {
         Ok(started) => started,
         Err(CallError::Refused(Refusal::NotStarted { reason })) => {
             let is_missing =
@@ -205,8 +207,8 @@ async fn launch(api: &Api, exec: &Arc<Exec>, run: ContainerId) -> Result<Streams
         Err(error) => return Err(failed(&error)),
     };
     exec.advance(Progress::Running { pid: started.pid });
-    tell(&api.engine, exec, &format!("exec_start: {}", asked.cmd.join(" ")), None);
-    let (ending, engine) = (Arc::clone(exec), api.engine.clone());
+    tell(&control.engine, exec, &format!("exec_start: {}", asked.cmd.join(" ")), None);
+    let (ending, engine) = (Arc::clone(exec), control.engine.clone());
     bramble_threads::spawn(async move {
         let code = started.exit.await;
         ending.advance(Progress::Ended { code });
@@ -217,25 +219,25 @@ async fn launch(api: &Api, exec: &Arc<Exec>, run: ContainerId) -> Result<Streams
 
 /// `POST /exec/{id}/resize`
 async fn resize(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(id): Path<String>,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
     let side = |name| {
         let text = parameter(&parameters, name).unwrap_or_default();
         let message = || format!("invalid {name} `{text}`: expected a number");
-        text.parse::<u16>().map_err(|_| ApiError::BadRequest(message()))
+        text.parse::<u16>().map_err(|_| ControlError::BadRequest(message()))
     };
-    api.execs.find(&id)?.set_size(Some([side("h")?, side("w")?]));
+    control.execs.find(&id)?.set_size(Some([side("h")?, side("w")?]));
     Ok(StatusCode::OK)
 }
 
 /// `GET /exec/{id}/json`
 async fn inspect(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(id): Path<String>,
 ) -> Result<Json<Value>, ApiError> {
-    Ok(Json(api.execs.find(&id)?.to_json()))
+    Ok(Json(control.execs.find(&id)?.to_json()))
 }
 
 #[cfg(test)]

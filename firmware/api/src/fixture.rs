@@ -3,7 +3,7 @@
 mod addresses;
 mod board;
 mod client;
-pub(crate) mod containers;
+pub mod containers;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,6 +25,10 @@ use bramble_cluster::{
     TaskCause, TaskId, TaskReport, TaskState, TaskStatus, Timestamp, Version, Vitals,
 };
 use bramble_containers::{Keeper, Layout};
+use bramble_control::{
+    Control, admin::verifier::PasswordVerifier, cluster::Cluster, exec::record::Execs,
+    live::viewers::Live,
+};
 use bramble_engine::{Engine, LookAround, Networks, Options, Surroundings};
 use bramble_images::{ImageStore, ImageStoreOptions};
 use bramble_manager::{BoxedStream, Leadership, consensus::ProposeError};
@@ -36,17 +40,12 @@ use tempfile::TempDir;
 use tokio::sync::{Notify, watch};
 
 use crate::{
-    api::Api,
-    cluster::Cluster,
     connections::{self, Connections},
-    exec::Execs,
-    live::Live,
-    owner::recognition::Owner,
-    registry::uploads::Uploads,
     router::router,
+    routes::Routes,
 };
 
-pub(crate) use self::{
+pub use self::{
     board::{FakeBoard, admission, node_id},
     client::{Answer, Client, Following},
 };
@@ -55,18 +54,18 @@ pub(crate) use self::{
 const PIPE_BYTES: usize = 64 * 1_024;
 
 /// The digest of the image that the first board holds.
-pub(crate) fn whoami() -> Digest {
+pub fn whoami() -> Digest {
     Digest::from_bytes([0xaa; 32])
 }
 
 /// What all boards agree on, and who leads.
-pub(crate) struct World {
+pub struct World {
     /// How many milliseconds passed since it was founded, with the year 2026.
     passed: AtomicU64,
-    pub(crate) states: watch::Sender<Arc<ClusterState>>,
+    pub states: watch::Sender<Arc<ClusterState>>,
     leader: Mutex<Option<u8>>,
     boards: Mutex<BTreeMap<u8, Router>>,
-    apis: Mutex<BTreeMap<u8, Arc<Api>>>,
+    apis: Mutex<BTreeMap<u8, Arc<Control>>>,
     leaderships: Mutex<BTreeMap<u8, watch::Sender<Leadership>>>,
     /// How often a board looked who leads.
     looks: AtomicUsize,
@@ -77,11 +76,18 @@ pub(crate) struct World {
     /// The images of all boards.
     images: ImageStore,
     folder: TempDir,
+    /// Routes of other crates.
+    routes: &'static [fn() -> Routes],
 }
 
 impl World {
     /// Boards 1 to `count`, all managers and ready, led by the first, which holds `whoami`.
-    pub(crate) fn new(count: u8) -> Arc<Self> {
+    pub fn new(count: u8) -> Arc<Self> {
+        Self::with_routes(count, &[])
+    }
+
+    /// The same, with the routes of other crates.
+    pub fn with_routes(count: u8, routes: &'static [fn() -> Routes]) -> Arc<Self> {
         let folder = tempfile::tempdir().expect("a folder");
         let images = ImageStore::open(ImageStoreOptions::new(folder.path())).expect("a store");
         let world = Arc::new(Self {
@@ -96,6 +102,7 @@ impl World {
             served: Mutex::default(),
             images,
             folder,
+            routes,
         });
         let node = Box::new(admission(1));
         world.apply(vec![Command::Found { cluster: Box::new(founded()), node }]);
@@ -121,7 +128,7 @@ impl World {
     }
 
     /// Boards that have a disk each, and nothing on it.
-    pub(crate) fn with_disks(count: u8) -> (Arc<Self>, Vec<TempDir>) {
+    pub fn with_disks(count: u8) -> (Arc<Self>, Vec<TempDir>) {
         let world = Self::new(count);
         let folders: Vec<_> = (0..count).map(|_| tempfile::tempdir().expect("a folder")).collect();
         for (number, folder) in (1..).zip(&folders) {
@@ -137,12 +144,12 @@ impl World {
     }
 
     /// Lets an hour pass.
-    pub(crate) fn pass_an_hour(&self) {
+    pub fn pass_an_hour(&self) {
         self.passed.fetch_add(3_600_000, Ordering::Relaxed);
     }
 
     /// Applies commands, all of which must be taken.
-    pub(crate) fn apply(&self, commands: Vec<Command>) {
+    pub fn apply(&self, commands: Vec<Command>) {
         for outcome in self.propose(commands) {
             outcome.expect("the command is taken");
         }
@@ -160,12 +167,12 @@ impl World {
     }
 
     /// The state.
-    pub(crate) fn state(&self) -> Arc<ClusterState> {
+    pub fn state(&self) -> Arc<ClusterState> {
         Arc::clone(&self.states.borrow())
     }
 
     /// Puts a board into service, in place of the one with its number.
-    pub(crate) fn add_board(self: &Arc<Self>, number: u8, mut board: FakeBoard) {
+    pub fn add_board(self: &Arc<Self>, number: u8, mut board: FakeBoard) {
         board.states = Some(self.states.subscribe());
         let leadership = watch::Sender::new(Leadership::default());
         let cluster = self.cluster(number, leadership.subscribe());
@@ -186,30 +193,32 @@ impl World {
         let options = Options { keeper: keeper.clone(), images: images.clone(), networks };
         let engine = Engine::open(options).expect("a folder");
         let builder = Builder::new(engine.clone());
-        let api = Arc::new(Api {
+        let control = Arc::new(Control {
             builder,
             cluster,
             containers: board.clone(),
             system: board.clone(),
             membership: board.clone(),
-            board,
+            node: board,
             engine,
             execs: Execs::default(),
             images,
-            owner: Owner::default(),
-            uploads: Uploads::default(),
+            passwords: PasswordVerifier::default(),
             live: Live::default(),
             backups: bramble_storage::backup::BackupState::open(layout.data_dir()),
         });
-        self.boards.lock().expect("a lock").insert(number, router(Arc::clone(&api)));
-        self.apis.lock().expect("a lock").insert(number, api);
+        self.boards
+            .lock()
+            .expect("a lock")
+            .insert(number, router(Arc::clone(&control), self.routes));
+        self.apis.lock().expect("a lock").insert(number, control);
         self.leaderships.lock().expect("a lock").insert(number, leadership);
         let leader = *self.leader.lock().expect("a lock");
         self.lead(leader);
     }
 
     /// Makes a board the leader; `None` takes the quorum away.
-    pub(crate) fn lead(&self, leader: Option<u8>) {
+    pub fn lead(&self, leader: Option<u8>) {
         *self.leader.lock().expect("a lock") = leader;
         let leaderships = self.leaderships.lock().expect("a lock");
         let voters: BTreeSet<NodeId> = leaderships.keys().map(|number| node_id(*number)).collect();
@@ -269,15 +278,15 @@ impl World {
                 let (worker, manager) = (tokens.worker.to_string(), tokens.manager.to_string());
                 JoinTokens { worker, manager }
             }),
-            pool: crate::pool::Pool::default(),
-            feed: crate::events::feed::Feed::default(),
-            written: Arc::default(),
+            pool: bramble_control::peer::Pool::default(),
+            feed: bramble_control::events::feed::Feed::default(),
+            service_cache: Arc::default(),
             transfers: watch::Sender::default(),
         }
     }
 
     /// Connects to a board's API.
-    pub(crate) fn dial(&self, node: NodeId) -> io::Result<BoxedStream> {
+    pub fn dial(&self, node: NodeId) -> io::Result<BoxedStream> {
         let boards = self.boards.lock().expect("a lock");
         let found = boards.iter().find(|(number, _)| node_id(**number) == node);
         let Some((_, router)) = found else {
@@ -295,7 +304,7 @@ impl World {
     fn ask_for_blobs(&self, node: NodeId) -> io::Result<BoxedStream> {
         let apis = self.apis.lock().expect("a lock");
         let found = apis.iter().find(|(number, _)| node_id(**number) == node);
-        let images = found.map(|(_, api)| api.images.clone());
+        let images = found.map(|(_, control)| control.images.clone());
         let images = images.ok_or(io::ErrorKind::HostUnreachable)?;
         let (near, far) = tokio::io::duplex(PIPE_BYTES);
         tokio::spawn(async move { images.serve(far).await });
@@ -303,39 +312,39 @@ impl World {
     }
 
     /// Returns when a board was dialled that is not there.
-    pub(crate) async fn dialled_in_vain(&self) {
+    pub async fn dialled_in_vain(&self) {
         self.in_vain.notified().await;
     }
 
     /// How often boards looked who leads.
-    pub(crate) fn looks(&self) -> usize {
+    pub fn looks(&self) -> usize {
         self.looks.load(Ordering::Relaxed)
     }
 
     /// Takes a board off the network.
-    pub(crate) fn cut(&self, number: u8) {
+    pub fn cut(&self, number: u8) {
         self.boards.lock().expect("a lock").remove(&number);
         let served = self.served.lock().expect("a lock");
         served.iter().filter(|(at, _)| *at == node_id(number)).for_each(|(_, it)| it.abort());
     }
 
     /// A board's API.
-    pub(crate) fn board(&self, number: u8) -> Client {
+    pub fn board(&self, number: u8) -> Client {
         Client::new(self.router(number))
     }
 
     /// What answers a board's requests.
-    pub(crate) fn router(&self, number: u8) -> Router {
+    pub fn router(&self, number: u8) -> Router {
         self.boards.lock().expect("a lock")[&number].clone()
     }
 
     /// What a board's routes use.
-    pub(crate) fn api(&self, number: u8) -> Arc<Api> {
+    pub fn control(&self, number: u8) -> Arc<Control> {
         Arc::clone(&self.apis.lock().expect("a lock")[&number])
     }
 
     /// Gives a service's slot a task that runs on a board.
-    pub(crate) fn run_task(&self, service: ServiceId, slot: u32, number: u8) -> TaskId {
+    pub fn run_task(&self, service: ServiceId, slot: u32, number: u8) -> TaskId {
         let state = self.state();
         let id = TaskId::derive(service, u128::from(slot), state.version().0);
         let spec = &state.service(service).expect("a service").spec;
@@ -356,7 +365,7 @@ impl World {
     }
 
     /// Says where a task is.
-    pub(crate) fn report(&self, id: TaskId, number: u8, state: TaskState) {
+    pub fn report(&self, id: TaskId, number: u8, state: TaskState) {
         let status = TaskStatus { state, pid: Some(42), ..TaskStatus::default() };
         let reports = vec![TaskReport { id, status }];
         self.apply(vec![Command::ReportTasks { node: node_id(number), reports }]);
@@ -379,7 +388,7 @@ fn founded() -> ClusterObject {
 }
 
 /// The image that the first board holds.
-pub(crate) fn image() -> Image {
+pub fn image() -> Image {
     Image {
         digest: whoami(),
         names: BTreeSet::from(["docker.io/library/whoami:latest".to_owned()]),
@@ -390,12 +399,12 @@ pub(crate) fn image() -> Image {
 }
 
 /// The state has the node.
-pub(crate) fn node(state: &ClusterState, number: u8) -> &Node {
+pub fn node(state: &ClusterState, number: u8) -> &Node {
     state.node(node_id(number)).expect("the node is there")
 }
 
 /// A service of two tasks.
-pub(crate) fn web() -> Value {
+pub fn web() -> Value {
     json!({
         "Name": "web",
         "TaskTemplate": {"ContainerSpec": {"Image": "whoami"}, "Networks": [{"Target": "host"}]},
@@ -404,14 +413,14 @@ pub(crate) fn web() -> Value {
 }
 
 /// Creates a service.
-pub(crate) async fn create(board: &Client, spec: &Value) -> ServiceId {
+pub async fn create(board: &Client, spec: &Value) -> ServiceId {
     let answer = board.post("/services/create", spec).await;
     assert_eq!(answer.status, 201, "{}", String::from_utf8_lossy(&answer.body));
     answer.json()["ID"].as_str().expect("an id").parse().expect("an id")
 }
 
 /// The service `web`, but for one field.
-pub(crate) fn with(pointer: &str, value: Value) -> Value {
+pub fn with(pointer: &str, value: Value) -> Value {
     let mut spec = web();
     let (parent, key) = pointer.rsplit_once('/').expect("a pointer");
     spec.pointer_mut(parent).expect("it is there")[key] = value;

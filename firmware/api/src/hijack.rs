@@ -12,6 +12,7 @@ use axum::{
     http::{HeaderName, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
+use bramble_control::ControlError;
 use futures_util::TryStreamExt;
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
@@ -76,7 +77,7 @@ pub(crate) async fn pass_on(request: Request, mut answer: Response<Incoming>) ->
             }
             response
         }
-        Err(error) => ApiError::internal(&error).into_response(),
+        Err(error) => ApiError(ControlError::internal(&error)).into_response(),
     }
 }
 

@@ -23,42 +23,27 @@
 
 #![forbid(unsafe_code)]
 
-// Who the API is for and what it is on.
-mod api;
-mod backups;
-mod board;
-mod cluster;
-mod membership;
-mod operating_system;
-
 // What all nouns share.
 mod admission;
 mod body;
 mod detach;
 mod error;
-mod filters;
 mod forward;
 mod hijack;
 mod leader;
-mod lookup;
 mod messages;
-mod others;
 mod own_board;
 mod parameters;
-mod pool;
 mod prefix;
 mod progress;
-mod random;
 mod routes;
 mod transfers;
-mod unsupported;
-mod volume_survey;
 mod websocket;
 
 // The nouns. Each has a line in `router`, too.
 mod absent;
 mod access;
-mod applicants;
+mod backups;
 mod build;
 mod certificate;
 mod containers;
@@ -86,8 +71,9 @@ mod trace;
 mod volumes;
 mod why;
 
-#[cfg(test)]
-mod fixture;
+#[cfg(any(test, feature = "fixture"))]
+#[expect(missing_debug_implementations, reason = "test support")]
+pub mod fixture;
 
 // Who asks, and how.
 mod connections;
@@ -97,37 +83,21 @@ mod router;
 mod server;
 mod tls;
 
-pub use api::Api;
 pub use axum::Router;
 pub use backups::backups;
-pub use board::{Archive, Board, BoardError, Containers, Facts, Log, StartedExec};
-pub use body::JSON_BYTES;
 pub use certificate::ServerCertificate;
-pub use cluster::{Cluster, Propose, ReadVitals, WriteTokens};
 pub use connections::{Client, Connections, Limits, Opened};
-pub use diagnostics::{Diagnostics, NodeLogQuery, NodeLogSource, NodeLogStream, ReportSources};
 pub use error::ApiError;
-pub use exec::Execs;
-pub use forward::{FORWARDED, READ_ONLY};
-pub use images::meaning::newest_image;
-pub use leader::STATE_AGE;
-pub use live::Live;
-pub use membership::{Membership, Standing};
-pub use operating_system::{OperatingSystem, Power};
 pub use os::{start_system, system_of};
-pub use owner::{recognition::Owner, set_owner_password};
 pub use page::{
     certificate::{PageCertificate, PageCertificateError},
     page,
 };
-pub use registry::{
-    server::{IsTrusted, RegistryServer},
-    uploads::Uploads,
-};
+pub use registry::server::{IsTrusted, RegistryServer};
 pub use remote::Remote;
 pub use router::router;
+pub use routes::Routes;
 pub use server::{ServeError, Socket};
 pub use stacks::deploy_stack;
-pub use swarm::offer_shared_address;
 pub use tls::serve_tls;
 pub use volumes::volume_reconciler;

@@ -22,14 +22,13 @@ use axum::{
 use bramble_api_types::frames::{Channel, frame};
 use bramble_cluster::TaskId;
 use bramble_containers::LogQuery;
+use bramble_control::{Control, ControlError, lookup};
 use futures_util::{StreamExt, stream};
 use tokio::sync::mpsc;
 
 use self::source::Subject;
 use crate::{
-    api::Api,
     error::ApiError,
-    lookup,
     parameters::{Parameters, flag, instant, parameter},
     routes::{Answerer, Routes},
 };
@@ -49,36 +48,36 @@ pub(crate) fn routes() -> Routes {
 
 /// `GET /services/{id}/logs`
 async fn of_service(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(id): Path<String>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let state = api.cluster.state();
+    let state = control.cluster.state();
     let service = lookup::service(&state, &id)?;
     let style = Style::parse(&parameters, service.spec.task.container.has_terminal)?;
-    Ok(answer(&api, Subject::Service(service.id), style, query(&parameters)?))
+    Ok(answer(&control, Subject::Service(service.id), style, query(&parameters)?))
 }
 
 /// `GET /tasks/{id}/logs`
 async fn of_task(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(id): Path<String>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let state = api.cluster.state();
+    let state = control.cluster.state();
     let task = lookup::task(&state, &id)?;
     let style = Style::parse(&parameters, task.spec.container.has_terminal)?;
-    Ok(answer(&api, Subject::Task(task.id), style, query(&parameters)?))
+    Ok(answer(&control, Subject::Task(task.id), style, query(&parameters)?))
 }
 
-fn answer(api: &Arc<Api>, subject: Subject, style: Style, query: LogQuery) -> Response {
+fn answer(control: &Arc<Control>, subject: Subject, style: Style, query: LogQuery) -> Response {
     let (frames, mut written) = mpsc::channel(FRAMES);
-    let api = Arc::clone(api);
+    let control = Arc::clone(control);
     bramble_threads::spawn(async move {
         if query.follow {
-            gather::follow(&api, subject, style, query, frames).await;
+            gather::follow(&control, subject, style, query, frames).await;
         } else {
-            gather::once(&api, subject, style, query, frames).await;
+            gather::once(&control, subject, style, query, frames).await;
         }
     });
     let frames = stream::poll_fn(move |context| written.poll_recv(context));
@@ -89,13 +88,13 @@ fn answer(api: &Arc<Api>, subject: Subject, style: Style, query: LogQuery) -> Re
 /// `GET /bramble/log?tasks=…`: the logs of containers of this board, those that it has. Frames as
 /// Docker's, each line behind its task and its time.
 async fn of_this_board(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let tasks = parameter(&parameters, "tasks").unwrap_or_default();
     let tasks: Result<Vec<TaskId>, _> = tasks.split(',').map(str::parse).collect();
-    let tasks = tasks.map_err(|error| ApiError::BadRequest(error.to_string()))?;
-    let entries = gather::of_this_board(&api, &tasks, query(&parameters)?)?;
+    let tasks = tasks.map_err(|error| ControlError::BadRequest(error.to_string()))?;
+    let entries = gather::of_this_board(&control, &tasks, query(&parameters)?)?;
     let frames = entries.map(|entry| {
         let bytes = match entry {
             Ok((task, line)) => line::passed_on(task, &line),
@@ -107,11 +106,11 @@ async fn of_this_board(
 }
 
 /// Which part of a log a request wants.
-pub(crate) fn query(parameters: &Parameters) -> Result<LogQuery, ApiError> {
+pub(crate) fn query(parameters: &Parameters) -> Result<LogQuery, ControlError> {
     let tail = parameter(parameters, "tail").filter(|tail| !matches!(*tail, "" | "all"));
     let tail = tail.map(|tail| {
         tail.parse().map_err(|_| {
-            ApiError::BadRequest(format!("invalid tail `{tail}`: expected a number or `all`"))
+            ControlError::BadRequest(format!("invalid tail `{tail}`: expected a number or `all`"))
         })
     });
     Ok(LogQuery {

@@ -7,18 +7,17 @@ use axum::{
     http::header,
     response::{IntoResponse, Response},
 };
+use bramble_control::ControlError;
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
-
-use crate::error::ApiError;
 
 /// Messages that may wait for the client to read them.
 const MESSAGES: usize = 256;
 
 /// Tells a client how something goes on.
 #[derive(Debug, Clone)]
-pub(crate) struct Messages(mpsc::Sender<Result<Vec<Value>, ApiError>>);
+pub(crate) struct Messages(mpsc::Sender<Result<Vec<Value>, ControlError>>);
 
 impl Messages {
     /// Tells a step. Whoever listens slowly misses steps, not the outcome.
@@ -39,9 +38,9 @@ pub(crate) fn failure(reason: &str) -> Value {
 
 /// Does something that takes long, and answers with what is told meanwhile and at the end. The answer
 /// begins with the first message, so that what fails at once has a status code of its own.
-pub(crate) async fn answer<F>(act: impl FnOnce(Messages) -> F) -> Result<Response, ApiError>
+pub(crate) async fn answer<F>(act: impl FnOnce(Messages) -> F) -> Result<Response, ControlError>
 where
-    F: Future<Output = Result<Vec<Value>, ApiError>> + Send + 'static,
+    F: Future<Output = Result<Vec<Value>, ControlError>> + Send + 'static,
 {
     let (sender, mut received) = mpsc::channel(MESSAGES);
     let acting = act(Messages(sender.clone()));
@@ -57,7 +56,7 @@ where
     };
     let rest = stream::poll_fn(move |context| received.poll_recv(context));
     let lines = stream::iter([Ok(first)]).chain(rest).map(|told| {
-        let messages = told.unwrap_or_else(|error: ApiError| vec![failure(&error.to_string())]);
+        let messages = told.unwrap_or_else(|error: ControlError| vec![failure(&error.to_string())]);
         let lines: String = messages.iter().map(|message| message.to_string() + "\n").collect();
         Ok::<_, Infallible>(lines)
     });

@@ -16,13 +16,12 @@ use axum::{
     routing::get,
 };
 use bramble_cluster::Metric;
+use bramble_control::{Control, peer::query_all};
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 
 use crate::{
-    api::Api,
     containers,
-    others::ask_all,
     routes::{Answerer, Routes},
 };
 
@@ -48,25 +47,25 @@ pub(crate) fn routes() -> Routes {
 }
 
 /// `GET /metrics`
-async fn of_board(State(api): State<Arc<Api>>) -> impl IntoResponse {
-    let text = exposition::write(read(&api).await);
+async fn of_board(State(control): State<Arc<Control>>) -> impl IntoResponse {
+    let text = exposition::write(read(&control).await);
     ([(header::CONTENT_TYPE, exposition::CONTENT_TYPE)], text)
 }
 
-async fn for_boards(State(api): State<Arc<Api>>) -> Json<Vec<Metric>> {
-    Json(read(&api).await)
+async fn for_boards(State(control): State<Arc<Control>>) -> Json<Vec<Metric>> {
+    Json(read(&control).await)
 }
 
 /// `GET /metrics/cluster`: those of all boards, each with its board as `instance`.
-async fn of_cluster(State(api): State<Arc<Api>>) -> impl IntoResponse {
+async fn of_cluster(State(control): State<Arc<Control>>) -> impl IntoResponse {
     // It is never closed.
     let _turn = TURNS.acquire().await;
-    let (own, others) = tokio::join!(read(&api), ask_all::<Vec<Metric>>(&api, OF_BOARD));
-    let map = api.board.network_map();
+    let (own, others) = tokio::join!(read(&control), query_all::<Vec<Metric>>(&control, OF_BOARD));
+    let map = control.node.network_map();
     let mut all = Vec::new();
-    for (node, mut metrics) in others.into_iter().chain([(api.cluster.node, own)]) {
+    for (node, mut metrics) in others.into_iter().chain([(control.cluster.node, own)]) {
         let hostname = map.boards.get(&node).map(|board| board.hostname.clone());
-        let hostname = hostname.unwrap_or_else(|| api.board.facts().description.hostname);
+        let hostname = hostname.unwrap_or_else(|| control.node.facts().description.hostname);
         for sample in metrics.iter_mut().flat_map(|metric| &mut metric.samples) {
             sample.labels.insert(0, ("instance".to_owned(), hostname.clone()));
         }
@@ -76,8 +75,8 @@ async fn of_cluster(State(api): State<Arc<Api>>) -> impl IntoResponse {
 }
 
 /// This node's metrics as text for a support bundle, which must not contain label values.
-pub(crate) async fn without_container_labels(api: &Api) -> String {
-    let mut metrics = read(api).await;
+pub(crate) async fn without_container_labels(control: &Control) -> String {
+    let mut metrics = read(control).await;
     for sample in metrics.iter_mut().flat_map(|metric| &mut metric.samples) {
         sample.labels.retain(|(name, _)| !name.starts_with("container_label_"));
     }
@@ -85,16 +84,16 @@ pub(crate) async fn without_container_labels(api: &Api) -> String {
 }
 
 /// All metrics of this board.
-async fn read(api: &Api) -> Vec<Metric> {
+async fn read(control: &Control) -> Vec<Metric> {
     let (mut metrics, containers) =
-        tokio::join!(api.board.metrics(), containers::metrics::metrics(api));
+        tokio::join!(control.node.metrics(), containers::metrics::metrics(control));
     let whole_board = traffic_of_board(&metrics);
     metrics.extend(containers);
     metrics.extend(whole_board);
-    metrics.extend(api.backups.metrics());
-    metrics.extend(cluster::of_member(api));
-    if api.cluster.leadership.borrow().is_leader_here {
-        metrics.extend(cluster::of_leader(&api.cluster.state()));
+    metrics.extend(control.backups.metrics());
+    metrics.extend(cluster::of_member(control));
+    if control.cluster.leadership.borrow().is_leader_here {
+        metrics.extend(cluster::of_leader(&control.cluster.state()));
     }
     metrics
 }
@@ -116,7 +115,7 @@ fn traffic_of_board(metrics: &[Metric]) -> Vec<Metric> {
 /// `GET /metrics/targets`: the boards, as Prometheus wants them told (`http_sd_configs`). They are found where
 /// this one was: by the same port and path.
 async fn targets(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     prefix: Option<Extension<Prefix>>,
     headers: HeaderMap,
 ) -> Json<Value> {
@@ -124,7 +123,7 @@ async fn targets(
     let port = host.parse::<axum::http::uri::Authority>().ok().and_then(|host| host.port_u16());
     let port = port.unwrap_or(PORT);
     let prefix = prefix.map_or("", |Extension(Prefix(prefix))| prefix);
-    let map = api.board.network_map();
+    let map = control.node.network_map();
     let boards = map.boards.iter().filter_map(|(node, board)| {
         let address = std::net::SocketAddr::new(board.addresses.first()?.ip(), port);
         Some(json!({

@@ -13,15 +13,13 @@ use axum::{
 };
 use bramble_api_types::os::{OsProgress, OsStatus};
 use bramble_cluster::NodeId;
+use bramble_control::{Control, ControlError, local_node::Archive, operating_system::Power};
 use futures_util::TryStreamExt;
 use tokio::sync::mpsc;
 use tokio_util::io::{ReaderStream, StreamReader};
 
 use crate::{
-    api::Api,
-    board::Archive,
     error::ApiError,
-    operating_system::Power,
     own_board, progress,
     routes::{Answerer, Routes},
 };
@@ -37,42 +35,51 @@ pub(crate) fn routes() -> Routes {
 }
 
 /// What any board says of its system.
-pub async fn system_of(api: &Router, node: NodeId) -> Result<OsStatus, ApiError> {
-    own_board::ask(api, Method::GET, &format!("/bramble/os?node={node}"), ().into()).await
+pub async fn system_of(control: &Router, node: NodeId) -> Result<OsStatus, ControlError> {
+    own_board::ask(control, Method::GET, &format!("/bramble/os?node={node}"), ().into()).await
 }
 
 /// Sends an update to any board, and has it start into that.
-pub async fn start_system(api: &Router, node: NodeId, file: Archive) -> Result<(), ApiError> {
+pub async fn start_system(
+    control: &Router,
+    node: NodeId,
+    file: Archive,
+) -> Result<(), ControlError> {
     let file = Body::from_stream(ReaderStream::new(file));
     let told =
-        own_board::send(api, Method::POST, &format!("/bramble/os?node={node}"), file).await?;
+        own_board::send(control, Method::POST, &format!("/bramble/os?node={node}"), file).await?;
     match serde_json::Deserializer::from_slice(&told).into_iter().map_while(Result::ok).last() {
         Some(OsProgress::Staged { .. }) => {
-            own_board::ask(api, Method::POST, &format!("/bramble/os/try?node={node}"), ().into())
-                .await
+            own_board::ask(
+                control,
+                Method::POST,
+                &format!("/bramble/os/try?node={node}"),
+                ().into(),
+            )
+            .await
         }
-        Some(OsProgress::Failed(reason)) => Err(ApiError::BadRequest(reason)),
-        _ => Err(ApiError::Unavailable("the node aborted the update".to_owned())),
+        Some(OsProgress::Failed(reason)) => Err(ControlError::BadRequest(reason)),
+        _ => Err(ControlError::Unavailable("the node aborted the update".to_owned())),
     }
 }
 
 /// `GET /bramble/os`
-async fn status(State(api): State<Arc<Api>>) -> Json<OsStatus> {
-    Json(api.system.status().await)
+async fn status(State(control): State<Arc<Control>>) -> Json<OsStatus> {
+    Json(control.system.status().await)
 }
 
 /// `POST /bramble/os`: an update file on its way into the slot that does not run. The answer begins
 /// at once and tells how it goes, a line of JSON each; the last one says how it ended.
-async fn install(State(api): State<Arc<Api>>, body: Body) -> Result<Response, ApiError> {
-    let status = api.system.status().await;
+async fn install(State(control): State<Arc<Control>>, body: Body) -> Result<Response, ApiError> {
+    let status = control.system.status().await;
     if !status.is_appliance {
-        return Err(ApiError::Unsupported(status.problem.unwrap_or_default()));
+        return Err(ControlError::Unsupported(status.problem.unwrap_or_default()).into());
     }
     let (tell, told) = mpsc::channel(progress::LINES);
     let file = body.into_data_stream().map_err(std::io::Error::other);
     let file = Box::new(StreamReader::new(Box::pin(file)));
     bramble_threads::spawn(async move {
-        let installed = api.system.install(file, tell.clone()).await;
+        let installed = control.system.install(file, tell.clone()).await;
         let last = match installed {
             Ok(version) => OsProgress::Staged { version },
             Err(error) => OsProgress::Failed(error.to_string()),
@@ -84,26 +91,26 @@ async fn install(State(api): State<Arc<Api>>, body: Body) -> Result<Response, Ap
 }
 
 /// `POST /bramble/os/try`: reboots into the slot that an update was written to.
-async fn try_once(State(api): State<Arc<Api>>) -> Result<StatusCode, ApiError> {
-    api.system.try_once().await?;
+async fn try_once(State(control): State<Arc<Control>>) -> Result<StatusCode, ApiError> {
+    control.system.try_once().await?;
     Ok(StatusCode::ACCEPTED)
 }
 
 /// `POST /bramble/os/commit`: keeps what runs on trial without waiting until it has proven healthy.
-async fn commit(State(api): State<Arc<Api>>) -> Result<StatusCode, ApiError> {
-    api.system.commit().await?;
+async fn commit(State(control): State<Arc<Control>>) -> Result<StatusCode, ApiError> {
+    control.system.commit().await?;
     Ok(StatusCode::OK)
 }
 
 /// `POST /bramble/power/reboot`
-async fn reboot(State(api): State<Arc<Api>>) -> Result<StatusCode, ApiError> {
-    api.system.end(Power::Reboot)?;
+async fn reboot(State(control): State<Arc<Control>>) -> Result<StatusCode, ApiError> {
+    control.system.end(Power::Reboot)?;
     Ok(StatusCode::ACCEPTED)
 }
 
 /// `POST /bramble/power/off`
-async fn power_off(State(api): State<Arc<Api>>) -> Result<StatusCode, ApiError> {
-    api.system.end(Power::Off)?;
+async fn power_off(State(control): State<Arc<Control>>) -> Result<StatusCode, ApiError> {
+    control.system.end(Power::Off)?;
     Ok(StatusCode::ACCEPTED)
 }
 

@@ -24,15 +24,13 @@ use bramble_api_types::{
     task::Task,
     words::word,
 };
-use bramble_cluster::{NodeId, Vitals};
+use bramble_cluster::NodeId;
+use bramble_control::{Control, membership::MembershipState, nodes::readings};
 use futures_util::stream;
 use serde_json::{Value, json};
 
 use crate::{
-    api::Api,
     containers,
-    membership::Standing,
-    nodes,
     routes::{Answerer, Routes},
 };
 
@@ -52,19 +50,19 @@ pub(crate) fn routes() -> Routes {
 }
 
 /// `GET /bramble/board`: this board and the cluster as it sees it, whoever leads.
-async fn board(State(api): State<Arc<Api>>) -> Json<Value> {
-    let (running, paused, stopped) = containers::count(&api);
+async fn board(State(control): State<Arc<Control>>) -> Json<Value> {
+    let (running, paused, stopped) = containers::count(&control);
     let containers = running + paused + stopped;
-    let facts = api.board.facts();
+    let facts = control.node.facts();
     Json(json!({
-        "node": api.cluster.node.to_string(),
+        "node": control.cluster.node.to_string(),
         "hostname": facts.description.hostname,
         "address": facts.address(),
         "firmware_version": facts.description.engine_version,
-        "is_member": api.membership.standing() == Standing::Member,
-        "standing": api.membership.standing().word(),
-        "leader": (api.cluster.leader)().map(|leader| leader.to_string()),
-        "consensus": consensus(&api),
+        "is_member": control.membership.state() == MembershipState::Member,
+        "standing": control.membership.state().word(),
+        "leader": (control.cluster.leader)().map(|leader| leader.to_string()),
+        "consensus": consensus(&control),
         "containers": containers,
         "problems": facts.problems,
         "profile": facts.boot["board"],
@@ -72,8 +70,8 @@ async fn board(State(api): State<Arc<Api>>) -> Json<Value> {
     }))
 }
 
-fn consensus(api: &Api) -> Value {
-    let leadership = api.cluster.leadership.borrow();
+fn consensus(control: &Control) -> Value {
+    let leadership = control.cluster.leadership.borrow();
     let names = |nodes: &BTreeSet<NodeId>| -> Vec<String> {
         nodes.iter().map(ToString::to_string).collect()
     };
@@ -90,15 +88,15 @@ fn consensus(api: &Api) -> Value {
 }
 
 /// `GET /bramble/cluster`
-async fn cluster(State(api): State<Arc<Api>>) -> Json<Value> {
-    Json(overview(&api))
+async fn cluster(State(control): State<Arc<Control>>) -> Json<Value> {
+    Json(overview(&control))
 }
 
 /// The cluster at a glance: who leads, which boards are there, how many tasks run.
-fn overview(api: &Api) -> Value {
-    let state = api.cluster.state();
-    let vitals = (api.cluster.vitals)();
-    let leader = api.cluster.leadership.borrow().leader;
+fn overview(control: &Control) -> Value {
+    let state = control.cluster.state();
+    let vitals = (control.cluster.vitals)();
+    let leader = control.cluster.leadership.borrow().leader;
     let nodes = state.nodes().values().map(|node| {
         json!({
             "id": node.id.to_string(),
@@ -127,21 +125,22 @@ fn overview(api: &Api) -> Value {
         "founded_at": state.cluster().map(|cluster| rfc3339(cluster.created_at)),
         "version": state.version().0,
         "holds_updates": state.cluster().is_some_and(|cluster| cluster.spec.holds_updates),
-        "consensus": consensus(api),
+        "consensus": consensus(control),
         "nodes": nodes.collect::<Vec<_>>(),
         "services": services.collect::<Vec<_>>(),
     })
 }
 
 /// `GET /bramble/state`: every object there is, in Docker's words.
-async fn state(State(api): State<Arc<Api>>) -> Response {
-    bramble_threads::blocking(move || everything(&api).into_response()).await
+async fn state(State(control): State<Arc<Control>>) -> Response {
+    bramble_threads::blocking(move || everything(&control).into_response()).await
 }
 
-fn everything(api: &Api) -> Json<Value> {
-    let state = api.cluster.state();
-    let leadership = api.cluster.leadership.borrow().clone();
-    let nodes = state.nodes().values().map(|node| nodes::shown(&state, node, &leadership));
+fn everything(control: &Control) -> Json<Value> {
+    let state = control.cluster.state();
+    let leadership = control.cluster.leadership.borrow().clone();
+    let nodes =
+        state.nodes().values().map(|node| bramble_control::nodes::shown(&state, node, &leadership));
     let services = state.services().values().map(|service| Service {
         service_status: Some(ServiceStatus::of(&state, service)),
         ..Service::from_cluster(&state, service)
@@ -159,29 +158,15 @@ fn everything(api: &Api) -> Json<Value> {
 }
 
 /// `GET /bramble/vitals`: what the boards' sensors say, by node.
-async fn vitals(State(api): State<Arc<Api>>) -> Json<BTreeMap<String, Readings>> {
-    let vitals = (api.cluster.vitals)();
+async fn vitals(State(control): State<Arc<Control>>) -> Json<BTreeMap<String, Readings>> {
+    let vitals = (control.cluster.vitals)();
     Json(vitals.iter().map(|(node, vitals)| (node.to_string(), readings(vitals))).collect())
 }
 
-pub(crate) fn readings(vitals: &Vitals) -> Readings {
-    Readings {
-        cpu_percent: f64::from(vitals.cpu_permille) / 10.0,
-        memory_used_bytes: vitals.memory_used_bytes,
-        memory_total_bytes: vitals.memory_total_bytes,
-        temperature_celsius: vitals
-            .temperature_millicelsius
-            .map(|degrees| f64::from(degrees) / 1_000.0),
-        disk_used_bytes: vitals.disk_used_bytes,
-        disk_total_bytes: vitals.disk_total_bytes,
-        uptime_seconds: vitals.uptime.as_secs(),
-    }
-}
-
 /// `GET /bramble/events`: the overview, again whenever it changed and each second; one a line.
-async fn events(State(api): State<Arc<Api>>) -> Response {
-    let states = api.cluster.states.clone();
-    let lines = stream::unfold((api, states, None), |(api, mut states, last)| async move {
+async fn events(State(control): State<Arc<Control>>) -> Response {
+    let states = control.cluster.states.clone();
+    let lines = stream::unfold((control, states, None), |(control, mut states, last)| async move {
         if let Some(last) = last {
             let quiet = LIVE_AT_LEAST.saturating_sub(Instant::elapsed(&last));
             // Whether it changed or time passed, the answer is the same.
@@ -189,8 +174,8 @@ async fn events(State(api): State<Arc<Api>>) -> Response {
             tokio::time::sleep(LIVE_EVERY.saturating_sub(Instant::elapsed(&last))).await;
         }
         states.borrow_and_update();
-        let line = overview(&api).to_string() + "\n";
-        Some((Ok::<_, Infallible>(line), (api, states, Some(Instant::now()))))
+        let line = overview(&control).to_string() + "\n";
+        Some((Ok::<_, Infallible>(line), (control, states, Some(Instant::now()))))
     });
     ([(header::CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(lines)).into_response()
 }

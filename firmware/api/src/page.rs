@@ -16,22 +16,20 @@ use axum::{
     Router,
     body::Body,
     extract::{Extension, Request, State},
-    http::{HeaderMap, HeaderValue, Method, StatusCode, header},
+    http::{HeaderMap, HeaderValue, StatusCode, header},
     middleware::{self, Next},
     response::{Html, IntoResponse, Response},
     routing::{get, post},
 };
 use bramble_api_types::access::Bundle;
-use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
-
-use crate::{
-    api::Api,
-    connections::Client,
-    error::ApiError,
-    own_board,
-    owner::{Attempt, Situation, guesses::GuessCounter},
+use bramble_control::{
+    Control, ControlError,
+    admin::{self, Attempt, attempts::AttemptCounter},
+    filters::Filters,
+    nodes, services,
 };
+
+use crate::connections::Client;
 
 /// Bytes of a form that is filled in.
 const FORM_BYTES: usize = 4 * 1_024;
@@ -45,17 +43,17 @@ const POLICY: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; 
 /// What the page needs.
 #[derive(Debug, Clone)]
 struct Page {
-    board: Arc<Api>,
+    board: Arc<Control>,
     api: Router,
     fingerprint: String,
     port: u16,
     /// What its visitors got wrong; the leader counts all boards'.
-    guesses: Arc<GuessCounter>,
+    guesses: Arc<AttemptCounter>,
 }
 
 /// The page of a board, which answers by what answers the board's API. The fingerprint is that of the
 /// certificate that the page is served with, the port that at which computers with an access find the API.
-pub fn page(board: Arc<Api>, api: Router, fingerprint: String, port: u16) -> Router {
+pub fn page(board: Arc<Control>, api: Router, fingerprint: String, port: u16) -> Router {
     let mut router = Router::new()
         .route("/", get(home))
         .route("/password", post(choose))
@@ -144,9 +142,8 @@ async fn look(
 
 impl Page {
     /// The page, as things stand, below what went wrong.
-    async fn show(&self, headers: &HeaderMap, error: Option<ApiError>) -> Response {
-        let situation: Result<Situation, _> =
-            self.ask(Method::GET, "/bramble/owner", Value::Null).await;
+    async fn show(&self, headers: &HeaderMap, error: Option<ControlError>) -> Response {
+        let situation = admin::status(&self.board).await;
         let status = match (&error, &situation) {
             (Some(error), _) | (None, Err(error)) => error.status(),
             (None, Ok(_)) => StatusCode::OK,
@@ -161,51 +158,41 @@ impl Page {
         (status, Html(html)).into_response()
     }
 
-    async fn choose(&self, client: &Client, body: Body) -> Result<(), ApiError> {
+    async fn choose(&self, client: &Client, body: Body) -> Result<(), ControlError> {
         let form = Form::read(body).await?;
         if form.field("password") != form.field("again") {
-            return Err(ApiError::BadRequest("the passwords do not match".to_owned()));
+            return Err(ControlError::BadRequest("the passwords do not match".to_owned()));
         }
-        let attempt = form.attempt(client);
-        self.ask(Method::POST, "/bramble/owner/password", json!(attempt)).await
+        admin::choose_password(&self.board, form.attempt(client)).await
     }
 
-    async fn download(&self, client: &Client, body: Body) -> Result<Vec<u8>, ApiError> {
+    async fn download(&self, client: &Client, body: Body) -> Result<Vec<u8>, ControlError> {
         let bundle = self.give(&Form::read(body).await?.attempt(client)).await?;
-        archive(&bundle).map_err(|error| ApiError::internal(&error))
+        archive(&bundle).map_err(|error| ControlError::internal(&error))
     }
 
     /// An access for a visitor who knows the password.
-    async fn give(&self, attempt: &Attempt) -> Result<Bundle, ApiError> {
-        self.attempt("/bramble/owner/access", attempt).await
+    async fn give(&self, attempt: &Attempt) -> Result<Bundle, ControlError> {
+        self.limited(attempt, admin::issue_credentials(&self.board, attempt)).await
     }
 
-    async fn look(&self, client: &Client, body: Body) -> Result<String, ApiError> {
-        self.attempt::<()>("/bramble/owner/check", &Form::read(body).await?.attempt(client))
-            .await?;
-        let list = async |path| self.ask::<Vec<Value>>(Method::GET, path, Value::Null).await;
-        Ok(html::tables(&list("/nodes").await?, &list("/services?status=true").await?))
+    async fn look(&self, client: &Client, body: Body) -> Result<String, ControlError> {
+        let attempt = Form::read(body).await?.attempt(client);
+        self.limited(&attempt, admin::check_password(&self.board, &attempt)).await?;
+        let nodes = nodes::list_all(&self.board).await?;
+        Ok(html::tables(&nodes, &services::list(&self.board, &Filters::default()).await?))
     }
 
-    /// Has the leader judge a password, unless the visitor has guessed too often.
-    async fn attempt<T: DeserializeOwned>(
+    /// Runs an operation that checks the password, unless the visitor has failed too often.
+    async fn limited<T>(
         &self,
-        path: &str,
         attempt: &Attempt,
-    ) -> Result<T, ApiError> {
+        operation: impl Future<Output = Result<T, ControlError>>,
+    ) -> Result<T, ControlError> {
         self.guesses.begin(&attempt.client)?;
-        let answer = self.ask(Method::POST, path, json!(attempt)).await?;
+        let result = operation.await?;
         self.guesses.forget(&attempt.client);
-        Ok(answer)
-    }
-
-    async fn ask<T: DeserializeOwned>(
-        &self,
-        method: Method,
-        path: &str,
-        body: Value,
-    ) -> Result<T, ApiError> {
-        own_board::ask(&self.api, method, path, body).await
+        Ok(result)
     }
 }
 
@@ -213,10 +200,10 @@ impl Page {
 struct Form(Vec<(String, String)>);
 
 impl Form {
-    async fn read(body: Body) -> Result<Self, ApiError> {
+    async fn read(body: Body) -> Result<Self, ControlError> {
         let bytes = tokio::time::timeout(FORM_WITHIN, axum::body::to_bytes(body, FORM_BYTES)).await;
         let Ok(Ok(bytes)) = bytes else {
-            return Err(ApiError::BadRequest(
+            return Err(ControlError::BadRequest(
                 "the form data is incomplete: submit it again".to_owned(),
             ));
         };

@@ -4,9 +4,8 @@ use std::collections::BTreeMap;
 
 use axum::extract::Query;
 use bramble_api_types::json::InvalidField;
-use bramble_cluster::{Timestamp, Version};
-
-use crate::error::ApiError;
+use bramble_cluster::Version;
+use bramble_control::{ControlError, filters::nanoseconds};
 
 /// Parameters behind the `?`.
 pub(crate) type Parameters = Query<BTreeMap<String, String>>;
@@ -30,7 +29,7 @@ pub(crate) fn every(query: &str, name: &str) -> Vec<String> {
 }
 
 /// The version that a change was made for; it must be there.
-pub(crate) fn version(parameters: &Parameters) -> Result<Version, ApiError> {
+pub(crate) fn version(parameters: &Parameters) -> Result<Version, ControlError> {
     let text = parameter(parameters, "version").unwrap_or_default();
     text.parse().map(Version).map_err(|_| {
         let reason =
@@ -45,45 +44,22 @@ pub(crate) fn without_suffix<'a>(path: &'a str, suffix: &str) -> Option<&'a str>
 }
 
 /// Seconds and parts of one since 1970, or RFC 3339, in nanoseconds; 0 is never.
-pub(crate) fn instant(parameters: &Parameters, name: &str) -> Result<Option<u64>, ApiError> {
+pub(crate) fn instant(parameters: &Parameters, name: &str) -> Result<Option<u64>, ControlError> {
     let text = parameter(parameters, name).unwrap_or_default();
     if matches!(text, "" | "0") {
         return Ok(None);
     }
     nanoseconds(text).map(Some).ok_or_else(|| {
         let message = format!("invalid {name} `{text}`: expected a Unix timestamp");
-        ApiError::BadRequest(message)
+        ControlError::BadRequest(message)
     })
-}
-
-/// A moment as filters name it: as [`instant`] reads it, or how long ago it was (`24h`, `1h30m`).
-pub(crate) fn moment(name: &str, text: &str, now: Timestamp) -> Result<Timestamp, ApiError> {
-    if let Some(instant) = nanoseconds(text) {
-        return Ok(Timestamp::from_millis(instant / 1_000_000));
-    }
-    let ago = text.parse::<jiff::SignedDuration>().ok();
-    let ago = ago.and_then(|ago| u64::try_from(ago.as_millis()).ok());
-    ago.map(|ago| Timestamp::from_millis(now.as_millis().saturating_sub(ago))).ok_or_else(|| {
-        let message =
-            format!("invalid {name} `{text}`: expected a timestamp or a duration, such as 24h");
-        ApiError::BadRequest(message)
-    })
-}
-
-/// Nanoseconds since 1970, from `1767225600.5` or RFC 3339.
-fn nanoseconds(text: &str) -> Option<u64> {
-    if let Ok(instant) = text.parse::<jiff::Timestamp>() {
-        return u64::try_from(instant.as_nanosecond()).ok();
-    }
-    let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let seconds: u64 = seconds.parse().ok()?;
-    let digits: String = fraction.chars().chain("000000000".chars()).take(9).collect();
-    let fraction: u64 = digits.parse().ok()?;
-    seconds.checked_mul(1_000_000_000)?.checked_add(fraction)
 }
 
 #[cfg(test)]
 mod tests {
+    use bramble_cluster::Timestamp;
+    use bramble_control::filters::moment;
+
     use super::*;
 
     #[test]

@@ -1,8 +1,7 @@
 //! The version in front of a path: `/v1.47/services` is `/services`.
 
 use axum::{extract::Request, http::Uri};
-
-use crate::error::ApiError;
+use bramble_control::ControlError;
 
 /// The newest version of the Docker Engine API whose shapes these are.
 pub(crate) const API_VERSION: &str = "1.47";
@@ -10,27 +9,28 @@ pub(crate) const API_VERSION: &str = "1.47";
 pub(crate) const MIN_API_VERSION: &str = "1.24";
 
 /// Takes the version off a request's path, if it is one that is spoken here.
-pub(crate) fn strip(mut request: Request) -> Result<Request, ApiError> {
+pub(crate) fn strip(mut request: Request) -> Result<Request, ControlError> {
     let Some((version, rest)) = split(request.uri().path()) else { return Ok(request) };
     let (asked, newest, oldest) = (number(version), number(API_VERSION), number(MIN_API_VERSION));
     if asked > newest {
         let message = format!(
             "client version {version} is too new. Maximum supported API version is {API_VERSION}"
         );
-        return Err(ApiError::BadRequest(message));
+        return Err(ControlError::BadRequest(message));
     }
     if asked < oldest {
         let message = format!(
             "client version {version} is too old. Minimum supported API version is \
              {MIN_API_VERSION}, please upgrade your client to a newer version"
         );
-        return Err(ApiError::BadRequest(message));
+        return Err(ControlError::BadRequest(message));
     }
     let target = match request.uri().query() {
         Some(query) => format!("{rest}?{query}"),
         None => rest.to_owned(),
     };
-    let uri: Uri = target.parse().map_err(|_| ApiError::BadRequest("no such path".to_owned()))?;
+    let uri: Uri =
+        target.parse().map_err(|_| ControlError::BadRequest("no such path".to_owned()))?;
     *request.uri_mut() = uri;
     Ok(request)
 }

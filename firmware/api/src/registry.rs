@@ -25,6 +25,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{delete, get, patch, post, put},
 };
+use bramble_control::Control;
 use bramble_images::ContentDigest;
 
 use self::{
@@ -32,7 +33,6 @@ use self::{
     target::Target,
 };
 use crate::{
-    api::Api,
     parameters::Parameters,
     routes::{Answerer, Routes},
 };
@@ -44,13 +44,15 @@ const NAMED_AT: HeaderName = HeaderName::from_static("bramble-named-at");
 
 pub(crate) fn routes() -> Routes {
     let path = "/v2/{*path}";
+    let uploads = Arc::<uploads::Uploads>::default();
+    let answer = move |state, path, request| answer(state, path, Arc::clone(&uploads), request);
     Routes::answered_by(Answerer::ThisBoard)
         .read("/v2/", get(greet))
         .read("/v2", get(greet))
-        .read(path, get(answer))
-        .change(path, post(answer))
-        .change(path, put(answer))
-        .change(path, patch(answer))
+        .read(path, get(answer.clone()))
+        .change(path, post(answer.clone()))
+        .change(path, put(answer.clone()))
+        .change(path, patch(answer.clone()))
         .change(path, delete(answer))
 }
 
@@ -61,8 +63,9 @@ async fn greet() -> impl IntoResponse {
 }
 
 async fn answer(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(path): Path<String>,
+    uploads: Arc<uploads::Uploads>,
     request: Request,
 ) -> Result<Response, Refusal> {
     let (parts, body) = request.into_parts();
@@ -70,28 +73,32 @@ async fn answer(
     let method = parts.method.clone();
     let is_read = method == Method::GET || method == Method::HEAD;
     match (Target::parse(&path)?, &method) {
-        (Target::Catalog, _) if is_read => lists::catalog(&api, &parts).await,
-        (Target::Tags { repository }, _) if is_read => lists::tags(&api, repository, &parts).await,
+        (Target::Catalog, _) if is_read => lists::catalog(&control, &parts).await,
+        (Target::Tags { repository }, _) if is_read => {
+            lists::tags(&control, repository, &parts).await
+        }
         (Target::Referrers { repository, subject }, _) if is_read => {
-            lists::referrers(&api, repository, subject, &parts).await
+            lists::referrers(&control, repository, subject, &parts).await
         }
         (Target::Manifest { repository, reference }, _) if is_read => {
-            let here = manifests::give(&api, repository, reference, &parts).await;
-            mirroring::manifest(&api, repository, reference, &parts, here).await
+            let here = manifests::give(&control, repository, reference, &parts).await;
+            mirroring::manifest(&control, repository, reference, &parts, here).await
         }
         (Target::Manifest { repository, reference }, &Method::PUT) => {
-            manifests::take(&api, repository, reference, &parts, body).await
+            manifests::take(&control, repository, reference, &parts, body).await
         }
         (Target::Manifest { repository, reference }, &Method::DELETE) => {
-            manifests::take_out(&api, repository, reference, &parts).await
+            manifests::take_out(&control, repository, reference, &parts).await
         }
-        (Target::Blob { repository, digest }, _) => blob(&api, repository, digest, &parts).await,
+        (Target::Blob { repository, digest }, _) => {
+            blob(&control, repository, digest, &parts).await
+        }
         (Target::Uploads { repository }, &Method::POST) => {
-            receiving::begin(&api, repository, &parameters, body).await
+            receiving::begin(&control, &uploads, repository, &parameters, body).await
         }
         (Target::Upload { repository, id }, _) => {
             let (place, headers) = ((repository, id), &parts.headers);
-            receiving::go_on(&api, place, &method, &parameters, headers, body).await
+            receiving::go_on(&control, &uploads, place, &method, &parameters, headers, body).await
         }
         _ => {
             Err(Refusal::new(Code::Unsupported, format!("{method} is not allowed for /v2/{path}")))
@@ -101,7 +108,7 @@ async fn answer(
 
 /// A blob is given from wherever it is, and deleted on all boards.
 async fn blob(
-    api: &Arc<Api>,
+    control: &Arc<Control>,
     repository: &str,
     digest: &str,
     parts: &Parts,
@@ -109,11 +116,11 @@ async fn blob(
     let digest: ContentDigest =
         digest.parse().map_err(|error| Refusal::new(Code::DigestInvalid, error))?;
     match parts.method {
-        Method::GET | Method::HEAD => match blobs::give(api, &digest, &parts.headers).await {
+        Method::GET | Method::HEAD => match blobs::give(control, &digest, &parts.headers).await {
             Err(refusal) if refusal.code == Code::BlobUnknown => {
-                match elsewhere::from_another(api, parts).await {
+                match elsewhere::from_another(control, parts).await {
                     Some(answer) => Ok(answer),
-                    None => mirroring::blob(api, repository, &digest, parts)
+                    None => mirroring::blob(control, repository, &digest, parts)
                         .await
                         .unwrap_or(Err(refusal)),
                 }
@@ -121,8 +128,8 @@ async fn blob(
             answer => answer,
         },
         Method::DELETE => {
-            let mut was_there = api.images.forget_blob(&digest).await?;
-            let others = elsewhere::from_all(api, parts).await;
+            let mut was_there = control.images.forget_blob(&digest).await?;
+            let others = elsewhere::from_all(control, parts).await;
             was_there |= others.iter().any(|(_, answer)| answer.status().is_success());
             let unknown = || Refusal::new(Code::BlobUnknown, format!("{digest} not found"));
             if was_there { Ok(StatusCode::ACCEPTED.into_response()) } else { Err(unknown()) }

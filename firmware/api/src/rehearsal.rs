@@ -15,14 +15,13 @@ use bramble_api_types::{
     volume::ListedVolume,
 };
 use bramble_cluster::{ClusterState, NodeId, Role, counted};
+use bramble_control::{Control, ControlError, lookup};
 use bramble_manager::rehearsal::{Rehearsal as Rehearsed, rehearse};
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 
 use crate::{
-    api::Api,
     error::ApiError,
-    leader, lookup,
     parameters::every,
     routes::{Answerer, Routes},
     volumes::everywhere,
@@ -37,36 +36,37 @@ pub(crate) fn routes() -> Routes {
 
 /// `GET /bramble/rehearsal?lose=BOARD&lose=BOARD`
 async fn answer(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     RawQuery(query): RawQuery,
 ) -> Result<Json<Rehearsal>, ApiError> {
-    leader::has_one(&api)?;
-    let state = api.cluster.state();
+    bramble_control::leader::require_quorum(&control)?;
+    let state = control.cluster.state();
     let names = every(query.as_deref().unwrap_or_default(), "lose");
-    let lost: Result<BTreeSet<NodeId>, ApiError> =
+    let lost: Result<BTreeSet<NodeId>, ControlError> =
         names.iter().map(|name| lookup::node(&state, name).map(|node| node.id)).collect();
     let lost = lost?;
     if lost.is_empty() {
         let message = "`lose` is missing: specify the node whose loss to simulate";
-        return Err(ApiError::BadRequest(message.to_owned()));
+        return Err(ControlError::BadRequest(message.to_owned()).into());
     }
-    let leadership = api.cluster.leadership.borrow().clone();
+    let leadership = control.cluster.leadership.borrow().clone();
     let mut voters = leadership.voters;
     if voters.is_empty() {
         let managers = state.nodes().values().filter(|node| node.role == Role::Manager);
         voters = managers.map(|node| node.id).collect();
     }
-    let (leader, now) = (leadership.leader.unwrap_or(api.cluster.node), (api.cluster.now)());
+    let (leader, now) =
+        (leadership.leader.unwrap_or(control.cluster.node), (control.cluster.now)());
     let (copy, without) = (Arc::clone(&state), lost.clone());
     // Planning for hundreds of tasks again and again takes a while.
-    let turn = TURN.acquire().await.map_err(|error| ApiError::internal(&error))?;
+    let turn = TURN.acquire().await.map_err(|error| ControlError::internal(&error))?;
     let rehearsed = bramble_threads::spawn_blocking(move || {
         let _turn = turn;
         rehearse(&copy, &voters, leader, now, &without)
     });
-    let volumes = join_all(lost.iter().map(|node| everywhere::of_board(&api, *node)));
+    let volumes = join_all(lost.iter().map(|node| everywhere::of_board(&control, *node)));
     let (rehearsed, volumes) = tokio::join!(rehearsed, volumes);
-    let rehearsed = rehearsed.map_err(|error| ApiError::internal(&error))?;
+    let rehearsed = rehearsed.map_err(|error| ControlError::internal(&error))?;
     let volumes: Vec<ListedVolume> = volumes.into_iter().flatten().flatten().collect();
     Ok(Json(tell(&state, &lost, rehearsed, volumes)))
 }

@@ -4,6 +4,7 @@ use std::{convert::Infallible, io, sync::Arc};
 
 use axum::{Router, extract::Request, http::HeaderValue, middleware};
 use bramble_cluster::{Access, NetworkMap};
+use bramble_control::peer::READ_ONLY;
 use bramble_peering::{Clock, access::AccessCertificate};
 use futures_util::{FutureExt, future::BoxFuture};
 use rustls::ServerConfig;
@@ -16,7 +17,6 @@ use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
 use crate::{
     connections::{Client, Connections, Opened},
-    forward::READ_ONLY,
     tls,
 };
 

@@ -9,18 +9,18 @@ use axum::{
     middleware::{self, Next},
     response::Response,
 };
+use bramble_control::Control;
 
 use crate::{
-    absent, access, admission, api::Api, applicants, backups, build, certificate, containers,
-    diagnostics, documents, events, exec, images, live, logs, metrics, networks, nodes, os,
-    overview, owner, prefix::API_VERSION, registry, rehearsal, routes::Routes, services, stacks,
-    swarm, system, tasks, trace, volumes, why,
+    absent, access, admission, backups, build, certificate, containers, diagnostics, documents,
+    events, exec, images, live, logs, metrics, networks, nodes, os, overview, owner,
+    prefix::API_VERSION, registry, rehearsal, routes::Routes, services, stacks, swarm, system,
+    tasks, trace, volumes, why,
 };
 
 /// Every noun that has routes.
 const NOUNS: &[fn() -> Routes] = &[
     access::routes,
-    applicants::routes,
     build::routes,
     certificate::routes,
     containers::routes,
@@ -51,13 +51,13 @@ const NOUNS: &[fn() -> Routes] = &[
     why::routes,
 ];
 
-/// The whole API of a board.
-pub fn router(api: Arc<Api>) -> Router {
-    admission::admitted(&api, NOUNS)
+/// The whole API of a node. `extra` adds the routes of other crates.
+pub fn router(control: Arc<Control>, extra: &[fn() -> Routes]) -> Router {
+    admission::admitted(&control, &[NOUNS, extra].concat())
         .fallback(absent::unknown)
         .method_not_allowed_fallback(absent::unknown)
         .layer(middleware::from_fn(sign))
-        .with_state(api)
+        .with_state(control)
 }
 
 /// Puts Docker's headers on every answer.

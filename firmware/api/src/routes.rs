@@ -4,8 +4,7 @@
 use std::sync::Arc;
 
 use axum::routing::MethodRouter;
-
-use crate::api::Api;
+use bramble_control::Control;
 
 /// What a client does by using a route, and so what it must have the right to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,7 +34,7 @@ pub(crate) enum Answerer {
 
 /// One route.
 #[derive(Debug)]
-pub(crate) struct Route {
+pub struct Route {
     /// Its path, as axum writes it.
     pub(crate) path: &'static str,
     /// Who answers.
@@ -43,12 +42,12 @@ pub(crate) struct Route {
     /// What it takes to use it.
     pub(crate) right: Right,
     /// What answers, by method.
-    pub(crate) methods: MethodRouter<Arc<Api>>,
+    pub(crate) methods: MethodRouter<Arc<Control>>,
 }
 
 /// The routes of a noun.
 #[derive(Debug)]
-pub(crate) struct Routes {
+pub struct Routes {
     answerer: Answerer,
     routes: Vec<Route>,
 }
@@ -65,16 +64,21 @@ impl Routes {
     }
 
     /// A route that changes nothing.
-    pub(crate) fn read(self, path: &'static str, methods: MethodRouter<Arc<Api>>) -> Self {
+    pub(crate) fn read(self, path: &'static str, methods: MethodRouter<Arc<Control>>) -> Self {
         self.route(path, Right::Read, methods)
     }
 
     /// A route that changes something, or that read-only credentials must not use.
-    pub(crate) fn change(self, path: &'static str, methods: MethodRouter<Arc<Api>>) -> Self {
+    pub(crate) fn change(self, path: &'static str, methods: MethodRouter<Arc<Control>>) -> Self {
         self.route(path, Right::Change, methods)
     }
 
-    fn route(mut self, path: &'static str, right: Right, methods: MethodRouter<Arc<Api>>) -> Self {
+    fn route(
+        mut self,
+        path: &'static str,
+        right: Right,
+        methods: MethodRouter<Arc<Control>>,
+    ) -> Self {
         self.routes.push(Route { path, answerer: self.answerer, right, methods });
         self
     }

@@ -14,16 +14,16 @@ use axum::{
 };
 use bramble_api_types::{node::is_manager, swarm::Swarm};
 use bramble_cluster::{ClusterState, NodeId, Role};
+use bramble_control::{
+    Control, ControlError, local_node::Facts, lookup, membership::MembershipState,
+};
 use serde_json::Value;
 
 use self::json::{RemoteManager, SwarmInfo};
 use crate::{
-    api::Api,
-    board::Facts,
     containers,
     error::ApiError,
-    leader, lookup,
-    membership::Standing,
+    leader,
     routes::{Answerer, Right, Routes},
 };
 
@@ -40,9 +40,9 @@ pub(crate) fn routes() -> Routes {
         .read(SWARM_INFO, get(swarm_info))
 }
 
-async fn ping(State(api): State<Arc<Api>>) -> Response {
-    let swarm = match api.membership.standing() {
-        Standing::Member => "active/manager",
+async fn ping(State(control): State<Arc<Control>>) -> Response {
+    let swarm = match control.membership.state() {
+        MembershipState::Member => "active/manager",
         apart => apart.word(),
     };
     let headers = [
@@ -56,8 +56,8 @@ async fn ping(State(api): State<Arc<Api>>) -> Response {
     (headers, "OK").into_response()
 }
 
-async fn version(State(api): State<Arc<Api>>) -> Json<Value> {
-    Json(json::version(&api.board.facts()))
+async fn version(State(control): State<Arc<Control>>) -> Json<Value> {
+    Json(json::version(&control.node.facts()))
 }
 
 /// There are none, and none can be installed.
@@ -65,53 +65,55 @@ async fn plugins() -> Json<Value> {
     Json(Value::Array(Vec::new()))
 }
 
-async fn info(State(api): State<Arc<Api>>) -> Json<Value> {
-    let facts = api.board.facts();
-    let mut info = json::info(&facts, &seen_from(&api, &facts).await);
-    let (running, paused, stopped) = containers::count(&api);
-    info["ID"] = api.cluster.node.to_string().into();
+async fn info(State(control): State<Arc<Control>>) -> Json<Value> {
+    let facts = control.node.facts();
+    let mut info = json::info(&facts, &seen_from(&control, &facts).await);
+    let (running, paused, stopped) = containers::count(&control);
+    info["ID"] = control.cluster.node.to_string().into();
     info["Containers"] = (running + paused + stopped).into();
     info["ContainersRunning"] = running.into();
     info["ContainersPaused"] = paused.into();
     info["ContainersStopped"] = stopped.into();
-    info["Images"] = api.images.list().len().into();
+    info["Images"] = control.images.list().len().into();
     info["SystemTime"] = jiff::Timestamp::now().to_string().into();
     Json(info)
 }
 
 /// The swarm's part of `/info`, as this board sees it.
-async fn seen_from(api: &Api, facts: &Facts) -> SwarmInfo {
-    let standing = api.membership.standing();
+async fn seen_from(control: &Control, facts: &Facts) -> SwarmInfo {
+    let standing = control.membership.state();
     let local_node_state = standing.word().to_owned();
-    if standing != Standing::Member {
+    if standing != MembershipState::Member {
         return SwarmInfo { local_node_state, ..SwarmInfo::default() };
     }
-    let (node_id, node_addr) = (api.cluster.node.to_string(), facts.address());
-    if api.membership.is_locked() {
+    let (node_id, node_addr) = (control.cluster.node.to_string(), facts.address());
+    if control.membership.is_locked() {
         let local_node_state = "locked".to_owned();
         return SwarmInfo { node_id, node_addr, local_node_state, ..SwarmInfo::default() };
     }
-    let known = ask_leader(api).await.unwrap_or_else(|error| SwarmInfo {
+    let known = ask_leader(control).await.unwrap_or_else(|error| SwarmInfo {
         error: error.to_string(),
-        control_available: !api.cluster.leadership.borrow().voters.is_empty(),
+        control_available: !control.cluster.leadership.borrow().voters.is_empty(),
         ..SwarmInfo::default()
     });
     SwarmInfo { node_id, node_addr, local_node_state, ..known }
 }
 
-async fn ask_leader(api: &Api) -> Result<SwarmInfo, ApiError> {
-    let path = SWARM_INFO.replace("{id}", &api.cluster.node.to_string());
-    match leader::ask(api, Right::Read, Method::GET, &path, Body::empty()).await? {
-        Some(answer) => serde_json::from_slice(&answer).map_err(|error| ApiError::internal(&error)),
-        None => Ok(shared(&api.cluster.state(), api.cluster.node)),
+async fn ask_leader(control: &Control) -> Result<SwarmInfo, ControlError> {
+    let path = SWARM_INFO.replace("{id}", &control.cluster.node.to_string());
+    match leader::ask(control, Right::Read, Method::GET, &path, Body::empty()).await? {
+        Some(answer) => {
+            serde_json::from_slice(&answer).map_err(|error| ControlError::internal(&error))
+        }
+        None => Ok(shared(&control.cluster.state(), control.cluster.node)),
     }
 }
 
 async fn swarm_info(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(id): Path<String>,
 ) -> Result<Json<SwarmInfo>, ApiError> {
-    let state = api.cluster.state();
+    let state = control.cluster.state();
     let asking = lookup::node(&state, &id)?.id;
     Ok(Json(shared(&state, asking)))
 }

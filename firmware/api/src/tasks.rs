@@ -13,12 +13,10 @@ use bramble_api_types::{
     words::word,
 };
 use bramble_cluster::{ClusterState, DesiredState, Labels, Service, TaskSpec};
+use bramble_control::{Control, filters::Filters, lookup};
 
 use crate::{
-    api::Api,
     error::ApiError,
-    filters::Filters,
-    lookup,
     parameters::{Parameters, parameter},
     routes::{Answerer, Routes},
 };
@@ -32,10 +30,13 @@ pub(crate) fn routes() -> Routes {
         .read("/tasks/{id}", get(inspect))
 }
 
-async fn list(State(api): State<Arc<Api>>, parameters: Parameters) -> Result<Response, ApiError> {
+async fn list(
+    State(control): State<Arc<Control>>,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
     let filters = Filters::parse(parameter(&parameters, "filters"), &FILTERS)?;
     filters.check_words("desired-state", &["running", "shutdown", "accepted", "remove"])?;
-    let state = api.cluster.state();
+    let state = control.cluster.state();
     // Ten thousand take a second.
     Ok(bramble_threads::blocking(move || {
         let tasks = state.tasks().values().filter(|task| is_admitted(&state, &filters, task));
@@ -45,10 +46,10 @@ async fn list(State(api): State<Arc<Api>>, parameters: Parameters) -> Result<Res
 }
 
 async fn inspect(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(id): Path<String>,
 ) -> Result<Json<Task>, ApiError> {
-    let state = api.cluster.state();
+    let state = control.cluster.state();
     Ok(Json(Task::from_cluster(&state, lookup::task(&state, &id)?)))
 }
 

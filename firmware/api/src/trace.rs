@@ -17,6 +17,7 @@ use std::{
 use axum::{Json, body::Body, extract::State, http::Method, routing::get};
 use bramble_api_types::trace::Trace;
 use bramble_cluster::{PortConfig, PublishMode};
+use bramble_control::{Control, ControlError};
 use futures_util::{StreamExt, stream};
 
 use self::{
@@ -24,7 +25,6 @@ use self::{
     way::Way,
 };
 use crate::{
-    api::Api,
     error::ApiError,
     leader,
     parameters::{Parameters, parameter},
@@ -52,44 +52,46 @@ pub(crate) fn routes() -> Routes {
 
 /// `GET /bramble/network/way?to=SERVICE|PORT`: for boards, which know less than the leader.
 async fn find_way(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<Way>, ApiError> {
-    Way::find(&api.cluster.state(), target(&parameters)?).map(Json)
+    Way::find(&control.cluster.state(), target(&parameters)?).map(Json).map_err(ApiError)
 }
 
 /// `GET /bramble/network/trace?to=SERVICE|PORT`
 async fn trace(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<Trace>, ApiError> {
     let target = target(&parameters)?;
     let escaped: String = form_urlencoded::byte_serialize(target.as_bytes()).collect();
     let path = format!("{WAY}?to={escaped}");
-    let way = match leader::ask(&api, Right::Read, Method::GET, &path, Body::empty()).await? {
-        Some(answer) => serde_json::from_slice(&answer).map_err(|it| ApiError::internal(&it))?,
-        None => Way::find(&api.cluster.state(), target)?,
+    let way = match leader::ask(&control, Right::Read, Method::GET, &path, Body::empty()).await? {
+        Some(answer) => {
+            serde_json::from_slice(&answer).map_err(|it| ControlError::internal(&it))?
+        }
+        None => Way::find(&control.cluster.state(), target)?,
     };
-    let tries = tries(&way, &api.cluster.node.to_string());
+    let tries = tries(&way, &control.cluster.node.to_string());
     let tried = stream::iter(tries).map(|(what, address)| {
-        let api = &api;
-        async move { (what, connect(api, address).await) }
+        let control = &control;
+        async move { (what, connect(control, address).await) }
     });
     let tried: Vec<(Tried, io::Result<Duration>)> = tried.buffered(AT_A_TIME).collect().await;
-    let board = api.board.facts().description.hostname;
-    let map = api.board.network_map();
+    let board = control.node.facts().description.hostname;
+    let map = control.node.network_map();
     Ok(Json(Findings::new(&board, &way, &map).tell(&tried)))
 }
 
-fn target(parameters: &Parameters) -> Result<&str, ApiError> {
+fn target(parameters: &Parameters) -> Result<&str, ControlError> {
     parameter(parameters, "to").filter(|target| !target.is_empty()).ok_or_else(|| {
-        ApiError::BadRequest("`to` is missing: specify a service name or a port".to_owned())
+        ControlError::BadRequest("`to` is missing: specify a service name or a port".to_owned())
     })
 }
 
-async fn connect(api: &Api, address: SocketAddr) -> io::Result<Duration> {
+async fn connect(control: &Control, address: SocketAddr) -> io::Result<Duration> {
     let started = Instant::now();
-    let connected = tokio::time::timeout(PATIENCE, api.board.connect(address)).await;
+    let connected = tokio::time::timeout(PATIENCE, control.node.connect(address)).await;
     connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
     Ok(started.elapsed())
 }

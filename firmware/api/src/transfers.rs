@@ -12,6 +12,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bramble_cluster::chain;
+use bramble_control::ControlError;
 use futures_util::TryStreamExt;
 use tokio::{
     runtime::Handle,
@@ -19,8 +20,6 @@ use tokio::{
     time::timeout,
 };
 use tokio_util::io::{StreamReader, SyncIoBridge};
-
-use crate::error::ApiError;
 
 /// Archives under way at a time. Each has a thread.
 static TRANSFERS: Semaphore = Semaphore::const_new(16);
@@ -34,10 +33,10 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// that all of the daemon shares are few.
 pub(crate) async fn on_thread<T: Send + 'static>(
     act: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, ApiError> {
+) -> Result<T, ControlError> {
     let permit = TRANSFERS.try_acquire().map_err(|_| {
         let message = "too many file transfers on this node: try again later";
-        ApiError::Unavailable(message.to_owned())
+        ControlError::Unavailable(message.to_owned())
     })?;
     let (told, result) = tokio::sync::oneshot::channel();
     let thread = std::thread::Builder::new().name("files".to_owned()).spawn(move || {
@@ -45,8 +44,8 @@ pub(crate) async fn on_thread<T: Send + 'static>(
         // Whoever has gone does not want to know.
         let _ = told.send(act());
     });
-    thread.map_err(|error| ApiError::internal(&error))?;
-    result.await.map_err(|error| ApiError::internal(&error))
+    thread.map_err(|error| ControlError::internal(&error))?;
+    result.await.map_err(|error| ControlError::internal(&error))
 }
 
 /// Answers with an archive while it is written.

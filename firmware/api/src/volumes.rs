@@ -20,20 +20,18 @@ use axum::{
     http::{HeaderMap, StatusCode},
     routing::{delete, get, post},
 };
-use bramble_api_types::task::name_in_service;
+use bramble_api_types::{submitted, task::name_in_service};
 use bramble_containers::{ANONYMOUS_LABEL, CreateVolumeError, VolumeError};
+use bramble_control::{Control, ControlError, filters::Filters};
 use bramble_engine::Event;
 use bramble_manager::volumes::is_needed;
 
 use self::json::{NewVolume, UsageData, VolumeList, VolumesPruned};
 use crate::{
-    api::Api,
     body,
     error::ApiError,
-    filters::Filters,
     parameters::{Parameters, flag, parameter},
     routes::{Answerer, Routes},
-    unsupported,
 };
 
 pub use self::transport::volume_reconciler;
@@ -71,12 +69,12 @@ pub(crate) fn routes() -> Routes {
 }
 
 async fn list(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<VolumeList>, ApiError> {
     let filters = Filters::parse(parameter(&parameters, "filters"), &FILTERS)?;
-    let users = users(&api).await;
-    let mut volumes = api.engine.volumes().list().await;
+    let users = users(&control).await;
+    let mut volumes = control.engine.volumes().list().await;
     volumes.retain(|volume| {
         let is_unused = !users.contains_key(&volume.name);
         filters.admits("dangling", |value| matches!(value, "true" | "1") == is_unused)
@@ -89,19 +87,19 @@ async fn list(
 }
 
 async fn inspect(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
 ) -> Result<Json<json::Volume>, ApiError> {
-    let volume = api.engine.volumes().find(&name).await.ok_or_else(|| missing(&name))?;
+    let volume = control.engine.volumes().find(&name).await.ok_or_else(|| missing(&name))?;
     Ok(Json(json::Volume::of(volume)))
 }
 
-fn missing(name: &str) -> ApiError {
-    ApiError::Missing(format!("get {name}: no such volume"))
+fn missing(name: &str) -> ControlError {
+    ControlError::Missing(format!("get {name}: no such volume"))
 }
 
 async fn create(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<(StatusCode, Json<json::Volume>), ApiError> {
@@ -110,87 +108,90 @@ async fn create(
     if !matches!(asked.driver.as_str(), "" | "default" | DRIVER) {
         let name = &asked.driver;
         let message = format!("unknown volume driver `{name}`: use `{DRIVER}`");
-        return Err(ApiError::Missing(message));
+        return Err(ControlError::Missing(message).into());
     }
-    let echo = serde_json::to_value(&asked).map_err(|error| ApiError::internal(&error))?;
-    let left = unsupported::leftovers(&request, &echo);
+    let echo = serde_json::to_value(&asked).map_err(|error| ControlError::internal(&error))?;
+    let left = submitted::leftovers(&request, &echo);
     if let Some(field) = left.iter().find(|field| !TOLD.contains(&field.as_str())) {
         let message = format!("Bramble does not support {field} of volumes");
-        return Err(ApiError::Unsupported(message));
+        return Err(ControlError::Unsupported(message).into());
     }
-    let is_new = api.engine.volumes().find(&asked.name).await.is_none();
-    let created = api.engine.volumes().create(&asked.name, asked.labels, asked.driver_opts).await;
+    let is_new = control.engine.volumes().find(&asked.name).await.is_none();
+    let created =
+        control.engine.volumes().create(&asked.name, asked.labels, asked.driver_opts).await;
     let volume = created.map_err(|error| match error {
-        CreateVolumeError::Volume(error) => ApiError::internal(&error),
-        error => ApiError::BadRequest(error.to_string()),
+        CreateVolumeError::Volume(error) => ControlError::internal(&error),
+        error => ControlError::BadRequest(error.to_string()),
     })?;
     if is_new {
-        tell(&api, "create", &volume.name);
+        tell(&control, "create", &volume.name);
     }
     Ok((StatusCode::CREATED, Json(json::Volume::of(volume))))
 }
 
 /// Tells those who follow this board's events.
-fn tell(api: &Api, action: &str, name: &str) {
+fn tell(control: &Control, action: &str, name: &str) {
     let attributes = BTreeMap::from([("driver".to_owned(), DRIVER.to_owned())]);
-    api.engine.tell(Event::new("volume", action, name, attributes));
+    control.engine.tell(Event::new("volume", action, name, attributes));
 }
 
 async fn remove(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
-    if let Some(users) = users(&api).await.get(&name) {
+    if let Some(users) = users(&control).await.get(&name) {
         let users = users.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-        return Err(ApiError::Conflict(format!("remove {name}: volume is in use - [{users}]")));
+        return Err(
+            ControlError::Conflict(format!("remove {name}: volume is in use - [{users}]")).into()
+        );
     }
-    let map = api.board.network_map();
+    let map = control.node.network_map();
     let mut moving =
         map.volumes.values().filter(|it| it.migration.is_some() && it.copy.name == name);
-    if moving.any(|volume| volume.nodes().any(|node| node == api.cluster.node)) {
-        return Err(ApiError::Conflict(format!("remove {name}: volume is being moved")));
+    if moving.any(|volume| volume.nodes().any(|node| node == control.cluster.node)) {
+        return Err(ControlError::Conflict(format!("remove {name}: volume is being moved")).into());
     }
-    match delete_volume(&api, &name).await {
+    match delete_volume(&control, &name).await {
         Ok(true) => {
-            tell(&api, "destroy", &name);
+            tell(&control, "destroy", &name);
             Ok(StatusCode::NO_CONTENT)
         }
         Ok(false) if flag(&parameters, "force") => Ok(StatusCode::NO_CONTENT),
-        Ok(false) => Err(missing(&name)),
+        Ok(false) => Err(missing(&name).into()),
         Err(error @ VolumeError::Mount { .. }) => {
-            Err(ApiError::Conflict(bramble_cluster::chain(&error)))
+            Err(ControlError::Conflict(bramble_cluster::chain(&error)).into())
         }
-        Err(error) => Err(ApiError::internal(&error)),
+        Err(error) => Err(ControlError::internal(&error).into()),
     }
 }
 
 /// Deletes a volume and its record, so that services may start with a new one.
-async fn delete_volume(api: &Api, name: &str) -> Result<bool, VolumeError> {
-    let record = catalog::record_of(api, name).await;
-    let existed = api.engine.volumes().remove(name).await?;
+async fn delete_volume(control: &Control, name: &str) -> Result<bool, VolumeError> {
+    let record = catalog::record_of(control, name).await;
+    let existed = control.engine.volumes().remove(name).await?;
     if let Some(record) = record {
-        catalog::forget(api, &record).await;
+        catalog::forget(control, &record).await;
     }
     Ok(existed)
 }
 
 /// Removes the volumes that no container or service needs: the anonymous ones, or all.
 async fn prune(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<VolumesPruned>, ApiError> {
     let filters = Filters::parse(parameter(&parameters, "filters"), &PRUNE_FILTERS)?;
     let are_all = filters.values("all").any(|value| matches!(value, "true" | "1"));
-    let users = users(&api).await;
+    let users = users(&control).await;
     let needed = if are_all {
-        catalog::fetch_needed(&api).await?
+        catalog::fetch_needed(&control).await?
     } else {
         // Only volumes that a service has named are in the catalog, so this needs no leader.
-        api.board.network_map().volumes.values().map(|it| it.copy.name.clone()).collect()
+        control.node.network_map().volumes.values().map(|it| it.copy.name.clone()).collect()
     };
     let mut pruned = VolumesPruned::default();
-    for volume in api.engine.volumes().list().await {
+    for volume in control.engine.volumes().list().await {
         let is_meant = !users.contains_key(&volume.name)
             && !is_needed(&needed, &volume.name)
             && (are_all || volume.labels.contains_key(ANONYMOUS_LABEL))
@@ -199,27 +200,27 @@ async fn prune(
         if !is_meant {
             continue;
         }
-        let size = api.engine.volumes().size(&volume).await.unwrap_or(0);
-        match delete_volume(&api, &volume.name).await {
+        let size = control.engine.volumes().size(&volume).await.unwrap_or(0);
+        match delete_volume(&control, &volume.name).await {
             Ok(true) => {
-                tell(&api, "destroy", &volume.name);
+                tell(&control, "destroy", &volume.name);
                 pruned.volumes_deleted.push(volume.name);
                 pruned.space_reclaimed += size;
             }
             // Somebody was faster.
             Ok(false) => {}
-            Err(error) => return Err(ApiError::internal(&error)),
+            Err(error) => return Err(ControlError::internal(&error).into()),
         }
     }
     Ok(Json(pruned))
 }
 
 /// All volumes, with their sizes and how many containers use them.
-pub(crate) async fn disk_usage(api: &Api) -> Vec<json::Volume> {
-    let users = users(api).await;
+pub(crate) async fn disk_usage(control: &Control) -> Vec<json::Volume> {
+    let users = users(control).await;
     let mut volumes = Vec::new();
-    for volume in api.engine.volumes().list().await {
-        let size = api.engine.volumes().size(&volume).await;
+    for volume in control.engine.volumes().list().await {
+        let size = control.engine.volumes().size(&volume).await;
         let usage = UsageData {
             size: size.map_or(-1, |size| i64::try_from(size).unwrap_or(i64::MAX)),
             ref_count: users.get(&volume.name).map_or(0, BTreeSet::len),
@@ -230,16 +231,16 @@ pub(crate) async fn disk_usage(api: &Api) -> Vec<json::Volume> {
 }
 
 /// The containers that use each volume, by name. Ended ones do until they are removed.
-async fn users(api: &Api) -> BTreeMap<String, BTreeSet<String>> {
-    let mut users = api.engine.volume_users();
-    let containers = api.containers.list().into_iter();
+async fn users(control: &Control) -> BTreeMap<String, BTreeSet<String>> {
+    let mut users = control.engine.volume_users();
+    let containers = control.containers.list().into_iter();
     let names = containers.filter_map(|container| {
         let task = container.task?;
         let name = name_in_service(&task.service_name, task.slot);
         Some((container.status.id, format!("{name}.{}", task.id)))
     });
     let names: BTreeMap<_, _> = names.collect();
-    for (volume, ids) in api.engine.volumes().users().await {
+    for (volume, ids) in control.engine.volumes().users().await {
         let tasks = ids.iter().filter_map(|id| names.get(id).cloned());
         users.entry(volume).or_default().extend(tasks);
     }

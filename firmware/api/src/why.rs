@@ -8,15 +8,14 @@ use bramble_api_types::{
     why::{Decision, Fact, Why},
 };
 use bramble_cluster::{ClusterState, DesiredState, Node, Service, Slot, Task};
+use bramble_control::{Control, ControlError, lookup};
 use bramble_manager::{
     Subject,
     why::{self, Explanation},
 };
 
 use crate::{
-    api::Api,
     error::ApiError,
-    leader, lookup,
     parameters::{Parameters, parameter},
     routes::{Answerer, Routes},
 };
@@ -30,13 +29,13 @@ pub(crate) fn routes() -> Routes {
 
 /// `GET /bramble/why?of=SERVICE|TASK|BOARD`
 async fn explain(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<Why>, ApiError> {
     let name = parameter(&parameters, "of").filter(|name| !name.is_empty()).ok_or_else(|| {
-        ApiError::BadRequest("`of` is missing: specify a service, task or node".to_owned())
+        ControlError::BadRequest("`of` is missing: specify a service, task or node".to_owned())
     })?;
-    let (state, now) = (api.cluster.state(), (api.cluster.now)());
+    let (state, now) = (control.cluster.state(), (control.cluster.now)());
     let named = Named::find(&state, name)?;
     let (kind, id, subject, explanation) = match named {
         Named::Service(it) => (
@@ -52,7 +51,7 @@ async fn explain(
             ("board", it.id.to_string(), Subject::Node(it.id), why::why_board(&state, now, it))
         }
     };
-    let decisions = (api.cluster.decisions)();
+    let decisions = (control.cluster.decisions)();
     let mut decisions: Vec<Decision> = decisions
         .into_iter()
         .filter(|decision| decision.concerns(subject, &state))
@@ -63,7 +62,7 @@ async fn explain(
     let facts = facts.into_iter().map(|it| Fact { about: it.about, text: it.text }).collect();
     let mut why = Why { kind: kind.to_owned(), id, name, answer, is_fine, facts, decisions };
     // Whatever else there is to say: nothing is decided any more.
-    if let Err(lost) = leader::has_one(&api) {
+    if let Err(lost) = bramble_control::leader::require_quorum(&control) {
         why.is_fine = false;
         why.answer = format!("The cluster has no leader. Last known state: {}", why.answer);
         why.facts.insert(0, Fact { about: "cluster".to_owned(), text: lost.to_string() });
@@ -80,8 +79,8 @@ enum Named<'a> {
 
 impl<'a> Named<'a> {
     /// What has the name. Services come first: a board can be named by its id, too.
-    fn find(state: &'a ClusterState, name: &str) -> Result<Self, ApiError> {
-        let is_unknown = |error: &ApiError| matches!(error, ApiError::NotFound { .. });
+    fn find(state: &'a ClusterState, name: &str) -> Result<Self, ControlError> {
+        let is_unknown = |error: &ControlError| matches!(error, ControlError::NotFound { .. });
         if let Some(service) = state.service_by_name(name) {
             return Ok(Self::Service(service));
         }
@@ -100,7 +99,7 @@ impl<'a> Named<'a> {
         let id = name.rsplit('.').next().unwrap_or(name);
         match lookup::task(state, id) {
             Err(error) if is_unknown(&error) => {
-                Err(ApiError::NotFound { kind: "service, task or node", name: name.to_owned() })
+                Err(ControlError::NotFound { kind: "service, task or node", name: name.to_owned() })
             }
             found => found.map(|task| Self::Task(task)),
         }

@@ -9,14 +9,16 @@ use std::{
 
 use async_trait::async_trait;
 use bramble_agent::{Agent, LocalContainer};
-use bramble_api::{
-    Archive, Board, BoardError, Containers, Facts, Log, OperatingSystem, Power, StartedExec,
-};
 use bramble_api_types::os::{OsProgress, OsStatus};
 use bramble_cluster::{ContainerId, Metric, NetworkMap, TaskId};
 use bramble_config::Config;
 use bramble_containers::{
     CallError, ContainerRoot, ExecIo, ExecRequest, Keeper, LogError, LogQuery, Process, Usage,
+};
+use bramble_control::{
+    NodeError,
+    local_node::{Archive, Containers, Facts, LocalNode, Log, StartedExec},
+    operating_system::{OperatingSystem, Power},
 };
 use bramble_host::{Sources, boot::Report};
 use bramble_network::LINK_PREFIX;
@@ -53,7 +55,7 @@ pub(crate) struct ThisBoard {
 }
 
 #[async_trait]
-impl Board for ThisBoard {
+impl LocalNode for ThisBoard {
     fn facts(&self) -> Facts {
         let kernel = uname().ok();
         let text = |field: fn(&UtsName) -> &std::ffi::OsStr| {
@@ -163,19 +165,19 @@ impl OperatingSystem for Updating {
         &self,
         file: Archive,
         progress: mpsc::Sender<OsProgress>,
-    ) -> Result<String, BoardError> {
+    ) -> Result<String, NodeError> {
         self.install(file, progress).await
     }
 
-    async fn try_once(&self) -> Result<(), BoardError> {
+    async fn try_once(&self) -> Result<(), NodeError> {
         self.try_once().await
     }
 
-    async fn commit(&self) -> Result<(), BoardError> {
+    async fn commit(&self) -> Result<(), NodeError> {
         self.commit().await
     }
 
-    fn end(&self, power: Power) -> Result<(), BoardError> {
+    fn end(&self, power: Power) -> Result<(), NodeError> {
         self.end(power)
     }
 }

@@ -10,15 +10,17 @@ mod settings;
 use std::{collections::BTreeSet, sync::Arc};
 
 use async_trait::async_trait;
-use bramble_api::{
-    Board, BoardError, Containers, Diagnostics, NodeLogQuery, NodeLogSource, NodeLogStream,
-    ReportSources, Standing,
-};
 use bramble_api_types::diagnostics::{
     ClusterSummary, ContainerSummary, HardwareRow, HardwareStatus, HealthWarning, MembershipReport,
     NodeReport, Peer,
 };
 use bramble_cluster::NodeId;
+use bramble_control::{
+    NodeError,
+    diagnostics::{Diagnostics, NodeLogQuery, NodeLogSource, NodeLogStream, ReportSources},
+    local_node::{Containers, LocalNode},
+    membership::MembershipState,
+};
 use bramble_engine::Container;
 use bramble_host::{
     Places,
@@ -40,15 +42,15 @@ const LOGS: [(&str, NodeLogSource); 3] = [
 
 #[async_trait]
 impl Diagnostics for ThisBoard {
-    async fn node_log(&self, query: NodeLogQuery) -> Result<NodeLogStream, BoardError> {
+    async fn node_log(&self, query: NodeLogQuery) -> Result<NodeLogStream, NodeError> {
         let log = match query.source {
             NodeLogSource::Daemon => NodeLog::daemon(self.keeper.layout().run_dir()),
             NodeLogSource::Kernel => NodeLog::kernel(&Places::default())
-                .map_err(|error| BoardError::Unsupported(error.to_string()))?,
+                .map_err(|error| NodeError::Unsupported(error.to_string()))?,
             NodeLogSource::Panic => NodeLog::last_panic(&self.data_dir),
         };
         let stream = logs::stream(log, query).await;
-        stream.map_err(|error| BoardError::Failed(format!("failed to read the log: {error}")))
+        stream.map_err(|error| NodeError::Failed(format!("failed to read the log: {error}")))
     }
 
     async fn report(&self, sources: ReportSources) -> NodeReport {
@@ -115,11 +117,11 @@ fn describe(board: &ThisBoard, sources: &ReportSources) -> NodeReport {
 }
 
 fn membership(ReportSources { cluster, membership, .. }: &ReportSources) -> MembershipReport {
-    let (standing, raft) = (membership.standing(), cluster.leadership.borrow().clone());
+    let (standing, raft) = (membership.state(), cluster.leadership.borrow().clone());
     let ids = |nodes: &BTreeSet<NodeId>| nodes.iter().map(ToString::to_string).collect();
     MembershipReport {
-        is_member: standing == Standing::Member,
-        is_discovering: standing == Standing::Seeking,
+        is_member: standing == MembershipState::Member,
+        is_discovering: standing == MembershipState::Discovering,
         is_locked: membership.is_locked(),
         leader: (cluster.leader)().map(|leader| leader.to_string()),
         term: raft.term,

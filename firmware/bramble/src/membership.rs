@@ -3,9 +3,13 @@
 use std::{net::SocketAddr, path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
-use bramble_api::{BoardError, Membership, Socket, Standing};
+use bramble_api::Socket;
 use bramble_cluster::{Availability, ClusterSpec, Digest, UnlockKey, chain};
 use bramble_containers::Keeper;
+use bramble_control::{
+    NodeError,
+    membership::{Membership, MembershipState},
+};
 use bramble_manager::{
     Manager,
     consensus::{AloneError, UnlockError},
@@ -38,11 +42,11 @@ pub(crate) struct OwnMembership {
 
 #[async_trait]
 impl Membership for OwnMembership {
-    fn standing(&self) -> Standing {
+    fn state(&self) -> MembershipState {
         match *self.peering.membership().borrow() {
-            Known::Member(_) => Standing::Member,
-            Known::Seeking if self.seeks => Standing::Seeking,
-            Known::Seeking => Standing::Apart,
+            Known::Member(_) => MembershipState::Member,
+            Known::Seeking if self.seeks => MembershipState::Discovering,
+            Known::Seeking => MembershipState::Standalone,
         }
     }
 
@@ -62,28 +66,28 @@ impl Membership for OwnMembership {
         self.manager.has_its_lock()
     }
 
-    async fn unlock(&self, key: UnlockKey) -> Result<bool, BoardError> {
+    async fn unlock(&self, key: UnlockKey) -> Result<bool, NodeError> {
         match self.manager.unlock(&key).await {
             Ok(()) => Ok(true),
             Err(UnlockError::WrongKey) => Ok(false),
-            Err(error @ UnlockError::Open) => Err(BoardError::InUse(error.to_string())),
+            Err(error @ UnlockError::Open) => Err(NodeError::InUse(error.to_string())),
             Err(error @ (UnlockError::Corrupt | UnlockError::Start(_))) => {
-                Err(BoardError::Failed(chain(&error)))
+                Err(NodeError::Failed(chain(&error)))
             }
         }
     }
 
-    async fn found(&self, spec: ClusterSpec, availability: Availability) -> Result<(), BoardError> {
+    async fn found(&self, spec: ClusterSpec, availability: Availability) -> Result<(), NodeError> {
         let (done, answer) = oneshot::channel();
         // Without a seeker nobody answers.
         let _ = self.requests.send(Request::Bootstrap { spec, availability, done }).await;
         match answer.await {
             Ok(Ok(true)) => Ok(()),
             Ok(Ok(false)) => {
-                Err(BoardError::InUse("this node is already part of a cluster".to_owned()))
+                Err(NodeError::InUse("this node is already part of a cluster".to_owned()))
             }
-            Ok(Err(error)) => Err(BoardError::Failed(chain(&error))),
-            Err(_) => Err(BoardError::Failed("this node is shutting down".to_owned())),
+            Ok(Err(error)) => Err(NodeError::Failed(chain(&error))),
+            Err(_) => Err(NodeError::Failed("this node is shutting down".to_owned())),
         }
     }
 
@@ -93,16 +97,16 @@ impl Membership for OwnMembership {
         answer.await.unwrap_or(Err(JoinError::NotMember))
     }
 
-    async fn go_on_alone(&self) -> Result<(), BoardError> {
+    async fn force_new_cluster(&self) -> Result<(), NodeError> {
         self.manager.go_on_alone().await.map_err(|error| match error {
-            AloneError::Led => BoardError::InUse(error.to_string()),
-            AloneError::NoLog => BoardError::Invalid(error.to_string()),
-            AloneError::Log(_) => BoardError::Failed(chain(&error)),
+            AloneError::Led => NodeError::InUse(error.to_string()),
+            AloneError::NoLog => NodeError::Invalid(error.to_string()),
+            AloneError::Log(_) => NodeError::Failed(chain(&error)),
         })
     }
 
-    async fn leave(&self) -> Result<(), BoardError> {
-        leave::begin(&self.data_dir).map_err(|error| BoardError::Failed(chain(&error)))?;
+    async fn leave(&self) -> Result<(), NodeError> {
+        leave::begin(&self.data_dir).map_err(|error| NodeError::Failed(chain(&error)))?;
         if let Some(agent) = self.agent.get() {
             agent.shut_down();
         }

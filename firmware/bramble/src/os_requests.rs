@@ -5,9 +5,10 @@ use axum::{
     body::{Body, Bytes, to_bytes},
     http::Request,
 };
-use bramble_api::{Archive, JSON_BYTES, Router, system_of};
+use bramble_api::{Router, system_of};
 use bramble_api_types::os::OsProgress;
 use bramble_cluster::NodeId;
+use bramble_control::{local_node::Archive, peer::JSON_BYTES};
 use bramble_node::os_rollout::Nodes;
 use bramble_planner::os_update::System;
 use serde::Deserialize;

@@ -6,8 +6,9 @@ mod card;
 use std::{collections::BTreeSet, convert::Infallible, net::Ipv4Addr, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
-use bramble_api::{Api, Connections, Limits, PageCertificate, Router, serve_tls};
+use bramble_api::{Connections, Limits, PageCertificate, Router, serve_tls};
 use bramble_cluster::ClusterState;
+use bramble_control::Control;
 use bramble_network::ContainerLinks;
 use tokio::{net::TcpListener, sync::watch, time::sleep};
 use tracing::info;
@@ -30,7 +31,7 @@ const LIMITS: Limits =
 /// # Errors
 /// Only when the manager has ended.
 pub(crate) async fn run(
-    (board, api): (Arc<Api>, Router),
+    (board, api): (Arc<Control>, Router),
     certificate: PageCertificate,
     states: watch::Receiver<Arc<ClusterState>>,
     links: ContainerLinks,

@@ -4,8 +4,9 @@ use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
 use bramble_agent::Agent;
-use bramble_api::{Api, RegistryServer, Remote, Router, ServerCertificate};
+use bramble_api::{RegistryServer, Remote, Router, ServerCertificate};
 use bramble_cluster::{Generation, NetworkMap, chain};
+use bramble_control::Control;
 use bramble_host::{Sources, neighbour::is_of_the_machine};
 use bramble_manager::Manager;
 use bramble_node::{CurrentAgent, HealthWarnings};
@@ -24,7 +25,7 @@ const LISTEN_AGAIN: Duration = Duration::from_secs(10);
 /// What serves them.
 pub(crate) struct Computers {
     pub(crate) listen: SocketAddr,
-    pub(crate) api: Arc<Api>,
+    pub(crate) api: Arc<Control>,
     pub(crate) router: Router,
     pub(crate) certificate: ServerCertificate,
     pub(crate) peering: Peering,

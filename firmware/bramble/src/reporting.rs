@@ -7,10 +7,11 @@ use std::{convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result};
 use bramble_agent::{Agent, LocalContainer};
-use bramble_api::{Api, Power as EndBy, Router};
+use bramble_api::Router;
 use bramble_cluster::chain;
 use bramble_config::MqttConfig;
 use bramble_containers::ContainerState;
+use bramble_control::{Control, operating_system::Power as EndBy};
 use bramble_host::mailbox::Throttled;
 use bramble_manager::Manager;
 use bramble_node::{CurrentAgent, HealthWarnings, os_rollout::OsRollouts};
@@ -47,7 +48,7 @@ impl Reporting {
     pub(crate) async fn run(
         self,
         mqtt: MqttConfig,
-        api: (Arc<Api>, Router),
+        api: (Arc<Control>, Router),
         rollouts: OsRollouts,
     ) -> Result<Infallible> {
         let backups = Arc::clone(&api.0.backups);
@@ -94,7 +95,7 @@ impl Reporting {
     async fn lead(
         self,
         mqtt: MqttConfig,
-        (board, api): (Arc<Api>, Router),
+        (board, api): (Arc<Control>, Router),
         rollouts: &OsRollouts,
         offers: &watch::Sender<Offers>,
     ) -> Result<Infallible> {

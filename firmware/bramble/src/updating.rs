@@ -15,9 +15,9 @@ use std::{
     time::Duration,
 };
 
-use bramble_api::{Archive, BoardError, Power};
 use bramble_api_types::os::{OsFailure, OsProgress, OsStatus};
 use bramble_cluster::{chain, format::Vocabulary};
+use bramble_control::{NodeError, local_node::Archive, operating_system::Power};
 use bramble_host::{
     Sources,
     boot::Report,
@@ -158,9 +158,9 @@ impl Updating {
         &self,
         file: Archive,
         progress: mpsc::Sender<OsProgress>,
-    ) -> Result<String, BoardError> {
+    ) -> Result<String, NodeError> {
         let Ok(_busy) = self.0.busy.try_lock() else {
-            return Err(BoardError::InUse("another update is being installed".to_owned()));
+            return Err(NodeError::InUse("another update is being installed".to_owned()));
         };
         let this = self.clone();
         let mut file = SyncIoBridge::new(file);
@@ -180,7 +180,7 @@ impl Updating {
         &self,
         file: &mut dyn std::io::Read,
         progress: &mpsc::Sender<OsProgress>,
-    ) -> Result<String, BoardError> {
+    ) -> Result<String, NodeError> {
         let (appliance, mut card) = self.open()?;
         let trust = Trust::read(Path::new(TRUST)).map_err(|error| failed(&error))?;
         let mut ledger = Ledger::read(&self.0.data_dir);
@@ -214,7 +214,7 @@ impl Updating {
             InstallError::Card(_) | InstallError::ReadBack(_) | InstallError::Settings(_) => {
                 failed(&error)
             }
-            _ => BoardError::Invalid(chain(&error)),
+            _ => NodeError::Invalid(chain(&error)),
         })?;
         ledger.installed(&installed);
         ledger.write(&self.0.data_dir).map_err(|error| failed(&error))?;
@@ -224,23 +224,23 @@ impl Updating {
     }
 
     /// Reboots into what was written.
-    pub(crate) async fn try_once(&self) -> Result<(), BoardError> {
+    pub(crate) async fn try_once(&self) -> Result<(), NodeError> {
         self.changing(|this| {
             let (appliance, mut card) = this.open()?;
             if card.default_slot().map_err(|error| failed(&error))? != appliance.slot {
-                return Err(BoardError::InUse("this node is already in a trial boot".to_owned()));
+                return Err(NodeError::InUse("this node is already in a trial boot".to_owned()));
             }
             let mut ledger = Ledger::read(&this.0.data_dir);
             let now = now();
             let Some(staged) = ledger.begin_trial(now) else {
-                return Err(BoardError::InUse("no update is staged on this node".to_owned()));
+                return Err(NodeError::InUse("no update is staged on this node".to_owned()));
             };
             if staged.slot == appliance.slot {
-                return Err(BoardError::InUse("the staged update is in the active slot".to_owned()));
+                return Err(NodeError::InUse("the staged update is in the active slot".to_owned()));
             }
             let mut way = choose_try_boot(&mut card, &Sources::default());
             if !way.is_available() {
-                return Err(BoardError::Unsupported(ArmError::Unavailable.to_string()));
+                return Err(NodeError::Unsupported(ArmError::Unavailable.to_string()));
             }
             ledger.write(&this.0.data_dir).map_err(|error| failed(&error))?;
             let reboot = way.arm(&mut card, staged.slot).map_err(|error| failed(&error))?;
@@ -251,7 +251,7 @@ impl Updating {
     }
 
     /// Keeps what runs on trial.
-    pub(crate) async fn commit(&self) -> Result<(), BoardError> {
+    pub(crate) async fn commit(&self) -> Result<(), NodeError> {
         self.changing(|this| {
             let (appliance, mut card) = this.open()?;
             card.commit(appliance.slot).map_err(|error| failed(&error))?;
@@ -268,15 +268,15 @@ impl Updating {
 
     async fn changing<T: Send + 'static>(
         &self,
-        change: impl FnOnce(&Self) -> Result<T, BoardError> + Send + 'static,
-    ) -> Result<T, BoardError> {
+        change: impl FnOnce(&Self) -> Result<T, NodeError> + Send + 'static,
+    ) -> Result<T, NodeError> {
         let _busy = self.0.busy.lock().await;
         let this = self.clone();
         let changed = bramble_threads::spawn_blocking(move || change(&this)).await;
         changed.map_err(|error| failed(&error))?
     }
 
-    fn reboot(&self, reboot: Reboot) -> Result<(), BoardError> {
+    fn reboot(&self, reboot: Reboot) -> Result<(), NodeError> {
         if let Reboot::Argument(argument) = reboot {
             let path = self.0.run_dir.join(REBOOT_ARGUMENT);
             fs::write(path, argument).map_err(|error| failed(&error))?;
@@ -286,9 +286,9 @@ impl Updating {
     }
 
     /// Ends the board in order, when the answer to whoever asked is on its way.
-    pub(crate) fn end(&self, power: Power) -> Result<(), BoardError> {
+    pub(crate) fn end(&self, power: Power) -> Result<(), NodeError> {
         if self.0.appliance.is_none() {
-            return Err(BoardError::Unsupported(
+            return Err(NodeError::Unsupported(
                 "this node is not an appliance: use the host's own tools to reboot it or power \
                  it off"
                     .to_owned(),
@@ -302,9 +302,9 @@ impl Updating {
         Ok(())
     }
 
-    fn open(&self) -> Result<(Appliance, Card), BoardError> {
+    fn open(&self) -> Result<(Appliance, Card), NodeError> {
         let Some(appliance) = self.0.appliance.clone() else {
-            return Err(BoardError::Unsupported(
+            return Err(NodeError::Unsupported(
                 "this node is not an appliance: use the host's own tools to update its operating \
                  system"
                     .to_owned(),
@@ -315,12 +315,12 @@ impl Updating {
     }
 }
 
-fn own_version() -> Result<Version, BoardError> {
+fn own_version() -> Result<Version, NodeError> {
     env!("CARGO_PKG_VERSION").parse().map_err(|error: semver::Error| failed(&error))
 }
 
-fn failed(error: &(dyn std::error::Error + 'static)) -> BoardError {
-    BoardError::Failed(chain(error))
+fn failed(error: &(dyn std::error::Error + 'static)) -> NodeError {
+    NodeError::Failed(chain(error))
 }
 
 fn now() -> u64 {

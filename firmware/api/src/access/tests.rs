@@ -1,10 +1,8 @@
+use bramble_api_types::access::Bundle;
+use bramble_control::peer::READ_ONLY;
 use serde_json::json;
 
-use super::issue;
-use crate::{
-    fixture::{World, create, web},
-    forward::READ_ONLY,
-};
+use crate::fixture::{World, create, web};
 
 #[tokio::test]
 async fn an_access_is_given_listed_and_withdrawn_from_any_board() {
@@ -45,7 +43,9 @@ async fn any_board_issues_a_bundle() {
     let world = World::new(3);
     for number in [1, 3] {
         let name = format!("laptop-{number}");
-        let bundle = issue(&world.api(number), &name, false, 30).await.expect("a bundle");
+        let bundle = json!({"name": name, "is_read_only": false, "days": 30});
+        let bundle = world.board(number).post("/bramble/accesses", &bundle).await.json();
+        let bundle: Bundle = serde_json::from_value(bundle).expect("a bundle");
         assert!(!format!("{bundle:?}").contains("PRIVATE"));
         assert!(world.state().access_by_name(&name).is_some());
     }

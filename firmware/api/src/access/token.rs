@@ -2,7 +2,6 @@
 
 use axum::http::{HeaderMap, header};
 use base64::{Engine, engine::general_purpose::STANDARD};
-use bramble_cluster::{Access, Accesses, Digest, Timestamp};
 
 /// The token in a request: `Bearer …`, or the password of `Basic …` by whatever name.
 pub(crate) fn said(headers: &HeaderMap) -> Option<String> {
@@ -17,23 +16,10 @@ pub(crate) fn said(headers: &HeaderMap) -> Option<String> {
     decoded.split_once(':').map(|(_, password)| password.to_owned())
 }
 
-/// The access of a token, if there is one and it has not run out.
-pub(crate) fn find<'a>(accesses: &'a Accesses, token: &str, now: Timestamp) -> Option<&'a Access> {
-    let token = token_digest(token);
-    accesses.values().find(|access| access.token == Some(token) && !access.has_expired(now))
-}
-
-/// What is kept of a token.
-pub(crate) fn token_digest(token: &str) -> Digest {
-    let hash = ring::digest::digest(&ring::digest::SHA256, token.as_bytes());
-    let mut bytes = [0; 32];
-    bytes.copy_from_slice(hash.as_ref());
-    Digest::from_bytes(bytes)
-}
-
 #[cfg(test)]
 pub(crate) mod tests {
-    use bramble_cluster::{AccessId, Version};
+    use bramble_cluster::{Access, AccessId, Accesses, Digest, Timestamp, Version};
+    use bramble_control::credentials::{find, token_digest};
 
     use super::*;
 
@@ -78,7 +64,7 @@ pub(crate) mod tests {
             .map(|access| (access.id, access))
             .collect();
         let find = |token, at| {
-            super::find(&accesses, token, Timestamp::from_millis(at)).map(|it| it.is_read_only)
+            find(&accesses, token, Timestamp::from_millis(at)).map(|it| it.is_read_only)
         };
         assert_eq!((find("new", 9), find("old", 4)), (Some(true), Some(false)));
         assert_eq!((find("old", 5), find("", 4), find("other", 4)), (None, None, None));

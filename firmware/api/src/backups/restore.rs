@@ -14,6 +14,7 @@ use axum::{
 };
 use bramble_api_types::volume::VOLUME_ID_HEADER;
 use bramble_cluster::{BackupKind, BackupName, ParseIdError};
+use bramble_control::{Control, ControlError};
 use bramble_engine::Event;
 use bramble_storage::backup::RestoreOptions;
 
@@ -22,31 +23,30 @@ use super::{
     stored::{file_name, location, required},
 };
 use crate::{
-    api::Api,
     error::ApiError,
-    forward, leader,
+    forward,
     parameters::{Parameters, flag, parameter},
     transfers::reader,
 };
 
 pub(super) async fn restore(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
     parameters: Parameters,
     body: Body,
 ) -> Result<Response, ApiError> {
     // In its own task, so that stopped containers are restarted even if the client disconnects.
-    let task = bramble_threads::spawn(async move { run(&api, &name, &parameters, body).await });
-    task.await.map_err(|error| ApiError::internal(&error))?
+    let task = bramble_threads::spawn(async move { run(&control, &name, &parameters, body).await });
+    task.await.map_err(|error| ControlError::internal(&error))?.map_err(ApiError)
 }
 
 async fn run(
-    api: &Arc<Api>,
+    control: &Arc<Control>,
     name: &str,
     parameters: &Parameters,
     body: Body,
-) -> Result<Response, ApiError> {
-    let (backups, done) = (backups(api), StatusCode::NO_CONTENT);
+) -> Result<Response, ControlError> {
+    let (backups, done) = (backups(control), StatusCode::NO_CONTENT);
     let options = RestoreOptions {
         may_stop: flag(parameters, "stop"),
         replaces: id(parameters, "replaces")?,
@@ -56,7 +56,7 @@ async fn run(
         return Ok(done.into_response());
     }
     let (input, is_dump): (Box<dyn Read + Send>, _) = match &options.backup {
-        Some(backup) => (open(api, backup, parameters).await?, backup.kind == BackupKind::Dump),
+        Some(backup) => (open(control, backup, parameters).await?, backup.kind == BackupKind::Dump),
         None => (Box::new(reader(body)), flag(parameters, "dump")),
     };
     let is_new = match (is_dump, options.replaces) {
@@ -66,7 +66,7 @@ async fn run(
     };
     if is_new {
         let attributes = BTreeMap::from([("driver".to_owned(), "local".to_owned())]);
-        api.engine.tell(Event::new("volume", "create", name, attributes));
+        control.engine.tell(Event::new("volume", "create", name, attributes));
     }
     if options.replaces.is_none() {
         return Ok(done.into_response());
@@ -76,25 +76,26 @@ async fn run(
 }
 
 async fn open(
-    api: &Arc<Api>,
+    control: &Arc<Control>,
     backup: &BackupName,
     parameters: &Parameters,
-) -> Result<Box<dyn Read + Send>, ApiError> {
+) -> Result<Box<dyn Read + Send>, ControlError> {
     let place = required(parameters, "location")?;
-    let Some(holder) = id(parameters, "holder")?.filter(|node| *node != api.cluster.node) else {
-        return Ok(backups(api).open(&location(place)?, backup.clone()).await?);
+    let Some(holder) = id(parameters, "holder")?.filter(|node| *node != control.cluster.node)
+    else {
+        return Ok(backups(control).open(&location(place)?, backup.clone()).await?);
     };
-    let response = forward::send(api, holder, Method::GET, &file_path(backup, place)).await?;
+    let response = forward::send(control, holder, Method::GET, &file_path(backup, place)).await?;
     if response.status().is_success() {
         return Ok(Box::new(reader(response.into_body())));
     }
-    Err(leader::success(response).await.expect_err("the status is an error"))
+    Err(bramble_control::peer::success(response).await.expect_err("the status is an error"))
 }
 
 fn id<T: FromStr<Err = ParseIdError>>(
     parameters: &Parameters,
     name: &str,
-) -> Result<Option<T>, ApiError> {
+) -> Result<Option<T>, ControlError> {
     let parsed = parameter(parameters, name).map(str::parse).transpose();
-    parsed.map_err(|error| ApiError::BadRequest(format!("{name}: {error}")))
+    parsed.map_err(|error| ControlError::BadRequest(format!("{name}: {error}")))
 }

@@ -18,16 +18,16 @@ async fn due_backups_run_once_and_a_failure_is_reported_until_it_is_fixed() {
         let volume = json!({"Name": name, "Labels": labels});
         assert_eq!(world.board(1).post("/volumes/create", &volume).await.status, 201);
     }
-    let api = world.api(1);
+    let control = world.control(1);
     for _ in 0..2 {
         let mut workers = BTreeMap::new();
-        backups(&api).start_due(&mut workers).await;
+        backups(&control).start_due(&mut workers).await;
         for worker in workers.into_values() {
             worker.await.unwrap();
         }
         let listed = world.board(2).get("/bramble/backups/files").await.json();
         assert_eq!(listed["Backups"].as_array().unwrap().len(), 2, "{listed}");
-        let warnings = api.backups.warnings();
+        let warnings = control.backups.warnings();
         assert!(
             matches!(&warnings[..], [only] if only.contains("mail") && only.contains("mounted"))
         );
@@ -37,7 +37,7 @@ async fn due_backups_run_once_and_a_failure_is_reported_until_it_is_fixed() {
     assert!(listed.json()["Backups"][0]["File"].as_str().unwrap().starts_with("songs-"));
     fs::create_dir(unmounted).unwrap();
     assert_eq!(world.board(1).post("/bramble/volumes/mail/backups", &json!({})).await.status, 200);
-    assert_eq!(api.backups.warnings(), [""; 0]);
+    assert_eq!(control.backups.warnings(), [""; 0]);
 }
 
 #[tokio::test]

@@ -5,9 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use bramble_api_types::json::InvalidField;
 use bramble_build::{BuildRequest, RunNetwork, Surroundings, parse_platform};
 use bramble_cluster::{ResourceLimits, Ulimit, chain};
+use bramble_control::ControlError;
 use serde::{Deserialize, de::DeserializeOwned};
-
-use crate::error::ApiError;
 
 /// What says nothing here: how the client shows it, and what is always so.
 const IGNORED: [&str; 6] = ["version", "rm", "forcerm", "buildid", "session", "isolation"];
@@ -33,7 +32,7 @@ struct AskedUlimit {
 }
 
 /// Reads all parameters. What is asked for and not known is refused.
-pub(super) fn read(query: &str) -> Result<Asked, ApiError> {
+pub(super) fn read(query: &str) -> Result<Asked, ControlError> {
     let mut asked = Asked { request: BuildRequest::default(), is_quiet: false };
     let (mut quota, mut period) = (0, 100_000);
     let mut said = BTreeSet::new();
@@ -49,7 +48,7 @@ pub(super) fn read(query: &str) -> Result<Asked, ApiError> {
             "version" if value == CLASSIC => {}
             "version" => {
                 let message = "this node has no BuildKit: set DOCKER_BUILDKIT=0";
-                return Err(ApiError::Unsupported(message.to_owned()));
+                return Err(ControlError::Unsupported(message.to_owned()));
             }
             "q" => asked.is_quiet = is_on(&value),
             "cpuquota" => quota = number(&name, &value)?,
@@ -65,7 +64,7 @@ pub(super) fn read(query: &str) -> Result<Asked, ApiError> {
     Ok(asked)
 }
 
-fn read_one(request: &mut BuildRequest, name: &str, value: &str) -> Result<(), ApiError> {
+fn read_one(request: &mut BuildRequest, name: &str, value: &str) -> Result<(), ControlError> {
     let Surroundings { resources, shared_memory_bytes, hosts, ulimits } = &mut request.surroundings;
     let ResourceLimits { limit_memory_bytes, .. } = resources;
     match name {
@@ -74,7 +73,7 @@ fn read_one(request: &mut BuildRequest, name: &str, value: &str) -> Result<(), A
         "remote" if value == "client-session" => {}
         "remote" => value.clone_into(&mut request.remote),
         "t" => {
-            let name = value.parse().map_err(|error| ApiError::BadRequest(chain(&error)))?;
+            let name = value.parse().map_err(|error| ControlError::BadRequest(chain(&error)))?;
             request.names.insert(name);
         }
         "target" => value.clone_into(&mut request.target),
@@ -97,7 +96,7 @@ fn read_one(request: &mut BuildRequest, name: &str, value: &str) -> Result<(), A
         }
         "platform" => {
             let platform = parse_platform(value);
-            let platform = platform.map_err(|error| ApiError::BadRequest(chain(&error)))?;
+            let platform = platform.map_err(|error| ControlError::BadRequest(chain(&error)))?;
             request.platform = Some(platform);
         }
         "networkmode" => {
@@ -114,26 +113,26 @@ fn read_one(request: &mut BuildRequest, name: &str, value: &str) -> Result<(), A
     Ok(())
 }
 
-fn not_supported(name: &str, value: &str) -> ApiError {
-    ApiError::Unsupported(format!("a build with {name}={value} is not supported"))
+fn not_supported(name: &str, value: &str) -> ControlError {
+    ControlError::Unsupported(format!("a build with {name}={value} is not supported"))
 }
 
 fn is_on(value: &str) -> bool {
     !matches!(value.to_ascii_lowercase().as_str(), "0" | "no" | "false" | "none")
 }
 
-fn number(name: &str, value: &str) -> Result<u64, ApiError> {
+fn number(name: &str, value: &str) -> Result<u64, ControlError> {
     let failed = |_| InvalidField::new(name, format!("`{value}` is not a number"));
     Ok(value.parse().map_err(failed)?)
 }
 
-fn json<T: DeserializeOwned>(name: &str, value: &str) -> Result<T, ApiError> {
+fn json<T: DeserializeOwned>(name: &str, value: &str) -> Result<T, ControlError> {
     let failed = |error| InvalidField::new(name, format!("failed to parse the value: {error}"));
     Ok(serde_json::from_str(value).map_err(failed)?)
 }
 
 /// A line for `/etc/hosts`, from `name:address`.
-fn host(value: &str) -> Result<String, ApiError> {
+fn host(value: &str) -> Result<String, ControlError> {
     let (name, address) = value.split_once([':', '=']).unwrap_or((value, ""));
     let address = address.trim_matches(['[', ']']);
     match address.parse::<std::net::IpAddr>() {

@@ -65,17 +65,17 @@ async fn a_build_stands_on_what_only_another_board_has() {
     let here = world.board(2).get("/images/base/json?node=board2").await.json();
     assert_eq!(here["Config"]["Env"][1], "A=1", "{here}");
     // As containers do.
-    assert!(bring(&world.api(3), "app").await.is_some());
+    assert!(bring(&world.control(3), "app").await.is_some());
     assert_eq!(world.board(3).get("/images/app/json?node=board3").await.status, 200);
     // What is called so on another board since is what is meant; what was built here is, too.
     let file = context(&[("Dockerfile", "FROM scratch\nENV A=2\n")]);
     assert_eq!(world.board(1).send("POST", "/build?t=base", file).await.status, 200);
-    let newer = bring(&world.api(1), "base").await;
-    assert_eq!(bring(&world.api(2), "base").await, newer);
+    let newer = bring(&world.control(1), "base").await;
+    assert_eq!(bring(&world.control(2), "base").await, newer);
     let file = context(&[("Dockerfile", "FROM scratch\nENV A=3\n")]);
     assert_eq!(world.board(2).send("POST", "/build?t=base", file).await.status, 200);
-    assert_ne!(bring(&world.api(2), "base").await, newer);
-    assert_eq!(bring(&world.api(1), "base").await, newer);
+    assert_ne!(bring(&world.control(2), "base").await, newer);
+    assert_eq!(bring(&world.control(1), "base").await, newer);
 }
 
 /// Serves files by their paths to whoever asks for one.

@@ -10,12 +10,12 @@ use axum::{
 };
 use bramble_api_types::frames::{Channel, frame};
 use bramble_containers::{Attached, Input, LogQuery, LogReader, LogStream};
+use bramble_control::{Control, ControlError};
 use bramble_engine::Conversation;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split};
 
 use super::subject::Subject;
 use crate::{
-    api::Api,
     detach::Detaching,
     error::ApiError,
     hijack::{Line, Shape, hijack},
@@ -40,26 +40,26 @@ struct Wanted {
 const HEAD_START: Duration = Duration::from_millis(20);
 
 pub(super) async fn attach(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
     parameters: Parameters,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let view = View::open(&api, &name, &parameters).await?;
+    let view = View::open(&control, &name, &parameters).await?;
     Ok(hijack(request, view.wanted.shape, |line| view.show(line)))
 }
 
 /// `GET /containers/{id}/attach/ws`
 pub(super) async fn attach_by_websocket(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
     parameters: Parameters,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let mut view = View::open(&api, &name, &parameters).await?;
+    let mut view = View::open(&control, &name, &parameters).await?;
     // Its messages are frames enough.
     view.wanted.shape = Shape::Raw;
-    websocket::answer(request, |line| view.show(line))
+    websocket::answer(request, |line| view.show(line)).map_err(ApiError)
 }
 
 /// What a client gets to see of a container.
@@ -74,27 +74,31 @@ struct View {
 }
 
 impl View {
-    async fn open(api: &Api, name: &str, parameters: &Parameters) -> Result<Self, ApiError> {
-        let container = match Subject::find(api, name)? {
+    async fn open(
+        control: &Control,
+        name: &str,
+        parameters: &Parameters,
+    ) -> Result<Self, ControlError> {
+        let container = match Subject::find(control, name)? {
             Subject::Own(container) => container,
             Subject::Task(_) => {
                 let advice = "belongs to a service: use `docker service logs` to see its output";
-                return Err(ApiError::Conflict(format!("container {name} {advice}")));
+                return Err(ControlError::Conflict(format!("container {name} {advice}")));
             }
         };
         if container.state.is_paused {
             let reason = format!("container {name} is paused, unpause the container before attach");
-            return Err(ApiError::Conflict(reason));
+            return Err(ControlError::Conflict(reason));
         }
         let wants = |name: &str| flag(parameters, name);
         let before = if wants("logs") {
-            let log = api.engine.logs(container.id, LogQuery::default());
-            Some(log.map_err(|error| ApiError::internal(&error))?)
+            let log = control.engine.logs(container.id, LogQuery::default());
+            Some(log.map_err(|error| ControlError::internal(&error))?)
         } else {
             None
         };
         let conversation = match wants("stream") {
-            true => Some(api.engine.attach(container.id).await?),
+            true => Some(control.engine.attach(container.id).await?),
             false => None,
         };
         let wanted = Wanted {
@@ -223,19 +227,20 @@ async fn type_into(
 
 /// `POST /containers/{id}/resize?h=…&w=…`
 pub(super) async fn resize(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
-    let run = Subject::find(&api, &name)?.running()?;
+    let run = Subject::find(&control, &name)?.running()?;
     let size = |name: &str| {
         let text = parameter(&parameters, name).unwrap_or_default();
         text.parse().map_err(|_| {
-            ApiError::BadRequest(format!("invalid {name} `{text}`: expected a number"))
+            ControlError::BadRequest(format!("invalid {name} `{text}`: expected a number"))
         })
     };
-    let resized = api.engine.keeper().resize(run, size("h")?, size("w")?).await;
-    resized
-        .map_err(|error| ApiError::Conflict(format!("cannot resize container {name}: {error}")))?;
+    let resized = control.engine.keeper().resize(run, size("h")?, size("w")?).await;
+    resized.map_err(|error| {
+        ControlError::Conflict(format!("cannot resize container {name}: {error}"))
+    })?;
     Ok(StatusCode::OK)
 }

@@ -12,6 +12,10 @@ use axum::{
 };
 use bramble_cluster::ContainerId;
 use bramble_containers::{ContainerState, signal_number};
+use bramble_control::{
+    Control, ControlError,
+    filters::{Filters, moment},
+};
 use bramble_engine::{Change, Condition, Container};
 use bramble_workload::{HostConfig, RestartPolicy};
 use futures_util::stream;
@@ -19,11 +23,9 @@ use serde_json::{Value, json};
 
 use super::{listed::has_labels, now, subject::Subject};
 use crate::{
-    api::Api,
     body,
     error::ApiError,
-    filters::Filters,
-    parameters::{Parameters, flag, moment, parameter},
+    parameters::{Parameters, flag, parameter},
 };
 
 /// How long a task's container has to end if nobody says otherwise.
@@ -42,10 +44,10 @@ fn status(change: Change) -> StatusCode {
 }
 
 /// The signal that a request names; none is the container's own.
-fn signal(parameters: &Parameters) -> Result<Option<i32>, ApiError> {
+fn signal(parameters: &Parameters) -> Result<Option<i32>, ControlError> {
     let text = parameter(parameters, "signal").filter(|text| !text.is_empty());
     let number = |text| {
-        let invalid = || ApiError::BadRequest(format!("invalid signal: {text}"));
+        let invalid = || ControlError::BadRequest(format!("invalid signal: {text}"));
         signal_number(text).ok_or_else(invalid)
     };
     text.map(number).transpose()
@@ -56,40 +58,42 @@ fn seconds(parameters: &Parameters) -> Option<i64> {
 }
 
 pub(super) async fn start(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
 ) -> Result<StatusCode, ApiError> {
-    let container = Subject::own(&api, &name, "scale")?;
-    Ok(status(api.engine.start(container.id).await?))
+    let container = Subject::own(&control, &name, "scale")?;
+    Ok(status(control.engine.start(container.id).await?))
 }
 
 pub(super) async fn stop(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
     let (signal, seconds) = (signal(&parameters)?, seconds(&parameters));
-    match Subject::find(&api, &name)? {
+    match Subject::find(&control, &name)? {
         Subject::Own(container) => {
-            Ok(status(api.engine.stop(container.id, signal, seconds).await?))
+            Ok(status(control.engine.stop(container.id, signal, seconds).await?))
         }
-        Subject::Task(task) => end_task(&api, task.id.into(), signal, seconds).await,
+        Subject::Task(task) => {
+            end_task(&control, task.id.into(), signal, seconds).await.map_err(ApiError)
+        }
     }
 }
 
 /// Ends what a task runs, and returns when it has ended.
 async fn end_task(
-    api: &Api,
+    control: &Control,
     id: ContainerId,
     signal: Option<i32>,
     seconds: Option<i64>,
-) -> Result<StatusCode, ApiError> {
-    let keeper = api.engine.keeper();
+) -> Result<StatusCode, ControlError> {
+    let keeper = control.engine.keeper();
     let grace = seconds.map(|it| u64::try_from(it).map_or(Duration::MAX, Duration::from_secs));
-    let failed = |error: bramble_containers::CallError| ApiError::internal(&error);
+    let failed = |error: bramble_containers::CallError| ControlError::internal(&error);
     if let Some(signal) = signal {
         keeper.signal(id, signal).await.map_err(failed)?;
-        let ended = tokio::time::timeout(grace.unwrap_or(GRACE), has_ended(api, id)).await;
+        let ended = tokio::time::timeout(grace.unwrap_or(GRACE), has_ended(control, id)).await;
         if ended.is_ok() {
             return Ok(StatusCode::NO_CONTENT);
         }
@@ -97,13 +101,13 @@ async fn end_task(
     } else {
         keeper.stop(id, grace).await.map_err(failed)?;
     }
-    has_ended(api, id).await;
+    has_ended(control, id).await;
     Ok(StatusCode::NO_CONTENT)
 }
 
 /// Returns when a run has ended, with its exit code.
-async fn has_ended(api: &Api, id: ContainerId) -> i32 {
-    let mut runs = api.engine.keeper().containers();
+async fn has_ended(control: &Control, id: ContainerId) -> i32 {
+    let mut runs = control.engine.keeper().containers();
     loop {
         match runs.borrow_and_update().get(&id).map(|run| run.state.clone()) {
             Some(ContainerState::Starting | ContainerState::Running { .. }) => {}
@@ -118,35 +122,35 @@ async fn has_ended(api: &Api, id: ContainerId) -> i32 {
 }
 
 pub(super) async fn restart(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
     let (signal, seconds) = (signal(&parameters)?, seconds(&parameters));
-    match Subject::find(&api, &name)? {
-        Subject::Own(container) => api.engine.restart(container.id, signal, seconds).await?,
+    match Subject::find(&control, &name)? {
+        Subject::Own(container) => control.engine.restart(container.id, signal, seconds).await?,
         // Another starts in its place.
-        Subject::Task(task) => drop(end_task(&api, task.id.into(), signal, seconds).await?),
+        Subject::Task(task) => drop(end_task(&control, task.id.into(), signal, seconds).await?),
     }
     Ok(StatusCode::NO_CONTENT)
 }
 
 pub(super) async fn kill(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
     let signal = signal(&parameters)?.unwrap_or(KILL);
-    match Subject::find(&api, &name)? {
-        Subject::Own(container) => api.engine.kill(container.id, signal).await?,
+    match Subject::find(&control, &name)? {
+        Subject::Own(container) => control.engine.kill(container.id, signal).await?,
         Subject::Task(task) => {
-            let killed = api.engine.keeper().signal(task.id, signal).await;
+            let killed = control.engine.keeper().signal(task.id, signal).await;
             killed.map_err(|_| {
-                ApiError::Conflict(format!("cannot kill container: {name}: it is not running"))
+                ControlError::Conflict(format!("cannot kill container: {name}: it is not running"))
             })?;
             if [KILL, TERMINATE].contains(&signal) {
                 // Who lists containers next sees that it is gone.
-                drop(tokio::time::timeout(GRACE, has_ended(&api, task.id.into())).await);
+                drop(tokio::time::timeout(GRACE, has_ended(&control, task.id.into())).await);
             }
         }
     }
@@ -154,55 +158,59 @@ pub(super) async fn kill(
 }
 
 pub(super) async fn pause(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
 ) -> Result<StatusCode, ApiError> {
-    set_paused(&api, &name, true).await
+    set_paused(&control, &name, true).await.map_err(ApiError)
 }
 
 pub(super) async fn unpause(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
 ) -> Result<StatusCode, ApiError> {
-    set_paused(&api, &name, false).await
+    set_paused(&control, &name, false).await.map_err(ApiError)
 }
 
-async fn set_paused(api: &Api, name: &str, is_paused: bool) -> Result<StatusCode, ApiError> {
-    let container = Subject::own(api, name, "scale")?;
-    api.engine.pause(container.id, is_paused).await?;
+async fn set_paused(
+    control: &Control,
+    name: &str,
+    is_paused: bool,
+) -> Result<StatusCode, ControlError> {
+    let container = Subject::own(control, name, "scale")?;
+    control.engine.pause(container.id, is_paused).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 pub(super) async fn rename(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
-    let container = Subject::own(&api, &name, "rename")?;
+    let container = Subject::own(&control, &name, "rename")?;
     let new = parameter(&parameters, "name").unwrap_or_default();
-    api.engine.rename(container.id, new).await?;
+    control.engine.rename(container.id, new).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 pub(super) async fn update(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<Value>, ApiError> {
-    let container = Subject::own(&api, &name, "update")?;
+    let container = Subject::own(&control, &name, "update")?;
     let asked = body::json(&headers, body).await?;
     let policy = asked.get("RestartPolicy").cloned();
     let policy: Option<RestartPolicy> = policy.map(body::read).transpose()?;
     let host: HostConfig = body::read(asked)?;
     let warnings = super::create::unused("", &host.rest);
-    api.engine.update(container.id, &host, policy).await?;
+    control.engine.update(container.id, &host, policy).await?;
     Ok(Json(json!({ "Warnings": warnings })))
 }
 
 /// The head comes at once: a client starts the container when it has that.
 pub(super) async fn wait(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
@@ -210,55 +218,57 @@ pub(super) async fn wait(
         "" | "not-running" => Condition::NotRunning,
         "next-exit" => Condition::NextExit,
         "removed" => Condition::Removed,
-        other => return Err(ApiError::BadRequest(format!("invalid condition: \"{other}\""))),
+        other => {
+            return Err(ControlError::BadRequest(format!("invalid condition: \"{other}\"")).into());
+        }
     };
     // Why one did not start is told to who started it.
     let answer = |code: i32| {
         let text = json!({ "Error": null, "StatusCode": code }).to_string() + "\n";
         Ok::<_, std::convert::Infallible>(text)
     };
-    let body =
-        match Subject::find(&api, &name)? {
-            Subject::Own(container) => {
-                let ended = api.engine.wait(container.id, condition)?;
-                Body::from_stream(stream::once(async move { answer(ended.await.code) }))
-            }
-            Subject::Task(task) => Body::from_stream(stream::once(async move {
-                answer(has_ended(&api, task.id.into()).await)
-            })),
-        };
+    let body = match Subject::find(&control, &name)? {
+        Subject::Own(container) => {
+            let ended = control.engine.wait(container.id, condition)?;
+            Body::from_stream(stream::once(async move { answer(ended.await.code) }))
+        }
+        Subject::Task(task) => Body::from_stream(stream::once(async move {
+            answer(has_ended(&control, task.id.into()).await)
+        })),
+    };
     Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
 }
 
 pub(super) async fn remove(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
     let (is_forced, with_volumes) = (flag(&parameters, "force"), flag(&parameters, "v"));
     if flag(&parameters, "link") {
         let reason = "links cannot be removed from a container";
-        return Err(ApiError::Unsupported(reason.to_owned()));
+        return Err(ControlError::Unsupported(reason.to_owned()).into());
     }
-    match Subject::find(&api, &name)? {
+    match Subject::find(&control, &name)? {
         Subject::Own(container) => {
-            api.engine.remove(container.id, is_forced, with_volumes).await?;
+            control.engine.remove(container.id, is_forced, with_volumes).await?;
         }
         Subject::Task(task) => {
             let is_running = matches!(task.status.state, ContainerState::Running { .. });
             if is_running && !is_forced {
-                return Err(ApiError::Conflict(format!(
+                return Err(ControlError::Conflict(format!(
                     "cannot remove container \"{name}\": container is running: stop the container \
                      before removing or force remove"
-                )));
+                ))
+                .into());
             }
             if is_running {
-                end_task(&api, task.id.into(), Some(KILL), None).await?;
+                end_task(&control, task.id.into(), Some(KILL), None).await?;
                 // Before it is gone, the cluster is to hear how it ended.
                 tokio::time::sleep(REPORTING).await;
             }
-            let removed = api.engine.keeper().remove(task.id).await;
-            removed.map_err(|error| ApiError::internal(&error))?;
+            let removed = control.engine.keeper().remove(task.id).await;
+            removed.map_err(|error| ControlError::internal(&error))?;
         }
     }
     Ok(StatusCode::NO_CONTENT)
@@ -266,7 +276,7 @@ pub(super) async fn remove(
 
 /// `POST /containers/prune`
 pub(super) async fn prune(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<Value>, ApiError> {
     let filters = parameter(&parameters, "filters");
@@ -277,7 +287,7 @@ pub(super) async fn prune(
         until.is_none_or(|until| container.created_at < until)
             && has_labels(&filters, &container.config.labels)
     };
-    let (gone, bytes) = api.engine.prune(is_meant).await;
+    let (gone, bytes) = control.engine.prune(is_meant).await;
     let gone: Vec<_> = gone.iter().map(ToString::to_string).collect();
     let gone = (!gone.is_empty()).then_some(gone);
     Ok(Json(json!({ "ContainersDeleted": gone, "SpaceReclaimed": bytes })))

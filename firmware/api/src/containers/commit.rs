@@ -9,30 +9,30 @@ use axum::{
 };
 use bramble_build::RunConfig;
 use bramble_cluster::{ImageName, chain};
+use bramble_control::{Control, ControlError};
 use bramble_images::{Change, ConfigJson};
 use bramble_workload::Config;
 use serde_json::{Value, json};
 
 use super::subject::Subject;
 use crate::{
-    api::Api,
     body,
     error::ApiError,
     parameters::{Parameters, every, flag, parameter},
 };
 
 pub(super) async fn commit(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     parameters: Parameters,
     request: Request,
 ) -> Result<(StatusCode, Json<Value>), ApiError> {
     let text = |name| parameter(&parameters, name).unwrap_or_default().to_owned();
     let names = names(&text("repo"), &text("tag"))?;
-    let container = Subject::find(&api, &text("container"))?;
+    let container = Subject::find(&control, &text("container"))?;
     let (parts, body) = request.into_parts();
     let requested =
         body::read(body::json(&parts.headers, body).await.unwrap_or_else(|_| json!({})))?;
-    let config = container.config(&api)?;
+    let config = container.config(&control)?;
     let changes = every(parts.uri.query().unwrap_or_default(), "changes");
     let change = Change {
         created_by: config.cmd.clone().unwrap_or_default().join(" "),
@@ -40,31 +40,32 @@ pub(super) async fn commit(
         author: text("author"),
         comment: text("comment"),
     };
-    let rootfs = container.rootfs_name(&api).await?;
+    let rootfs = container.rootfs_name(&control).await?;
     let is_paused = parameter(&parameters, "pause").is_none() || flag(&parameters, "pause");
     // Who was paused by hand stays so.
     let run = container.running().ok().filter(|_| is_paused);
-    let keeper = api.engine.keeper();
+    let keeper = control.engine.keeper();
     if let Some(run) = run {
-        keeper.pause(run, true).await.map_err(|error| ApiError::internal(&error))?;
+        keeper.pause(run, true).await.map_err(|error| ControlError::internal(&error))?;
     }
-    let image = api.images.commit(&rootfs, change, names).await;
+    let image = control.images.commit(&rootfs, change, names).await;
     if let Some(run) = run
         && let Err(error) = keeper.pause(run, false).await
     {
         tracing::warn!(%run, %error, "failed to unpause a container after a commit");
     }
-    let image = image.map_err(|error| ApiError::internal(&error))?;
-    api.board.images_listed().await;
+    let image = image.map_err(|error| ControlError::internal(&error))?;
+    control.node.images_listed().await;
     Ok((StatusCode::CREATED, Json(json!({"Id": image.digest.to_string()}))))
 }
 
-fn names(repository: &str, tag: &str) -> Result<BTreeSet<ImageName>, ApiError> {
+fn names(repository: &str, tag: &str) -> Result<BTreeSet<ImageName>, ControlError> {
     if repository.is_empty() {
         return Ok(BTreeSet::new());
     }
     let name = if tag.is_empty() { repository.to_owned() } else { format!("{repository}:{tag}") };
-    let name: ImageName = name.parse().map_err(|error| ApiError::BadRequest(format!("{error}")))?;
+    let name: ImageName =
+        name.parse().map_err(|error| ControlError::BadRequest(format!("{error}")))?;
     Ok(BTreeSet::from([name]))
 }
 
@@ -73,10 +74,10 @@ fn image_config(
     container: Config,
     mut requested: Config,
     changes: &[String],
-) -> Result<RunConfig, ApiError> {
+) -> Result<RunConfig, ControlError> {
     requested.merge(container);
     let mut config = RunConfig::from(requested);
-    config.change(changes).map_err(|error| ApiError::BadRequest(chain(&error)))?;
+    config.change(changes).map_err(|error| ControlError::BadRequest(chain(&error)))?;
     Ok(config)
 }
 
@@ -113,7 +114,7 @@ mod tests {
     #[test]
     fn a_configuration_of_another_shape_is_the_fault_of_the_request() {
         for config in [json!({"Labels": [null]}), json!({"Cmd": [7]}), json!({"User": ["0"]})] {
-            assert!(matches!(body::read::<Config>(config), Err(ApiError::BadRequest(_))));
+            assert!(matches!(body::read::<Config>(config), Err(ControlError::BadRequest(_))));
         }
     }
 

@@ -8,20 +8,19 @@ use axum::{
     extract::State,
     http::{HeaderMap, StatusCode},
 };
-use bramble_api_types::{LabelTarget, label_warnings};
+use bramble_api_types::{LabelTarget, label_warnings, submitted::leftovers};
 use bramble_build::parse_platform;
 use bramble_cluster::{Platform, chain};
+use bramble_control::{Control, ControlError};
 use bramble_engine::Asked;
 use bramble_workload::{Config, HostConfig, Passthrough};
 use serde_json::{Value, json};
 
 use crate::{
-    api::Api,
     body::{self, read},
     error::ApiError,
     images::bring::bring,
     parameters::{Parameters, parameter},
-    unsupported::leftovers,
 };
 
 /// What changes nothing here, and what is so anyway: no warning is worth it.
@@ -35,14 +34,16 @@ const AS_IT_IS: [(&str, &[&str]); 6] = [
 ];
 
 pub(super) async fn create(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     parameters: Parameters,
     headers: HeaderMap,
     body: Body,
 ) -> Result<(StatusCode, Json<Value>), ApiError> {
     let body = body::json(&headers, body).await?;
     let Value::Object(mut body) = body else {
-        return Err(ApiError::BadRequest("the request body must be a JSON object".to_owned()));
+        return Err(
+            ControlError::BadRequest("the request body must be a JSON object".to_owned()).into()
+        );
     };
     let mut take = |name: &str| body.remove(name).unwrap_or_else(|| json!({}));
     let host: HostConfig = read(take("HostConfig"))?;
@@ -51,36 +52,40 @@ pub(super) async fn create(
     let config: Config = read(Value::Object(body))?;
     let asked = Asked {
         name: parameter(&parameters, "name").unwrap_or_default().to_owned(),
-        image: bring(&api, &config.image).await,
+        image: bring(&control, &config.image).await,
         config,
         endpoints: read(endpoints.unwrap_or_else(|| json!({})))?,
         host,
     };
     if let Some(platform) = parameter(&parameters, "platform").filter(|it| !it.is_empty()) {
-        is_for(&api, &asked.config.image, platform).await?;
+        is_for(&control, &asked.config.image, platform).await?;
     }
     let mut warnings = unused("", &asked.config.rest);
     warnings.extend(unused("HostConfig.", &asked.host.rest));
     warnings.extend(label_warnings(&asked.config.labels, LabelTarget::Container));
-    let container = api.engine.create(asked).await?;
+    let container = control.engine.create(asked).await?;
     let answer = json!({ "Id": container.id.to_string(), "Warnings": warnings });
     Ok((StatusCode::CREATED, Json(answer)))
 }
 
 /// Refuses an image that is here for another platform than the one that is asked for. The client then
 /// pulls the right one.
-async fn is_for(api: &Api, image: &str, platform: &str) -> Result<(), ApiError> {
-    let Ok(found) = api.images.resolve(image) else { return Ok(()) };
-    let has = api.images.config(found.digest).await.map_err(|error| ApiError::internal(&error))?;
+async fn is_for(control: &Control, image: &str, platform: &str) -> Result<(), ControlError> {
+    let Ok(found) = control.images.resolve(image) else { return Ok(()) };
+    let has = control
+        .images
+        .config(found.digest)
+        .await
+        .map_err(|error| ControlError::internal(&error))?;
     check_platform(image, &has.platform, platform)
 }
 
-fn check_platform(image: &str, has: &Platform, wanted: &str) -> Result<(), ApiError> {
-    let asked = parse_platform(wanted).map_err(|error| ApiError::BadRequest(chain(&error)))?;
+fn check_platform(image: &str, has: &Platform, wanted: &str) -> Result<(), ControlError> {
+    let asked = parse_platform(wanted).map_err(|error| ControlError::BadRequest(chain(&error)))?;
     if *has == asked {
         return Ok(());
     }
-    Err(ApiError::Missing(format!(
+    Err(ControlError::Missing(format!(
         "image with reference {image} was found but does not match the specified platform: wanted \
          {wanted}, actual: {}/{}",
         has.os, has.architecture
@@ -116,9 +121,9 @@ mod tests {
             assert!(check_platform("nginx", &has, wanted).is_ok(), "{wanted}");
         }
         let other = check_platform("nginx", &has, "linux/amd64").unwrap_err();
-        assert!(matches!(other, ApiError::Missing(_)), "{other}");
+        assert!(matches!(other, ControlError::Missing(_)), "{other}");
         let unknown = check_platform("nginx", &has, "toaster").unwrap_err();
-        assert!(matches!(unknown, ApiError::BadRequest(_)), "{unknown}");
+        assert!(matches!(unknown, ControlError::BadRequest(_)), "{unknown}");
     }
 
     #[test]

@@ -10,15 +10,14 @@ use axum::{
 };
 use bramble_api_types::task::name_in_service;
 use bramble_cluster::{NetworkMap, NodeId};
+use bramble_control::{Control, ControlError, lookup, peer::FORWARDED};
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use super::subject::Subject;
 use crate::{
-    api::Api,
     error::ApiError,
-    forward::{self, FORWARDED},
-    lookup,
+    forward,
     parameters::{Parameters, parameter},
 };
 
@@ -26,7 +25,7 @@ use crate::{
 const SEARCH: Duration = Duration::from_secs(3);
 
 /// Has the board answer that has the container in the request's path, whichever was asked.
-pub(crate) async fn answer(api: &Api, request: Request, next: Next) -> Response {
+pub(crate) async fn answer(control: &Control, request: Request, next: Next) -> Response {
     if request.headers().contains_key(FORWARDED) {
         return next.run(request).await;
     }
@@ -34,30 +33,34 @@ pub(crate) async fn answer(api: &Api, request: Request, next: Next) -> Response 
     let named = Path::<Vec<(String, String)>>::from_request_parts(&mut parts, &()).await;
     let request = Request::from_parts(parts, body);
     if forward::names_a_board(&request) {
-        return forward::answer(api, request, next).await;
+        return forward::answer(control, request, next).await.map_err(ApiError).into_response();
     }
     let in_path = named.ok().and_then(|Path(named)| Some(named.into_iter().next()?.1));
     let parameters = Parameters::try_from_uri(request.uri()).unwrap_or_default();
     let name = in_path.as_deref().or_else(|| parameter(&parameters, "container"));
-    match elsewhere(api, name.unwrap_or_default()).await {
+    match elsewhere(control, name.unwrap_or_default()).await {
         Ok(Some(node)) => {
-            forward::to(api, node, request).await.unwrap_or_else(IntoResponse::into_response)
+            forward::to(control, node, request).await.map_err(ApiError).into_response()
         }
         Ok(None) => next.run(request).await,
-        Err(error) => error.into_response(),
+        Err(error) => ApiError(error).into_response(),
     }
 }
 
 /// The other board that has a container; `None` if it is here, or nowhere.
-async fn elsewhere(api: &Api, name: &str) -> Result<Option<NodeId>, ApiError> {
-    let Err(ApiError::NoSuchContainer { .. }) = Subject::find(api, name) else { return Ok(None) };
-    let map = api.board.network_map();
+async fn elsewhere(control: &Control, name: &str) -> Result<Option<NodeId>, ControlError> {
+    let Err(ControlError::NoSuchContainer { .. }) = Subject::find(control, name) else {
+        return Ok(None);
+    };
+    let map = control.node.network_map();
     if let Some(node) = of_task(&map, name) {
-        return Ok(Some(node).filter(|node| *node != api.cluster.node));
+        return Ok(Some(node).filter(|node| *node != control.cluster.node));
     }
     // The map has no containers that have ended, nor those that are no task's.
-    let boards = map.boards.iter().filter(|(id, board)| **id != api.cluster.node && board.is_ready);
-    let asked = boards.map(|(node, _)| async move { has(api, *node, name).await.then_some(*node) });
+    let boards =
+        map.boards.iter().filter(|(id, board)| **id != control.cluster.node && board.is_ready);
+    let asked =
+        boards.map(|(node, _)| async move { has(control, *node, name).await.then_some(*node) });
     let found: Vec<NodeId> = join_all(asked).await.into_iter().flatten().collect();
     match found.as_slice() {
         [] => Ok(None),
@@ -70,7 +73,7 @@ async fn elsewhere(api: &Api, name: &str) -> Result<Option<NodeId>, ApiError> {
                  them, or use the container ID",
                 names.join(", ")
             );
-            Err(ApiError::BadRequest(message))
+            Err(ControlError::BadRequest(message))
         }
     }
 }
@@ -94,9 +97,9 @@ fn of_task(map: &Arc<NetworkMap>, name: &str) -> Option<NodeId> {
 }
 
 /// Whether another board has a container.
-async fn has(api: &Api, node: NodeId, name: &str) -> bool {
+async fn has(control: &Control, node: NodeId, name: &str) -> bool {
     let name: String = form_urlencoded::byte_serialize(name.as_bytes()).collect();
     let Ok(uri) = format!("/containers/{name}/json").parse() else { return false };
-    let answer = timeout(SEARCH, forward::fetch(api, node, uri)).await;
+    let answer = timeout(SEARCH, forward::fetch(control, node, uri)).await;
     matches!(answer, Ok(Ok(response)) if response.status() == StatusCode::OK)
 }

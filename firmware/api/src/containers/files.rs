@@ -15,12 +15,12 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use bramble_api_types::json::rfc3339;
 use bramble_cluster::{Timestamp, chain};
 use bramble_containers::ContainerRoot;
+use bramble_control::{Control, ControlError};
 use bramble_images::{DifferenceKind, FileInfo, Files, FilesError, Unpacking};
 use serde_json::{Value, json};
 
 use super::subject::Subject;
 use crate::{
-    api::Api,
     error::ApiError,
     parameters::{Parameters, flag, parameter},
     transfers::{archive, on_thread, reader},
@@ -31,12 +31,12 @@ const STAT: &str = "X-Docker-Container-Path-Stat";
 
 /// `HEAD /containers/{id}/archive`
 pub(super) async fn look(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(id): Path<String>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let path = path(&parameters)?;
-    let root = Subject::find(&api, &id)?.root(&api).await?;
+    let root = Subject::find(&control, &id)?.root(&control).await?;
     let info = on_thread(move || files(&root)?.look(&path)).await?;
     let info = info.map_err(|error| refused(&id, &error))?;
     Ok([(STAT, stat(&info))].into_response())
@@ -44,12 +44,12 @@ pub(super) async fn look(
 
 /// `GET /containers/{id}/archive`
 pub(super) async fn copy_out(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(id): Path<String>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let path = path(&parameters)?;
-    let root = Subject::find(&api, &id)?.root(&api).await?;
+    let root = Subject::find(&control, &id)?.root(&control).await?;
     let looked = path.clone();
     let (root, info) = on_thread(move || {
         let info = files(&root).and_then(|files| files.look(&looked));
@@ -64,42 +64,42 @@ pub(super) async fn copy_out(
 
 /// `PUT /containers/{id}/archive`
 pub(super) async fn copy_in(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(id): Path<String>,
     parameters: Parameters,
     body: Body,
 ) -> Result<StatusCode, ApiError> {
     let path = path(&parameters)?;
-    let container = Subject::find(&api, &id)?;
+    let container = Subject::find(&control, &id)?;
     let owner = match flag(&parameters, "copyUIDGID") {
-        true => Some(container.user(&api).await?),
+        true => Some(container.user(&control).await?),
         false => None,
     };
     let keeps_kinds = flag(&parameters, "noOverwriteDirNonDir");
     let options = Unpacking { keeps_kinds, owner, ..Unpacking::default() };
-    let root = container.root(&api).await?;
+    let root = container.root(&control).await?;
     let archive = reader(body);
     let unpacked = on_thread(move || files(&root)?.unpack(&path, archive, options)).await?;
-    unpacked.map(|()| StatusCode::OK).map_err(|error| refused(&id, &error))
+    unpacked.map(|()| StatusCode::OK).map_err(|error| refused(&id, &error)).map_err(ApiError)
 }
 
 /// `GET /containers/{id}/export`
 pub(super) async fn export(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(id): Path<String>,
 ) -> Result<Response, ApiError> {
-    let folder = Subject::find(&api, &id)?.rootfs(&api).await?;
+    let folder = Subject::find(&control, &id)?.rootfs(&control).await?;
     Ok(archive(move |archive| Files::below(&folder)?.pack_all(archive)))
 }
 
 /// `GET /containers/{id}/changes`
 pub(super) async fn changes(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(id): Path<String>,
 ) -> Result<Json<Value>, ApiError> {
-    let name = Subject::find(&api, &id)?.rootfs_name(&api).await?;
-    let changes = api.images.differences(&name).await;
-    let changes = changes.map_err(|error| ApiError::internal(&error))?;
+    let name = Subject::find(&control, &id)?.rootfs_name(&control).await?;
+    let changes = control.images.differences(&name).await;
+    let changes = changes.map_err(|error| ControlError::internal(&error))?;
     let kind = |kind| match kind {
         DifferenceKind::Modified => 0,
         DifferenceKind::Added => 1,
@@ -111,9 +111,9 @@ pub(super) async fn changes(
     Ok(Json(if changes.is_empty() { Value::Null } else { changes.into() }))
 }
 
-fn path(parameters: &Parameters) -> Result<String, ApiError> {
+fn path(parameters: &Parameters) -> Result<String, ControlError> {
     let path = parameter(parameters, "path").filter(|path| !path.is_empty());
-    let missing = || ApiError::BadRequest("missing required parameter: path".to_owned());
+    let missing = || ControlError::BadRequest("missing required parameter: path".to_owned());
     path.map(str::to_owned).ok_or_else(missing)
 }
 
@@ -153,16 +153,16 @@ fn go_mode(mode: u32) -> u32 {
     kind | extra.sum::<u32>() | (mode & 0o777)
 }
 
-fn refused(container: &str, error: &FilesError) -> ApiError {
+fn refused(container: &str, error: &FilesError) -> ControlError {
     match error {
-        FilesError::Missing { path } => {
-            ApiError::Missing(format!("Could not find the file {path} in container {container}"))
-        }
+        FilesError::Missing { path } => ControlError::Missing(format!(
+            "Could not find the file {path} in container {container}"
+        )),
         FilesError::Io { source, .. } if is_the_archives_fault(source) => {
-            ApiError::BadRequest(chain(error))
+            ControlError::BadRequest(chain(error))
         }
-        FilesError::Io { .. } | FilesError::Write(_) => ApiError::internal(error),
-        _ => ApiError::BadRequest(chain(error)),
+        FilesError::Io { .. } | FilesError::Write(_) => ControlError::internal(error),
+        _ => ControlError::BadRequest(chain(error)),
     }
 }
 
@@ -179,7 +179,7 @@ mod tests {
     fn an_archive_that_is_cut_is_the_fault_of_the_request_and_a_full_disk_is_not() {
         let is_bad_request = |kind: io::ErrorKind| {
             let error = FilesError::Io { path: "file".to_owned(), source: kind.into() };
-            matches!(refused("web", &error), ApiError::BadRequest(_))
+            matches!(refused("web", &error), ControlError::BadRequest(_))
         };
         assert!(is_bad_request(io::ErrorKind::UnexpectedEof));
         assert!(!is_bad_request(io::ErrorKind::StorageFull));

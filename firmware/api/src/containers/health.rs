@@ -3,9 +3,8 @@
 use bramble_api_types::json::rfc3339;
 use bramble_cluster::ContainerId;
 use bramble_containers::{Checkup, Health, Probe};
+use bramble_control::Control;
 use serde_json::{Value, json};
-
-use crate::api::Api;
 
 /// Docker's word for it.
 pub(super) const fn word(health: Health) -> &'static str {
@@ -28,15 +27,15 @@ pub(super) const fn behind_status(health: Health) -> &'static str {
 }
 
 /// What is known of a container that runs.
-pub(super) fn of(api: &Api, id: ContainerId) -> Health {
-    let checkups = api.engine.keeper().checkups();
+pub(super) fn of(control: &Control, id: ContainerId) -> Health {
+    let checkups = control.engine.keeper().checkups();
     let health = checkups.borrow().get(&id).map(|checkup| checkup.health);
     health.unwrap_or_default()
 }
 
 /// `State.Health` of `docker inspect`; `None` if nobody tests it.
-pub(super) fn details(api: &Api, id: ContainerId) -> Option<Value> {
-    let checkups = api.engine.keeper().checkups();
+pub(super) fn details(control: &Control, id: ContainerId) -> Option<Value> {
+    let checkups = control.engine.keeper().checkups();
     let checkup = checkups.borrow().get(&id).cloned()?;
     let Checkup { health, failures, probes } = &*checkup;
     let probe = |probe: &Probe| {

@@ -10,6 +10,7 @@ use bramble_agent::LocalContainer;
 use bramble_api_types::{json::rfc3339, mount::Mount};
 use bramble_cluster::{Labels, TaskSpec, Timestamp};
 use bramble_containers::ContainerState;
+use bramble_control::Control;
 use bramble_engine::{Container, Engine, Phase};
 use serde_json::{Map, Value, json};
 
@@ -20,27 +21,27 @@ use super::{
     networking,
     subject::Subject,
 };
-use crate::{api::Api, error::ApiError};
+use crate::error::ApiError;
 
 /// What Docker says where nothing was asked for.
 const NEVER: &str = "0001-01-01T00:00:00Z";
 
 pub(super) async fn inspect(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
 ) -> Result<Json<Value>, ApiError> {
-    let (mut shown, run) = match Subject::find(&api, &name)? {
-        Subject::Own(container) => (own(&container, &api.engine), container.state.run),
+    let (mut shown, run) = match Subject::find(&control, &name)? {
+        Subject::Own(container) => (own(&container, &control.engine), container.state.run),
         Subject::Task(mut container) => {
-            let exposed = add_image(&api, &mut container);
+            let exposed = add_image(&control, &mut container);
             let run = container.id.into();
-            let mut shown = of_task(&api, *container);
+            let mut shown = of_task(&control, *container);
             let exposed = exposed.into_iter().map(|port| (port, json!({})));
             shown["Config"]["ExposedPorts"] = exposed.collect();
             (shown, run)
         }
     };
-    if let Some(health) = health::details(&api, run) {
+    if let Some(health) = health::details(&control, run) {
         shown["State"]["Health"] = health;
     }
     Ok(Json(shown))
@@ -199,11 +200,11 @@ fn task_host_config(task: &TaskSpec, network_mode: &str) -> Value {
 }
 
 /// The container of a task: what its board knows of it.
-fn of_task(api: &Api, container: LocalContainer) -> Value {
+fn of_task(control: &Control, container: LocalContainer) -> Value {
     let state = container.status.state.clone();
     let task = container.task.clone();
-    let mounts = mounts_of_task(&api.engine.keeper().layout().volumes(), &container);
-    let listed = Listed::of_task(&setting(api), container);
+    let mounts = mounts_of_task(&control.engine.keeper().layout().volumes(), &container);
+    let listed = Listed::of_task(&setting(control), container);
     let (pid, started, finished, exit) = match &state {
         ContainerState::Running { pid, since } => (*pid, Some(*since), None, None),
         ContainerState::Exited(exit) => (0, Some(exit.started_at), Some(exit.at), Some(*exit)),

@@ -14,11 +14,11 @@ use bramble_cluster::{
     PublishMode, Timestamp,
 };
 use bramble_containers::{ContainerState, Health};
+use bramble_control::{Control, ControlError, filters::Filters};
 use bramble_engine::{Container, Engine, Phase};
 use serde_json::{Value, json};
 
 use super::{health, mounts, networking, now};
-use crate::{api::Api, error::ApiError, filters::Filters};
 
 /// What a list can be narrowed to.
 pub(super) const FILTERS: [&str; 16] = [
@@ -73,8 +73,8 @@ pub(super) struct Listed {
 /// This board, and what it knows of its cluster. One that does not vote has the map alone.
 pub(super) type Setting = (NodeId, Arc<ClusterState>, Arc<NetworkMap>);
 
-pub(super) fn setting(api: &Api) -> Setting {
-    (api.cluster.node, api.cluster.state(), api.board.network_map())
+pub(super) fn setting(control: &Control) -> Setting {
+    (control.cluster.node, control.cluster.state(), control.node.network_map())
 }
 
 impl Listed {
@@ -240,7 +240,7 @@ pub(super) fn has_labels(filters: &Filters, labels: &Labels) -> bool {
 }
 
 /// Refuses what no container can be.
-pub(super) fn check(filters: &Filters) -> Result<(), ApiError> {
+pub(super) fn check(filters: &Filters) -> Result<(), ControlError> {
     filters.check_words("status", &STATES)?;
     filters.check_words("health", &["starting", "healthy", "unhealthy", "none"])
 }

@@ -8,30 +8,30 @@ use axum::{
     http::header,
     response::{IntoResponse, Response},
 };
+use bramble_control::{Control, ControlError};
 use futures_util::{StreamExt, stream};
 
 use super::subject::Subject;
 use crate::{
-    api::Api,
     error::ApiError,
     logs::{Style, query},
     parameters::Parameters,
 };
 
 pub(super) async fn logs(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let failed = |error: bramble_containers::LogError| ApiError::internal(&error);
+    let failed = |error: bramble_containers::LogError| ControlError::internal(&error);
     let query = query(&parameters)?;
-    let (entries, has_terminal) = match Subject::find(&api, &name)? {
+    let (entries, has_terminal) = match Subject::find(&control, &name)? {
         Subject::Own(container) => {
             if container.host.log_config.kind == "none" {
                 let reason = "configured logging driver does not support reading";
-                return Err(ApiError::Unsupported(reason.to_owned()));
+                return Err(ControlError::Unsupported(reason.to_owned()).into());
             }
-            let reader = api.engine.logs(container.id, query).map_err(failed)?;
+            let reader = control.engine.logs(container.id, query).map_err(failed)?;
             let entries = stream::unfold(reader, |mut reader| async move {
                 Some((reader.next().await.transpose()?, reader))
             });
@@ -40,7 +40,7 @@ pub(super) async fn logs(
         Subject::Task(task) => {
             let has_terminal =
                 task.task.as_ref().is_some_and(|task| task.spec.container.has_terminal);
-            (api.containers.log(task.id, query).map_err(failed)?, has_terminal)
+            (control.containers.log(task.id, query).map_err(failed)?, has_terminal)
         }
     };
     let style = Style::parse(&parameters, has_terminal)?;

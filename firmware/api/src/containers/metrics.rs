@@ -3,13 +3,13 @@
 use bramble_api_types::service::STACK_LABEL;
 use bramble_cluster::{Metric, whole};
 use bramble_containers::{Process, Usage};
+use bramble_control::Control;
 
 use super::{
     listed::{Listed, setting},
     now,
     subject::Subject,
 };
-use crate::api::Api;
 
 /// Containers that are told of; each has some thirty numbers.
 const CONTAINERS: usize = 500;
@@ -39,20 +39,20 @@ const TRAFFIC: [(&str, &str); 8] = [
 ];
 
 /// What each container that runs uses now, and has used.
-pub(crate) async fn metrics(api: &Api) -> Vec<Metric> {
-    let setting = setting(api);
-    let own = api.engine.list().into_iter().map(Subject::Own);
-    let tasks = api.containers.list().into_iter().map(|task| Subject::Task(Box::new(task)));
+pub(crate) async fn metrics(control: &Control) -> Vec<Metric> {
+    let setting = setting(control);
+    let own = control.engine.list().into_iter().map(Subject::Own);
+    let tasks = control.containers.list().into_iter().map(|task| Subject::Task(Box::new(task)));
     let running = own.chain(tasks).filter_map(|subject| Some((subject.run()?, subject)));
     let mut metrics = Vec::new();
     for (run, subject) in running.take(CONTAINERS) {
         let listed = match subject {
-            Subject::Own(container) => Listed::of_own(&api.engine, &container),
+            Subject::Own(container) => Listed::of_own(&control.engine, &container),
             Subject::Task(task) => Listed::of_task(&setting, *task),
         };
-        let node = api.cluster.node.to_string();
+        let node = control.cluster.node.to_string();
         let (usage, processes) =
-            tokio::join!(api.containers.usage(run), api.containers.processes(run));
+            tokio::join!(control.containers.usage(run), control.containers.processes(run));
         metrics.extend(of_container(&labels(&listed, &node), &listed, &usage, &processes));
     }
     metrics

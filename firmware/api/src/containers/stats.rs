@@ -12,12 +12,12 @@ use axum::{
 use bramble_api_types::json::{nanoseconds, rfc3339};
 use bramble_cluster::Timestamp;
 use bramble_containers::{Traffic, Usage};
+use bramble_control::Control;
 use futures_util::stream;
 use serde_json::{Map, Value, json};
 
 use super::{now, subject::Subject};
 use crate::{
-    api::Api,
     error::ApiError,
     parameters::{Parameters, flag, parameter},
 };
@@ -37,34 +37,34 @@ struct Look {
 
 /// `GET /containers/{id}/stats`
 pub(super) async fn stats(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(id): Path<String>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let container = Subject::find(&api, &id)?;
+    let container = Subject::find(&control, &id)?;
     let (id, name) = (container.id(), container.name());
     let is_followed = parameter(&parameters, "stream").is_none() || flag(&parameters, "stream");
-    let first = look(&api, &id).await;
+    let first = look(&control, &id).await;
     if !is_followed {
         let mut looks = [Look::default(), first];
         if !flag(&parameters, "one-shot") && looks[1].at.is_some() {
             tokio::time::sleep(ONCE).await;
-            looks = [std::mem::take(&mut looks[1]), look(&api, &id).await];
+            looks = [std::mem::take(&mut looks[1]), look(&control, &id).await];
         }
         let [before, now] = looks;
         return Ok(axum::Json(to_json(&id, &name, &before, &now)).into_response());
     }
     let beginning = (Look::default(), Some(first));
     let lines = stream::unfold(beginning, move |(before, first)| {
-        let (api, id, name) = (Arc::clone(&api), id.clone(), name.clone());
+        let (control, id, name) = (Arc::clone(&control), id.clone(), name.clone());
         async move {
             let now = match first {
                 Some(first) => first,
                 None => {
                     tokio::time::sleep(EVERY).await;
                     // Who was removed has no more to tell.
-                    Subject::find(&api, &id).ok()?;
-                    look(&api, &id).await
+                    Subject::find(&control, &id).ok()?;
+                    look(&control, &id).await
                 }
             };
             let line = to_json(&id, &name, &before, &now).to_string() + "\n";
@@ -75,10 +75,10 @@ pub(super) async fn stats(
 }
 
 /// What a container uses now; one that does not run uses nothing.
-async fn look(api: &Api, id: &str) -> Look {
-    let run = Subject::find(api, id).ok().and_then(|container| container.run());
+async fn look(control: &Control, id: &str) -> Look {
+    let run = Subject::find(control, id).ok().and_then(|container| container.run());
     let Some(run) = run else { return Look::default() };
-    let usage = api.containers.usage(run).await;
+    let usage = control.containers.usage(run).await;
     Look { at: Some(now()), usage }
 }
 

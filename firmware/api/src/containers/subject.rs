@@ -9,11 +9,11 @@ use bramble_agent::LocalContainer;
 use bramble_api_types::task::name_in_service;
 use bramble_cluster::ContainerId;
 use bramble_containers::{ContainerRoot, ContainerState, identity};
+use bramble_control::{Control, ControlError};
 use bramble_engine::{Container, EngineError};
 use bramble_workload::{Config, EffectiveSpec};
 
 use super::listed::{Listed, setting};
-use crate::{api::Api, error::ApiError};
 
 /// A container of this board.
 #[derive(Debug, Clone)]
@@ -26,16 +26,16 @@ pub(crate) enum Subject {
 
 impl Subject {
     /// The container of that id or name, or whose id alone begins so.
-    pub(crate) fn find(api: &Api, name: &str) -> Result<Self, ApiError> {
-        match api.engine.find(name) {
+    pub(crate) fn find(control: &Control, name: &str) -> Result<Self, ControlError> {
+        match control.engine.find(name) {
             Ok(container) => return Ok(Self::Own(container)),
             Err(EngineError::NotFound { .. }) => {}
             Err(error) => return Err(error.into()),
         }
-        let setting = setting(api);
+        let setting = setting(control);
         let plain = name.trim_start_matches('/');
         let mut beginning = Vec::new();
-        for container in api.containers.list() {
+        for container in control.containers.list() {
             let listed = Listed::of_task(&setting, container.clone());
             if listed.id == plain || listed.name == plain {
                 return Ok(Self::Task(Box::new(container)));
@@ -48,30 +48,34 @@ impl Subject {
             (Some(container), 0) => Ok(Self::Task(Box::new(container))),
             (Some(_), more) => {
                 let (kind, name) = ("container", name.to_owned());
-                Err(ApiError::Ambiguous { kind, name, count: more + 1 })
+                Err(ControlError::Ambiguous { kind, name, count: more + 1 })
             }
-            (None, _) => Err(ApiError::NoSuchContainer { name: name.to_owned() }),
+            (None, _) => Err(ControlError::NoSuchContainer { name: name.to_owned() }),
         }
     }
 
     /// This board's own container of that id or name. What only those can do is refused to others.
-    pub(crate) fn own(api: &Api, name: &str, what: &str) -> Result<Arc<Container>, ApiError> {
-        match Self::find(api, name)? {
+    pub(crate) fn own(
+        control: &Control,
+        name: &str,
+        what: &str,
+    ) -> Result<Arc<Container>, ControlError> {
+        match Self::find(control, name)? {
             Self::Own(container) => Ok(container),
-            Self::Task(_) => Err(ApiError::Conflict(format!(
+            Self::Task(_) => Err(ControlError::Conflict(format!(
                 "container {name} runs a task of a service: {what} the service instead"
             ))),
         }
     }
 
     /// The keeper's name for what runs in it, for whoever runs more there.
-    pub(crate) fn running(&self) -> Result<ContainerId, ApiError> {
+    pub(crate) fn running(&self) -> Result<ContainerId, ControlError> {
         let id = self.id();
         if matches!(self, Self::Own(container) if container.state.is_paused) {
             let reason = format!("Container {id} is paused, unpause the container before exec");
-            return Err(ApiError::Conflict(reason));
+            return Err(ControlError::Conflict(reason));
         }
-        self.run().ok_or_else(|| ApiError::Conflict(format!("container {id} is not running")))
+        self.run().ok_or_else(|| ControlError::Conflict(format!("container {id} is not running")))
     }
 
     /// The keeper's name for what runs in it, paused or not; `None` if nothing does.
@@ -104,50 +108,50 @@ impl Subject {
     }
 
     /// What it sees as `/`, with its volumes.
-    pub(crate) async fn root(&self, api: &Api) -> Result<ContainerRoot, ApiError> {
+    pub(crate) async fn root(&self, control: &Control) -> Result<ContainerRoot, ControlError> {
         match self {
-            Self::Own(container) => Ok(api.engine.root(container.id).await?),
+            Self::Own(container) => Ok(control.engine.root(container.id).await?),
             Self::Task(task) => {
-                let root = api.containers.root(task.id.into()).await;
-                root.map_err(|error| ApiError::internal(&error))
+                let root = control.containers.root(task.id.into()).await;
+                root.map_err(|error| ControlError::internal(&error))
             }
         }
     }
 
     /// Where its root file system is mounted, without its volumes.
-    pub(crate) async fn rootfs(&self, api: &Api) -> Result<PathBuf, ApiError> {
+    pub(crate) async fn rootfs(&self, control: &Control) -> Result<PathBuf, ControlError> {
         match self {
-            Self::Own(container) => Ok(api.engine.rootfs(container.id).await?),
+            Self::Own(container) => Ok(control.engine.rootfs(container.id).await?),
             Self::Task(task) => {
-                let rootfs = api.containers.rootfs(task.id.into()).await;
-                rootfs.map_err(|error| ApiError::internal(&error))
+                let rootfs = control.containers.rootfs(task.id.into()).await;
+                rootfs.map_err(|error| ControlError::internal(&error))
             }
         }
     }
 
     /// What the image store calls its root file system: the folder that this is mounted in.
-    pub(crate) async fn rootfs_name(&self, api: &Api) -> Result<String, ApiError> {
-        let rootfs = self.rootfs(api).await?;
+    pub(crate) async fn rootfs_name(&self, control: &Control) -> Result<String, ControlError> {
+        let rootfs = self.rootfs(control).await?;
         let folder = rootfs.parent().and_then(Path::file_name).unwrap_or_default();
         Ok(folder.to_string_lossy().into_owned())
     }
 
     /// Its configuration, including the image's defaults.
-    pub(crate) fn config(&self, api: &Api) -> Result<Config, ApiError> {
+    pub(crate) fn config(&self, control: &Control) -> Result<Config, ControlError> {
         match self {
             Self::Own(container) => Ok(container.config.clone()),
             Self::Task(task) => {
-                let spec = EffectiveSpec::load(api.engine.keeper().layout(), task.id.into());
+                let spec = EffectiveSpec::load(control.engine.keeper().layout(), task.id.into());
                 let reason =
                     || format!("the configuration of container {} is unavailable", task.id);
-                spec.map(|spec| spec.config).ok_or_else(|| ApiError::Conflict(reason()))
+                spec.map(|spec| spec.config).ok_or_else(|| ControlError::Conflict(reason()))
             }
         }
     }
 
     /// The user and the group that its program begins as.
-    pub(crate) async fn user(&self, api: &Api) -> Result<(u32, u32), ApiError> {
-        let user = identity(&self.rootfs(api).await?, &self.config(api)?.user);
-        user.map_err(|error| ApiError::BadRequest(error.to_string()))
+    pub(crate) async fn user(&self, control: &Control) -> Result<(u32, u32), ControlError> {
+        let user = identity(&self.rootfs(control).await?, &self.config(control)?.user);
+        user.map_err(|error| ControlError::BadRequest(error.to_string()))
     }
 }

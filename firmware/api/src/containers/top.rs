@@ -11,11 +11,11 @@ use axum::{
 };
 use bramble_cluster::Timestamp;
 use bramble_containers::Process;
+use bramble_control::{Control, ControlError};
 use serde_json::{Value, json};
 
 use super::{now, subject::Subject};
 use crate::{
-    api::Api,
     error::ApiError,
     parameters::{Parameters, parameter},
 };
@@ -42,15 +42,15 @@ struct Column {
 
 /// `GET /containers/{id}/top`
 pub(super) async fn top(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(id): Path<String>,
     parameters: Parameters,
 ) -> Result<Json<Value>, ApiError> {
     let columns = columns(parameter(&parameters, "ps_args").unwrap_or(USUAL))?;
-    let run = Subject::find(&api, &id)?.running()?;
+    let run = Subject::find(&control, &id)?.running()?;
     let board =
-        Board { now: now(), memory_bytes: api.board.facts().description.resources.memory_bytes };
-    let processes = api.containers.processes(run).await;
+        Board { now: now(), memory_bytes: control.node.facts().description.resources.memory_bytes };
+    let processes = control.containers.processes(run).await;
     let row = |process| columns.iter().map(|it| (it.value)(process, &board)).collect::<Vec<_>>();
     let titles: Vec<&str> = columns.iter().map(|column| column.title.as_str()).collect();
     let rows: Vec<_> = processes.iter().map(row).collect();
@@ -58,7 +58,7 @@ pub(super) async fn top(
 }
 
 /// Reads the arguments of `ps`.
-fn columns(arguments: &str) -> Result<Vec<Column>, ApiError> {
+fn columns(arguments: &str) -> Result<Vec<Column>, ControlError> {
     let mut names: Vec<&str> = Vec::new();
     let mut words = arguments.split_whitespace();
     while let Some(word) = words.next() {
@@ -79,16 +79,16 @@ fn columns(arguments: &str) -> Result<Vec<Column>, ApiError> {
     names.into_iter().map(|name| column(name, false)).collect()
 }
 
-fn unknown(word: &str) -> ApiError {
+fn unknown(word: &str) -> ControlError {
     let message = format!(
         "ps: unsupported option `{word}`: expected -ef, aux or -o with pid, ppid, user, comm, \
          cmd, time, etime, stat, tty, vsz, rss, %cpu, %mem, ni, nlwp"
     );
-    ApiError::BadRequest(message)
+    ControlError::BadRequest(message)
 }
 
 /// The column of a name, which may bring its own title: `pid=NUMBER`.
-fn column(name: &str, is_full: bool) -> Result<Column, ApiError> {
+fn column(name: &str, is_full: bool) -> Result<Column, ControlError> {
     let (name, own) = name.split_once('=').map_or((name, None), |(name, own)| (name, Some(own)));
     let (title, value): (&str, fn(&Process, &Board) -> String) = match name {
         "pid" => ("PID", |it, _| it.pid.to_string()),

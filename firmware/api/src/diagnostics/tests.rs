@@ -1,24 +1,8 @@
 use axum::{body::Body, http::Request};
-use futures_util::stream;
+use bramble_control::peer::READ_ONLY;
 
 use super::*;
-use crate::{
-    fixture::{FakeBoard, World, node_id},
-    forward::READ_ONLY,
-};
-
-/// Logs one line that names the node and the query.
-#[async_trait]
-impl Diagnostics for FakeBoard {
-    async fn node_log(&self, query: NodeLogQuery) -> Result<NodeLogStream, BoardError> {
-        let line = LogLine { time: self.number.to_string(), text: format!("{query:?}") };
-        Ok(stream::iter([vec![line]]).boxed())
-    }
-
-    async fn report(&self, _: ReportSources) -> NodeReport {
-        NodeReport { hostname: format!("board{}", self.number), ..NodeReport::default() }
-    }
-}
+use crate::fixture::{World, node_id};
 
 #[tokio::test]
 async fn the_named_node_responds_without_a_leader() {

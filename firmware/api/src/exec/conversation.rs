@@ -4,13 +4,13 @@ use std::{future::pending, io, time::Duration};
 
 use bramble_api_types::frames::{Channel, HEADER_BYTES, header};
 use bramble_containers::{ExecIo, Terminal, TerminalStream};
+use bramble_control::exec::{record::Exec, request::Create};
 use futures_util::future::select_all;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, split},
     time::timeout,
 };
 
-use super::{record::Exec, request::Create};
 use crate::{detach::Detaching, hijack::Line};
 
 /// Bytes that are read at once.

@@ -1,8 +1,8 @@
 use bramble_api_types::frames::{Channel, HEADER_BYTES, Header};
+use bramble_control::exec::record;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::record;
 use crate::fixture::{FakeBoard, World, containers, node_id};
 
 /// What a program said, and how it ended.

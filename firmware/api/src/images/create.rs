@@ -6,22 +6,16 @@ use std::{
     time::{Duration, Instant},
 };
 
-use axum::{
-    extract::State,
-    http::{HeaderMap, StatusCode},
-    response::Response,
-};
+use axum::{extract::State, http::HeaderMap, response::Response};
 use bramble_build::parse_platform;
 use bramble_cluster::{Digest, ImageName, chain};
+use bramble_control::{Control, ControlError, images::resolve::status};
 use bramble_engine::Event;
-use bramble_images::{
-    Credentials, FetchError, LayerStep, Progress, PullError, RegistryError, native_platform,
-};
+use bramble_images::{Credentials, FetchError, LayerStep, Progress, PullError, native_platform};
 use serde_json::{Value, json};
 
 use super::{bring, credentials};
 use crate::{
-    api::Api,
     error::ApiError,
     messages::{self, Messages},
     parameters::{Parameters, parameter},
@@ -34,14 +28,14 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// Pulls an image, or all of a repository if no tag is given.
 pub(super) async fn create(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     parameters: Parameters,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let image = parameter(&parameters, "fromImage").unwrap_or_default();
     if image.is_empty() {
         let message = "POST /images/create without fromImage is not supported";
-        return Err(ApiError::Unsupported(message.to_owned()));
+        return Err(ControlError::Unsupported(message.to_owned()).into());
     }
     let tag = parameter(&parameters, "tag").unwrap_or_default();
     let text = match tag {
@@ -49,9 +43,9 @@ pub(super) async fn create(
         digest if digest.contains(':') => format!("{image}@{digest}"),
         tag => format!("{image}:{tag}"),
     };
-    let name: ImageName = text.parse().map_err(|error| ApiError::BadRequest(chain(&error)))?;
+    let name: ImageName = text.parse().map_err(|error| ControlError::BadRequest(chain(&error)))?;
     // An image of the cluster's own registry is on some board, whichever is named.
-    let name = api.board.network_map().own_image_name(&name).unwrap_or(name);
+    let name = control.node.network_map().own_image_name(&name).unwrap_or(name);
     let has_tag = name.tag().is_some_and(|tag| text.ends_with(&format!(":{tag}")));
     let is_all = !has_tag && name.digest().is_none();
     check_platform(&name, parameter(&parameters, "platform").unwrap_or_default())?;
@@ -60,24 +54,25 @@ pub(super) async fn create(
         let listener = told.clone();
         // Whoever is no longer there wants it no longer. What came is kept for the next time.
         tokio::select! {
-            pulled = pull(&api, name, is_all, credentials, &told) => pulled,
+            pulled = pull(&control, name, is_all, credentials, &told) => pulled,
             () = listener.gone() => Ok(Vec::new()),
         }
     })
     .await
+    .map_err(ApiError)
 }
 
 /// A board keeps what it can run; the others take from the registry or each other what they can.
-fn check_platform(name: &ImageName, wanted: &str) -> Result<(), ApiError> {
+fn check_platform(name: &ImageName, wanted: &str) -> Result<(), ControlError> {
     if wanted.is_empty() {
         return Ok(());
     }
-    let asked = parse_platform(wanted).map_err(|error| ApiError::BadRequest(chain(&error)))?;
+    let asked = parse_platform(wanted).map_err(|error| ControlError::BadRequest(chain(&error)))?;
     let own = native_platform();
     if asked == own {
         return Ok(());
     }
-    Err(ApiError::BadRequest(format!(
+    Err(ControlError::BadRequest(format!(
         "{} was requested for {wanted}, but this node is {}/{}: pull it on a node with that \
          platform",
         name.familiar(),
@@ -87,43 +82,43 @@ fn check_platform(name: &ImageName, wanted: &str) -> Result<(), ApiError> {
 }
 
 async fn pull(
-    api: &Api,
+    control: &Control,
     name: ImageName,
     is_all: bool,
     credentials: Option<Credentials>,
     told: &Messages,
-) -> Result<Vec<Value>, ApiError> {
+) -> Result<Vec<Value>, ControlError> {
     let mut names = vec![name.clone()];
     if is_all {
-        let tags = tags(api, &name, credentials.clone()).await?;
+        let tags = tags(control, &name, credentials.clone()).await?;
         let named = tags.iter().map(|tag| format!("{}:{tag}", name.repository()).parse());
-        names = named.collect::<Result<_, _>>().map_err(|error| ApiError::internal(&error))?;
+        names = named.collect::<Result<_, _>>().map_err(|error| ControlError::internal(&error))?;
     }
     let mut last = Vec::new();
     for name in names {
         last.drain(..).for_each(|message| told.tell(message));
-        last = pull_one(api, &name, credentials.clone(), told).await?;
+        last = pull_one(control, &name, credentials.clone(), told).await?;
     }
-    api.board.images_listed().await;
+    control.node.images_listed().await;
     Ok(last)
 }
 
 /// All tags of a repository, from the first that tells them: mirrors are asked first.
 async fn tags(
-    api: &Api,
+    control: &Control,
     name: &ImageName,
     credentials: Option<Credentials>,
-) -> Result<Vec<String>, ApiError> {
-    let mut failed = ApiError::Missing(format!(
+) -> Result<Vec<String>, ControlError> {
+    let mut failed = ControlError::Missing(format!(
         "{} is not available from a registry",
         name.familiar_repository()
     ));
-    for mut session in api.images.registries().sessions(name, credentials) {
+    for mut session in control.images.registries().sessions(name, credentials) {
         match session.tags().await {
             Ok(tags) => return Ok(tags),
             Err(error) => {
                 let status = status(&error);
-                failed = ApiError::Refused { status, message: chain(&error.of_pull(name)) };
+                failed = ControlError::Refused { status, message: chain(&error.of_pull(name)) };
             }
         }
     }
@@ -131,11 +126,11 @@ async fn tags(
 }
 
 async fn pull_one(
-    api: &Api,
+    control: &Control,
     name: &ImageName,
     credentials: Option<Credentials>,
     told: &Messages,
-) -> Result<Vec<Value>, ApiError> {
+) -> Result<Vec<Value>, ControlError> {
     let path = name.repository().split_once('/').map_or("", |(_, path)| path);
     let reference = name.digest().map(|digest| digest.to_string());
     let reference = reference.as_deref().or_else(|| name.tag()).unwrap_or_default();
@@ -149,7 +144,7 @@ async fn pull_one(
             steps.message(step).into_iter().for_each(|message| messages.tell(message));
         }
     };
-    let pulled = bring::pull(api, name, credentials, progress).await;
+    let pulled = bring::pull(control, name, credentials, progress).await;
     let pulled = pulled.map_err(|error| failed(&error))?;
     let familiar = match name.digest() {
         Some(digest) => format!("{}@{digest}", name.familiar_repository()),
@@ -160,7 +155,7 @@ async fn pull_one(
         false => format!("Status: Image is up to date for {familiar}"),
     };
     let attributes = BTreeMap::from([("name".to_owned(), name.familiar_repository().to_owned())]);
-    api.engine.tell(Event::new("image", "pull", &familiar, attributes));
+    control.engine.tell(Event::new("image", "pull", &familiar, attributes));
     let digest = format!("Digest: {}", pulled.image.digest);
     Ok(vec![json!({"status": digest}), json!({"status": status})])
 }
@@ -196,22 +191,13 @@ impl Steps {
 }
 
 /// What a pull that failed is answered with.
-fn failed(error: &PullError) -> ApiError {
+fn failed(error: &PullError) -> ControlError {
     let message = chain(error);
     match error {
         PullError::Refused(refused) => {
-            ApiError::Refused { status: status(refused.refusal()), message }
+            ControlError::Refused { status: status(refused.refusal()), message }
         }
-        PullError::Fetch(FetchError::NoPlatform { .. }) => ApiError::Missing(message),
-        _ => ApiError::Internal(message),
-    }
-}
-
-/// Docker's status code for what a registry said.
-pub(super) fn status(error: &RegistryError) -> StatusCode {
-    match error {
-        RegistryError::TooMany { .. } => StatusCode::TOO_MANY_REQUESTS,
-        error if error.is_missing() || error.is_denied() => StatusCode::NOT_FOUND,
-        _ => StatusCode::INTERNAL_SERVER_ERROR,
+        PullError::Fetch(FetchError::NoPlatform { .. }) => ControlError::Missing(message),
+        _ => ControlError::Internal(message),
     }
 }

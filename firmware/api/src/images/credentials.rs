@@ -14,14 +14,12 @@ use base64::{
     engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
 };
 use bramble_cluster::{ImageName, chain};
+use bramble_control::{Control, ControlError, peer::REGISTRY_AUTH};
 use bramble_images::{Credentials, registry_of_login};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
-use crate::{api::Api, error::ApiError};
-
-/// Carries a client's credentials.
-pub(crate) const REGISTRY_AUTH: HeaderName = HeaderName::from_static("x-registry-auth");
+use crate::error::ApiError;
 
 /// Carries all of them, for a build: it may stand on images of several registries.
 const REGISTRY_CONFIG: HeaderName = HeaderName::from_static("x-registry-config");
@@ -80,26 +78,27 @@ fn read<T: DeserializeOwned>(headers: &HeaderMap, name: &HeaderName) -> Option<T
 
 /// `POST /auth`: whether a registry takes these credentials.
 pub(super) async fn log_in(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Json(config): Json<AuthConfig>,
 ) -> Result<Json<Value>, ApiError> {
     let registry = config.server_address.clone();
     let credentials = config.credentials().ok_or_else(|| {
-        ApiError::BadRequest("a username and a password are required to log in".to_owned())
+        ControlError::BadRequest("a username and a password are required to log in".to_owned())
     })?;
-    let mut session = api.images.registries().login(&registry, credentials);
+    let mut session = control.images.registries().login(&registry, credentials);
     session.check_log_in().await.map_err(|error| {
         let message = format!("{registry}: {}", chain(&error));
         let is_denied = error.is_denied();
         let status = if is_denied { StatusCode::UNAUTHORIZED } else { StatusCode::BAD_GATEWAY };
-        ApiError::Refused { status, message }
+        ControlError::Refused { status, message }
     })?;
     Ok(Json(json!({"Status": "Login Succeeded", "IdentityToken": ""})))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{HeaderMap, Logins, REGISTRY_AUTH, REGISTRY_CONFIG, of_request};
+    use super::{HeaderMap, Logins, REGISTRY_CONFIG, of_request};
+    use bramble_control::peer::REGISTRY_AUTH;
 
     #[test]
     fn credentials_are_read_with_and_without_padding() {

@@ -3,43 +3,42 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use bramble_cluster::{Image, Timestamp};
+use bramble_control::{Control, lookup, peer};
 use bramble_images::{Credentials, ImageConfig};
 use serde_json::Value;
 use tokio::time::timeout;
-
-use crate::{api::Api, lookup, others};
 
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The paths for the image that a service would run under this name; `None` if it is unavailable.
 pub(crate) async fn declared_volumes(
-    api: &Api,
+    control: &Control,
     name: String,
     credentials: Option<Credentials>,
 ) -> Option<BTreeSet<String>> {
-    let state = api.cluster.state();
+    let state = control.cluster.state();
     let known = lookup::image(&state, &name).ok();
     // The registry may have a newer version of an image that was only pulled for tasks.
     if known.is_none_or(|image| image.named_at == Timestamp::default())
         && let Ok(name) = name.parse()
     {
         let known = known.map(|image| image.digest);
-        let request = api.images.registries().newer_config(&name, credentials, known);
+        let request = control.images.registries().newer_config(&name, credentials, known);
         if let Ok(Some(config)) = timeout(REGISTRY_TIMEOUT, request).await {
             return Some(config.volumes);
         }
     }
-    Some(stored_config(api, known?).await?.volumes)
+    Some(stored_config(control, known?).await?.volumes)
 }
 
-async fn stored_config(api: &Api, image: &Image) -> Option<ImageConfig> {
-    if let Ok(config) = api.images.config(image.digest).await {
+async fn stored_config(control: &Control, image: &Image) -> Option<ImageConfig> {
+    if let Ok(config) = control.images.config(image.digest).await {
         return Some(config);
     }
     let path = format!("/bramble/images/{}/config", image.digest);
-    for node in others::others(api) {
+    for node in peer::others(control) {
         if image.holders.contains(&node)
-            && let Some(config) = others::ask_one::<Value>(api, node, &path).await
+            && let Some(config) = peer::query_one::<Value>(control, node, &path).await
         {
             return ImageConfig::parse(config.to_string().as_bytes()).ok();
         }

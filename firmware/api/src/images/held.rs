@@ -5,10 +5,9 @@ use std::{collections::BTreeMap, sync::Arc};
 use axum::{Json, extract::State};
 use bramble_cluster::Timestamp;
 use bramble_containers::ContainerState;
+use bramble_control::Control;
 use bramble_images::{ImageConfig, StoredImage};
 use serde::{Deserialize, Serialize};
-
-use crate::api::Api;
 
 /// The containers of tasks have root file systems by this name.
 pub(crate) use bramble_workload::TASK_ROOTFS as OF_TASK;
@@ -46,18 +45,19 @@ pub(super) struct User {
 }
 
 /// `GET /bramble/images`: what this board holds.
-pub(super) async fn tell(State(api): State<Arc<Api>>) -> Json<Vec<HeldImage>> {
-    Json(held(&api).await)
+pub(super) async fn tell(State(control): State<Arc<Control>>) -> Json<Vec<HeldImage>> {
+    Json(held(&control).await)
 }
 
 /// What this board holds.
-pub(super) async fn held(api: &Api) -> Vec<HeldImage> {
-    let usage = api.images.usage().await;
-    let running = running(api);
+pub(super) async fn held(control: &Control) -> Vec<HeldImage> {
+    let usage = control.images.usage().await;
+    let running = running(control);
     let mut held = Vec::new();
-    for image in api.images.list() {
+    for image in control.images.list() {
         // One that is removed meanwhile is listed a last time, without its labels.
-        let labels = api.images.config(image.digest).await.map(|config: ImageConfig| config.labels);
+        let labels =
+            control.images.config(image.digest).await.map(|config: ImageConfig| config.labels);
         let user = |name: String| {
             let id = name.strip_prefix(OF_TASK).unwrap_or(&name).to_owned();
             User { is_running: running.contains(&id), id }
@@ -73,20 +73,20 @@ pub(super) async fn held(api: &Api) -> Vec<HeldImage> {
             size: usage.of(digest),
             shared: usage.shared(digest),
             layers: layers.into_iter().map(|layer| usage.layer(layer)).collect(),
-            users: api.images.users(digest).into_iter().map(user).collect(),
+            users: control.images.users(digest).into_iter().map(user).collect(),
         });
     }
     held
 }
 
 /// The containers here that run.
-fn running(api: &Api) -> Vec<String> {
+fn running(control: &Control) -> Vec<String> {
     let has_ended = |state: &ContainerState| {
         matches!(state, ContainerState::Exited(_) | ContainerState::NotStarted { .. })
     };
-    let containers = api.containers.list().into_iter();
+    let containers = control.containers.list().into_iter();
     let running = containers.filter(|container| !has_ended(&container.status.state));
-    let own = api.engine.list().into_iter().filter(|container| container.is_running());
+    let own = control.engine.list().into_iter().filter(|container| container.is_running());
     let own = own.map(|container| container.id.to_string());
     running.map(|container| container.id.to_string()).chain(own).collect()
 }

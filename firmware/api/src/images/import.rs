@@ -10,6 +10,7 @@ use axum::{
 };
 use bramble_build::{RunConfig, parse_platform};
 use bramble_cluster::{ImageName, chain};
+use bramble_control::{Control, ControlError};
 use bramble_images::{Change, ConfigJson, native_platform};
 use futures_util::TryStreamExt;
 use serde_json::json;
@@ -17,7 +18,6 @@ use tokio_util::io::StreamReader;
 
 use super::create;
 use crate::{
-    api::Api,
     error::ApiError,
     messages,
     parameters::{Parameters, every, parameter},
@@ -25,23 +25,23 @@ use crate::{
 
 /// `POST /images/create`: from a registry, or by `fromSrc=-` from the archive in the request.
 pub(super) async fn create(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     RawQuery(query): RawQuery,
     parameters: Parameters,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
     match parameter(&parameters, "fromSrc") {
-        None => return create::create(State(api), parameters, headers).await,
+        None => return create::create(State(control), parameters, headers).await,
         Some("-") => {}
         Some(source) => {
             let message = format!(
                 "importing from {source} is not supported: download it and import the file"
             );
-            return Err(ApiError::Unsupported(message));
+            return Err(ControlError::Unsupported(message).into());
         }
     }
-    let bad = |error: &(dyn std::error::Error + 'static)| ApiError::BadRequest(chain(error));
+    let bad = |error: &(dyn std::error::Error + 'static)| ControlError::BadRequest(chain(error));
     let text = |key| parameter(&parameters, key).unwrap_or_default().to_owned();
     let (repository, tag) = (text("repo"), text("tag"));
     let mut names = BTreeSet::new();
@@ -64,10 +64,11 @@ pub(super) async fn create(
     let change = Change { run: ConfigJson::of(&run), comment, ..Change::default() };
     let archive = StreamReader::new(Box::pin(body.into_data_stream().map_err(io::Error::other)));
     messages::answer(move |_| async move {
-        let imported = api.images.import_files(archive, platform, change, names).await;
-        let imported = imported.map_err(|error| ApiError::BadRequest(chain(&error)))?;
-        api.board.images_listed().await;
+        let imported = control.images.import_files(archive, platform, change, names).await;
+        let imported = imported.map_err(|error| ControlError::BadRequest(chain(&error)))?;
+        control.node.images_listed().await;
         Ok(vec![json!({"status": imported.digest.to_string()})])
     })
     .await
+    .map_err(ApiError)
 }

@@ -4,15 +4,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{Digest, ImageName, NetworkMap, NodeId};
+use bramble_control::{
+    Control, ControlError,
+    peer::{JSON_BYTES, query_all},
+};
 use serde_json::Value;
 
 use super::held::{HeldImage, User, held};
 use crate::{
-    api::Api,
-    body::JSON_BYTES,
-    error::ApiError,
     forward,
-    others::ask_all,
     parameters::{Parameters, parameter},
 };
 
@@ -31,17 +31,17 @@ pub(super) struct KnownImage {
 }
 
 /// What all boards hold, or the one that the request names.
-pub(super) async fn known(api: &Api, parameters: &Parameters) -> Vec<KnownImage> {
+pub(super) async fn known(control: &Control, parameters: &Parameters) -> Vec<KnownImage> {
     if parameter(parameters, "node").is_some() {
-        return here(api).await;
+        return here(control).await;
     }
-    let (own, others) = tokio::join!(held(api), ask_all(api, HELD));
-    merge(std::iter::once((api.cluster.node, own)).chain(others).collect())
+    let (own, others) = tokio::join!(held(control), query_all(control, HELD));
+    merge(std::iter::once((control.cluster.node, own)).chain(others).collect())
 }
 
 /// What this board holds.
-pub(super) async fn here(api: &Api) -> Vec<KnownImage> {
-    merge(vec![(api.cluster.node, held(api).await)])
+pub(super) async fn here(control: &Control) -> Vec<KnownImage> {
+    merge(vec![(control.cluster.node, held(control).await)])
 }
 
 /// Makes one list of several boards'. A tag means one image: the one that was named last.
@@ -89,25 +89,25 @@ impl KnownImage {
         self.image.names.iter().filter(|name| is_tagged(name))
     }
 
-    pub(super) fn digest(&self) -> Result<Digest, ApiError> {
-        self.image.digest.parse().map_err(|error| ApiError::internal(&error))
+    pub(super) fn digest(&self) -> Result<Digest, ControlError> {
+        self.image.digest.parse().map_err(|error| ControlError::internal(&error))
     }
 
     /// Its configuration, as the image has it.
-    pub(super) async fn config(&self, api: &Api) -> Result<Value, ApiError> {
+    pub(super) async fn config(&self, control: &Control) -> Result<Value, ControlError> {
         let digest = self.digest()?;
-        if self.holders.contains(&api.cluster.node) {
-            let config = api.images.config_document(digest).await;
-            let config = config.map_err(|error| ApiError::internal(&error))?;
-            return serde_json::from_slice(&config).map_err(|error| ApiError::internal(&error));
+        if self.holders.contains(&control.cluster.node) {
+            let config = control.images.config_document(digest).await;
+            let config = config.map_err(|error| ControlError::internal(&error))?;
+            return serde_json::from_slice(&config).map_err(|error| ControlError::internal(&error));
         }
-        let holder = self.holders.first().copied().unwrap_or(api.cluster.node);
+        let holder = self.holders.first().copied().unwrap_or(control.cluster.node);
         let path = format!("{HELD}/{digest}/config").parse();
-        let path = path.map_err(|_| ApiError::Internal("no such path".to_owned()))?;
-        let answer = forward::fetch(api, holder, path).await?;
+        let path = path.map_err(|_| ControlError::Internal("no such path".to_owned()))?;
+        let answer = forward::fetch(control, holder, path).await?;
         let answer = axum::body::to_bytes(answer.into_body(), 2 * JSON_BYTES).await;
-        let answer = answer.map_err(|error| ApiError::internal(&error))?;
-        serde_json::from_slice(&answer).map_err(|error| ApiError::internal(&error))
+        let answer = answer.map_err(|error| ControlError::internal(&error))?;
+        serde_json::from_slice(&answer).map_err(|error| ControlError::internal(&error))
     }
 }
 
@@ -116,8 +116,8 @@ pub(super) fn find<'a>(
     images: &'a [KnownImage],
     map: &NetworkMap,
     name: &str,
-) -> Result<&'a KnownImage, ApiError> {
-    let missing = || ApiError::NoSuchImage { name: name.chars().take(256).collect() };
+) -> Result<&'a KnownImage, ControlError> {
+    let missing = || ControlError::NoSuchImage { name: name.chars().take(256).collect() };
     if let Ok(parsed) = name.parse::<ImageName>() {
         let found = match parsed.digest() {
             Some(digest) => images.iter().find(|known| known.image.digest == digest.to_string()),
@@ -147,7 +147,9 @@ pub(super) fn find<'a>(
     let first = fitting.next().ok_or_else(missing)?;
     match fitting.count() {
         0 => Ok(first),
-        more => Err(ApiError::Ambiguous { kind: "image", name: name.to_owned(), count: more + 1 }),
+        more => {
+            Err(ControlError::Ambiguous { kind: "image", name: name.to_owned(), count: more + 1 })
+        }
     }
 }
 

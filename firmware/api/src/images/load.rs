@@ -4,13 +4,13 @@ use std::{collections::BTreeSet, io, sync::Arc};
 
 use axum::{body::Body, extract::State, response::Response};
 use bramble_cluster::{ImageName, Platform, chain};
+use bramble_control::Control;
 use bramble_images::{Progress, StoredImage, native_platform};
 use futures_util::TryStreamExt;
 use serde_json::{Value, json};
 use tokio_util::io::StreamReader;
 
 use crate::{
-    api::Api,
     error::ApiError,
     messages,
     parameters::{Parameters, flag},
@@ -18,7 +18,7 @@ use crate::{
 
 /// Loads images and streams what happens, as lines of JSON.
 pub(super) async fn load(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     parameters: Parameters,
     body: Body,
 ) -> Result<Response, ApiError> {
@@ -31,14 +31,14 @@ pub(super) async fn load(
                 told.tell(json!({"id": "archive", "status": status, "progressDetail": {}}));
             }
         };
-        let loaded = match api.images.load(archive, None, tell).await {
+        let loaded = match control.images.load(archive, None, tell).await {
             Ok(loaded) => loaded,
             // Docker's SDKs look for it in the answer, and not at its status.
             Err(error) => return Ok(vec![messages::failure(&chain(&error))]),
         };
         // Whoever loads an image wants to use it, on whichever board.
-        api.board.images_listed().await;
-        let state = api.cluster.state();
+        control.node.images_listed().await;
+        let state = control.cluster.state();
         let boards = state.nodes().values().map(|node| node.description.platform.clone());
         let mut boards: Vec<Platform> = boards.collect();
         if boards.is_empty() {
@@ -49,6 +49,7 @@ pub(super) async fn load(
         Ok(lines)
     })
     .await
+    .map_err(ApiError)
 }
 
 /// How far a load is. The first bytes are nothing to tell of: they may turn out to be no archive.

@@ -12,6 +12,7 @@ use axum::{
     response::Response,
 };
 use bramble_cluster::{Digest, ImageName, NetworkMap, REGISTRY_PORT, chain};
+use bramble_control::{Control, ControlError};
 use bramble_images::{PublishError, Published, PushStep, TellPush};
 use serde_json::{Value, json};
 
@@ -21,8 +22,6 @@ use super::{
     removal::{Order, carry_out},
 };
 use crate::{
-    api::Api,
-    error::ApiError,
     forward,
     messages::{self, Messages},
     parameters::{Parameters, parameter},
@@ -35,15 +34,12 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 /// `POST /images/{name}/push?tag=`; without a tag all that the repository has here.
 pub(super) async fn push(
-    api: Arc<Api>,
+    control: Arc<Control>,
     name: &str,
     parameters: &Parameters,
     headers: HeaderMap,
-) -> Result<Response, ApiError> {
-    let images = known(&api, parameters).await;
-    let named = |text: &str| -> Result<ImageName, ApiError> {
-        text.parse().map_err(|error| ApiError::BadRequest(chain(&error)))
-    };
+) -> Result<Response, ControlError> {
+    let images = known(&control, parameters).await;
     let mut wanted = named(name)?;
     let own_tag = wanted.tag().filter(|tag| name.ends_with(&format!(":{tag}")));
     let tag = parameter(parameters, "tag").filter(|tag| !tag.is_empty()).or(own_tag);
@@ -51,7 +47,7 @@ pub(super) async fn push(
     if let Some(tag) = &tag {
         wanted = named(&format!("{}:{tag}", wanted.repository()))?;
     }
-    let (map, repository) = (api.board.network_map(), wanted.repository().to_owned());
+    let (map, repository) = (control.node.network_map(), wanted.repository().to_owned());
     let names = match &tag {
         Some(_) => vec![wanted],
         None => {
@@ -63,27 +59,30 @@ pub(super) async fn push(
     };
     let mut pushed: Vec<(KnownImage, ImageName, Option<ImageName>)> = Vec::new();
     for name in names {
-        let own = own_name(&api, &map, &name);
+        let own = own_name(&control, &map, &name);
         pushed.push((find(&images, &map, &name.familiar())?.clone(), name, own));
     }
     let Some((first, ..)) = pushed.first() else {
         let message = format!("An image does not exist locally with the tag: {name}");
-        return Err(ApiError::Missing(message));
+        return Err(ControlError::Missing(message));
     };
     let has_all = |node| pushed.iter().all(|(image, ..)| image.holders.contains(node));
     let is_own = pushed.iter().all(|(.., own)| own.is_some());
-    if !is_own && !has_all(&api.cluster.node) {
+    if !is_own && !has_all(&control.cluster.node) {
         let holder = first.holders.iter().find(|node| has_all(node)).copied();
         let holder = holder.ok_or_else(|| {
-            ApiError::Conflict("no node has all of these images: push them one by one".to_owned())
+            ControlError::Conflict(
+                "no node has all of these images: push them one by one".to_owned(),
+            )
         })?;
         let tag = tag.map(|tag| format!("&tag={tag}")).unwrap_or_default();
         let mut request = Request::post(format!("/images/{name}/push?node={holder}{tag}"));
         if let Some(to) = request.headers_mut() {
             *to = headers;
         }
-        let request = request.body(Body::empty()).map_err(|error| ApiError::internal(&error))?;
-        return forward::to(&api, holder, request).await;
+        let request =
+            request.body(Body::empty()).map_err(|error| ControlError::internal(&error))?;
+        return forward::to(&control, holder, request).await;
     }
     let credentials = credentials::of_request(&headers);
     messages::answer(move |told| async move {
@@ -93,12 +92,12 @@ pub(super) async fn push(
         for (image, name, own) in pushed {
             last.drain(..).for_each(|message| told.tell(message));
             let published = match own {
-                Some(own) => publish_here(&api, &image, &own).await?,
+                Some(own) => publish_here(&control, &image, &own).await?,
                 None => {
                     let tell = steps(told.clone(), head.take());
                     let credentials = credentials.clone();
                     let published =
-                        api.images.publish(image.digest()?, &name, credentials, tell).await;
+                        control.images.publish(image.digest()?, &name, credentials, tell).await;
                     published.map_err(|error| failed(&error))?
                 }
             };
@@ -112,12 +111,12 @@ pub(super) async fn push(
 
 /// The name as the cluster's own registry has it, if the image goes there. Where a container of this board
 /// has that registry's port, it goes to the container.
-fn own_name(api: &Api, map: &NetworkMap, name: &ImageName) -> Option<ImageName> {
+fn own_name(control: &Control, map: &NetworkMap, name: &ImageName) -> Option<ImageName> {
     let own = map.own_image_name(name)?;
     let is_at = |host: &str| name.repository().starts_with(&format!("{host}:{REGISTRY_PORT}/"));
     let is_here = is_at("localhost") || is_at("127.0.0.1");
-    let networks = api.engine.networks();
-    let is_taken = api.engine.list().iter().any(|container| {
+    let networks = control.engine.networks();
+    let is_taken = control.engine.list().iter().any(|container| {
         let linked = networks.container(container.state.run).unwrap_or_default();
         linked.ports.iter().any(|port| port.port == REGISTRY_PORT)
     });
@@ -126,17 +125,17 @@ fn own_name(api: &Api, map: &NetworkMap, name: &ImageName) -> Option<ImageName> 
 
 /// An image of the cluster is in its registry as soon as it has a name there.
 async fn publish_here(
-    api: &Api,
+    control: &Control,
     image: &KnownImage,
     own: &ImageName,
-) -> Result<Published, ApiError> {
+) -> Result<Published, ControlError> {
     let digest = image.digest()?;
     if !image.image.names.contains(&own.full()) {
         let order =
             Order { digest: image.image.digest.clone(), tag: Some(own.full()), ..Order::default() };
-        carry_out(api, image, &order).await?;
+        carry_out(control, image, &order).await?;
     }
-    let size = match api.images.open_blob(&digest.into(), 0).await {
+    let size = match control.images.open_blob(&digest.into(), 0).await {
         Ok((_, size)) => size,
         Err(_) => 0,
     };
@@ -183,12 +182,16 @@ fn outcome(name: &ImageName, published: &Published) -> Vec<Value> {
     lines
 }
 
-fn failed(error: &PublishError) -> ApiError {
+fn failed(error: &PublishError) -> ControlError {
     let message = chain(error);
     match error {
         PublishError::Registry(refused) if refused.is_denied() => {
-            ApiError::Refused { status: StatusCode::FORBIDDEN, message }
+            ControlError::Refused { status: StatusCode::FORBIDDEN, message }
         }
-        _ => ApiError::Internal(message),
+        _ => ControlError::Internal(message),
     }
+}
+
+fn named(text: &str) -> Result<ImageName, ControlError> {
+    text.parse().map_err(|error| ControlError::BadRequest(chain(&error)))
 }

@@ -12,6 +12,7 @@ use axum::{
     http::{HeaderMap, Method, Request, header},
 };
 use bramble_cluster::{ClusterState, Digest, ImageName, NodeId, chain};
+use bramble_control::{Control, ControlError, membership::MembershipState};
 use bramble_engine::Event;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -21,11 +22,9 @@ use super::{
     selection::Selection,
 };
 use crate::{
-    api::Api,
     body,
     error::ApiError,
     forward, leader,
-    membership::Standing,
     parameters::{Parameters, flag},
     routes::Right,
 };
@@ -50,28 +49,28 @@ pub(super) struct Order {
 
 /// `DELETE /images/{name}`. An image that has no parents leaves none behind: `noprune` changes nothing.
 pub(super) async fn remove(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Json<Vec<Value>>, ApiError> {
-    let images = known(&api, &parameters).await;
-    let image = find(&images, &api.board.network_map(), &name)?;
+    let images = known(&control, &parameters).await;
+    let image = find(&images, &control.node.network_map(), &name)?;
     let order = plan(image, &name, flag(&parameters, "force"))?;
-    carry_out(&api, image, &order).await?;
+    carry_out(&control, image, &order).await?;
     Ok(Json(order.words()))
 }
 
 /// `POST /images/prune`
 pub(super) async fn prune(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<Value>, ApiError> {
-    let images = known(&api, &parameters).await;
-    let now = (api.cluster.now)();
-    let selection = Selection::parse(&parameters, &images, &api.board.network_map(), now)?;
+    let images = known(&control, &parameters).await;
+    let now = (control.cluster.now)();
+    let selection = Selection::parse(&parameters, &images, &control.node.network_map(), now)?;
     // Docker's client says `dangling=false` for `--all`: those with a tag are meant, too.
     let is_all = selection.is_dangling() == Some(false);
-    let needed = needed_by_services(&api).await?;
+    let needed = needed_by_services(&control).await?;
     let is_unused = |known: &&KnownImage| {
         known.users.is_empty()
             && !needed.contains(&known.image.digest)
@@ -83,7 +82,7 @@ pub(super) async fn prune(
         let names = image.image.names.iter().cloned().collect();
         let digest = image.image.digest.clone();
         let order = Order { digest, names, is_removed: true, tag: None };
-        reclaimed += carry_out(&api, image, &order).await?;
+        reclaimed += carry_out(&control, image, &order).await?;
         deleted.extend(order.words());
     }
     let deleted = if deleted.is_empty() { Value::Null } else { deleted.into() };
@@ -92,17 +91,19 @@ pub(super) async fn prune(
 
 /// `GET /bramble/images/needed`: the digests of images that services run, would run if they had tasks,
 /// or would go back to.
-pub(super) async fn needed(State(api): State<Arc<Api>>) -> Json<BTreeSet<String>> {
-    Json(of_services(&api.cluster.state()))
+pub(super) async fn needed(State(control): State<Arc<Control>>) -> Json<BTreeSet<String>> {
+    Json(of_services(&control.cluster.state()))
 }
 
-async fn needed_by_services(api: &Api) -> Result<BTreeSet<String>, ApiError> {
-    if api.membership.standing() != Standing::Member {
+async fn needed_by_services(control: &Control) -> Result<BTreeSet<String>, ControlError> {
+    if control.membership.state() != MembershipState::Member {
         return Ok(BTreeSet::new());
     }
-    match leader::ask(api, Right::Read, Method::GET, NEEDED, Body::empty()).await? {
-        Some(answer) => serde_json::from_slice(&answer).map_err(|error| ApiError::internal(&error)),
-        None => Ok(of_services(&api.cluster.state())),
+    match leader::ask(control, Right::Read, Method::GET, NEEDED, Body::empty()).await? {
+        Some(answer) => {
+            serde_json::from_slice(&answer).map_err(|error| ControlError::internal(&error))
+        }
+        None => Ok(of_services(&control.cluster.state())),
     }
 }
 
@@ -120,16 +121,16 @@ fn of_services(state: &ClusterState) -> BTreeSet<String> {
 
 /// `POST /bramble/images`: this board does as another one was asked to. Answers how many bytes that freed.
 pub(super) async fn obey(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<u64>, ApiError> {
     let order: Order = body::read(body::json(&headers, body).await?)?;
-    act_here(&api, &order).await.map(Json)
+    act_here(&control, &order).await.map(Json).map_err(ApiError)
 }
 
 /// What removing an image by this name means, in Docker's way and, if it must not be, in its words.
-fn plan(known: &KnownImage, name: &str, is_forced: bool) -> Result<Order, ApiError> {
+fn plan(known: &KnownImage, name: &str, is_forced: bool) -> Result<Order, ControlError> {
     let digest = known.image.digest.clone();
     let id = short(&digest);
     let tags: BTreeSet<String> = known.tags().cloned().collect();
@@ -141,7 +142,7 @@ fn plan(known: &KnownImage, name: &str, is_forced: bool) -> Result<Order, ApiErr
             return Ok(Order { digest, names: BTreeSet::from([tag]), ..Order::default() });
         }
         if let (Some(user), false) = (user, is_forced) {
-            return Err(ApiError::Conflict(format!(
+            return Err(ControlError::Conflict(format!(
                 "conflict: unable to remove repository reference {name:?} (must force) - container {} \
                  is using its referenced image {id}",
                 short(&user.id)
@@ -156,13 +157,13 @@ fn plan(known: &KnownImage, name: &str, is_forced: bool) -> Result<Order, ApiErr
             true => ("cannot be forced", "running"),
             false => ("must be forced", "stopped"),
         };
-        return Err(ApiError::Conflict(format!(
+        return Err(ControlError::Conflict(format!(
             "conflict: unable to delete {id} ({must}) - image is being used by {state} container {}",
             short(&user.id)
         )));
     }
     if tags.len() > 1 && !is_forced {
-        return Err(ApiError::Conflict(format!(
+        return Err(ControlError::Conflict(format!(
             "conflict: unable to delete {id} (must be forced) - image is referenced in multiple \
              repositories"
         )));
@@ -192,42 +193,42 @@ impl Order {
 
 /// Has every board that holds the image do it; how many bytes that freed.
 pub(super) async fn carry_out(
-    api: &Api,
+    control: &Control,
     image: &KnownImage,
     order: &Order,
-) -> Result<u64, ApiError> {
+) -> Result<u64, ControlError> {
     let mut freed = 0;
     for holder in &image.holders {
-        freed += match *holder == api.cluster.node {
-            true => act_here(api, order).await?,
-            false => act_there(api, *holder, order).await?,
+        freed += match *holder == control.cluster.node {
+            true => act_here(control, order).await?,
+            false => act_there(control, *holder, order).await?,
         };
     }
     Ok(freed)
 }
 
-async fn act_here(api: &Api, order: &Order) -> Result<u64, ApiError> {
-    let digest: Digest = order.digest.parse().map_err(|error| ApiError::internal(&error))?;
+async fn act_here(control: &Control, order: &Order) -> Result<u64, ControlError> {
+    let digest: Digest = order.digest.parse().map_err(|error| ControlError::internal(&error))?;
     if let Some(tag) = &order.tag {
-        let name = tag.parse().map_err(|error| ApiError::BadRequest(chain(&error)))?;
-        let tagged = api.images.tag(digest, name).await;
-        tagged.map_err(|error| ApiError::internal(&error))?;
+        let name = tag.parse().map_err(|error| ControlError::BadRequest(chain(&error)))?;
+        let tagged = control.images.tag(digest, name).await;
+        tagged.map_err(|error| ControlError::internal(&error))?;
     }
-    let before = api.images.usage().await.total();
-    let dropped = api.images.give_up(digest, &order.names, order.is_removed).await;
-    dropped.map_err(|error| ApiError::internal(&error))?;
-    tell(api, order);
-    api.board.images_listed().await;
-    Ok(before.saturating_sub(api.images.usage().await.total()))
+    let before = control.images.usage().await.total();
+    let dropped = control.images.give_up(digest, &order.names, order.is_removed).await;
+    dropped.map_err(|error| ControlError::internal(&error))?;
+    tell(control, order);
+    control.node.images_listed().await;
+    Ok(before.saturating_sub(control.images.usage().await.total()))
 }
 
 /// Tells those who follow this board's events.
-fn tell(api: &Api, order: &Order) {
+fn tell(control: &Control, order: &Order) {
     let event = |action: &str, name: &str| {
         let parsed = name.parse::<ImageName>();
         let name = parsed.map_or_else(|_| name.to_owned(), |name| name.familiar());
         let attributes = BTreeMap::from([("name".to_owned(), name)]);
-        api.engine.tell(Event::new("image", action, &order.digest, attributes));
+        control.engine.tell(Event::new("image", action, &order.digest, attributes));
     };
     order.tag.iter().for_each(|name| event("tag", name));
     order.names.iter().for_each(|name| event("untag", name));
@@ -236,18 +237,18 @@ fn tell(api: &Api, order: &Order) {
     }
 }
 
-async fn act_there(api: &Api, holder: NodeId, order: &Order) -> Result<u64, ApiError> {
-    let body = serde_json::to_vec(order).map_err(|error| ApiError::internal(&error))?;
+async fn act_there(control: &Control, holder: NodeId, order: &Order) -> Result<u64, ControlError> {
+    let body = serde_json::to_vec(order).map_err(|error| ControlError::internal(&error))?;
     let request = Request::post(HELD).header(header::CONTENT_TYPE, "application/json");
-    let request = request.body(Body::from(body)).map_err(|error| ApiError::internal(&error))?;
-    let answer = forward::to(api, holder, request).await?;
+    let request = request.body(Body::from(body)).map_err(|error| ControlError::internal(&error))?;
+    let answer = forward::to(control, holder, request).await?;
     let status = answer.status();
-    let answer = axum::body::to_bytes(answer.into_body(), body::JSON_BYTES).await;
-    let answer = answer.map_err(|error| ApiError::internal(&error))?;
+    let answer = axum::body::to_bytes(answer.into_body(), bramble_control::peer::JSON_BYTES).await;
+    let answer = answer.map_err(|error| ControlError::internal(&error))?;
     if status.is_success() {
-        return serde_json::from_slice(&answer).map_err(|error| ApiError::internal(&error));
+        return serde_json::from_slice(&answer).map_err(|error| ControlError::internal(&error));
     }
-    Err(ApiError::Refused { status, message: String::from_utf8_lossy(&answer).into_owned() })
+    Err(ControlError::Refused { status, message: String::from_utf8_lossy(&answer).into_owned() })
 }
 
 #[cfg(test)]

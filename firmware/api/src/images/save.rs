@@ -13,12 +13,12 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bramble_cluster::{Digest, ImageName, chain};
+use bramble_control::{Control, ControlError};
 use futures_util::{StreamExt, stream};
 use tokio_util::io::{ReaderStream, SyncIoBridge};
 
 use super::known::{HELD, KnownImage, find, known};
 use crate::{
-    api::Api,
     error::ApiError,
     forward,
     parameters::{Parameters, parameter},
@@ -34,27 +34,27 @@ type Contents = BTreeMap<String, BTreeSet<String>>;
 
 /// `GET /images/get?names=a&names=b`
 pub(super) async fn several(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     RawQuery(query): RawQuery,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let query = query.unwrap_or_default();
     let pairs = form_urlencoded::parse(query.as_bytes());
     let names = pairs.filter(|(key, _)| key == "names").map(|(_, name)| name.into_owned());
-    save(&api, &parameters, &names.collect::<Vec<_>>()).await
+    save(&control, &parameters, &names.collect::<Vec<_>>()).await.map_err(ApiError)
 }
 
 /// Saves the images that people mean by these names.
 pub(super) async fn save(
-    api: &Arc<Api>,
+    control: &Arc<Control>,
     parameters: &Parameters,
     names: &[String],
-) -> Result<Response, ApiError> {
+) -> Result<Response, ControlError> {
     if names.is_empty() {
-        return Err(ApiError::BadRequest("missing required parameter: names".to_owned()));
+        return Err(ControlError::BadRequest("missing required parameter: names".to_owned()));
     }
-    let images = known(api, parameters).await;
-    let map = api.board.network_map();
+    let images = known(control, parameters).await;
+    let map = control.node.network_map();
     let mut contents = Contents::new();
     let mut wanted: Vec<&KnownImage> = Vec::new();
     for name in names {
@@ -64,29 +64,30 @@ pub(super) async fn save(
         }
     }
     let has_all = |node| wanted.iter().all(|image| image.holders.contains(node));
-    if has_all(&api.cluster.node) {
-        return archive(api, contents);
+    if has_all(&control.cluster.node) {
+        return archive(control, contents);
     }
     let Some(holder) = wanted.iter().flat_map(|image| &image.holders).find(|node| has_all(node))
     else {
         let message = "no node has all of these images: save them one by one".to_owned();
-        return Err(ApiError::Conflict(message));
+        return Err(ControlError::Conflict(message));
     };
-    let contents = serde_json::to_string(&contents).map_err(|error| ApiError::internal(&error))?;
+    let contents =
+        serde_json::to_string(&contents).map_err(|error| ControlError::internal(&error))?;
     let query: String =
         form_urlencoded::Serializer::new(String::new()).append_pair("images", &contents).finish();
     let path = format!("{HELD}/archive?{query}").parse();
-    let path = path.map_err(|_| ApiError::BadRequest("too many image names".to_owned()))?;
-    forward::fetch(api, *holder, path).await
+    let path = path.map_err(|_| ControlError::BadRequest("too many image names".to_owned()))?;
+    forward::fetch(control, *holder, path).await
 }
 
 /// The images that a name means, each with its tags to be saved: by the name of a repository alone all
 /// that it has, by an id none.
 fn meant<'a>(
     images: &'a [KnownImage],
-    found: &Result<&'a KnownImage, ApiError>,
+    found: &Result<&'a KnownImage, ControlError>,
     name: &str,
-) -> Result<Vec<(&'a KnownImage, BTreeSet<String>)>, ApiError> {
+) -> Result<Vec<(&'a KnownImage, BTreeSet<String>)>, ControlError> {
     if let Ok(parsed) = name.parse::<ImageName>() {
         let is_repository = !super::known::is_tagged(name) && parsed.digest().is_none();
         let prefix = format!("{}:", parsed.repository());
@@ -106,27 +107,28 @@ fn meant<'a>(
 
 /// `GET /bramble/images/archive`: what another board was asked for and has not.
 pub(super) async fn for_others(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let contents = parameter(&parameters, "images").unwrap_or_default();
     let contents = serde_json::from_str(contents);
-    archive(&api, contents.map_err(|error| ApiError::BadRequest(chain(&error)))?)
+    archive(&control, contents.map_err(|error| ControlError::BadRequest(chain(&error)))?)
+        .map_err(ApiError)
 }
 
 /// Writes the archive while it is read.
-fn archive(api: &Api, contents: Contents) -> Result<Response, ApiError> {
+fn archive(control: &Control, contents: Contents) -> Result<Response, ControlError> {
     let mut images = BTreeMap::new();
     for (digest, names) in contents {
-        let digest: Digest = digest.parse().map_err(|error| ApiError::internal(&error))?;
-        if api.images.find(digest).is_none() {
-            return Err(ApiError::NoSuchImage { name: digest.to_string() });
+        let digest: Digest = digest.parse().map_err(|error| ControlError::internal(&error))?;
+        if control.images.find(digest).is_none() {
+            return Err(ControlError::NoSuchImage { name: digest.to_string() });
         }
         let names = names.iter().filter_map(|name| name.parse().ok()).collect();
         images.insert(digest, names);
     }
     let (reader, writer) = tokio::io::duplex(PIPE_BYTES);
-    let store = api.images.clone();
+    let store = control.images.clone();
     let saving = bramble_threads::spawn_blocking(move || {
         store.save(&images, BufWriter::with_capacity(PIECE_BYTES, SyncIoBridge::new(writer)))
     });

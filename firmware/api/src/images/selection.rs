@@ -1,13 +1,13 @@
 //! Which images a list or a prune is about: the `filters` of a request.
 
 use bramble_cluster::{ImageName, NetworkMap, Timestamp};
+use bramble_control::{
+    ControlError,
+    filters::{Filters, moment},
+};
 
 use super::known::{KnownImage, find};
-use crate::{
-    error::ApiError,
-    filters::Filters,
-    parameters::{Parameters, moment, parameter},
-};
+use crate::parameters::{Parameters, parameter};
 
 const FILTERS: [&str; 7] = ["reference", "dangling", "label", "label!", "before", "since", "until"];
 
@@ -26,7 +26,7 @@ impl Selection {
         images: &[KnownImage],
         map: &NetworkMap,
         now: Timestamp,
-    ) -> Result<Self, ApiError> {
+    ) -> Result<Self, ControlError> {
         let filters = Filters::parse(parameter(parameters, "filters"), &FILTERS)?;
         filters.check_words("dangling", &["true", "false", "1", "0"])?;
         let built = |key| {

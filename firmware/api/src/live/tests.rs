@@ -1,5 +1,6 @@
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
+use bramble_control::live;
 use serde_json::{Value, json};
 
 use crate::fixture::{World, node_id};
@@ -34,11 +35,15 @@ async fn who_looks_is_told_everything_once_and_then_what_changes() {
 #[tokio::test]
 async fn nothing_is_drawn_once_nobody_looks() {
     let world = World::new(1);
-    let api = world.api(1);
-    let viewing = super::join(&api);
-    assert!(std::sync::Arc::ptr_eq(&viewing, &super::join(&api)), "all look at one");
-    let mut pictures = viewing.pictures.clone();
-    drop(viewing);
-    let ended = async { while pictures.changed().await.is_ok() {} };
+    let control = world.control(1);
+    let idle = Arc::strong_count(&control);
+    let viewers = [live::follow(&control), live::follow(&control)];
+    assert_eq!(Arc::strong_count(&control), idle + 1, "one task renders for both");
+    drop(viewers);
+    let ended = async {
+        while Arc::strong_count(&control) > idle {
+            tokio::task::yield_now().await;
+        }
+    };
     tokio::time::timeout(Duration::from_secs(30), ended).await.expect("it ended");
 }

@@ -8,6 +8,7 @@ use std::{
 use axum::{body::Bytes, http::StatusCode};
 use bramble_cluster::{NodeId, NodeState, TaskId};
 use bramble_containers::{LogError, LogQuery};
+use bramble_control::{Control, ControlError};
 use bramble_threads::JoinSet;
 use futures_util::{StreamExt, future, stream};
 use tokio::sync::mpsc;
@@ -18,7 +19,7 @@ use super::{
     relay,
     source::{Source, Subject},
 };
-use crate::{api::Api, error::ApiError, forward};
+use crate::forward;
 
 /// Entries that may wait for their merger.
 const WAITING: usize = 256;
@@ -50,16 +51,16 @@ impl Batch {
 
 /// What is there now, the oldest line first.
 pub(super) async fn once(
-    api: &Arc<Api>,
+    control: &Arc<Control>,
     subject: Subject,
     style: Style,
     query: LogQuery,
     frames: mpsc::Sender<Bytes>,
 ) {
     let sources: BTreeMap<TaskId, Source> =
-        subject.sources(&api.cluster.state()).into_iter().map(|it| (it.task, it)).collect();
+        subject.sources(&control.cluster.state()).into_iter().map(|it| (it.task, it)).collect();
     let batches = Batch::of(sources.values().copied());
-    let opened = future::join_all(batches.iter().map(|batch| open(api, batch, query))).await;
+    let opened = future::join_all(batches.iter().map(|batch| open(control, batch, query))).await;
     let mut problems = BTreeSet::new();
     let mut streams = Vec::new();
     for stream in opened {
@@ -101,29 +102,29 @@ pub(super) async fn once(
 enum News {
     Entry(Entry),
     Changed,
-    ReaderEnded(Batch, Result<(), ApiError>),
+    ReaderEnded(Batch, Result<(), ControlError>),
     Over,
 }
 
 /// What is there now and what comes, also from tasks that start later. A board that was lost is
 /// read on from where it was, when it is back.
 pub(super) async fn follow(
-    api: &Arc<Api>,
+    control: &Arc<Control>,
     subject: Subject,
     style: Style,
     query: LogQuery,
     frames: mpsc::Sender<Bytes>,
 ) {
-    let mut states = api.cluster.states.clone();
+    let mut states = control.cluster.states.clone();
     let (entries, mut received) = mpsc::channel::<Entry>(WAITING);
     let mut readers = JoinSet::new();
     let mut progress = Progress::default();
     loop {
         let state = Arc::clone(&states.borrow_and_update());
         for (batch, query) in progress.begin(subject.sources(&state), query) {
-            let (api, entries) = (Arc::clone(api), entries.clone());
+            let (control, entries) = (Arc::clone(control), entries.clone());
             readers.spawn(async move {
-                let ended = read(&api, &batch, query, &entries).await;
+                let ended = read(&control, &batch, query, &entries).await;
                 (batch, ended)
             });
         }
@@ -204,12 +205,12 @@ impl Progress {
 
 /// Passes on what a board says until it has no more to say.
 async fn read(
-    api: &Arc<Api>,
+    control: &Arc<Control>,
     batch: &Batch,
     query: LogQuery,
     entries: &mpsc::Sender<Entry>,
-) -> Result<(), ApiError> {
-    let mut log = open(api, batch, query).await?;
+) -> Result<(), ControlError> {
+    let mut log = open(control, batch, query).await?;
     while let Some(entry) = log.next().await {
         if entries.send(entry?).await.is_err() {
             return Ok(());
@@ -219,46 +220,50 @@ async fn read(
 }
 
 /// Opens the logs of tasks, wherever they are.
-async fn open(api: &Arc<Api>, batch: &Batch, query: LogQuery) -> Result<Entries, ApiError> {
-    if batch.node == api.cluster.node {
-        return of_this_board(api, &batch.tasks, query);
+async fn open(
+    control: &Arc<Control>,
+    batch: &Batch,
+    query: LogQuery,
+) -> Result<Entries, ControlError> {
+    if batch.node == control.cluster.node {
+        return of_this_board(control, &batch.tasks, query);
     }
-    let state = api.cluster.state();
+    let state = control.cluster.state();
     let node = state.node(batch.node);
     if node.is_none_or(|node| node.status.state == NodeState::Down) {
         let hostname = node.map(|node| node.description.hostname.clone());
         let name = hostname.unwrap_or_else(|| batch.node.to_string());
-        return Err(ApiError::Unavailable(format!("node {name} is not available")));
+        return Err(ControlError::Unavailable(format!("node {name} is not available")));
     }
-    let response = forward::fetch(api, batch.node, uri(batch, query)?).await?;
+    let response = forward::fetch(control, batch.node, uri(batch, query)?).await?;
     match response.status() {
         StatusCode::OK => Ok(relay::entries(response.into_body())),
-        status => Err(ApiError::Unavailable(format!("node {} returned {status}", batch.node))),
+        status => Err(ControlError::Unavailable(format!("node {} returned {status}", batch.node))),
     }
 }
 
 /// The logs of tasks of this board. That it has none of a task (any more) is no error.
 pub(super) fn of_this_board(
-    api: &Api,
+    control: &Control,
     tasks: &[TaskId],
     query: LogQuery,
-) -> Result<Entries, ApiError> {
+) -> Result<Entries, ControlError> {
     let mut streams: Vec<Entries> = Vec::new();
     for task in tasks.iter().copied() {
-        let log = match api.containers.log(task, query) {
+        let log = match control.containers.log(task, query) {
             Err(LogError::NotFound { .. }) => continue,
-            log => log.map_err(|error| ApiError::internal(&error))?,
+            log => log.map_err(|error| ControlError::internal(&error))?,
         };
         let entries = log.map(move |entry| match entry {
             Ok(entry) => Ok((task, entry)),
-            Err(error) => Err(ApiError::internal(&error)),
+            Err(error) => Err(ControlError::internal(&error)),
         });
         streams.push(entries.boxed());
     }
     Ok(if query.follow { stream::select_all(streams).boxed() } else { by_time(streams).boxed() })
 }
 
-fn uri(batch: &Batch, query: LogQuery) -> Result<axum::http::Uri, ApiError> {
+fn uri(batch: &Batch, query: LogQuery) -> Result<axum::http::Uri, ControlError> {
     let tasks: Vec<String> = batch.tasks.iter().map(ToString::to_string).collect();
     let mut path = format!("/bramble/log?tasks={}", tasks.join(","));
     if query.follow {
@@ -274,5 +279,5 @@ fn uri(batch: &Batch, query: LogQuery) -> Result<axum::http::Uri, ApiError> {
             path.push_str(&format!("&{name}={seconds}.{rest:09}"));
         }
     }
-    path.parse().map_err(|_| ApiError::Internal(format!("no such path: {path}")))
+    path.parse().map_err(|_| ControlError::Internal(format!("no such path: {path}")))
 }

@@ -3,12 +3,10 @@
 use bramble_api_types::frames::{Channel, frame};
 use bramble_cluster::TaskId;
 use bramble_containers::{LogEntry, LogStream};
+use bramble_control::ControlError;
 
 use super::source::Source;
-use crate::{
-    error::ApiError,
-    parameters::{Parameters, flag},
-};
+use crate::parameters::{Parameters, flag};
 
 /// Bytes of the task's id before a line, between boards.
 const TASK_BYTES: usize = 16;
@@ -32,7 +30,7 @@ pub(crate) struct Style {
 
 impl Style {
     /// Reads a request's parameters.
-    pub(crate) fn parse(parameters: &Parameters, is_raw: bool) -> Result<Self, ApiError> {
+    pub(crate) fn parse(parameters: &Parameters, is_raw: bool) -> Result<Self, ControlError> {
         let style = Self {
             has_output: flag(parameters, "stdout"),
             has_errors: flag(parameters, "stderr"),
@@ -42,7 +40,7 @@ impl Style {
         };
         if !style.has_output && !style.has_errors {
             let message = "Bad parameters: you must choose at least one stream (stdout, stderr)";
-            return Err(ApiError::BadRequest(message.to_owned()));
+            return Err(ControlError::BadRequest(message.to_owned()));
         }
         Ok(style)
     }
@@ -143,7 +141,7 @@ mod tests {
 
     use super::*;
 
-    fn style(names: &[&str], is_raw: bool) -> Result<Style, ApiError> {
+    fn style(names: &[&str], is_raw: bool) -> Result<Style, ControlError> {
         let pair = |name: &&str| ((*name).to_owned(), "1".to_owned());
         Style::parse(&Query(names.iter().map(pair).collect::<BTreeMap<_, _>>()), is_raw)
     }

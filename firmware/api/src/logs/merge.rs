@@ -4,21 +4,20 @@ use std::{cmp::Reverse, collections::BinaryHeap};
 
 use bramble_cluster::TaskId;
 use bramble_containers::LogEntry;
+use bramble_control::ControlError;
 use futures_util::{
     Stream, StreamExt,
     stream::{self, BoxStream},
 };
 
-use crate::error::ApiError;
-
 /// What was written, and by whom.
 pub(super) type Entry = (TaskId, LogEntry);
 
 /// What one or more tasks wrote.
-pub(super) type Entries = BoxStream<'static, Result<Entry, ApiError>>;
+pub(super) type Entries = BoxStream<'static, Result<Entry, ControlError>>;
 
 /// The streams' lines, the oldest first, given that each is in order. An error comes at once.
-pub(super) fn by_time(streams: Vec<Entries>) -> impl Stream<Item = Result<Entry, ApiError>> {
+pub(super) fn by_time(streams: Vec<Entries>) -> impl Stream<Item = Result<Entry, ControlError>> {
     let heads = streams.iter().map(|_| None).collect();
     let unread = (0..streams.len()).collect();
     let merge = Merge { streams, heads, order: BinaryHeap::new(), unread };
@@ -31,7 +30,7 @@ pub(super) fn by_time(streams: Vec<Entries>) -> impl Stream<Item = Result<Entry,
 struct Merge {
     streams: Vec<Entries>,
     /// The next line of each stream that has one.
-    heads: Vec<Option<Result<Entry, ApiError>>>,
+    heads: Vec<Option<Result<Entry, ControlError>>>,
     /// The times of the heads, and whose they are.
     order: BinaryHeap<Reverse<(u64, usize)>>,
     /// The streams whose head was taken.
@@ -39,7 +38,7 @@ struct Merge {
 }
 
 impl Merge {
-    async fn next(&mut self) -> Option<Result<Entry, ApiError>> {
+    async fn next(&mut self) -> Option<Result<Entry, ControlError>> {
         while let Some(index) = self.unread.pop() {
             if let Some(entry) = self.streams[index].next().await {
                 let at = entry.as_ref().map_or(0, |(_, entry)| entry.at_nanoseconds);
@@ -70,7 +69,7 @@ mod tests {
 
     #[tokio::test]
     async fn lines_come_by_time_and_errors_at_once() {
-        let broken = stream::iter([Err(ApiError::Unavailable("gone".to_owned()))]).boxed();
+        let broken = stream::iter([Err(ControlError::Unavailable("gone".to_owned()))]).boxed();
         let streams = vec![entries(1, &[1, 4, 6]), entries(2, &[]), broken, entries(3, &[2, 3, 9])];
         let merged: Vec<_> = by_time(streams).collect().await;
         let times: Vec<_> = merged

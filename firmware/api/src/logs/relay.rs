@@ -2,13 +2,13 @@
 
 use axum::body::{Body, BodyDataStream};
 use bramble_api_types::frames::{Channel, HEADER_BYTES, Header};
+use bramble_control::ControlError;
 use futures_util::{StreamExt, stream};
 
 use super::{
     line::received,
     merge::{Entries, Entry},
 };
-use crate::error::ApiError;
 
 /// Bytes of a frame from another board at most; a board cuts longer lines.
 const FRAME_BYTES: usize = 1 << 20;
@@ -23,7 +23,7 @@ pub(super) fn entries(body: Body) -> Entries {
             Ok(Some(entry)) => Some((Ok(entry), Some(relay))),
             Err(reason) => {
                 let message = format!("log stream interrupted: {reason}");
-                Some((Err(ApiError::Unavailable(message)), None))
+                Some((Err(ControlError::Unavailable(message)), None))
             }
         }
     })
@@ -91,7 +91,7 @@ mod tests {
         LogEntry { at_nanoseconds, stream, line, is_partial: false }
     }
 
-    async fn read(bytes: &[u8], piece: usize) -> Vec<Result<Entry, ApiError>> {
+    async fn read(bytes: &[u8], piece: usize) -> Vec<Result<Entry, ControlError>> {
         let pieces: Vec<_> =
             bytes.chunks(piece).map(|piece| Ok::<_, Infallible>(piece.to_vec())).collect();
         entries(Body::from_stream(stream::iter(pieces))).collect().await
@@ -117,7 +117,7 @@ mod tests {
             [&engine[..], &short, b"garbage, of course", &whole[..20], &[1, 0, 0, 0, 255, 0, 0, 0]]
         {
             let read = read(bytes, 64).await;
-            assert!(matches!(read.as_slice(), [Err(ApiError::Unavailable(_))]), "{read:?}");
+            assert!(matches!(read.as_slice(), [Err(ControlError::Unavailable(_))]), "{read:?}");
         }
     }
 }

@@ -8,19 +8,20 @@ use bramble_api_types::words::word;
 use bramble_cluster::{
     ClusterState, DesiredState, DocumentKind, Metric, NodeState, TaskState, whole,
 };
+use bramble_control::Control;
 use bramble_manager::Leadership;
 
-use crate::{api::Api, containers};
+use crate::containers;
 
 /// The board as a member, and the consensus as it sees it.
-pub(super) fn of_member(api: &Api) -> Vec<Metric> {
-    let (facts, node) = (api.board.facts(), api.cluster.node.to_string());
+pub(super) fn of_member(control: &Control) -> Vec<Metric> {
+    let (facts, node) = (control.node.facts(), control.cluster.node.to_string());
     let description = &facts.description;
     let hostname = description.hostname.as_str();
-    let cluster = api.cluster.state().cluster().map(|cluster| cluster.id.to_string());
+    let cluster = control.cluster.state().cluster().map(|cluster| cluster.id.to_string());
     let cluster = cluster.unwrap_or_default();
     let resources = description.resources;
-    let (running, paused, stopped) = containers::count(api);
+    let (running, paused, stopped) = containers::count(control);
     let mut states = Metric::gauge(
         "engine_daemon_container_states_containers",
         "Containers on this node by state.",
@@ -57,12 +58,12 @@ pub(super) fn of_member(api: &Api) -> Vec<Metric> {
         Metric::gauge("engine_daemon_engine_memory_bytes", "Total memory in bytes.")
             .with(&[], whole(resources.memory_bytes)),
     ];
-    metrics.extend(of_consensus(api, &api.cluster.leadership.borrow()));
+    metrics.extend(of_consensus(control, &control.cluster.leadership.borrow()));
     metrics
 }
 
-fn of_consensus(api: &Api, leadership: &Leadership) -> Vec<Metric> {
-    let is_manager = leadership.is_voter(api.cluster.node);
+fn of_consensus(control: &Control, leadership: &Leadership) -> Vec<Metric> {
+    let is_manager = leadership.is_voter(control.cluster.node);
     let claim = |is_so: bool| f64::from(u8::from(is_so));
     let mut metrics = vec![
         Metric::gauge("swarm_node_manager", "Whether this node is a manager.")
@@ -84,7 +85,7 @@ fn of_consensus(api: &Api, leadership: &Leadership) -> Vec<Metric> {
             Metric::gauge("bramble_raft_state_age_seconds", "Maximum age of this node's state.")
                 .with(&[], age),
             Metric::counter("bramble_raft_applied_entries_total", "Applied Raft log entries.")
-                .with(&[], whole(api.cluster.state().version().0)),
+                .with(&[], whole(control.cluster.state().version().0)),
         ]);
     }
     metrics

@@ -5,10 +5,10 @@ use bramble_cluster::{
     Availability, ClusterState, Command, Digest, NodeDescription, NodeId, NodeState, NodeStatus,
     Platform, Role, Timestamp, Version,
 };
+use bramble_control::nodes::shown;
 use bramble_manager::Leadership;
 use serde_json::{Value, json};
 
-use super::shown;
 use crate::fixture::{World, node, node_id};
 
 #[tokio::test]

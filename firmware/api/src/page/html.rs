@@ -1,8 +1,7 @@
 //! The words of the page.
 
-use serde_json::Value;
-
-use crate::owner::Situation;
+use bramble_api_types::{node::Node, service::Service};
+use bramble_control::admin::PasswordStatus;
 
 const HEAD: &str = r#"<!doctype html>
 <html lang="en">
@@ -28,7 +27,7 @@ pub(super) struct View<'a> {
     /// What went wrong with the form that was sent.
     pub(super) error: Option<String>,
     /// What to ask for, or why nobody can tell.
-    pub(super) situation: Result<Situation, String>,
+    pub(super) situation: Result<PasswordStatus, String>,
 }
 
 /// The whole page.
@@ -36,8 +35,8 @@ pub(super) fn page(view: &View<'_>) -> String {
     let error = view.error.as_deref().map(|error| notice("The request failed", error));
     let has_owner = view.situation.as_ref().is_ok_and(|it| it.has_password);
     let form = match &view.situation {
-        Ok(Situation { has_password: true, .. }) => DOWNLOAD.to_owned() + &commands(view),
-        Ok(Situation { is_first_visit: true, .. }) => CHOOSE.to_owned(),
+        Ok(PasswordStatus { has_password: true, .. }) => DOWNLOAD.to_owned() + &commands(view),
+        Ok(PasswordStatus { is_first_visit: true, .. }) => CHOOSE.to_owned(),
         Ok(_) => LATE.to_owned(),
         Err(error) => notice("The cluster is not responding", error),
     };
@@ -61,45 +60,38 @@ If they differ, the connection may be intercepted: do not enter your password.</
 }
 
 /// The cluster, by what the API lists of nodes and services.
-pub(super) fn tables(nodes: &[Value], services: &[Value]) -> String {
-    let boards = table(
-        nodes,
+pub(super) fn tables(nodes: &[Node], services: &[Service]) -> String {
+    let boards = nodes.iter().map(|node| {
+        let warnings = node.description.engine.labels.get(bramble_cluster::PROBLEMS_LABEL);
+        let hostname = node.description.hostname.clone();
         [
-            ("Node", "/Description/Hostname"),
-            ("State", "/Status/State"),
-            ("Role", "/Spec/Role"),
-            ("Problems", "/Description/Engine/Labels/board.problems"),
-        ],
-    );
-    let services = table(
-        services,
-        [
-            ("Service", "/Spec/Name"),
-            ("Running", "/ServiceStatus/RunningTasks"),
-            ("Wanted", "/ServiceStatus/DesiredTasks"),
-            ("Update", "/UpdateStatus/Message"),
-        ],
-    );
+            hostname,
+            node.status.state.clone(),
+            node.spec.role.clone(),
+            warnings.cloned().unwrap_or_default(),
+        ]
+    });
+    let boards = table(["Node", "State", "Role", "Problems"], boards);
+    let services = services.iter().map(|service| {
+        let counts =
+            service.service_status.iter().flat_map(|it| [it.running_tasks, it.desired_tasks]);
+        let mut counts = counts.map(|count| count.to_string());
+        let update = service.update_status.as_ref().map(|update| update.message.clone());
+        [Some(service.spec.name.clone()), counts.next(), counts.next(), update]
+            .map(Option::unwrap_or_default)
+    });
+    let services = table(["Service", "Running", "Wanted", "Update"], services);
     format!(
         "{HEAD}<h1>Bramble</h1>\n<h2>Boards</h2>\n{boards}<h2>Services</h2>\n{services}</main>\n</body>\n</html>\n"
     )
 }
 
-/// Each column is a title, and where its text is in an object.
-fn table(objects: &[Value], columns: [(&str, &str); 4]) -> String {
-    let cell = |object: &Value, place| match object.pointer(place) {
-        Some(Value::String(text)) => escaped(text),
-        Some(Value::Number(number)) => number.to_string(),
-        _ => String::new(),
-    };
-    let row = |it| format!("<tr><td>{}\n", columns.map(|(_, place)| cell(it, place)).join("<td>"));
-    let mut rows: Vec<String> = objects.iter().map(row).collect();
+fn table(titles: [&str; 4], rows: impl Iterator<Item = [String; 4]>) -> String {
+    let row =
+        |cells: [String; 4]| format!("<tr><td>{}\n", cells.map(|it| escaped(&it)).join("<td>"));
+    let mut rows: Vec<String> = rows.map(row).collect();
     rows.sort();
-    format!(
-        "<table>\n<tr><th>{}\n{}</table>\n",
-        columns.map(|(title, _)| title).join("<th>"),
-        rows.concat()
-    )
+    format!("<table>\n<tr><th>{}\n{}</table>\n", titles.join("<th>"), rows.concat())
 }
 
 /// The dashboard's script takes it over, where scripts run.

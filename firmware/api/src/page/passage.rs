@@ -11,6 +11,7 @@ use axum::{
     http::{HeaderMap, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
+use bramble_control::{ControlError, admin::Attempt, peer::FORWARDED, random::random};
 use futures_util::StreamExt;
 use serde_json::json;
 use tower::ServiceExt;
@@ -20,10 +21,7 @@ use crate::{
     access::token,
     connections::{Client, Hold},
     error::ApiError,
-    forward::FORWARDED,
     metrics::Prefix,
-    owner::Attempt,
-    random::random,
     remote::restrict,
 };
 
@@ -60,7 +58,7 @@ pub(super) async fn pass(State(page): State<Page>, mut request: Request) -> Resp
     let Some((is_read_only, token)) = token.and_then(|it| Some((page.right_of(&it)?, it))) else {
         let message = "this session has ended: sign in again".to_owned();
         let status = StatusCode::UNAUTHORIZED;
-        return ApiError::Refused { status, message }.into_response();
+        return ApiError(ControlError::Refused { status, message }).into_response();
     };
     *request.uri_mut() = uri;
     request.extensions_mut().insert(Prefix(PREFIX));
@@ -106,7 +104,7 @@ fn take_token(headers: &mut HeaderMap) -> Option<String> {
 impl Page {
     /// Whether a token may only read; `None` if it may nothing.
     fn right_of(&self, token: &str) -> Option<bool> {
-        let (map, now) = (self.board.board.network_map(), (self.board.cluster.now)());
-        Some(token::find(&map.accesses, token, now)?.is_read_only)
+        let (map, now) = (self.board.node.network_map(), (self.board.cluster.now)());
+        Some(bramble_control::credentials::find(&map.accesses, token, now)?.is_read_only)
     }
 }

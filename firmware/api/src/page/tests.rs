@@ -58,7 +58,8 @@ impl Visit {
             .with_no_client_auth();
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
-        let router = page(world.api(board), world.router(board), certificate.fingerprint(), 2_376);
+        let router =
+            page(world.control(board), world.router(board), certificate.fingerprint(), 2_376);
         let connections = Connections::default();
         let serving =
             serve_tls(listener, certificate.config(), connections, router, |ip| ip != SHUT_OUT);

@@ -7,6 +7,7 @@ use axum::{
     http::{HeaderMap, StatusCode, header},
     response::{IntoResponse, Response},
 };
+use bramble_control::Control;
 use bramble_images::{BlobError, ContentDigest};
 use tokio::io::AsyncReadExt;
 use tokio_util::io::ReaderStream;
@@ -15,7 +16,6 @@ use super::{
     CONTENT_DIGEST,
     refusal::{Code, Refusal},
 };
-use crate::api::Api;
 
 /// Bytes that are read and sent at a time.
 const PIECE_BYTES: usize = 128 * 1_024;
@@ -32,11 +32,11 @@ enum Range {
 
 /// `GET …/blobs/<digest>`, of this board alone.
 pub(super) async fn give(
-    api: &Arc<Api>,
+    control: &Arc<Control>,
     digest: &ContentDigest,
     headers: &HeaderMap,
 ) -> Result<Response, Refusal> {
-    let (_, size) = match api.images.open_blob(digest, 0).await {
+    let (_, size) = match control.images.open_blob(digest, 0).await {
         Err(BlobError::Missing { .. }) => {
             return Err(Refusal::new(Code::BlobUnknown, format!("{digest} not found")));
         }
@@ -54,7 +54,7 @@ pub(super) async fn give(
             return Ok((StatusCode::RANGE_NOT_SATISFIABLE, range).into_response());
         }
     };
-    let (file, _) = api.images.open_blob(digest, begin).await?;
+    let (file, _) = control.images.open_blob(digest, begin).await?;
     let pieces = tokio::fs::File::from_std(file).take(length);
     let body = Body::from_stream(ReaderStream::with_capacity(pieces, PIECE_BYTES));
     let headers = [

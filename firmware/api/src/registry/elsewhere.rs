@@ -8,16 +8,16 @@ use axum::{
     response::Response,
 };
 use bramble_cluster::NodeId;
+use bramble_control::{
+    Control,
+    peer::{FORWARDED, others},
+};
 use bramble_images::ContentDigest;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use super::NAMED_AT;
-use crate::{
-    api::Api,
-    forward::{self, FORWARDED},
-    others::others,
-};
+use crate::forward;
 
 /// How long a board may take to say what it has.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -28,12 +28,12 @@ pub(super) fn is_between_boards(headers: &HeaderMap) -> bool {
 }
 
 /// The answer of the first of the other boards that has what a request is about.
-pub(super) async fn from_another(api: &Api, parts: &Parts) -> Option<Response> {
+pub(super) async fn from_another(control: &Control, parts: &Parts) -> Option<Response> {
     if is_between_boards(&parts.headers) {
         return None;
     }
-    for node in others(api) {
-        if let Some(answer) = from(api, node, parts).await {
+    for node in others(control) {
+        if let Some(answer) = from(control, node, parts).await {
             return Some(answer);
         }
     }
@@ -41,30 +41,30 @@ pub(super) async fn from_another(api: &Api, parts: &Parts) -> Option<Response> {
 }
 
 /// A board's answer, if it has what the request is about.
-pub(super) async fn from(api: &Api, node: NodeId, parts: &Parts) -> Option<Response> {
-    let asked = forward::forward(api, node, parts, Body::empty(), std::future::pending());
+pub(super) async fn from(control: &Control, node: NodeId, parts: &Parts) -> Option<Response> {
+    let asked = forward::forward(control, node, parts, Body::empty(), std::future::pending());
     let answer = timeout(PATIENCE, asked).await.ok()?.ok()?;
     (answer.status().is_success() || answer.status() == StatusCode::RANGE_NOT_SATISFIABLE)
         .then_some(answer)
 }
 
 /// What the other boards answer to the same request; those that do not are left out.
-pub(super) async fn from_all(api: &Api, parts: &Parts) -> Vec<(NodeId, Response)> {
+pub(super) async fn from_all(control: &Control, parts: &Parts) -> Vec<(NodeId, Response)> {
     if is_between_boards(&parts.headers) {
         return Vec::new();
     }
-    let asked = others(api).into_iter().map(|node| async move {
-        let asked = forward::forward(api, node, parts, Body::empty(), std::future::pending());
+    let asked = others(control).into_iter().map(|node| async move {
+        let asked = forward::forward(control, node, parts, Body::empty(), std::future::pending());
         Some((node, timeout(PATIENCE, asked).await.ok()?.ok()?))
     });
     join_all(asked).await.into_iter().flatten().collect()
 }
 
 /// The board where a tag was given last, and when that was.
-pub(super) async fn newest(api: &Api, parts: &Parts) -> Option<(u64, NodeId)> {
+pub(super) async fn newest(control: &Control, parts: &Parts) -> Option<(u64, NodeId)> {
     let mut look = parts.clone();
     look.method = Method::HEAD;
-    let answers = from_all(api, &look).await;
+    let answers = from_all(control, &look).await;
     let answers = answers.iter().filter(|(_, answer)| answer.status().is_success());
     let named = answers.filter_map(|(node, answer)| {
         let at = answer.headers().get(NAMED_AT)?.to_str().ok()?.parse().ok()?;
@@ -74,12 +74,12 @@ pub(super) async fn newest(api: &Api, parts: &Parts) -> Option<(u64, NodeId)> {
 }
 
 /// Brings a blob here that another board has; whether it is here then.
-pub(super) async fn bring(api: &Api, repository: &str, digest: &ContentDigest) -> bool {
+pub(super) async fn bring(control: &Control, repository: &str, digest: &ContentDigest) -> bool {
     let path = format!("/v2/{repository}/blobs/{digest}");
     let request = axum::http::Request::get(path).header(header::HOST, "bramble").body(());
     let Ok((parts, ())) = request.map(axum::http::Request::into_parts) else { return false };
-    let Some(answer) = from_another(api, &parts).await else { return false };
-    let Ok(mut upload) = api.images.begin_upload().await else { return false };
+    let Some(answer) = from_another(control, &parts).await else { return false };
+    let Ok(mut upload) = control.images.begin_upload().await else { return false };
     let mut pieces = answer.into_body().into_data_stream();
     while let Some(piece) = futures_util::StreamExt::next(&mut pieces).await {
         let Ok(piece) = piece else { return false };
@@ -88,5 +88,5 @@ pub(super) async fn bring(api: &Api, repository: &str, digest: &ContentDigest) -
             Err(_) => return false,
         }
     }
-    api.images.end_upload(upload, digest.clone()).await.is_ok()
+    control.images.end_upload(upload, digest.clone()).await.is_ok()
 }

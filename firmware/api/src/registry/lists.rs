@@ -7,6 +7,7 @@ use axum::{
     http::{HeaderName, HeaderValue, header, request::Parts},
     response::{IntoResponse, Response},
 };
+use bramble_control::{Control, peer::JSON_BYTES};
 use bramble_images::{ContentDigest, Referrer};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -14,11 +15,7 @@ use super::{
     elsewhere::from_all,
     refusal::{Code, Refusal},
 };
-use crate::{
-    api::Api,
-    body::JSON_BYTES,
-    parameters::{Parameters, parameter},
-};
+use crate::parameters::{Parameters, parameter};
 
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 /// Names the filters that a list was narrowed by.
@@ -45,12 +42,12 @@ struct Referrers {
 
 /// `GET …/tags/list`
 pub(super) async fn tags(
-    api: &Arc<Api>,
+    control: &Arc<Control>,
     repository: &str,
     parts: &Parts,
 ) -> Result<Response, Refusal> {
-    let mut all = api.images.tags(repository);
-    for Tags { tags, .. } in others::<Tags>(api, parts).await {
+    let mut all = control.images.tags(repository);
+    for Tags { tags, .. } in others::<Tags>(control, parts).await {
         all.extend(tags);
     }
     let (tags, next) = page(all, parts)?;
@@ -59,9 +56,9 @@ pub(super) async fn tags(
 }
 
 /// `GET /v2/_catalog`
-pub(super) async fn catalog(api: &Arc<Api>, parts: &Parts) -> Result<Response, Refusal> {
-    let mut all = api.images.repositories();
-    for Catalog { repositories } in others::<Catalog>(api, parts).await {
+pub(super) async fn catalog(control: &Arc<Control>, parts: &Parts) -> Result<Response, Refusal> {
+    let mut all = control.images.repositories();
+    for Catalog { repositories } in others::<Catalog>(control, parts).await {
         all.extend(repositories);
     }
     let (repositories, next) = page(all, parts)?;
@@ -71,15 +68,15 @@ pub(super) async fn catalog(api: &Arc<Api>, parts: &Parts) -> Result<Response, R
 
 /// `GET …/referrers/<digest>`
 pub(super) async fn referrers(
-    api: &Arc<Api>,
+    control: &Arc<Control>,
     repository: &str,
     subject: &str,
     parts: &Parts,
 ) -> Result<Response, Refusal> {
     let digest = subject.parse::<ContentDigest>();
     digest.map_err(|error| Refusal::new(Code::DigestInvalid, error))?;
-    let mut manifests = api.images.referrers(repository, subject).await;
-    for referrers in others::<Referrers>(api, parts).await {
+    let mut manifests = control.images.referrers(repository, subject).await;
+    for referrers in others::<Referrers>(control, parts).await {
         manifests.extend(referrers.manifests);
     }
     manifests.sort_by(|one, other| one.digest.cmp(&other.digest));
@@ -99,14 +96,14 @@ pub(super) async fn referrers(
 }
 
 /// The same list of the other boards.
-async fn others<T: DeserializeOwned>(api: &Api, parts: &Parts) -> Vec<T> {
+async fn others<T: DeserializeOwned>(control: &Control, parts: &Parts) -> Vec<T> {
     let mut lists = Vec::new();
     let mut whole = parts.clone();
     // All of each: what is a page of one is none of all.
     if let Ok(path) = parts.uri.path().parse() {
         whole.uri = path;
     }
-    for (_, answer) in from_all(api, &whole).await {
+    for (_, answer) in from_all(control, &whole).await {
         let answer = axum::body::to_bytes(answer.into_body(), 2 * JSON_BYTES).await;
         lists.extend(answer.ok().and_then(|answer| serde_json::from_slice(&answer).ok()));
     }

@@ -7,6 +7,7 @@ use axum::{
     http::{HeaderName, HeaderValue, StatusCode, header, request::Parts},
     response::{IntoResponse, Response},
 };
+use bramble_control::Control;
 use bramble_images::{ContentDigest, FoundManifest, PushManifestError, PushedManifest};
 
 use super::{
@@ -14,7 +15,6 @@ use super::{
     elsewhere::{bring, from, from_all, from_another, newest},
     refusal::{Code, Refusal},
 };
-use crate::api::Api;
 
 /// Bytes of a manifest, at most: what every registry takes.
 const MANIFEST_BYTES: usize = 4 << 20;
@@ -25,17 +25,18 @@ const TAG: HeaderName = HeaderName::from_static("oci-tag");
 
 /// `GET …/manifests/<tag or digest>`, from the board where the tag was given last.
 pub(super) async fn give(
-    api: &Arc<Api>,
+    control: &Arc<Control>,
     repository: &str,
     reference: &str,
     parts: &Parts,
 ) -> Result<Response, Refusal> {
-    let found = api.images.manifest(repository, reference).await?;
+    let found = control.images.manifest(repository, reference).await?;
     if reference.parse::<ContentDigest>().is_err() {
         let here = found.as_ref().map(|found| found.named_at.as_millis());
-        let newest = newest(api, parts).await.filter(|(at, _)| here.is_none_or(|here| *at > here));
+        let newest =
+            newest(control, parts).await.filter(|(at, _)| here.is_none_or(|here| *at > here));
         if let Some((_, node)) = newest
-            && let Some(answer) = from(api, node, parts).await
+            && let Some(answer) = from(control, node, parts).await
         {
             return Ok(answer);
         }
@@ -45,7 +46,7 @@ pub(super) async fn give(
     }
     let unknown =
         || Refusal::new(Code::ManifestUnknown, format!("{repository}:{reference} not found"));
-    from_another(api, parts).await.ok_or_else(unknown)
+    from_another(control, parts).await.ok_or_else(unknown)
 }
 
 pub(super) fn answer(found: FoundManifest) -> Response {
@@ -60,7 +61,7 @@ pub(super) fn answer(found: FoundManifest) -> Response {
 
 /// `PUT …/manifests/<tag or digest>`
 pub(super) async fn take(
-    api: &Arc<Api>,
+    control: &Arc<Control>,
     repository: &str,
     reference: &str,
     parts: &Parts,
@@ -83,20 +84,20 @@ pub(super) async fn take(
         }
         None => vec![reference.to_owned()],
     };
-    let push = || api.images.push_manifest(repository, &tags, digest.clone(), bytes.to_vec());
+    let push = || control.images.push_manifest(repository, &tags, digest.clone(), bytes.to_vec());
     let mut pushed = push().await;
     if let Err(PushManifestError::Missing { blobs }) = &pushed {
         // The client did not send them because another board has them.
         let mut is_all_here = true;
         for blob in blobs {
-            is_all_here = is_all_here && bring(api, repository, blob).await;
+            is_all_here = is_all_here && bring(control, repository, blob).await;
         }
         if is_all_here {
             pushed = push().await;
         }
     }
     let PushedManifest { digest, subject, flaw } = pushed?;
-    api.board.images_listed().await;
+    control.node.images_listed().await;
     let location = format!("/v2/{repository}/manifests/{digest}");
     let headers = [(header::LOCATION, location), (CONTENT_DIGEST, digest.to_string())];
     let mut response = (StatusCode::CREATED, headers).into_response();
@@ -120,13 +121,13 @@ pub(super) async fn take(
 
 /// `DELETE …/manifests/<tag or digest>`, on all boards.
 pub(super) async fn take_out(
-    api: &Arc<Api>,
+    control: &Arc<Control>,
     repository: &str,
     reference: &str,
     parts: &Parts,
 ) -> Result<Response, Refusal> {
-    let mut was_there = api.images.unlist(repository, reference).await?;
-    for (node, answer) in from_all(api, parts).await {
+    let mut was_there = control.images.unlist(repository, reference).await?;
+    for (node, answer) in from_all(control, parts).await {
         was_there |= answer.status().is_success();
         if !answer.status().is_success() && answer.status() != StatusCode::NOT_FOUND {
             tracing::warn!(%node, repository, reference, "failed to delete a manifest on a node");
@@ -136,6 +137,6 @@ pub(super) async fn take_out(
         let message = format!("{repository}:{reference} not found");
         return Err(Refusal::new(Code::ManifestUnknown, message));
     }
-    api.board.images_listed().await;
+    control.node.images_listed().await;
     Ok(StatusCode::ACCEPTED.into_response())
 }

@@ -11,6 +11,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bramble_cluster::{ImageName, chain};
+use bramble_control::Control;
 use bramble_images::ContentDigest;
 use futures_util::stream;
 use tokio::time::timeout;
@@ -19,10 +20,7 @@ use super::{
     CONTENT_DIGEST, manifests,
     refusal::{Code, Refusal},
 };
-use crate::{
-    api::Api,
-    parameters::{Parameters, parameter},
-};
+use crate::parameters::{Parameters, parameter};
 
 /// The registry that clients mean who name none.
 const DOCKER_HUB: &str = "docker.io";
@@ -35,7 +33,7 @@ pub(crate) struct AsMirror;
 
 /// A manifest, which is as new as its registry has it, if that answers.
 pub(super) async fn manifest(
-    api: &Api,
+    control: &Control,
     repository: &str,
     reference: &str,
     parts: &Parts,
@@ -46,10 +44,11 @@ pub(super) async fn manifest(
         return here;
     }
     let separator = if is_fixed { '@' } else { ':' };
-    let Some(name) = far_name(api, repository, &format!("{separator}{reference}"), parts) else {
+    let Some(name) = far_name(control, repository, &format!("{separator}{reference}"), parts)
+    else {
         return here;
     };
-    match timeout(PATIENCE, api.images.mirror_manifest(&name)).await {
+    match timeout(PATIENCE, control.images.mirror_manifest(&name)).await {
         Ok(Ok(found)) => Ok(manifests::answer(found)),
         Ok(Err(error)) => {
             tracing::info!(%name, error = chain(&error), "the mirror failed to fetch a manifest");
@@ -61,17 +60,17 @@ pub(super) async fn manifest(
 
 /// A blob that no board has.
 pub(super) async fn blob(
-    api: &Api,
+    control: &Control,
     repository: &str,
     digest: &ContentDigest,
     parts: &Parts,
 ) -> Option<Result<Response, Refusal>> {
     let ContentDigest::Short(blob) = digest else { return None };
-    let name = far_name(api, repository, "", parts)?;
+    let name = far_name(control, repository, "", parts)?;
     if parts.method != Method::GET {
         return None;
     }
-    let given = api.images.mirror_blob(&name, *blob).await;
+    let given = control.images.mirror_blob(&name, *blob).await;
     Some(match given {
         Ok(mut given) => {
             let headers = [
@@ -87,7 +86,12 @@ pub(super) async fn blob(
 }
 
 /// What a repository is called at its own registry, if this board is a mirror for it.
-fn far_name(api: &Api, repository: &str, reference: &str, parts: &Parts) -> Option<ImageName> {
+fn far_name(
+    control: &Control,
+    repository: &str,
+    reference: &str,
+    parts: &Parts,
+) -> Option<ImageName> {
     parts.extensions.get::<AsMirror>()?;
     let first = repository.split('/').next().unwrap_or_default();
     let own = ImageName::own(first, "latest").ok()?.repository().to_owned();
@@ -95,8 +99,8 @@ fn far_name(api: &Api, repository: &str, reference: &str, parts: &Parts) -> Opti
         let rest = name.strip_prefix(&own);
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with([':', '/']))
     };
-    let state = api.cluster.state();
-    let here = api.images.list();
+    let state = control.cluster.state();
+    let here = control.images.list();
     let mut names = state.images().values().flat_map(|image| &image.names);
     if names.any(is_ours) || here.iter().flat_map(|image| &image.names).any(is_ours) {
         return None;

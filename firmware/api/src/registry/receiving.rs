@@ -7,6 +7,7 @@ use axum::{
     http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header},
     response::{IntoResponse, Response},
 };
+use bramble_control::Control;
 use bramble_images::{ContentDigest, Upload};
 use futures_util::StreamExt;
 use tokio::time::timeout;
@@ -15,10 +16,7 @@ use super::{
     CONTENT_DIGEST,
     refusal::{Code, Refusal},
 };
-use crate::{
-    api::Api,
-    parameters::{Parameters, parameter},
-};
+use crate::parameters::{Parameters, parameter};
 
 /// Names an upload, for those who do not read it in the location.
 const UPLOAD_ID: HeaderName = HeaderName::from_static("docker-upload-uuid");
@@ -29,27 +27,29 @@ const WRITE_BYTES: usize = 256 * 1_024;
 
 /// `POST …/blobs/uploads/`: a blob is taken over from another repository, sent at once, or begun.
 pub(super) async fn begin(
-    api: &Arc<Api>,
+    control: &Arc<Control>,
+    uploads: &Arc<super::uploads::Uploads>,
     repository: &str,
     parameters: &Parameters,
     body: Body,
 ) -> Result<Response, Refusal> {
     if let Some(digest) = parameter(parameters, "mount")
         && let Ok(digest) = digest.parse()
-        && api.images.hold_blob(&digest)
+        && control.images.hold_blob(&digest)
     {
         return Ok(created(repository, &digest));
     }
-    let id = api.uploads.begin(&api.images, repository).await?;
+    let id = uploads.begin(&control.images, repository).await?;
     if parameter(parameters, "digest").is_some() {
-        return end(api, repository, &id, parameters, &HeaderMap::new(), body).await;
+        return end(control, uploads, repository, &id, parameters, &HeaderMap::new(), body).await;
     }
     Ok(accepted(StatusCode::ACCEPTED, repository, &id, 0))
 }
 
 /// An upload that was begun: its next piece, its end, how far it is, or that it is given up.
 pub(super) async fn go_on(
-    api: &Arc<Api>,
+    control: &Arc<Control>,
+    uploads: &Arc<super::uploads::Uploads>,
     (repository, id): (&str, &str),
     method: &Method,
     parameters: &Parameters,
@@ -58,19 +58,17 @@ pub(super) async fn go_on(
 ) -> Result<Response, Refusal> {
     match *method {
         Method::PATCH => {
-            let size = receive(api, repository, id, headers, body).await?;
+            let size = receive(uploads, repository, id, headers, body).await?;
             Ok(accepted(StatusCode::ACCEPTED, repository, id, size))
         }
-        Method::PUT => end(api, repository, id, parameters, headers, body).await,
+        Method::PUT => end(control, uploads, repository, id, parameters, headers, body).await,
         Method::GET => {
-            let upload = api.uploads.take(repository, id)?;
+            let upload = uploads.take(repository, id)?;
             let size = upload.size();
-            api.uploads.give_back(id, upload);
+            uploads.give_back(id, upload);
             Ok(accepted(StatusCode::NO_CONTENT, repository, id, size))
         }
-        Method::DELETE if api.uploads.end(repository, id) => {
-            Ok(StatusCode::NO_CONTENT.into_response())
-        }
+        Method::DELETE if uploads.end(repository, id) => Ok(StatusCode::NO_CONTENT.into_response()),
         Method::DELETE => Err(Refusal::new(Code::BlobUploadUnknown, "upload not found")),
         _ => {
             Err(Refusal::new(Code::Unsupported, "uploads support only PATCH, PUT, GET and DELETE"))
@@ -80,7 +78,8 @@ pub(super) async fn go_on(
 
 /// The last piece, if there is one more, and what the whole is called.
 async fn end(
-    api: &Arc<Api>,
+    control: &Arc<Control>,
+    uploads: &Arc<super::uploads::Uploads>,
     repository: &str,
     id: &str,
     parameters: &Parameters,
@@ -90,44 +89,44 @@ async fn end(
     let digest = parameter(parameters, "digest").unwrap_or_default();
     let digest: ContentDigest =
         digest.parse().map_err(|error| Refusal::new(Code::DigestInvalid, error))?;
-    receive(api, repository, id, headers, body).await?;
-    let upload = api.uploads.take(repository, id)?;
-    api.uploads.end(repository, id);
-    api.images.end_upload(upload, digest.clone()).await?;
+    receive(uploads, repository, id, headers, body).await?;
+    let upload = uploads.take(repository, id)?;
+    uploads.end(repository, id);
+    control.images.end_upload(upload, digest.clone()).await?;
     Ok(created(repository, &digest))
 }
 
 /// Takes a piece; how much there is of the blob now. When the client is cut off, what came stays to be
 /// gone on with.
 async fn receive(
-    api: &Arc<Api>,
+    uploads: &Arc<super::uploads::Uploads>,
     repository: &str,
     id: &str,
     headers: &HeaderMap,
     body: Body,
 ) -> Result<u64, Refusal> {
-    let upload = api.uploads.take(repository, id)?;
+    let upload = uploads.take(repository, id)?;
     let size = upload.size();
     if begins_at(headers).is_some_and(|begin| begin != size) {
-        api.uploads.give_back(id, upload);
+        uploads.give_back(id, upload);
         let message = format!("{size} bytes of this blob were received: resume from that offset");
         return Err(Refusal::new(Code::BlobUploadInvalid, message));
     }
-    let (api, id) = (Arc::clone(api), id.to_owned());
+    let (uploads, id) = (Arc::clone(uploads), id.to_owned());
     let repository = repository.to_owned();
     // By itself: whoever waits for the answer may be gone before the bytes are written.
     let received = bramble_threads::spawn(async move {
         match write(upload, body).await {
             Ok((upload, is_whole)) => {
                 let size = upload.size();
-                api.uploads.give_back(&id, upload);
+                uploads.give_back(&id, upload);
                 let cut = || {
                     Refusal::new(Code::Unknown, format!("upload interrupted after {size} bytes"))
                 };
                 if is_whole { Ok(size) } else { Err(cut()) }
             }
             Err(refusal) => {
-                api.uploads.end(&repository, &id);
+                uploads.end(&repository, &id);
                 Err(refusal)
             }
         }

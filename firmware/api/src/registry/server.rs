@@ -21,6 +21,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bramble_cluster::{NetworkMap, REGISTRY_PORT_ALWAYS};
+use bramble_control::peer::READ_ONLY;
 use bramble_peering::Clock;
 use futures_util::{FutureExt, future::pending};
 use rustls::ServerConfig;
@@ -37,7 +38,6 @@ use super::{
 use crate::{
     access::token,
     connections::{Client, Connections, Opened},
-    forward::READ_ONLY,
     remote::{restrict, shown},
     tls,
 };
@@ -76,10 +76,10 @@ impl RegistryServer {
         config: Arc<ServerConfig>,
         maps: watch::Receiver<Arc<NetworkMap>>,
         clock: Clock,
-        api: Router,
+        control: Router,
         is_trusted: IsTrusted,
     ) -> Self {
-        let registry = api.layer(middleware::from_fn(narrow));
+        let registry = control.layer(middleware::from_fn(narrow));
         let doorkeeper = (maps.clone(), clock.clone());
         let by_password = registry.clone();
         let by_password = by_password.layer(middleware::from_fn_with_state(doorkeeper, log_in));
@@ -168,7 +168,8 @@ async fn log_in(
     next: Next,
 ) -> Response {
     let access = token::said(request.headers()).and_then(|token| {
-        token::find(&maps.borrow().accesses, &token, clock.now()).map(|it| it.is_read_only)
+        bramble_control::credentials::find(&maps.borrow().accesses, &token, clock.now())
+            .map(|it| it.is_read_only)
     });
     let Some(is_read_only) = access else {
         let message = "authentication required: run `docker login` with a client credential's token as the \

@@ -2,9 +2,9 @@
 
 use axum::{body::Body, http::Request};
 use bramble_cluster::Digest;
+use bramble_control::credentials::token_digest;
 use serde_json::{Value, json};
 
-use crate::access::token::token_digest;
 use crate::fixture::{Answer, Client, World};
 
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";

@@ -6,11 +6,11 @@ use std::{
     time::{Duration, Instant},
 };
 
+use bramble_control::random::random;
 use bramble_images::{ImageStore, Upload};
 use tokio::time::sleep;
 
 use super::refusal::{Code, Refusal};
-use crate::random::random;
 
 /// Uploads at the same time. Docker's client has five.
 const UPLOADS: usize = 64;
@@ -23,7 +23,7 @@ const LOOK: Duration = Duration::from_secs(60);
 
 /// Uploads to this board. Clones share them.
 #[derive(Debug, Clone, Default)]
-pub struct Uploads(Arc<Mutex<Open>>);
+pub(crate) struct Uploads(Arc<Mutex<Open>>);
 
 #[derive(Debug, Default)]
 struct Open {

@@ -1,11 +1,9 @@
 //! What all routes have in common: who answers, whether there is a leader or not.
 
+use bramble_control::peer::JSON_BYTES;
 use serde_json::{Value, json};
 
-use crate::{
-    body::JSON_BYTES,
-    fixture::{World, create, web},
-};
+use crate::fixture::{World, create, web};
 
 #[tokio::test]
 async fn any_board_answers_and_the_leader_decides() {

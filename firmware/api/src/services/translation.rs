@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bramble_api_types::{
     container::{self, read_image},
     service::{ON_PARTITION_LABEL, ServiceSpec as Wire, UpdateConfig as WireUpdateConfig},
-    task_spec,
+    submitted, task_spec,
 };
 use bramble_cluster::{
     Constraint, ConstraintOperator, ContainerSpec, Digest, EndpointMode, EndpointSpec,
@@ -20,8 +20,6 @@ use proptest::{
     prelude::{Just, Strategy, any, prop_assert_eq, prop_oneof, proptest},
 };
 use serde_json::json;
-
-use crate::unsupported;
 
 fn text() -> impl Strategy<Value = String> {
     "[a-zA-Z0-9 =./:äß\"-]{0,12}"
@@ -381,7 +379,7 @@ fn what_docker_sends_is_understood_whole() {
     assert_eq!(spec.task.networks[0].target, "host");
     assert_eq!(spec.task.restart.delay, Some(Duration::ZERO), "0 is not absent here");
     let echo = serde_json::to_value(Wire::from_cluster(&spec)).expect("plain data");
-    assert_eq!(unsupported::leftovers(&request, &echo), Vec::<String>::new());
+    assert_eq!(submitted::leftovers(&request, &echo), Vec::<String>::new());
 }
 
 /// The monitoring time that a request means.

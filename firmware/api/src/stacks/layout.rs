@@ -25,27 +25,29 @@ use bramble_api_types::{
 };
 use bramble_cluster::{DIRECTORY_LABEL, ServiceSpec};
 use bramble_compose::stack::STACK_LABEL;
+use bramble_control::{
+    Control,
+    services::data,
+    volume_survey::{Query, Survey},
+};
 use bramble_images::Credentials;
 use futures_util::future::join_all;
 
 use self::facts::{Facts, Refusal};
 use crate::{
-    api::Api,
     body,
     error::ApiError,
     images::{credentials, declared_volumes::declared_volumes},
-    services::data,
-    volume_survey::{Query, Survey},
 };
 
 pub(super) async fn respond(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(stack): Path<String>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<Layout>, ApiError> {
     let request = body::read(body::json(&headers, body).await?)?;
-    let layout = match gather(&api, stack, request, &headers).await {
+    let layout = match gather(&control, stack, request, &headers).await {
         Ok(facts) => decide(&facts),
         Err(refusal) => Err(refusal),
     };
@@ -54,10 +56,10 @@ pub(super) async fn respond(
 
 /// `GET /bramble/stacks/{name}/skipped-files`: warnings about files that nodes did not deliver.
 pub(super) async fn skipped_files(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(stack): Path<String>,
 ) -> Json<Vec<String>> {
-    let survey = Survey::take(&api, &Query::default()).await;
+    let survey = Survey::take(&control, &Query::default()).await;
     let own = survey.volumes().filter(|it| it.labels.get(STACK_LABEL) == Some(&stack));
     let warnings = own.filter(|volume| !volume.skipped.is_empty()).map(|volume| {
         let (name, files) = (&volume.name, &volume.skipped);
@@ -71,25 +73,29 @@ pub(super) async fn skipped_files(
 }
 
 async fn gather(
-    api: &Api,
+    control: &Control,
     stack: String,
     request: LayoutRequest,
     headers: &HeaderMap,
 ) -> Result<Facts, Refusal> {
     let services = parse(&request)?;
     let paths = request.paths.into_iter().map(|(source, it)| (absolute(&source), (source, it)));
-    let (state, paths) = (api.cluster.state(), paths.collect());
+    let (state, paths) = (control.cluster.state(), paths.collect());
     let mut facts = Facts { stack, state, services, paths, ..Facts::default() };
     let mut lookups = Vec::new();
     for spec in &facts.services {
         let stored = || Credentials::read(&facts.previous(spec)?.registry_login);
         let credentials = credentials::of_request(headers).or_else(stored);
-        lookups.push(declared_volumes(api, write_image(&spec.task.container.image), credentials));
+        lookups.push(declared_volumes(
+            control,
+            write_image(&spec.task.container.image),
+            credentials,
+        ));
     }
     facts.image_volumes = join_all(lookups).await;
     let has_mounts = facts.services.iter().any(|spec| !spec.task.container.mounts.is_empty());
     if has_mounts || facts.image_volumes.iter().flatten().any(|targets| !targets.is_empty()) {
-        facts.survey = Survey::take(api, &adoption::query(&facts)).await;
+        facts.survey = Survey::take(control, &adoption::query(&facts)).await;
     }
     Ok(facts)
 }

@@ -16,9 +16,8 @@ use bramble_compose::{
     Environment, Files, Request, load,
     stack::{Access, Stack, stack},
 };
+use bramble_control::ControlError;
 use serde::Deserialize;
-
-use crate::error::ApiError;
 
 /// What the Compose file itself is called in errors.
 const COMPOSE: &str = "compose.yaml";
@@ -58,7 +57,7 @@ struct Attributes {
 
 impl Sent {
     /// The stack that it describes, and its files.
-    pub(super) fn stack(mut self, name: &str) -> Result<(Stack, Folder), ApiError> {
+    pub(super) fn stack(mut self, name: &str) -> Result<(Stack, Folder), ControlError> {
         let folder = Path::new(FOLDER).join(name);
         let mut files = Folder::default();
         for (path, content) in self.files {
@@ -91,7 +90,7 @@ impl Sent {
                 "invalid stack name `{name}`: use lowercase letters, digits, - and _, such as `{}`",
                 model.name
             );
-            return Err(ApiError::BadRequest(message));
+            return Err(ControlError::BadRequest(message));
         }
         let mut stack = stack(&model, &request.folder, &request.environment, &files)?;
         stack.warnings.splice(..0, model.warnings);

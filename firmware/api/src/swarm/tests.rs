@@ -10,9 +10,9 @@ use bramble_api_types::swarm::SwarmSpec;
 use bramble_cluster::{
     ClusterSpec, Command, JoinSecrets, NodeDescription, Role, UnlockKey, limits,
 };
+use bramble_control::swarm::offer_floating_ip;
 use serde_json::{Value, json};
 
-use super::offer_shared_address;
 use crate::fixture::{Client, FakeBoard, World, node_id};
 
 #[tokio::test]
@@ -343,17 +343,17 @@ fn settings_survive_an_update_that_does_not_name_them() {
 #[tokio::test]
 async fn a_boards_settings_name_the_shared_address_of_a_cluster_that_has_none() {
     let world = World::new(2);
-    let router = world.router(2);
+    let control = world.control(2);
     for (address, reason) in [
         ([10, 0, 0, 1], "already used by node board1"),
         ([192, 168, 7, 50], "no node is on the same subnet"),
     ] {
-        let refused = offer_shared_address(&router, address.into()).await.unwrap_err().to_string();
+        let refused = offer_floating_ip(&control, address.into()).await.unwrap_err().to_string();
         assert!(refused.contains(reason), "{refused}");
     }
     let shared = Ok("172.31.5.50".to_owned());
-    assert_eq!(offer_shared_address(&router, [172, 31, 5, 50].into()).await, shared);
-    assert_eq!(offer_shared_address(&router, [172, 31, 5, 60].into()).await, shared, "it has one");
+    assert_eq!(offer_floating_ip(&control, [172, 31, 5, 50].into()).await, shared);
+    assert_eq!(offer_floating_ip(&control, [172, 31, 5, 60].into()).await, shared, "it has one");
     let known = world.state().cluster().and_then(|cluster| cluster.spec.shared_address);
     assert_eq!(known, Some([172, 31, 5, 50].into()));
 }

@@ -1,13 +1,11 @@
 //! The engine itself: `docker version` and `docker info`.
 
 use bramble_api_types::{json::is_default, node::NETWORK_DRIVERS, swarm::Swarm};
+use bramble_control::local_node::Facts;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::{
-    board::Facts,
-    prefix::{API_VERSION, MIN_API_VERSION},
-};
+use crate::prefix::{API_VERSION, MIN_API_VERSION};
 
 /// What the cluster adds to `docker info`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

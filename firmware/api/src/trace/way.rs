@@ -7,9 +7,8 @@ use bramble_cluster::{
     ClusterState, ContainerNetwork, DesiredState, PortConfig, PortProtocol, Service, Slot, Task,
     TaskState,
 };
+use bramble_control::{ControlError, lookup};
 use serde::{Deserialize, Serialize};
-
-use crate::{error::ApiError, lookup};
 
 /// Services that are named when there is none of the name that was asked for.
 const NAMES: usize = 10;
@@ -54,7 +53,7 @@ pub(super) struct Place {
 
 impl Way {
     /// The way to the service that a person names, or that publishes the port.
-    pub(super) fn find(state: &ClusterState, target: &str) -> Result<Self, ApiError> {
+    pub(super) fn find(state: &ClusterState, target: &str) -> Result<Self, ControlError> {
         let whole = |service: &Service| Self::to(state, service, service.endpoint.ports.clone());
         if let Some(service) = state.service_by_name(target) {
             return Ok(whole(service));
@@ -66,7 +65,7 @@ impl Way {
         }
         match lookup::service(state, target) {
             Ok(service) => Ok(whole(service)),
-            Err(ApiError::NotFound { .. }) => {
+            Err(ControlError::NotFound { .. }) => {
                 let names = state.services().values().map(|service| service.spec.name.as_str());
                 let names: Vec<&str> = names.take(NAMES).collect();
                 let there = if names.is_empty() { "none".to_owned() } else { names.join(", ") };

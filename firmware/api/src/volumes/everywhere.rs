@@ -13,20 +13,19 @@ use bramble_api_types::{
     volume::{ListedBackup, ListedVolume},
 };
 use bramble_cluster::{NetworkMap, NodeId, Timestamp, VolumeState};
+use bramble_control::{
+    Control,
+    peer::{self, FORWARDED},
+};
 
 use super::{catalog, json::Volume, users};
-use crate::{
-    api::Api,
-    forward::FORWARDED,
-    others,
-    parameters::{Parameters, flag, parameter},
-};
+use crate::parameters::{Parameters, flag, parameter};
 
 /// How long a board counts the bytes of its volumes. Who asks does not wait for ever.
 const COUNTING: Duration = Duration::from_secs(2);
 
 pub(super) async fn list(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     parameters: Parameters,
     headers: HeaderMap,
 ) -> Json<Vec<ListedVolume>> {
@@ -35,15 +34,16 @@ pub(super) async fn list(
         if is_local {
             Vec::new()
         } else {
-            others::ask_all::<Vec<ListedVolume>>(&api, "/bramble/volumes").await
+            peer::query_all::<Vec<ListedVolume>>(&control, "/bramble/volumes").await
         }
     };
-    let (mut all, others) = tokio::join!(own(&api), others);
+    let (mut all, others) = tokio::join!(own(&control), others);
     all.extend(others.into_iter().flat_map(|(_, volumes)| volumes));
     if flag(&parameters, "all") {
         let (map, listed) =
-            (api.board.network_map(), BTreeSet::from_iter(all.iter().map(|it| it.id.clone())));
-        let records = map.volumes.values().filter(|it| !is_local || it.node == api.cluster.node);
+            (control.node.network_map(), BTreeSet::from_iter(all.iter().map(|it| it.id.clone())));
+        let records =
+            map.volumes.values().filter(|it| !is_local || it.node == control.cluster.node);
         let unlisted = records.filter(|it| !listed.contains(&it.copy.id.to_string()));
         // The map of this node may still have a volume that another has just deleted.
         let is_deleted = |it: &ListedVolume| {
@@ -81,18 +81,18 @@ fn recorded(map: &NetworkMap, volume: &bramble_cluster::Volume) -> ListedVolume 
 }
 
 /// Those of one board; `None` if it does not answer.
-pub(crate) async fn of_board(api: &Api, node: NodeId) -> Option<Vec<ListedVolume>> {
-    if node == api.cluster.node {
-        return Some(own(api).await);
+pub(crate) async fn of_board(control: &Control, node: NodeId) -> Option<Vec<ListedVolume>> {
+    if node == control.cluster.node {
+        return Some(own(control).await);
     }
-    others::ask_one(api, node, "/bramble/volumes").await
+    peer::query_one(control, node, "/bramble/volumes").await
 }
 
 /// Those of this board.
-async fn own(api: &Api) -> Vec<ListedVolume> {
-    let (began, store) = (Instant::now(), api.engine.volumes());
-    let mut users = users(api).await;
-    let hostname = api.board.facts().description.hostname;
+async fn own(control: &Control) -> Vec<ListedVolume> {
+    let (began, store) = (Instant::now(), control.engine.volumes());
+    let mut users = users(control).await;
+    let hostname = control.node.facts().description.hostname;
     let mut listed = Vec::new();
     for volume in store.list().await {
         let size = store.size_within(&volume, COUNTING.saturating_sub(began.elapsed())).await;
@@ -105,15 +105,15 @@ async fn own(api: &Api) -> Vec<ListedVolume> {
             bytes: record.bytes,
             error: record.error,
         });
-        let record = catalog::record_of(api, &volume.name).await;
+        let record = catalog::record_of(control, &volume.name).await;
         let is_unused_copy = volume.is_unused_copy && record.is_none();
         let record = match record {
-            Some(record) => recorded(&api.board.network_map(), &record),
+            Some(record) => recorded(&control.node.network_map(), &record),
             None => ListedVolume { status: "ready".to_owned(), ..ListedVolume::default() },
         };
         let shown = Volume::of(volume);
         listed.push(ListedVolume {
-            node: api.cluster.node.to_string(),
+            node: control.cluster.node.to_string(),
             hostname: hostname.clone(),
             created_at: shown.created_at,
             labels: shown.labels.unwrap_or_default(),

@@ -15,11 +15,11 @@ use axum::{
 use bramble_api_types::volume::FileInVolume;
 use bramble_cluster::{BackupKind, Labels, chain};
 use bramble_containers::{CreateVolumeError, VisitedVolume};
+use bramble_control::{Control, ControlError};
 use bramble_images::{Compression, Compressor, Files, FilesError, Unpacking};
 
 use super::{missing, tell};
 use crate::{
-    api::Api,
     backups::backups,
     error::ApiError,
     parameters::{Parameters, flag, parameter},
@@ -42,11 +42,11 @@ pub(crate) fn routes() -> Routes {
 
 /// `GET /bramble/volumes/{name}/file`: what `path` is.
 async fn look(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Json<FileInVolume>, ApiError> {
-    let visit = visit(&api, &name).await?;
+    let visit = visit(&control, &name).await?;
     let path = parameter(&parameters, "path").unwrap_or("/").to_owned();
     let looked = on_thread(move || Files::of_volume(&visit.path())?.look(&path)).await?;
     let info = looked.map_err(|error| refused(&name, &error))?;
@@ -59,19 +59,20 @@ async fn look(
 /// are asked for. With `path`, that file or folder alone, by another `name` if there is one, and nobody is
 /// paused.
 async fn copy_out(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let compression = parameter(&parameters, "compression").unwrap_or_default();
     let compression = compression.parse::<Compression>();
-    let compression = compression.map_err(|error| ApiError::BadRequest(error.to_string()))?;
+    let compression = compression.map_err(|error| ControlError::BadRequest(error.to_string()))?;
     let Some(path) = parameter(&parameters, "path").map(str::to_owned) else {
-        let capture = backups(&api).export(&name, flag(&parameters, "files"), compression).await?;
+        let capture =
+            backups(&control).export(&name, flag(&parameters, "files"), compression).await?;
         let kind = if capture.kind == BackupKind::Dump { DUMP } else { "application/x-tar" };
         return Ok(([(header::CONTENT_TYPE, kind)], streamed(capture.data)).into_response());
     };
-    let visit = visit(&api, &name).await?;
+    let visit = visit(&control, &name).await?;
     let (folder, looked) = (visit.path(), path.clone());
     let looked = on_thread(move || Files::of_volume(&folder)?.look(&looked)).await?;
     looked.map_err(|error| refused(&name, &error))?;
@@ -90,47 +91,51 @@ async fn copy_out(
 /// `PUT /bramble/volumes/{name}/archive`: puts files into the folder `path`, whoever uses it. A volume that
 /// is not there is made.
 async fn copy_in(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
     parameters: Parameters,
     body: Body,
 ) -> Result<StatusCode, ApiError> {
-    if make(&api, &name).await? {
-        tell(&api, "create", &name);
+    if make(&control, &name).await? {
+        tell(&control, "create", &name);
     }
-    let visit = visit(&api, &name).await?;
+    let visit = visit(&control, &name).await?;
     let path = parameter(&parameters, "path").unwrap_or("/").to_owned();
     let archive = reader(body);
     let unpacked = on_thread(move || {
         Files::of_volume(&visit.path())?.unpack(&path, archive, Unpacking::default())
     });
-    unpacked.await?.map(|()| StatusCode::NO_CONTENT).map_err(|error| refused(&name, &error))
+    unpacked
+        .await?
+        .map(|()| StatusCode::NO_CONTENT)
+        .map_err(|error| refused(&name, &error))
+        .map_err(ApiError)
 }
 
 /// Makes a volume that is not there, and says whether it did.
-async fn make(api: &Api, name: &str) -> Result<bool, ApiError> {
-    let volumes = api.engine.volumes();
+async fn make(control: &Control, name: &str) -> Result<bool, ControlError> {
+    let volumes = control.engine.volumes();
     if volumes.find(name).await.is_some() {
         return Ok(false);
     }
     let created = volumes.create(name, Labels::new(), Labels::new()).await;
     created.map(|_| true).map_err(|error| match error {
-        CreateVolumeError::Volume(error) => ApiError::internal(&error),
-        error => ApiError::BadRequest(error.to_string()),
+        CreateVolumeError::Volume(error) => ControlError::internal(&error),
+        error => ControlError::BadRequest(error.to_string()),
     })
 }
 
-async fn visit(api: &Api, name: &str) -> Result<VisitedVolume, ApiError> {
-    api.engine.volumes().find(name).await.ok_or_else(|| missing(name))?;
-    api.engine.keeper().visit_volume(name).await.map_err(|error| ApiError::internal(&error))
+async fn visit(control: &Control, name: &str) -> Result<VisitedVolume, ControlError> {
+    control.engine.volumes().find(name).await.ok_or_else(|| missing(name))?;
+    control.engine.keeper().visit_volume(name).await.map_err(|error| ControlError::internal(&error))
 }
 
-fn refused(volume: &str, error: &FilesError) -> ApiError {
+fn refused(volume: &str, error: &FilesError) -> ControlError {
     match error {
         FilesError::Missing { path } => {
-            ApiError::Missing(format!("no such file in volume {volume}: {path}"))
+            ControlError::Missing(format!("no such file in volume {volume}: {path}"))
         }
-        FilesError::Io { .. } | FilesError::Write(_) => ApiError::internal(error),
-        _ => ApiError::BadRequest(chain(error)),
+        FilesError::Io { .. } | FilesError::Write(_) => ControlError::internal(error),
+        _ => ControlError::BadRequest(chain(error)),
     }
 }

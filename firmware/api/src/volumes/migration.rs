@@ -10,6 +10,7 @@ use axum::{
 };
 use bramble_api_types::volume::MoveProgress;
 use bramble_cluster::{ClusterState, Command, NodeId, Version, VolumeCommand, VolumeId};
+use bramble_control::{Control, ControlError, lookup};
 use bramble_manager::volumes::{MoveError, plan_move};
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -22,9 +23,7 @@ use super::{
     missing,
 };
 use crate::{
-    api::Api,
     error::ApiError,
-    lookup,
     parameters::{Parameters, parameter},
     progress,
 };
@@ -49,38 +48,38 @@ pub(super) struct MigrationPlan {
 
 /// `GET /bramble/volumes/{name}/together?from=NODE&to=NODE`
 pub(super) async fn together(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Json<MigrationPlan>, ApiError> {
     let node = |key| parameter(&parameters, key).unwrap_or_default();
-    plan(&api.cluster.state(), &name, node("from"), node("to")).map(Json)
+    Ok(Json(plan(&control.cluster.state(), &name, node("from"), node("to"))?))
 }
 
 pub(super) async fn start(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    api.engine.volumes().find(&name).await.ok_or_else(|| missing(&name))?;
-    let id = catalog::register(&api, &name).await?;
+    control.engine.volumes().find(&name).await.ok_or_else(|| missing(&name))?;
+    let id = catalog::register(&control, &name).await?;
     let (from, to) =
-        (api.cluster.node.to_string(), parameter(&parameters, "to").unwrap_or_default());
+        (control.cluster.node.to_string(), parameter(&parameters, "to").unwrap_or_default());
     let escaped: String = form_urlencoded::byte_serialize(to.as_bytes()).collect();
     let path = format!("/bramble/volumes/{name}/together?from={from}&to={escaped}");
-    let plan = catalog::ask(&api, &path, |state| plan(state, &name, &from, to)).await?;
-    let users = api.engine.volume_users();
+    let plan = catalog::ask(&control, &path, |state| plan(state, &name, &from, to)).await?;
+    let users = control.engine.volume_users();
     if let Some((name, user)) = plan.names.iter().find_map(|it| Some((it, users.get(it)?.first()?)))
     {
         let message = format!("volume {name} is in use by container {user}: remove it first");
-        return Err(ApiError::Conflict(message));
+        return Err(ControlError::Conflict(message).into());
     }
     let command = VolumeCommand::StartMigration { ids: plan.ids.clone(), to: plan.to };
-    api.cluster.change(Command::Volume(command)).await?;
+    control.cluster.change(Command::Volume(command)).await?;
     let (lines, stream) = mpsc::channel(progress::LINES);
     bramble_threads::spawn(async move {
         let last = tokio::select! {
-            last = follow(&api, id, &plan, &lines) => last,
+            last = follow(&control, id, &plan, &lines) => last,
             () = lines.closed() => return,
         };
         drop(lines.send(last).await);
@@ -88,13 +87,18 @@ pub(super) async fn start(
     Ok(progress::answer(stream))
 }
 
-fn plan(state: &ClusterState, name: &str, from: &str, to: &str) -> Result<MigrationPlan, ApiError> {
+fn plan(
+    state: &ClusterState,
+    name: &str,
+    from: &str,
+    to: &str,
+) -> Result<MigrationPlan, ControlError> {
     catalog::check_support(state)?;
     let (from, to) = (lookup::node(state, from)?, lookup::node(state, to)?);
     let volume = state.volumes().local(name, from.id).ok_or_else(|| missing(name))?;
     let group = plan_move(state, volume, to).map_err(|error| match error {
-        MoveError::SameNode(..) => ApiError::BadRequest(error.to_string()),
-        _ => ApiError::Conflict(error.to_string()),
+        MoveError::SameNode(..) => ControlError::BadRequest(error.to_string()),
+        _ => ControlError::Conflict(error.to_string()),
     })?;
     Ok(MigrationPlan {
         names: group.iter().map(|it| it.copy.name.clone()).collect(),
@@ -108,7 +112,7 @@ fn plan(state: &ClusterState, name: &str, from: &str, to: &str) -> Result<Migrat
 
 /// Sends progress until the migration ends, and returns the last line. A slow reader misses some.
 async fn follow(
-    api: &Api,
+    control: &Control,
     id: VolumeId,
     plan: &MigrationPlan,
     lines: &mpsc::Sender<MoveProgress>,
@@ -116,9 +120,9 @@ async fn follow(
     for name in &plan.names {
         drop(lines.try_send(MoveProgress::Stopping { volume: name.clone() }));
     }
-    let mut sent = api.cluster.transfers.subscribe();
+    let mut sent = control.cluster.transfers.subscribe();
     let volume = loop {
-        match api.board.network_map().volumes.get(&id) {
+        match control.node.network_map().volumes.get(&id) {
             None => return MoveProgress::Failed("the volume was removed".to_owned()),
             Some(it) if it.last_epoch >= plan.epoch && it.migration.is_none() => break it.clone(),
             Some(_) => {}
@@ -136,7 +140,7 @@ async fn follow(
         return MoveProgress::Failed(format!("volume {name} stays on {host}: {cause}"));
     }
     let deleted = async {
-        while api.engine.volumes().list().await.iter().any(|it| plan.names.contains(&it.name)) {
+        while control.engine.volumes().list().await.iter().any(|it| plan.names.contains(&it.name)) {
             sleep(POLL_INTERVAL).await;
         }
     };

@@ -9,6 +9,7 @@ use axum::{
     http::StatusCode,
 };
 use bramble_cluster::{Command, NodeId, chain};
+use bramble_control::{Control, ControlError};
 use bramble_storage::{
     Disk, Reconciler,
     transfer::{self, Outgoing, ReceiveError},
@@ -18,9 +19,8 @@ use serde::Serialize;
 
 use super::{catalog, missing, tell};
 use crate::{
-    api::Api,
     error::ApiError,
-    forward, leader,
+    forward,
     transfers::{on_thread, reader, written},
 };
 
@@ -32,75 +32,78 @@ pub(super) struct Received {
 }
 
 /// This node's volume reconciler, connected to the other nodes through the API.
-pub fn volume_reconciler(api: &Arc<Api>) -> Reconciler {
-    let (node, hostname) = (api.cluster.node, api.board.facts().description.hostname);
-    let (proposer, sender) = (Arc::clone(api), Arc::clone(api));
+pub fn volume_reconciler(control: &Arc<Control>) -> Reconciler {
+    let (node, hostname) = (control.cluster.node, control.node.facts().description.hostname);
+    let (proposer, sender) = (Arc::clone(control), Arc::clone(control));
     Reconciler {
-        disk: Disk { node, hostname, engine: api.engine.clone() },
+        disk: Disk { node, hostname, engine: control.engine.clone() },
         propose: Arc::new(move |command| {
-            let api = Arc::clone(&proposer);
+            let control = Arc::clone(&proposer);
             Box::pin(async move {
-                let applied = api.cluster.change(Command::Volume(command)).await;
+                let applied = control.cluster.change(Command::Volume(command)).await;
                 applied.map(drop).map_err(|error| error.to_string())
             })
         }),
         deliver: Arc::new(move |(to, outgoing)| {
-            let api = Arc::clone(&sender);
-            Box::pin(async move { send(&api, to, outgoing).await.map_err(|it| it.to_string()) })
+            let control = Arc::clone(&sender);
+            Box::pin(async move { send(&control, to, outgoing).await.map_err(|it| it.to_string()) })
         }),
     }
 }
 
-async fn send(api: &Api, to: NodeId, outgoing: Outgoing) -> Result<(), ApiError> {
+async fn send(control: &Control, to: NodeId, outgoing: Outgoing) -> Result<(), ControlError> {
     let (name, total, mut bytes) = (outgoing.name.clone(), outgoing.bytes(), 0);
     let request = Request::post(format!("/bramble/volumes/{name}/arrival"));
-    let progress = api.cluster.transfers.clone();
+    let progress = control.cluster.transfers.clone();
     let chunks = written(move |stream| outgoing.write(stream)).into_data_stream();
     let chunks = chunks.inspect_ok(move |chunk| {
         bytes += chunk.len() as u64;
         progress.send_replace((name.clone(), bytes, total.max(bytes)));
     });
-    let request = request.body(Body::from_stream(chunks)).map_err(|it| ApiError::internal(&it))?;
-    leader::success(forward::to(api, to, request).await?).await.map(drop)
+    let request =
+        request.body(Body::from_stream(chunks)).map_err(|it| ControlError::internal(&it))?;
+    bramble_control::peer::success(forward::to(control, to, request).await?).await.map(drop)
 }
 
 /// `POST`
 pub(super) async fn receive(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
     body: Body,
 ) -> Result<Json<Received>, ApiError> {
-    let arriving = api.engine.keeper().begin_migration(&name).await;
-    let arriving = arriving.map_err(|error| ApiError::Conflict(chain(&error)))?;
-    let arriving =
-        arriving.ok_or_else(|| ApiError::BadRequest(format!("invalid volume name `{name}`")))?;
-    if api.engine.volume_users().contains_key(&name) {
-        return Err(ApiError::Conflict(ReceiveError::Taken.to_string()));
+    let arriving = control.engine.keeper().begin_migration(&name).await;
+    let arriving = arriving.map_err(|error| ControlError::Conflict(chain(&error)))?;
+    let arriving = arriving
+        .ok_or_else(|| ControlError::BadRequest(format!("invalid volume name `{name}`")))?;
+    if control.engine.volume_users().contains_key(&name) {
+        return Err(ControlError::Conflict(ReceiveError::Taken.to_string()).into());
     }
     let stream = reader(body);
     on_thread(move || transfer::receive(arriving, stream)).await?.map_err(|error| match error {
-        ReceiveError::Taken => ApiError::Conflict(error.to_string()),
-        ReceiveError::Volume(_) => ApiError::internal(&error),
-        _ => ApiError::BadRequest(chain(&error)),
+        ReceiveError::Taken => ControlError::Conflict(error.to_string()),
+        ReceiveError::Volume(_) => ControlError::internal(&error),
+        _ => ControlError::BadRequest(chain(&error)),
     })?;
-    tell(&api, "create", &name);
-    let volume = api.engine.volumes().find(&name).await.ok_or_else(|| missing(&name))?;
-    Ok(Json(Received { bytes: api.engine.volumes().size(&volume).await }))
+    tell(&control, "create", &name);
+    let volume = control.engine.volumes().find(&name).await.ok_or_else(|| missing(&name))?;
+    Ok(Json(Received { bytes: control.engine.volumes().size(&volume).await }))
 }
 
 /// `DELETE`: a format-2 source withdraws its copy. Copies that the catalog knows are never deleted.
 pub(super) async fn withdraw(
-    State(api): State<Arc<Api>>,
+    State(control): State<Arc<Control>>,
     Path(name): Path<String>,
 ) -> Result<StatusCode, ApiError> {
-    let is_migrated = api.engine.volumes().identity(&name).await.is_ok_and(|it| it.epoch > 0);
-    if is_migrated || catalog::record_of(&api, &name).await.is_some_and(|it| !it.users.is_empty()) {
+    let is_migrated = control.engine.volumes().identity(&name).await.is_ok_and(|it| it.epoch > 0);
+    if is_migrated
+        || catalog::record_of(&control, &name).await.is_some_and(|it| !it.users.is_empty())
+    {
         return Ok(StatusCode::NO_CONTENT);
     }
-    let (keeper, removed) = (api.engine.keeper().clone(), name.clone());
+    let (keeper, removed) = (control.engine.keeper().clone(), name.clone());
     let removed = on_thread(move || keeper.remove_arrival(&removed)).await?;
-    if removed.map_err(|error| ApiError::internal(&error))? {
-        tell(&api, "destroy", &name);
+    if removed.map_err(|error| ControlError::internal(&error))? {
+        tell(&control, "destroy", &name);
     }
     Ok(StatusCode::NO_CONTENT)
 }

@@ -14,15 +14,16 @@ use std::{
 
 use anyhow::{Context, Result, anyhow};
 use bramble_agent::{Agent, AgentConfig};
-use bramble_api::{
-    Api, Client, Cluster, Connections, Execs, Live, Owner, PageCertificate, Power, Router,
-    ServerCertificate, Socket, Uploads,
-};
+use bramble_api::{Client, Connections, PageCertificate, Router, ServerCertificate, Socket};
 use bramble_api_types::swarm::JoinTokens;
 use bramble_build::Builder;
 use bramble_cluster::{NodeDescription, Timestamp, chain};
 use bramble_config::Config;
 use bramble_containers::Keeper;
+use bramble_control::{
+    Control, admin::verifier::PasswordVerifier, cluster::Cluster, exec::record::Execs,
+    live::viewers::Live, operating_system::Power,
+};
 use bramble_engine::{Engine, LookAround, Networks, Options as EngineOptions, Surroundings};
 use bramble_host::{Sources, boot::Report, clock, mailbox::Throttled};
 use bramble_images::{ImageStore, ImageStoreOptions};
@@ -346,7 +347,7 @@ async fn serve(
     parts: &Parts,
     membership: Arc<OwnMembership>,
     tasks: &mut JoinSet<Result<Infallible>>,
-) -> Result<(Arc<Api>, Router)> {
+) -> Result<(Arc<Control>, Router)> {
     let Parts { keeper, images, peering, manager, agent, problems, updating, .. } = parts;
     let engine = parts.engine.clone();
     tasks.spawn(authority::follow(agent.clone(), peering.clone()).err_into());
@@ -376,9 +377,9 @@ async fn serve(
     let builder = Builder::new(parts.engine.clone());
     builder.clean().await;
     let socket = Arc::clone(&membership.socket);
-    let api = Arc::new(Api {
+    let api = Arc::new(Control {
         cluster,
-        board,
+        node: board,
         builder,
         membership,
         containers,
@@ -386,14 +387,13 @@ async fn serve(
         execs: Execs::default(),
         images,
         system,
-        owner: Owner::default(),
-        uploads: Uploads::default(),
+        passwords: PasswordVerifier::default(),
         live: Live::default(),
         backups: BackupState::open(parts.engine.keeper().layout().data_dir()),
     });
     let (backups, found) = (bramble_api::backups(&api), problems.clone());
     tasks.spawn(async move { Ok(backups.run(|texts| found.set("backups", texts)).await) });
-    let router = bramble_api::router(Arc::clone(&api));
+    let router = bramble_api::router(Arc::clone(&api), &[]);
     let incoming = peering.incoming(Protocol::Api).context("the API is already being served")?;
     let (own, others) = (router.clone(), router.clone());
     if let Some(listen) = config.api.listen {
@@ -410,14 +410,14 @@ async fn serve(
         tasks.spawn(computers.serve());
     }
     let (configured, agent) = (config.network.address_shared, agent.clone());
-    tasks.spawn(shared_address::run(router.clone(), configured, agent, problems.clone()));
+    tasks.spawn(shared_address::run(Arc::clone(&api), configured, agent, problems.clone()));
     tasks.spawn(async move { Ok(socket.serve(own).await) });
     tasks.spawn(serve_boards(incoming, others));
     Ok((api, router))
 }
 
 async fn reconcile_volumes(
-    api: Arc<Api>,
+    api: Arc<Control>,
     agent: CurrentAgent,
     problems: HealthWarnings,
 ) -> Result<Infallible> {
@@ -446,7 +446,7 @@ fn serve_owner(
     config: &Config,
     report: Option<&Report>,
     parts: &Parts,
-    (board, api): (Arc<Api>, Router),
+    (board, api): (Arc<Control>, Router),
     tasks: &mut JoinSet<Result<Infallible>>,
 ) -> Result<Option<String>> {
     let hostname = &parts.peering.description().hostname;
@@ -456,7 +456,7 @@ fn serve_owner(
         let disk = report.and_then(|report| report.disk.clone());
         let settings = Settings { file: daemon.config.clone(), disk };
         let problems = parts.problems.clone();
-        tasks.spawn(owner_page::keep_password(api.clone(), password, settings, problems));
+        tasks.spawn(owner_page::keep_password(Arc::clone(&board), password, settings, problems));
     }
     let Some(listen) = config.api.listen else { return Ok(None) };
     let (states, links, port) = (parts.manager.state(), parts.links.clone(), listen.port());

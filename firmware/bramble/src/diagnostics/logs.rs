@@ -2,8 +2,8 @@
 
 use std::{io, time::Duration};
 
-use bramble_api::{NodeLogQuery, NodeLogStream};
 use bramble_api_types::diagnostics::LogLine;
+use bramble_control::diagnostics::{NodeLogQuery, NodeLogStream};
 use bramble_host::node_log::{Line, NodeLog};
 use futures_util::{StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};

@@ -1,9 +1,9 @@
 //! The address that the boards share: what this board's settings say of it, and what is wrong with it.
 
-use std::{convert::Infallible, net::Ipv4Addr, time::Duration};
+use std::{convert::Infallible, net::Ipv4Addr, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
-use bramble_api::{ApiError, Router, offer_shared_address};
+use bramble_control::{Control, swarm::offer_floating_ip};
 use bramble_node::{CurrentAgent, HealthWarnings};
 use tokio::time::sleep;
 use tracing::{debug, info};
@@ -19,21 +19,25 @@ const TELL_AGAIN: Duration = Duration::from_secs(5);
 /// # Errors
 /// Only when the agent has ended.
 pub(crate) async fn run(
-    api: Router,
+    control: Arc<Control>,
     configured: Option<Ipv4Addr>,
     agent: CurrentAgent,
     problems: HealthWarnings,
 ) -> Result<Infallible> {
     tokio::select! {
-        never = offer(api, configured, &problems) => match never {},
+        never = offer(control, configured, &problems) => match never {},
         ended = report(&agent, &problems) => ended,
     }
 }
 
-async fn offer(api: Router, configured: Option<Ipv4Addr>, problems: &HealthWarnings) -> Infallible {
+async fn offer(
+    control: Arc<Control>,
+    configured: Option<Ipv4Addr>,
+    problems: &HealthWarnings,
+) -> Infallible {
     let mut is_refused = false;
     while let Some(address) = configured {
-        match offer_shared_address(&api, address).await {
+        match offer_floating_ip(&control, address).await {
             Ok(shared) => {
                 problems.set(SETTING, Vec::new());
                 if shared != address.to_string() {
@@ -44,10 +48,10 @@ async fn offer(api: Router, configured: Option<Ipv4Addr>, problems: &HealthWarni
                 }
                 break;
             }
-            Err(ApiError::Refused { status, message }) if status.as_u16() == 400 => {
+            Err(error) if error.status().as_u16() == 400 => {
                 // A cluster that has just been founded may not know yet where its boards are.
                 if is_refused {
-                    problems.set(SETTING, vec![format!("[network] address_shared: {message}")]);
+                    problems.set(SETTING, vec![format!("[network] address_shared: {error}")]);
                 }
                 is_refused = true;
             }

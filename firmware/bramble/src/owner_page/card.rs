@@ -5,12 +5,13 @@ use std::{
     fs,
     io::Write,
     path::{Path, PathBuf},
+    sync::Arc,
     time::Duration,
 };
 
 use anyhow::{Context, Result};
-use bramble_api::{Router, set_owner_password};
 use bramble_config::{OwnerPassword, with_owner_password};
+use bramble_control::{Control, admin::set_password};
 use bramble_host::{Places, disk, fat32::Volume, update};
 use bramble_node::HealthWarnings;
 use tokio::time::sleep;
@@ -34,13 +35,13 @@ pub(crate) struct Settings {
 
 /// Makes the password the owner's, as soon as there is a cluster, and hides it where it stands.
 pub(crate) async fn keep_password(
-    api: Router,
+    control: Arc<Control>,
     password: OwnerPassword,
     settings: Settings,
     problems: HealthWarnings,
 ) -> Result<Infallible> {
     let hash = loop {
-        match set_owner_password(&api, password.text()).await {
+        match set_password(&control, password.text()).await {
             Ok(hash) => break hash,
             Err(error) => debug!(%error, "the admin password is not yet stored in the cluster"),
         }

@@ -8,8 +8,9 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use bramble_api::{Api, Archive, Router, newest_image, system_of};
+use bramble_api::{Router, system_of};
 use bramble_cluster::{ClusterState, NodeId, NodeState, OsRolloutCommand};
+use bramble_control::{Control, images::resolve::newest_image, local_node::Archive};
 use bramble_host::update::peek_head;
 use bramble_node::{
     HealthWarnings,
@@ -38,7 +39,7 @@ const HEAD_BYTES: u64 = 8 * 1_024;
 
 /// Who looks, and where it tells.
 pub(super) struct Updates<'a> {
-    pub(super) board: &'a Api,
+    pub(super) board: &'a Control,
     pub(super) api: &'a Router,
     /// Where the newest system is.
     pub(super) address: Option<&'a str>,

@@ -8,9 +8,9 @@ use std::{
 
 use anyhow::Result;
 use bramble_agent::Agent;
-use bramble_api::BoardError;
 use bramble_cluster::{Command, DesiredState, chain};
 use bramble_containers::ContainerState;
+use bramble_control::NodeError;
 use bramble_host::{
     Places, Sources,
     update::{Ledger, Reboot, choose_try_boot},
@@ -49,7 +49,7 @@ pub(crate) struct Started {
 
 impl Updating {
     /// Gives up what runs on trial: the old slot boots.
-    async fn give_up(&self, reason: String) -> Result<(), BoardError> {
+    async fn give_up(&self, reason: String) -> Result<(), NodeError> {
         self.changing(move |this| {
             let mut ledger = Ledger::read(&this.0.data_dir);
             ledger.fail(reason, now());
@@ -69,7 +69,7 @@ impl Updating {
         started: Started,
         patience: Duration,
         health: impl Fn() -> Look,
-    ) -> Result<bool, BoardError>
+    ) -> Result<bool, NodeError>
     where
         Look: Future<Output = Health>,
     {
@@ -105,14 +105,14 @@ impl Updating {
 
     /// Writes down that the daemon started, and in what. Before the API answers: whoever saw the old
     /// slot back, and not that its trial is over, would try the update again.
-    pub(crate) async fn start(&self) -> Result<Started, BoardError> {
+    pub(crate) async fn start(&self) -> Result<Started, NodeError> {
         if self.0.appliance.is_none() {
             return Ok(Started::default());
         }
         self.changing(Self::note_start).await
     }
 
-    fn note_start(&self) -> Result<Started, BoardError> {
+    fn note_start(&self) -> Result<Started, NodeError> {
         let (appliance, mut card) = self.open()?;
         let is_default = card.default_slot().map_err(|error| failed(&error))? == appliance.slot;
         let mut ledger = Ledger::read(&self.0.data_dir);
@@ -138,7 +138,7 @@ impl Updating {
 /// Never: what goes wrong is told, and the next reset brings the old slot back.
 pub(crate) async fn watch(
     updating: Updating,
-    started: Result<Started, BoardError>,
+    started: Result<Started, NodeError>,
     manager: Manager,
     agent: CurrentAgent,
     network: Option<watch::Receiver<Status>>,

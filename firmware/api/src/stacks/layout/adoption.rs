@@ -10,15 +10,15 @@ use std::{
 
 use bramble_api_types::stack::Layout;
 use bramble_cluster::{DIRECTORY_LABEL, Labels, NodeId, ServiceSpec, TaskState, VolumeState};
+use bramble_control::{
+    services::data::{has_same_target, holds_data, mounts, source_of},
+    volume_survey::{FoundPath, Query},
+};
 use serde_json::json;
 
 use super::{
     facts::{Facts, RelativeMount},
     paths::{below, suffix, volume_name},
-};
-use crate::{
-    services::data::{has_same_target, holds_data, mounts, source_of},
-    volume_survey::{FoundPath, Query},
 };
 
 const DASHBOARD_ROOT: &str = "/stacks";

@@ -10,13 +10,13 @@ use bramble_cluster::{
     CONTENT_LABEL, DIRECTORY_LABEL, Labels, MountKind, SUBPATH_LABEL, ServiceSpec,
 };
 use bramble_compose::stack::STACK_LABEL;
+use bramble_control::services::data::{mounts, source_of};
 
 use super::{
     adoption::Search,
     facts::{Facts, Refusal, RelativeMount},
     paths::{below, file_name, lineage, looks_like_file, volume_name},
 };
-use crate::services::data::{mounts, source_of};
 
 /// The label of a volume whose relative path is a file. Its value is the file's name in the volume.
 const FILE_LABEL: &str = "bramble.file";

@@ -8,8 +8,7 @@ use std::{
 use bramble_api_types::stack::LocalPath;
 use bramble_cluster::{ClusterState, Labels, Mount, MountKind, NodeId, Service, ServiceSpec};
 use bramble_compose::stack::STACK_LABEL;
-
-use crate::{
+use bramble_control::{
     services::data::{mounts, source_of},
     volume_survey::Survey,
 };

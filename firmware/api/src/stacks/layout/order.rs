@@ -6,9 +6,9 @@
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use bramble_cluster::{DEVICES_LABEL, ServiceSpec};
+use bramble_control::services::data::{holds_data, mounts, source_of};
 
 use super::facts::Facts;
-use crate::services::data::{holds_data, mounts, source_of};
 
 pub(super) fn deployment_order(facts: &Facts, services: Vec<ServiceSpec>) -> Vec<ServiceSpec> {
     let data: Vec<BTreeSet<&str>> = services

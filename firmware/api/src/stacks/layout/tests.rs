@@ -55,7 +55,7 @@ async fn update(world: &World, spec: &Value) -> Answer {
 }
 
 fn leave_data(world: &World, node: u8, path: &str) {
-    let directory = world.api(node).engine.keeper().layout().paths().join(path);
+    let directory = world.control(node).engine.keeper().layout().paths().join(path);
     fs::create_dir_all(&directory).unwrap();
     fs::write(directory.join("row"), "1").unwrap();
 }
@@ -78,7 +78,7 @@ async fn only_writable_content_gets_a_volume() {
     let compose = web("./html:/html:ro, ../shared.conf:/conf:ro, ./state:/state");
     let files = ["html/a/index.html", "../shared.conf", "state"];
     let plan = accepted(&world, "?dry-run=1", &compose, &files).await;
-    assert!(world.api(1).images.list().is_empty(), "a dry run uploads nothing");
+    assert!(world.control(1).images.list().is_empty(), "a dry run uploads nothing");
     assert_eq!(accepted(&world, "", &compose, &files).await, plan);
     assert_eq!(mounts(&world).await, [":", "shop.state:state"]);
     for files in [&files[..], &["../shared.conf"]] {
@@ -108,7 +108,7 @@ async fn a_stack_does_not_start_empty_while_a_node_cannot_be_searched() {
     leave_data(&world, 2, "stacks/shop/data");
     world.cut(2);
     assert_plan(&world, &compose, 400, "start empty with `bramble volume create shop.data`").await;
-    world.api(1).engine.volumes().create("shop.data", [].into(), [].into()).await.unwrap();
+    world.control(1).engine.volumes().create("shop.data", [].into(), [].into()).await.unwrap();
     accepted(&world, "", &compose, &[]).await;
     assert_plan(&world, &web("./data:/data, ./cache:/cache"), 200, "was not searched").await;
 }
@@ -121,7 +121,7 @@ async fn the_directory_that_a_task_runs_on_is_adopted() {
     leave_data(&world, 2, "laptop/data");
     assert_plan(&world, &compose, 400, "may have data from an earlier deployment").await;
     world.run_task(service, 1, 2);
-    let location = world.api(2).engine.keeper().layout().paths().join("laptop/data");
+    let location = world.control(2).engine.keeper().layout().paths().join("laptop/data");
     assert_plan(&world, &compose, 200, &format!("adopts the data in {}", location.display())).await;
     world.cut(2);
     assert_plan(&world, &compose, 400, "that is unavailable").await;
@@ -151,7 +151,7 @@ async fn external_volumes_and_driver_options_are_checked_on_all_nodes() {
     assert!(refused.message().contains("external volume nas not found"));
     let options = |size| json!({"type": "tmpfs", "device": "tmpfs", "o": size});
     let stored = serde_json::from_value(options("size=2m")).unwrap();
-    world.api(2).engine.volumes().create("nas", [].into(), stored).await.unwrap();
+    world.control(2).engine.volumes().create("nas", [].into(), stored).await.unwrap();
     accepted(&world, "", &with("external: true"), &[]).await;
     accepted(&world, "", &with(&format!("driver_opts: {}", options("size=2m"))), &[]).await;
     let larger = with(&format!("driver_opts: {}", options("size=8m")));

@@ -1,0 +1,136 @@
+//! Finds the options of a request that Bramble does not support.
+//!
+//! A request is converted to the cluster's types and back. A field that does not come back would
+//! have been lost.
+
+use serde::{
+    Deserialize, Deserializer, Serialize, Serializer,
+    de::{DeserializeOwned, Error},
+};
+use serde_json::{Value, json};
+
+/// A typed request that remembers the client's JSON, including fields that `T` does not have.
+#[derive(Debug, Clone)]
+pub struct Submitted<T> {
+    /// The known fields.
+    pub value: T,
+    json: Value,
+}
+
+impl<T> Submitted<T> {
+    /// The paths of the fields that the client set and `kept` lacks.
+    pub fn leftovers(&self, kept: &impl Serialize) -> Vec<String> {
+        leftovers(&self.json, &json!(kept))
+    }
+}
+
+impl<T: Serialize> From<T> for Submitted<T> {
+    fn from(value: T) -> Self {
+        Self { json: json!(value), value }
+    }
+}
+
+impl<T> Serialize for Submitted<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.json.serialize(serializer)
+    }
+}
+
+impl<'de, T: DeserializeOwned> Deserialize<'de> for Submitted<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let json = Value::deserialize(deserializer)?;
+        Ok(Self { value: T::deserialize(&json).map_err(D::Error::custom)?, json })
+    }
+}
+
+/// The paths of everything set in `asked` that is missing from `kept`.
+///
+/// Values that differ are a translation's right (an image gets its tag); values that vanish are not.
+pub fn leftovers(asked: &Value, kept: &Value) -> Vec<String> {
+    let mut paths = Vec::new();
+    compare(String::new(), asked, Some(kept), &mut paths);
+    paths
+}
+
+fn compare(path: String, asked: &Value, kept: Option<&Value>, paths: &mut Vec<String>) {
+    if says_nothing(asked) {
+        return;
+    }
+    match (asked, kept) {
+        (Value::Object(asked), Some(Value::Object(kept))) => {
+            for (key, value) in asked {
+                let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
+                // Docker matches field names case-insensitively.
+                let is_same = |(name, _): &(&String, &Value)| name.eq_ignore_ascii_case(key);
+                let other = || kept.iter().find(is_same).map(|(_, value)| value);
+                compare(path, value, kept.get(key).or_else(other), paths);
+            }
+        }
+        (Value::Array(asked), Some(Value::Array(kept))) => {
+            for (index, value) in asked.iter().enumerate() {
+                compare(format!("{path}[{index}]"), value, kept.get(index), paths);
+            }
+        }
+        (Value::Object(asked), None) => {
+            for (key, value) in asked {
+                compare(format!("{path}.{key}"), value, None, paths);
+            }
+        }
+        (_, None | Some(Value::Null)) => paths.push(path),
+        _ => {}
+    }
+}
+
+/// Whether a value is Go's zero value.
+pub fn says_nothing(value: &Value) -> bool {
+    match value {
+        Value::Null | Value::Bool(false) => true,
+        Value::Number(number) => number.as_f64() == Some(0.0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(entries) => entries.values().all(says_nothing),
+        Value::Bool(true) => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn what_vanishes_is_named_with_its_path() {
+        let asked = json!({
+            "Name": "web",
+            "TaskTemplate": {"ContainerSpec": {
+                "Secrets": [{"SecretName": "key"}],
+                "Mounts": [{"Target": "/a", "BindOptions": {"Propagation": "shared"}}],
+            }},
+        });
+        let kept = json!({
+            "Name": "web",
+            "TaskTemplate": {"ContainerSpec": {"Mounts": [{"Target": "/a"}]}},
+        });
+        assert_eq!(
+            leftovers(&asked, &kept),
+            [
+                "TaskTemplate.ContainerSpec.Mounts[0].BindOptions.Propagation",
+                "TaskTemplate.ContainerSpec.Secrets",
+            ]
+        );
+    }
+
+    #[test]
+    fn names_in_small_letters_are_the_same() {
+        let asked = json!({"Mode": {"replicated": {"Replicas": 2}}});
+        let kept = json!({"Mode": {"Replicated": {"Replicas": 2}}});
+        assert_eq!(leftovers(&asked, &kept), Vec::<String>::new());
+    }
+
+    #[test]
+    fn what_says_nothing_is_not_missed() {
+        let asked = json!({"A": null, "B": 0, "C": "", "D": [], "E": {"F": false}, "G": 1});
+        assert_eq!(leftovers(&asked, &json!({"G": 2})), Vec::<String>::new());
+    }
+}

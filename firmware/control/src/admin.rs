@@ -1,0 +1,140 @@
+//! The admin password, and client credentials in exchange for it. All operations work from any node.
+//!
+//! The leader checks the password, so failed login attempts are counted in one place.
+
+pub mod attempts;
+mod password;
+pub mod verifier;
+
+use bramble_api_types::access::{Bundle, NewAccess};
+use bramble_cluster::Command;
+use hyper::Method;
+use serde::{Deserialize, Serialize};
+
+use crate::{Control, ControlError, credentials, leader, peer::Call};
+
+/// The default validity of credentials that are issued for the password, in days.
+const VALIDITY_DAYS: u32 = 365;
+
+/// Whether the password is set, or can be set.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PasswordStatus {
+    /// Whether a password is set.
+    pub has_password: bool,
+    /// Whether a visitor may still choose one.
+    pub is_first_visit: bool,
+}
+
+/// A login attempt.
+#[derive(Serialize, Deserialize)]
+#[expect(missing_debug_implementations, reason = "holds a password")]
+pub struct Attempt {
+    /// The password.
+    pub password: String,
+    /// The visitor's address.
+    pub client: String,
+    /// The name of the credentials to issue.
+    #[serde(default)]
+    pub name: String,
+    /// Their validity.
+    #[serde(default)]
+    pub days: Option<u32>,
+}
+
+/// Whether the password is set, or can be set.
+pub async fn status(control: &Control) -> Result<PasswordStatus, ControlError> {
+    leader::run_unlocked(control, Call::get("/bramble/owner"), async {
+        let state = control.cluster.state();
+        state.cluster().ok_or(ControlError::Discovering)?;
+        let is_first_visit = state.is_first_visit((control.cluster.now)());
+        Ok(PasswordStatus { has_password: state.owner_password().is_some(), is_first_visit })
+    })
+    .await
+}
+
+/// Sets the password that the first visitor chose.
+pub async fn choose_password(control: &Control, attempt: Attempt) -> Result<(), ControlError> {
+    leader::run_unlocked(control, Call::post("/bramble/owner/password", &attempt), async {
+        password::check(&attempt.password)?;
+        if !control.cluster.state().is_first_visit((control.cluster.now)()) {
+            let message = "the password can no longer be set on this page";
+            return Err(ControlError::Conflict(message.to_owned()));
+        }
+        let password = control.passwords.hash(attempt.password).await?;
+        // The log decides between concurrent visitors.
+        control.cluster.change(Command::SetOwnerPassword { password, is_visitors: true }).await?;
+        tracing::warn!(client = %attempt.client, "the admin password was set from the dashboard");
+        Ok(())
+    })
+    .await
+}
+
+/// Sets the password from `bramble.toml`, which holds it as text or as a hash. Returns the hash to
+/// store there.
+pub async fn set_password(control: &Control, text: &str) -> Result<String, ControlError> {
+    let call = Call { method: Method::PUT, ..Call::post("/bramble/owner/password", &text) };
+    leader::run_unlocked(control, call, store_password(control, text.to_owned())).await
+}
+
+async fn store_password(control: &Control, text: String) -> Result<String, ControlError> {
+    let state = control.cluster.state();
+    let known = state.owner_password();
+    let password = match (password::from_text(&text), known) {
+        // A hash in the file is older than the cluster's password.
+        (Some(_), Some(_)) => return Ok(text),
+        (Some(password), None) => password,
+        (None, _) => {
+            password::check(&text)?;
+            if let Some(known) = known
+                && control.passwords.is_right(known, text.clone()).await?
+            {
+                return Ok(password::to_text(known));
+            }
+            control.passwords.hash(text).await?
+        }
+    };
+    let text = password::to_text(&password);
+    control.cluster.change(Command::SetOwnerPassword { password, is_visitors: false }).await?;
+    tracing::info!("the admin password was set from bramble.toml");
+    Ok(text)
+}
+
+/// Checks the password.
+pub async fn check_password(control: &Control, attempt: &Attempt) -> Result<(), ControlError> {
+    leader::run_unlocked(
+        control,
+        Call::post("/bramble/owner/check", attempt),
+        verify(control, attempt),
+    )
+    .await
+}
+
+/// Issues client credentials if the password is correct.
+pub async fn issue_credentials(
+    control: &Control,
+    attempt: &Attempt,
+) -> Result<Bundle, ControlError> {
+    leader::run_unlocked(control, Call::post("/bramble/owner/access", attempt), async {
+        verify(control, attempt).await?;
+        let Attempt { client, name, days, .. } = attempt;
+        if control.cluster.state().access_by_name(name).is_some() {
+            let message =
+                format!("a client credential named {name} already exists: choose another name");
+            return Err(ControlError::Conflict(message));
+        }
+        let days = days.unwrap_or(VALIDITY_DAYS);
+        let request = NewAccess { name: name.clone(), is_read_only: false, days };
+        let bundle = credentials::issue(control, request).await?;
+        tracing::info!(%client, %name, "issued a client credential from the dashboard");
+        Ok(bundle)
+    })
+    .await
+}
+
+async fn verify(control: &Control, attempt: &Attempt) -> Result<(), ControlError> {
+    let state = control.cluster.state();
+    let expected = state
+        .owner_password()
+        .ok_or_else(|| ControlError::Conflict("no admin password is set yet".to_owned()))?;
+    control.passwords.verify(expected, attempt.password.clone(), &attempt.client).await
+}

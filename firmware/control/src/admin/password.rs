@@ -1,0 +1,128 @@
+//! The rules for the admin password, and its hash.
+
+use std::num::NonZeroU32;
+
+use bramble_api_types::json::InvalidField;
+use bramble_cluster::PasswordHash;
+use ring::pbkdf2;
+
+use crate::{ControlError, random::random};
+
+/// How often a password is hashed: about a second on a Raspberry Pi 3.
+const ROUNDS: u32 = 600_000;
+/// Characters that a password has at least: guesses are counted, so it need not be long.
+const LENGTH_MIN: usize = 8;
+/// Bytes that it has at most.
+const LENGTH_MAX: usize = 256;
+/// Marks a hash as such where a password may stand.
+const PREFIX: &str = "pbkdf2-sha256";
+
+/// Whether a text may be a password.
+pub(super) fn check(password: &str) -> Result<(), InvalidField> {
+    let invalid = |reason: String| Err(InvalidField::new("password", reason));
+    if password.len() > LENGTH_MAX {
+        return invalid(format!("must be at most {LENGTH_MAX} bytes"));
+    }
+    if password.chars().count() < LENGTH_MIN {
+        return invalid(format!("must be at least {LENGTH_MIN} characters"));
+    }
+    Ok(())
+}
+
+/// Hashes a password, on a thread for work that takes long.
+pub(super) async fn hash(password: String) -> Result<PasswordHash, ControlError> {
+    let salt = random()?;
+    let hashed = bramble_threads::spawn_blocking(move || hash_with(&password, salt, ROUNDS)).await;
+    hashed.map_err(|error| ControlError::internal(&error))
+}
+
+/// Whether a password is the one that was hashed; takes as long.
+pub(super) async fn is_right(
+    expected: &PasswordHash,
+    password: String,
+) -> Result<bool, ControlError> {
+    if password.len() > LENGTH_MAX {
+        return Ok(false);
+    }
+    let expected = expected.clone();
+    let verified = bramble_threads::spawn_blocking(move || {
+        let PasswordHash { rounds, salt, hash } = &expected;
+        let algorithm = pbkdf2::PBKDF2_HMAC_SHA256;
+        pbkdf2::verify(algorithm, at_least_one(*rounds), salt, password.as_bytes(), hash).is_ok()
+    });
+    verified.await.map_err(|error| ControlError::internal(&error))
+}
+
+fn hash_with(password: &str, salt: [u8; 16], rounds: u32) -> PasswordHash {
+    let mut hash = [0; 32];
+    let algorithm = pbkdf2::PBKDF2_HMAC_SHA256;
+    pbkdf2::derive(algorithm, at_least_one(rounds), &salt, password.as_bytes(), &mut hash);
+    PasswordHash { rounds, salt, hash }
+}
+
+fn at_least_one(rounds: u32) -> NonZeroU32 {
+    NonZeroU32::new(rounds).unwrap_or(NonZeroU32::MIN)
+}
+
+/// A hash as it stands in a card's settings.
+pub(crate) fn to_text(password: &PasswordHash) -> String {
+    let PasswordHash { rounds, salt, hash } = password;
+    format!("{PREFIX}:{rounds}:{}:{}", hex::encode(salt), hex::encode(hash))
+}
+
+/// The hash in a card's settings, if it is one and no password.
+pub(crate) fn from_text(text: &str) -> Option<PasswordHash> {
+    let (rounds, rest) = text.strip_prefix(PREFIX)?.strip_prefix(':')?.split_once(':')?;
+    let (salt, hash) = rest.split_once(':')?;
+    let mut password = PasswordHash { rounds: rounds.parse().ok()?, salt: [0; 16], hash: [0; 32] };
+    hex::decode_to_slice(salt, &mut password.salt).ok()?;
+    hex::decode_to_slice(hash, &mut password.hash).ok()?;
+    Some(password)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_and_long_passwords_get_different_errors() {
+        let error = |password: String| check(&password).unwrap_err().to_string();
+        assert_eq!(error("ä".repeat(7)), "invalid password: must be at least 8 characters");
+        assert_eq!(error("a".repeat(257)), "invalid password: must be at most 256 bytes");
+        assert!(check(&"a".repeat(8)).is_ok() && check(&"a".repeat(256)).is_ok());
+    }
+
+    /// From RFC 7914, section 11.
+    #[test]
+    fn the_hash_is_the_one_that_everybody_calls_pbkdf2() {
+        let mut hash = [0; 32];
+        let rounds = NonZeroU32::MIN;
+        pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, rounds, b"salt", b"passwd", &mut hash);
+        assert!(hex::encode(hash).starts_with("55ac046e56e3089fec1691c22544b605"));
+    }
+
+    #[tokio::test]
+    async fn only_the_same_password_is_right() {
+        let password = hash("open sesame".to_owned()).await.unwrap();
+        assert_ne!(password, hash("open sesame".to_owned()).await.unwrap(), "it has a salt");
+        assert!(is_right(&password, "open sesame".to_owned()).await.unwrap());
+        assert!(!is_right(&password, "open sesam".to_owned()).await.unwrap());
+        assert!(!is_right(&password, String::new()).await.unwrap());
+    }
+
+    #[test]
+    fn a_hash_can_stand_where_a_password_stood() {
+        let password = hash_with("open sesame", [1; 16], 2);
+        assert_eq!(from_text(&to_text(&password)), Some(password));
+        for text in ["open sesame", "pbkdf2-sha256:1:00:00", "pbkdf2-sha256", "pbkdf2-sha256:x:y:z"]
+        {
+            assert_eq!(from_text(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_password_has_eight_characters() {
+        assert!(check("8 letters").is_ok() && check("ümläutßö").is_ok());
+        assert!(check("seven77").is_err() && check(&"x".repeat(257)).is_err());
+    }
+}

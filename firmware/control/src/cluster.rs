@@ -1,0 +1,113 @@
+//! This node's view of the cluster: the state, the leader, and connections to the other nodes.
+
+use std::{collections::BTreeMap, fmt, sync::Arc};
+
+use bramble_api_types::swarm::JoinTokens;
+use bramble_cluster::{
+    Applied, Cluster as ClusterObject, ClusterState, Command, NodeId, Outcome, Timestamp, Vitals,
+};
+use bramble_manager::{Dial, Leadership, Manager, consensus::ProposeError, why::Decision};
+use futures_util::future::BoxFuture;
+use tokio::sync::watch;
+
+use crate::{ControlError, events::feed::Feed, peer::Pool, services::cache::ServiceCache};
+
+/// Returns the sensor readings by node. Only the leader has them.
+pub type ReadVitals = Arc<dyn Fn() -> BTreeMap<NodeId, Vitals> + Send + Sync>;
+
+/// Formats the current join tokens.
+pub type WriteTokens = Arc<dyn Fn(&ClusterObject) -> JoinTokens + Send + Sync>;
+
+/// Proposes changes, from any node.
+pub type Propose = Arc<
+    dyn Fn(Vec<Command>) -> BoxFuture<'static, Result<Vec<Outcome>, ProposeError>> + Send + Sync,
+>;
+
+/// This node's view of the cluster. Cheap to clone.
+#[derive(Clone)]
+pub struct Cluster {
+    /// This node's ID.
+    pub node: NodeId,
+    /// The local copy of the state.
+    pub states: watch::Receiver<Arc<ClusterState>>,
+    /// The leader according to the local Raft log.
+    pub leadership: watch::Receiver<Leadership>,
+    /// The leader according to the log or, on a worker, the network map.
+    pub leader: Arc<dyn Fn() -> Option<NodeId> + Send + Sync>,
+    /// The cluster's time.
+    pub now: Arc<dyn Fn() -> Timestamp + Send + Sync>,
+    /// Proposes changes.
+    pub propose: Propose,
+    /// Connects to another node's API.
+    pub dial: Dial,
+    /// Connects to another node's blob store.
+    pub blobs: Dial,
+    /// The sensor readings.
+    pub vitals: ReadVitals,
+    /// This node's decisions as leader, oldest first.
+    pub decisions: Arc<dyn Fn() -> Vec<Decision> + Send + Sync>,
+    /// Formats the join tokens.
+    pub tokens: WriteTokens,
+    /// Idle connections to other nodes.
+    pub pool: Pool,
+    /// Cluster events.
+    pub feed: Feed,
+    /// Serialized services.
+    pub service_cache: Arc<ServiceCache>,
+    /// The volume that this node last sent a chunk of, with the bytes sent and the total.
+    pub transfers: watch::Sender<(String, u64, u64)>,
+}
+
+impl fmt::Debug for Cluster {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Cluster").field("node", &self.node).finish_non_exhaustive()
+    }
+}
+
+impl Cluster {
+    /// The view of this node's manager, which is dormant on a worker.
+    pub fn new(
+        manager: &Manager,
+        [dial, blobs]: [Dial; 2],
+        vitals: ReadVitals,
+        tokens: WriteTokens,
+    ) -> Self {
+        let (leading, telling, proposing) = (manager.clone(), manager.clone(), manager.clone());
+        let deciding = manager.clone();
+        Self {
+            node: manager.node_id(),
+            states: manager.state(),
+            leadership: manager.leadership(),
+            leader: Arc::new(move || leading.leader()),
+            now: Arc::new(move || telling.now()),
+            propose: Arc::new(move |commands| {
+                let manager = proposing.clone();
+                Box::pin(async move { manager.propose(commands).await })
+            }),
+            dial,
+            blobs,
+            vitals,
+            decisions: Arc::new(move || deciding.decisions()),
+            tokens,
+            pool: Pool::default(),
+            feed: Feed::default(),
+            service_cache: Arc::default(),
+            transfers: watch::Sender::default(),
+        }
+    }
+
+    /// The local copy of the state.
+    pub fn state(&self) -> Arc<ClusterState> {
+        Arc::clone(&self.states.borrow())
+    }
+
+    /// Proposes one change and waits until it has taken effect.
+    pub async fn change(&self, command: Command) -> Result<Applied, ControlError> {
+        let outcomes = (self.propose)(vec![command]).await?;
+        match outcomes.into_iter().next() {
+            Some(Ok(applied)) => Ok(applied),
+            Some(Err(rejection)) => Err(rejection.into()),
+            None => Err(ControlError::Internal("the leader returned an empty response".to_owned())),
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! The context of every operation.
+
+use std::{fmt, sync::Arc};
+
+use bramble_build::Builder;
+use bramble_engine::Engine;
+use bramble_images::ImageStore;
+use bramble_storage::backup::BackupState;
+
+use crate::{
+    admin::verifier::PasswordVerifier,
+    cluster::Cluster,
+    exec::record::Execs,
+    live::viewers::Live,
+    local_node::{Containers, LocalNode},
+    membership::Membership,
+    operating_system::OperatingSystem,
+};
+
+/// The cluster and the local node.
+pub struct Control {
+    /// The replicated state and the other nodes.
+    pub cluster: Cluster,
+    /// This node.
+    pub node: Arc<dyn LocalNode>,
+    /// Joins and leaves clusters.
+    pub membership: Arc<dyn Membership>,
+    /// The containers on this node.
+    pub containers: Arc<dyn Containers>,
+    /// Standalone containers, local networks and volumes.
+    pub engine: Engine,
+    /// The image builder.
+    pub builder: Builder,
+    /// The execs created on this node.
+    pub execs: Execs,
+    /// The local image store.
+    pub images: ImageStore,
+    /// This node's operating system.
+    pub system: Arc<dyn OperatingSystem>,
+    /// Checks the admin password.
+    pub passwords: PasswordVerifier,
+    /// The live view that dashboard clients share.
+    pub live: Live,
+    /// The history and status of this node's backups.
+    pub backups: Arc<BackupState>,
+}
+
+impl fmt::Debug for Control {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Control").field("cluster", &self.cluster).finish_non_exhaustive()
+    }
+}

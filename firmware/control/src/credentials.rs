@@ -1,0 +1,75 @@
+//! Client credentials: certificates and tokens for computers outside the cluster.
+
+use std::time::Duration;
+
+use bramble_api_types::{
+    InvalidField,
+    access::{Bundle, NewAccess},
+};
+use bramble_cluster::{Access, AccessId, Accesses, Command, Digest, Timestamp, Version};
+use bramble_peering::{
+    access::{Credentials, pem},
+    authority::Authority,
+};
+
+use crate::{Control, ControlError, random::random};
+
+/// The longest validity: ten years.
+const DAYS_MAX: u32 = 3_653;
+
+/// Issues credentials. Only the leader has the CA's key.
+pub async fn issue(control: &Control, request: NewAccess) -> Result<Bundle, ControlError> {
+    let NewAccess { name, is_read_only, days } = request;
+    if !(1..=DAYS_MAX).contains(&days) {
+        let reason = format!("a client credential must be valid for 1 to {DAYS_MAX} days");
+        return Err(InvalidField::new("days", reason).into());
+    }
+    let state = control.cluster.state();
+    let cluster = state.cluster().ok_or(ControlError::Discovering)?;
+    let now = (control.cluster.now)();
+    let mut access = Access {
+        id: AccessId::from_random(u128::from_le_bytes(random()?)),
+        version: Version::default(),
+        name,
+        created_at: now,
+        expires_at: now + Duration::from_secs(u64::from(days) * 86_400),
+        is_read_only,
+        key: Digest::default(),
+        token: None,
+    };
+    bramble_cluster::validate::name("name", &access.name)?;
+    let credentials = Authority::load(&cluster.authority)
+        .and_then(|authority| authority.issue(cluster.id, &access, now));
+    let Credentials { certificate, private_key, key } =
+        credentials.map_err(|error| ControlError::internal(&error))?;
+    let token = hex::encode(random::<32>()?);
+    (access.key, access.token) = (key, Some(token_digest(&token)));
+    control.cluster.change(Command::AddAccess(Box::new(access))).await?;
+    Ok(Bundle { ca: pem(&cluster.authority.certificate), certificate, key: private_key, token })
+}
+
+/// Revokes the credentials with this name or ID.
+pub async fn revoke(control: &Control, name: String) -> Result<(), ControlError> {
+    let state = control.cluster.state();
+    let access = state.access_by_name(&name).map(|access| access.id);
+    let by_id = || name.parse().ok().filter(|id| state.accesses().contains_key(id));
+    let Some(id) = access.or_else(by_id) else {
+        return Err(ControlError::NotFound { kind: "client credential", name });
+    };
+    control.cluster.change(Command::RemoveAccess { id }).await?;
+    Ok(())
+}
+
+/// The unexpired credentials that a bearer token belongs to.
+pub fn find<'a>(accesses: &'a Accesses, token: &str, now: Timestamp) -> Option<&'a Access> {
+    let token = token_digest(token);
+    accesses.values().find(|access| access.token == Some(token) && !access.has_expired(now))
+}
+
+/// Only the digest of a token is stored.
+pub fn token_digest(token: &str) -> Digest {
+    let hash = ring::digest::digest(&ring::digest::SHA256, token.as_bytes());
+    let mut bytes = [0; 32];
+    bytes.copy_from_slice(hash.as_ref());
+    Digest::from_bytes(bytes)
+}

@@ -1,0 +1,195 @@
+//! One event, in Docker's words.
+
+use std::{collections::BTreeMap, fmt::Display, sync::Arc};
+
+use bramble_api_types::words::word;
+use bramble_cluster::{Change, Changes, Document, DocumentKind, Node, Service, TaskId};
+use bramble_containers::{ContainerState, ContainerStatus};
+use bramble_engine::Event as OwnEvent;
+use bytes::Bytes;
+use serde_json::{Value, json};
+
+use crate::filters::Filters;
+
+/// The filters that name what an event is about.
+const SUBJECTS: [&str; 8] =
+    ["service", "node", "container", "volume", "network", "image", "secret", "config"];
+
+/// In nanoseconds since 1970.
+pub fn now() -> u64 {
+    u64::try_from(jiff::Timestamp::now().as_nanosecond()).unwrap_or(0)
+}
+
+/// What happened to what.
+#[derive(Debug)]
+pub struct Event {
+    /// When, in nanoseconds since 1970.
+    pub at: u64,
+    /// `swarm` if it is about what all boards share, or else `local`.
+    scope: String,
+    /// `service`, `node`, `container`, …
+    kind: String,
+    /// `create`, `update`, `remove`, …
+    action: String,
+    id: String,
+    /// More about it: `name`, `state.old`, `state.new`, …
+    attributes: BTreeMap<String, String>,
+}
+
+/// An event with its JSON, which is written once for all who hear of it.
+#[derive(Debug)]
+pub struct Written {
+    pub event: Event,
+    pub line: Bytes,
+}
+
+impl Event {
+    pub fn written(self) -> Arc<Written> {
+        Arc::new(Written { line: (self.to_json().to_string() + "\n").into(), event: self })
+    }
+
+    pub fn all(changes: &Changes<'_>) -> Vec<Self> {
+        let services = changes.services.iter().map(Self::of_service);
+        let nodes = changes.nodes.iter().map(Self::of_node);
+        services.chain(nodes).chain(changes.documents.iter().map(Self::of_document)).collect()
+    }
+
+    fn of_service(change: &Change<'_, Service>) -> Self {
+        let service = change.object();
+        Self::new("service", change, service.id, &service.spec.name).with(
+            "updatestate",
+            change,
+            |service| service.update_status.as_ref().map_or("", |status| word(status.state)),
+        )
+    }
+
+    fn of_node(change: &Change<'_, Node>) -> Self {
+        let node = change.object();
+        Self::new("node", change, node.id, &node.description.hostname)
+            .with("state", change, |node| word(node.status.state))
+            .with("availability", change, |node| word(node.spec.availability))
+            .with("role", change, |node| word(node.role))
+    }
+
+    fn of_document(change: &Change<'_, Document>) -> Self {
+        let document = change.object();
+        let kind = match document.spec.kind {
+            DocumentKind::Secret => "secret",
+            DocumentKind::Config => "config",
+        };
+        Self::new(kind, change, document.id, &document.spec.name)
+    }
+
+    pub fn of_board(event: OwnEvent) -> Self {
+        let OwnEvent { at_nanoseconds: at, kind, action, id, attributes } = event;
+        Self { at, scope: "local".to_owned(), kind: kind.to_owned(), action, id, attributes }
+    }
+
+    /// The beginning or the end of a task's container.
+    pub fn of_task(
+        status: &ContainerStatus,
+        attributes: impl FnOnce(TaskId) -> BTreeMap<String, String>,
+    ) -> Option<Self> {
+        let task = status.owner.task()?;
+        let (action, code) = match status.state {
+            ContainerState::Running { .. } => ("start", None),
+            ContainerState::Exited(exit) => ("die", Some(exit.code)),
+            ContainerState::Starting | ContainerState::NotStarted { .. } => return None,
+        };
+        let mut attributes = attributes(task);
+        attributes.extend(code.map(|code| ("exitCode".to_owned(), code.to_string())));
+        Some(Self {
+            at: now(),
+            scope: "local".to_owned(),
+            kind: "container".to_owned(),
+            action: action.to_owned(),
+            id: task.to_string(),
+            attributes,
+        })
+    }
+
+    /// What another board told.
+    pub fn told(event: Value) -> Self {
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let attributes = event["Actor"]["Attributes"].clone();
+        Self {
+            at: event["timeNano"].as_u64().unwrap_or_else(now),
+            scope: text(&event["scope"]),
+            kind: text(&event["Type"]),
+            action: text(&event["Action"]),
+            id: text(&event["Actor"]["ID"]),
+            attributes: serde_json::from_value(attributes).unwrap_or_default(),
+        }
+    }
+
+    fn new<T>(kind: &str, change: &Change<'_, T>, id: impl Display, name: &str) -> Self {
+        let action = match change {
+            Change::Created(_) => "create",
+            Change::Updated { .. } => "update",
+            Change::Removed(_) => "remove",
+        };
+        Self {
+            at: now(),
+            scope: "swarm".to_owned(),
+            kind: kind.to_owned(),
+            action: action.to_owned(),
+            id: id.to_string(),
+            attributes: BTreeMap::from([("name".to_owned(), name.to_owned())]),
+        }
+    }
+
+    /// Says what a part was and is, if that is not the same.
+    fn with<T>(
+        mut self,
+        part: &str,
+        change: &Change<'_, T>,
+        word: impl Fn(&T) -> &'static str,
+    ) -> Self {
+        if let Change::Updated { before, after } = change
+            && word(before) != word(after)
+        {
+            self.attributes.insert(format!("{part}.old"), word(before).to_owned());
+            self.attributes.insert(format!("{part}.new"), word(after).to_owned());
+        }
+        self
+    }
+
+    pub fn passes(&self, filters: &Filters) -> bool {
+        let attribute = |name: &str| self.attributes.get(name).map_or("", String::as_str);
+        let is_about = |subject: &str, value: &str| {
+            let is_it = self.id.starts_with(value) || attribute("name") == value;
+            (self.kind == subject && is_it) || (subject == "image" && attribute("image") == value)
+        };
+        filters.admits("type", |value| value == self.kind)
+            && filters.admits("event", |value| {
+                // `exec_create` is also what `exec_create: ls` is.
+                self.action
+                    .strip_prefix(value)
+                    .is_some_and(|it| it.is_empty() || it.starts_with(':'))
+            })
+            && filters.admits("scope", |value| value == self.scope)
+            && SUBJECTS
+                .iter()
+                .all(|subject| filters.admits(subject, |value| is_about(subject, value)))
+            && filters.admits_labels("label", &self.attributes)
+    }
+
+    /// As Docker writes it.
+    pub fn to_json(&self) -> Value {
+        let mut event = json!({
+            "Type": self.kind,
+            "Action": self.action,
+            "Actor": {"ID": self.id, "Attributes": self.attributes},
+            "scope": self.scope,
+            "time": self.at / 1_000_000_000,
+            "timeNano": self.at,
+        });
+        if self.kind == "container" {
+            // As clients of old know it.
+            event["status"] = json!(self.action);
+            event["id"] = json!(self.id);
+            event["from"] = json!(self.attributes.get("image"));
+        }
+        event
+    }
+}

@@ -1,0 +1,4 @@
+//! The execs created on this node.
+
+pub mod record;
+pub mod request;

@@ -1,0 +1,38 @@
+//! What clients ask of execs, as Docker writes it.
+
+use bramble_api_types::json::nullable;
+use serde::Deserialize;
+
+/// The body of `POST /containers/{id}/exec`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Create {
+    #[serde(deserialize_with = "nullable")]
+    pub cmd: Vec<String>,
+    #[serde(deserialize_with = "nullable")]
+    pub env: Vec<String>,
+    #[serde(deserialize_with = "nullable")]
+    pub working_dir: String,
+    #[serde(deserialize_with = "nullable")]
+    pub user: String,
+    pub tty: bool,
+    pub privileged: bool,
+    pub attach_stdin: bool,
+    pub attach_stdout: bool,
+    pub attach_stderr: bool,
+    /// Docker's Python SDK writes it as Go would read it, too.
+    #[serde(alias = "detachKeys", deserialize_with = "nullable")]
+    pub detach_keys: String,
+    /// Lines and columns.
+    pub console_size: Option<[u16; 2]>,
+}
+
+/// The body of `POST /exec/{id}/start`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Start {
+    pub detach: bool,
+    pub tty: bool,
+    /// Lines and columns.
+    pub console_size: Option<[u16; 2]>,
+}

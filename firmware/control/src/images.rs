@@ -1,0 +1,3 @@
+//! Images across the cluster.
+
+pub mod resolve;

@@ -1,0 +1,44 @@
+//! Typed operations on the cluster and the local node, for every front end: the HTTP API, the
+//! registry, the dashboard and MQTT.
+//!
+//! Each subject has a module of functions that take the [`Control`] context. Unless its
+//! documentation says otherwise, an operation on cluster objects reads this node's state and must
+//! run on the leader. [`leader::run`] gets it there from any node.
+//!
+//! Nodes call each other through the HTTP API ([`peer`]), whose routes every release understands.
+//! A node never calls its own API.
+//!
+//! # Invariants
+//! - A request is forwarded at most once, and a change is never sent twice.
+//! - An option that Bramble does not support is refused or named in a warning, never dropped.
+
+#![forbid(unsafe_code)]
+
+pub mod admin;
+pub mod cluster;
+pub mod credentials;
+pub mod diagnostics;
+pub mod documents;
+pub mod events;
+pub mod exec;
+pub mod filters;
+pub mod images;
+pub mod leader;
+pub mod live;
+pub mod local_node;
+pub mod lookup;
+pub mod membership;
+pub mod networks;
+pub mod nodes;
+pub mod operating_system;
+pub mod peer;
+pub mod random;
+pub mod services;
+pub mod swarm;
+pub mod volume_survey;
+
+mod context;
+mod error;
+
+pub use context::Control;
+pub use error::{ControlError, NodeError};

@@ -1,0 +1,52 @@
+//! A live view of nodes, services and tasks: a full snapshot, then its changes.
+//!
+//! One task renders the view for all viewers, and none runs while there is no viewer.
+
+mod snapshot;
+mod view;
+pub mod viewers;
+
+use std::{sync::Arc, time::Duration};
+
+use futures_util::{Stream, stream};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+
+use self::{snapshot::render, view::View};
+use crate::Control;
+
+/// The minimum time between two snapshots.
+const MIN_INTERVAL: Duration = Duration::from_millis(100);
+/// The maximum age of the sensor readings.
+const MAX_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Follows the view, as lines of JSON.
+pub fn follow(control: &Arc<Control>) -> impl Stream<Item = String> + use<> {
+    let viewing = control.live.join(|| {
+        let (sender, views) = watch::channel(Arc::new(render(&View::default(), control)));
+        (views, bramble_threads::spawn(refresh(Arc::clone(control), sender)))
+    });
+    let views = viewing.views.clone();
+    let start = (viewing, views, Arc::<View>::default());
+    stream::unfold(start, |(viewing, mut views, sent)| async move {
+        loop {
+            let now = Arc::clone(&views.borrow_and_update());
+            if let Some(line) = now.since(&sent) {
+                return Some((line, (viewing, views, now)));
+            }
+            views.changed().await.ok()?;
+        }
+    })
+}
+
+async fn refresh(control: Arc<Control>, views: watch::Sender<Arc<View>>) {
+    let mut states = control.cluster.states.clone();
+    loop {
+        let _ = timeout(MAX_INTERVAL, states.changed()).await;
+        let next = render(&views.borrow(), &control);
+        views.send_replace(Arc::new(next));
+        sleep(MIN_INTERVAL).await;
+    }
+}

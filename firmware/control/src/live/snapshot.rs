@@ -1,0 +1,122 @@
+//! Renders the live view.
+
+use std::collections::BTreeMap;
+
+use bramble_api_types::{
+    live::{self as json, Board, Port, Update},
+    service::STACK_LABEL,
+    words::word,
+};
+use bramble_cluster::{ClusterState, Node, NodeId, PROBLEMS_LABEL, Service, Slot, Task, TaskCause};
+use serde::Serialize;
+
+use super::view::View;
+use crate::{
+    Control,
+    nodes::{self, readings},
+};
+
+/// The current view. Unchanged objects share their text with `before`.
+pub(super) fn render(before: &View, control: &Control) -> View {
+    let state = control.cluster.state();
+    let leader = control.cluster.leadership.borrow().leader;
+    let mut objects = BTreeMap::new();
+    let mut put = |key: String, text: String| {
+        let known = before.objects.get(&key).filter(|known| ***known == *text);
+        let text = known.cloned().unwrap_or_else(|| text.into());
+        objects.insert(key, text);
+    };
+    put("cluster ".to_owned(), text(&json::Cluster { has_quorum: leader.is_some() }));
+    for node in state.nodes().values() {
+        put(format!("board {}", node.id), text(&board(node, leader)));
+    }
+    for applicant in nodes::pending(control) {
+        put(format!("applicant {}", applicant.id), text(&applicant));
+    }
+    for (node, vitals) in (control.cluster.vitals)() {
+        put(format!("readings {node}"), text(&readings(&vitals)));
+    }
+    for service in state.services().values() {
+        put(format!("service {}", service.id), text(&of_service(&state, service)));
+    }
+    for task in state.tasks().values() {
+        put(format!("task {}", task.id), text(&of_task(task)));
+    }
+    View { at: (control.cluster.now)().as_millis(), objects }
+}
+
+fn text(object: &impl Serialize) -> String {
+    serde_json::json!(object).to_string()
+}
+
+fn board(node: &Node, leader: Option<NodeId>) -> Board {
+    let description = &node.description;
+    Board {
+        id: node.id.to_string(),
+        name: description.hostname.clone(),
+        role: if leader == Some(node.id) { "leader" } else { word(node.role) }.to_owned(),
+        availability: word(node.spec.availability).to_owned(),
+        state: word(node.status.state).to_owned(),
+        since: node.status.since.as_millis(),
+        message: node.status.message.clone(),
+        has_left: node.has_left,
+        addresses: description.addresses.iter().map(|it| it.ip().to_string()).collect(),
+        architecture: description.platform.architecture.clone(),
+        version: description.engine_version.clone(),
+        problems: description.engine_labels.get(PROBLEMS_LABEL).cloned(),
+    }
+}
+
+fn of_service(state: &ClusterState, service: &Service) -> json::Service {
+    let (spec, replicas) = (&service.spec, state.replicas(service));
+    let ports = service.endpoint.ports.iter().map(|port| Port {
+        published: port.published,
+        target: port.target,
+        protocol: word(port.protocol).to_owned(),
+    });
+    json::Service {
+        id: service.id.to_string(),
+        name: spec.name.clone(),
+        stack: spec.labels.get(STACK_LABEL).cloned(),
+        image: spec.task.container.image.name.clone(),
+        mode: spec.mode.name().to_owned(),
+        running: replicas.running,
+        desired: replicas.desired,
+        completed: replicas.completed,
+        ports: ports.collect(),
+        update: service.update_status.as_ref().map(|update| Update {
+            state: word(update.state).to_owned(),
+            message: update.message.clone(),
+        }),
+        can_roll_back: service.previous_spec.is_some(),
+    }
+}
+
+fn of_task(task: &Task) -> json::Task {
+    json::Task {
+        id: task.id.to_string(),
+        service: task.service.to_string(),
+        name: task.service_name.clone(),
+        slot: match task.slot {
+            Slot::Replica(number) => number.to_string(),
+            Slot::Node(node) => node.to_string(),
+        },
+        board: task.node.map(|node| node.to_string()),
+        state: word(task.status.state).to_owned(),
+        desired: word(task.desired).to_owned(),
+        since: task.status.since.as_millis(),
+        message: task.status.message.to_string(),
+        error: task.status.error.to_string(),
+        exit_code: task.status.exit_code,
+        created: task.created.0,
+        created_at: task.created_at.as_millis(),
+        cause: match task.cause {
+            TaskCause::Created => "created",
+            TaskCause::Restarted => "restarted",
+            TaskCause::Updated => "updated",
+            TaskCause::Moved => "moved",
+            TaskCause::Balanced => "balanced",
+        }
+        .to_owned(),
+    }
+}

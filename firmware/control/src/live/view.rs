@@ -1,0 +1,28 @@
+//! A snapshot of the live view, and its difference from an earlier one.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use serde_json::json;
+
+/// Every object by its kind and id, as JSON.
+#[derive(Debug, Default)]
+pub struct View {
+    /// The cluster's time, in milliseconds.
+    pub at: u64,
+    pub(super) objects: BTreeMap<String, Arc<str>>,
+}
+
+impl View {
+    /// What is new, different or gone since an earlier picture, as a line; `None` if nothing is.
+    pub fn since(&self, before: &Self) -> Option<String> {
+        let news = self.objects.iter().filter(|(key, text)| before.objects.get(*key) != Some(text));
+        let put: Vec<_> = news.map(|(key, text)| format!("{}:{text}", json!(key))).collect();
+        let gone = before.objects.keys().filter(|key| !self.objects.contains_key(*key));
+        let gone: Vec<_> = gone.collect();
+        let is_same = put.is_empty() && gone.is_empty();
+        (!is_same).then(|| {
+            let (at, put, gone) = (self.at, put.join(","), json!(gone));
+            format!("{{\"at\":{at},\"put\":{{{put}}},\"gone\":{gone}}}\n")
+        })
+    }
+}

@@ -1,0 +1,116 @@
+//! Finds objects by ID, name or ID prefix.
+
+use std::sync::Arc;
+
+use bramble_api_types::builtin::{self, BUILTIN, Builtin};
+use bramble_cluster::{
+    ClusterState, Document, DocumentId, DocumentKind, Image, ImageName, Network, Node, NodeId,
+    Service, ServiceId, Task, TaskId,
+};
+
+use crate::ControlError;
+
+/// A network that a request names.
+#[derive(Debug, Clone, Copy)]
+pub enum NamedNetwork<'a> {
+    /// A predefined network.
+    Builtin(&'static Builtin),
+    /// A cluster network.
+    Created(&'a Network),
+}
+
+/// The service with this ID, name or unique ID prefix.
+pub fn service<'a>(state: &'a ClusterState, name: &str) -> Result<&'a Arc<Service>, ControlError> {
+    let by_id = name.parse().ok().and_then(|id: ServiceId| state.services().get(&id));
+    let by_name = || state.services().get(&state.service_by_name(name)?.id);
+    match by_id.or_else(by_name) {
+        Some(service) => Ok(service),
+        None => {
+            let services = state.services().values();
+            only("service", name, services.filter(|service| begins(service.id, name)).collect())
+        }
+    }
+}
+
+/// The node with this ID, name or unique ID prefix.
+pub fn node<'a>(state: &'a ClusterState, name: &str) -> Result<&'a Arc<Node>, ControlError> {
+    if let Some(node) = name.parse().ok().and_then(|id: NodeId| state.nodes().get(&id)) {
+        return Ok(node);
+    }
+    let nodes = || state.nodes().values();
+    let named: Vec<_> = nodes().filter(|node| node.description.hostname == name).collect();
+    if !named.is_empty() {
+        return only("node", name, named);
+    }
+    only("node", name, nodes().filter(|node| begins(node.id, name)).collect())
+}
+
+/// The task with this ID or unique ID prefix.
+pub fn task<'a>(state: &'a ClusterState, name: &str) -> Result<&'a Arc<Task>, ControlError> {
+    if let Some(task) = name.parse().ok().and_then(|id: TaskId| state.tasks().get(&id)) {
+        return Ok(task);
+    }
+    only("task", name, state.tasks().values().filter(|task| begins(task.id, name)).collect())
+}
+
+/// The network with this ID, name or unique ID prefix.
+pub fn network<'a>(state: &'a ClusterState, name: &str) -> Result<NamedNetwork<'a>, ControlError> {
+    if let Some(network) = builtin::find(name) {
+        return Ok(NamedNetwork::Builtin(network));
+    }
+    if let Some(network) = state.network(name) {
+        return Ok(NamedNetwork::Created(network));
+    }
+    let created = state.networks().values().filter(|network| begins(network.id, name));
+    let created = created.map(|network| NamedNetwork::Created(network));
+    let builtin = BUILTIN.iter().filter(|network| begins(network.id, name));
+    only("network", name, builtin.map(NamedNetwork::Builtin).chain(created).collect())
+}
+
+/// The secret or config with this ID, name or unique ID prefix.
+pub fn document<'a>(
+    state: &'a ClusterState,
+    kind: DocumentKind,
+    name: &str,
+) -> Result<&'a Document, ControlError> {
+    let documents = || state.documents().values().map(AsRef::as_ref);
+    let of_kind = || documents().filter(|document: &&Document| document.spec.kind == kind);
+    let by_id = name.parse().ok().and_then(|id: DocumentId| of_kind().find(|it| it.id == id));
+    if let Some(document) = by_id.or_else(|| state.document_by_name(kind, name)) {
+        return Ok(document);
+    }
+    let noun = match kind {
+        DocumentKind::Secret => "secret",
+        DocumentKind::Config => "config",
+    };
+    only(noun, name, of_kind().filter(|document| begins(document.id, name)).collect())
+}
+
+/// The image with this name, digest or unique digest prefix.
+pub fn image<'a>(state: &'a ClusterState, name: &str) -> Result<&'a Image, ControlError> {
+    let hex = name.strip_prefix("sha256:").unwrap_or(name);
+    if hex.len() >= 4 && hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        let images = state.images().values().map(AsRef::as_ref);
+        let found: Vec<&Image> =
+            images.filter(|image| image.digest.hex().starts_with(hex)).collect();
+        if !found.is_empty() {
+            return only("image", name, found);
+        }
+    }
+    let parsed: Result<ImageName, _> = name.parse();
+    parsed.map_err(|error| ControlError::BadRequest(format!("{error}")))?;
+    state.image_by_name(name).ok_or_else(|| ControlError::NoSuchImage { name: name.to_owned() })
+}
+
+/// Whether an ID starts with a non-empty prefix.
+pub fn begins(id: impl std::fmt::Display, beginning: &str) -> bool {
+    !beginning.is_empty() && id.to_string().starts_with(beginning)
+}
+
+pub fn only<T>(kind: &'static str, name: &str, mut found: Vec<T>) -> Result<T, ControlError> {
+    match found.len() {
+        0 => Err(ControlError::NotFound { kind, name: name.to_owned() }),
+        1 => Ok(found.remove(0)),
+        count => Err(ControlError::Ambiguous { kind, name: name.to_owned(), count }),
+    }
+}

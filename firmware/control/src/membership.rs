@@ -1,0 +1,68 @@
+//! The interface for joining and leaving clusters.
+
+use std::net::SocketAddr;
+
+use async_trait::async_trait;
+use bramble_cluster::{Availability, ClusterSpec, Digest, UnlockKey};
+use bramble_peering::{Applicant, JoinError, JoinToken};
+
+use crate::NodeError;
+
+/// A node's membership state.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum MembershipState {
+    /// Not in a cluster. Local images, containers, volumes and networks still work.
+    #[default]
+    Standalone,
+    /// Discovering a cluster.
+    Discovering,
+    /// A member of a cluster.
+    Member,
+}
+
+impl MembershipState {
+    /// Docker's `LocalNodeState`.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Standalone => "inactive",
+            Self::Discovering => "pending",
+            Self::Member => "active",
+        }
+    }
+}
+
+/// Joins and leaves clusters.
+#[async_trait]
+pub trait Membership: Send + Sync + 'static {
+    /// The current membership state.
+    fn state(&self) -> MembershipState;
+
+    /// The nodes without a key or token that asked this node for approval.
+    fn applicants(&self) -> Vec<Applicant>;
+
+    /// Approves the pending node with this key. Returns whether there is one.
+    fn consent(&self, key: Digest) -> bool;
+
+    /// Whether this node is a manager that waits for the unlock key.
+    fn is_locked(&self) -> bool;
+
+    /// Whether the manager's log is encrypted with the unlock key in its state.
+    fn has_its_lock(&self) -> bool;
+
+    /// Unlocks the manager. Returns whether the key is correct.
+    async fn unlock(&self, key: UnlockKey) -> Result<bool, NodeError>;
+
+    /// Bootstraps a cluster with this node as its only member. [`NodeError::InUse`] if it is in one.
+    async fn found(&self, spec: ClusterSpec, availability: Availability) -> Result<(), NodeError>;
+
+    /// Joins the cluster of a token through one of its managers. A node that is in another
+    /// cluster leaves it and restarts its daemon.
+    async fn join(&self, token: JoinToken, managers: Vec<SocketAddr>) -> Result<(), JoinError>;
+
+    /// Makes this node the only manager, after the others were permanently lost.
+    async fn force_new_cluster(&self) -> Result<(), NodeError>;
+
+    /// Stops the tasks, forgets the cluster and restarts the daemon. The caller notifies the cluster
+    /// first.
+    async fn leave(&self) -> Result<(), NodeError>;
+}

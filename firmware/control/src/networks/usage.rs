@@ -1,0 +1,120 @@
+//! The services and containers on a network.
+
+use std::collections::BTreeMap;
+
+use bramble_api_types::{
+    attachment::with_prefix,
+    network::{Container, Service, Task as ServiceTask},
+    task::container_name,
+};
+use bramble_cluster::{
+    Address, ClusterState, Guest, Network, NetworkId, NodeId, NodeState, Task, TaskState,
+};
+
+/// Whether anybody needs the network.
+pub(super) fn is_used(state: &ClusterState, id: NetworkId) -> bool {
+    is_named(state, id) || is_occupied(state, id)
+}
+
+/// Whether a service names the network.
+pub(super) fn is_named(state: &ClusterState, id: NetworkId) -> bool {
+    state.services().values().any(|service| {
+        let mut named = service.spec.task.networks.iter();
+        named.any(|named| state.network(&named.target).is_some_and(|network| network.id == id))
+    })
+}
+
+/// Whether a task that has not ended has an address there, or a container of a board's own.
+pub(super) fn is_occupied(state: &ClusterState, id: NetworkId) -> bool {
+    let mut tasks = state.tasks().values().filter(|task| !task.status.state.is_terminal());
+    tasks.any(|task| task.addresses.iter().any(|address| address.network == id))
+        || guests(state, id).next().is_some()
+}
+
+/// The containers of boards' own on a network.
+fn guests(state: &ClusterState, id: NetworkId) -> impl Iterator<Item = &Guest> {
+    let guests = state.guests().values().map(AsRef::as_ref);
+    guests.filter(move |guest: &&Guest| {
+        is_there(state, guest.node) && guest.places.iter().any(|place| place.network == id)
+    })
+}
+
+/// What a lost board says of its containers is no longer so.
+fn is_there(state: &ClusterState, node: NodeId) -> bool {
+    state.node(node).is_some_and(|node| node.status.state != NodeState::Down)
+}
+
+/// The tasks that run on a network, and their addresses there.
+fn tasks<'a>(
+    state: &'a ClusterState,
+    network: &'a Network,
+) -> impl Iterator<Item = (&'a Task, &'a Address)> {
+    let tasks = state.tasks().values().filter(|task| task.status.state == TaskState::Running);
+    tasks.filter_map(|task| {
+        task.node.filter(|node| is_there(state, *node))?;
+        let address = task.addresses.iter().find(|address| address.network == network.id)?;
+        Some((task.as_ref(), address))
+    })
+}
+
+/// The containers on a network, on whichever boards, by id.
+pub(super) fn containers(state: &ClusterState, network: &Network) -> BTreeMap<String, Container> {
+    let tasks = tasks(state, network).map(|(task, _)| {
+        let id = task.id.to_string();
+        (id.clone(), container(network, id, container_name(task), &task.addresses))
+    });
+    let guests = guests(state, network.id).map(|guest| {
+        let (id, name) = (guest.container.clone(), guest.name().to_owned());
+        (id.clone(), container(network, id, name, &guest.addresses))
+    });
+    tasks.chain(guests).collect()
+}
+
+fn container(network: &Network, id: String, name: String, addresses: &[Address]) -> Container {
+    let of_family = |is_ipv4: bool| {
+        let mut its = addresses.iter().filter(|it| it.network == network.id);
+        let address = its.find(|address| address.ip.is_ipv4() == is_ipv4);
+        address.and_then(|address| with_prefix(network, address)).unwrap_or_default()
+    };
+    Container {
+        name,
+        endpoint_id: id,
+        mac_address: String::new(),
+        ipv4_address: of_family(true),
+        ipv6_address: of_family(false),
+    }
+}
+
+/// The services with tasks on a network, by name.
+pub(super) fn services(state: &ClusterState, network: &Network) -> BTreeMap<String, Service> {
+    let mut services: BTreeMap<String, Service> = BTreeMap::new();
+    for (task, address) in tasks(state, network) {
+        let node = task.node.and_then(|node| state.node(node));
+        let host = node.and_then(|node| node.description.addresses.first());
+        let host = host.map(|address| ("Host IP".to_owned(), address.ip().to_string()));
+        let service = services
+            .entry(task.service_name.clone())
+            .or_insert_with(|| described(state, network, task));
+        service.tasks.push(ServiceTask {
+            name: container_name(task),
+            endpoint_id: task.id.to_string(),
+            endpoint_ip: address.ip.to_string(),
+            info: host.into_iter().collect(),
+        });
+    }
+    services
+}
+
+/// The service of a task, without its tasks.
+fn described(state: &ClusterState, network: &Network, task: &Task) -> Service {
+    let Some(service) = state.service(task.service) else { return Service::default() };
+    let mut addresses = service.endpoint.addresses.iter();
+    let vip = addresses.find(|address| address.network == network.id);
+    let ports = service.endpoint.ports.iter();
+    let ports = ports.map(|port| format!("Target: {}, Publish: {}", port.target, port.published));
+    Service {
+        vip: vip.map(|address| address.ip.to_string()).unwrap_or_default(),
+        ports: ports.collect(),
+        ..Service::default()
+    }
+}

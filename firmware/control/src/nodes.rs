@@ -1,0 +1,160 @@
+//! The nodes of the cluster, and those that wait for approval.
+
+use bramble_api_types::{
+    live::{Applicant as PendingNode, Readings},
+    node::{ManagerStatus, Node, NodeSpec, is_manager, shown_role},
+    words::word,
+};
+use bramble_cluster::{ClusterState, Command, NodeId, NodeState, Role, Version, Vitals};
+use bramble_manager::Leadership;
+use bramble_peering::Applicant;
+
+use crate::{
+    Control, ControlError, filters::Filters, leader, lookup, peer::Call, swarm::authority,
+};
+
+/// Lists nodes.
+pub fn list(control: &Control, filters: &Filters) -> Vec<Node> {
+    let (state, leadership) = (control.cluster.state(), control.cluster.leadership.borrow());
+    let nodes = state.nodes().values().filter(|node| matches(filters, node));
+    nodes.map(|node| shown(&state, node, &leadership)).collect()
+}
+
+/// Lists all nodes, from any node.
+pub async fn list_all(control: &Control) -> Result<Vec<Node>, ControlError> {
+    leader::run(control, Call::get("/nodes"), async { Ok(list(control, &Filters::default())) })
+        .await
+}
+
+/// One node, as shown to a client of the node `origin`.
+pub fn inspect(control: &Control, name: &str, origin: NodeId) -> Result<Node, ControlError> {
+    let state = control.cluster.state();
+    let node = lookup::node(&state, name)?;
+    let leadership = control.cluster.leadership.borrow();
+    let mut shown = shown(&state, node, &leadership);
+    if node.id == origin {
+        shown.manager_status.get_or_insert_with(|| proxy_status(&state, &leadership));
+    }
+    Ok(shown)
+}
+
+/// Changes the role, availability and labels of a node.
+pub async fn update(
+    control: &Control,
+    name: &str,
+    version: Version,
+    spec: NodeSpec,
+) -> Result<(), ControlError> {
+    let state = control.cluster.state();
+    let node = lookup::node(&state, name)?;
+    let spec = spec.into_cluster(node)?;
+    let manages = |other: &bramble_cluster::Node| other.id != node.id && is_manager(other);
+    let is_demoted = spec.role == Some(Role::Worker) && is_manager(node);
+    if is_demoted && !state.nodes().values().any(|other| manages(other)) {
+        let message = "attempting to demote the last manager of the swarm";
+        return Err(ControlError::BadRequest(message.to_owned()));
+    }
+    control.cluster.change(Command::UpdateNode { id: node.id, version, spec }).await?;
+    Ok(())
+}
+
+/// Removes a node from the cluster.
+pub async fn remove(control: &Control, name: &str, is_forced: bool) -> Result<(), ControlError> {
+    let state = control.cluster.state();
+    let node = lookup::node(&state, name)?;
+    let (id, hostname) = (node.id, &node.description.hostname);
+    if is_manager(node) && node.status.state != NodeState::Down && !is_forced {
+        return Err(ControlError::BadRequest(format!(
+            "node {hostname} ({id}) is a cluster manager and is a member of the raft cluster: it is not \
+             down and can't be removed without force"
+        )));
+    }
+    control.cluster.change(Command::RemoveNode { id, is_forced }).await?;
+    Ok(())
+}
+
+/// The nodes that asked for approval and are not members yet.
+pub fn pending(control: &Control) -> Vec<PendingNode> {
+    let shown = waiting(control).map(|it| PendingNode {
+        id: it.key.hex(),
+        name: it.hostname,
+        address: it.address.to_string(),
+        is_admitted: it.has_consent,
+    });
+    shown.collect()
+}
+
+/// Approves the pending node with this hostname, address or key digest.
+pub fn approve(control: &Control, name: &str) -> Result<(), ControlError> {
+    let is_meant = |it: &Applicant| {
+        [it.hostname.as_str(), &it.address.to_string(), &it.key.hex()].contains(&name)
+    };
+    match waiting(control).filter(is_meant).collect::<Vec<_>>().as_slice() {
+        [one] if control.membership.consent(one.key) => {
+            tracing::info!(name = one.hostname, address = %one.address, "the administrator approved a pending node");
+            Ok(())
+        }
+        [] | [_] => Err(ControlError::Missing(format!(
+            "no pending node named {name}: list pending nodes with `bramble node admit`"
+        ))),
+        _ => Err(ControlError::Conflict(format!(
+            "several pending nodes are named {name}: specify one by its address"
+        ))),
+    }
+}
+
+/// Sensor readings in the units that clients show.
+pub fn readings(vitals: &Vitals) -> Readings {
+    Readings {
+        cpu_percent: f64::from(vitals.cpu_permille) / 10.0,
+        memory_used_bytes: vitals.memory_used_bytes,
+        memory_total_bytes: vitals.memory_total_bytes,
+        temperature_celsius: vitals
+            .temperature_millicelsius
+            .map(|degrees| f64::from(degrees) / 1_000.0),
+        disk_used_bytes: vitals.disk_used_bytes,
+        disk_total_bytes: vitals.disk_total_bytes,
+        uptime_seconds: vitals.uptime.as_secs(),
+    }
+}
+
+fn waiting(control: &Control) -> impl Iterator<Item = Applicant> {
+    let state = control.cluster.state();
+    control.membership.applicants().into_iter().filter(move |it| state.node(it.node).is_none())
+}
+
+/// A node in Docker's format, with its Raft status.
+pub fn shown(state: &ClusterState, node: &bramble_cluster::Node, leadership: &Leadership) -> Node {
+    let mut shown = Node::from_cluster(node, leadership.leader, &leadership.reachable);
+    if let Some(cluster) = state.cluster() {
+        shown.description.tls_info = authority::of_node(cluster, node);
+    }
+    shown
+}
+
+fn matches(filters: &Filters, node: &bramble_cluster::Node) -> bool {
+    filters.admits("id", |value| lookup::begins(node.id, value))
+        && filters.admits("name", |value| node.description.hostname.starts_with(value))
+        && filters.admits("role", |value| word(shown_role(node)) == value)
+        // Pending nodes have no node object.
+        && filters.admits("membership", |value| value == "accepted")
+        && filters.admits_labels("node.label", &node.spec.labels)
+        && filters.admits_labels("label", &node.description.engine_labels)
+        && filters.admits_labels("engine.label", &node.description.engine_labels)
+}
+
+/// The manager status that a worker reports about itself to its own clients.
+///
+/// Every node accepts manager commands, and clients assume that such a node has this status:
+/// `docker swarm join-token` prints nothing without it, and Portainer's agent dereferences it. The
+/// address is one that a new node can join. Node lists keep showing only the real managers.
+fn proxy_status(state: &ClusterState, leadership: &Leadership) -> ManagerStatus {
+    let voters = state.nodes().values().filter(|node| node.role == Role::Manager);
+    let manager = voters.max_by_key(|node| Some(node.id) == leadership.leader);
+    let address = manager.and_then(|node| node.description.addresses.first());
+    ManagerStatus {
+        leader: false,
+        reachability: "reachable".to_owned(),
+        addr: address.map(ToString::to_string).unwrap_or_default(),
+    }
+}

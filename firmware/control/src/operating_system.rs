@@ -1,0 +1,39 @@
+//! The interface to the node's operating system.
+
+use async_trait::async_trait;
+use bramble_api_types::os::{OsProgress, OsStatus};
+use tokio::sync::mpsc;
+
+use crate::{NodeError, local_node::Archive};
+
+/// The operating system that a node runs.
+#[async_trait]
+pub trait OperatingSystem: Send + Sync + 'static {
+    /// The active, trial and staged versions.
+    async fn status(&self) -> OsStatus;
+
+    /// Writes an update to the inactive slot and reports progress. Returns its version.
+    async fn install(
+        &self,
+        file: Archive,
+        progress: mpsc::Sender<OsProgress>,
+    ) -> Result<String, NodeError>;
+
+    /// Reboots into the slot that an update was written to, once.
+    async fn try_once(&self) -> Result<(), NodeError>;
+
+    /// Commits the trial boot.
+    async fn commit(&self) -> Result<(), NodeError>;
+
+    /// Starts an orderly shutdown: tasks are replaced on other nodes, then containers stop.
+    fn end(&self, power: Power) -> Result<(), NodeError>;
+}
+
+/// What follows a shutdown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Power {
+    /// The node reboots.
+    Reboot,
+    /// The node powers off.
+    Off,
+}

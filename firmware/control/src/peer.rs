@@ -1,0 +1,219 @@
+//! Requests to the APIs of other nodes.
+
+mod call;
+mod pool;
+
+use std::{collections::BTreeSet, pin::pin, time::Duration};
+
+use bramble_cluster::NodeId;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use http_body_util::{BodyExt, Limited};
+use hyper::{
+    HeaderMap, Request, Response, StatusCode,
+    body::Incoming,
+    header::{self, HeaderName, HeaderValue},
+};
+use serde::{Deserialize, de::DeserializeOwned};
+use tokio::time::timeout;
+
+use crate::{Control, ControlError, lookup};
+
+pub use self::{
+    call::{Body, BodyError, Call, full_body, stream_body},
+    pool::Pool,
+};
+
+/// Names the node that forwarded a request. Such a request is not forwarded again.
+pub const FORWARDED: HeaderName = HeaderName::from_static("bramble-forwarded-by");
+/// Marks a request as read-only. It only removes permissions, so any sender may set it.
+pub const READ_ONLY: HeaderName = HeaderName::from_static("bramble-read-only");
+/// Carries a client's registry credentials.
+pub const REGISTRY_AUTH: HeaderName = HeaderName::from_static("x-registry-auth");
+
+/// The size limit of a JSON request. The largest one is a service specification.
+pub const JSON_BYTES: usize = 2 * 1_024 * 1_024;
+/// The size limit of a buffered response. A list of all configs fits.
+const RESPONSE_BYTES: usize = 8 * JSON_BYTES;
+/// How often a node that has not responded is checked for being down.
+const LIVENESS_INTERVAL: Duration = Duration::from_secs(25);
+/// How long a query of several nodes waits for each.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+/// The length of the IDs that `node ls` prints. A shorter prefix may be a mistyped hostname, and
+/// requests can reboot a node.
+const ID_PREFIX_MIN: usize = 12;
+
+/// Why a request got no response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Lost {
+    /// It was not sent, and can be retried.
+    NotSent,
+    /// It may have arrived.
+    NoAnswer,
+}
+
+#[derive(Deserialize)]
+struct ErrorBody {
+    message: String,
+}
+
+/// The node with this ID, hostname or ID prefix. Needs neither a leader nor a cluster.
+pub fn find_node(control: &Control, name: &str) -> Result<NodeId, ControlError> {
+    let map = control.node.network_map();
+    // A replaced SD card leaves a node of the same name that is down.
+    let by_hostname = || {
+        let named = map.boards.iter().filter(|(_, node)| node.hostname == name);
+        named.max_by_key(|(_, node)| node.is_ready).map(|(id, _)| *id)
+    };
+    let own =
+        || (control.node.facts().description.hostname == name).then_some(control.cluster.node);
+    if let Some(node) = name.parse().ok().or_else(by_hostname).or_else(own) {
+        return Ok(node);
+    }
+    let mut nodes: BTreeSet<_> = map.boards.keys().copied().chain([control.cluster.node]).collect();
+    nodes.retain(|node| name.len() >= ID_PREFIX_MIN && lookup::begins(node, name));
+    lookup::only("node", name, nodes.into_iter().collect())
+}
+
+/// The other nodes that are ready.
+pub fn others(control: &Control) -> Vec<NodeId> {
+    let map = control.node.network_map();
+    let ready = map.boards.iter().filter(|(_, node)| node.is_ready).map(|(id, _)| *id);
+    ready.filter(|id| *id != control.cluster.node).collect()
+}
+
+/// Sends a request to another node, and gives up when `lost` completes.
+pub async fn try_send(
+    control: &Control,
+    node: NodeId,
+    mut request: Request<Body>,
+    lost: impl Future<Output = ()>,
+) -> Result<Response<Incoming>, Lost> {
+    let (cluster, mut lost) = (&control.cluster, pin!(lost));
+    let dialed = tokio::select! {
+        dialed = cluster.pool.take(node, &cluster.dial) => dialed,
+        () = &mut lost => return Err(Lost::NotSent),
+    };
+    let mut sender = dialed.map_err(|error| {
+        tracing::debug!(%node, %error, "failed to forward a request");
+        Lost::NotSent
+    })?;
+    *request.headers_mut() = forwarded_headers(request.headers(), cluster.node);
+    let response = tokio::select! {
+        response = sender.send_request(request) => response.map_err(|_| Lost::NoAnswer)?,
+        () = lost => return Err(Lost::NoAnswer),
+    };
+    if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        cluster.pool.give_back(node, sender);
+    }
+    Ok(response)
+}
+
+/// Sends a request to another node and returns its response, whatever the status. It waits while
+/// the node is ready, because some responses wait for a container to exit.
+pub async fn send(
+    control: &Control,
+    node: NodeId,
+    request: Request<Body>,
+) -> Result<Response<Incoming>, ControlError> {
+    let down = async {
+        loop {
+            tokio::time::sleep(LIVENESS_INTERVAL).await;
+            if !control.node.network_map().boards.get(&node).is_some_and(|node| node.is_ready) {
+                return;
+            }
+        }
+    };
+    try_send(control, node, request, down).await.map_err(|_| {
+        let hostname = control.cluster.state().node(node).map(|it| it.description.hostname.clone());
+        let name = hostname.unwrap_or_else(|| node.to_string());
+        ControlError::Unavailable(format!("node {name} is not available"))
+    })
+}
+
+/// [`send`] for a buffered request.
+pub async fn open(
+    control: &Control,
+    node: NodeId,
+    call: &Call,
+) -> Result<Response<Incoming>, ControlError> {
+    send(control, node, call.to_request()?).await
+}
+
+/// Sends a request to another node and parses its JSON response.
+pub async fn call<T: DeserializeOwned>(
+    control: &Control,
+    node: NodeId,
+    call: &Call,
+) -> Result<T, ControlError> {
+    json(open(control, node, call).await?).await
+}
+
+/// Reads JSON from all other nodes concurrently. Nodes that fail are left out.
+pub async fn query_all<T: DeserializeOwned>(control: &Control, path: &str) -> Vec<(NodeId, T)> {
+    let query = |node| async move { Some((node, query_one(control, node, path).await?)) };
+    join_all(others(control).into_iter().map(query)).await.into_iter().flatten().collect()
+}
+
+/// Reads JSON from one node; `None` if it fails or is slow.
+pub async fn query_one<T: DeserializeOwned>(
+    control: &Control,
+    node: NodeId,
+    path: &str,
+) -> Option<T> {
+    let response = timeout(QUERY_TIMEOUT, call(control, node, &Call::get(path))).await;
+    let response = response.ok().and_then(Result::ok);
+    if response.is_none() {
+        tracing::info!(%node, path, "a node did not respond");
+    }
+    response
+}
+
+/// The body of a successful response. An error response becomes an error with its status and message.
+pub async fn success<B>(response: Response<B>) -> Result<Bytes, ControlError>
+where
+    B: hyper::body::Body<Error: Into<BodyError>>,
+{
+    let status = response.status();
+    let body = Limited::new(response.into_body(), RESPONSE_BYTES).collect().await;
+    let body = body.map_err(|error| ControlError::internal(&*error))?.to_bytes();
+    if status.is_success() {
+        return Ok(body);
+    }
+    let message = serde_json::from_slice::<ErrorBody>(&body)
+        .map_or_else(|_| format!("the node returned {status}"), |error| error.message);
+    Err(ControlError::Refused { status, message })
+}
+
+/// Parses a successful response. An empty body is read as `null`.
+pub async fn json<T: DeserializeOwned>(response: Response<Incoming>) -> Result<T, ControlError> {
+    let body = success(response).await?;
+    let body = if body.is_empty() { b"null" } else { &body[..] };
+    serde_json::from_slice(body).map_err(|error| ControlError::internal(&error))
+}
+
+fn forwarded_headers(headers: &HeaderMap, node: NodeId) -> HeaderMap {
+    let mut forwarded = HeaderMap::new();
+    for name in [
+        header::CONTENT_TYPE,
+        header::ACCEPT,
+        header::RANGE,
+        header::UPGRADE,
+        header::SEC_WEBSOCKET_KEY,
+        header::SEC_WEBSOCKET_PROTOCOL,
+        READ_ONLY,
+        REGISTRY_AUTH,
+    ] {
+        if let Some(value) = headers.get(&name) {
+            forwarded.insert(name, value.clone());
+        }
+    }
+    if forwarded.contains_key(header::UPGRADE) {
+        forwarded.insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
+    }
+    forwarded.insert(header::HOST, HeaderValue::from_static("bramble"));
+    if let Ok(node) = HeaderValue::from_str(&node.to_string()) {
+        forwarded.insert(FORWARDED, node);
+    }
+    forwarded
+}

@@ -1,0 +1,82 @@
+//! A buffered request to another node, which can be retried.
+
+use bytes::Bytes;
+use futures_util::{Stream, TryStreamExt};
+use http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody};
+use hyper::{
+    HeaderMap, Method, Request,
+    body::Frame,
+    header::{self, HeaderName, HeaderValue},
+};
+use serde::Serialize;
+
+use crate::ControlError;
+
+/// The error of a request body.
+pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
+
+/// The body of a request to another node.
+pub type Body = UnsyncBoxBody<Bytes, BodyError>;
+
+/// A body of known length.
+pub fn full_body(bytes: impl Into<Bytes>) -> Body {
+    Full::new(bytes.into()).map_err(|never| match never {}).boxed_unsync()
+}
+
+/// A body that is sent as it is produced.
+pub fn stream_body<E: Into<BodyError> + 'static>(
+    chunks: impl Stream<Item = Result<Bytes, E>> + Send + 'static,
+) -> Body {
+    StreamBody::new(chunks.map_ok(Frame::data).map_err(Into::into)).boxed_unsync()
+}
+
+/// A buffered request.
+#[derive(Debug, Clone)]
+pub struct Call {
+    /// The HTTP method.
+    pub method: Method,
+    /// The path and query.
+    pub path: String,
+    /// The headers, of which only those that nodes use are sent.
+    pub headers: HeaderMap,
+    /// The body.
+    pub body: Bytes,
+    /// Whether it may be repeated, or answered from a follower's state while there is no leader.
+    pub is_read: bool,
+}
+
+impl Call {
+    /// A request without a body. Only `GET` counts as a read.
+    pub fn new(method: Method, path: impl Into<String>) -> Self {
+        let is_read = method == Method::GET;
+        Self { method, path: path.into(), headers: HeaderMap::new(), body: Bytes::new(), is_read }
+    }
+
+    /// A `GET` request.
+    pub fn get(path: impl Into<String>) -> Self {
+        Self::new(Method::GET, path)
+    }
+
+    /// A `POST` request with a JSON body.
+    pub fn post(path: impl Into<String>, body: &impl Serialize) -> Self {
+        let call = Self {
+            body: serde_json::json!(body).to_string().into(),
+            ..Self::new(Method::POST, path)
+        };
+        call.header(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))
+    }
+
+    /// Adds a header.
+    pub fn header(mut self, name: HeaderName, value: HeaderValue) -> Self {
+        self.headers.insert(name, value);
+        self
+    }
+
+    pub(crate) fn to_request(&self) -> Result<Request<Body>, ControlError> {
+        let request = Request::builder().method(&self.method).uri(&self.path);
+        let request = request.body(full_body(self.body.clone()));
+        let mut request = request.map_err(|error| ControlError::internal(&error))?;
+        request.headers_mut().clone_from(&self.headers);
+        Ok(request)
+    }
+}

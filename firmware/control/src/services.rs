@@ -1,0 +1,136 @@
+//! Services.
+
+pub mod cache;
+pub mod data;
+mod request;
+
+use bramble_api_types::{
+    InvalidField,
+    service::{Service, ServiceCreated, ServiceSpec, ServiceStatus},
+    submitted::Submitted,
+};
+use bramble_cluster::{Applied, Command, Kind, Rejection, ServiceId, Version};
+use bramble_images::Credentials;
+
+use crate::{
+    Control, ControlError, filters::Filters, images::resolve, leader, lookup, peer::Call,
+    random::random,
+};
+
+/// The registry credentials with which the tasks of an updated service pull.
+#[derive(Debug)]
+pub enum RegistryAuth {
+    /// Those of the current specification.
+    Current,
+    /// Those of the previous specification, if there is one.
+    Previous,
+    /// New ones.
+    New(Credentials),
+}
+
+/// Whether a service passes the filters of a list.
+pub fn matches(filters: &Filters, service: &bramble_cluster::Service) -> bool {
+    filters.admits("id", |value| lookup::begins(service.id, value))
+        && filters.admits("name", |value| service.spec.name.starts_with(value))
+        && filters.admits("mode", |value| value == service.spec.mode.name())
+        && filters.admits("runtime", |value| value == "container")
+        && filters.admits_labels("label", &service.spec.labels)
+}
+
+/// Lists services with their task counts, from any node.
+pub async fn list(control: &Control, filters: &Filters) -> Result<Vec<Service>, ControlError> {
+    let call = Call::get(format!("/services?status=true&{}", filters.to_query()));
+    leader::run_unlocked(control, call, async {
+        leader::require_quorum(control)?;
+        let state = control.cluster.state();
+        let services = state.services().values().filter(|service| matches(filters, service));
+        let services = services.map(|service| Service {
+            service_status: Some(ServiceStatus::of(&state, service)),
+            ..Service::from_cluster(&state, service)
+        });
+        Ok(services.collect())
+    })
+    .await
+}
+
+/// Creates a service.
+pub async fn create(
+    control: &Control,
+    spec: Submitted<ServiceSpec>,
+    credentials: Option<Credentials>,
+) -> Result<ServiceCreated, ControlError> {
+    let id = ServiceId::from_random(u128::from_le_bytes(random()?));
+    let (mut spec, mut warnings) = request::translate(spec, None)?;
+    if spec.name.is_empty() {
+        spec.name = format!("service-{:.8}", id.to_string());
+    }
+    spec.registry_login = credentials.map(|it| it.write().into()).unwrap_or_default();
+    warnings.extend(resolve::pin(control, &mut spec, None).await?);
+    let state = control.cluster.state();
+    if let Some(other) = state.service_by_name(&spec.name) {
+        let (kind, id) = (Kind::Service, other.id.to_string());
+        return Err(Rejection::NameTaken { kind, name: spec.name, id }.into());
+    }
+    data::protect(control, &mut spec, None).await?;
+    let command = Command::CreateService { id, spec: request::pin(&state, spec, None)? };
+    let id = match control.cluster.change(command).await? {
+        Applied::ServiceCreated(id) => id,
+        Applied::Done | Applied::Unchanged => id,
+    };
+    Ok(ServiceCreated { id: id.to_string(), warnings })
+}
+
+/// Replaces the specification of a service, and returns warnings for the user.
+pub async fn update(
+    control: &Control,
+    name: &str,
+    version: Version,
+    spec: Submitted<ServiceSpec>,
+    auth: RegistryAuth,
+) -> Result<Vec<String>, ControlError> {
+    let state = control.cluster.state();
+    let service = lookup::service(&state, name)?;
+    let (mut spec, mut warnings) = request::translate(spec, Some(&service.spec))?;
+    if spec.name != service.spec.name {
+        let reason = format!("a service cannot be renamed: its name is `{}`", service.spec.name);
+        return Err(InvalidField::new("Name", reason).into());
+    }
+    spec.registry_login = match (auth, &service.previous_spec) {
+        (RegistryAuth::New(credentials), _) => credentials.write().into(),
+        (RegistryAuth::Previous, Some(previous)) => previous.registry_login.clone(),
+        _ => service.spec.registry_login.clone(),
+    };
+    warnings.extend(resolve::pin(control, &mut spec, Some(&service.spec)).await?);
+    data::protect(control, &mut spec, Some(&service.spec)).await?;
+    let spec = request::pin(&state, spec, Some(&service.spec))?;
+    control.cluster.change(Command::UpdateService { id: service.id, version, spec }).await?;
+    Ok(warnings)
+}
+
+/// Returns a service to its previous specification.
+pub async fn roll_back(
+    control: &Control,
+    name: &str,
+    version: Version,
+) -> Result<(), ControlError> {
+    let state = control.cluster.state();
+    let service = lookup::service(&state, name)?;
+    if service.previous_spec.is_none() {
+        return Err(ControlError::BadRequest(format!(
+            "service {} has no previous specification to roll back to: it was never updated",
+            service.spec.name
+        )));
+    }
+    let message = "manually requested rollback".to_owned();
+    control
+        .cluster
+        .change(Command::RollbackService { id: service.id, version, message })
+        .await
+        .map(drop)
+}
+
+/// Removes a service.
+pub async fn remove(control: &Control, name: &str) -> Result<(), ControlError> {
+    let id = lookup::service(&control.cluster.state(), name)?.id;
+    control.cluster.change(Command::RemoveService { id }).await.map(drop)
+}

@@ -1,0 +1,264 @@
+//! Keeps a new or updated service with its data, whichever client sends the specification.
+
+use std::{path::Path, sync::Arc};
+
+use bramble_cluster::{
+    ClusterState, DIRECTORY_LABEL, Labels, Mount, MountKind, RESTORED_FROM_LABEL, SUBPATH_LABEL,
+    ServiceMode, ServiceSpec, TaskSpec, has_shared_options,
+};
+use bramble_compose::stack::STACK_LABEL;
+
+use crate::{
+    Control, ControlError,
+    volume_survey::{Query, Survey},
+};
+
+/// The label of a volume that stands in for an anonymous one. Its value is the mount's target.
+pub const ANONYMOUS_LABEL: &str = "bramble.anonymous";
+/// The service label that lists, separated by commas, bind sources that may replace earlier data.
+const NEW_BIND_LABEL: &str = "bramble.new-bind";
+
+/// Applies the rules of this module to a request. `previous` is the specification that it replaces.
+pub async fn protect(
+    control: &Control,
+    spec: &mut ServiceSpec,
+    previous: Option<&ServiceSpec>,
+) -> Result<(), ControlError> {
+    keep_anonymous_volumes(spec, previous);
+    let state = control.cluster.state();
+    check_binds(&state, spec, previous).map_err(ControlError::Conflict)?;
+    // On an update, an external volume looks like one from `--mount-add`, which is created.
+    let has_external = previous.is_none() && external_volumes(spec).next().is_some();
+    let has_options = changed_options(spec, previous).any(|(name, options)| {
+        let had_options = previous.and_then(|it| options_of(it, name)).is_some();
+        !options.is_empty() || had_options || state.volumes().named(name).any(|it| it.copy.is_mount)
+    });
+    if has_external || has_options {
+        let survey = Survey::take(control, &Query::default()).await;
+        if has_external {
+            check_external(&state, &survey, spec).map_err(ControlError::BadRequest)?;
+        }
+        check_options(&state, &survey, spec, previous).map_err(ControlError::Conflict)?;
+    }
+    Ok(())
+}
+
+/// Carries the volumes that stand in for anonymous ones over, unless another mount takes the target.
+pub fn keep_anonymous_volumes(spec: &mut ServiceSpec, previous: Option<&ServiceSpec>) {
+    let Some(previous) = previous else { return };
+    let may_leave = spec.may_leave_volumes();
+    for old in mounts(previous).filter(|it| it.label(ANONYMOUS_LABEL).is_some() && !may_leave) {
+        let mounts = &mut Arc::make_mut(&mut spec.task).container.mounts;
+        match mounts.iter_mut().find(|new| has_same_target(new, old)) {
+            Some(new) if is_anonymous(new) => new.kind = old.kind.clone(),
+            Some(_) => {}
+            None => mounts.push(old.clone()),
+        }
+    }
+}
+
+/// Refuses a bind mount that is probably a relative path, resolved in another directory than before.
+pub fn check_binds(
+    state: &ClusterState,
+    spec: &ServiceSpec,
+    previous: Option<&ServiceSpec>,
+) -> Result<(), String> {
+    if !spec.labels.contains_key(STACK_LABEL) || spec.may_leave_volumes() {
+        return Ok(());
+    }
+    let confirmed = spec.labels.get(NEW_BIND_LABEL).map_or("", String::as_str);
+    for mount in mounts(spec) {
+        let MountKind::Bind { source, .. } = &mount.kind else { continue };
+        let replaced = match previous {
+            _ if !holds_data(&Mount { is_read_only: false, ..mount.clone() }) => None,
+            _ if confirmed.split(',').any(|it| Path::new(it.trim()) == Path::new(source)) => None,
+            Some(previous) => replaced_mount(previous, mount, Path::new(source)),
+            None => replaced_volume(state, spec, Path::new(source)),
+        };
+        if let Some(data) = replaced {
+            return Err(format!(
+                "the data for {} is in {data}, but the service would start on {source}: deploy \
+                 relative paths with `bramble stack deploy`, or confirm the new path with the \
+                 service label {NEW_BIND_LABEL}={source}",
+                mount.target
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn replaced_mount(previous: &ServiceSpec, new: &Mount, source: &Path) -> Option<String> {
+    let old = mounts(previous).find(|old| has_same_target(old, new))?;
+    let name = source_of(old);
+    let is_replaced = match old.label(DIRECTORY_LABEL).map(Path::new) {
+        Some(directory) => {
+            let last = old.label(SUBPATH_LABEL).map_or(directory, Path::new).file_name();
+            !name.is_empty() && last.is_none_or(|last| source.ends_with(last))
+        }
+        None => holds_data(old) && is_relocated(name, source),
+    };
+    is_replaced.then(|| name.to_owned())
+}
+
+/// The volume that a removed service of this name had in place of `source`.
+fn replaced_volume(state: &ClusterState, spec: &ServiceSpec, source: &Path) -> Option<String> {
+    let volumes = state.volumes().all().values();
+    let used = volumes.filter(|it| it.users.iter().any(|user| user.service == spec.name));
+    let used: Vec<_> = used.map(|volume| &volume.copy).collect();
+    let is_known = used.iter().any(|copy| Path::new(&copy.name) == source);
+    let is_mounted =
+        |name: &str| mounts(spec).any(|it| Path::new(source_of(it)) == Path::new(name));
+    let replaced = used.iter().filter(|copy| !is_mounted(&copy.name)).find(|copy| {
+        match copy.labels.get(DIRECTORY_LABEL).map(|it| Path::new(it).file_name()) {
+            Some(last) => last.is_none_or(|last| source.iter().any(|part| part == last)),
+            None => !is_known && is_relocated(&copy.name, source),
+        }
+    });
+    replaced.map(|copy| copy.name.clone())
+}
+
+fn is_relocated(old: &str, new: &Path) -> bool {
+    let old = Path::new(old);
+    old.is_absolute() && old != new && old.file_name() == new.file_name()
+}
+
+/// Refuses an external volume that no node has.
+pub fn check_external(
+    state: &ClusterState,
+    survey: &Survey,
+    spec: &ServiceSpec,
+) -> Result<(), String> {
+    let exists = |name: &str| {
+        state.volumes().named(name).next().is_some() || survey.volumes().any(|it| it.name == name)
+    };
+    let replicas = match spec.mode {
+        ServiceMode::Replicated { replicas } => replicas,
+        _ => 0,
+    };
+    for name in external_volumes(spec) {
+        let name = name.replace(' ', "").replace("{{.Service.Name}}", &spec.name);
+        let slots = if name.contains("{{") { replicas } else { 1 };
+        let mut names = (1..=slots).map(|slot| name.replace("{{.Task.Slot}}", &slot.to_string()));
+        if let Some(name) = names.find(|name| !exists(name)) {
+            let remedy = match survey.unreachable.first() {
+                Some(node) => format!("wait for node {node}, which is unreachable, or create it"),
+                None => "create it".to_owned(),
+            };
+            return Err(format!(
+                "external volume {name} not found: {remedy} with `bramble volume create {name}`"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Clients put the stack's label on every volume of a stack but the external ones.
+fn external_volumes(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
+    let is_in_stack = spec.labels.contains_key(STACK_LABEL);
+    volumes(spec).filter_map(move |(name, labels, options)| {
+        (is_in_stack && labels.is_empty() && options.is_empty()).then_some(name)
+    })
+}
+
+/// Refuses driver options that an existing volume cannot take.
+pub fn check_options(
+    state: &ClusterState,
+    survey: &Survey,
+    spec: &ServiceSpec,
+    previous: Option<&ServiceSpec>,
+) -> Result<(), String> {
+    for (name, options) in changed_options(spec, previous) {
+        let copies = survey.volumes().filter(|volume| volume.name == name);
+        // A volume on a lost node's disk is restored as a plain one.
+        let copies = copies.filter(|it| {
+            !it.labels.contains_key(RESTORED_FROM_LABEL) || has_shared_options(options)
+        });
+        let mut current: Vec<&Labels> = copies.map(|volume| &volume.options).collect();
+        if current.is_empty() && (name.contains("{{") || !survey.unreachable.is_empty()) {
+            current.extend(previous.and_then(|it| options_of(it, name)));
+        }
+        current.retain(|current| *current != options);
+        if current.is_empty() {
+            continue;
+        }
+        let mut users = state.services().values().filter_map(|it| options_of(&it.spec, name));
+        let remedy =
+            if !(has_shared_options(options) && current.into_iter().all(has_shared_options)) {
+                format!("remove it with `bramble volume rm {name}`")
+            } else if users.any(|used| used != options) {
+                "remove the services that use it and deploy them again".to_owned()
+            } else {
+                // The node replaces the options of a share that is not mounted.
+                continue;
+            };
+        return Err(format!(
+            "volume {name} exists with different driver options: use a new volume name, or {remedy}"
+        ));
+    }
+    Ok(())
+}
+
+/// The volumes whose options a specification declares, other than its predecessor did.
+fn changed_options<'a>(
+    spec: &'a ServiceSpec,
+    previous: Option<&'a ServiceSpec>,
+) -> impl Iterator<Item = (&'a str, &'a Labels)> {
+    volumes(spec).filter_map(move |(name, labels, options)| {
+        let is_declared = !options.is_empty()
+            || (labels.contains_key(STACK_LABEL) && !labels.contains_key(DIRECTORY_LABEL));
+        let is_changed = previous.and_then(|it| options_of(it, name)) != Some(options);
+        (is_declared && is_changed).then_some((name, options))
+    })
+}
+
+/// Says which data a service with several tasks does not share between nodes.
+pub fn copy_warning(spec: &ServiceSpec) -> Option<String> {
+    let names = mounts(spec).filter(|mount| holds_data(mount)).map(source_of);
+    let names: Vec<&str> = names.filter(|name| !name.contains(".Task.")).collect();
+    (spec.has_copy_per_node() && !names.is_empty()).then(|| {
+        let names = names.join(", ");
+        format!("the service gets one copy per node of {names}: the copies are not synchronized")
+    })
+}
+
+/// Whether a mount keeps data on its node.
+pub fn holds_data(mount: &Mount) -> bool {
+    let mut task = TaskSpec::default();
+    task.container.mounts.push(mount.clone());
+    task.writes_data()
+}
+
+pub fn mounts(spec: &ServiceSpec) -> impl Iterator<Item = &Mount> {
+    spec.task.container.mounts.iter()
+}
+
+/// The name of a volume or the source of a bind mount; empty for other mounts.
+pub fn source_of(mount: &Mount) -> &str {
+    match &mount.kind {
+        MountKind::Bind { source: name, .. } | MountKind::Volume { name, .. } => name,
+        MountKind::Tmpfs { .. } => "",
+    }
+}
+
+pub fn has_same_target(one: &Mount, other: &Mount) -> bool {
+    Path::new(&one.target) == Path::new(&other.target)
+}
+
+pub fn is_anonymous(mount: &Mount) -> bool {
+    matches!(&mount.kind, MountKind::Volume { name, .. } if name.is_empty())
+        && mount.label(DIRECTORY_LABEL).is_none()
+}
+
+/// The name, labels and driver options of each named volume.
+fn volumes(spec: &ServiceSpec) -> impl Iterator<Item = (&str, &Labels, &Labels)> {
+    mounts(spec).filter_map(|mount| match &mount.kind {
+        MountKind::Volume { name, labels, options, .. } if !name.is_empty() => {
+            Some((name.as_str(), labels, options))
+        }
+        _ => None,
+    })
+}
+
+fn options_of<'a>(spec: &'a ServiceSpec, name: &str) -> Option<&'a Labels> {
+    volumes(spec).find(|volume| volume.0 == name).map(|volume| volume.2)
+}

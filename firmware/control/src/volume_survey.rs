@@ -1,0 +1,185 @@
+//! Asks every node for its volumes, and for directories that bind mounts have left on it.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    fs,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+use bramble_api_types::stack::content::inode_identity;
+use bramble_cluster::{DIRECTORY_LABEL, Labels, NodeId, NodeState};
+use bramble_containers::{Layout, host_path};
+use futures_util::future::join_all;
+use hyper::StatusCode;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use crate::{
+    Control,
+    peer::{self, Call},
+};
+
+/// Only nodes ask this route. The response holds driver options, which can contain passwords.
+pub const ROUTE: &str = "/bramble/volume-survey";
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// How many directories a node searches for suffixes, shallowest first.
+const SEARCHED_DIRECTORIES: usize = 2_000;
+/// How many skipped files of a volume are named.
+const SKIPPED_NAMES: usize = 5;
+
+/// The bind sources to look for.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Query {
+    pub paths: BTreeSet<PathBuf>,
+    /// Endings of directories that the node created for bind mounts.
+    pub suffixes: BTreeSet<PathBuf>,
+}
+
+/// One node's response.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Report {
+    pub volumes: Vec<FoundVolume>,
+    pub paths: Vec<FoundPath>,
+    /// Whether the node runs a release without this route.
+    #[serde(skip)]
+    pub is_outdated: bool,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct FoundVolume {
+    pub name: String,
+    #[serde(deserialize_with = "bramble_api_types::json::nullable")]
+    pub labels: Labels,
+    #[serde(deserialize_with = "bramble_api_types::json::nullable")]
+    pub options: Labels,
+    /// Lists the files that the last delivery did not write; empty if there are none.
+    pub skipped: String,
+}
+
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct FoundPath {
+    /// The path as a bind mount names it.
+    pub source: PathBuf,
+    /// Where the node keeps it.
+    pub location: PathBuf,
+    pub is_file: bool,
+    pub is_empty: bool,
+    pub identity: String,
+}
+
+/// The responses of all nodes.
+#[derive(Debug, Default)]
+pub struct Survey {
+    pub reports: BTreeMap<NodeId, Report>,
+    /// The host names of the nodes that did not respond.
+    pub unreachable: Vec<String>,
+}
+
+impl Survey {
+    /// Runs on the leader.
+    pub async fn take(control: &Control, query: &Query) -> Self {
+        let state = control.cluster.state();
+        let nodes: Vec<_> = state.nodes().values().filter(|node| !node.has_left).collect();
+        let mut requests = Vec::new();
+        for node in &nodes {
+            requests.push(timeout(TIMEOUT, ask(control, node.id, node.status.state, query)));
+        }
+        let mut survey = Self::default();
+        for (report, node) in join_all(requests).await.into_iter().zip(nodes) {
+            match report.ok().flatten() {
+                Some(report) => drop(survey.reports.insert(node.id, report)),
+                None => survey.unreachable.push(node.description.hostname.clone()),
+            }
+        }
+        survey
+    }
+
+    pub fn volumes(&self) -> impl Iterator<Item = &FoundVolume> {
+        self.reports.values().flat_map(|report| &report.volumes)
+    }
+}
+
+async fn ask(control: &Control, node: NodeId, state: NodeState, query: &Query) -> Option<Report> {
+    if node == control.cluster.node {
+        return Some(report(control, query.clone()).await);
+    }
+    if state == NodeState::Down {
+        return None;
+    }
+    let response = peer::open(control, node, &Call::post(ROUTE, query)).await.ok()?;
+    if response.status() == StatusCode::NOT_FOUND {
+        let report = peer::query_one(control, node, "/volumes").await.unwrap_or_default();
+        return Some(Report { is_outdated: true, ..report });
+    }
+    peer::json(response).await.ok()
+}
+
+/// Surveys this node.
+pub async fn report(control: &Control, query: Query) -> Report {
+    let (keeper, mut volumes) = (control.engine.keeper(), Vec::new());
+    for volume in control.engine.volumes().list().await {
+        let skipped = match volume.labels.contains_key(DIRECTORY_LABEL) {
+            true => summary(&keeper.skipped_files(&volume.name).await),
+            false => String::new(),
+        };
+        let (name, labels, options) = (volume.name, volume.labels, volume.options);
+        volumes.push(FoundVolume { name, labels, options, skipped });
+    }
+    let layout = keeper.layout().clone();
+    let paths = bramble_threads::blocking(move || find(&layout, query)).await;
+    Report { volumes, paths, is_outdated: false }
+}
+
+fn summary(paths: &[PathBuf]) -> String {
+    let names: Vec<_> = paths.iter().take(SKIPPED_NAMES).map(|it| it.to_string_lossy()).collect();
+    match paths.len() - names.len() {
+        0 => names.join(", "),
+        more => format!("{} and {more} more", names.join(", ")),
+    }
+}
+
+fn find(layout: &Layout, Query { mut paths, suffixes }: Query) -> Vec<FoundPath> {
+    let mut pending = VecDeque::from_iter((!suffixes.is_empty()).then(PathBuf::new));
+    for _ in 0..SEARCHED_DIRECTORIES {
+        let Some(directory) = pending.pop_front() else { break };
+        let entries = fs::read_dir(layout.paths().join(&directory)).into_iter().flatten().flatten();
+        let mut children = Vec::new();
+        for entry in entries {
+            // The parents of a bind source hold only directories. This is an application's data.
+            if !entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                children.clear();
+                break;
+            }
+            children.push(directory.join(entry.file_name()));
+        }
+        pending.extend(children);
+        if directory.to_str().is_some() && suffixes.iter().any(|it| directory.ends_with(it)) {
+            paths.insert(Path::new("/").join(directory));
+        }
+    }
+    let mut found = Vec::new();
+    for source in paths {
+        // A path that appeared on the host later hides the directory that the node had created.
+        let created = source.strip_prefix("/").ok().map(|path| layout.paths().join(path));
+        let locations: BTreeSet<_> =
+            host_path(layout, &source).into_iter().chain(created).collect();
+        found.extend(locations.into_iter().filter_map(|location| describe(&source, location)));
+    }
+    found
+}
+
+fn describe(source: &Path, location: PathBuf) -> Option<FoundPath> {
+    let metadata = fs::metadata(&location).ok()?;
+    let is_file = !metadata.is_dir();
+    let is_empty = match is_file {
+        true => metadata.len() == 0,
+        false => fs::read_dir(&location).is_ok_and(|mut entries| entries.next().is_none()),
+    };
+    let identity = inode_identity(&metadata);
+    Some(FoundPath { source: source.to_owned(), location, is_file, is_empty, identity })
+}
