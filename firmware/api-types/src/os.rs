@@ -1,5 +1,6 @@
 //! What a board's operating system tells.
 
+use bramble_cluster::{OsRollout, OsRolloutState};
 use serde::{Deserialize, Serialize};
 
 /// What a board runs, tries, and holds ready.
@@ -73,4 +74,54 @@ pub enum OsProgress {
     },
     /// It does not, and why.
     Failed(String),
+}
+
+/// The body of `POST /bramble/os/rollout`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RolloutRequest {
+    /// The version that the nodes have staged.
+    pub version: String,
+    /// The IDs of the nodes to update.
+    pub nodes: Vec<String>,
+}
+
+/// The response of `/bramble/os/rollout`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RolloutStatus {
+    /// Whether a new rollout would survive a change of leader. It would not while a member runs
+    /// an older release.
+    pub is_replicated: bool,
+    /// The latest rollout.
+    pub rollout: Option<Rollout>,
+}
+
+/// An OS rollout.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rollout {
+    /// Higher for a later rollout.
+    pub id: u64,
+    /// The OS version.
+    pub version: String,
+    /// The IDs of its nodes.
+    pub nodes: Vec<String>,
+    /// Whether it has ended, and how.
+    pub state: OsRolloutState,
+    /// The latest progress messages, each with an increasing index.
+    pub messages: Vec<(u64, String)>,
+}
+
+impl From<&OsRollout> for Rollout {
+    fn from(rollout: &OsRollout) -> Self {
+        Self {
+            id: rollout.started.0,
+            version: rollout.target.clone(),
+            nodes: rollout.nodes.iter().map(ToString::to_string).collect(),
+            state: rollout.state,
+            messages: rollout
+                .messages
+                .iter()
+                .map(|(entry, text)| (entry.0, text.clone()))
+                .collect(),
+        }
+    }
 }

@@ -282,6 +282,7 @@ impl World {
             feed: bramble_control::events::feed::Feed::default(),
             service_cache: Arc::default(),
             transfers: watch::Sender::default(),
+            local_rollout: Arc::default(),
         }
     }
 

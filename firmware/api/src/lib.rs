@@ -88,7 +88,7 @@ pub use backups::backups;
 pub use certificate::ServerCertificate;
 pub use connections::{Client, Connections, Limits, Opened};
 pub use error::ApiError;
-pub use os::{start_system, system_of};
+pub use os::{stage_system, system_of, try_system};
 pub use page::{
     certificate::{PageCertificate, PageCertificateError},
     page,

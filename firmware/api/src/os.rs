@@ -7,13 +7,15 @@ use axum::{
     Json, Router,
     body::Body,
     extract::State,
-    http::{Method, StatusCode},
+    http::{HeaderMap, Method, StatusCode},
     response::Response,
     routing::{get, post},
 };
-use bramble_api_types::os::{OsProgress, OsStatus};
-use bramble_cluster::NodeId;
-use bramble_control::{Control, ControlError, local_node::Archive, operating_system::Power};
+use bramble_api_types::os::{OsProgress, OsStatus, RolloutRequest, RolloutStatus};
+use bramble_cluster::{NodeId, OsRolloutCommand};
+use bramble_control::{
+    Control, ControlError, local_node::Archive, operating_system::Power, os_rollout::OsRollouts,
+};
 use futures_util::TryStreamExt;
 use tokio::sync::mpsc;
 use tokio_util::io::{ReaderStream, StreamReader};
@@ -32,6 +34,10 @@ pub(crate) fn routes() -> Routes {
         .change("/bramble/os/commit", post(commit))
         .change("/bramble/power/reboot", post(reboot))
         .change("/bramble/power/off", post(power_off))
+        .and_by(Answerer::Leader)
+        .read("/bramble/os/rollout", get(rollout))
+        .change("/bramble/os/rollout", post(start_rollout))
+        .change("/bramble/os/rollout/cancel", post(cancel_rollout))
 }
 
 /// What any board says of its system.
@@ -39,28 +45,25 @@ pub async fn system_of(control: &Router, node: NodeId) -> Result<OsStatus, Contr
     own_board::ask(control, Method::GET, &format!("/bramble/os?node={node}"), ().into()).await
 }
 
-/// Sends an update to any board, and has it start into that.
-pub async fn start_system(
-    control: &Router,
+/// Writes an update to any node's inactive slot, and returns its version.
+pub async fn stage_system(
+    router: &Router,
     node: NodeId,
     file: Archive,
-) -> Result<(), ControlError> {
+) -> Result<String, ControlError> {
     let file = Body::from_stream(ReaderStream::new(file));
-    let told =
-        own_board::send(control, Method::POST, &format!("/bramble/os?node={node}"), file).await?;
-    match serde_json::Deserializer::from_slice(&told).into_iter().map_while(Result::ok).last() {
-        Some(OsProgress::Staged { .. }) => {
-            own_board::ask(
-                control,
-                Method::POST,
-                &format!("/bramble/os/try?node={node}"),
-                ().into(),
-            )
-            .await
-        }
+    let lines =
+        own_board::send(router, Method::POST, &format!("/bramble/os?node={node}"), file).await?;
+    match serde_json::Deserializer::from_slice(&lines).into_iter().map_while(Result::ok).last() {
+        Some(OsProgress::Staged { version }) => Ok(version),
         Some(OsProgress::Failed(reason)) => Err(ControlError::BadRequest(reason)),
         _ => Err(ControlError::Unavailable("the node aborted the update".to_owned())),
     }
+}
+
+/// Reboots any node into its staged OS.
+pub async fn try_system(router: &Router, node: NodeId) -> Result<(), ControlError> {
+    own_board::ask(router, Method::POST, &format!("/bramble/os/try?node={node}"), ().into()).await
 }
 
 /// `GET /bramble/os`
@@ -100,6 +103,42 @@ async fn try_once(State(control): State<Arc<Control>>) -> Result<StatusCode, Api
 async fn commit(State(control): State<Arc<Control>>) -> Result<StatusCode, ApiError> {
     control.system.commit().await?;
     Ok(StatusCode::OK)
+}
+
+/// `GET /bramble/os/rollout`
+async fn rollout(State(control): State<Arc<Control>>) -> Json<RolloutStatus> {
+    Json(RolloutStatus {
+        is_replicated: control.cluster.state().can_replicate_os_rollout(),
+        rollout: OsRollouts(&control.cluster).latest().as_ref().map(Into::into),
+    })
+}
+
+/// `POST /bramble/os/rollout`
+async fn start_rollout(
+    State(control): State<Arc<Control>>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<RolloutStatus>, ApiError> {
+    let RolloutRequest { version: target, nodes } =
+        crate::body::read(crate::body::json(&headers, body).await?)?;
+    let state = control.cluster.state();
+    let member = |id: &String| {
+        let node = id.parse().ok().filter(|id| state.member(*id).is_some());
+        node.ok_or_else(|| {
+            ControlError::BadRequest(format!("invalid node `{id}`: expected a member's ID"))
+        })
+    };
+    let nodes = nodes.iter().map(member).collect::<Result<_, _>>()?;
+    OsRollouts(&control.cluster).submit(OsRolloutCommand::Start { target, nodes }).await?;
+    Ok(rollout(State(control)).await)
+}
+
+/// `POST /bramble/os/rollout/cancel`
+async fn cancel_rollout(
+    State(control): State<Arc<Control>>,
+) -> Result<Json<RolloutStatus>, ApiError> {
+    OsRollouts(&control.cluster).submit(OsRolloutCommand::Cancel).await?;
+    Ok(rollout(State(control)).await)
 }
 
 /// `POST /bramble/power/reboot`

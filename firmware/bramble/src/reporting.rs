@@ -14,7 +14,7 @@ use bramble_containers::ContainerState;
 use bramble_control::{Control, operating_system::Power as EndBy};
 use bramble_host::mailbox::Throttled;
 use bramble_manager::Manager;
-use bramble_node::{CurrentAgent, HealthWarnings, os_rollout::OsRollouts};
+use bramble_node::{CurrentAgent, HealthWarnings};
 use bramble_peering::{Membership, Peering};
 use bramble_telemetry::{BoardReport, BrokerConfig, Offers, Order, Power, Reporter, Sources};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -49,11 +49,10 @@ impl Reporting {
         self,
         mqtt: MqttConfig,
         api: (Arc<Control>, Router),
-        rollouts: OsRollouts,
     ) -> Result<Infallible> {
         let backups = Arc::clone(&api.0.backups);
         let offers = watch::Sender::default();
-        let lead = self.clone().lead(mqtt.clone(), api, &rollouts, &offers);
+        let lead = self.clone().lead(mqtt.clone(), api, &offers);
         let broker = BrokerConfig {
             url: mqtt.url,
             username: mqtt.username,
@@ -96,7 +95,6 @@ impl Reporting {
         self,
         mqtt: MqttConfig,
         (board, api): (Arc<Control>, Router),
-        rollouts: &OsRollouts,
         offers: &watch::Sender<Offers>,
     ) -> Result<Infallible> {
         let (mut leadership, problems) = (self.manager.leadership(), &self.problems);
@@ -104,7 +102,6 @@ impl Reporting {
             board: &board,
             api: &api,
             address: mqtt.updates.as_deref(),
-            rollouts,
             offers,
             problems,
         };

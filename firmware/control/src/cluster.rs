@@ -4,11 +4,12 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use bramble_api_types::swarm::JoinTokens;
 use bramble_cluster::{
-    Applied, Cluster as ClusterObject, ClusterState, Command, NodeId, Outcome, Timestamp, Vitals,
+    Applied, Cluster as ClusterObject, ClusterState, Command, NodeId, OsRollout, Outcome,
+    Timestamp, Vitals,
 };
 use bramble_manager::{Dial, Leadership, Manager, consensus::ProposeError, why::Decision};
 use futures_util::future::BoxFuture;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 
 use crate::{ControlError, events::feed::Feed, peer::Pool, services::cache::ServiceCache};
 
@@ -56,6 +57,16 @@ pub struct Cluster {
     pub service_cache: Arc<ServiceCache>,
     /// The volume that this node last sent a chunk of, with the bytes sent and the total.
     pub transfers: watch::Sender<(String, u64, u64)>,
+    /// The OS rollout, while the cluster cannot replicate it.
+    pub local_rollout: Arc<LocalRollout>,
+}
+
+/// The OS rollout of a cluster that cannot replicate it.
+#[derive(Debug, Default)]
+pub struct LocalRollout {
+    pub(crate) rollout: watch::Sender<Option<OsRollout>>,
+    /// Serializes changes, as the Raft log does for a replicated rollout.
+    pub(crate) submitting: Mutex<()>,
 }
 
 impl fmt::Debug for Cluster {
@@ -93,6 +104,7 @@ impl Cluster {
             feed: Feed::default(),
             service_cache: Arc::default(),
             transfers: watch::Sender::default(),
+            local_rollout: Arc::default(),
         }
     }
 

@@ -1,5 +1,5 @@
 //! The life cycle of one node: discovering, joining and leaving a cluster, recovering from corrupt
-//! state, health warnings, and driving OS rollouts while it leads.
+//! state, and health warnings.
 //!
 //! The `bramble` crate starts these controllers and connects them to the other components. Each
 //! `run`, `follow` or `watch` function is a loop that ends only if a component that it needs stops.
@@ -14,7 +14,6 @@ pub mod health;
 pub mod hostname;
 pub mod leave;
 pub mod members;
-pub mod os_rollout;
 pub mod overlay_containers;
 pub mod registries;
 

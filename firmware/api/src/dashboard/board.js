@@ -47,13 +47,19 @@ async function setAvailability(id, availability) {
 
 // The board's operating system, and an update of it from a file.
 class System extends Component {
-  state = { status: null, progress: '' };
+  state = { status: null, rollout: null, progress: '' };
 
-  componentDidMount() { this.look(); }
+  componentDidMount() {
+    this.look();
+    this.timer = setInterval(() => this.look(), 2000);
+  }
+
+  componentWillUnmount() { clearInterval(this.timer); }
 
   async look() {
     const status = await get(`/bramble/os?node=${this.props.id}`).catch(() => null);
-    this.setState({ status });
+    const { rollout } = await get('/bramble/os/rollout').catch(() => ({}));
+    this.setState({ status, rollout });
   }
 
   async install(file) {
@@ -69,16 +75,20 @@ class System extends Component {
     await this.look();
   }
 
-  render({ id, name }, { status, progress }) {
+  render({ id, name }, { status, rollout, progress }) {
     if (!status?.is_appliance) return null;
+    const isRollingOut = ['running', 'cancelling'].includes(rollout?.state);
+    const change = (path, body) => ask(path, { method: 'POST', body }).then(() => this.look());
     return html`<h3>Operating system</h3>
+      ${rollout?.nodes.includes(id) && html`<p role="status">Rollout of ${rollout.version}, ${rollout.state}. ${rollout.messages.at(-1)?.[1]}</p>`}
       <p>Version ${status.version}${status.is_trial ? ' (trial boot)' : ''}. ${status.problem}</p>
       ${status.failure && html`<p class="error">${status.failure.version} was rolled back: ${status.failure.reason}</p>`}
       <p><label>Update file <input type="file" accept=".bup" onChange=${(event) => this.setState({ file: event.target.files[0] })} /></label></p>
       <p class="actions">
         <${Action} label="Install" disabled=${!this.state.file} act=${() => this.install(this.state.file)} />
-        ${status.staged && html`<${Action} label=${`Reboot into ${status.staged}`} question=${`Reboot ${name} into the new OS version? If it fails, the node rolls back automatically.`}
-          act=${() => ask(`/bramble/os/try?node=${id}`, { method: 'POST' })} />`}
+        ${status.staged && html`<${Action} label=${`Reboot into ${status.staged}`} question=${`Drain ${name} and reboot it into the new OS version? If it fails, the node rolls back automatically.`}
+          act=${() => change('/bramble/os/rollout', { version: status.staged, nodes: [id] })} />`}
+        ${isRollingOut && html`<${Action} label="Cancel rollout" act=${() => change('/bramble/os/rollout/cancel')} />`}
         <span role="status">${progress}</span>
       </p>`;
   }

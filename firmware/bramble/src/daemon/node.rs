@@ -30,8 +30,8 @@ use bramble_images::{ImageStore, ImageStoreOptions};
 use bramble_manager::{Manager, ManagerConfig};
 use bramble_network::{ContainerLinks, serve_containers_alone};
 use bramble_node::{
-    CurrentAgent, HealthWarnings, authority, capabilities, corruption, leave,
-    os_rollout::OsRollouts, overlay_containers, registries,
+    CurrentAgent, HealthWarnings, authority, capabilities, corruption, leave, overlay_containers,
+    registries,
 };
 use bramble_peering::{
     BoxedStream, ClusterKey, Discovery, PORT, PeerStream, Peering, PeeringConfig, Protocol,
@@ -55,7 +55,7 @@ use crate::{
     board::ThisBoard,
     membership::OwnMembership,
     networking::{self, shared_address},
-    os_requests::OsRequests,
+    os_requests,
     owner_page::{self, Settings},
     remote::Computers,
     reporting::Reporting,
@@ -148,10 +148,9 @@ pub(crate) async fn run(
             tasks.spawn(status::run(disk, network, peering.clone(), problems.clone()));
         }
     }
-    let rollouts = OsRollouts::new(parts.manager.clone());
-    tasks.spawn(rollouts.clone().run(OsRequests(api.1.clone()), problems.clone()).err_into());
+    tasks.spawn(os_requests::drive(api.clone(), problems.clone()));
     if let Some(mqtt) = config.mqtt.clone() {
-        tasks.spawn(reporting(&parts, supply.subscribe(), page).run(mqtt, api, rollouts));
+        tasks.spawn(reporting(&parts, supply.subscribe(), page).run(mqtt, api));
     }
     health::spawn(daemon, &parts, &mut tasks);
     let Parts { updating, manager, agent, .. } = &parts;

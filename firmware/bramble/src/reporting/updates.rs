@@ -8,14 +8,12 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use bramble_api::{Router, system_of};
+use bramble_api::{Router, stage_system, system_of};
 use bramble_cluster::{ClusterState, NodeId, NodeState, OsRolloutCommand};
+use bramble_control::os_rollout::{OsRollouts, WARNING_SOURCE};
 use bramble_control::{Control, images::resolve::newest_image, local_node::Archive};
 use bramble_host::update::peek_head;
-use bramble_node::{
-    HealthWarnings,
-    os_rollout::{OsRollouts, WARNING_SOURCE},
-};
+use bramble_node::HealthWarnings;
 use bramble_telemetry::Offers;
 use semver::Version;
 use tokio::{
@@ -25,8 +23,6 @@ use tokio::{
 };
 use tokio_util::io::StreamReader;
 use tracing::warn;
-
-use crate::os_requests::OsRequests;
 
 /// Between two questions to servers; Docker Hub counts them.
 const ASK_EVERY: Duration = Duration::from_secs(12 * 3_600);
@@ -43,7 +39,6 @@ pub(super) struct Updates<'a> {
     pub(super) api: &'a Router,
     /// Where the newest system is.
     pub(super) address: Option<&'a str>,
-    pub(super) rollouts: &'a OsRollouts,
     pub(super) offers: &'a watch::Sender<Offers>,
     pub(super) problems: &'a HealthWarnings,
 }
@@ -156,7 +151,7 @@ impl Updates<'_> {
             let next = self.offers.borrow().staging.difference(&nodes).next().copied();
             let Some(node) = next else { break };
             let stage =
-                async { OsRequests(self.api.clone()).stage(node, self.download().await?).await };
+                async { anyhow::Ok(stage_system(self.api, node, self.download().await?).await?) };
             let staged = timeout(STAGING_TIMEOUT, stage).await.context("timed out").flatten();
             target = staged.with_context(|| {
                 let state = self.board.cluster.states.borrow();
@@ -166,7 +161,10 @@ impl Updates<'_> {
             nodes.insert(node);
         }
         let start = OsRolloutCommand::Start { target, nodes: nodes.clone() };
-        self.rollouts.submit(start).await.context("failed to start the OS update")?;
+        OsRollouts(&self.board.cluster)
+            .submit(start)
+            .await
+            .context("failed to start the OS update")?;
         self.offers.send_modify(|offers| offers.staging.retain(|node| !nodes.contains(node)));
         Ok(())
     }
@@ -174,7 +172,8 @@ impl Updates<'_> {
     /// Shows the nodes of the active rollout as being updated, whichever front end started it.
     async fn show_rollout(&self) -> Result<Infallible> {
         loop {
-            let changed = self.rollouts.wait_for(|rollout| {
+            let rollouts = OsRollouts(&self.board.cluster);
+            let changed = rollouts.wait_for(|rollout| {
                 let nodes = rollout.map(|rollout| rollout.nodes).unwrap_or_default();
                 (nodes != self.offers.borrow().installing).then_some(nodes)
             });

@@ -28,6 +28,10 @@ pub enum Os {
     },
     /// Upload an OS update and roll it out one node at a time
     Update(Update),
+    /// Show the progress of the OS rollout until it ends
+    Watch,
+    /// Cancel the OS rollout; a node that is already rebooting completes its trial boot
+    Cancel,
     /// Commit a node's trial boot without waiting for its health checks
     Commit {
         /// ID or hostname (default: the connected node)
@@ -55,6 +59,8 @@ impl Os {
         match self {
             Self::Status { format } => status(client, &format).await,
             Self::Update(update) => update.run(client).await,
+            Self::Watch => rollout::watch(client, rollout::status(client).await?).await,
+            Self::Cancel => rollout::cancel(client).await,
             Self::Commit { node } => {
                 let id = super::node::resolve(client, &node).await?;
                 let node: Node = client.get(&format!("/nodes/{id}"), &Query::new()).await?;
@@ -150,6 +156,14 @@ impl Update {
             false => PathBuf::from(&self.source),
         };
         let update = send::UpdateFile::open(&file).await?;
+        let version = update.header.version.to_string();
+        // An upload would replace the version that the rollout is about to boot.
+        if let Some(active) = rollout::status(client).await?.and_then(|status| status.rollout)
+            && active.state.is_active()
+            && active.version != version
+        {
+            bail!("a rollout of {} is in progress: run `bramble os cancel` first", active.version);
+        }
         let entries = entries(client).await?;
         let targets = self.targets(client, &entries).await?;
         for entry in &targets {
@@ -158,7 +172,7 @@ impl Update {
         let nodes: Vec<String> = targets.iter().map(|entry| entry.node.id.clone()).collect();
         match self.send_only {
             true => Ok(()),
-            false => rollout::run(client, &update.header.version.to_string(), &nodes).await,
+            false => rollout::run(client, version, nodes).await,
         }
     }
 

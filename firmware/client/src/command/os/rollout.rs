@@ -3,28 +3,63 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
-use bramble_cluster::{OsRollout, OsRolloutCommand, OsRolloutState, Version};
+use bramble_api_types::os::{Rollout, RolloutRequest, RolloutStatus};
+use bramble_cluster::{OsRolloutCommand, OsRolloutState};
 use bramble_planner::os_update::Driver;
+use hyper::{Method, StatusCode};
 
 use super::local::LocalRollout;
-use crate::{api::Client, command::output::print};
+use crate::{
+    api::{Client, Query, Refused, no_body},
+    command::output::print,
+};
 
 /// How long the cluster may not respond. Its leader may be the node that reboots.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Rolls the staged `version` out to `nodes`.
-pub(super) async fn run(client: &Client, version: &str, nodes: &[String]) -> Result<()> {
-    let nodes = nodes.iter().map(|id| id.parse().context("invalid node ID"));
-    let start = OsRolloutCommand::Start {
-        target: version.to_owned(),
-        nodes: nodes.collect::<Result<_>>()?,
-    };
-    let mut local = LocalRollout::new(&start)?;
-    follow(async || local.advance(client).await.cloned()).await
+const PATH: &str = "/bramble/os/rollout";
+
+/// The leader's rollout. `None` if the connected node or the leader predates this route.
+pub(super) async fn status(client: &Client) -> Result<Option<RolloutStatus>> {
+    let is_unknown = |it: &Refused| it.status == StatusCode::NOT_FOUND;
+    match client.get(PATH, &Query::new()).await {
+        Err(error) if error.downcast_ref().is_some_and(is_unknown) => Ok(None),
+        status => status.map(Some),
+    }
 }
 
-async fn follow(mut poll: impl AsyncFnMut() -> Result<OsRollout>) -> Result<()> {
-    let (mut printed, mut last_error, mut responded) = (Version(0), String::new(), Instant::now());
+/// Rolls the staged `version` out to `nodes`: by the leader if the cluster can replicate the
+/// rollout, and otherwise from this process.
+pub(super) async fn run(client: &Client, version: String, nodes: Vec<String>) -> Result<()> {
+    if status(client).await?.is_some_and(|status| status.is_replicated) {
+        let started = client.post(PATH, &Query::new(), &RolloutRequest { version, nodes }).await?;
+        return watch(client, Some(started)).await;
+    }
+    eprintln!("a node runs an older release: keep this command running until the rollout ends");
+    let nodes = nodes.iter().map(|id| id.parse().context("invalid node ID"));
+    let start = OsRolloutCommand::Start { target: version, nodes: nodes.collect::<Result<_>>()? };
+    let mut local = LocalRollout::new(&start)?;
+    follow(async || local.advance(client).await.map(Rollout::from)).await
+}
+
+/// Prints the progress of the leader's rollout until it ends.
+pub(super) async fn watch(client: &Client, status: Option<RolloutStatus>) -> Result<()> {
+    let id = status.and_then(|it| it.rollout).context("the leader has no OS rollout")?.id;
+    let poll = async || {
+        let status: RolloutStatus = client.get(PATH, &Query::new()).await?;
+        // Without a leader, a manager responds from its own state, which may be older.
+        status.rollout.filter(|rollout| rollout.id >= id).context("the rollout is unknown")
+    };
+    follow(poll).await
+}
+
+/// Asks the leader to end its rollout.
+pub(super) async fn cancel(client: &Client) -> Result<()> {
+    client.send(Method::POST, &format!("{PATH}/cancel"), &Query::new(), no_body()).await.map(drop)
+}
+
+async fn follow(mut poll: impl AsyncFnMut() -> Result<Rollout>) -> Result<()> {
+    let (mut printed, mut last_error, mut responded) = (0, String::new(), Instant::now());
     loop {
         match poll().await {
             Ok(mut rollout) => {
@@ -35,7 +70,7 @@ async fn follow(mut poll: impl AsyncFnMut() -> Result<OsRollout>) -> Result<()> 
                 for (_, message) in rollout.messages.iter().filter(|(entry, _)| *entry > printed) {
                     print(&format!("{message}\n"))?;
                 }
-                printed = rollout.version;
+                printed = rollout.messages.last().map_or(0, |(index, _)| *index).max(printed);
                 match failure {
                     Some((_, reason)) => bail!(reason),
                     None if !rollout.state.is_active() => return Ok(()),

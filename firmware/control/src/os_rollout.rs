@@ -4,22 +4,21 @@
 //! object in memory and changes only the nodes' specs, which every release understands. Such a
 //! rollout ends with the leader's term.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{convert::Infallible, time::Duration};
 
 use bramble_cluster::{
     Availability, Command, DRAINED_LABEL, NodeId, NodeState, OsRollout, OsRolloutCommand,
-    OsRolloutState, Rejection, Role, Version, chain,
+    OsRolloutState, Role, Version, chain,
 };
-use bramble_manager::{Manager, consensus::ProposeError};
 use bramble_planner::os_update::{Driver, Node, System};
 use futures_util::future::join_all;
 use tokio::{
-    sync::{Mutex, watch},
+    sync::watch,
     time::{sleep, timeout},
 };
 use tracing::{info, warn};
 
-use crate::{HealthWarnings, Stopped};
+use crate::{ControlError, cluster::Cluster};
 
 /// The source of the health warning about a failed update.
 pub const WARNING_SOURCE: &str = "updates";
@@ -35,37 +34,15 @@ pub trait Nodes {
     fn try_boot(&self, node: NodeId) -> impl Future<Output = Result<(), String>> + Send;
 }
 
-/// A change to the rollout was not applied.
-#[derive(Debug, thiserror::Error)]
-pub enum RolloutError {
-    /// It is invalid or stale.
-    #[error(transparent)]
-    Rejected(#[from] Rejection),
-    /// The cluster could not commit it.
-    #[error(transparent)]
-    Propose(#[from] ProposeError),
-}
+/// The cluster's OS rollout, as the leader sees it.
+#[derive(Debug, Clone, Copy)]
+pub struct OsRollouts<'a>(pub &'a Cluster);
 
-/// The cluster's OS rollout, as the leader sees it. Clones share it.
-#[derive(Debug, Clone)]
-pub struct OsRollouts {
-    manager: Manager,
-    /// The rollout of a cluster that cannot replicate it.
-    local: watch::Sender<Option<OsRollout>>,
-    /// Serializes changes, as the Raft log does for a replicated rollout.
-    submitting: Arc<Mutex<()>>,
-}
-
-impl OsRollouts {
-    /// The rollouts of `manager`'s cluster.
-    pub fn new(manager: Manager) -> Self {
-        Self { manager, local: watch::Sender::default(), submitting: Arc::default() }
-    }
-
+impl OsRollouts<'_> {
     /// The latest rollout.
     pub fn latest(&self) -> Option<OsRollout> {
-        let local = self.local.borrow().clone();
-        local.or_else(|| self.manager.state().borrow().os_rollout().cloned())
+        let local = self.0.local_rollout.rollout.borrow().clone();
+        local.or_else(|| self.0.state().os_rollout().cloned())
     }
 
     /// Waits until `select` returns a value for the active rollout, or for its absence.
@@ -75,14 +52,15 @@ impl OsRollouts {
     pub async fn wait_for<T>(
         &self,
         select: impl Fn(Option<OsRollout>) -> Option<T>,
-    ) -> Result<T, Stopped> {
-        let (mut states, mut local) = (self.manager.state(), self.local.subscribe());
+    ) -> Result<T, ControlError> {
+        let (mut states, mut local) =
+            (self.0.states.clone(), self.0.local_rollout.rollout.subscribe());
         loop {
             if let Some(value) = select(self.latest().filter(|it| it.state.is_active())) {
                 return Ok(value);
             }
             tokio::select! {
-                changed = states.changed() => changed.map_err(|_| Stopped("the manager"))?,
+                changed = states.changed() => changed.map_err(stopped)?,
                 _ = local.changed() => {}
             }
         }
@@ -92,13 +70,13 @@ impl OsRollouts {
     ///
     /// # Errors
     /// If the command is rejected, or the cluster cannot commit it.
-    pub async fn submit(&self, command: OsRolloutCommand) -> Result<(), RolloutError> {
-        let _submitting = self.submitting.lock().await;
-        let (state, local) = (self.manager.state().borrow().clone(), self.local.borrow().clone());
+    pub async fn submit(&self, command: OsRolloutCommand) -> Result<(), ControlError> {
+        let _submitting = self.0.local_rollout.submitting.lock().await;
+        let (state, local) = (self.0.state(), self.0.local_rollout.rollout.borrow().clone());
         let is_local_active = local.as_ref().is_some_and(|rollout| rollout.state.is_active());
         if state.can_replicate_os_rollout() && !is_local_active {
-            self.propose(Command::OsRollout(command)).await?;
-            self.local.send_replace(None);
+            self.0.change(Command::OsRollout(command)).await?;
+            self.0.local_rollout.rollout.send_replace(None);
             return Ok(());
         }
         let entry = Version(local.as_ref().map_or(0, |rollout| rollout.version.0) + 1);
@@ -108,9 +86,9 @@ impl OsRollouts {
         {
             let mut spec = node.spec.clone();
             change.apply(&mut spec);
-            self.propose(Command::UpdateNode { id: node.id, version: node.version, spec }).await?;
+            self.0.change(Command::UpdateNode { id: node.id, version: node.version, spec }).await?;
         }
-        self.local.send_replace(Some(rollout));
+        self.0.local_rollout.rollout.send_replace(Some(rollout));
         Ok(())
     }
 
@@ -122,35 +100,31 @@ impl OsRollouts {
     pub async fn run(
         self,
         nodes: impl Nodes,
-        warnings: HealthWarnings,
-    ) -> Result<Infallible, Stopped> {
-        let (mut leadership, me) = (self.manager.leadership(), self.manager.node_id());
+        warn: impl Fn(Vec<String>),
+    ) -> Result<Infallible, ControlError> {
+        let (mut leadership, me) = (self.0.leadership.clone(), self.0.node);
         loop {
-            leadership
-                .wait_for(|it| it.is_leader_here)
-                .await
-                .map_err(|_| Stopped("the manager"))?;
+            leadership.wait_for(|it| it.is_leader_here).await.map_err(stopped)?;
             tokio::select! {
-                stopped = self.drive(&nodes, &warnings) => return stopped,
+                ended = self.drive(&nodes, &warn) => return ended,
                 _ = leadership.wait_for(|it| it.leader.is_some_and(|leader| leader != me)) => {}
             }
-            self.local.send_replace(None);
+            self.0.local_rollout.rollout.send_replace(None);
         }
     }
 
     async fn drive(
         &self,
         nodes: &impl Nodes,
-        warnings: &HealthWarnings,
-    ) -> Result<Infallible, Stopped> {
+        warn: &impl Fn(Vec<String>),
+    ) -> Result<Infallible, ControlError> {
         loop {
             let started = self.wait_for(|rollout| Some(rollout?.started)).await?;
-            warnings.set(WARNING_SOURCE, Vec::new());
+            warn(Vec::new());
             let mut driver = Driver::default();
             while let Some(rollout) = self.latest().filter(|it| it.started == started) {
                 if rollout.state == OsRolloutState::Stopped {
-                    warnings
-                        .add(WARNING_SOURCE, format!("OS update stopped: {}", rollout.message()));
+                    warn(vec![format!("OS update stopped: {}", rollout.message())]);
                 }
                 if !rollout.state.is_active() {
                     break;
@@ -168,11 +142,11 @@ impl OsRollouts {
         driver: &mut Driver,
         rollout: &OsRollout,
         nodes: &impl Nodes,
-    ) -> Result<(), RolloutError> {
+    ) -> Result<(), ControlError> {
         let observed = self.observe(nodes).await;
-        let state = self.manager.state().borrow().clone();
+        let state = self.0.state();
         let is_held = state.cluster().is_some_and(|cluster| cluster.spec.holds_updates);
-        let Some((command, reboot)) = driver.poll(rollout, observed, is_held, self.manager.now())
+        let Some((command, reboot)) = driver.poll(rollout, observed, is_held, (self.0.now)())
         else {
             return Ok(());
         };
@@ -191,7 +165,7 @@ impl OsRollouts {
     }
 
     async fn observe(&self, nodes: &impl Nodes) -> Vec<Node> {
-        let (state, me) = (self.manager.state().borrow().clone(), self.manager.node_id());
+        let (state, me) = (self.0.state(), self.0.node);
         let mut observed = Vec::new();
         for node in state.nodes().values().filter(|node| !node.has_left) {
             observed.push(Node {
@@ -216,9 +190,8 @@ impl OsRollouts {
         join_all(requests).await;
         observed
     }
+}
 
-    async fn propose(&self, command: Command) -> Result<(), RolloutError> {
-        let outcomes = self.manager.propose(vec![command]).await?;
-        outcomes.into_iter().try_for_each(|outcome| Ok(outcome.map(drop)?))
-    }
+fn stopped(_: watch::error::RecvError) -> ControlError {
+    ControlError::Unavailable("the manager has stopped".to_owned())
 }
