@@ -2,11 +2,8 @@
 //! instant comes to an empty plan in a bounded number of rounds; an empty plan does not ask to be made
 //! again at once; and in a cluster at rest the next plan is empty.
 
-use bramble_cluster::{ClusterState, Entry, Task, TaskState, Timestamp};
-use bramble_planner::{
-    Heard, plan_cluster,
-    timing::{DOWN_AFTER, FAILURE_MEMORY},
-};
+use bramble_cluster::{ClusterState, Entry, Timestamp};
+use bramble_planner::{Heard, plan_cluster};
 
 use super::verdict::{Verdict, broken};
 use crate::world::World;
@@ -40,19 +37,6 @@ pub(in super::super) fn waits(wake_at: Timestamp, now: Timestamp) -> Verdict {
         return Ok(());
     }
     broken(NAME, format!("an empty plan at {now:?} requests a wakeup at {wake_at:?}"))
-}
-
-/// Whether there is something to plan just after a failure was forgotten. The leader is not woken for that: it
-/// looks again when a heartbeat is overdue or would be.
-pub(in super::super) fn is_early(world: &World) -> bool {
-    let Some((term, _, state)) = world.leader() else { return false };
-    let now = Timestamp::from_millis(world.now + world.consensus.leaderships[&term].ahead);
-    let is_just_forgotten = |task: &Task| {
-        matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
-            && (FAILURE_MEMORY..=FAILURE_MEMORY + DOWN_AFTER)
-                .contains(&now.since(task.status.since))
-    };
-    state.tasks().values().any(|task| is_just_forgotten(task)) && check(world).is_err()
 }
 
 /// In a cluster at rest.

@@ -39,6 +39,10 @@ pub(crate) fn improve<'a>(
     let services = view.state.services().iter().filter(|(id, _)| known.next_if_eq(id).is_none());
     for (id, service) in Vec::from_iter(services) {
         let counts = is_movable(view, service).then(|| TaskCounts::of(view, service));
+        // A node can become a target when its failures expire.
+        if let Some(expiry) = counts.as_ref().and_then(|counts| counts.next_failure_expiry) {
+            draft.wake_at(expiry);
+        }
         let Some((to, gains)) = counts.as_ref().and_then(|counts| gains(view, service, counts))
         else {
             // Failures are forgotten as time passes.

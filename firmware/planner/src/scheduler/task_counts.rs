@@ -1,6 +1,6 @@
 //! How many tasks of a service each board has, and how they fare there.
 
-use bramble_cluster::{DesiredState, Service, Slot, Task};
+use bramble_cluster::{DesiredState, Service, Slot, Task, Timestamp};
 
 use crate::{
     draft::Draft,
@@ -17,6 +17,8 @@ pub(crate) struct TaskCounts {
     pub(super) alive: Vec<u32>,
     /// Those of today's specification that failed in the last minutes.
     pub(crate) failures: Vec<u32>,
+    /// When the oldest of those failures stops counting.
+    pub(crate) next_failure_expiry: Option<Timestamp>,
     /// The slots that this plan has given a board, in their order.
     pub(super) added: Vec<(Slot, usize)>,
 }
@@ -38,12 +40,15 @@ impl TaskCounts {
             task.spec_version == service.spec_version
                 && view.now.since(task.status.since) < FAILURE_MEMORY
         });
-        failed.filter_map(place).for_each(|index| failures[index] += 1);
+        let failed = Vec::from_iter(failed.filter(|task| place(task).is_some()));
+        let next_failure_expiry =
+            failed.iter().map(|task| task.status.since + FAILURE_MEMORY).min();
+        failed.into_iter().filter_map(place).for_each(|index| failures[index] += 1);
         let mut alive = claims.clone();
         for (node, count) in &tally.ending {
             index_of(boards, *node).inspect(|index| alive[*index] += count);
         }
-        Self { claims, alive, failures, added: Vec::new() }
+        Self { claims, alive, failures, next_failure_expiry, added: Vec::new() }
     }
 
     /// The same without the claims that a plan has withdrawn so far.

@@ -25,6 +25,7 @@ fn by(attributes: &[&str]) -> Placement {
 
 fn task_counts(claims: &[u32]) -> TaskCounts {
     TaskCounts {
+        next_failure_expiry: None,
         claims: claims.to_vec(),
         alive: claims.to_vec(),
         added: Vec::new(),
