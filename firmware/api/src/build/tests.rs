@@ -20,6 +20,7 @@ fn lines(body: &[u8]) -> Vec<Value> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn an_image_is_built_named_and_found_again() {
     let world = World::new(1);
     let board = world.board(1);
@@ -50,6 +51,7 @@ async fn an_image_is_built_named_and_found_again() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn a_build_stands_on_what_only_another_board_has() {
     let (world, _folders) = World::with_disks(3);
     let file = context(&[("Dockerfile", "FROM scratch\nENV A=1\n")]);
@@ -104,6 +106,7 @@ async fn serve(files: &'static [(&str, &[(&str, &str)])]) -> std::net::SocketAdd
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn a_context_is_fetched_from_where_it_is() {
     let world = World::new(1);
     let address = serve(&[
@@ -139,6 +142,7 @@ async fn a_context_is_fetched_from_where_it_is() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn what_cannot_be_built_is_refused_in_words() {
     let world = World::new(1);
     let board = world.board(1);

@@ -83,6 +83,7 @@ fn unframed(mut bytes: &[u8]) -> (String, String) {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 async fn a_program_talks_to_its_client_through_any_board() {
     let world = boards();
     for board in [1, 2] {
@@ -95,6 +96,7 @@ async fn a_program_talks_to_its_client_through_any_board() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 async fn a_client_without_an_upgrade_hears_what_is_said() {
     let world = boards();
     let client = world.board(1);
@@ -107,6 +109,7 @@ async fn a_client_without_an_upgrade_hears_what_is_said() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 async fn megabytes_go_both_ways_at_once() {
     let world = boards();
     let input = "0123456789abcde\n".repeat(256 * 1_024);
@@ -115,6 +118,7 @@ async fn megabytes_go_both_ways_at_once() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
 async fn who_stays_behind_keeps_nobody_waiting() {
     let world = boards();
     let said = exec(&world, 2, "sleep 30 & echo $!", b"").await;

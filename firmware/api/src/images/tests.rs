@@ -21,6 +21,7 @@ fn archive_for(architecture: &str) -> Vec<u8> {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn archives_are_loaded_or_refused() {
     let world = World::new(2);
     let board = world.board(2);
@@ -46,6 +47,7 @@ async fn archives_are_loaded_or_refused() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn images_are_listed_inspected_tagged_and_removed() {
     let world = World::new(1);
     let board = world.board(1);

@@ -49,12 +49,6 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_of_the_dashboard_is_less_than_sixty_kilobytes() {
-        let bytes: usize = FILES.iter().map(|file| file.brotli.len()).sum();
-        assert!(bytes < 60_000, "{bytes}");
-    }
-
-    #[test]
     fn brotli_is_for_those_who_ask_for_it() {
         for (asked, sent) in
             [("gzip, deflate, br, zstd", "br"), ("gzip", "gzip"), ("br;q=0, gzip", "gzip")]

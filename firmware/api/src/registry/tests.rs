@@ -439,6 +439,7 @@ async fn push_image(registry: &Registry, repository: &str, tag: &str, content: &
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn an_image_that_is_pushed_is_one_of_the_cluster() {
     let world = World::new(1);
     let (registry, board) = (Registry::new(&world, 1), world.board(1));

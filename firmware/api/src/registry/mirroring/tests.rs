@@ -39,6 +39,7 @@ async fn ask(world: &World, path: &str, is_mirror: bool) -> Answer {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn what_no_board_has_comes_from_its_registry_and_is_kept() {
     let far = World::new(1);
     for name in ["tool", "team/web", "team/later"] {

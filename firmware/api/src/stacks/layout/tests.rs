@@ -73,6 +73,7 @@ async fn nested_paths_share_a_volume_across_deployments() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn only_writable_content_gets_a_volume() {
     let world = World::new(1);
     let compose = web("./html:/html:ro, ../shared.conf:/conf:ro, ./state:/state");
