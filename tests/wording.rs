@@ -61,7 +61,7 @@ fn product_text_uses_standard_terms() {
             }
         });
     }
-    for_each_file(&root().join("firmware/api/src/dashboard"), "js", &mut |path, source| {
+    for_each_file(&root().join("firmware/dashboard/assets"), "js", &mut |path, source| {
         let path = relative(path);
         if !path.contains("/vendor/") {
             let code = source.lines().filter(|line| !line.trim_start().starts_with(['/', '*']));

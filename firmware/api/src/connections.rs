@@ -51,7 +51,8 @@ use crate::{
     prefix,
 };
 
-pub(crate) use self::hold::{Held, Hold};
+pub(crate) use self::hold::Held;
+pub use self::hold::Hold;
 
 /// How long a new connection may be silent before its first request.
 const FIRST_REQUEST: Duration = Duration::from_secs(5);

@@ -77,24 +77,21 @@ pub mod fixture;
 
 // Who asks, and how.
 mod connections;
-mod page;
 mod remote;
 mod router;
 mod server;
 mod tls;
 
+pub use access::token::bearer_token;
 pub use axum::Router;
 pub use backups::backups;
 pub use certificate::ServerCertificate;
-pub use connections::{Client, Connections, Limits, Opened};
+pub use connections::{Client, Connections, Hold, Limits, Opened};
 pub use error::ApiError;
+pub use metrics::Prefix;
 pub use os::{stage_system, system_of, try_system};
-pub use page::{
-    certificate::{PageCertificate, PageCertificateError},
-    page,
-};
 pub use registry::server::{IsTrusted, RegistryServer};
-pub use remote::Remote;
+pub use remote::{Remote, restrict};
 pub use router::router;
 pub use routes::Routes;
 pub use server::{ServeError, Socket};

@@ -35,7 +35,7 @@ static TURNS: Semaphore = Semaphore::const_new(2);
 
 /// What stands before the API's paths where a request came in.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Prefix(pub(crate) &'static str);
+pub struct Prefix(pub &'static str);
 
 pub(crate) fn routes() -> Routes {
     Routes::answered_by(Answerer::NamedBoard)

@@ -89,7 +89,7 @@ pub(crate) fn shown(
 }
 
 /// Marks a request of somebody who may only read.
-pub(crate) async fn restrict(mut request: Request) -> Request {
+pub async fn restrict(mut request: Request) -> Request {
     request.headers_mut().insert(READ_ONLY, HeaderValue::from_static("1"));
     request
 }

@@ -6,9 +6,10 @@ mod card;
 use std::{collections::BTreeSet, convert::Infallible, net::Ipv4Addr, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
-use bramble_api::{Connections, Limits, PageCertificate, Router, serve_tls};
+use bramble_api::{Connections, Limits, Router, serve_tls};
 use bramble_cluster::ClusterState;
 use bramble_control::Control;
+use bramble_dashboard::DashboardCertificate;
 use bramble_network::ContainerLinks;
 use tokio::{net::TcpListener, sync::watch, time::sleep};
 use tracing::info;
@@ -32,7 +33,7 @@ const LIMITS: Limits =
 /// Only when the manager has ended.
 pub(crate) async fn run(
     (board, api): (Arc<Control>, Router),
-    certificate: PageCertificate,
+    certificate: DashboardCertificate,
     states: watch::Receiver<Arc<ClusterState>>,
     links: ContainerLinks,
     is_appliance: bool,
@@ -44,7 +45,7 @@ pub(crate) async fn run(
          {fingerprint}"
     );
     let page = Page {
-        router: bramble_api::page(board, api, fingerprint, port),
+        router: bramble_dashboard::router(board, api, fingerprint, port),
         certificate,
         connections: Connections::new(LIMITS),
         links,
@@ -61,7 +62,7 @@ pub(crate) async fn run(
 
 struct Page {
     router: Router,
-    certificate: PageCertificate,
+    certificate: DashboardCertificate,
     connections: Connections,
     links: ContainerLinks,
 }

@@ -4,7 +4,7 @@ use axum::http::{HeaderMap, header};
 use base64::{Engine, engine::general_purpose::STANDARD};
 
 /// The token in a request: `Bearer …`, or the password of `Basic …` by whatever name.
-pub(crate) fn said(headers: &HeaderMap) -> Option<String> {
+pub fn bearer_token(headers: &HeaderMap) -> Option<String> {
     let (scheme, value) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     if scheme.eq_ignore_ascii_case("bearer") {
         return Some(value.trim().to_owned());
@@ -46,12 +46,12 @@ pub(crate) mod tests {
     fn a_token_is_said_as_a_password_or_by_itself() {
         // laptop:secret
         let by_password = headers("Basic bGFwdG9wOnNlY3JldA==");
-        assert_eq!(said(&by_password).as_deref(), Some("secret"));
-        assert_eq!(said(&headers("bearer secret")).as_deref(), Some("secret"));
+        assert_eq!(bearer_token(&by_password).as_deref(), Some("secret"));
+        assert_eq!(bearer_token(&headers("bearer secret")).as_deref(), Some("secret"));
         for nothing in ["Basic", "Basic !", "Basic c2VjcmV0", "Digest secret", "secret"] {
-            assert_eq!(said(&headers(nothing)), None, "{nothing}");
+            assert_eq!(bearer_token(&headers(nothing)), None, "{nothing}");
         }
-        assert_eq!(said(&HeaderMap::new()), None);
+        assert_eq!(bearer_token(&HeaderMap::new()), None);
     }
 
     #[test]

@@ -18,7 +18,7 @@ use super::{Place, register::Doing};
 
 /// Holds a connection's place. Every request finds one among its extensions.
 #[derive(Clone)]
-pub(crate) struct Hold {
+pub struct Hold {
     place: Place,
     end: CancellationToken,
     /// Never sent to: the connection waits until nobody could.
@@ -50,7 +50,7 @@ impl Hold {
     }
 
     /// What ends the conversation when it is fired, and is fired when that ends. It holds no place.
-    pub(crate) fn end(&self) -> CancellationToken {
+    pub fn end(&self) -> CancellationToken {
         self.end.clone()
     }
 

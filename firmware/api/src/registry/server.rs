@@ -167,7 +167,7 @@ async fn log_in(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let access = token::said(request.headers()).and_then(|token| {
+    let access = token::bearer_token(request.headers()).and_then(|token| {
         bramble_control::credentials::find(&maps.borrow().accesses, &token, clock.now())
             .map(|it| it.is_read_only)
     });

@@ -14,7 +14,7 @@ use std::{
 
 use anyhow::{Context, Result, anyhow};
 use bramble_agent::{Agent, AgentConfig};
-use bramble_api::{Client, Connections, PageCertificate, Router, ServerCertificate, Socket};
+use bramble_api::{Client, Connections, Router, ServerCertificate, Socket};
 use bramble_api_types::swarm::JoinTokens;
 use bramble_build::Builder;
 use bramble_cluster::{NodeDescription, Timestamp, chain};
@@ -24,6 +24,7 @@ use bramble_control::{
     Control, admin::verifier::PasswordVerifier, cluster::Cluster, exec::record::Execs,
     live::viewers::Live, operating_system::Power,
 };
+use bramble_dashboard::DashboardCertificate;
 use bramble_engine::{Engine, LookAround, Networks, Options as EngineOptions, Surroundings};
 use bramble_host::{Sources, boot::Report, clock, mailbox::Throttled};
 use bramble_images::{ImageStore, ImageStoreOptions};
@@ -449,7 +450,7 @@ fn serve_owner(
     tasks: &mut JoinSet<Result<Infallible>>,
 ) -> Result<Option<String>> {
     let hostname = &parts.peering.description().hostname;
-    let certificate = PageCertificate::kept_in(&daemon.data_dir.join("page"), hostname)?;
+    let certificate = DashboardCertificate::kept_in(&daemon.data_dir.join("page"), hostname)?;
     let fingerprint = certificate.fingerprint();
     if let Some(password) = config.owner.password.clone() {
         let disk = report.and_then(|report| report.disk.clone());

@@ -1,16 +1,16 @@
-//! Whether a request comes from our own page, or another web site made a browser send it.
+//! Protection against cross-site requests and DNS rebinding.
 
 use std::net::IpAddr;
 
 use axum::http::{HeaderMap, Method, header};
 
-/// What the board is called when a request does not say it.
+/// The default host name.
 const NAME: &str = "bramble.local";
 
-/// Refuses what other web sites cause.
+/// Refuses requests that another site caused.
 ///
-/// The host must be a name that no stranger can have: a web site whose name suddenly means this
-/// board's address (DNS rebinding) is refused by it. A change must come from a form of ours.
+/// The host must be a name that nobody can register publicly, which prevents DNS rebinding. A change
+/// must come from the dashboard's own origin.
 pub(super) fn check(method: &Method, headers: &HeaderMap) -> Result<(), &'static str> {
     let text = |name| headers.get(name).map(|value| value.to_str().unwrap_or("?"));
     let host = text(header::HOST).unwrap_or_default();
@@ -33,10 +33,10 @@ pub(super) fn check(method: &Method, headers: &HeaderMap) -> Result<(), &'static
     if is_own { Ok(()) } else { Err("cross-origin request rejected\n") }
 }
 
-/// By which browsers say where a request comes from.
+/// The header in which browsers report a request's origin.
 const SITE: &str = "sec-fetch-site";
 
-/// By which name or address the visitor found this board.
+/// The name or address that the visitor used.
 pub(super) fn host(headers: &HeaderMap) -> &str {
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok());
     host.map(without_port).filter(|host| is_ours(host)).unwrap_or(NAME)
@@ -44,13 +44,13 @@ pub(super) fn host(headers: &HeaderMap) -> &str {
 
 fn without_port(host: &str) -> &str {
     match host.rsplit_once(':') {
-        // The colons of an IPv6 address stand in brackets.
+        // An IPv6 address is in brackets.
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => host,
     }
 }
 
-/// An address, a name that only this network knows, or one without a domain.
+/// An IP address, a local name, or a name without a domain.
 fn is_ours(host: &str) -> bool {
     let address = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
     let is_name = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'.';

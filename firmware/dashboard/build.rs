@@ -1,17 +1,17 @@
-//! Compresses the dashboard's files, so that no board has to, and lists them for `page/files.rs`.
+//! Compresses the dashboard's assets at build time, and lists them for `files.rs`.
 
 use std::{env, fs, io, io::Write, path::PathBuf};
 
 use brotli::{BrotliCompress, enc::BrotliEncoderParams};
 use flate2::{Compression, Crc, write::GzEncoder};
 
-const FOLDER: &str = "src/dashboard";
+const ASSETS: &str = "assets";
 
 fn main() -> io::Result<()> {
-    println!("cargo:rerun-if-changed={FOLDER}");
+    println!("cargo:rerun-if-changed={ASSETS}");
     let mut files = Vec::new();
     for folder in ["", "/vendor"] {
-        for entry in fs::read_dir(format!("{FOLDER}{folder}"))? {
+        for entry in fs::read_dir(format!("{ASSETS}{folder}"))? {
             let path = format!("{folder}/{}", entry?.file_name().display());
             let kind = match path.rsplit('.').next() {
                 Some("js" | "mjs") => "text/javascript; charset=utf-8",
@@ -29,7 +29,7 @@ fn main() -> io::Result<()> {
 
 /// A `File`, as source.
 fn file(path: &str, kind: &str) -> io::Result<String> {
-    let content = fs::read(format!("{FOLDER}{path}"))?;
+    let content = fs::read(format!("{ASSETS}{path}"))?;
     let (mut brotli, mut gzip, mut sum) =
         (Vec::new(), GzEncoder::new(Vec::new(), Compression::best()), Crc::new());
     BrotliCompress(

@@ -1,7 +1,7 @@
-//! The dashboard's way to the API: whoever says the token of an access may do what the access may.
+//! Proxies the dashboard's requests to the API, with the permissions of their bearer token.
 //!
-//! The token is no cookie. A browser sends a board's cookies to each port of it, and a container may
-//! publish one.
+//! The token is not a cookie: a browser sends a host's cookies to all of its ports, including those
+//! that containers publish.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -11,51 +11,46 @@ use axum::{
     http::{HeaderMap, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
+use bramble_api::{ApiError, Client, Hold, Prefix, bearer_token, restrict};
 use bramble_control::{ControlError, admin::Attempt, peer::FORWARDED, random::random};
 use futures_util::StreamExt;
 use serde_json::json;
 use tower::ServiceExt;
 
-use super::{Form, Page};
-use crate::{
-    access::token,
-    connections::{Client, Hold},
-    error::ApiError,
-    metrics::Prefix,
-    remote::restrict,
-};
+use crate::{Dashboard, Form};
 
 /// Where the dashboard finds the API.
 const PREFIX: &str = "/api";
 /// How long a browser stays signed in, in days.
 const DAYS: u32 = 30;
-/// A browser gives a WebSocket no header of its own. So it names two protocols: this one, and its token.
+/// Browsers cannot set headers on a WebSocket, so the token is sent as a second protocol after this one.
 const PROTOCOL: &str = "bramble";
-/// How long a stream or a terminal outlives its access at most.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+/// How long a stream or a terminal can outlive its credentials.
+const REVOCATION_INTERVAL: Duration = Duration::from_secs(1);
 
-/// `POST /sign-in`: an access of the browser's own, which the owner can withdraw as any other.
+/// `POST /sign-in`: issues revocable client credentials for this browser.
 pub(super) async fn sign_in(
-    State(page): State<Page>,
+    State(dashboard): State<Dashboard>,
     axum::Extension(client): axum::Extension<Client>,
     body: Body,
 ) -> Result<Response, ApiError> {
     let form = Form::read(body).await?;
     let name = format!("browser-{}", hex::encode(random::<4>()?));
     let attempt = Attempt { name: name.clone(), days: Some(DAYS), ..form.attempt(&client) };
-    let bundle = page.give(&attempt).await?;
+    let bundle = dashboard.issue(&attempt).await?;
     Ok(axum::Json(json!({"name": name, "token": bundle.token})).into_response())
 }
 
-/// `/api/…`: the API, as the access may use it.
-pub(super) async fn pass(State(page): State<Page>, mut request: Request) -> Response {
+/// `/api/…`: the API.
+pub(super) async fn pass(State(dashboard): State<Dashboard>, mut request: Request) -> Response {
     let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
     let path = path.strip_prefix(PREFIX).filter(|path| path.starts_with('/'));
     let Some(Ok(uri)) = path.map(str::parse) else {
         return StatusCode::NOT_FOUND.into_response();
     };
     let token = take_token(request.headers_mut());
-    let Some((is_read_only, token)) = token.and_then(|it| Some((page.right_of(&it)?, it))) else {
+    let Some((is_read_only, token)) = token.and_then(|it| Some((dashboard.is_read_only(&it)?, it)))
+    else {
         let message = "this session has ended: sign in again".to_owned();
         let status = StatusCode::UNAUTHORIZED;
         return ApiError(ControlError::Refused { status, message }).into_response();
@@ -63,7 +58,7 @@ pub(super) async fn pass(State(page): State<Page>, mut request: Request) -> Resp
     *request.uri_mut() = uri;
     request.extensions_mut().insert(Prefix(PREFIX));
     let headers = request.headers_mut();
-    // Its origin was looked at: it is this page.
+    // The origin has been checked.
     for name in [header::AUTHORIZATION, header::ORIGIN, FORWARDED] {
         headers.remove(name);
     }
@@ -71,40 +66,40 @@ pub(super) async fn pass(State(page): State<Page>, mut request: Request) -> Resp
         request = restrict(request).await;
     }
     let end = request.extensions().get::<Hold>().map(Hold::end);
-    let answered = page.api.clone().oneshot(request).await;
+    let answered = dashboard.api.clone().oneshot(request).await;
     let answer = answered.unwrap_or_else(|never: Infallible| match never {});
-    let withdrawn = async move {
-        tokio::time::sleep(LOOK_AGAIN).await;
-        while page.right_of(&token).is_some() {
-            tokio::time::sleep(LOOK_AGAIN).await;
+    let revoked = async move {
+        tokio::time::sleep(REVOCATION_INTERVAL).await;
+        while dashboard.is_read_only(&token).is_some() {
+            tokio::time::sleep(REVOCATION_INTERVAL).await;
         }
     };
     if let (StatusCode::SWITCHING_PROTOCOLS, Some(end)) = (answer.status(), end) {
         bramble_threads::spawn(async move {
-            end.run_until_cancelled(withdrawn).await;
+            end.run_until_cancelled(revoked).await;
             end.cancel();
         });
         return answer;
     }
     answer.map(|body| match body.size_hint().exact() {
         Some(_) => body,
-        None => Body::from_stream(body.into_data_stream().take_until(withdrawn)),
+        None => Body::from_stream(body.into_data_stream().take_until(revoked)),
     })
 }
 
-/// The token of a request. It is no protocol for whoever answers.
+/// Takes a request's token, removing it from the WebSocket protocols.
 fn take_token(headers: &mut HeaderMap) -> Option<String> {
-    token::said(headers).or_else(|| {
+    bearer_token(headers).or_else(|| {
         let named =
             headers.insert(header::SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(PROTOCOL))?;
         Some(named.to_str().ok()?.strip_prefix(PROTOCOL)?.strip_prefix(',')?.trim().to_owned())
     })
 }
 
-impl Page {
-    /// Whether a token may only read; `None` if it may nothing.
-    fn right_of(&self, token: &str) -> Option<bool> {
-        let (map, now) = (self.board.node.network_map(), (self.board.cluster.now)());
+impl Dashboard {
+    /// Whether a token is read-only; `None` if it is invalid.
+    fn is_read_only(&self, token: &str) -> Option<bool> {
+        let (map, now) = (self.control.node.network_map(), (self.control.cluster.now)());
         Some(bramble_control::credentials::find(&map.accesses, token, now)?.is_read_only)
     }
 }

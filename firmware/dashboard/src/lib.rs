@@ -1,14 +1,15 @@
-//! The page for browsers: the dashboard, and an access to the cluster for people's computers.
+//! The web dashboard, and the page that issues client credentials for the admin password.
 //!
-//! It asks the API of its board on behalf of the visitor, and holds nothing itself: no session, no
-//! cookie. A browser that signs in gets an access of its own, and shows its token with each request. Every
-//! download needs the password anew.
+//! It keeps no sessions and sets no cookies. A browser that signs in gets its own client credentials
+//! and sends their token with each request. Every download requires the password again.
 
-pub(crate) mod certificate;
+#![forbid(unsafe_code)]
+
+mod certificate;
 mod files;
 mod html;
 mod origin;
-mod passage;
+mod proxy;
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,6 +22,7 @@ use axum::{
     response::{Html, IntoResponse, Response},
     routing::{get, post},
 };
+use bramble_api::Client;
 use bramble_api_types::access::Bundle;
 use bramble_control::{
     Control, ControlError,
@@ -29,48 +31,46 @@ use bramble_control::{
     nodes, services,
 };
 
-use crate::connections::Client;
+pub use self::certificate::{DashboardCertificate, DashboardCertificateError};
 
-/// Bytes of a form that is filled in.
+/// The size limit of a submitted form.
 const FORM_BYTES: usize = 4 * 1_024;
-/// How long a visitor's computer may take to send one.
-const FORM_WITHIN: Duration = Duration::from_secs(10);
-/// What a browser may do with the page: run our own scripts, ask this board, and nothing else. The terminal is
-/// WebAssembly.
+/// How long a browser may take to send one.
+const FORM_TIMEOUT: Duration = Duration::from_secs(10);
+/// Allows only the dashboard's own scripts and requests to this node. The terminal is WebAssembly.
 const POLICY: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; style-src 'self'; \
                       connect-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
 
-/// What the page needs.
 #[derive(Debug, Clone)]
-struct Page {
-    board: Arc<Control>,
+struct Dashboard {
+    control: Arc<Control>,
     api: Router,
     fingerprint: String,
     port: u16,
-    /// What its visitors got wrong; the leader counts all boards'.
-    guesses: Arc<AttemptCounter>,
+    /// Failed login attempts on this node. The leader counts those of the cluster.
+    attempts: Arc<AttemptCounter>,
 }
 
-/// The page of a board, which answers by what answers the board's API. The fingerprint is that of the
-/// certificate that the page is served with, the port that at which computers with an access find the API.
-pub fn page(board: Arc<Control>, api: Router, fingerprint: String, port: u16) -> Router {
+/// The dashboard's routes. Requests below `/api` are proxied to `api`. The page shows `fingerprint`,
+/// of its own certificate, and `port`, of the remote API.
+pub fn router(control: Arc<Control>, api: Router, fingerprint: String, port: u16) -> Router {
     let mut router = Router::new()
         .route("/", get(home))
         .route("/password", post(choose))
         .route("/access", post(download))
         .route("/look", post(look))
-        .route("/sign-in", post(passage::sign_in))
-        // No route: its parameters would be taken for those of the API's own.
-        .fallback(passage::pass);
+        .route("/sign-in", post(proxy::sign_in))
+        // Not a route, whose path parameters would be mistaken for the API's.
+        .fallback(proxy::pass);
     for path in files::paths() {
         let file = move |headers: HeaderMap| async move { files::answer(path, &headers) };
         router = router.route(path, get(file));
     }
-    let page = Page { board, api, fingerprint, port, guesses: Arc::default() };
-    router.layer(middleware::from_fn(protect)).with_state(page)
+    let dashboard = Dashboard { control, api, fingerprint, port, attempts: Arc::default() };
+    router.layer(middleware::from_fn(protect)).with_state(dashboard)
 }
 
-/// Refuses what other web sites make a browser send, and has browsers keep to the policy.
+/// Refuses cross-site requests and adds the security headers.
 async fn protect(request: Request, next: Next) -> Response {
     let mut response = match origin::check(request.method(), request.headers()) {
         Ok(()) => next.run(request).await,
@@ -91,31 +91,31 @@ async fn protect(request: Request, next: Next) -> Response {
 }
 
 /// `GET /`
-async fn home(State(page): State<Page>, headers: HeaderMap) -> Response {
-    page.show(&headers, None).await
+async fn home(State(dashboard): State<Dashboard>, headers: HeaderMap) -> Response {
+    dashboard.show(&headers, None).await
 }
 
-/// `POST /password`: the first visitor chooses the owner's password.
+/// `POST /password`: the first visitor chooses the admin password.
 async fn choose(
-    State(page): State<Page>,
+    State(dashboard): State<Dashboard>,
     Extension(client): Extension<Client>,
     headers: HeaderMap,
     body: Body,
 ) -> Response {
-    match page.choose(&client, body).await {
+    match dashboard.choose(&client, body).await {
         Ok(()) => (StatusCode::SEE_OTHER, [(header::LOCATION, "/")]).into_response(),
-        Err(error) => page.show(&headers, Some(error)).await,
+        Err(error) => dashboard.show(&headers, Some(error)).await,
     }
 }
 
-/// `POST /access`: the bundle, for whoever knows the password.
+/// `POST /access`: client credentials in exchange for the password.
 async fn download(
-    State(page): State<Page>,
+    State(dashboard): State<Dashboard>,
     Extension(client): Extension<Client>,
     headers: HeaderMap,
     body: Body,
 ) -> Response {
-    match page.download(&client, body).await {
+    match dashboard.download(&client, body).await {
         Ok(archive) => {
             let headers = [
                 (header::CONTENT_TYPE, "application/x-tar"),
@@ -123,28 +123,28 @@ async fn download(
             ];
             (headers, archive).into_response()
         }
-        Err(error) => page.show(&headers, Some(error)).await,
+        Err(error) => dashboard.show(&headers, Some(error)).await,
     }
 }
 
-/// `POST /look`: boards and services as they are now, for a browser that runs no scripts.
+/// `POST /look`: nodes and services, for a browser without JavaScript.
 async fn look(
-    State(page): State<Page>,
+    State(dashboard): State<Dashboard>,
     Extension(client): Extension<Client>,
     headers: HeaderMap,
     body: Body,
 ) -> Response {
-    match page.look(&client, body).await {
+    match dashboard.look(&client, body).await {
         Ok(html) => Html(html).into_response(),
-        Err(error) => page.show(&headers, Some(error)).await,
+        Err(error) => dashboard.show(&headers, Some(error)).await,
     }
 }
 
-impl Page {
-    /// The page, as things stand, below what went wrong.
+impl Dashboard {
+    /// The start page, with an optional error.
     async fn show(&self, headers: &HeaderMap, error: Option<ControlError>) -> Response {
-        let situation = admin::status(&self.board).await;
-        let status = match (&error, &situation) {
+        let password = admin::status(&self.control).await;
+        let status = match (&error, &password) {
             (Some(error), _) | (None, Err(error)) => error.status(),
             (None, Ok(_)) => StatusCode::OK,
         };
@@ -153,7 +153,7 @@ impl Page {
             port: self.port,
             fingerprint: &self.fingerprint,
             error: error.as_ref().map(ToString::to_string),
-            situation: situation.map_err(|error| error.to_string()),
+            password: password.map_err(|error| error.to_string()),
         });
         (status, Html(html)).into_response()
     }
@@ -163,24 +163,24 @@ impl Page {
         if form.field("password") != form.field("again") {
             return Err(ControlError::BadRequest("the passwords do not match".to_owned()));
         }
-        admin::choose_password(&self.board, form.attempt(client)).await
+        admin::choose_password(&self.control, form.attempt(client)).await
     }
 
     async fn download(&self, client: &Client, body: Body) -> Result<Vec<u8>, ControlError> {
-        let bundle = self.give(&Form::read(body).await?.attempt(client)).await?;
+        let bundle = self.issue(&Form::read(body).await?.attempt(client)).await?;
         archive(&bundle).map_err(|error| ControlError::internal(&error))
     }
 
-    /// An access for a visitor who knows the password.
-    async fn give(&self, attempt: &Attempt) -> Result<Bundle, ControlError> {
-        self.limited(attempt, admin::issue_credentials(&self.board, attempt)).await
+    /// Issues client credentials if the password is correct.
+    async fn issue(&self, attempt: &Attempt) -> Result<Bundle, ControlError> {
+        self.limited(attempt, admin::issue_credentials(&self.control, attempt)).await
     }
 
     async fn look(&self, client: &Client, body: Body) -> Result<String, ControlError> {
         let attempt = Form::read(body).await?.attempt(client);
-        self.limited(&attempt, admin::check_password(&self.board, &attempt)).await?;
-        let nodes = nodes::list_all(&self.board).await?;
-        Ok(html::tables(&nodes, &services::list(&self.board, &Filters::default()).await?))
+        self.limited(&attempt, admin::check_password(&self.control, &attempt)).await?;
+        let nodes = nodes::list_all(&self.control).await?;
+        Ok(html::tables(&nodes, &services::list(&self.control, &Filters::default()).await?))
     }
 
     /// Runs an operation that checks the password, unless the visitor has failed too often.
@@ -189,19 +189,20 @@ impl Page {
         attempt: &Attempt,
         operation: impl Future<Output = Result<T, ControlError>>,
     ) -> Result<T, ControlError> {
-        self.guesses.begin(&attempt.client)?;
+        self.attempts.begin(&attempt.client)?;
         let result = operation.await?;
-        self.guesses.forget(&attempt.client);
+        self.attempts.forget(&attempt.client);
         Ok(result)
     }
 }
 
-/// A form that was filled in.
+/// A submitted form.
 struct Form(Vec<(String, String)>);
 
 impl Form {
     async fn read(body: Body) -> Result<Self, ControlError> {
-        let bytes = tokio::time::timeout(FORM_WITHIN, axum::body::to_bytes(body, FORM_BYTES)).await;
+        let bytes =
+            tokio::time::timeout(FORM_TIMEOUT, axum::body::to_bytes(body, FORM_BYTES)).await;
         let Ok(Ok(bytes)) = bytes else {
             return Err(ControlError::BadRequest(
                 "the form data is incomplete: submit it again".to_owned(),
@@ -228,7 +229,7 @@ impl Form {
     }
 }
 
-/// The files of the access's folder.
+/// The credential files as a tar archive.
 fn archive(bundle: &Bundle) -> std::io::Result<Vec<u8>> {
     let mut archive = tar::Builder::new(Vec::new());
     for (name, content) in bundle.files() {

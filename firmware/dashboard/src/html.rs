@@ -1,4 +1,4 @@
-//! The words of the page.
+//! The server-rendered pages.
 
 use bramble_api_types::{node::Node, service::Service};
 use bramble_control::admin::PasswordStatus;
@@ -18,23 +18,23 @@ const HEAD: &str = r#"<!doctype html>
 
 /// What the page shows.
 pub(super) struct View<'a> {
-    /// By which name or address the visitor found the board.
+    /// The name or address that the visitor used.
     pub(super) host: &'a str,
-    /// Where computers with an access find the API there.
+    /// The port of the remote API.
     pub(super) port: u16,
-    /// The certificate's.
+    /// The fingerprint of the dashboard's certificate.
     pub(super) fingerprint: &'a str,
-    /// What went wrong with the form that was sent.
+    /// The error of the submitted form.
     pub(super) error: Option<String>,
-    /// What to ask for, or why nobody can tell.
-    pub(super) situation: Result<PasswordStatus, String>,
+    /// Whether a password is set, or why that is unknown.
+    pub(super) password: Result<PasswordStatus, String>,
 }
 
 /// The whole page.
 pub(super) fn page(view: &View<'_>) -> String {
     let error = view.error.as_deref().map(|error| notice("The request failed", error));
-    let has_owner = view.situation.as_ref().is_ok_and(|it| it.has_password);
-    let form = match &view.situation {
+    let has_owner = view.password.as_ref().is_ok_and(|it| it.has_password);
+    let form = match &view.password {
         Ok(PasswordStatus { has_password: true, .. }) => DOWNLOAD.to_owned() + &commands(view),
         Ok(PasswordStatus { is_first_visit: true, .. }) => CHOOSE.to_owned(),
         Ok(_) => LATE.to_owned(),
@@ -59,7 +59,7 @@ If they differ, the connection may be intercepted: do not enter your password.</
     )
 }
 
-/// The cluster, by what the API lists of nodes and services.
+/// Tables of nodes and services.
 pub(super) fn tables(nodes: &[Node], services: &[Service]) -> String {
     let boards = nodes.iter().map(|node| {
         let warnings = node.description.engine.labels.get(bramble_cluster::PROBLEMS_LABEL);
@@ -94,7 +94,7 @@ fn table(titles: [&str; 4], rows: impl Iterator<Item = [String; 4]>) -> String {
     format!("<table>\n<tr><th>{}\n{}</table>\n", titles.join("<th>"), rows.concat())
 }
 
-/// The dashboard's script takes it over, where scripts run.
+/// With JavaScript, the dashboard takes this form over.
 const SIGN_IN: &str = r#"<form id="sign-in" method="post" action="/look">
 <h1>Sign in to your cluster</h1>
 <label>Admin password
@@ -142,7 +142,7 @@ password = "at least 8 characters"</pre>
 </div>
 "#;
 
-/// What to type once the file is there.
+/// The commands to run after the download.
 fn commands(view: &View<'_>) -> String {
     let (host, port) = (escaped(view.host), view.port);
     let create = |folder: &str, slash: &str| {
@@ -179,7 +179,7 @@ fn notice(title: &str, text: &str) -> String {
     )
 }
 
-/// A text that cannot be taken for a part of the page.
+/// Escapes text for HTML.
 fn escaped(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for letter in text.chars() {
@@ -206,7 +206,7 @@ mod tests {
             port: 2_376,
             fingerprint: "AB:CD",
             error: Some("<script>'x'</script>".to_owned()),
-            situation: Err("a & b".to_owned()),
+            password: Err("a & b".to_owned()),
         };
         let page = page(&view);
         assert!(

@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use bramble_api::{Connections, fixture::World, serve_tls};
 use serde_json::Value;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -16,8 +17,7 @@ use tokio_rustls::{
     rustls::{ClientConfig, RootCertStore, crypto::ring::default_provider, pki_types::ServerName},
 };
 
-use super::{certificate::PageCertificate, page};
-use crate::{connections::Connections, fixture::World, tls::serve_tls};
+use crate::{certificate::DashboardCertificate, router};
 
 const HOST: &str = "bramble.local";
 
@@ -47,7 +47,7 @@ const SHUT_OUT: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
 impl Visit {
     async fn begin(world: &World, board: u8) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
-        let certificate = PageCertificate::kept_in(&folder.path().join("page"), "pi-1");
+        let certificate = DashboardCertificate::kept_in(&folder.path().join("page"), "pi-1");
         let certificate = certificate.expect("a certificate");
         let mut roots = RootCertStore::empty();
         roots.add(certificate.certificate()).expect("an authority");
@@ -59,7 +59,7 @@ impl Visit {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let router =
-            page(world.control(board), world.router(board), certificate.fingerprint(), 2_376);
+            router(world.control(board), world.router(board), certificate.fingerprint(), 2_376);
         let connections = Connections::default();
         let serving =
             serve_tls(listener, certificate.config(), connections, router, |ip| ip != SHUT_OUT);

@@ -1,11 +1,11 @@
-//! The dashboard's files, as browsers get them: small, and once.
+//! Serves the dashboard's compressed assets with cache validators.
 
 use axum::{
     http::{HeaderMap, StatusCode, header},
     response::{IntoResponse, Response},
 };
 
-/// A file of the page, as `build.rs` has compressed it.
+/// An asset that `build.rs` compressed.
 struct File {
     path: &'static str,
     kind: &'static str,
@@ -21,22 +21,22 @@ pub(super) fn paths() -> impl Iterator<Item = &'static str> {
     FILES.iter().map(|file| file.path)
 }
 
-/// The file of a path. A browser that has it already is told so.
+/// The asset at a path, or 304 if the browser's copy is current.
 pub(super) fn answer(path: &str, headers: &HeaderMap) -> Response {
     let Some(file) = FILES.iter().find(|file| file.path == path) else {
         return StatusCode::NOT_FOUND.into_response();
     };
-    let said = |name| headers.get(name).and_then(|it| it.to_str().ok()).unwrap_or_default();
+    let value = |name| headers.get(name).and_then(|it| it.to_str().ok()).unwrap_or_default();
     let known = [
         (header::CACHE_CONTROL, "no-cache"),
         (header::ETAG, file.tag),
         (header::VARY, "accept-encoding"),
     ];
-    if said(header::IF_NONE_MATCH) == file.tag {
+    if value(header::IF_NONE_MATCH) == file.tag {
         return (StatusCode::NOT_MODIFIED, known).into_response();
     }
     let (encoding, bytes) =
-        match said(header::ACCEPT_ENCODING).split(',').any(|it| it.trim() == "br") {
+        match value(header::ACCEPT_ENCODING).split(',').any(|it| it.trim() == "br") {
             true => ("br", file.brotli),
             false => ("gzip", file.gzip),
         };

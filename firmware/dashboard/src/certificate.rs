@@ -1,4 +1,4 @@
-//! What the page shows to browsers: a certificate of the board's own making.
+//! The dashboard's self-signed certificate.
 
 use std::{fmt, path::Path, sync::Arc};
 
@@ -20,9 +20,9 @@ use rustls::{
 };
 use serde::{Deserialize, Serialize};
 
-/// No certificate can be made.
+/// A certificate cannot be created.
 #[derive(Debug, thiserror::Error)]
-pub enum PageCertificateError {
+pub enum DashboardCertificateError {
     /// It cannot be signed.
     #[error("failed to generate the dashboard certificate")]
     Sign(#[from] rcgen::Error),
@@ -34,7 +34,7 @@ pub enum PageCertificateError {
     Use(#[from] rustls::Error),
 }
 
-/// A certificate with its key, as a board keeps them.
+/// A certificate with its key, as stored on disk.
 #[derive(Serialize, Deserialize)]
 struct Kept {
     /// The year that it was made in.
@@ -44,18 +44,18 @@ struct Kept {
 }
 
 impl Kept {
-    /// Draws a key and signs a certificate for `bramble.local` and the board's own name.
+    /// Generates a key and signs a certificate for `bramble.local` and the hostname.
     fn draw(hostname: &str, year: i16) -> Result<Self, rcgen::Error> {
-        // Browsers know no Ed25519.
+        // Browsers do not support Ed25519 certificates.
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let mut names = vec!["bramble.local".to_owned()];
-        // A machine may be called anything.
+        // A hostname need not be a valid DNS name.
         let is_name = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
         names.extend(hostname.bytes().all(is_name).then(|| format!("{hostname}.local")));
         let mut params = CertificateParams::new(names)?;
         params.distinguished_name.push(DnType::CommonName, format!("Bramble {hostname}"));
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        // Some browsers refuse, without a way around, what holds for more than 825 days.
+        // Some browsers reject certificates that are valid for more than 825 days.
         params.not_before = date_time_ymd(year.into(), 1, 1);
         params.not_after = date_time_ymd(i32::from(year) + 2, 3, 1);
         let certificate = params.self_signed(&key)?.pem();
@@ -65,24 +65,27 @@ impl Kept {
 
 /// A certificate with its key.
 #[derive(Clone)]
-pub struct PageCertificate {
+pub struct DashboardCertificate {
     certificate: CertificateDer<'static>,
     config: Arc<ServerConfig>,
 }
 
-impl PageCertificate {
-    /// The one that a private file keeps, or a new one, which it keeps from then on: people compare
-    /// its fingerprint. That changes when the board starts in the second year after it was made, since
-    /// browsers take none that holds for longer.
+impl DashboardCertificate {
+    /// Loads the certificate from a private file, or creates and stores one, so that its fingerprint
+    /// is stable. It is renewed at the first start in the second year after its creation.
     ///
     /// # Errors
-    /// If there is no randomness, or the name cannot be one.
-    pub fn kept_in(path: &Path, hostname: &str) -> Result<Self, PageCertificateError> {
+    /// If there is no randomness, or the name is invalid.
+    pub fn kept_in(path: &Path, hostname: &str) -> Result<Self, DashboardCertificateError> {
         let year = Timestamp::now().to_zoned(TimeZone::UTC).year();
         Self::kept_until(path, hostname, year)
     }
 
-    fn kept_until(path: &Path, hostname: &str, year: i16) -> Result<Self, PageCertificateError> {
+    fn kept_until(
+        path: &Path,
+        hostname: &str,
+        year: i16,
+    ) -> Result<Self, DashboardCertificateError> {
         let read = private_file::read(path);
         let bytes = read.as_ref().ok().and_then(Option::as_deref).unwrap_or_default();
         let kept = serde_json::from_slice::<Kept>(bytes).ok();
@@ -98,7 +101,7 @@ impl PageCertificate {
         }
         let kept = Kept::draw(hostname, year)?;
         let text = serde_json::to_vec(&kept).unwrap_or_default();
-        // What cannot be read now may be whole: it stays.
+        // An unreadable file may be intact, so it is not overwritten.
         if let Err(error) = read.and_then(|_| private_file::write(path, &text)) {
             tracing::warn!(
                 "failed to save the dashboard certificate, so it will change after a restart: \
@@ -108,7 +111,7 @@ impl PageCertificate {
         Self::load(&kept)
     }
 
-    fn load(kept: &Kept) -> Result<Self, PageCertificateError> {
+    fn load(kept: &Kept) -> Result<Self, DashboardCertificateError> {
         let certificate = CertificateDer::from_pem_slice(kept.certificate.as_bytes())?;
         let key = PrivateKeyDer::from_pem_slice(kept.key.as_bytes())?;
         let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
@@ -118,7 +121,7 @@ impl PageCertificate {
         Ok(Self { certificate, config: Arc::new(config) })
     }
 
-    /// How TLS is spoken with it.
+    /// The TLS server configuration.
     pub fn config(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.config)
     }
@@ -137,9 +140,9 @@ impl PageCertificate {
     }
 }
 
-impl fmt::Debug for PageCertificate {
+impl fmt::Debug for DashboardCertificate {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "PageCertificate({})", self.fingerprint())
+        write!(formatter, "DashboardCertificate({})", self.fingerprint())
     }
 }
 
@@ -153,7 +156,8 @@ mod tests {
     fn the_certificate_stays_until_browsers_would_refuse_it() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("page");
-        let shown = |year| PageCertificate::kept_until(&path, "pi-1", year).unwrap().fingerprint();
+        let shown =
+            |year| DashboardCertificate::kept_until(&path, "pi-1", year).unwrap().fingerprint();
         let first = shown(2026);
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         assert_eq!((shown(2026), shown(2027)), (first.clone(), first.clone()));
