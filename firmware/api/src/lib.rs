@@ -89,7 +89,6 @@ pub use certificate::ServerCertificate;
 pub use connections::{Client, Connections, Hold, Limits, Opened};
 pub use error::ApiError;
 pub use metrics::Prefix;
-pub use os::{stage_system, system_of, try_system};
 pub use registry::server::{IsTrusted, RegistryServer};
 pub use remote::{Remote, restrict};
 pub use router::router;

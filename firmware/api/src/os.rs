@@ -14,7 +14,9 @@ use axum::{
 use bramble_api_types::os::{OsProgress, OsStatus, RolloutRequest, RolloutStatus};
 use bramble_cluster::{NodeId, OsRolloutCommand};
 use bramble_control::{
-    Control, ControlError, local_node::Archive, operating_system::Power, os_rollout::OsRollouts,
+    Control, ControlError,
+    operating_system::{Archive, Power},
+    os_rollout::OsRollouts,
 };
 use futures_util::TryStreamExt;
 use tokio::sync::mpsc;
@@ -22,7 +24,7 @@ use tokio_util::io::{ReaderStream, StreamReader};
 
 use crate::{
     error::ApiError,
-    own_board, progress,
+    progress,
     routes::{Answerer, Routes},
 };
 
@@ -38,32 +40,6 @@ pub(crate) fn routes() -> Routes {
         .read("/bramble/os/rollout", get(rollout))
         .change("/bramble/os/rollout", post(start_rollout))
         .change("/bramble/os/rollout/cancel", post(cancel_rollout))
-}
-
-/// What any board says of its system.
-pub async fn system_of(control: &Router, node: NodeId) -> Result<OsStatus, ControlError> {
-    own_board::ask(control, Method::GET, &format!("/bramble/os?node={node}"), ().into()).await
-}
-
-/// Writes an update to any node's inactive slot, and returns its version.
-pub async fn stage_system(
-    router: &Router,
-    node: NodeId,
-    file: Archive,
-) -> Result<String, ControlError> {
-    let file = Body::from_stream(ReaderStream::new(file));
-    let lines =
-        own_board::send(router, Method::POST, &format!("/bramble/os?node={node}"), file).await?;
-    match serde_json::Deserializer::from_slice(&lines).into_iter().map_while(Result::ok).last() {
-        Some(OsProgress::Staged { version }) => Ok(version),
-        Some(OsProgress::Failed(reason)) => Err(ControlError::BadRequest(reason)),
-        _ => Err(ControlError::Unavailable("the node aborted the update".to_owned())),
-    }
-}
-
-/// Reboots any node into its staged OS.
-pub async fn try_system(router: &Router, node: NodeId) -> Result<(), ControlError> {
-    own_board::ask(router, Method::POST, &format!("/bramble/os/try?node={node}"), ().into()).await
 }
 
 /// `GET /bramble/os`

@@ -17,8 +17,8 @@ use bramble_containers::{
 };
 use bramble_control::{
     NodeError,
-    local_node::{Archive, Containers, Facts, LocalNode, Log, StartedExec},
-    operating_system::{OperatingSystem, Power},
+    local_node::{Containers, Facts, LocalNode, Log, StartedExec},
+    operating_system::{Archive, OperatingSystem, Power},
 };
 use bramble_host::{Sources, boot::Report};
 use bramble_network::LINK_PREFIX;

@@ -22,7 +22,6 @@ mod diagnostics;
 mod log;
 mod membership;
 mod networking;
-mod os_requests;
 mod owner_page;
 mod registry;
 mod remote;

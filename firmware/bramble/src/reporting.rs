@@ -98,13 +98,7 @@ impl Reporting {
         offers: &watch::Sender<Offers>,
     ) -> Result<Infallible> {
         let (mut leadership, problems) = (self.manager.leadership(), &self.problems);
-        let updates = Updates {
-            board: &board,
-            api: &api,
-            address: mqtt.updates.as_deref(),
-            offers,
-            problems,
-        };
+        let updates = Updates { board: &board, address: mqtt.updates.as_deref(), offers, problems };
         loop {
             leadership.wait_for(|it| it.is_leader_here).await.context("the manager has stopped")?;
             let me = self.peering.node_id();

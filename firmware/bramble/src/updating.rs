@@ -17,7 +17,10 @@ use std::{
 
 use bramble_api_types::os::{OsFailure, OsProgress, OsStatus};
 use bramble_cluster::{chain, format::Vocabulary};
-use bramble_control::{NodeError, local_node::Archive, operating_system::Power};
+use bramble_control::{
+    NodeError,
+    operating_system::{Archive, Power},
+};
 use bramble_host::{
     Sources,
     boot::Report,

@@ -90,7 +90,8 @@ pub use request::{
     ContainerFile, ContainerRequest, Device, ExecRequest, Namespace, NetworkMode, OwnNetwork,
     Owner, Privileges, Share, Sharing,
 };
-pub use root::{Bind, ContainerRoot};
+pub use root::ContainerRoot;
+pub use runtime_spec::Bind;
 pub use spec::{LEAST_MEMORY, SpecError, file_owner, identity, signal_number};
 pub use status::{ContainerExit, ContainerState, ContainerStatus, ExecId, KeeperEvent};
 pub use terminal_size::TerminalSize;

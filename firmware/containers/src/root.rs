@@ -17,7 +17,7 @@ use rustix::fs::{Mode, OFlags};
 use crate::{
     Layout,
     in_root::{make_folders, open_at},
-    runtime_spec::RuntimeSpec,
+    runtime_spec::{Bind, RuntimeSpec},
 };
 
 /// The root of a container with all that is mounted in it.
@@ -46,17 +46,6 @@ pub(crate) fn of_running(pid: u32) -> io::Result<ContainerRoot> {
 pub(crate) fn of_ended(layout: &Layout, id: ContainerId) -> io::Result<ContainerRoot> {
     let spec = RuntimeSpec::load(layout, id)?;
     ContainerRoot::at_rest(spec.rootfs(), spec.binds().collect())
-}
-
-/// A folder or file of the board that a container has somewhere.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Bind {
-    /// What it is on the board.
-    pub source: PathBuf,
-    /// Where the container has it.
-    pub target: String,
-    /// Whether it cannot be written there.
-    pub is_read_only: bool,
 }
 
 impl ContainerRoot {

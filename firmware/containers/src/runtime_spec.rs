@@ -3,13 +3,27 @@
 //! The helper can be an older release than the daemon, and a bundle can be older than the daemon. The
 //! annotations and the exec file therefore keep their names and types.
 
-use std::{fs, io, path::Path};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
 
 use bramble_cluster::ContainerId;
 use oci_spec::runtime::{LinuxDeviceCgroup, Process, Spec};
 use serde::{Deserialize, Serialize};
 
-use crate::{Bind, Layout};
+use crate::Layout;
+
+/// A host path that is mounted in a container.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Bind {
+    /// The path on the node.
+    pub source: PathBuf,
+    /// The path in the container.
+    pub target: String,
+    /// Whether it is mounted read-only.
+    pub is_read_only: bool,
+}
 
 /// A container's OCI runtime specification, `config.json`.
 #[derive(Debug, Serialize, Deserialize)]

@@ -31,6 +31,7 @@ pub mod membership;
 pub mod networks;
 pub mod nodes;
 pub mod operating_system;
+pub mod os;
 pub mod os_rollout;
 pub mod peer;
 pub mod random;

@@ -10,12 +10,8 @@ use bramble_containers::{
 };
 use futures_util::{future::BoxFuture, stream::BoxStream};
 use serde_json::Value;
-use tokio::io::AsyncRead;
 
 use crate::diagnostics::Diagnostics;
-
-/// An incoming file.
-pub type Archive = Box<dyn AsyncRead + Send + Unpin + 'static>;
 
 /// The entries of a container log.
 pub type Log = BoxStream<'static, Result<LogEntry, LogError>>;

@@ -2,9 +2,12 @@
 
 use async_trait::async_trait;
 use bramble_api_types::os::{OsProgress, OsStatus};
-use tokio::sync::mpsc;
+use tokio::{io::AsyncRead, sync::mpsc};
 
-use crate::{NodeError, local_node::Archive};
+use crate::NodeError;
+
+/// An incoming file.
+pub type Archive = Box<dyn AsyncRead + Send + Unpin + 'static>;
 
 /// The operating system that a node runs.
 #[async_trait]

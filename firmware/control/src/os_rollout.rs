@@ -18,21 +18,12 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-use crate::{ControlError, cluster::Cluster};
+use crate::{Control, ControlError, cluster::Cluster, os};
 
 /// The source of the health warning about a failed update.
 pub const WARNING_SOURCE: &str = "updates";
 /// A node that takes longer to report its OS status counts as unreachable.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// The requests that a rollout makes to any node of the cluster.
-pub trait Nodes {
-    /// The node's OS status; `None` if it does not respond.
-    fn system(&self, node: NodeId) -> impl Future<Output = Option<System>> + Send;
-
-    /// Reboots the node into its staged OS. The error is the node's message.
-    fn try_boot(&self, node: NodeId) -> impl Future<Output = Result<(), String>> + Send;
-}
 
 /// The cluster's OS rollout, as the leader sees it.
 #[derive(Debug, Clone, Copy)]
@@ -99,14 +90,14 @@ impl OsRollouts<'_> {
     /// If the manager stops.
     pub async fn run(
         self,
-        nodes: impl Nodes,
+        control: &Control,
         warn: impl Fn(Vec<String>),
     ) -> Result<Infallible, ControlError> {
         let (mut leadership, me) = (self.0.leadership.clone(), self.0.node);
         loop {
             leadership.wait_for(|it| it.is_leader_here).await.map_err(stopped)?;
             tokio::select! {
-                ended = self.drive(&nodes, &warn) => return ended,
+                ended = self.drive(control, &warn) => return ended,
                 _ = leadership.wait_for(|it| it.leader.is_some_and(|leader| leader != me)) => {}
             }
             self.0.local_rollout.rollout.send_replace(None);
@@ -115,7 +106,7 @@ impl OsRollouts<'_> {
 
     async fn drive(
         &self,
-        nodes: &impl Nodes,
+        control: &Control,
         warn: &impl Fn(Vec<String>),
     ) -> Result<Infallible, ControlError> {
         loop {
@@ -129,7 +120,7 @@ impl OsRollouts<'_> {
                 if !rollout.state.is_active() {
                     break;
                 }
-                if let Err(error) = self.step(&mut driver, &rollout, nodes).await {
+                if let Err(error) = self.step(&mut driver, &rollout, control).await {
                     warn!(error = chain(&error), "failed to record a step of the OS rollout");
                 }
                 sleep(Driver::INTERVAL).await;
@@ -141,9 +132,9 @@ impl OsRollouts<'_> {
         &self,
         driver: &mut Driver,
         rollout: &OsRollout,
-        nodes: &impl Nodes,
+        control: &Control,
     ) -> Result<(), ControlError> {
-        let observed = self.observe(nodes).await;
+        let observed = self.observe(control).await;
         let state = self.0.state();
         let is_held = state.cluster().is_some_and(|cluster| cluster.spec.holds_updates);
         let Some((command, reboot)) = driver.poll(rollout, observed, is_held, (self.0.now)())
@@ -157,14 +148,14 @@ impl OsRollouts<'_> {
         }
         self.submit(command).await?;
         if let Some(node) = reboot
-            && let Err(error) = nodes.try_boot(node).await
+            && let Err(error) = os::try_boot(control, node).await.map_err(|error| error.to_string())
         {
             driver.reboot_failed(node, &error);
         }
         Ok(())
     }
 
-    async fn observe(&self, nodes: &impl Nodes) -> Vec<Node> {
+    async fn observe(&self, control: &Control) -> Vec<Node> {
         let (state, me) = (self.0.state(), self.0.node);
         let mut observed = Vec::new();
         for node in state.nodes().values().filter(|node| !node.has_left) {
@@ -184,7 +175,8 @@ impl OsRollouts<'_> {
         let mut requests = Vec::new();
         for node in observed.iter_mut().filter(|node| node.is_ready) {
             requests.push(async {
-                node.system = timeout(STATUS_TIMEOUT, nodes.system(node.id)).await.ok().flatten();
+                node.system =
+                    timeout(STATUS_TIMEOUT, system(control, node.id)).await.ok().flatten();
             });
         }
         join_all(requests).await;
@@ -194,4 +186,16 @@ impl OsRollouts<'_> {
 
 fn stopped(_: watch::error::RecvError) -> ControlError {
     ControlError::Unavailable("the manager has stopped".to_owned())
+}
+
+/// A node's OS status for the planner; `None` if it does not respond.
+async fn system(control: &Control, node: NodeId) -> Option<System> {
+    let status = os::status(control, node).await.ok()?;
+    Some(System {
+        version: status.version,
+        slot: status.slot,
+        is_trial: status.is_trial,
+        staged: status.staged,
+        failure: status.failure.map(|failure| (failure.version, failure.reason)),
+    })
 }

@@ -22,7 +22,7 @@ use bramble_config::Config;
 use bramble_containers::Keeper;
 use bramble_control::{
     Control, admin::verifier::PasswordVerifier, cluster::Cluster, exec::record::Execs,
-    live::viewers::Live, operating_system::Power,
+    live::viewers::Live, operating_system::Power, os_rollout,
 };
 use bramble_dashboard::DashboardCertificate;
 use bramble_engine::{Engine, LookAround, Networks, Options as EngineOptions, Surroundings};
@@ -56,7 +56,6 @@ use crate::{
     board::ThisBoard,
     membership::OwnMembership,
     networking::{self, shared_address},
-    os_requests,
     owner_page::{self, Settings},
     remote::Computers,
     reporting::Reporting,
@@ -149,7 +148,7 @@ pub(crate) async fn run(
             tasks.spawn(status::run(disk, network, peering.clone(), problems.clone()));
         }
     }
-    tasks.spawn(os_requests::drive(api.clone(), problems.clone()));
+    tasks.spawn(drive_os_rollouts(Arc::clone(&api.0), problems.clone()));
     if let Some(mqtt) = config.mqtt.clone() {
         tasks.spawn(reporting(&parts, supply.subscribe(), page).run(mqtt, api));
     }
@@ -414,6 +413,11 @@ async fn serve(
     tasks.spawn(async move { Ok(socket.serve(own).await) });
     tasks.spawn(serve_boards(incoming, others));
     Ok((api, router))
+}
+
+async fn drive_os_rollouts(control: Arc<Control>, warnings: HealthWarnings) -> Result<Infallible> {
+    let warn = |texts| warnings.set(os_rollout::WARNING_SOURCE, texts);
+    Ok(os_rollout::OsRollouts(&control.cluster).run(&control, warn).await?)
 }
 
 async fn reconcile_volumes(

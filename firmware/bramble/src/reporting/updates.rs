@@ -8,10 +8,14 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use bramble_api::{Router, stage_system, system_of};
 use bramble_cluster::{ClusterState, NodeId, NodeState, OsRolloutCommand};
-use bramble_control::os_rollout::{OsRollouts, WARNING_SOURCE};
-use bramble_control::{Control, images::resolve::newest_image, local_node::Archive};
+use bramble_control::{
+    Control,
+    images::resolve::newest_image,
+    operating_system::Archive,
+    os,
+    os_rollout::{OsRollouts, WARNING_SOURCE},
+};
 use bramble_host::update::peek_head;
 use bramble_node::HealthWarnings;
 use bramble_telemetry::Offers;
@@ -36,7 +40,6 @@ const HEAD_BYTES: u64 = 8 * 1_024;
 /// Who looks, and where it tells.
 pub(super) struct Updates<'a> {
     pub(super) board: &'a Control,
-    pub(super) api: &'a Router,
     /// Where the newest system is.
     pub(super) address: Option<&'a str>,
     pub(super) offers: &'a watch::Sender<Offers>,
@@ -116,7 +119,7 @@ impl Updates<'_> {
         let offered = peek_head(&mut head.as_slice())?;
         let mut systems = BTreeMap::new();
         for node in boards {
-            let system = system_of(self.api, *node).await?;
+            let system = os::status(self.board, *node).await?;
             let is_older = Version::parse(&system.version).is_ok_and(|it| it < offered.version);
             if system.is_appliance && system.board == offered.board && is_older {
                 systems.insert(*node, offered.version.to_string());
@@ -151,7 +154,7 @@ impl Updates<'_> {
             let next = self.offers.borrow().staging.difference(&nodes).next().copied();
             let Some(node) = next else { break };
             let stage =
-                async { anyhow::Ok(stage_system(self.api, node, self.download().await?).await?) };
+                async { anyhow::Ok(os::stage(self.board, node, self.download().await?).await?) };
             let staged = timeout(STAGING_TIMEOUT, stage).await.context("timed out").flatten();
             target = staged.with_context(|| {
                 let state = self.board.cluster.states.borrow();

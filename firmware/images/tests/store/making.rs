@@ -57,7 +57,11 @@ fn change(rootfs: &Path) {
 }
 
 fn step(text: &str) -> Change {
-    Change { run: bramble_images::ConfigJson::of(&json!({"Cmd": ["/program"]})), created_by: text.to_owned(), ..Change::default() }
+    Change {
+        run: bramble_images::ConfigJson::of(&json!({"Cmd": ["/program"]})),
+        created_by: text.to_owned(),
+        ..Change::default()
+    }
 }
 
 /// The files of an image as another board has them, which fetched it.
