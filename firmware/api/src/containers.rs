@@ -17,20 +17,21 @@ mod stats;
 pub(crate) mod subject;
 mod top;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use axum::{
     Json,
     extract::State,
     routing::{delete, get, post},
 };
-use bramble_agent::LocalContainer;
 use bramble_cluster::{Labels, TaskId, Timestamp};
 use bramble_control::{Control, ControlError, filters::Filters};
-use bramble_workload::EffectiveSpec;
 use serde_json::Value;
 
-use self::listed::{FILTERS, Listed, setting};
+use self::{
+    listed::{FILTERS, Listed},
+    subject::Subject,
+};
 use crate::{
     error::ApiError,
     images::held::OF_TASK,
@@ -80,7 +81,7 @@ async fn list(
     let limit = parameter(&parameters, "limit").and_then(|limit| limit.parse().ok());
     let limit = limit.filter(|limit| *limit > 0);
     let is_all = flag(&parameters, "all") || is_narrow || limit.is_some();
-    let mut containers = all(&control, of_tasks(&control));
+    let mut containers = all(&control);
     if flag(&parameters, "size") {
         measure(&control, &mut containers).await;
     }
@@ -113,7 +114,7 @@ async fn list(
 /// All containers of this board, as `docker system df` has them.
 pub(crate) async fn disk_usage(control: &Control) -> Vec<Value> {
     let now = now();
-    let mut containers = all(control, of_tasks(control));
+    let mut containers = all(control);
     measure(control, &mut containers).await;
     containers.iter().map(|container| container.to_json(now)).collect()
 }
@@ -129,61 +130,24 @@ async fn measure(control: &Control, containers: &mut [Listed]) {
     }
 }
 
-/// The containers of this board's tasks, each with what its image says and the ports it listens on.
-fn of_tasks(control: &Control) -> Vec<(LocalContainer, BTreeSet<String>)> {
-    let complete = |mut container| {
-        let exposed = add_image(control, &mut container);
-        (container, exposed)
-    };
-    control.containers.list().into_iter().map(complete).collect()
-}
-
-/// Applies the effective spec to a container's task, and returns its exposed ports.
-fn add_image(control: &Control, container: &mut LocalContainer) -> BTreeSet<String> {
-    let effective = EffectiveSpec::load(control.engine.keeper().layout(), container.id.into());
-    let (Some(task), Some(EffectiveSpec { config, mounts, .. })) = (&mut container.task, effective)
-    else {
-        return BTreeSet::new();
-    };
-    let spec = &mut Arc::make_mut(&mut task.spec).container;
-    spec.entrypoint = config.entrypoint.unwrap_or_default();
-    spec.arguments = config.cmd.unwrap_or_default();
-    (spec.environment, spec.labels, spec.mounts) = (config.env, config.labels, mounts);
-    (spec.user, spec.directory, spec.hostname) = (config.user, config.working_dir, config.hostname);
-    config.exposed_ports
-}
-
-/// All containers of this board, its own and those of `tasks`.
-fn all(control: &Control, tasks: Vec<(LocalContainer, BTreeSet<String>)>) -> Vec<Listed> {
-    let setting = setting(control);
-    let volumes = control.engine.keeper().layout().volumes();
-    let tasks = tasks.into_iter().map(|(it, exposed)| {
-        let health = health::of(control, it.id.into());
-        let mounts = mounts::mounts_of_task(&volumes, &it);
-        Listed { health, mounts, ..Listed::of_task(&setting, it) }.exposing(&exposed)
-    });
-    let own = control.engine.list();
-    let own = own.iter().map(|container| {
-        let health = health::of(control, container.state.run);
-        Listed { health, ..Listed::of_own(&control.engine, container) }
-    });
-    own.chain(tasks).collect()
+/// All containers on this node.
+fn all(control: &Control) -> Vec<Listed> {
+    Subject::all(control).iter().map(|subject| Listed::new(control, subject)).collect()
 }
 
 /// What events tell of a task's container: its labels, its image and its name.
 pub(crate) fn attributes(control: &Control, task: TaskId) -> Labels {
-    let container = control.containers.list().into_iter().find(|container| container.id == task);
-    let Some(container) = container else { return Labels::new() };
-    let Listed { mut labels, image, name, .. } = Listed::of_task(&setting(control), container);
+    let Ok(subject) = Subject::find(control, &task.to_string()) else { return Labels::new() };
+    let Listed { mut labels, image, name, .. } = Listed::new(control, &subject);
     labels.extend([("image".to_owned(), image), ("name".to_owned(), name)]);
     labels
 }
 
 /// How many containers of this board run, are paused, and do neither.
 pub(crate) fn count(control: &Control) -> (usize, usize, usize) {
-    let tasks = control.containers.list().into_iter().map(|it| (it, BTreeSet::new()));
-    let all = all(control, tasks.collect());
-    let in_state = |states: &[&str]| all.iter().filter(|it| states.contains(&it.state)).count();
+    let mut all: Vec<_> = control.engine.list().iter().map(|it| it.state.status()).collect();
+    all.extend(control.containers.list().iter().map(|it| subject::task_state(it).status()));
+    let in_state = |states: &[&str]| all.iter().filter(|it| states.contains(it)).count();
     let (running, paused) = (in_state(&["running", "restarting"]), in_state(&["paused"]));
     (running, paused, all.len() - running - paused)
 }

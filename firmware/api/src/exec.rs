@@ -89,7 +89,7 @@ async fn create(
     Detaching::parse(&asked.detach_keys)?;
     let container = Subject::find(&control, &id)?;
     container.running()?;
-    let id = control.execs.create(control.cluster.node, container.id(), asked)?;
+    let id = control.execs.create(control.cluster.node, container.id, asked)?;
     let exec = control.execs.find(&id)?;
     tell(&control.engine, &exec, &format!("exec_create: {}", exec.asked.cmd.join(" ")), None);
     Ok((StatusCode::CREATED, Json(json!({"Id": id}))))

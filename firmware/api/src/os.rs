@@ -4,23 +4,19 @@
 use std::sync::Arc;
 
 use axum::{
-    Json, Router,
+    Json,
     body::Body,
     extract::State,
-    http::{HeaderMap, Method, StatusCode},
+    http::{HeaderMap, StatusCode},
     response::Response,
     routing::{get, post},
 };
 use bramble_api_types::os::{OsProgress, OsStatus, RolloutRequest, RolloutStatus};
-use bramble_cluster::{NodeId, OsRolloutCommand};
-use bramble_control::{
-    Control, ControlError,
-    operating_system::{Archive, Power},
-    os_rollout::OsRollouts,
-};
+use bramble_cluster::OsRolloutCommand;
+use bramble_control::{Control, ControlError, operating_system::Power, os_rollout::OsRollouts};
 use futures_util::TryStreamExt;
 use tokio::sync::mpsc;
-use tokio_util::io::{ReaderStream, StreamReader};
+use tokio_util::io::StreamReader;
 
 use crate::{
     error::ApiError,

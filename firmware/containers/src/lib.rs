@@ -101,5 +101,5 @@ pub use volume_store::{CreateVolumeError, Volume, VolumeStore, directory_size};
 pub use volumes::replacement::Replacement;
 pub use volumes::{
     ANONYMOUS_LABEL, BackupRecord, DeliveryStatus, MountError, OptionError, VolumeError,
-    VolumeIdentity, prepare_subpath,
+    VolumeIdentity, anonymous_name, prepare_subpath,
 };

@@ -104,7 +104,7 @@ pub(crate) fn is_name(name: &str) -> bool {
 
 /// The name of a container's own volume: 64 hexadecimal digits, as Docker has it. It follows from whose it
 /// is.
-pub(crate) fn anonymous_name(id: ContainerId, number: usize) -> String {
+pub fn anonymous_name(id: ContainerId, number: usize) -> String {
     format!("{}{number:032x}", own_prefix(id))
 }
 

@@ -14,7 +14,7 @@ use bramble_control::{Control, ControlError};
 use bramble_engine::Conversation;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split};
 
-use super::subject::Subject;
+use super::subject::{Kind, Subject};
 use crate::{
     detach::Detaching,
     error::ApiError,
@@ -79,9 +79,9 @@ impl View {
         name: &str,
         parameters: &Parameters,
     ) -> Result<Self, ControlError> {
-        let container = match Subject::find(control, name)? {
-            Subject::Own(container) => container,
-            Subject::Task(_) => {
+        let container = match Subject::find(control, name)?.kind {
+            Kind::Standalone(container) => container,
+            Kind::Task(_) => {
                 let advice = "belongs to a service: use `docker service logs` to see its output";
                 return Err(ControlError::Conflict(format!("container {name} {advice}")));
             }

@@ -21,7 +21,11 @@ use bramble_workload::{HostConfig, RestartPolicy};
 use futures_util::stream;
 use serde_json::{Value, json};
 
-use super::{listed::has_labels, now, subject::Subject};
+use super::{
+    listed::has_labels,
+    now,
+    subject::{Kind, Subject},
+};
 use crate::{
     body,
     error::ApiError,
@@ -71,11 +75,11 @@ pub(super) async fn stop(
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
     let (signal, seconds) = (signal(&parameters)?, seconds(&parameters));
-    match Subject::find(&control, &name)? {
-        Subject::Own(container) => {
+    match Subject::find(&control, &name)?.kind {
+        Kind::Standalone(container) => {
             Ok(status(control.engine.stop(container.id, signal, seconds).await?))
         }
-        Subject::Task(task) => {
+        Kind::Task(task) => {
             end_task(&control, task.id.into(), signal, seconds).await.map_err(ApiError)
         }
     }
@@ -107,17 +111,10 @@ async fn end_task(
 
 /// Returns when a run has ended, with its exit code.
 async fn has_ended(control: &Control, id: ContainerId) -> i32 {
-    let mut runs = control.engine.keeper().containers();
-    loop {
-        match runs.borrow_and_update().get(&id).map(|run| run.state.clone()) {
-            Some(ContainerState::Starting | ContainerState::Running { .. }) => {}
-            Some(ContainerState::Exited(exit)) => return exit.code,
-            Some(ContainerState::NotStarted { .. }) => return 127,
-            None => return 0,
-        }
-        if runs.changed().await.is_err() {
-            return 0;
-        }
+    match control.engine.keeper().wait(id).await {
+        Some(ContainerState::Exited(exit)) => exit.code,
+        Some(_) => 127,
+        None => 0,
     }
 }
 
@@ -127,10 +124,12 @@ pub(super) async fn restart(
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
     let (signal, seconds) = (signal(&parameters)?, seconds(&parameters));
-    match Subject::find(&control, &name)? {
-        Subject::Own(container) => control.engine.restart(container.id, signal, seconds).await?,
+    match Subject::find(&control, &name)?.kind {
+        Kind::Standalone(container) => {
+            control.engine.restart(container.id, signal, seconds).await?
+        }
         // Another starts in its place.
-        Subject::Task(task) => drop(end_task(&control, task.id.into(), signal, seconds).await?),
+        Kind::Task(task) => drop(end_task(&control, task.id.into(), signal, seconds).await?),
     }
     Ok(StatusCode::NO_CONTENT)
 }
@@ -141,9 +140,9 @@ pub(super) async fn kill(
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
     let signal = signal(&parameters)?.unwrap_or(KILL);
-    match Subject::find(&control, &name)? {
-        Subject::Own(container) => control.engine.kill(container.id, signal).await?,
-        Subject::Task(task) => {
+    match Subject::find(&control, &name)?.kind {
+        Kind::Standalone(container) => control.engine.kill(container.id, signal).await?,
+        Kind::Task(task) => {
             let killed = control.engine.keeper().signal(task.id, signal).await;
             killed.map_err(|_| {
                 ControlError::Conflict(format!("cannot kill container: {name}: it is not running"))
@@ -227,12 +226,12 @@ pub(super) async fn wait(
         let text = json!({ "Error": null, "StatusCode": code }).to_string() + "\n";
         Ok::<_, std::convert::Infallible>(text)
     };
-    let body = match Subject::find(&control, &name)? {
-        Subject::Own(container) => {
+    let body = match Subject::find(&control, &name)?.kind {
+        Kind::Standalone(container) => {
             let ended = control.engine.wait(container.id, condition)?;
             Body::from_stream(stream::once(async move { answer(ended.await.code) }))
         }
-        Subject::Task(task) => Body::from_stream(stream::once(async move {
+        Kind::Task(task) => Body::from_stream(stream::once(async move {
             answer(has_ended(&control, task.id.into()).await)
         })),
     };
@@ -249,11 +248,11 @@ pub(super) async fn remove(
         let reason = "links cannot be removed from a container";
         return Err(ControlError::Unsupported(reason.to_owned()).into());
     }
-    match Subject::find(&control, &name)? {
-        Subject::Own(container) => {
+    match Subject::find(&control, &name)?.kind {
+        Kind::Standalone(container) => {
             control.engine.remove(container.id, is_forced, with_volumes).await?;
         }
-        Subject::Task(task) => {
+        Kind::Task(task) => {
             let is_running = matches!(task.status.state, ContainerState::Running { .. });
             if is_running && !is_forced {
                 return Err(ControlError::Conflict(format!(

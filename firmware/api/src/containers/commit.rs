@@ -32,7 +32,11 @@ pub(super) async fn commit(
     let (parts, body) = request.into_parts();
     let requested =
         body::read(body::json(&parts.headers, body).await.unwrap_or_else(|_| json!({})))?;
-    let config = container.config(&control)?;
+    if !container.is_merged {
+        let reason = format!("the configuration of container {} is unavailable", container.id);
+        return Err(ControlError::Conflict(reason).into());
+    }
+    let config = container.config.clone();
     let changes = every(parts.uri.query().unwrap_or_default(), "changes");
     let change = Change {
         created_by: config.cmd.clone().unwrap_or_default().join(" "),

@@ -3,22 +3,23 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::Ipv4Addr,
-    sync::Arc,
     time::Duration,
 };
 
-use bramble_agent::LocalContainer;
-use bramble_api_types::{builtin, task::name_in_service, words::word};
+use bramble_api_types::{builtin, words::word};
 use bramble_cluster::{
-    AssignedTask, ClusterState, ContainerNetwork, ImageName, Labels, NetworkMap, NodeId,
-    PublishMode, Timestamp,
+    AssignedTask, ClusterState, ContainerNetwork, ImageName, Labels, NetworkMap, PublishMode,
+    Timestamp,
 };
-use bramble_containers::{ContainerState, Health};
+use bramble_containers::Health;
 use bramble_control::{Control, ControlError, filters::Filters};
-use bramble_engine::{Container, Engine, Phase};
+use bramble_engine::Phase;
 use serde_json::{Value, json};
 
-use super::{health, mounts, networking, now};
+use super::{
+    health, mounts, networking,
+    subject::{Kind, Subject},
+};
 
 /// What a list can be narrowed to.
 pub(super) const FILTERS: [&str; 16] = [
@@ -70,88 +71,64 @@ pub(super) struct Listed {
     pub(super) sizes: Option<(u64, u64)>,
 }
 
-/// This board, and what it knows of its cluster. One that does not vote has the map alone.
-pub(super) type Setting = (NodeId, Arc<ClusterState>, Arc<NetworkMap>);
-
-pub(super) fn setting(control: &Control) -> Setting {
-    (control.cluster.node, control.cluster.state(), control.node.network_map())
-}
-
 impl Listed {
-    /// One of this board's own.
-    pub(super) fn of_own(engine: &Engine, container: &Container) -> Self {
-        let Container { config, host, state, .. } = container;
-        let has_ended = matches!(state.phase, Phase::Exited | Phase::Restarting);
-        let since = if has_ended { state.finished_at } else { state.started_at };
-        let words = [&config.entrypoint, &config.cmd].map(|it| it.clone().unwrap_or_default());
+    pub(super) fn new(control: &Control, subject: &Subject) -> Self {
+        let Subject { config, host, state, .. } = subject;
+        let has_exited = matches!(state.phase, Phase::Exited | Phase::Restarting);
+        let since = if has_exited { state.finished_at } else { state.started_at };
+        let volumes = control.engine.keeper().layout().volumes();
         let mode = if host.network_mode.is_empty() { "default" } else { &host.network_mode };
-        Self {
-            id: container.id.to_string(),
-            name: container.name.clone(),
+        let listed = Self {
+            id: subject.id.clone(),
+            name: subject.name.clone(),
             image: config.image.clone(),
-            image_id: container.image.to_string(),
-            command: command_line(&words.concat()),
-            created: container.created_at,
-            since: since.unwrap_or(container.created_at),
-            state: container.state.status(),
-            exit_code: has_ended.then_some(state.exit_code),
+            image_id: subject.image.map(|digest| digest.to_string()).unwrap_or_default(),
+            command: command_line(&config.command_line()),
+            created: subject.created,
+            since: since.unwrap_or(subject.created),
+            state: state.status(),
+            exit_code: has_exited.then_some(state.exit_code),
             labels: config.labels.clone(),
-            networks: networking::networks(engine.networks(), container),
             network_mode: mode.to_owned(),
-            ports: networking::ports(engine.networks(), container),
-            mounts: mounts::mounts(engine, container),
+            mounts: subject.mounts.iter().map(|it| mounts::to_json(&volumes, it)).collect(),
+            is_task: matches!(subject.kind, Kind::Task(_)),
+            health: health::of(control, state.run),
             ..Self::default()
+        };
+        match &subject.kind {
+            Kind::Standalone(container) => Self {
+                networks: networking::networks(control.engine.networks(), container),
+                ports: networking::ports(control.engine.networks(), container),
+                ..listed
+            },
+            Kind::Task(container) => match &container.task {
+                Some(task) => listed.with_task(control, task).exposing(&config.exposed_ports),
+                None => listed,
+            },
         }
     }
 
-    /// That of a task. `state` tells how networks are called, and what is published; a worker may have
-    /// none.
-    pub(super) fn of_task(
-        (node, state, map): &Setting,
-        LocalContainer { id, status, task }: LocalContainer,
-    ) -> Self {
-        let (since, exit_code) = match status.state {
-            ContainerState::Starting => (now(), None),
-            ContainerState::Running { since, .. } => (since, None),
-            ContainerState::Exited(exit) => (exit.at, Some(exit.code)),
-            ContainerState::NotStarted { at, .. } => (at, Some(127)),
-        };
-        let listed = Self {
-            id: id.to_string(),
-            created: since,
-            since,
-            state: if exit_code.is_some() { "exited" } else { "running" },
-            exit_code,
-            is_task: true,
-            ..Self::default()
-        };
-        let Some(task) = task else { return listed };
-        let spec = &task.spec.container;
-        let name = format!("{}.{}", name_in_service(&task.service_name, task.slot), task.id);
-        let mut labels = spec.labels.clone();
-        labels.extend([
-            ("com.docker.swarm.node.id".to_owned(), node.to_string()),
+    /// Adds Swarm's labels, and the task's networks and published ports.
+    fn with_task(mut self, control: &Control, task: &AssignedTask) -> Self {
+        self.labels.extend([
+            ("com.docker.swarm.node.id".to_owned(), control.cluster.node.to_string()),
             ("com.docker.swarm.service.id".to_owned(), task.service.to_string()),
             ("com.docker.swarm.service.name".to_owned(), task.service_name.clone()),
             ("com.docker.swarm.task.id".to_owned(), task.id.to_string()),
-            ("com.docker.swarm.task.name".to_owned(), name.clone()),
+            ("com.docker.swarm.task.name".to_owned(), self.name.clone()),
         ]);
-        let networks = networks(map, &task);
-        Self {
-            name,
-            image: spec.image.name.clone(),
-            image_id: task.image.map(|digest| digest.to_string()).unwrap_or_default(),
-            command: command_line(&[spec.entrypoint.as_slice(), &spec.arguments].concat()),
-            labels,
-            network_mode: networks.keys().next().map_or("default", String::as_str).to_owned(),
-            networks,
-            ports: if exit_code.is_none() { ports(state, &task) } else { Vec::new() },
-            ..listed
+        self.networks = networks(&control.node.network_map(), task);
+        if let Some(name) = self.networks.keys().next() {
+            self.network_mode = name.clone();
         }
+        if self.exit_code.is_none() {
+            self.ports = ports(&control.cluster.state(), task);
+        }
+        self
     }
 
     /// Adds the ports that it listens on while it runs, but for those that the board leads to it.
-    pub(super) fn exposing(mut self, exposed: &BTreeSet<String>) -> Self {
+    fn exposing(mut self, exposed: &BTreeSet<String>) -> Self {
         if self.exit_code.is_some() {
             return self;
         }

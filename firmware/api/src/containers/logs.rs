@@ -11,7 +11,7 @@ use axum::{
 use bramble_control::{Control, ControlError};
 use futures_util::{StreamExt, stream};
 
-use super::subject::Subject;
+use super::subject::{Kind, Subject};
 use crate::{
     error::ApiError,
     logs::{Style, query},
@@ -25,8 +25,9 @@ pub(super) async fn logs(
 ) -> Result<Response, ApiError> {
     let failed = |error: bramble_containers::LogError| ControlError::internal(&error);
     let query = query(&parameters)?;
-    let (entries, has_terminal) = match Subject::find(&control, &name)? {
-        Subject::Own(container) => {
+    let subject = Subject::find(&control, &name)?;
+    let entries = match subject.kind {
+        Kind::Standalone(container) => {
             if container.host.log_config.kind == "none" {
                 let reason = "configured logging driver does not support reading";
                 return Err(ControlError::Unsupported(reason.to_owned()).into());
@@ -35,15 +36,11 @@ pub(super) async fn logs(
             let entries = stream::unfold(reader, |mut reader| async move {
                 Some((reader.next().await.transpose()?, reader))
             });
-            (entries.boxed(), container.config.tty)
+            entries.boxed()
         }
-        Subject::Task(task) => {
-            let has_terminal =
-                task.task.as_ref().is_some_and(|task| task.spec.container.has_terminal);
-            (control.containers.log(task.id, query).map_err(failed)?, has_terminal)
-        }
+        Kind::Task(task) => control.containers.log(task.id, query).map_err(failed)?,
     };
-    let style = Style::parse(&parameters, has_terminal)?;
+    let style = Style::parse(&parameters, subject.config.tty)?;
     let frames = entries.filter_map(move |entry| {
         let frame = match entry {
             Ok(entry) => style.write(None, &entry),

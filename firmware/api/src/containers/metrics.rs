@@ -5,11 +5,7 @@ use bramble_cluster::{Metric, whole};
 use bramble_containers::{Process, Usage};
 use bramble_control::Control;
 
-use super::{
-    listed::{Listed, setting},
-    now,
-    subject::Subject,
-};
+use super::{listed::Listed, now, subject::Subject};
 
 /// Containers that are told of; each has some thirty numbers.
 const CONTAINERS: usize = 500;
@@ -40,16 +36,10 @@ const TRAFFIC: [(&str, &str); 8] = [
 
 /// What each container that runs uses now, and has used.
 pub(crate) async fn metrics(control: &Control) -> Vec<Metric> {
-    let setting = setting(control);
-    let own = control.engine.list().into_iter().map(Subject::Own);
-    let tasks = control.containers.list().into_iter().map(|task| Subject::Task(Box::new(task)));
-    let running = own.chain(tasks).filter_map(|subject| Some((subject.run()?, subject)));
+    let running = Subject::all(control).into_iter().filter_map(|it| Some((it.run()?, it)));
     let mut metrics = Vec::new();
     for (run, subject) in running.take(CONTAINERS) {
-        let listed = match subject {
-            Subject::Own(container) => Listed::of_own(&control.engine, &container),
-            Subject::Task(task) => Listed::of_task(&setting, *task),
-        };
+        let listed = Listed::new(control, &subject);
         let node = control.cluster.node.to_string();
         let (usage, processes) =
             tokio::join!(control.containers.usage(run), control.containers.processes(run));

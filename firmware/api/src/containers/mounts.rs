@@ -2,43 +2,36 @@
 
 use std::path::Path;
 
-use bramble_agent::LocalContainer;
 use bramble_api_types::words::word;
-use bramble_cluster::{Mount, MountKind, Propagation};
-use bramble_engine::{Container, Engine, MountPoint, MountType};
+use bramble_cluster::{ContainerId, Mount, MountKind};
+use bramble_containers::anonymous_name;
+use bramble_engine::{Container, MountPoint, MountType};
 use serde_json::{Value, json};
 
-/// The mounts of a board's own container. Memory that was asked for in short is not among it, as in Docker.
-pub(super) fn mounts(engine: &Engine, container: &Container) -> Vec<Value> {
-    let volumes = engine.keeper().layout().volumes();
-    let shown = container.mounts.iter().filter(|mount| !is_short_memory(container, mount));
-    shown.map(|it| mount(&volumes, it)).collect()
+/// The mounts of a standalone container. As in Docker, `--tmpfs` mounts are left out.
+pub(super) fn of_standalone(container: &Container) -> Vec<MountPoint> {
+    container.mounts.iter().filter(|mount| !is_short_memory(container, mount)).cloned().collect()
 }
 
-/// The same of a task's container.
-pub(super) fn mounts_of_task(volumes: &Path, container: &LocalContainer) -> Vec<Value> {
-    let Some(task) = &container.task else { return Vec::new() };
-    let point = |it: &Mount| {
-        let mut shared = Propagation::default();
-        let (kind, source) = match &it.kind {
+/// The mounts of a task, with the names that the supervisor gave to its anonymous volumes.
+pub(super) fn of_task(id: ContainerId, mounts: &[Mount]) -> Vec<MountPoint> {
+    let mut volumes = 0;
+    let point = |mount: &Mount| {
+        let (target, is_read_only) = (mount.target.clone(), mount.is_read_only);
+        let base = MountPoint { target, is_read_only, ..MountPoint::default() };
+        match mount.kind.clone() {
             MountKind::Bind { source, propagation } => {
-                shared = *propagation;
-                (MountType::Bind, source.clone())
+                MountPoint { kind: MountType::Bind, source, propagation, ..base }
             }
-            MountKind::Volume { name, .. } => (MountType::Volume, name.clone()),
-            MountKind::Tmpfs { .. } => (MountType::Tmpfs, String::new()),
-        };
-        let (target, is_read_only) = (it.target.clone(), it.is_read_only);
-        MountPoint {
-            kind,
-            source,
-            target,
-            is_read_only,
-            propagation: shared,
-            ..MountPoint::default()
+            MountKind::Volume { name, .. } => {
+                let source = if name.is_empty() { anonymous_name(id, volumes) } else { name };
+                volumes += 1;
+                MountPoint { source, ..base }
+            }
+            MountKind::Tmpfs { .. } => MountPoint { kind: MountType::Tmpfs, ..base },
         }
     };
-    task.spec.container.mounts.iter().map(|it| mount(volumes, &point(it))).collect()
+    mounts.iter().map(point).collect()
 }
 
 fn is_short_memory(container: &Container, mount: &MountPoint) -> bool {
@@ -46,7 +39,7 @@ fn is_short_memory(container: &Container, mount: &MountPoint) -> bool {
         && !container.host.mounts.iter().any(|asked| asked.target == mount.target)
 }
 
-fn mount(volumes: &Path, mount: &MountPoint) -> Value {
+pub(super) fn to_json(volumes: &Path, mount: &MountPoint) -> Value {
     let MountPoint { source, target, mode, is_read_only, .. } = mount;
     let mut shown = json!({ "Destination": target, "Mode": mode, "RW": !is_read_only });
     match mount.kind {

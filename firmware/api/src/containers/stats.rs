@@ -41,8 +41,7 @@ pub(super) async fn stats(
     Path(id): Path<String>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let container = Subject::find(&control, &id)?;
-    let (id, name) = (container.id(), container.name());
+    let Subject { id, name, .. } = Subject::find(&control, &id)?;
     let is_followed = parameter(&parameters, "stream").is_none() || flag(&parameters, "stream");
     let first = look(&control, &id).await;
     if !is_followed {

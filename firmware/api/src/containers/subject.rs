@@ -1,4 +1,4 @@
-//! Finding the container that a request names, whosever it is.
+//! One view of the containers on this node, whether they are standalone or run a task.
 
 use std::{
     path::{Path, PathBuf},
@@ -7,45 +7,56 @@ use std::{
 
 use bramble_agent::LocalContainer;
 use bramble_api_types::task::name_in_service;
-use bramble_cluster::ContainerId;
-use bramble_containers::{ContainerRoot, ContainerState, identity};
+use bramble_cluster::{ContainerId, Digest, Timestamp};
+use bramble_containers::{ContainerRoot, ContainerState, Layout, identity};
 use bramble_control::{Control, ControlError};
-use bramble_engine::{Container, EngineError};
-use bramble_workload::{Config, EffectiveSpec};
+use bramble_engine::{Container, EngineError, MountPoint, Phase, State};
+use bramble_workload::{Config, EffectiveSpec, HostConfig};
 
-use super::listed::{Listed, setting};
+use super::{mounts, now};
 
-/// A container of this board.
-#[derive(Debug, Clone)]
-pub(crate) enum Subject {
-    /// Its own.
-    Own(Arc<Container>),
-    /// That of a task.
+/// A container on this node.
+#[derive(Debug)]
+pub(crate) struct Subject {
+    pub(crate) id: String,
+    pub(crate) name: String,
+    pub(super) created: Timestamp,
+    pub(super) image: Option<Digest>,
+    pub(super) config: Config,
+    pub(super) host: HostConfig,
+    pub(super) mounts: Vec<MountPoint>,
+    pub(super) state: State,
+    /// Whether `config` includes the image's defaults. False only for a task without an effective spec.
+    pub(super) is_merged: bool,
+    pub(super) kind: Kind,
+}
+
+/// The owner of a container, which decides its lifecycle and its networks.
+#[derive(Debug)]
+pub(super) enum Kind {
+    Standalone(Arc<Container>),
     Task(Box<LocalContainer>),
 }
 
 impl Subject {
-    /// The container of that id or name, or whose id alone begins so.
+    /// Finds a container by its ID, its name or a unique prefix of its ID.
     pub(crate) fn find(control: &Control, name: &str) -> Result<Self, ControlError> {
         match control.engine.find(name) {
-            Ok(container) => return Ok(Self::Own(container)),
             Err(EngineError::NotFound { .. }) => {}
-            Err(error) => return Err(error.into()),
+            found => return Ok(Self::standalone(found?)),
         }
-        let setting = setting(control);
-        let plain = name.trim_start_matches('/');
-        let mut beginning = Vec::new();
-        for container in control.containers.list() {
-            let listed = Listed::of_task(&setting, container.clone());
-            if listed.id == plain || listed.name == plain {
-                return Ok(Self::Task(Box::new(container)));
+        let (plain, layout) = (name.trim_start_matches('/'), control.engine.keeper().layout());
+        let mut matches = Vec::new();
+        for container in control.containers.list().into_iter().filter(|_| !plain.is_empty()) {
+            if task_name(&container) == plain {
+                return Ok(Self::task(layout, container));
             }
-            if !plain.is_empty() && listed.id.starts_with(plain) {
-                beginning.push(container);
+            if container.id.to_string().starts_with(plain) {
+                matches.push(container);
             }
         }
-        match (beginning.pop(), beginning.len()) {
-            (Some(container), 0) => Ok(Self::Task(Box::new(container))),
+        match (matches.pop(), matches.len()) {
+            (Some(container), 0) => Ok(Self::task(layout, container)),
             (Some(_), more) => {
                 let (kind, name) = ("container", name.to_owned());
                 Err(ControlError::Ambiguous { kind, name, count: more + 1 })
@@ -54,104 +65,149 @@ impl Subject {
         }
     }
 
-    /// This board's own container of that id or name. What only those can do is refused to others.
-    pub(crate) fn own(
+    /// Finds a standalone container. For a task, the error recommends `action` on the service.
+    pub(super) fn own(
         control: &Control,
         name: &str,
-        what: &str,
+        action: &str,
     ) -> Result<Arc<Container>, ControlError> {
-        match Self::find(control, name)? {
-            Self::Own(container) => Ok(container),
-            Self::Task(_) => Err(ControlError::Conflict(format!(
-                "container {name} runs a task of a service: {what} the service instead"
+        match Self::find(control, name)?.kind {
+            Kind::Standalone(container) => Ok(container),
+            Kind::Task(_) => Err(ControlError::Conflict(format!(
+                "container {name} runs a task of a service: {action} the service instead"
             ))),
         }
     }
 
-    /// The keeper's name for what runs in it, for whoever runs more there.
+    /// All containers on this node.
+    pub(super) fn all(control: &Control) -> Vec<Self> {
+        let layout = control.engine.keeper().layout();
+        let tasks = control.containers.list().into_iter().map(|it| Self::task(layout, it));
+        control.engine.list().into_iter().map(Self::standalone).chain(tasks).collect()
+    }
+
+    fn standalone(container: Arc<Container>) -> Self {
+        Self {
+            id: container.id.to_string(),
+            name: container.name.clone(),
+            created: container.created_at,
+            image: Some(container.image),
+            config: container.config.clone(),
+            host: container.host.clone(),
+            mounts: mounts::of_standalone(&container),
+            state: container.state.clone(),
+            is_merged: true,
+            kind: Kind::Standalone(container),
+        }
+    }
+
+    pub(super) fn task(layout: &Layout, container: LocalContainer) -> Self {
+        let (id, state) = (container.id.to_string(), task_state(&container));
+        let stored = EffectiveSpec::load(layout, state.run);
+        let is_merged = stored.is_some();
+        let assigned = || {
+            let spec = &container.task.as_ref()?.spec;
+            Some(EffectiveSpec::new(
+                spec.container.clone(),
+                &spec.resources,
+                spec.log_driver.clone(),
+            ))
+        };
+        let EffectiveSpec { mut config, host, mounts, .. } =
+            stored.or_else(assigned).unwrap_or_default();
+        if config.hostname.is_empty() {
+            config.hostname = id.chars().take(12).collect();
+        }
+        Self {
+            id,
+            name: task_name(&container),
+            created: state.finished_at.or(state.started_at).unwrap_or_else(now),
+            image: container.task.as_ref().and_then(|task| task.image),
+            config,
+            host,
+            mounts: mounts::of_task(state.run, &mounts),
+            state,
+            is_merged,
+            kind: Kind::Task(Box::new(container)),
+        }
+    }
+
+    /// The supervisor's ID of the container, if it runs and is not paused.
     pub(crate) fn running(&self) -> Result<ContainerId, ControlError> {
-        let id = self.id();
-        if matches!(self, Self::Own(container) if container.state.is_paused) {
+        let id = &self.id;
+        if self.state.is_paused {
             let reason = format!("Container {id} is paused, unpause the container before exec");
             return Err(ControlError::Conflict(reason));
         }
         self.run().ok_or_else(|| ControlError::Conflict(format!("container {id} is not running")))
     }
 
-    /// The keeper's name for what runs in it, paused or not; `None` if nothing does.
-    pub(crate) fn run(&self) -> Option<ContainerId> {
-        match self {
-            Self::Own(container) => container.is_running().then_some(container.state.run),
-            Self::Task(task) => match task.status.state {
-                ContainerState::Running { .. } => Some(task.id.into()),
-                _ => None,
-            },
-        }
+    /// The supervisor's ID of the container, if it has a process.
+    pub(super) fn run(&self) -> Option<ContainerId> {
+        (self.state.phase == Phase::Running && self.state.pid != 0).then_some(self.state.run)
     }
 
-    /// Its name.
-    pub(crate) fn name(&self) -> String {
-        match self {
-            Self::Own(container) => container.name.clone(),
-            Self::Task(container) => container.task.as_ref().map_or_else(String::new, |task| {
-                format!("{}.{}", name_in_service(&task.service_name, task.slot), task.id)
-            }),
+    /// The container's `/`, with its volumes.
+    pub(super) async fn root(&self, control: &Control) -> Result<ContainerRoot, ControlError> {
+        if let Kind::Standalone(container) = &self.kind {
+            return Ok(control.engine.root(container.id).await?);
         }
+        control
+            .containers
+            .root(self.state.run)
+            .await
+            .map_err(|error| ControlError::internal(&error))
     }
 
-    /// Its id, whole.
-    pub(crate) fn id(&self) -> String {
-        match self {
-            Self::Own(container) => container.id.to_string(),
-            Self::Task(task) => task.id.to_string(),
+    /// The mount point of its root file system, without its volumes.
+    pub(super) async fn rootfs(&self, control: &Control) -> Result<PathBuf, ControlError> {
+        if let Kind::Standalone(container) = &self.kind {
+            return Ok(control.engine.rootfs(container.id).await?);
         }
+        control
+            .containers
+            .rootfs(self.state.run)
+            .await
+            .map_err(|error| ControlError::internal(&error))
     }
 
-    /// What it sees as `/`, with its volumes.
-    pub(crate) async fn root(&self, control: &Control) -> Result<ContainerRoot, ControlError> {
-        match self {
-            Self::Own(container) => Ok(control.engine.root(container.id).await?),
-            Self::Task(task) => {
-                let root = control.containers.root(task.id.into()).await;
-                root.map_err(|error| ControlError::internal(&error))
-            }
-        }
-    }
-
-    /// Where its root file system is mounted, without its volumes.
-    pub(crate) async fn rootfs(&self, control: &Control) -> Result<PathBuf, ControlError> {
-        match self {
-            Self::Own(container) => Ok(control.engine.rootfs(container.id).await?),
-            Self::Task(task) => {
-                let rootfs = control.containers.rootfs(task.id.into()).await;
-                rootfs.map_err(|error| ControlError::internal(&error))
-            }
-        }
-    }
-
-    /// What the image store calls its root file system: the folder that this is mounted in.
-    pub(crate) async fn rootfs_name(&self, control: &Control) -> Result<String, ControlError> {
+    /// The name of its root file system in the image store.
+    pub(super) async fn rootfs_name(&self, control: &Control) -> Result<String, ControlError> {
         let rootfs = self.rootfs(control).await?;
-        let folder = rootfs.parent().and_then(Path::file_name).unwrap_or_default();
-        Ok(folder.to_string_lossy().into_owned())
+        let directory = rootfs.parent().and_then(Path::file_name).unwrap_or_default();
+        Ok(directory.to_string_lossy().into_owned())
     }
 
-    /// Its configuration, including the image's defaults.
-    pub(crate) fn config(&self, control: &Control) -> Result<Config, ControlError> {
-        match self {
-            Self::Own(container) => Ok(container.config.clone()),
-            Self::Task(task) => {
-                let spec = EffectiveSpec::load(control.engine.keeper().layout(), task.id.into());
-                let reason =
-                    || format!("the configuration of container {} is unavailable", task.id);
-                spec.map(|spec| spec.config).ok_or_else(|| ControlError::Conflict(reason()))
-            }
-        }
-    }
-
-    /// The user and the group that its program begins as.
-    pub(crate) async fn user(&self, control: &Control) -> Result<(u32, u32), ControlError> {
-        let user = identity(&self.rootfs(control).await?, &self.config(control)?.user);
+    /// The user and group that its process starts as.
+    pub(super) async fn user(&self, control: &Control) -> Result<(u32, u32), ControlError> {
+        let user = identity(&self.rootfs(control).await?, &self.config.user);
         user.map_err(|error| ControlError::BadRequest(error.to_string()))
     }
+}
+
+fn task_name(container: &LocalContainer) -> String {
+    container.task.as_ref().map_or_else(String::new, |task| {
+        format!("{}.{}", name_in_service(&task.service_name, task.slot), task.id)
+    })
+}
+
+pub(super) fn task_state(container: &LocalContainer) -> State {
+    let mut state = State::default();
+    (state.run, state.phase) = (container.id.into(), Phase::Running);
+    match &container.status.state {
+        ContainerState::Starting => {}
+        ContainerState::Running { pid, since } => {
+            (state.pid, state.started_at) = (*pid, Some(*since))
+        }
+        ContainerState::Exited(exit) => {
+            (state.phase, state.exit_code) = (Phase::Exited, exit.code);
+            (state.started_at, state.finished_at) = (Some(exit.started_at), Some(exit.at));
+            state.is_out_of_memory = exit.is_out_of_memory;
+        }
+        ContainerState::NotStarted { reason, at } => {
+            (state.phase, state.exit_code) = (Phase::Exited, 127);
+            (state.error, state.finished_at) = (reason.clone(), Some(*at));
+        }
+    }
+    state
 }

@@ -2,9 +2,12 @@ use std::collections::BTreeSet;
 
 use bramble_agent::LocalContainer;
 use bramble_cluster::{NetworkId, TaskId, Timestamp};
+use bramble_containers::anonymous_name;
+use bramble_images::ImageConfig;
+use bramble_workload::EffectiveSpec;
 use serde_json::json;
 
-use super::listed::Listed;
+use super::{listed::Listed, subject::Subject};
 use crate::fixture::{
     FakeBoard, World,
     containers::{ended, running},
@@ -35,23 +38,40 @@ async fn containers_are_those_of_the_board() {
     assert_eq!((&info["ContainersRunning"], &info["ContainersStopped"]), (&json!(1), &json!(1)));
 }
 
-#[test]
-fn a_container_says_for_how_long_it_is_what_it_is() {
+#[tokio::test]
+async fn a_container_says_for_how_long_it_is_what_it_is() {
+    let control = World::new(1).control(1);
     let status = |container: LocalContainer, now| {
-        Listed::of_task(&Default::default(), container).to_json(Timestamp::from_millis(now))["Status"].clone()
+        let subject = Subject::task(control.engine.keeper().layout(), container);
+        Listed::new(&control, &subject).to_json(Timestamp::from_millis(now))["Status"].clone()
     };
     assert_eq!(status(running(), 15_000), "Up 5 seconds");
     assert_eq!(status(running(), 5_000), "Up Less than a second", "clocks may jump");
     assert_eq!(status(ended(), 100_000), "Exited (3) About a minute ago");
 }
 
-#[test]
-fn a_task_shows_the_ports_that_its_image_names_while_it_runs() {
-    let ports = |container: LocalContainer| {
-        let exposed = BTreeSet::from(["80/tcp".to_owned()]);
-        let listed = Listed::of_task(&Default::default(), container).exposing(&exposed);
-        listed.to_json(Timestamp::from_millis(15_000))["Ports"].clone()
+#[tokio::test]
+async fn a_task_shows_its_effective_spec() {
+    let world = World::new(1);
+    world.add_board(1, FakeBoard { containers: vec![running(), ended()], ..FakeBoard::new(1) });
+    let (node, control) = (world.board(1), world.control(1));
+    let image = ImageConfig {
+        env: vec!["A=image".to_owned()],
+        exposed_ports: BTreeSet::from(["80/tcp".to_owned()]),
+        volumes: BTreeSet::from(["/data".to_owned()]),
+        ..ImageConfig::default()
     };
-    assert_eq!(ports(running()), json!([{"PrivatePort": 80, "Type": "tcp"}]));
-    assert_eq!(ports(ended()), json!([]));
+    let spec = EffectiveSpec::default().with_image(image).unwrap();
+    let layout = control.engine.keeper().layout();
+    for id in [running().status.id, ended().status.id] {
+        std::fs::create_dir_all(layout.bundle(id)).unwrap();
+        spec.save(layout, id).unwrap();
+    }
+    let listed = node.get("/containers/json?all=1").await.json();
+    assert_eq!((&listed[0]["State"], &listed[0]["Ports"]), (&json!("exited"), &json!([])));
+    assert_eq!(listed[1]["Ports"], json!([{"PrivatePort": 80, "Type": "tcp"}]));
+    let shown = node.get(&format!("/containers/{}/json", running().id)).await.json();
+    assert_eq!(shown["Config"]["Env"], json!(["A=image"]));
+    assert_eq!(shown["Config"]["Labels"]["com.docker.swarm.service.name"], "web");
+    assert_eq!(shown["Mounts"][0]["Name"], anonymous_name(running().status.id, 0));
 }
