@@ -1,25 +1,15 @@
-//! The Docker Engine API of a board, and Bramble's own endpoints beside it.
+//! The Docker Engine API of a node, and Bramble's own endpoints.
 //!
-//! This crate owns the HTTP door of a board: its paths, its JSON, its status codes and its words. It
-//! keeps no state and decides nothing about services and nodes: a request becomes a look at the
-//! replicated state or a command for it.
-//!
-//! # Terms
-//! - **board**: what the API runs on ([`Board`]): its images, containers and logs. What is about
-//!   these is answered by the board that was asked.
-//! - **cluster**: what all boards share ([`Cluster`]). What is about it is answered by the leader,
-//!   whichever board was asked; the board passes the request on (`leader`).
-//! - **noun**: a file that says which paths it has (`routes`), what answers them, and, in its `json`,
-//!   how Docker writes it. Nowhere else do Docker's vocabulary and the cluster's meet.
+//! This crate owns the paths, parameters, status codes and connections. Each resource has a module
+//! whose `routes` function declares its paths; handlers call `bramble_control`.
 //!
 //! # Invariants
-//! - What a request asks for and Bramble cannot do is refused or named in a warning, never dropped.
-//! - Every route says who answers it and whether it changes anything; every request passes `admit`,
-//!   which refuses changes to an access that may only read. Boards and who sits at one may do all.
-//! - A request is passed on once. Changes are never sent twice.
-//! - Without a leader, what a manager answers from its own state says how old that is
-//!   (`Bramble-State-Age`, in seconds); changes fail and say how many managers are missing.
-//! - Bodies are bounded: JSON by [`JSON_BYTES`], archives by the image store's limits.
+//! - Every route declares which node answers it and whether it changes anything. Every request
+//!   passes `admit`, which refuses changes from read-only credentials. Other nodes and local users
+//!   have full access.
+//! - Without a leader, a manager's response carries the age of its state in seconds
+//!   (`Bramble-State-Age`). Changes fail and report how many managers are missing.
+//! - Bodies are bounded: JSON at 2 MiB, archives by the image store's limits.
 
 #![forbid(unsafe_code)]
 
