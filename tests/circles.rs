@@ -36,11 +36,11 @@ fn no_file_imports_one_that_imports_it() {
     assert!(circles.is_empty(), "these files import each other: {circles:#?}");
 }
 
-/// Handlers import the state in `api.rs`, so it must import none of them. Neither exemption applies.
+/// Operations import the state in `context.rs`, so it must import none of them. Neither exemption applies.
 #[test]
-fn no_import_cycle_passes_through_api_rs() {
-    let files = read_files(&root().join("firmware/api/src"), false);
-    assert_eq!(cycle_through(&files, "api"), None);
+fn no_import_cycle_passes_through_the_context() {
+    let files = read_files(&root().join("firmware/control/src"), false);
+    assert_eq!(cycle_through(&files, "context"), None);
 }
 
 #[test]

@@ -26,8 +26,8 @@ use bramble_cluster::{
 };
 use bramble_containers::{Keeper, Layout};
 use bramble_control::{
-    Control, admin::verifier::PasswordVerifier, cluster::Cluster, exec::record::Execs,
-    live::viewers::Live,
+    Control, cluster::Cluster, exec::record::Execs, live_view::viewers::Live,
+    password::PasswordVerifier,
 };
 use bramble_engine::{Engine, LookAround, Networks, Options, Surroundings};
 use bramble_images::{ImageStore, ImageStoreOptions};
@@ -278,7 +278,7 @@ impl World {
                 let (worker, manager) = (tokens.worker.to_string(), tokens.manager.to_string());
                 JoinTokens { worker, manager }
             }),
-            pool: bramble_control::peer::Pool::default(),
+            pool: bramble_control::pool::Pool::default(),
             feed: bramble_control::events::feed::Feed::default(),
             service_cache: Arc::default(),
             transfers: watch::Sender::default(),

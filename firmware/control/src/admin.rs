@@ -2,16 +2,12 @@
 //!
 //! The leader checks the password, so failed login attempts are counted in one place.
 
-pub mod attempts;
-mod password;
-pub mod verifier;
-
 use bramble_api_types::access::{Bundle, NewAccess};
 use bramble_cluster::Command;
 use hyper::Method;
 use serde::{Deserialize, Serialize};
 
-use crate::{Control, ControlError, credentials, leader, peer::Call};
+use crate::{Control, ControlError, credentials, leader, password::hash, peer::Call};
 
 /// The default validity of credentials that are issued for the password, in days.
 const VALIDITY_DAYS: u32 = 365;
@@ -55,7 +51,7 @@ pub async fn status(control: &Control) -> Result<PasswordStatus, ControlError> {
 /// Sets the password that the first visitor chose.
 pub async fn choose_password(control: &Control, attempt: Attempt) -> Result<(), ControlError> {
     leader::run_unlocked(control, Call::post("/bramble/owner/password", &attempt), async {
-        password::check(&attempt.password)?;
+        hash::check(&attempt.password)?;
         if !control.cluster.state().is_first_visit((control.cluster.now)()) {
             let message = "the password can no longer be set on this page";
             return Err(ControlError::Conflict(message.to_owned()));
@@ -79,21 +75,21 @@ pub async fn set_password(control: &Control, text: &str) -> Result<String, Contr
 async fn store_password(control: &Control, text: String) -> Result<String, ControlError> {
     let state = control.cluster.state();
     let known = state.owner_password();
-    let password = match (password::from_text(&text), known) {
+    let password = match (hash::from_text(&text), known) {
         // A hash in the file is older than the cluster's password.
         (Some(_), Some(_)) => return Ok(text),
         (Some(password), None) => password,
         (None, _) => {
-            password::check(&text)?;
+            hash::check(&text)?;
             if let Some(known) = known
                 && control.passwords.is_right(known, text.clone()).await?
             {
-                return Ok(password::to_text(known));
+                return Ok(hash::to_text(known));
             }
             control.passwords.hash(text).await?
         }
     };
-    let text = password::to_text(&password);
+    let text = hash::to_text(&password);
     control.cluster.change(Command::SetOwnerPassword { password, is_visitors: false }).await?;
     tracing::info!("the admin password was set from bramble.toml");
     Ok(text)

@@ -11,7 +11,7 @@ use bramble_manager::{Dial, Leadership, Manager, consensus::ProposeError, why::D
 use futures_util::future::BoxFuture;
 use tokio::sync::{Mutex, watch};
 
-use crate::{ControlError, events::feed::Feed, peer::Pool, services::cache::ServiceCache};
+use crate::{ControlError, events::feed::Feed, pool::Pool, service_cache::ServiceCache};
 
 /// Returns the sensor readings by node. Only the leader has them.
 pub type ReadVitals = Arc<dyn Fn() -> BTreeMap<NodeId, Vitals> + Send + Sync>;

@@ -8,13 +8,13 @@ use bramble_images::ImageStore;
 use bramble_storage::backup::BackupState;
 
 use crate::{
-    admin::verifier::PasswordVerifier,
     cluster::Cluster,
     exec::record::Execs,
-    live::viewers::Live,
+    live_view::viewers::Live,
     local_node::{Containers, LocalNode},
     membership::Membership,
     operating_system::OperatingSystem,
+    password::PasswordVerifier,
 };
 
 /// The cluster and the local node.

@@ -25,6 +25,7 @@ pub mod filters;
 pub mod images;
 pub mod leader;
 pub mod live;
+pub mod live_view;
 pub mod local_node;
 pub mod lookup;
 pub mod membership;
@@ -33,12 +34,16 @@ pub mod nodes;
 pub mod operating_system;
 pub mod os;
 pub mod os_rollout;
+pub mod password;
 pub mod peer;
+pub mod pool;
 pub mod random;
+pub mod service_cache;
 pub mod services;
 pub mod swarm;
 pub mod volume_survey;
 
+mod call;
 mod context;
 mod error;
 

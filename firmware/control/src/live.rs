@@ -3,8 +3,6 @@
 //! One task renders the view for all viewers, and none runs while there is no viewer.
 
 mod snapshot;
-mod view;
-pub mod viewers;
 
 use std::{sync::Arc, time::Duration};
 
@@ -14,8 +12,8 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use self::{snapshot::render, view::View};
-use crate::Control;
+use self::snapshot::render;
+use crate::{Control, live_view::View};
 
 /// The minimum time between two snapshots.
 const MIN_INTERVAL: Duration = Duration::from_millis(100);

@@ -1,8 +1,5 @@
 //! Requests to the APIs of other nodes.
 
-mod call;
-mod pool;
-
 use std::{collections::BTreeSet, pin::pin, time::Duration};
 
 use bramble_cluster::NodeId;
@@ -19,10 +16,7 @@ use tokio::time::timeout;
 
 use crate::{Control, ControlError, lookup};
 
-pub use self::{
-    call::{Body, BodyError, Call, full_body, stream_body},
-    pool::Pool,
-};
+pub use crate::call::{Body, BodyError, Call, full_body, stream_body};
 
 /// Names the node that forwarded a request. Such a request is not forwarded again.
 pub const FORWARDED: HeaderName = HeaderName::from_static("bramble-forwarded-by");

@@ -1,6 +1,5 @@
 //! Services.
 
-pub mod cache;
 pub mod data;
 mod request;
 

@@ -2,6 +2,7 @@
 //!
 //! It keeps no sessions and sets no cookies. A browser that signs in gets its own client credentials
 //! and sends their token with each request. Every download requires the password again.
+//! Apart from the API proxy that browsers use, it calls `bramble_control` directly.
 
 #![forbid(unsafe_code)]
 
@@ -26,9 +27,11 @@ use bramble_api::Client;
 use bramble_api_types::access::Bundle;
 use bramble_control::{
     Control, ControlError,
-    admin::{self, Attempt, attempts::AttemptCounter},
+    admin::{self, Attempt},
     filters::Filters,
-    nodes, services,
+    nodes,
+    password::attempts::AttemptCounter,
+    services,
 };
 
 pub use self::certificate::{DashboardCertificate, DashboardCertificateError};

@@ -21,8 +21,8 @@ use bramble_cluster::{NodeDescription, Timestamp, chain};
 use bramble_config::Config;
 use bramble_containers::Keeper;
 use bramble_control::{
-    Control, admin::verifier::PasswordVerifier, cluster::Cluster, exec::record::Execs,
-    live::viewers::Live, operating_system::Power, os_rollout,
+    Control, cluster::Cluster, exec::record::Execs, live_view::viewers::Live,
+    operating_system::Power, os_rollout, password::PasswordVerifier,
 };
 use bramble_dashboard::DashboardCertificate;
 use bramble_engine::{Engine, LookAround, Networks, Options as EngineOptions, Surroundings};

@@ -10,9 +10,9 @@ use bramble_api_types::{
 use bramble_cluster::{ClusterState, Node, NodeId, PROBLEMS_LABEL, Service, Slot, Task, TaskCause};
 use serde::Serialize;
 
-use super::view::View;
 use crate::{
     Control,
+    live_view::View,
     nodes::{self, readings},
 };
 

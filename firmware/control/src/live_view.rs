@@ -1,5 +1,7 @@
 //! A snapshot of the live view, and its difference from an earlier one.
 
+pub mod viewers;
+
 use std::{collections::BTreeMap, sync::Arc};
 
 use serde_json::json;
@@ -9,7 +11,7 @@ use serde_json::json;
 pub struct View {
     /// The cluster's time, in milliseconds.
     pub at: u64,
-    pub(super) objects: BTreeMap<String, Arc<str>>,
+    pub(crate) objects: BTreeMap<String, Arc<str>>,
 }
 
 impl View {

@@ -18,7 +18,7 @@ const LENGTH_MAX: usize = 256;
 const PREFIX: &str = "pbkdf2-sha256";
 
 /// Whether a text may be a password.
-pub(super) fn check(password: &str) -> Result<(), InvalidField> {
+pub(crate) fn check(password: &str) -> Result<(), InvalidField> {
     let invalid = |reason: String| Err(InvalidField::new("password", reason));
     if password.len() > LENGTH_MAX {
         return invalid(format!("must be at most {LENGTH_MAX} bytes"));
@@ -30,14 +30,14 @@ pub(super) fn check(password: &str) -> Result<(), InvalidField> {
 }
 
 /// Hashes a password, on a thread for work that takes long.
-pub(super) async fn hash(password: String) -> Result<PasswordHash, ControlError> {
+pub(crate) async fn hash(password: String) -> Result<PasswordHash, ControlError> {
     let salt = random()?;
     let hashed = bramble_threads::spawn_blocking(move || hash_with(&password, salt, ROUNDS)).await;
     hashed.map_err(|error| ControlError::internal(&error))
 }
 
 /// Whether a password is the one that was hashed; takes as long.
-pub(super) async fn is_right(
+pub(crate) async fn is_right(
     expected: &PasswordHash,
     password: String,
 ) -> Result<bool, ControlError> {

@@ -17,7 +17,7 @@ use hyper::{
 use hyper_util::rt::TokioIo;
 use tokio::time::timeout;
 
-use super::call::{Body, full_body};
+use crate::call::{Body, full_body};
 
 /// The maximum number of idle connections. The peer closes them after some minutes.
 const IDLE: usize = 4;
@@ -33,7 +33,7 @@ pub struct Pool(Arc<Mutex<Idle>>);
 impl Pool {
     /// A connection that is known to work. A change sent on a dead one could not be retried, because
     /// its outcome would be unknown.
-    pub(super) async fn take(&self, node: NodeId, dial: &Dial) -> io::Result<SendRequest<Body>> {
+    pub(crate) async fn take(&self, node: NodeId, dial: &Dial) -> io::Result<SendRequest<Body>> {
         if let Ok(Some(sender)) = timeout(PING, self.kept(node)).await {
             return Ok(sender);
         }
@@ -45,7 +45,7 @@ impl Pool {
     }
 
     /// Returns a connection to the pool once its response has been read.
-    pub(super) fn give_back(&self, node: NodeId, mut sender: SendRequest<Body>) {
+    pub(crate) fn give_back(&self, node: NodeId, mut sender: SendRequest<Body>) {
         let pool = self.clone();
         bramble_threads::spawn(async move {
             if sender.ready().await.is_ok() {

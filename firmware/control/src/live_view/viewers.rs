@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use tokio::{sync::watch, task::JoinHandle};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::view::View;
+use super::View;
 
 /// The shared live view.
 #[derive(Debug, Default)]
@@ -14,7 +14,7 @@ pub struct Live(Mutex<Weak<Viewing>>);
 /// Rendering continues while a viewer holds this.
 #[derive(Debug)]
 pub struct Viewing {
-    pub(super) views: watch::Receiver<Arc<View>>,
+    pub(crate) views: watch::Receiver<Arc<View>>,
     _task: AbortOnDropHandle<()>,
 }
 

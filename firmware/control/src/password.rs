@@ -1,9 +1,12 @@
 //! Checks the admin password, with a rate limit.
 
+pub mod attempts;
+pub(crate) mod hash;
+
 use bramble_cluster::PasswordHash;
 use hyper::StatusCode;
 
-use super::{attempts::AttemptCounter, password};
+use self::attempts::AttemptCounter;
 use crate::ControlError;
 
 /// Hashes and checks passwords.
@@ -18,7 +21,7 @@ impl PasswordVerifier {
     /// Hashes a password.
     pub async fn hash(&self, password: String) -> Result<PasswordHash, ControlError> {
         let _turn = self.hashing.lock().await;
-        password::hash(password).await
+        hash::hash(password).await
     }
 
     /// Compares a password with a hash, without a rate limit.
@@ -28,14 +31,14 @@ impl PasswordVerifier {
         password: String,
     ) -> Result<bool, ControlError> {
         let _turn = self.hashing.lock().await;
-        password::is_right(expected, password).await
+        hash::is_right(expected, password).await
     }
 
     /// Checks a login attempt.
     ///
     /// # Errors
     /// If the password is incorrect, or the client has failed too often.
-    pub(super) async fn verify(
+    pub(crate) async fn verify(
         &self,
         expected: &PasswordHash,
         password: String,
