@@ -57,7 +57,9 @@ fn an_empty_entrypoint_clears_the_images() {
     for container in [task.as_str(), "own"] {
         lab.docker(1, &["commit", container, "copy"]);
         let image = config(&lab, "copy");
-        assert_eq!((&image["Entrypoint"], &image["Cmd"]), (&json!([]), &json!(command)));
+        // Both `null` and `[]` mean that there is none.
+        assert!(image["Entrypoint"].as_array().is_none_or(Vec::is_empty), "{image}");
+        assert_eq!(image["Cmd"], json!(command));
     }
 }
 
