@@ -36,6 +36,25 @@ pub struct ImageSummary {
     pub holders: Vec<String>,
 }
 
+/// One effect of removing an image.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ImageDeleted {
+    /// This tag was removed.
+    Untagged(String),
+    /// The image with this ID was removed.
+    Deleted(String),
+}
+
+/// The response to `POST /images/prune`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ImagesPruned {
+    /// `null` if nothing was removed, as in Docker.
+    pub images_deleted: Option<Vec<ImageDeleted>>,
+    /// The bytes freed on all nodes.
+    pub space_reclaimed: u64,
+}
+
 impl ImageSummary {
     /// One that the cluster knows, with the boards that hold it; when it was built is not known.
     pub fn from_cluster(image: &ClusterImage) -> Self {

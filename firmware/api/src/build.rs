@@ -22,6 +22,7 @@ use bramble_cluster::{ImageName, Timestamp, chain};
 use bramble_control::{
     Control, ControlError,
     filters::{Filters, moment},
+    images,
 };
 use futures_util::{TryStreamExt, stream};
 use serde_json::{Value, json};
@@ -31,7 +32,7 @@ use tokio_util::io::StreamReader;
 use self::request::Asked;
 use crate::{
     error::ApiError,
-    images::{bring, credentials::Logins},
+    images::credentials,
     parameters::{Parameters, parameter},
     routes::{Answerer, Routes},
 };
@@ -69,7 +70,7 @@ async fn build(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let find = bring::for_build(Arc::clone(&control), Logins::of_request(&headers));
+    let find = images::for_build(Arc::clone(&control), credentials::logins(&headers));
     let asked = match request::read(query.as_deref().unwrap_or_default()) {
         Ok(asked) => asked,
         Err(error) => {

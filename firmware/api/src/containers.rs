@@ -34,7 +34,6 @@ use self::{
 };
 use crate::{
     error::ApiError,
-    images::held::OF_TASK,
     parameters::{Parameters, flag, parameter},
     routes::{Answerer, Routes},
 };
@@ -123,7 +122,7 @@ pub(crate) async fn disk_usage(control: &Control) -> Vec<Value> {
 async fn measure(control: &Control, containers: &mut [Listed]) {
     let usage = control.images.usage().await;
     for container in containers {
-        let name = if container.is_task { OF_TASK } else { "" };
+        let name = if container.is_task { bramble_workload::TASK_ROOTFS } else { "" };
         let written = control.images.written(&format!("{name}{}", container.id)).await;
         let image = container.image_id.parse().map_or(0, |image| usage.of(image));
         container.sizes = Some((written, written + image));

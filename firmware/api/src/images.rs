@@ -1,49 +1,47 @@
-//! `/images`: the images of the cluster, and `/distribution`: what their names mean.
+//! `/images`, `/distribution` and `/system/df`.
 //!
-//! What any board has can be used on every board, so images are shown and changed as the cluster's: a
-//! list is the same wherever it is asked for, and what is removed is removed everywhere. `?node=` asks
-//! for one board's. What they take is about a board's disk, so `/system/df` tells of one.
+//! Image routes cover the whole cluster unless `?node=` names one node. `/system/df` always covers
+//! one node.
 
-pub(crate) mod bring;
-mod create;
 pub(crate) mod credentials;
-pub(crate) mod declared_volumes;
-pub(crate) mod held;
 mod history;
 mod import;
 mod inspect;
-mod known;
+mod layer_progress;
 mod load;
+mod pull;
 mod push;
-mod removal;
-mod save;
-mod search;
-mod selection;
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use axum::{
     Json,
+    body::Body,
     extract::{Path, RawQuery, State},
-    http::{HeaderMap, StatusCode},
+    http::{HeaderMap, StatusCode, header},
     response::{IntoResponse, Response},
     routing::{delete, get, post},
 };
-use bramble_api_types::image::ImageSummary;
+use bramble_api_types::image::{ImageDeleted, ImageSummary, ImagesPruned};
 use bramble_cluster::{ImageName, chain};
 use bramble_control::{
     Control, ControlError,
-    images::resolve::{self, Meaning},
+    filters::Filters,
+    images::{
+        NODE_ROUTE,
+        catalog::{self, CatalogImage, Scope},
+        edit::{self, Edit},
+        inventory::{self, LocalImage},
+        removal::{self, NEEDED_ROUTE},
+        resolve::{self, Resolved},
+        save::{self, Archive},
+        selection::{self, FILTERS},
+    },
 };
-use bramble_images::ConfigError;
 use serde_json::{Value, json};
 
-use self::{
-    known::{HELD, KnownImage, find, known},
-    removal::{NEEDED, Order},
-    selection::Selection,
-};
 use crate::{
+    body::JsonBody,
     containers,
     error::ApiError,
     parameters::{Parameters, every, flag, parameter, without_suffix},
@@ -56,53 +54,75 @@ pub(crate) fn routes() -> Routes {
         .read("/images/json", get(list))
         .change("/auth", post(credentials::log_in))
         .change("/images/create", post(import::create))
-        .read("/images/get", get(save::several))
-        .read("/images/search", get(search::search))
+        .read("/images/get", get(save_several))
+        .read("/images/search", get(search))
         .change("/images/load", post(load::load))
-        .change("/images/prune", post(removal::prune))
-        // Names hold slashes: what follows them cannot be told by axum.
-        .read("/images/{*path}", get(look))
-        .change("/images/{*path}", post(act))
-        .change("/images/{*path}", delete(removal::remove))
+        .change("/images/prune", post(prune))
+        // Names contain slashes, so axum cannot route on what follows them.
+        .read("/images/{*path}", get(read))
+        .change("/images/{*path}", post(change))
+        .change("/images/{*path}", delete(remove))
         .read("/system/df", get(disk_usage))
-        .read(HELD, get(held::tell))
-        .change(HELD, post(removal::obey))
-        .read("/bramble/images/archive", get(save::for_others))
-        .read("/bramble/images/{digest}/config", get(config))
+        .read(NODE_ROUTE, get(list_local))
+        .change(NODE_ROUTE, post(edit_local))
+        .read("/bramble/images/archive", get(save_local))
+        .read("/bramble/images/{digest}/config", get(local_config))
         .and_by(Answerer::Leader)
-        .read(NEEDED, get(removal::needed))
+        .read(NEEDED_ROUTE, get(needed))
         .and_by(Answerer::LeaderIfAny)
         .read("/distribution/{*path}", get(distribution))
+}
+
+/// A request with `?node=` has already been routed to that node.
+fn scope(parameters: &Parameters) -> Scope {
+    if parameter(parameters, "node").is_some() { Scope::Node } else { Scope::Cluster }
+}
+
+fn filters(parameters: &Parameters) -> Result<Filters, ControlError> {
+    Filters::parse(parameter(parameters, "filters"), &FILTERS)
+}
+
+fn tar(archive: Archive) -> Response {
+    ([(header::CONTENT_TYPE, "application/x-tar")], Body::from_stream(archive)).into_response()
 }
 
 async fn list(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<Vec<ImageSummary>>, ApiError> {
-    let images = known(&control, &parameters).await;
-    let (map, now) = (control.node.network_map(), (control.cluster.now)());
-    let selection = Selection::parse(&parameters, &images, &map, now)?;
-    let is_shared_wanted = flag(&parameters, "shared-size");
-    let meant = images.iter().filter(|image| selection.admits(image));
-    let mut images: Vec<_> = meant.map(|image| inspect::summary(image, is_shared_wanted)).collect();
-    for image in &mut images {
-        selection.keep_meant(&mut image.repo_tags);
-        selection.keep_meant(&mut image.repo_digests);
-    }
-    images.sort_by_key(|image| std::cmp::Reverse(image.created));
-    Ok(Json(images))
+    let (filters, has_shared_size) = (filters(&parameters)?, flag(&parameters, "shared-size"));
+    Ok(Json(selection::list(&control, scope(&parameters), filters, has_shared_size).await?))
+}
+
+async fn search(
+    State(control): State<Arc<Control>>,
+    parameters: Parameters,
+) -> Result<Json<Vec<Value>>, ApiError> {
+    let term = parameter(&parameters, "term").unwrap_or_default();
+    let limit = parameter(&parameters, "limit").and_then(|limit| limit.parse().ok());
+    let repositories = catalog::search(&control, scope(&parameters), term).await?;
+    let found = |name: &String| {
+        json!({
+            "name": name,
+            "description": "an image in this cluster",
+            "star_count": 0,
+            "is_official": false,
+            "is_automated": false,
+        })
+    };
+    Ok(Json(repositories.iter().take(limit.unwrap_or(usize::MAX)).map(found).collect()))
 }
 
 /// `GET /images/{name}/json`, `…/history` and `…/get`
-async fn look(
+async fn read(
     State(control): State<Arc<Control>>,
     Path(path): Path<String>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     if let Some(name) = without_suffix(&path, "/get") {
-        return save::save(&control, &parameters, &[name.to_owned()]).await.map_err(ApiError);
+        return Ok(tar(save::save(&control, scope(&parameters), &[name.to_owned()]).await?));
     }
-    let (name, show): (_, fn(&KnownImage, &Value) -> Value) =
+    let (name, show): (_, fn(&CatalogImage, &Value) -> Value) =
         match (without_suffix(&path, "/json"), without_suffix(&path, "/history")) {
             (Some(name), _) => (name, inspect::inspect),
             (_, Some(name)) => (name, history::history),
@@ -110,36 +130,21 @@ async fn look(
                 return Err(ControlError::Missing(format!("page not found: /images/{path}")).into());
             }
         };
-    let images = known(&control, &parameters).await;
-    let image = find(&images, &control.node.network_map(), name)?;
-    Ok(Json(show(image, &image.config(&control).await?)).into_response())
-}
-
-/// `GET /bramble/images/{digest}/config`: an image's configuration, for a board that has not got it.
-async fn config(
-    State(control): State<Arc<Control>>,
-    Path(digest): Path<String>,
-) -> Result<Json<Value>, ApiError> {
-    let digest = digest.parse().map_err(|error| ControlError::BadRequest(chain(&error)))?;
-    let config = control.images.config_document(digest).await.map_err(|error| match error {
-        ConfigError::Unknown { .. } => ControlError::Missing(error.to_string()),
-        _ => ControlError::internal(&error),
-    })?;
-    serde_json::from_slice(&config)
-        .map(Json)
-        .map_err(|error| ControlError::internal(&error))
-        .map_err(ApiError)
+    let image = catalog::get(&control, scope(&parameters), name).await?;
+    let config = serde_json::from_slice(&image.config(&control).await?);
+    let config = config.map_err(|error| ControlError::internal(&error))?;
+    Ok(Json(show(&image, &config)).into_response())
 }
 
 /// `POST /images/{name}/tag` and `…/push`
-async fn act(
+async fn change(
     State(control): State<Arc<Control>>,
     Path(path): Path<String>,
     parameters: Parameters,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     if let Some(name) = without_suffix(&path, "/push") {
-        return push::push(control, name, &parameters, headers).await.map_err(ApiError);
+        return Ok(push::push(control, scope(&parameters), name, &parameters, headers).await?);
     }
     let Some(name) = without_suffix(&path, "/tag") else {
         let advice = "use `docker load` or `bramble image load` to add images";
@@ -147,26 +152,77 @@ async fn act(
         return Err(ControlError::Unsupported(message).into());
     };
     let repository = parameter(&parameters, "repo").unwrap_or_default();
-    // Without a tag of its own, the repository may name one: `redis:7`.
+    // Without a `tag` parameter, `repo` may include the tag: `redis:7`.
     let new: Result<ImageName, _> = match parameter(&parameters, "tag") {
         None | Some("") => repository.parse(),
         Some(tag) => format!("{repository}:{tag}").parse(),
     };
     let new = new.map_err(|error| ControlError::BadRequest(chain(&error)))?;
-    if new.digest().is_some() {
-        let message = "refusing to create a tag with a digest reference";
-        return Err(ControlError::BadRequest(message.to_owned()).into());
-    }
-    let images = known(&control, &parameters).await;
-    let image = find(&images, &control.node.network_map(), name)?;
-    // On all boards that have it: so the name is not lost with one of them.
-    let (digest, tag) = (image.image.digest.clone(), Some(new.full()));
-    removal::carry_out(&control, image, &Order { digest, tag, ..Order::default() }).await?;
+    edit::tag(&control, scope(&parameters), name, &new).await?;
     Ok(StatusCode::CREATED.into_response())
 }
 
-/// `GET /system/df`: what is on this board's disk, or on that of the one that the request names. `?type=`
-/// asks for a part of it.
+/// Images have no parents, so `noprune` has no effect.
+async fn remove(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+    parameters: Parameters,
+) -> Result<Json<Vec<ImageDeleted>>, ApiError> {
+    let is_forced = flag(&parameters, "force");
+    Ok(Json(removal::remove(&control, scope(&parameters), &name, is_forced).await?))
+}
+
+async fn prune(
+    State(control): State<Arc<Control>>,
+    parameters: Parameters,
+) -> Result<Json<ImagesPruned>, ApiError> {
+    Ok(Json(removal::prune(&control, scope(&parameters), filters(&parameters)?).await?))
+}
+
+/// `GET /images/get?names=a&names=b`
+async fn save_several(
+    State(control): State<Arc<Control>>,
+    RawQuery(query): RawQuery,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let names = every(&query.unwrap_or_default(), "names");
+    Ok(tar(save::save(&control, scope(&parameters), &names).await?))
+}
+
+async fn list_local(State(control): State<Arc<Control>>) -> Json<Vec<LocalImage>> {
+    Json(inventory::list(&control).await)
+}
+
+async fn edit_local(
+    State(control): State<Arc<Control>>,
+    JsonBody(edit): JsonBody<Edit>,
+) -> Result<Json<u64>, ApiError> {
+    Ok(Json(edit::apply_locally(&control, &edit).await?))
+}
+
+async fn save_local(
+    State(control): State<Arc<Control>>,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let contents = serde_json::from_str(parameter(&parameters, "images").unwrap_or_default());
+    let contents = contents.map_err(|error| ControlError::BadRequest(chain(&error)))?;
+    Ok(tar(save::save_local(&control, contents)?))
+}
+
+async fn local_config(
+    State(control): State<Arc<Control>>,
+    Path(digest): Path<String>,
+) -> Result<Response, ApiError> {
+    let digest = digest.parse().map_err(|error| ControlError::BadRequest(chain(&error)))?;
+    let config = catalog::local_config(&control, digest).await?;
+    Ok(([(header::CONTENT_TYPE, "application/json")], config).into_response())
+}
+
+async fn needed(State(control): State<Arc<Control>>) -> Json<BTreeSet<String>> {
+    Json(removal::needed_by_services(&control.cluster.state()))
+}
+
+/// `GET /system/df`. `?type=` selects parts of it.
 async fn disk_usage(
     State(control): State<Arc<Control>>,
     RawQuery(query): RawQuery,
@@ -182,8 +238,8 @@ async fn disk_usage(
         "LayersSize": 0, "Images": null, "Containers": null, "Volumes": null, "BuildCache": null,
     });
     if is_wanted("image") {
-        let images = known::here(&control).await;
-        let images: Vec<_> = images.iter().map(|image| inspect::summary(image, true)).collect();
+        let images = catalog::list(&control, Scope::Node).await;
+        let images: Vec<_> = images.iter().map(|image| selection::summary(image, true)).collect();
         usage["LayersSize"] = json!(control.images.usage().await.total());
         usage["Images"] = json!(images);
     }
@@ -199,8 +255,7 @@ async fn disk_usage(
     Ok(Json(usage))
 }
 
-/// What an image's name means: Docker's client pins services to this digest, and to boards that can run
-/// it.
+/// Resolves a name. Docker's client pins a service to the digest and platforms in the response.
 async fn distribution(
     State(control): State<Arc<Control>>,
     Path(path): Path<String>,
@@ -208,8 +263,8 @@ async fn distribution(
 ) -> Result<Json<Value>, ApiError> {
     let name = without_suffix(&path, "/json")
         .ok_or_else(|| ControlError::Missing(format!("page not found: /distribution/{path}")))?;
-    let meaning = resolve::of(&control, name, credentials::of_request(&headers)).await?;
-    let Meaning { digest, size, media_type, platforms } = meaning;
+    let resolved = resolve::of(&control, name, credentials::of_request(&headers)).await?;
+    let Resolved { digest, size, media_type, platforms } = resolved;
     let platforms =
         platforms.iter().map(|it| json!({"architecture": it.architecture, "os": it.os}));
     Ok(Json(json!({

@@ -1,3 +1,27 @@
 //! Images across the cluster.
+//!
+//! Any node can use an image that another node holds, so images are listed, tagged and removed
+//! cluster-wide. These operations run on any node and need no leader, except for pruning.
 
+pub mod catalog;
+pub mod edit;
+pub mod inventory;
+pub mod load;
+pub mod logins;
+pub mod pull;
+pub mod push;
+pub mod removal;
 pub mod resolve;
+pub mod save;
+pub mod selection;
+
+mod declared_volumes;
+mod fetch;
+
+pub use self::{
+    declared_volumes::declared_volumes,
+    fetch::{bring, for_build},
+};
+
+/// The node-to-node route that lists (`GET`) and edits (`POST`) one node's images.
+pub const NODE_ROUTE: &str = "/bramble/images";

@@ -163,20 +163,35 @@ pub async fn query_one<T: DeserializeOwned>(
     response
 }
 
-/// The body of a successful response. An error response becomes an error with its status and message.
-pub async fn success<B>(response: Response<B>) -> Result<Bytes, ControlError>
+/// The unread body of a successful response. An error response becomes an error with its status and
+/// message.
+pub async fn check<B>(response: Response<B>) -> Result<B, ControlError>
 where
     B: hyper::body::Body<Error: Into<BodyError>>,
 {
     let status = response.status();
-    let body = Limited::new(response.into_body(), RESPONSE_BYTES).collect().await;
-    let body = body.map_err(|error| ControlError::internal(&*error))?.to_bytes();
     if status.is_success() {
-        return Ok(body);
+        return Ok(response.into_body());
     }
-    let message = serde_json::from_slice::<ErrorBody>(&body)
+    let message = serde_json::from_slice::<ErrorBody>(&buffer(response.into_body()).await?)
         .map_or_else(|_| format!("the node returned {status}"), |error| error.message);
     Err(ControlError::Refused { status, message })
+}
+
+/// [`check`], with the body buffered.
+pub async fn success<B>(response: Response<B>) -> Result<Bytes, ControlError>
+where
+    B: hyper::body::Body<Error: Into<BodyError>>,
+{
+    buffer(check(response).await?).await
+}
+
+async fn buffer<B>(body: B) -> Result<Bytes, ControlError>
+where
+    B: hyper::body::Body<Error: Into<BodyError>>,
+{
+    let body = Limited::new(body, RESPONSE_BYTES).collect().await;
+    Ok(body.map_err(|error| ControlError::internal(&*error))?.to_bytes())
 }
 
 /// Parses a successful response. An empty body is read as `null`.

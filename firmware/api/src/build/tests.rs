@@ -1,7 +1,8 @@
+use bramble_control::images::bring;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::{fixture::World, images::bring::bring};
+use crate::fixture::World;
 
 fn context(files: &[(&str, &str)]) -> Vec<u8> {
     let mut archive = tar::Builder::new(Vec::new());

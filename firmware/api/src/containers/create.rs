@@ -11,7 +11,7 @@ use axum::{
 use bramble_api_types::{LabelTarget, label_warnings, submitted::leftovers};
 use bramble_build::parse_platform;
 use bramble_cluster::{Platform, chain};
-use bramble_control::{Control, ControlError};
+use bramble_control::{Control, ControlError, images::bring};
 use bramble_engine::Asked;
 use bramble_workload::{Config, HostConfig, Passthrough};
 use serde_json::{Value, json};
@@ -19,7 +19,6 @@ use serde_json::{Value, json};
 use crate::{
     body::{self, read},
     error::ApiError,
-    images::bring::bring,
     parameters::{Parameters, parameter},
 };
 

@@ -1,21 +1,24 @@
-//! Who a client says to be at registries: its `X-Registry-Auth` header, all of its log-ins in
-//! `X-Registry-Config`, and `POST /auth`.
+//! Registry credentials in requests: the `X-Registry-Auth` and `X-Registry-Config` headers, and
+//! `POST /auth`.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use axum::{
     Json,
     extract::State,
-    http::{HeaderMap, HeaderName, StatusCode},
+    http::{HeaderMap, HeaderName},
 };
 use base64::{
     Engine,
     alphabet::URL_SAFE,
     engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
 };
-use bramble_cluster::{ImageName, chain};
-use bramble_control::{Control, ControlError, peer::REGISTRY_AUTH};
-use bramble_images::{Credentials, registry_of_login};
+use bramble_control::{
+    Control, ControlError,
+    images::logins::{self, Logins},
+    peer::REGISTRY_AUTH,
+};
+use bramble_images::Credentials;
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
@@ -45,25 +48,11 @@ pub(crate) fn of_request(headers: &HeaderMap) -> Option<Credentials> {
     read::<AuthConfig>(headers, &REGISTRY_AUTH)?.credentials()
 }
 
-/// Who a client is at each registry where it is logged in.
-#[derive(Debug, Default)]
-pub(crate) struct Logins(BTreeMap<String, Credentials>);
-
-impl Logins {
-    /// Those that a request carries.
-    pub(crate) fn of_request(headers: &HeaderMap) -> Self {
-        let configs: Option<BTreeMap<String, AuthConfig>> = read(headers, &REGISTRY_CONFIG);
-        let logins = configs.into_iter().flatten().filter_map(|(address, config)| {
-            Some((registry_of_login(&address).to_owned(), config.credentials()?))
-        });
-        Self(logins.collect())
-    }
-
-    /// Who the client is where an image is.
-    pub(crate) fn of(&self, image: &ImageName) -> Option<Credentials> {
-        let registry = image.repository().split('/').next().unwrap_or_default();
-        self.0.get(registry).cloned()
-    }
+/// The credentials for all registries that a build request carries.
+pub(crate) fn logins(headers: &HeaderMap) -> Logins {
+    let configs: Option<BTreeMap<String, AuthConfig>> = read(headers, &REGISTRY_CONFIG);
+    let configs = configs.into_iter().flatten();
+    Logins::new(configs.filter_map(|(address, config)| Some((address, config.credentials()?))))
 }
 
 /// Reads a header of JSON in base64, by whichever padding. What cannot be read says nothing, as with Docker:
@@ -85,20 +74,13 @@ pub(super) async fn log_in(
     let credentials = config.credentials().ok_or_else(|| {
         ControlError::BadRequest("a username and a password are required to log in".to_owned())
     })?;
-    let mut session = control.images.registries().login(&registry, credentials);
-    session.check_log_in().await.map_err(|error| {
-        let message = format!("{registry}: {}", chain(&error));
-        let is_denied = error.is_denied();
-        let status = if is_denied { StatusCode::UNAUTHORIZED } else { StatusCode::BAD_GATEWAY };
-        ControlError::Refused { status, message }
-    })?;
+    logins::check(&control, &registry, credentials).await?;
     Ok(Json(json!({"Status": "Login Succeeded", "IdentityToken": ""})))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{HeaderMap, Logins, REGISTRY_CONFIG, of_request};
-    use bramble_control::peer::REGISTRY_AUTH;
+    use super::*;
 
     #[test]
     fn credentials_are_read_with_and_without_padding() {
@@ -109,8 +91,8 @@ mod tests {
         };
         // {"username":"a","password":"ü?"}
         let text = "eyJ1c2VybmFtZSI6ImEiLCJwYXNzd29yZCI6IsO8PyJ9";
-        let known = read(text).expect("a name");
-        assert_eq!((known.username.as_str(), known.password.as_str()), ("a", "ü?"));
+        let entry = read(text).expect("a name");
+        assert_eq!((entry.username.as_str(), entry.password.as_str()), ("a", "ü?"));
         for nothing in ["e30=", "e30", "FOO", "secret!", ""] {
             assert_eq!(read(nothing), None, "{nothing}");
         }
@@ -123,7 +105,7 @@ mod tests {
         let text = "eyJodHRwczovL2luZGV4LmRvY2tlci5pby92MS8iOnsidXNlcm5hbWUiOiJhIiwicGFzc3dvcmQiOiJiIn0sIm5hcy5ob21lOjUwMDAiOnt9fQ";
         let mut headers = HeaderMap::new();
         headers.insert(REGISTRY_CONFIG, text.parse().expect("a header"));
-        let logins = Logins::of_request(&headers);
+        let logins = logins(&headers);
         let of = |image: &str| logins.of(&image.parse().expect("a name"));
         assert_eq!(of("me/private:1").expect("it is Docker Hub's").username, "a");
         assert!(of("nas.home:5000/a").is_none() && of("ghcr.io/a/b").is_none());

@@ -10,13 +10,13 @@ use axum::{
 };
 use bramble_build::{RunConfig, parse_platform};
 use bramble_cluster::{ImageName, chain};
-use bramble_control::{Control, ControlError};
+use bramble_control::{Control, ControlError, images::load};
 use bramble_images::{Change, ConfigJson, native_platform};
 use futures_util::TryStreamExt;
 use serde_json::json;
 use tokio_util::io::StreamReader;
 
-use super::create;
+use super::pull;
 use crate::{
     error::ApiError,
     messages,
@@ -32,7 +32,7 @@ pub(super) async fn create(
     body: Body,
 ) -> Result<Response, ApiError> {
     match parameter(&parameters, "fromSrc") {
-        None => return create::create(State(control), parameters, headers).await,
+        None => return Ok(pull::pull(control, &parameters, &headers).await?),
         Some("-") => {}
         Some(source) => {
             let message = format!(
@@ -64,10 +64,8 @@ pub(super) async fn create(
     let change = Change { run: ConfigJson::of(&run), comment, ..Change::default() };
     let archive = StreamReader::new(Box::pin(body.into_data_stream().map_err(io::Error::other)));
     messages::answer(move |_| async move {
-        let imported = control.images.import_files(archive, platform, change, names).await;
-        let imported = imported.map_err(|error| ControlError::BadRequest(chain(&error)))?;
-        control.node.images_listed().await;
-        Ok(vec![json!({"status": imported.digest.to_string()})])
+        let digest = load::import(&control, archive, platform, change, names).await?;
+        Ok(vec![json!({"status": digest.to_string()})])
     })
     .await
     .map_err(ApiError)

@@ -1,12 +1,8 @@
-//! Images as `docker image ls` and `docker image inspect` show them.
+//! Images as `docker image inspect` shows them.
 
-use bramble_api_types::{
-    image::{ImageSummary, references},
-    json::{integer, rfc3339},
-};
+use bramble_api_types::{image::references, json::rfc3339};
+use bramble_control::images::catalog::CatalogImage;
 use serde_json::{Map, Value, json};
-
-use super::{known::KnownImage, selection::built_at};
 
 /// What a container's configuration says where an image does not.
 fn unsaid() -> Value {
@@ -31,28 +27,9 @@ fn unsaid() -> Value {
     })
 }
 
-/// A line of the list. What it shares with others takes asking for, as in Docker.
-pub(super) fn summary(known: &KnownImage, is_shared_wanted: bool) -> ImageSummary {
-    let image = &known.image;
-    let (repo_tags, repo_digests) = references(&image.digest, &image.names);
-    ImageSummary {
-        id: image.digest.clone(),
-        repo_tags,
-        repo_digests,
-        created: integer(built_at(known).as_millis() / 1_000),
-        size: integer(image.size),
-        virtual_size: integer(image.size),
-        shared_size: if is_shared_wanted { integer(image.shared) } else { -1 },
-        containers: integer(known.users.len() as u64),
-        labels: image.labels.clone(),
-        holders: known.holders.iter().map(ToString::to_string).collect(),
-        ..ImageSummary::default()
-    }
-}
-
 /// `docker image inspect`; `config` is as in the OCI image specification.
-pub(super) fn inspect(known: &KnownImage, config: &Value) -> Value {
-    let (repo_tags, repo_digests) = references(&known.image.digest, &known.image.names);
+pub(super) fn inspect(entry: &CatalogImage, config: &Value) -> Value {
+    let (repo_tags, repo_digests) = references(&entry.image.digest, &entry.image.names);
     let text = |key: &str| config[key].as_str().unwrap_or_default();
     let layers = config.pointer("/rootfs/diff_ids").cloned().unwrap_or_else(|| json!([]));
     let mut run = unsaid();
@@ -61,12 +38,12 @@ pub(super) fn inspect(known: &KnownImage, config: &Value) -> Value {
     }
     let comment = config["history"].as_array().and_then(|steps| steps.last()?["comment"].as_str());
     let mut inspected = json!({
-        "Id": known.image.digest,
+        "Id": entry.image.digest,
         "RepoTags": repo_tags,
         "RepoDigests": repo_digests,
         "Parent": "",
         "Comment": comment.unwrap_or_default(),
-        "Created": known.image.created,
+        "Created": entry.image.created,
         "DockerVersion": "",
         "Author": text("author"),
         // docker-compose 1 looks for volumes here when it makes a container anew.
@@ -74,10 +51,10 @@ pub(super) fn inspect(known: &KnownImage, config: &Value) -> Value {
         "Config": run,
         "Architecture": text("architecture"),
         "Os": text("os"),
-        "Size": known.image.size,
+        "Size": entry.image.size,
         "GraphDriver": {"Name": "overlayfs", "Data": Value::Null},
         "RootFS": {"Type": "layers", "Layers": layers},
-        "Metadata": {"LastTagTime": rfc3339(known.image.named_at)},
+        "Metadata": {"LastTagTime": rfc3339(entry.image.named_at)},
     });
     let variant = text("variant");
     if !variant.is_empty()

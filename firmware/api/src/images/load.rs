@@ -1,11 +1,11 @@
 //! `POST /images/load`: an archive of images on its way in.
 
-use std::{collections::BTreeSet, io, sync::Arc};
+use std::{io, sync::Arc};
 
 use axum::{body::Body, extract::State, response::Response};
-use bramble_cluster::{ImageName, Platform, chain};
-use bramble_control::Control;
-use bramble_images::{Progress, StoredImage, native_platform};
+use bramble_cluster::ImageName;
+use bramble_control::{Control, images::load};
+use bramble_images::{Progress, StoredImage};
 use futures_util::TryStreamExt;
 use serde_json::{Value, json};
 use tokio_util::io::StreamReader;
@@ -31,21 +31,14 @@ pub(super) async fn load(
                 told.tell(json!({"id": "archive", "status": status, "progressDetail": {}}));
             }
         };
-        let loaded = match control.images.load(archive, None, tell).await {
+        let loaded = match load::load(&control, archive, tell).await {
             Ok(loaded) => loaded,
             // Docker's SDKs look for it in the answer, and not at its status.
-            Err(error) => return Ok(vec![messages::failure(&chain(&error))]),
+            Err(error) => return Ok(vec![messages::failure(&error.to_string())]),
         };
-        // Whoever loads an image wants to use it, on whichever board.
-        control.node.images_listed().await;
-        let state = control.cluster.state();
-        let boards = state.nodes().values().map(|node| node.description.platform.clone());
-        let mut boards: Vec<Platform> = boards.collect();
-        if boards.is_empty() {
-            boards.push(native_platform());
-        }
-        let mut lines: Vec<_> = loaded.iter().flat_map(announcements).collect();
-        lines.extend(loaded.iter().filter_map(|image| warning(image, &boards)));
+        let mut lines: Vec<_> = loaded.images.iter().flat_map(announcements).collect();
+        let warning = |warning| json!({"stream": format!("Warning: {warning}\n")});
+        lines.extend(loaded.warnings.iter().map(warning));
         Ok(lines)
     })
     .await
@@ -66,22 +59,6 @@ fn describe(step: Progress) -> Option<String> {
             Some(format!("unpacking layer {layer} of {layers}"))
         }
     }
-}
-
-/// What a person should know of an image that none of his boards runs.
-fn warning(image: &StoredImage, boards: &[Platform]) -> Option<Value> {
-    if boards.iter().any(|board| image.runs_on(board)) {
-        return None;
-    }
-    let name = image.names.first().and_then(|name| name.parse::<ImageName>().ok());
-    let name = name.map_or_else(|| image.digest.to_string(), |name| name.familiar());
-    let shown = |platform: &Platform| format!("{}/{}", platform.os, platform.architecture);
-    let boards: BTreeSet<String> = boards.iter().map(shown).collect();
-    Some(json!({"stream": format!(
-        "Warning: {name} is for {}, but your nodes are {}: none of them can run it\n",
-        shown(&image.platform),
-        Vec::from_iter(boards).join(" and ")
-    )}))
 }
 
 fn announcements(image: &StoredImage) -> Vec<Value> {

@@ -27,6 +27,7 @@ use bramble_cluster::{DIRECTORY_LABEL, ServiceSpec};
 use bramble_compose::stack::STACK_LABEL;
 use bramble_control::{
     Control,
+    images::declared_volumes,
     services::data,
     volume_survey::{Query, Survey},
 };
@@ -34,11 +35,7 @@ use bramble_images::Credentials;
 use futures_util::future::join_all;
 
 use self::facts::{Facts, Refusal};
-use crate::{
-    body,
-    error::ApiError,
-    images::{credentials, declared_volumes::declared_volumes},
-};
+use crate::{body, error::ApiError, images::credentials};
 
 pub(super) async fn respond(
     State(control): State<Arc<Control>>,

@@ -10,12 +10,12 @@ use axum::{
 };
 use bramble_api_types::stack::content::ContentImage;
 use bramble_cluster::{Digest, chain};
-use bramble_control::{Control, ControlError, peer::others};
+use bramble_control::{Control, ControlError, images::bring, peer::others};
 use futures_util::{TryStreamExt, future::join_all};
 use tokio::time::timeout;
 use tokio_util::io::StreamReader;
 
-use crate::{error::ApiError, forward, images::bring::bring};
+use crate::{error::ApiError, forward};
 
 /// How many other nodes receive a copy.
 const REPLICAS: usize = 2;

@@ -11,22 +11,25 @@ use tokio::time::timeout;
 
 use crate::{Control, ControlError, lookup};
 
-/// How long registries may take to say it.
-const ASK_TIME: Duration = Duration::from_secs(15);
+/// How long a registry may take to resolve a name.
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// What a name means now.
+/// The image that a name currently refers to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Meaning {
+pub struct Resolved {
+    /// The digest of its manifest or index.
     pub digest: Digest,
+    /// Its size in bytes.
     pub size: u64,
+    /// The media type of its manifest or index.
     pub media_type: String,
-    /// What it is for; empty is not known.
+    /// The platforms that it supports; empty if unknown.
     pub platforms: Vec<Platform>,
 }
 
-impl Meaning {
-    /// An image that a board has. What it is for is known if it is for one platform, and here.
-    fn of_known(control: &Control, image: &Image) -> Self {
+impl Resolved {
+    /// An image in the cluster. Its platform is known only if it is local and has a single one.
+    fn in_cluster(control: &Control, image: &Image) -> Self {
         let own = control.images.find(image.digest).filter(|own| own.manifest == own.digest);
         let platforms = own.map(|own| own.platform).into_iter();
         Self {
@@ -38,34 +41,35 @@ impl Meaning {
     }
 }
 
-/// What a name means now.
+/// Resolves an image name.
 ///
-/// What a person loaded, pulled or tagged is what he means. Of an image that came for services alone
-/// there may be a newer one, so its registry is asked; without an answer the one that is here serves.
+/// An image that a user loaded, pulled or tagged wins. One that was only pulled for tasks may be
+/// outdated, so its registry is queried first and the cluster's copy is the fallback.
 ///
 /// # Errors
-/// [`ControlError::Unavailable`] if nobody says now what it means.
+/// [`ControlError::Unavailable`] if no node has the image and its registry is unreachable.
 pub async fn of(
     control: &Control,
     name: &str,
     credentials: Option<Credentials>,
-) -> Result<Meaning, ControlError> {
+) -> Result<Resolved, ControlError> {
     let state = control.cluster.state();
     let known = lookup::image(&state, name).ok();
     let parsed: Result<ImageName, _> = name.parse();
     let is_pinned = parsed.as_ref().map_or(true, |name| name.digest().is_some());
-    let own = known.map(|image| Meaning::of_known(control, image));
+    let own = known.map(|image| Resolved::in_cluster(control, image));
     if let Some(own) = &own
         && (is_pinned || known.is_some_and(|image| image.named_at != Timestamp::default()))
     {
         return Ok(own.clone());
     }
     let parsed = parsed.map_err(|error| ControlError::BadRequest(chain(&error)))?;
-    let asked = timeout(ASK_TIME, control.images.registries().resolve(&parsed, credentials)).await;
-    match (asked, own) {
+    let response =
+        timeout(REGISTRY_TIMEOUT, control.images.registries().resolve(&parsed, credentials)).await;
+    match (response, own) {
         (Ok(Ok(it)), _) => {
             let (digest, size, media_type) = (it.digest, it.size, it.media_type);
-            Ok(Meaning { digest, size, media_type, platforms: it.platforms })
+            Ok(Resolved { digest, size, media_type, platforms: it.platforms })
         }
         (_, Some(own)) => Ok(own),
         (Ok(Err(error)), None) => {
@@ -83,16 +87,16 @@ pub async fn of(
     }
 }
 
-/// What the name of a service's image means now, if anybody says.
+/// The current digest of a service's image name, if it can be resolved.
 pub async fn newest_image(control: &Control, spec: &ServiceSpec) -> Option<Digest> {
-    let meaning =
+    let resolved =
         of(control, &spec.task.container.image.name, Credentials::read(&spec.registry_login));
-    Some(meaning.await.ok()?.digest)
+    Some(resolved.await.ok()?.digest)
 }
 
-/// Pins the image of a specification to what its name means now, and keeps the service to boards that
-/// can run it. The specification says already who pulls it. An image that nobody can tell of now stays as it
-/// is named, and each board asks for it until it comes; the warning that is returned says so.
+/// Pins a specification's image to its current digest, and restricts placement to the image's
+/// platforms. The specification must already hold its registry credentials. If the registry is
+/// unreachable, the image stays unpinned and a warning is returned.
 pub async fn pin(
     control: &Control,
     spec: &mut ServiceSpec,
@@ -102,7 +106,7 @@ pub async fn pin(
     if let Some(previous) = previous.map(|previous| &previous.task)
         && previous.container.image == spec.task.container.image
     {
-        // What it is for may have been unknown before, and is no reason to start the tasks anew.
+        // Platforms that were unknown before must not restart the tasks.
         if previous.placement.platforms != spec.task.placement.platforms {
             let platforms = previous.placement.platforms.clone();
             Arc::make_mut(&mut spec.task).placement.platforms = platforms;
@@ -110,23 +114,24 @@ pub async fn pin(
         return Ok(None);
     }
     if digest.is_none() {
-        let meaning = match of(control, name, Credentials::read(&spec.registry_login)).await {
-            Ok(meaning) => meaning,
+        let resolved = match of(control, name, Credentials::read(&spec.registry_login)).await {
+            Ok(resolved) => resolved,
             Err(ControlError::Unavailable(reason)) => {
                 return Ok(Some(format!("{reason}; each node will keep retrying the pull")));
             }
             Err(error) => return Err(error),
         };
         let task = Arc::make_mut(&mut spec.task);
-        task.container.image.digest = Some(meaning.digest);
-        // Boards with 64 bits run most of what is for 32.
-        let is_narrow = meaning.platforms.iter().any(|platform| platform.architecture == "arm");
+        task.container.image.digest = Some(resolved.digest);
+        // 64-bit ARM nodes run most 32-bit images.
+        let is_32_bit = resolved.platforms.iter().any(|platform| platform.architecture == "arm");
         let state = control.cluster.state();
-        let mut boards = state.nodes().values().map(|node| &node.description.platform);
-        // Nothing needs to be said where every board can run it, or somebody has said it.
-        let is_news = boards.any(|board| !meaning.platforms.contains(board));
-        if !meaning.platforms.is_empty() && task.placement.platforms.is_empty() && is_news {
-            task.placement.platforms = if is_narrow { Vec::new() } else { meaning.platforms };
+        let mut platforms = state.nodes().values().map(|node| &node.description.platform);
+        // No restriction is added if every node can run the image, or the user has set one.
+        let excludes_a_node = platforms.any(|platform| !resolved.platforms.contains(platform));
+        if !resolved.platforms.is_empty() && task.placement.platforms.is_empty() && excludes_a_node
+        {
+            task.placement.platforms = if is_32_bit { Vec::new() } else { resolved.platforms };
         }
     }
     Ok(None)

@@ -1,38 +1,36 @@
-//! Images that this board needs, from whoever has them: one way for containers, builds and pulls. What
-//! another board has comes from there, layer by layer; what none has comes from its registry.
+//! Makes an image available on this node, for containers, builds and pulls. Layers come from other
+//! nodes where possible, and otherwise from the registry.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use bramble_build::FindImage;
 use bramble_cluster::{Digest, ImageName, NodeId, Peer, Timestamp, chain};
-use bramble_control::Control;
 use bramble_images::{
     BlobSource, BoardSource, Credentials, FetchError, Progress, PullError, Pulled,
 };
 
 use super::{
-    credentials::Logins,
-    known::{KnownImage, find, known},
+    catalog::{self, CatalogImage, Scope},
+    logins::Logins,
 };
-use crate::parameters::Parameters;
+use crate::Control;
 
-/// The image that a name means, once it is here; `None` if no board has it.
+/// Copies the named image from other nodes if necessary; `None` if no node has it.
 ///
-/// What a person named on this board is what he means. A copy that came by itself may be older than what
-/// another board calls so now.
-pub(crate) async fn bring(control: &Control, name: &str) -> Option<Digest> {
+/// A name that a user set on this node wins. A copy that was fetched automatically is replaced if
+/// the name has moved to another image since.
+pub async fn bring(control: &Control, name: &str) -> Option<Digest> {
     let own = control.images.resolve(name).ok();
     if let Some(own) = own.as_ref().filter(|own| own.named_at != Timestamp::default()) {
         return Some(own.digest);
     }
-    let images = known(control, &Parameters::default()).await;
     let own = own.map(|own| own.digest);
-    let Ok(image) = find(&images, &control.node.network_map(), name) else { return own };
+    let Ok(image) = catalog::get(control, Scope::Cluster, name).await else { return own };
     let digest = image.digest().ok()?;
     if own == Some(digest) {
         return own;
     }
-    if let Err(error) = fetch(control, image, digest, own).await {
+    if let Err(error) = fetch(control, &image, digest, own).await {
         tracing::warn!(name, error = chain(&error), "failed to fetch an image from another node");
         return own;
     }
@@ -40,10 +38,10 @@ pub(crate) async fn bring(control: &Control, name: &str) -> Option<Digest> {
     Some(digest)
 }
 
-/// Fetches an image from other boards, with its names; an `older` one here loses them.
+/// Fetches an image from other nodes, and moves its tags from an `older` local image.
 async fn fetch(
     control: &Control,
-    image: &KnownImage,
+    image: &CatalogImage,
     digest: Digest,
     older: Option<Digest>,
 ) -> Result<(), FetchError> {
@@ -60,22 +58,21 @@ async fn fetch(
     {
         tracing::warn!(error = chain(&error), "failed to untag an older image");
     }
-    // All is here now: this names it.
+    // All layers are local now, so this only adds the tags.
     fetch(tags.iter().filter_map(|tag| tag.parse().ok()).collect()).await.map(drop)
 }
 
-/// Pulls an image by the name that it has at its registry. That says which image it is; what other boards
-/// have of it comes from them.
+/// Resolves a name at its registry and pulls the image, with layers from other nodes where possible.
 pub(super) async fn pull<P: FnMut(Progress) + Send + 'static>(
     control: &Control,
     name: &ImageName,
     credentials: Option<Credentials>,
     progress: impl Fn() -> P,
 ) -> Result<Pulled, PullError> {
-    let images = known(control, &Parameters::default()).await;
+    let images = catalog::list(control, Scope::Cluster).await;
     let holders = |digest: Digest| {
         let digest = digest.to_string();
-        let image = images.iter().find(|known: &&KnownImage| known.image.digest == digest);
+        let image = images.iter().find(|entry: &&CatalogImage| entry.image.digest == digest);
         image.map(|image| sources(control, &image.holders)).unwrap_or_default()
     };
     loop {
@@ -90,19 +87,19 @@ pub(super) async fn pull<P: FnMut(Progress) + Send + 'static>(
     }
 }
 
-/// Finds what a build stands on, as this board's containers do; what no board has is pulled.
-pub(crate) fn for_build(control: Arc<Control>, logins: Logins) -> FindImage {
+/// Finds a build's base images in the cluster, and pulls those that no node has.
+pub fn for_build(control: Arc<Control>, logins: Logins) -> FindImage {
     let logins = Arc::new(logins);
-    Arc::new(move |name, is_anew, output| {
+    Arc::new(move |name, must_pull, output| {
         let (control, logins) = (Arc::clone(&control), Arc::clone(&logins));
         Box::pin(async move {
-            if !is_anew && let Some(digest) = bring(&control, &name).await {
+            if !must_pull && let Some(digest) = bring(&control, &name).await {
                 return Ok(digest);
             }
             let parsed: ImageName = name.parse().map_err(|error| chain(&error))?;
-            // An image of the cluster's own registry is on some board, whichever is named.
+            // Every node's address names the same cluster registry.
             let name = control.node.network_map().own_image_name(&parsed).unwrap_or(parsed);
-            // Who no longer listens ends the build, not this.
+            // The build itself handles a client that has disconnected.
             let _ = output.say(format!("Pulling {}\n", name.familiar())).await;
             let pulled = pull(&control, &name, logins.of(&name), || |_: Progress| {}).await;
             let pulled = pulled.map_err(|error| chain(&error))?;
@@ -112,14 +109,14 @@ pub(crate) fn for_build(control: Arc<Control>, logins: Logins) -> FindImage {
     })
 }
 
-/// Other boards that have an image.
+/// The other nodes that hold an image, as blob sources.
 fn sources(control: &Control, holders: &[NodeId]) -> Vec<Box<dyn BlobSource>> {
     let map = control.node.network_map();
     let others = holders.iter().filter(|holder| **holder != control.cluster.node);
     let source = |holder: &NodeId| {
-        let board = map.boards.get(holder);
-        let addresses = board.map(|board| board.addresses.clone()).unwrap_or_default();
-        let name = board.map_or_else(|| holder.to_string(), |board| board.hostname.clone());
+        let node = map.boards.get(holder);
+        let addresses = node.map(|node| node.addresses.clone()).unwrap_or_default();
+        let name = node.map_or_else(|| holder.to_string(), |node| node.hostname.clone());
         let (dial, peer) = (Arc::clone(&control.cluster.blobs), Peer { id: *holder, addresses });
         let source = BoardSource::new(name, move || dial(peer.clone()));
         Box::new(source) as Box<dyn BlobSource>

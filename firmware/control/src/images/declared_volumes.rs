@@ -3,15 +3,16 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use bramble_cluster::{Image, Timestamp};
-use bramble_control::{Control, lookup, peer};
 use bramble_images::{Credentials, ImageConfig};
 use serde_json::Value;
 use tokio::time::timeout;
 
+use crate::{Control, lookup, peer};
+
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The paths for the image that a service would run under this name; `None` if it is unavailable.
-pub(crate) async fn declared_volumes(
+pub async fn declared_volumes(
     control: &Control,
     name: String,
     credentials: Option<Credentials>,

@@ -1,0 +1,237 @@
+//! The merged list of all nodes' images, and lookup in it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bramble_api_types::image::references;
+use bramble_cluster::{Digest, ImageName, NetworkMap, NodeId, Timestamp};
+use bramble_images::ConfigError;
+use bytes::Bytes;
+
+use super::{
+    NODE_ROUTE,
+    inventory::{self, LocalImage, User},
+};
+use crate::{
+    Control, ControlError,
+    peer::{self, Call},
+};
+
+/// The minimum length of an ID prefix.
+const SHORT_ID_DIGITS: usize = 4;
+
+/// The nodes whose images an operation covers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Scope {
+    /// All nodes that respond.
+    Cluster,
+    /// This node.
+    Node,
+}
+
+/// An image, merged from the nodes that hold it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct CatalogImage {
+    /// The first holder's report, with the names from all holders.
+    pub image: LocalImage,
+    /// The nodes that hold it.
+    pub holders: Vec<NodeId>,
+    /// The containers that use it, on all holders.
+    pub users: Vec<User>,
+}
+
+impl CatalogImage {
+    /// Its names that have a tag.
+    pub(super) fn tags(&self) -> impl Iterator<Item = &String> {
+        self.image.names.iter().filter(|name| is_tagged(name))
+    }
+
+    pub(super) fn digest(&self) -> Result<Digest, ControlError> {
+        self.image.digest.parse().map_err(|error| ControlError::internal(&error))
+    }
+
+    /// When it was built; the Unix epoch if that is unknown.
+    pub fn built_at(&self) -> Timestamp {
+        let built: Option<jiff::Timestamp> = self.image.created.parse().ok();
+        let milliseconds = built.and_then(|at| u64::try_from(at.as_millisecond()).ok());
+        Timestamp::from_millis(milliseconds.unwrap_or(0))
+    }
+
+    /// Its OCI configuration document, from a node that holds it.
+    pub async fn config(&self, control: &Control) -> Result<Bytes, ControlError> {
+        let digest = self.digest()?;
+        match self.holders.first().filter(|_| !self.holders.contains(&control.cluster.node)) {
+            None => local_config(control, digest).await,
+            Some(holder) => {
+                let call = Call::get(format!("{NODE_ROUTE}/{digest}/config"));
+                peer::success(peer::open(control, *holder, &call).await?).await
+            }
+        }
+    }
+}
+
+/// Lists the images in a scope.
+pub async fn list(control: &Control, scope: Scope) -> Vec<CatalogImage> {
+    let (own, others) = match scope {
+        Scope::Node => (inventory::list(control).await, Vec::new()),
+        Scope::Cluster => {
+            tokio::join!(inventory::list(control), peer::query_all(control, NODE_ROUTE))
+        }
+    };
+    merge(std::iter::once((control.cluster.node, own)).chain(others).collect())
+}
+
+/// The image with this name, digest or unique ID prefix.
+pub async fn get(
+    control: &Control,
+    scope: Scope,
+    name: &str,
+) -> Result<CatalogImage, ControlError> {
+    find(&list(control, scope).await, &control.node.network_map(), name).cloned()
+}
+
+/// The repositories whose names contain `term`, sorted. Docker Hub's search is not part of the
+/// registry protocol, so only the cluster's images are searched.
+pub async fn search(
+    control: &Control,
+    scope: Scope,
+    term: &str,
+) -> Result<BTreeSet<String>, ControlError> {
+    let mut repositories = BTreeSet::new();
+    for CatalogImage { image, .. } in list(control, scope).await {
+        let (tags, _) = references(&image.digest, &image.names);
+        let names = tags.iter().filter_map(|tag| Some(tag.rsplit_once(':')?.0.to_owned()));
+        repositories.extend(names.filter(|name| name.contains(term)));
+    }
+    if repositories.is_empty() {
+        return Err(ControlError::Unsupported(format!(
+            "no image in this cluster matches {term:?}, and Bramble does not search Docker Hub: \
+             search https://hub.docker.com, then use `docker pull`"
+        )));
+    }
+    Ok(repositories)
+}
+
+/// The OCI configuration document of an image on this node.
+pub async fn local_config(control: &Control, digest: Digest) -> Result<Bytes, ControlError> {
+    control.images.config_document(digest).await.map(Bytes::from).map_err(|error| match error {
+        ConfigError::Unknown { .. } => ControlError::Missing(error.to_string()),
+        _ => ControlError::internal(&error),
+    })
+}
+
+/// [`get`] in a list that was already fetched.
+pub(super) fn find<'a>(
+    images: &'a [CatalogImage],
+    map: &NetworkMap,
+    name: &str,
+) -> Result<&'a CatalogImage, ControlError> {
+    let missing = || ControlError::NoSuchImage { name: name.chars().take(256).collect() };
+    if let Ok(parsed) = name.parse::<ImageName>() {
+        let found = match parsed.digest() {
+            Some(digest) => images.iter().find(|entry| entry.image.digest == digest.to_string()),
+            None => {
+                let named = |name: &ImageName| {
+                    let name = name.full();
+                    images.iter().find(|entry| entry.image.names.contains(&name))
+                };
+                // An exact tag takes precedence over the name's equivalent in the cluster registry.
+                named(&parsed).or_else(|| named(&map.own_image_name(&parsed)?))
+            }
+        };
+        if let Some(found) = found {
+            return Ok(found);
+        }
+    }
+    let hex = name.strip_prefix("sha256:").unwrap_or(name);
+    if hex.len() < SHORT_ID_DIGITS || !hex.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return Err(missing());
+    }
+    let begins = |digest: &String| {
+        digest.strip_prefix("sha256:").is_some_and(|digits| digits.starts_with(hex))
+    };
+    let mut matching = images
+        .iter()
+        .filter(|entry| begins(&entry.image.digest) || entry.image.aliases.iter().any(begins));
+    let first = matching.next().ok_or_else(missing)?;
+    match matching.count() {
+        0 => Ok(first),
+        more => {
+            Err(ControlError::Ambiguous { kind: "image", name: name.to_owned(), count: more + 1 })
+        }
+    }
+}
+
+/// Whether a fully qualified name has a tag. A name without one only records the repository.
+pub(super) fn is_tagged(name: &str) -> bool {
+    name.rsplit('/').next().is_some_and(|last| last.contains(':'))
+}
+
+/// Merges the nodes' lists. A tag that several images have goes to the one that was named last.
+fn merge(nodes: Vec<(NodeId, Vec<LocalImage>)>) -> Vec<CatalogImage> {
+    let mut images: BTreeMap<String, CatalogImage> = BTreeMap::new();
+    for (node, held) in nodes {
+        for image in held {
+            let entry = images.entry(image.digest.clone()).or_default();
+            entry.holders.push(node);
+            entry.users.extend(image.users.iter().cloned());
+            if entry.holders.len() == 1 {
+                entry.image = image;
+                continue;
+            }
+            let names: BTreeSet<String> = entry.image.names.drain(..).chain(image.names).collect();
+            entry.image.names = names.into_iter().collect();
+            entry.image.named_at = entry.image.named_at.max(image.named_at);
+        }
+    }
+    let mut owners: BTreeMap<String, (_, String)> = BTreeMap::new();
+    for CatalogImage { image, .. } in images.values() {
+        let claim = (image.named_at, image.digest.clone());
+        for name in image.names.iter().filter(|name| is_tagged(name)) {
+            let owner = owners.entry(name.clone()).or_insert_with(|| claim.clone());
+            *owner = claim.clone().max(owner.clone());
+        }
+    }
+    let mut images: Vec<_> = images.into_values().collect();
+    for CatalogImage { image, .. } in &mut images {
+        let digest = image.digest.clone();
+        let is_owned = |name: &String| owners.get(name).is_none_or(|(_, owner)| *owner == digest);
+        image.names.retain(is_owned);
+    }
+    images
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn image(byte: u8, names: &[&str], named_at: u64) -> LocalImage {
+        LocalImage {
+            digest: Digest::from_bytes([byte; 32]).to_string(),
+            aliases: vec![Digest::from_bytes([byte + 100; 32]).to_string()],
+            names: names.iter().map(ToString::to_string).collect(),
+            named_at: Timestamp::from_millis(named_at),
+            ..LocalImage::default()
+        }
+    }
+
+    #[test]
+    fn a_tag_belongs_to_the_image_that_was_named_last_on_any_node() {
+        let (one, two) = (NodeId::from_random(1), NodeId::from_random(2));
+        let name = "docker.io/library/app:1";
+        let held = vec![
+            (one, vec![image(1, &[name, "localhost:5000/app"], 5), image(2, &[], 0)]),
+            (two, vec![image(3, &[name, "localhost:5000/app"], 9), image(2, &["a/b:1"], 1)]),
+        ];
+        let images = merge(held);
+        assert_eq!(images.len(), 3);
+        let map = NetworkMap::default();
+        let newest = find(&images, &map, "app:1").expect("the tag exists");
+        assert_eq!((newest.image.named_at.as_millis(), newest.holders.as_slice()), (9, &[two][..]));
+        assert_eq!(images[0].tags().count(), 0);
+        assert_eq!(images[0].image.names, ["localhost:5000/app"], "it keeps its repository");
+        assert_eq!(images[1].holders, [one, two]);
+        let by_config = find(&images, &map, &"65".repeat(6)).expect("its configuration's ID");
+        assert_eq!(by_config, &images[0]);
+        assert!(find(&images, &map, "app:2").is_err() && find(&images, &map, "65").is_err());
+    }
+}

@@ -1,0 +1,66 @@
+//! Adds images from archives.
+
+use std::collections::BTreeSet;
+
+use bramble_cluster::{Digest, ImageName, Platform, chain};
+use bramble_images::{Change, Progress, StoredImage, native_platform};
+use tokio::io::AsyncRead;
+
+use crate::{Control, ControlError};
+
+/// The result of loading an archive.
+#[derive(Debug)]
+pub struct Loaded {
+    /// The images in the archive.
+    pub images: Vec<StoredImage>,
+    /// One warning for each image that no node can run.
+    pub warnings: Vec<String>,
+}
+
+/// Loads an archive written by `docker save`, and reports its images to the cluster.
+pub async fn load(
+    control: &Control,
+    archive: impl AsyncRead + Send + Unpin + 'static,
+    progress: impl FnMut(Progress) + Send + 'static,
+) -> Result<Loaded, ControlError> {
+    let images = control.images.load(archive, None, progress).await;
+    let images = images.map_err(|error| ControlError::BadRequest(chain(&error)))?;
+    control.node.images_listed().await;
+    let state = control.cluster.state();
+    let platforms = state.nodes().values().map(|node| node.description.platform.clone());
+    let mut platforms: Vec<Platform> = platforms.collect();
+    if platforms.is_empty() {
+        platforms.push(native_platform());
+    }
+    let warnings = images.iter().filter_map(|image| warning(image, &platforms)).collect();
+    Ok(Loaded { images, warnings })
+}
+
+/// Creates an image from a tar archive of a root file system.
+pub async fn import(
+    control: &Control,
+    archive: impl AsyncRead + Send + Unpin + 'static,
+    platform: Platform,
+    change: Change,
+    names: BTreeSet<ImageName>,
+) -> Result<Digest, ControlError> {
+    let imported = control.images.import_files(archive, platform, change, names).await;
+    let imported = imported.map_err(|error| ControlError::BadRequest(chain(&error)))?;
+    control.node.images_listed().await;
+    Ok(imported.digest)
+}
+
+fn warning(image: &StoredImage, platforms: &[Platform]) -> Option<String> {
+    if platforms.iter().any(|platform| image.runs_on(platform)) {
+        return None;
+    }
+    let name = image.names.first().and_then(|name| name.parse::<ImageName>().ok());
+    let name = name.map_or_else(|| image.digest.to_string(), |name| name.familiar());
+    let shown = |platform: &Platform| format!("{}/{}", platform.os, platform.architecture);
+    let platforms: BTreeSet<String> = platforms.iter().map(shown).collect();
+    Some(format!(
+        "{name} is for {}, but your nodes are {}: none of them can run it",
+        shown(&image.platform),
+        Vec::from_iter(platforms).join(" and ")
+    ))
+}

@@ -1,0 +1,188 @@
+//! Removes and prunes images, on all nodes that hold them.
+
+use std::collections::BTreeSet;
+
+use bramble_api_types::image::{ImageDeleted, ImagesPruned};
+use bramble_cluster::{ClusterState, ImageName};
+
+use super::{
+    catalog::{self, CatalogImage, Scope, is_tagged},
+    edit::{self, Edit, familiar},
+    selection::Selection,
+};
+use crate::{
+    Control, ControlError, filters::Filters, leader, membership::MembershipState, peer::Call,
+};
+
+/// The leader's route for [`needed_by_services`].
+pub const NEEDED_ROUTE: &str = "/bramble/images/needed";
+/// The length of an ID in Docker's messages.
+const ID_DIGITS: usize = 12;
+
+/// Removes a tag, and the image with its last tag. An ID removes the image with all its tags.
+pub async fn remove(
+    control: &Control,
+    scope: Scope,
+    name: &str,
+    is_forced: bool,
+) -> Result<Vec<ImageDeleted>, ControlError> {
+    let image = catalog::get(control, scope, name).await?;
+    let edit = plan(&image, name, is_forced)?;
+    edit::apply(control, &image, &edit).await?;
+    Ok(report(&edit))
+}
+
+/// Removes the images that no container or service uses. Tagged images are kept unless the filters
+/// include `dangling=false`, which Docker's client sends for `--all`.
+pub async fn prune(
+    control: &Control,
+    scope: Scope,
+    filters: Filters,
+) -> Result<ImagesPruned, ControlError> {
+    let images = catalog::list(control, scope).await;
+    let selection = Selection::new(control, filters, &images)?;
+    let is_all = selection.is_dangling() == Some(false);
+    let mut needed = BTreeSet::new();
+    if control.membership.state() == MembershipState::Member {
+        let local = async { Ok(needed_by_services(&control.cluster.state())) };
+        needed = leader::run(control, Call::get(NEEDED_ROUTE), local).await?;
+    }
+    let is_unused = |entry: &&CatalogImage| {
+        entry.users.is_empty()
+            && !needed.contains(&entry.image.digest)
+            && (is_all || entry.tags().count() == 0)
+            && selection.fits(entry)
+    };
+    let mut pruned = ImagesPruned::default();
+    for image in images.iter().filter(is_unused) {
+        let edit = Edit::remove(image);
+        pruned.space_reclaimed += edit::apply(control, image, &edit).await?;
+        pruned.images_deleted.get_or_insert_default().extend(report(&edit));
+    }
+    Ok(pruned)
+}
+
+/// The digests of the images in the current and previous specifications of all services.
+pub fn needed_by_services(state: &ClusterState) -> BTreeSet<String> {
+    let services = state.services().values();
+    let specs =
+        services.flat_map(|it| std::iter::once(&it.spec).chain(it.previous_spec.as_deref()));
+    let specs: Vec<_> = specs.collect();
+    let contents = specs.iter().flat_map(|spec| spec.task.content_images());
+    let references = specs.iter().map(|spec| &spec.task.container.image);
+    // A pinned image counts even before its node has reported it to the cluster.
+    let digests = references.filter_map(|it| it.digest.or_else(|| Some(state.image(it)?.digest)));
+    digests.chain(contents).map(|digest| digest.to_string()).collect()
+}
+
+/// Decides what removing this name does, with Docker's rules and error messages.
+fn plan(entry: &CatalogImage, name: &str, is_forced: bool) -> Result<Edit, ControlError> {
+    let digest = entry.image.digest.clone();
+    let id = short(&digest);
+    let tags: BTreeSet<String> = entry.tags().cloned().collect();
+    let named = name.parse::<ImageName>().ok().filter(|name| name.digest().is_none());
+    let named = named.map(|name| name.full()).filter(|name| tags.contains(name));
+    let user = entry.users.iter().max_by_key(|user| user.is_running);
+    if let Some(tag) = named {
+        if tags.len() > 1 {
+            return Ok(Edit { digest, names: BTreeSet::from([tag]), ..Edit::default() });
+        }
+        if let (Some(user), false) = (user, is_forced) {
+            return Err(ControlError::Conflict(format!(
+                "conflict: unable to remove repository reference {name:?} (must force) - container {} \
+                 is using its referenced image {id}",
+                short(&user.id)
+            )));
+        }
+        // A running container keeps the image, which becomes dangling.
+        let is_removed = !entry.users.iter().any(|user| user.is_running);
+        return Ok(Edit { digest, names: tags, is_removed, tag: None });
+    }
+    if let Some(user) = user.filter(|user| user.is_running || !is_forced) {
+        let (must, state) = match user.is_running {
+            true => ("cannot be forced", "running"),
+            false => ("must be forced", "stopped"),
+        };
+        return Err(ControlError::Conflict(format!(
+            "conflict: unable to delete {id} ({must}) - image is being used by {state} container {}",
+            short(&user.id)
+        )));
+    }
+    if tags.len() > 1 && !is_forced {
+        return Err(ControlError::Conflict(format!(
+            "conflict: unable to delete {id} (must be forced) - image is referenced in multiple \
+             repositories"
+        )));
+    }
+    Ok(Edit::remove(entry))
+}
+
+fn short(id: &str) -> String {
+    id.strip_prefix("sha256:").unwrap_or(id).chars().take(ID_DIGITS).collect()
+}
+
+fn report(edit: &Edit) -> Vec<ImageDeleted> {
+    let tags = edit.names.iter().filter(|name| is_tagged(name));
+    let deleted = edit.is_removed.then(|| ImageDeleted::Deleted(edit.digest.clone()));
+    tags.map(|name| ImageDeleted::Untagged(familiar(name))).chain(deleted).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use bramble_cluster::Digest;
+    use serde_json::json;
+
+    use super::*;
+    use crate::images::inventory::{LocalImage, User};
+
+    fn image(names: &[&str], users: &[bool]) -> CatalogImage {
+        let image = LocalImage {
+            digest: Digest::from_bytes([1; 32]).to_string(),
+            names: names.iter().map(ToString::to_string).collect(),
+            ..LocalImage::default()
+        };
+        let user =
+            |is_running: &bool| User { id: "task12345678910".to_owned(), is_running: *is_running };
+        let users = users.iter().map(user).collect();
+        CatalogImage { image, users, ..CatalogImage::default() }
+    }
+
+    fn refusal(image: &CatalogImage, name: &str, is_forced: bool) -> String {
+        plan(image, name, is_forced).expect_err("it is in use").to_string()
+    }
+
+    #[test]
+    fn an_image_is_removed_with_its_last_tag() {
+        let (one, two) = ("docker.io/library/a:1", "docker.io/library/b:1");
+        let image = |users: &[bool]| image(&[one, two, "docker.io/library/a"], users);
+        let edit = plan(&image(&[true]), "a:1", false).expect("another name stays");
+        assert_eq!((edit.is_removed, json!(report(&edit))), (false, json!([{"Untagged": "a:1"}])));
+        let refused = refusal(&image(&[]), "010101010101", false);
+        assert!(
+            refused.ends_with("(must be forced) - image is referenced in multiple repositories")
+        );
+        let edit = plan(&image(&[]), "010101010101", true).expect("it is forced");
+        assert_eq!(report(&edit).len(), 3, "{edit:?}");
+    }
+
+    #[test]
+    fn an_image_in_use_is_refused_with_dockers_messages() {
+        let name = "docker.io/library/a:latest";
+        let (running, stopped) = (image(&[name], &[false, true]), image(&[name], &[false]));
+        assert_eq!(
+            refusal(&running, "a", false),
+            "conflict: unable to remove repository reference \"a\" (must force) - container \
+             task12345678 is using its referenced image 010101010101"
+        );
+        assert_eq!(
+            refusal(&running, "0101010101", true),
+            "conflict: unable to delete 010101010101 (cannot be forced) - image is being used by \
+             running container task12345678"
+        );
+        assert!(
+            refusal(&stopped, "0101010101", false).contains("(must be forced) - image is being")
+        );
+        assert!(plan(&stopped, "0101010101", true).expect("it is forced").is_removed);
+        assert!(!plan(&running, "a", true).expect("it is untagged").is_removed);
+    }
+}
