@@ -20,14 +20,15 @@ use axum::Router;
 use bramble_api_types::swarm::JoinTokens;
 use bramble_build::Builder;
 use bramble_cluster::{
-    Cluster as ClusterObject, ClusterId, ClusterSpec, ClusterState, Command, Digest, Entry, Image,
-    JoinSecrets, NewTask, Node, NodeId, NodeState, Outcome, Restarts, Role, ServiceId, Slot,
-    TaskCause, TaskId, TaskReport, TaskState, TaskStatus, Timestamp, Version, Vitals,
+    Access, AccessId, Cluster as ClusterObject, ClusterId, ClusterSpec, ClusterState, Command,
+    Digest, Entry, Image, JoinSecrets, NewTask, Node, NodeId, NodeState, Outcome, Restarts, Role,
+    ServiceId, Slot, TaskCause, TaskId, TaskReport, TaskState, TaskStatus, Timestamp, Version,
+    Vitals,
 };
 use bramble_containers::{Keeper, Layout};
 use bramble_control::{
-    Control, cluster::Cluster, exec::record::Execs, live_view::viewers::Live,
-    password::PasswordVerifier,
+    Control, cluster::Cluster, credentials::token_digest, exec::record::Execs,
+    live_view::viewers::Live, password::PasswordVerifier,
 };
 use bramble_engine::{Engine, LookAround, Networks, Options, Surroundings};
 use bramble_images::{ImageStore, ImageStoreOptions};
@@ -130,12 +131,18 @@ impl World {
     /// Boards that have a disk each, and nothing on it.
     pub fn with_disks(count: u8) -> (Arc<Self>, Vec<TempDir>) {
         let world = Self::new(count);
+        let folders = world.give_disks(count);
+        (world, folders)
+    }
+
+    /// Gives the first `count` nodes an empty image store each.
+    pub fn give_disks(self: &Arc<Self>, count: u8) -> Vec<TempDir> {
         let folders: Vec<_> = (0..count).map(|_| tempfile::tempdir().expect("a folder")).collect();
         for (number, folder) in (1..).zip(&folders) {
             let images = ImageStore::open(ImageStoreOptions::new(folder.path())).expect("a store");
-            world.add_board(number, FakeBoard { images: Some(images), ..FakeBoard::new(number) });
+            self.add_board(number, FakeBoard { images: Some(images), ..FakeBoard::new(number) });
         }
-        (world, folders)
+        folders
     }
 
     /// The cluster's time.
@@ -426,4 +433,18 @@ pub fn with(pointer: &str, value: Value) -> Value {
     let (parent, key) = pointer.rsplit_once('/').expect("a pointer");
     spec.pointer_mut(parent).expect("it is there")[key] = value;
     spec
+}
+
+/// Client credentials with a bearer token.
+pub fn access(number: u128, token: &str, is_read_only: bool) -> Access {
+    Access {
+        id: AccessId::from_random(number),
+        version: Version::default(),
+        name: format!("access{number}"),
+        created_at: Timestamp::default(),
+        expires_at: Timestamp::from_millis(u64::MAX / 2),
+        is_read_only,
+        key: Digest::default(),
+        token: Some(token_digest(token)),
+    }
 }

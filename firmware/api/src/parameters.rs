@@ -8,7 +8,7 @@ use bramble_cluster::Version;
 use bramble_control::{ControlError, filters::nanoseconds};
 
 /// Parameters behind the `?`.
-pub(crate) type Parameters = Query<BTreeMap<String, String>>;
+pub type Parameters = Query<BTreeMap<String, String>>;
 
 /// Whether a parameter says yes, as Docker reads it.
 pub(crate) fn flag(parameters: &Parameters, name: &str) -> bool {
@@ -18,7 +18,7 @@ pub(crate) fn flag(parameters: &Parameters, name: &str) -> bool {
 }
 
 /// A parameter, if it is there.
-pub(crate) fn parameter<'a>(parameters: &'a Parameters, name: &str) -> Option<&'a str> {
+pub fn parameter<'a>(parameters: &'a Parameters, name: &str) -> Option<&'a str> {
     parameters.get(name).map(String::as_str)
 }
 

@@ -65,14 +65,16 @@ impl Remote {
         let stream = self.acceptor.accept(stream).await?;
         // It was there a moment ago, during the handshake.
         let unknown = || io::Error::other("unknown client credential");
-        let (access, end) = shown(&stream, &self.maps, &self.clock).ok_or_else(unknown)?;
+        let (access, end) =
+            client_credentials(&stream, &self.maps, &self.clock).ok_or_else(unknown)?;
         let router = if access.is_read_only { self.read_only } else { self.router };
         Ok(Opened { stream: Box::new(stream), client: Client::Access(access.id), router, end })
     }
 }
 
-/// The access whose certificate a client has shown, and what returns when that ends.
-pub(crate) fn shown(
+/// The credentials of a client's certificate, and a future that completes when they expire or are
+/// revoked.
+pub fn client_credentials(
     stream: &TlsStream<TcpStream>,
     maps: &watch::Receiver<Arc<NetworkMap>>,
     clock: &Clock,
@@ -88,7 +90,7 @@ pub(crate) fn shown(
     Some((access, end.boxed()))
 }
 
-/// Marks a request of somebody who may only read.
+/// Marks a request as read-only.
 pub async fn restrict(mut request: Request) -> Request {
     request.headers_mut().insert(READ_ONLY, HeaderValue::from_static("1"));
     request

@@ -14,8 +14,8 @@ use bramble_control::Control;
 use crate::{
     absent, access, admission, backups, build, certificate, containers, diagnostics, documents,
     events, exec, images, live, logs, metrics, networks, nodes, os, overview, owner,
-    prefix::API_VERSION, registry, rehearsal, routes::Routes, services, stacks, swarm, system,
-    tasks, trace, volumes, why,
+    prefix::API_VERSION, rehearsal, routes::Routes, services, stacks, swarm, system, tasks, trace,
+    volumes, why,
 };
 
 /// Every noun that has routes.
@@ -37,7 +37,6 @@ const NOUNS: &[fn() -> Routes] = &[
     os::routes,
     overview::routes,
     owner::routes,
-    registry::routes,
     rehearsal::routes,
     services::routes,
     stacks::routes,

@@ -17,7 +17,7 @@ pub(crate) enum Right {
 
 /// Who answers a route, whichever board was asked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Answerer {
+pub enum Answerer {
     /// The board that was asked: it is about this board.
     ThisBoard,
     /// The board that `?node=` names, or else the one that was asked.
@@ -54,22 +54,22 @@ pub struct Routes {
 
 impl Routes {
     /// Routes that are answered by `answerer`.
-    pub(crate) fn answered_by(answerer: Answerer) -> Self {
+    pub fn answered_by(answerer: Answerer) -> Self {
         Self { answerer, routes: Vec::new() }
     }
 
     /// The routes from here on are answered by `answerer`.
-    pub(crate) fn and_by(self, answerer: Answerer) -> Self {
+    pub fn and_by(self, answerer: Answerer) -> Self {
         Self { answerer, ..self }
     }
 
     /// A route that changes nothing.
-    pub(crate) fn read(self, path: &'static str, methods: MethodRouter<Arc<Control>>) -> Self {
+    pub fn read(self, path: &'static str, methods: MethodRouter<Arc<Control>>) -> Self {
         self.route(path, Right::Read, methods)
     }
 
     /// A route that changes something, or that read-only credentials must not use.
-    pub(crate) fn change(self, path: &'static str, methods: MethodRouter<Arc<Control>>) -> Self {
+    pub fn change(self, path: &'static str, methods: MethodRouter<Arc<Control>>) -> Self {
         self.route(path, Right::Change, methods)
     }
 

@@ -23,7 +23,7 @@ use crate::connections::{Client, Connections, Opened};
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The next connection.
-pub(crate) async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
+pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     loop {
         match listener.accept().await {
             Ok(accepted) => return accepted,

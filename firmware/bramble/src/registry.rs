@@ -3,8 +3,8 @@
 use std::{convert::Infallible, net::Ipv4Addr, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
-use bramble_api::RegistryServer;
 use bramble_cluster::{NetworkMap, REGISTRY_PORT, REGISTRY_PORT_ALWAYS};
+use bramble_registry::RegistryServer;
 use tokio::{net::TcpListener, sync::watch, time::sleep};
 use tracing::info;
 

@@ -4,7 +4,7 @@ use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
 use bramble_agent::Agent;
-use bramble_api::{RegistryServer, Remote, Router, ServerCertificate};
+use bramble_api::{Remote, Router, ServerCertificate};
 use bramble_cluster::{Generation, NetworkMap, chain};
 use bramble_control::Control;
 use bramble_host::{Sources, neighbour::is_of_the_machine};
@@ -15,6 +15,7 @@ use bramble_peering::{
     access::{optional_server_config, server_config},
 };
 use bramble_planner::network_map;
+use bramble_registry::RegistryServer;
 use tokio::{net::TcpListener, sync::watch, time::sleep};
 
 use crate::registry;

@@ -17,24 +17,12 @@ pub fn bearer_token(headers: &HeaderMap) -> Option<String> {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
-    use bramble_cluster::{Access, AccessId, Accesses, Digest, Timestamp, Version};
-    use bramble_control::credentials::{find, token_digest};
+mod tests {
+    use bramble_cluster::{Access, Accesses, Timestamp};
+    use bramble_control::credentials::find;
 
     use super::*;
-
-    pub(crate) fn access(number: u128, token: &str, is_read_only: bool) -> Access {
-        Access {
-            id: AccessId::from_random(number),
-            version: Version::default(),
-            name: format!("access{number}"),
-            created_at: Timestamp::default(),
-            expires_at: Timestamp::from_millis(u64::MAX / 2),
-            is_read_only,
-            key: Digest::default(),
-            token: Some(token_digest(token)),
-        }
-    }
+    use crate::fixture::access;
 
     fn headers(authorization: &str) -> HeaderMap {
         let mut headers = HeaderMap::new();

@@ -392,7 +392,7 @@ async fn serve(
     });
     let (backups, found) = (bramble_api::backups(&api), problems.clone());
     tasks.spawn(async move { Ok(backups.run(|texts| found.set("backups", texts)).await) });
-    let router = bramble_api::router(Arc::clone(&api), &[]);
+    let router = bramble_api::router(Arc::clone(&api), &[bramble_registry::routes]);
     let incoming = peering.incoming(Protocol::Api).context("the API is already being served")?;
     let (own, others) = (router.clone(), router.clone());
     if let Some(listen) = config.api.listen {

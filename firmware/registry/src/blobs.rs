@@ -12,7 +12,7 @@ use bramble_images::{BlobError, ContentDigest};
 use tokio::io::AsyncReadExt;
 use tokio_util::io::ReaderStream;
 
-use super::{
+use crate::{
     CONTENT_DIGEST,
     refusal::{Code, Refusal},
 };

@@ -4,23 +4,22 @@ use std::time::Duration;
 
 use axum::{
     body::Body,
-    http::{HeaderMap, Method, StatusCode, header, request::Parts},
+    http::{HeaderMap, Method, Request, StatusCode, header, request::Parts},
     response::Response,
 };
 use bramble_cluster::NodeId;
 use bramble_control::{
     Control,
-    peer::{FORWARDED, others},
+    peer::{self, FORWARDED, others},
 };
 use bramble_images::ContentDigest;
 use futures_util::future::join_all;
-use tokio::time::timeout;
+use tokio::time::sleep;
 
-use super::NAMED_AT;
-use crate::forward;
+use crate::NAMED_AT;
 
-/// How long a board may take to say what it has.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// How long a node may take to start its response.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Whether another board asks: then this one speaks for itself alone.
 pub(super) fn is_between_boards(headers: &HeaderMap) -> bool {
@@ -42,8 +41,7 @@ pub(super) async fn from_another(control: &Control, parts: &Parts) -> Option<Res
 
 /// A board's answer, if it has what the request is about.
 pub(super) async fn from(control: &Control, node: NodeId, parts: &Parts) -> Option<Response> {
-    let asked = forward::forward(control, node, parts, Body::empty(), std::future::pending());
-    let answer = timeout(PATIENCE, asked).await.ok()?.ok()?;
+    let answer = send(control, node, parts).await?;
     (answer.status().is_success() || answer.status() == StatusCode::RANGE_NOT_SATISFIABLE)
         .then_some(answer)
 }
@@ -53,11 +51,8 @@ pub(super) async fn from_all(control: &Control, parts: &Parts) -> Vec<(NodeId, R
     if is_between_boards(&parts.headers) {
         return Vec::new();
     }
-    let asked = others(control).into_iter().map(|node| async move {
-        let asked = forward::forward(control, node, parts, Body::empty(), std::future::pending());
-        Some((node, timeout(PATIENCE, asked).await.ok()?.ok()?))
-    });
-    join_all(asked).await.into_iter().flatten().collect()
+    let query = |node| async move { Some((node, send(control, node, parts).await?)) };
+    join_all(others(control).into_iter().map(query)).await.into_iter().flatten().collect()
 }
 
 /// The board where a tag was given last, and when that was.
@@ -76,8 +71,8 @@ pub(super) async fn newest(control: &Control, parts: &Parts) -> Option<(u64, Nod
 /// Brings a blob here that another board has; whether it is here then.
 pub(super) async fn bring(control: &Control, repository: &str, digest: &ContentDigest) -> bool {
     let path = format!("/v2/{repository}/blobs/{digest}");
-    let request = axum::http::Request::get(path).header(header::HOST, "bramble").body(());
-    let Ok((parts, ())) = request.map(axum::http::Request::into_parts) else { return false };
+    let request = Request::get(path).header(header::HOST, "bramble").body(());
+    let Ok((parts, ())) = request.map(Request::into_parts) else { return false };
     let Some(answer) = from_another(control, &parts).await else { return false };
     let Ok(mut upload) = control.images.begin_upload().await else { return false };
     let mut pieces = answer.into_body().into_data_stream();
@@ -89,4 +84,14 @@ pub(super) async fn bring(control: &Control, repository: &str, digest: &ContentD
         }
     }
     control.images.end_upload(upload, digest.clone()).await.is_ok()
+}
+
+/// Repeats a request, without its body, on another node; `None` if that fails or is slow.
+async fn send(control: &Control, node: NodeId, parts: &Parts) -> Option<Response> {
+    let mut request = Request::new(peer::full_body(""));
+    *request.method_mut() = parts.method.clone();
+    *request.uri_mut() = parts.uri.clone();
+    request.headers_mut().clone_from(&parts.headers);
+    let response = peer::try_send(control, node, request, sleep(RESPONSE_TIMEOUT)).await;
+    Some(response.ok()?.map(Body::new))
 }

@@ -1,11 +1,10 @@
 //! What the conformance suite of the distribution specification checks, and what it cannot know.
 
 use axum::{body::Body, http::Request};
+use bramble_api::fixture::{Answer, Client, World};
 use bramble_cluster::Digest;
 use bramble_control::credentials::token_digest;
 use serde_json::{Value, json};
-
-use crate::fixture::{Answer, Client, World};
 
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";
@@ -107,7 +106,7 @@ fn descriptor(kind: &str, bytes: &[u8]) -> Value {
 
 #[tokio::test]
 async fn a_registry_with_nothing_in_it_has_empty_lists() {
-    let world = World::new(1);
+    let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     assert_eq!(registry.status("GET", "/v2/").await, 200);
     let tags = registry.get("/v2/a/b/tags/list").await;
@@ -128,7 +127,7 @@ async fn a_registry_with_nothing_in_it_has_empty_lists() {
 
 #[tokio::test]
 async fn a_blob_comes_at_once_in_pieces_or_as_a_stream() {
-    let world = World::new(1);
+    let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     registry.blob("a", b"at once").await;
     registry.blob("a", b"").await;
@@ -170,7 +169,7 @@ async fn a_blob_comes_at_once_in_pieces_or_as_a_stream() {
 
 #[tokio::test]
 async fn an_upload_goes_on_where_it_is_and_can_be_given_up() {
-    let world = World::new(1);
+    let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     let place = registry.begin("a").await;
     assert_eq!(registry.send("PATCH", &place, &[], b"half ").await.status, 202);
@@ -195,7 +194,7 @@ async fn an_upload_goes_on_where_it_is_and_can_be_given_up() {
 
 #[tokio::test]
 async fn bytes_of_another_digest_are_refused_and_leave_nothing() {
-    let world = World::new(1);
+    let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     let wrong = digest(b"right");
     let path = format!("/v2/a/blobs/uploads/?digest={wrong}");
@@ -216,7 +215,7 @@ async fn bytes_of_another_digest_are_refused_and_leave_nothing() {
 
 #[tokio::test]
 async fn a_blob_is_taken_over_from_another_repository() {
-    let world = World::new(1);
+    let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     let digest = registry.blob("one", b"shared").await;
     for path in [
@@ -239,7 +238,7 @@ async fn a_blob_is_taken_over_from_another_repository() {
 
 #[tokio::test]
 async fn a_part_of_a_blob_can_be_asked_for() {
-    let world = World::new(1);
+    let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     let path = format!("/v2/a/blobs/{}", registry.blob("a", b"0123456789").await);
     let part = registry.send("GET", &path, &[("Range", "bytes=3-5")], b"").await;
@@ -252,7 +251,7 @@ async fn a_part_of_a_blob_can_be_asked_for() {
 
 #[tokio::test]
 async fn what_is_called_by_sha512_stays_so() {
-    let world = World::new(1);
+    let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     let blob = long_digest(b"{}");
     let path = format!("/v2/a/blobs/uploads/?digest={blob}");
@@ -283,7 +282,7 @@ async fn what_is_called_by_sha512_stays_so() {
 
 #[tokio::test]
 async fn a_manifest_is_kept_to_the_byte_whatever_stands_in_it() {
-    let world = World::new(1);
+    let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     let (one, _) = registry.manifest("a", "plain", json!({})).await;
     let more = json!({"org.example.unknown": [1, {"a": null}], "annotations": {"b": "c"}});
@@ -325,7 +324,7 @@ async fn a_manifest_is_kept_to_the_byte_whatever_stands_in_it() {
 
 #[tokio::test]
 async fn what_is_no_manifest_or_lacks_its_blobs_is_refused() {
-    let world = World::new(1);
+    let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     for text in ["", "{", "[]", "{}", r#"{"manifests":[{"digest":"no","size":1}]}"#] {
         let refused = registry.send("PUT", "/v2/a/manifests/1", &[], text.as_bytes()).await;
@@ -346,7 +345,7 @@ async fn what_is_no_manifest_or_lacks_its_blobs_is_refused() {
 
 #[tokio::test]
 async fn manifests_that_say_something_of_another_are_found_by_it() {
-    let world = World::new(1);
+    let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     let absent = json!({"mediaType": MANIFEST, "digest": digest(b"absent").to_string(), "size": 6});
     let subject =
@@ -368,7 +367,7 @@ async fn manifests_that_say_something_of_another_are_found_by_it() {
 
 #[tokio::test]
 async fn tags_are_listed_in_order_and_page_by_page() {
-    let world = World::new(1);
+    let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     for tag in ["c", "a", "B", "d"] {
         registry.manifest("team/app", tag, json!({"annotations": {"tag": tag}})).await;
@@ -394,7 +393,7 @@ async fn tags_are_listed_in_order_and_page_by_page() {
 
 #[tokio::test]
 async fn what_is_deleted_is_gone_at_once() {
-    let world = World::new(1);
+    let world = World::with_routes(1, &[crate::routes]);
     let registry = Registry::new(&world, 1);
     let (manifest, _) = registry.manifest("a", "1", json!({})).await;
     let blob = format!("/v2/a/blobs/{}", digest(b"{}"));
@@ -441,7 +440,7 @@ async fn push_image(registry: &Registry, repository: &str, tag: &str, content: &
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn an_image_that_is_pushed_is_one_of_the_cluster() {
-    let world = World::new(1);
+    let world = World::with_routes(1, &[crate::routes]);
     let (registry, board) = (Registry::new(&world, 1), world.board(1));
     let pushed = push_image(&registry, "team/app", "1", "one").await;
     assert_eq!((pushed.status, pushed.headers.contains_key("warning")), (201, false));
@@ -472,7 +471,8 @@ async fn an_image_that_is_pushed_is_one_of_the_cluster() {
 
 #[tokio::test]
 async fn every_board_answers_for_all() {
-    let (world, _folders) = World::with_disks(3);
+    let world = World::with_routes(3, &[crate::routes]);
+    let _folders = world.give_disks(3);
     let [one, two, three] = [1, 2, 3].map(|board| Registry::new(&world, board));
     assert_eq!(push_image(&one, "app", "1", "one").await.status, 201);
     let given = two.get("/v2/app/manifests/1").await;

@@ -7,16 +7,16 @@ use axum::{
     http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header},
     response::{IntoResponse, Response},
 };
+use bramble_api::parameters::{Parameters, parameter};
 use bramble_control::Control;
 use bramble_images::{ContentDigest, Upload};
 use futures_util::StreamExt;
 use tokio::time::timeout;
 
-use super::{
+use crate::{
     CONTENT_DIGEST,
     refusal::{Code, Refusal},
 };
-use crate::parameters::{Parameters, parameter};
 
 /// Names an upload, for those who do not read it in the location.
 const UPLOAD_ID: HeaderName = HeaderName::from_static("docker-upload-uuid");

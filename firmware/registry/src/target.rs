@@ -2,7 +2,7 @@
 
 use bramble_cluster::ImageName;
 
-use super::refusal::{Code, Refusal};
+use crate::refusal::{Code, Refusal};
 
 /// What a request is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

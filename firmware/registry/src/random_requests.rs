@@ -1,13 +1,12 @@
 //! Whatever a client of the registry asks for, it is answered, and nothing is this board's fault.
 
 use axum::{body::Body, http::Request};
+use bramble_api::fixture::World;
 use proptest::{
     collection::vec,
     sample::select,
     test_runner::{Config, TestCaseError, TestRunner},
 };
-
-use crate::fixture::World;
 
 const METHODS: [&str; 7] = ["GET", "HEAD", "PUT", "POST", "PATCH", "DELETE", "OPTIONS"];
 const PLACES: [&str; 16] = [
@@ -54,7 +53,7 @@ fn no_sequence_of_requests_is_the_registrys_fault() {
     let mut runner = TestRunner::new(Config { cases: 40, ..Config::default() });
     let ran = runner.run(&vec(request, 1..25), |requests| {
         runtime.block_on(async {
-            let world = World::new(1);
+            let world = World::with_routes(1, &[crate::routes]);
             let mut upload = "a/blobs/uploads/none".to_owned();
             for (method, place, (name, value), body) in requests {
                 let path = place.replace("{digest}", DIGEST).replace("{upload}", &upload);

@@ -10,17 +10,17 @@ use axum::{
     http::{Method, header, request::Parts},
     response::{IntoResponse, Response},
 };
+use bramble_api::parameters::{Parameters, parameter};
 use bramble_cluster::{ImageName, chain};
 use bramble_control::Control;
 use bramble_images::ContentDigest;
 use futures_util::stream;
 use tokio::time::timeout;
 
-use super::{
+use crate::{
     CONTENT_DIGEST, manifests,
     refusal::{Code, Refusal},
 };
-use crate::parameters::{Parameters, parameter};
 
 /// The registry that clients mean who name none.
 const DOCKER_HUB: &str = "docker.io";

@@ -1,10 +1,13 @@
 use axum::{body::Body, http::StatusCode};
+use bramble_api::{
+    ServerCertificate,
+    fixture::{World, access},
+};
 use bramble_cluster::Timestamp;
 use rustls::crypto::ring::default_provider;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
-use crate::{access::token::tests::access, certificate::ServerCertificate, fixture::World};
 
 /// Sends a request over a connection of its own, without TLS, and returns the status code.
 async fn ask(server: SocketAddr, request: &str) -> String {
@@ -18,7 +21,7 @@ async fn ask(server: SocketAddr, request: &str) -> String {
 
 #[tokio::test]
 async fn without_tls_only_the_board_itself_gets_in() {
-    let world = World::new(1);
+    let world = World::with_routes(1, &[crate::routes]);
     let accesses = [access(1, "all", false), access(2, "look", true)];
     let accesses = accesses.into_iter().map(|access| (access.id, access)).collect();
     let map = NetworkMap { accesses, ..NetworkMap::default() };

@@ -10,7 +10,7 @@ use axum::{
 use bramble_control::Control;
 use bramble_images::{ContentDigest, FoundManifest, PushManifestError, PushedManifest};
 
-use super::{
+use crate::{
     CONTENT_DIGEST, NAMED_AT,
     elsewhere::{bring, from, from_all, from_another, newest},
     refusal::{Code, Refusal},

@@ -20,6 +20,9 @@ use axum::{
     middleware::{self, Next},
     response::{IntoResponse, Response},
 };
+use bramble_api::{
+    Client, Connections, Opened, accept, bearer_token, client_credentials, restrict,
+};
 use bramble_cluster::{NetworkMap, REGISTRY_PORT_ALWAYS};
 use bramble_control::peer::READ_ONLY;
 use bramble_peering::Clock;
@@ -31,15 +34,9 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 
-use super::{
+use crate::{
     mirroring::AsMirror,
     refusal::{Code, Refusal},
-};
-use crate::{
-    access::token,
-    connections::{Client, Connections, Opened},
-    remote::{restrict, shown},
-    tls,
 };
 
 /// The first byte of every TLS connection.
@@ -92,7 +89,7 @@ impl RegistryServer {
         let is_mirror = listener.local_addr().is_ok_and(|it| it.port() == REGISTRY_PORT_ALWAYS);
         let server = if is_mirror { self.as_mirror() } else { self.clone() };
         loop {
-            let (stream, address) = tls::accept(&listener).await;
+            let (stream, address) = accept(&listener).await;
             let opening = server.clone().admit(stream, address);
             bramble_threads::spawn(
                 self.connections.open(Client::at(address.ip()), Box::pin(opening)),
@@ -117,7 +114,7 @@ impl RegistryServer {
             return Ok(Opened { stream: Box::new(stream), client, router, end });
         }
         let stream = self.acceptor.accept(stream).await?;
-        let Some((access, end)) = shown(&stream, &self.maps, &self.clock) else {
+        let Some((access, end)) = client_credentials(&stream, &self.maps, &self.clock) else {
             let router = self.by_password;
             return Ok(Opened { stream: Box::new(stream), client, router, end });
         };
@@ -167,7 +164,7 @@ async fn log_in(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let access = token::bearer_token(request.headers()).and_then(|token| {
+    let access = bearer_token(request.headers()).and_then(|token| {
         bramble_control::credentials::find(&maps.borrow().accesses, &token, clock.now())
             .map(|it| it.is_read_only)
     });

@@ -1,14 +1,14 @@
 use axum::{Router, body::Body, http::Request};
+use bramble_api::{
+    Client as Asking, Connections,
+    fixture::{Answer, FakeBoard, World},
+};
 use bramble_images::{
     FileContent, ImageBuilder, ImageStore, ImageStoreOptions, Proxies, Registries, RegistryOptions,
 };
 use tokio::{net::TcpListener, task::JoinHandle};
 
 use super::AsMirror;
-use crate::{
-    connections::{Client as Asking, Connections},
-    fixture::{Answer, FakeBoard, World},
-};
 
 /// Serves a board's registry to whoever connects, as one of the world.
 async fn serve(router: Router) -> (String, JoinHandle<()>) {
@@ -41,7 +41,7 @@ async fn ask(world: &World, path: &str, is_mirror: bool) -> Answer {
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn what_no_board_has_comes_from_its_registry_and_is_kept() {
-    let far = World::new(1);
+    let far = World::with_routes(1, &[crate::routes]);
     for name in ["tool", "team/web", "team/later"] {
         assert_eq!(far.board(1).send("POST", "/images/load", archive(name)).await.status, 200);
     }
@@ -53,7 +53,7 @@ async fn what_no_board_has_comes_from_its_registry_and_is_kept() {
     let registries = Registries::new(registries);
     let options = ImageStoreOptions { registries, ..ImageStoreOptions::new(folder.path()) };
     let images = ImageStore::open(options).expect("a store");
-    let world = World::new(1);
+    let world = World::with_routes(1, &[crate::routes]);
     world.add_board(1, FakeBoard { images: Some(images), ..FakeBoard::new(1) });
 
     let path = "/v2/library/tool/manifests/latest";

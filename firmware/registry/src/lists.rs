@@ -7,15 +7,15 @@ use axum::{
     http::{HeaderName, HeaderValue, header, request::Parts},
     response::{IntoResponse, Response},
 };
+use bramble_api::parameters::{Parameters, parameter};
 use bramble_control::{Control, peer::JSON_BYTES};
 use bramble_images::{ContentDigest, Referrer};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::{
+use crate::{
     elsewhere::from_all,
     refusal::{Code, Refusal},
 };
-use crate::parameters::{Parameters, parameter};
 
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 /// Names the filters that a list was narrowed by.

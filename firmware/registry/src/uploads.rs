@@ -10,7 +10,7 @@ use bramble_control::random::random;
 use bramble_images::{ImageStore, Upload};
 use tokio::time::sleep;
 
-use super::refusal::{Code, Refusal};
+use crate::refusal::{Code, Refusal};
 
 /// Uploads at the same time. Docker's client has five.
 const UPLOADS: usize = 64;

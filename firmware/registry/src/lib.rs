@@ -1,21 +1,25 @@
-//! `/v2`: the cluster's own registry, by the OCI distribution specification 1.1.
+//! The cluster registry: `/v2` of the OCI distribution specification 1.1.
 //!
-//! Every board answers for all: what was pushed to one can be pulled from each, tags are the cluster's,
-//! and what is deleted is deleted everywhere. An image that is pushed is an image like any other: it is
-//! listed as `localhost:5000/…` on every board, and services run it by the name of whichever board.
-//! Images from elsewhere can be pulled here by their own names: so a board is a mirror, too. At one of its
-//! ports it also fetches what no board has.
+//! Every node serves the whole cluster's images. An image pushed to one node can be pulled from any,
+//! and tags and deletions apply to all nodes. A pushed image is an ordinary image, listed as
+//! `localhost:5000/…`. Images from other registries can be pulled by their own names, and on the
+//! mirror port a node also fetches images that no node has.
+//!
+//! [`routes`] become part of the API's router, so they pass its authorization and are served between
+//! nodes. [`RegistryServer`] serves only those routes on the registry's ports.
+
+#![forbid(unsafe_code)]
 
 mod blobs;
 mod elsewhere;
 mod lists;
 mod manifests;
-pub(crate) mod mirroring;
+mod mirroring;
 mod receiving;
 mod refusal;
-pub(crate) mod server;
+mod server;
 mod target;
-pub(crate) mod uploads;
+mod uploads;
 
 use std::sync::Arc;
 
@@ -25,16 +29,14 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{delete, get, patch, post, put},
 };
+use bramble_api::{Answerer, Routes, parameters::Parameters};
 use bramble_control::Control;
 use bramble_images::ContentDigest;
 
-use self::{
+pub use self::server::{IsTrusted, RegistryServer};
+use crate::{
     refusal::{Code, Refusal},
     target::Target,
-};
-use crate::{
-    parameters::Parameters,
-    routes::{Answerer, Routes},
 };
 
 /// Names what an answer holds.
@@ -42,7 +44,8 @@ const CONTENT_DIGEST: HeaderName = HeaderName::from_static("docker-content-diges
 /// Says when a tag was given, in milliseconds: of several boards the last counts.
 const NAMED_AT: HeaderName = HeaderName::from_static("bramble-named-at");
 
-pub(crate) fn routes() -> Routes {
+/// The registry's routes, for [`bramble_api::router`].
+pub fn routes() -> Routes {
     let path = "/v2/{*path}";
     let uploads = Arc::<uploads::Uploads>::default();
     let answer = move |state, path, request| answer(state, path, Arc::clone(&uploads), request);
