@@ -76,3 +76,26 @@ async fn images_are_listed_inspected_tagged_and_removed() {
     let pulled = board.post("/images/create?fromSrc=-", &Value::Null).await;
     assert_eq!(pulled.status, 400, "this is no archive");
 }
+
+#[tokio::test]
+async fn an_image_on_another_node_is_inspected_saved_tagged_and_pruned() {
+    let (world, _disks) = World::with_disks(3);
+    let (holder, other) = (world.board(2), world.board(3));
+    assert_eq!(holder.send("POST", "/images/load", archive()).await.status, 200);
+    let inspected = other.get("/images/whoami/json").await.json();
+    assert_eq!(inspected["Config"]["Cmd"], json!(["/whoami"]));
+    let saved = other.get("/images/get?names=whoami").await;
+    assert_eq!(saved.headers["content-type"], "application/x-tar");
+    assert_eq!(saved.body, holder.get("/images/whoami/get").await.body);
+    assert_eq!(other.post("/images/whoami/tag?repo=copy", &Value::Null).await.status, 201);
+    assert_eq!(holder.get("/images/copy/json").await.json()["Id"], inspected["Id"]);
+    assert_eq!(other.delete("/images/copy").await.json(), json!([{"Untagged": "copy:latest"}]));
+
+    let pruned = other.post("/images/prune", &Value::Null).await.json();
+    assert_eq!(pruned, json!({"ImagesDeleted": null, "SpaceReclaimed": 0}));
+    let all = bramble_api_types::escape(r#"{"dangling":["false"]}"#);
+    let pruned = other.post(&format!("/images/prune?filters={all}"), &Value::Null).await.json();
+    let expected = json!([{"Untagged": "whoami:latest"}, {"Deleted": inspected["Id"]}]);
+    assert_eq!(pruned["ImagesDeleted"], expected);
+    assert_eq!(holder.get("/images/json").await.json(), json!([]));
+}
