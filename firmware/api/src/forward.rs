@@ -10,7 +10,7 @@ use axum::{
 use bramble_cluster::NodeId;
 use bramble_control::{
     Control, ControlError,
-    peer::{self, Call, FORWARDED, Lost},
+    peer::{self, Call, FORWARDED},
 };
 use http_body_util::BodyExt;
 
@@ -62,17 +62,6 @@ fn outgoing(parts: &Parts, body: Body) -> Request<peer::Body> {
     *request.uri_mut() = parts.uri.clone();
     request.headers_mut().clone_from(&parts.headers);
     request
-}
-
-/// [`peer::try_send`] with axum's types.
-pub(crate) async fn forward(
-    control: &Control,
-    node: NodeId,
-    parts: &Parts,
-    body: Body,
-    lost: impl Future<Output = ()>,
-) -> Result<Response, Lost> {
-    Ok(peer::try_send(control, node, outgoing(parts, body), lost).await?.map(Body::new))
 }
 
 /// [`peer::open`] for a `GET`, with axum's types.
