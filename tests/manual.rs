@@ -60,6 +60,7 @@ fn every_label_is_documented() {
 #[test]
 fn every_route_is_documented() {
     let mut routes = literals("firmware/api/src", "/bramble/");
+    routes.extend(literals("firmware/control/src/images", "/bramble/"));
     routes.extend(literals("firmware/api/src", "/metrics"));
     assert_documented("docs/http-api.md", &routes);
 }
