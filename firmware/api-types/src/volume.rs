@@ -1,8 +1,10 @@
-//! Volumes as Bramble lists them: those of all boards.
+//! Volumes, their migrations and their backups.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, path::PathBuf};
 
 use serde::{Deserialize, Serialize};
+
+use crate::json::nullable;
 
 /// A volume, and where it is.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -138,4 +140,75 @@ pub struct FinishedBackup {
     pub file: String,
     /// Its size.
     pub bytes: u64,
+}
+
+/// A volume as `docker volume inspect` shows it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Volume {
+    /// The creation time.
+    pub created_at: String,
+    /// Always `local`.
+    pub driver: String,
+    /// Its labels.
+    pub labels: Option<BTreeMap<String, String>>,
+    /// Its directory on the node.
+    pub mountpoint: PathBuf,
+    /// Its name.
+    pub name: String,
+    /// The driver options, with passwords masked.
+    pub options: Option<BTreeMap<String, String>>,
+    /// Always `local`.
+    pub scope: String,
+    /// Present only in `/system/df`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub usage_data: Option<UsageData>,
+}
+
+/// The size and use of a volume.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct UsageData {
+    /// The number of containers that use it.
+    pub ref_count: usize,
+    /// In bytes; -1 for a mount of another file system.
+    pub size: i64,
+}
+
+/// The response of `GET /volumes`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct VolumeList {
+    /// The volumes.
+    pub volumes: Vec<Volume>,
+    /// Always `None`.
+    pub warnings: Option<Vec<String>>,
+}
+
+/// The body of `POST /volumes/create`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct NewVolume {
+    /// Its name; generated if empty.
+    #[serde(deserialize_with = "nullable")]
+    pub name: String,
+    /// The volume driver.
+    #[serde(deserialize_with = "nullable")]
+    pub driver: String,
+    /// The file system to mount, if any.
+    #[serde(deserialize_with = "nullable")]
+    pub driver_opts: BTreeMap<String, String>,
+    /// Its labels.
+    #[serde(deserialize_with = "nullable")]
+    pub labels: BTreeMap<String, String>,
+}
+
+/// The response of `POST /volumes/prune`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct VolumesPruned {
+    /// The names of the removed volumes.
+    pub volumes_deleted: Vec<String>,
+    /// Their total size in bytes.
+    pub space_reclaimed: u64,
 }

@@ -1,51 +1,80 @@
-//! Backups and restores over HTTP. The `storage` crate does the work.
+//! `/bramble/backups`, and the backup and restore routes of volumes.
 //!
 //! Routes that return a volume's data need write access, because volumes hold keys and databases.
 
-mod cluster_access;
-mod restore;
-mod stored;
-
-use std::sync::Arc;
+use std::{collections::BTreeSet, str::FromStr, sync::Arc, time::Duration};
 
 use axum::{
     Json,
+    body::Body,
     extract::{Path, State},
+    http::StatusCode,
+    response::{IntoResponse, Response},
     routing::{get, post, put},
 };
-use bramble_api_types::volume::FinishedBackup;
-use bramble_control::{Control, ControlError, lookup};
-use bramble_storage::backup::{ServiceRules, service_rules, targets};
+use bramble_api_types::volume::{BackupList, FinishedBackup, VOLUME_ID_HEADER};
+use bramble_cluster::ParseIdError;
+use bramble_control::{
+    Control, ControlError,
+    backups::{
+        self, file_name, location,
+        restore::{self, Restore, Source},
+        stored,
+    },
+    transfers::{reader, reader_with_timeout, streamed},
+};
+use bramble_storage::backup::{Deposit, ServiceRules, StoredBackup};
 
 use crate::{
     error::ApiError,
-    parameters::{Parameters, parameter},
+    parameters::{Parameters, flag, parameter},
     routes::{Answerer, Routes},
 };
 
-pub use self::cluster_access::backups;
+/// A dump command may write nothing for a long time.
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(1_800);
 
 pub(crate) fn routes() -> Routes {
     Routes::answered_by(Answerer::NamedBoard)
-        .change("/bramble/volumes/{name}/restore", post(restore::restore))
-        .change("/bramble/volumes/{name}/backups", put(stored::receive_legacy).post(back_up_now))
-        .read("/bramble/backups/local", get(stored::list_local))
-        .change("/bramble/backups/files/{file}", get(stored::download).put(stored::receive))
+        .change("/bramble/volumes/{name}/restore", post(restore))
+        .change("/bramble/volumes/{name}/backups", put(receive_legacy).post(back_up_now))
+        .read("/bramble/backups/local", get(list_local))
+        .change("/bramble/backups/files/{file}", get(download).put(receive))
         .and_by(Answerer::ThisBoard)
-        .read("/bramble/backups/files", get(stored::list))
+        .read("/bramble/backups/files", get(list))
         .and_by(Answerer::Leader)
         .read("/bramble/backups", get(rules))
-        .read("/bramble/backups/targets", get(all_targets))
+        .read("/bramble/backups/targets", get(targets))
 }
 
 async fn back_up_now(
     State(control): State<Arc<Control>>,
     Path(name): Path<String>,
 ) -> Result<Json<FinishedBackup>, ApiError> {
-    // In its own task, which continues if the client disconnects.
-    let backup = bramble_threads::spawn(async move { backups(&control).back_up_now(&name).await });
-    let (file, bytes) = backup.await.map_err(|error| ControlError::internal(&error))??;
-    Ok(Json(FinishedBackup { file, bytes }))
+    Ok(Json(backups::back_up_now(&control, name).await?))
+}
+
+/// `POST /bramble/volumes/{name}/restore`: from the request's body, which may be a `dump`, or from the
+/// stored `backup` in `location` on the node `holder`.
+async fn restore(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+    parameters: Parameters,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let replaces = id(&parameters, "replaces")?;
+    let source = match parameter(&parameters, "backup") {
+        Some(backup) => Source::Stored {
+            backup: file_name(backup)?,
+            location: required(&parameters, "location")?.to_owned(),
+            holder: id(&parameters, "holder")?,
+        },
+        None => Source::Upload { data: reader(body), is_dump: flag(&parameters, "dump") },
+    };
+    let (may_stop, is_pending) = (flag(&parameters, "stop"), flag(&parameters, "pending"));
+    let id = restore::restore(control, Restore { name, source, may_stop, replaces, is_pending });
+    let header = id.await?.map(|id| [(VOLUME_ID_HEADER, id.to_string())]);
+    Ok((StatusCode::NO_CONTENT, header, ()).into_response())
 }
 
 /// `GET /bramble/backups?of=NODE`
@@ -53,13 +82,96 @@ async fn rules(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<ServiceRules>, ApiError> {
-    let state = control.cluster.state();
-    let node = lookup::node(&state, parameter(&parameters, "of").unwrap_or_default())?;
-    Ok(Json(service_rules(&state, node.id)))
+    let node = parameter(&parameters, "of").unwrap_or_default();
+    Ok(Json(backups::rules(&control.cluster.state(), node)?))
 }
 
-async fn all_targets(State(control): State<Arc<Control>>) -> Json<Vec<String>> {
-    Json(targets(&control.cluster.state()).into_iter().collect())
+async fn targets(State(control): State<Arc<Control>>) -> Json<BTreeSet<String>> {
+    Json(backups::targets(&control.cluster.state()))
+}
+
+/// `GET /bramble/backups/files[?location=]`
+async fn list(
+    State(control): State<Arc<Control>>,
+    parameters: Parameters,
+) -> Result<Json<BackupList>, ApiError> {
+    let only = parameter(&parameters, "location").map(location).transpose()?;
+    Ok(Json(stored::list(&control, only).await))
+}
+
+/// `GET /bramble/backups/local?targets=JSON`: this node's part of the list.
+async fn list_local(
+    State(control): State<Arc<Control>>,
+    parameters: Parameters,
+) -> Result<Json<BackupList>, ApiError> {
+    let wanted = serde_json::from_str(parameter(&parameters, "targets").unwrap_or("[]"));
+    let wanted =
+        wanted.map_err(|error| ControlError::BadRequest(format!("invalid targets: {error}")))?;
+    Ok(Json(stored::list_local(&control, &wanted).await))
+}
+
+/// `GET /bramble/backups/files/{file}?location=`
+async fn download(
+    State(control): State<Arc<Control>>,
+    Path(file): Path<String>,
+    parameters: Parameters,
+) -> Result<Body, ApiError> {
+    let target = location(required(&parameters, "location")?)?;
+    Ok(Body::from_stream(streamed(
+        backups::local(&control).open(&target, file_name(&file)?).await?,
+    )))
+}
+
+/// `PUT /bramble/backups/files/{file}?location=&keep=`: a backup from another node.
+async fn receive(
+    State(control): State<Arc<Control>>,
+    Path(file): Path<String>,
+    parameters: Parameters,
+    body: Body,
+) -> Result<Json<FinishedBackup>, ApiError> {
+    let stored =
+        store(&control, required(&parameters, "location")?, &file, &parameters, body).await?;
+    Ok(Json(FinishedBackup { file: stored.name.to_string(), bytes: stored.bytes }))
+}
+
+/// `PUT /bramble/volumes/{name}/backups`: a backup from a node of the previous release.
+async fn receive_legacy(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+    parameters: Parameters,
+    body: Body,
+) -> Result<Json<u64>, ApiError> {
+    let target = format!("{name}:{}", parameter(&parameters, "folder").unwrap_or_default());
+    let stored =
+        store(&control, &target, required(&parameters, "file")?, &parameters, body).await?;
+    Ok(Json(stored.bytes))
+}
+
+fn required<'a>(parameters: &'a Parameters, name: &str) -> Result<&'a str, ControlError> {
+    let missing = || ControlError::BadRequest(format!("missing required parameter: {name}"));
+    parameter(parameters, name).ok_or_else(missing)
+}
+
+async fn store(
+    control: &Arc<Control>,
+    target: &str,
+    file: &str,
+    parameters: &Parameters,
+    body: Body,
+) -> Result<StoredBackup, ControlError> {
+    let keep = required(parameters, "keep")?.parse().ok().filter(|keep| *keep > 0);
+    let keep =
+        keep.ok_or_else(|| ControlError::BadRequest("keep must be at least 1".to_owned()))?;
+    let deposit = Deposit { target: location(target)?, name: file_name(file)?, keep };
+    Ok(backups::local(control).store(deposit, reader_with_timeout(body, RECEIVE_TIMEOUT)).await?)
+}
+
+fn id<T: FromStr<Err = ParseIdError>>(
+    parameters: &Parameters,
+    name: &str,
+) -> Result<Option<T>, ControlError> {
+    let parsed = parameter(parameters, name).map(str::parse).transpose();
+    parsed.map_err(|error| ControlError::BadRequest(format!("{name}: {error}")))
 }
 
 #[cfg(test)]

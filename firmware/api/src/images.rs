@@ -46,7 +46,6 @@ use crate::{
     error::ApiError,
     parameters::{Parameters, every, flag, parameter, without_suffix},
     routes::{Answerer, Routes},
-    volumes,
 };
 
 pub(crate) fn routes() -> Routes {
@@ -247,7 +246,7 @@ async fn disk_usage(
         usage["Containers"] = json!(containers::disk_usage(&control).await);
     }
     if is_wanted("volume") {
-        usage["Volumes"] = json!(volumes::disk_usage(&control).await);
+        usage["Volumes"] = json!(bramble_control::volumes::disk_usage(&control).await);
     }
     if is_wanted("build-cache") {
         usage["BuildCache"] = json!([]);

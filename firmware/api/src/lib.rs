@@ -73,7 +73,6 @@ mod tls;
 
 pub use access::token::bearer_token;
 pub use axum::Router;
-pub use backups::backups;
 pub use certificate::ServerCertificate;
 pub use connections::{Client, Connections, Hold, Limits, Opened};
 pub use error::ApiError;
@@ -84,4 +83,3 @@ pub use routes::{Answerer, Routes};
 pub use server::{ServeError, Socket};
 pub use stacks::deploy_stack;
 pub use tls::{accept, serve_tls};
-pub use volumes::volume_reconciler;

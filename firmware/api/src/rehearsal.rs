@@ -24,7 +24,6 @@ use crate::{
     error::ApiError,
     parameters::every,
     routes::{Answerer, Routes},
-    volumes::everywhere,
 };
 
 /// One at a time: each keeps a processor busy, and one of few threads.
@@ -64,7 +63,9 @@ async fn answer(
         let _turn = turn;
         rehearse(&copy, &voters, leader, now, &without)
     });
-    let volumes = join_all(lost.iter().map(|node| everywhere::of_board(&control, *node)));
+    let volumes = join_all(
+        lost.iter().map(|node| bramble_control::volumes::listing::of_node(&control, *node)),
+    );
     let (rehearsed, volumes) = tokio::join!(rehearsed, volumes);
     let rehearsed = rehearsed.map_err(|error| ControlError::internal(&error))?;
     let volumes: Vec<ListedVolume> = volumes.into_iter().flatten().flatten().collect();

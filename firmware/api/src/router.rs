@@ -45,7 +45,6 @@ const NOUNS: &[fn() -> Routes] = &[
     tasks::routes,
     trace::routes,
     volumes::routes,
-    volumes::files::routes,
     backups::routes,
     why::routes,
 ];

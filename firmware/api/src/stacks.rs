@@ -21,7 +21,9 @@ use bramble_api_types::stack::{
     preparation::prepare,
 };
 use bramble_compose::stack::{Existing, Stack, Step, plan, removal};
-use bramble_control::{Control, ControlError, peer::REGISTRY_AUTH, volume_survey};
+use bramble_control::{
+    Control, ControlError, peer::REGISTRY_AUTH, transfers::on_thread, volume_survey,
+};
 use serde_json::Value;
 
 use self::sent::Sent;
@@ -32,9 +34,7 @@ use crate::{
     images, networks, own_board,
     parameters::{Parameters, flag},
     routes::{Answerer, Routes},
-    services,
-    transfers::on_thread,
-    volumes,
+    services, volumes,
 };
 
 /// Bytes of a Compose file with all that comes along.

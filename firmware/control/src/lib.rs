@@ -15,6 +15,7 @@
 #![forbid(unsafe_code)]
 
 pub mod admin;
+pub mod backups;
 pub mod cluster;
 pub mod credentials;
 pub mod diagnostics;
@@ -41,7 +42,9 @@ pub mod random;
 pub mod service_cache;
 pub mod services;
 pub mod swarm;
+pub mod transfers;
 pub mod volume_survey;
+pub mod volumes;
 
 mod call;
 mod context;

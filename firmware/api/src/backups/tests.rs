@@ -1,8 +1,8 @@
 use std::{collections::BTreeMap, fs};
 
+use bramble_control::backups;
 use serde_json::json;
 
-use super::backups;
 use crate::fixture::World;
 
 #[tokio::test]
@@ -21,7 +21,7 @@ async fn due_backups_run_once_and_a_failure_is_reported_until_it_is_fixed() {
     let control = world.control(1);
     for _ in 0..2 {
         let mut workers = BTreeMap::new();
-        backups(&control).start_due(&mut workers).await;
+        backups::local(&control).start_due(&mut workers).await;
         for worker in workers.into_values() {
             worker.await.unwrap();
         }

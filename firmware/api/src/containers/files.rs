@@ -15,7 +15,10 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use bramble_api_types::json::rfc3339;
 use bramble_cluster::{Timestamp, chain};
 use bramble_containers::ContainerRoot;
-use bramble_control::{Control, ControlError};
+use bramble_control::{
+    Control, ControlError,
+    transfers::{on_thread, reader},
+};
 use bramble_images::{DifferenceKind, FileInfo, Files, FilesError, Unpacking};
 use serde_json::{Value, json};
 
@@ -23,7 +26,7 @@ use super::subject::Subject;
 use crate::{
     error::ApiError,
     parameters::{Parameters, flag, parameter},
-    transfers::{archive, on_thread, reader},
+    transfers::archive,
 };
 
 /// Says what a file is, in JSON behind base64.

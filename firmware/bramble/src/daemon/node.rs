@@ -390,7 +390,7 @@ async fn serve(
         live: Live::default(),
         backups: BackupState::open(parts.engine.keeper().layout().data_dir()),
     });
-    let (backups, found) = (bramble_api::backups(&api), problems.clone());
+    let (backups, found) = (bramble_control::backups::local(&api), problems.clone());
     tasks.spawn(async move { Ok(backups.run(|texts| found.set("backups", texts)).await) });
     let router = bramble_api::router(Arc::clone(&api), &[bramble_registry::routes]);
     let incoming = peering.incoming(Protocol::Api).context("the API is already being served")?;
@@ -427,7 +427,7 @@ async fn reconcile_volumes(
 ) -> Result<Infallible> {
     let maps = agent.wait().await.network_map();
     let warn = move |warnings| problems.set("volumes", warnings);
-    Ok(bramble_api::volume_reconciler(&api).run(maps, warn).await)
+    Ok(bramble_control::volumes::transport::reconciler(&api).run(maps, warn).await)
 }
 
 /// Serves the API to the other boards.

@@ -1,61 +1,40 @@
-//! Routes that read or change the cluster's volume catalog. The leader answers them.
+//! The cluster's volume catalog.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use axum::{
-    Json,
-    body::Body,
-    extract::{Path, State},
-    http::{Method, StatusCode},
-};
 use bramble_cluster::{ClusterState, Command, NodeId, Version, Volume, VolumeCommand, VolumeId};
-use bramble_control::{Control, ControlError, membership::MembershipState};
 use bramble_manager::volumes::{best_node_for, needed_names};
 use serde::de::DeserializeOwned;
 use tokio::time::{sleep, timeout};
 
-use crate::{
-    error::ApiError,
-    leader,
-    parameters::{Parameters, parameter},
-    routes::Right,
-};
+use crate::{Control, ControlError, leader, membership::MembershipState, peer::Call};
 
 /// How long the cluster may take to record a volume of this node.
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(15);
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
-/// `POST /bramble/volumes/{id}/use[?replaces=ID]`
-pub(super) async fn choose(
-    State(control): State<Arc<Control>>,
-    Path(id): Path<String>,
-    parameters: Parameters,
-) -> Result<StatusCode, ApiError> {
+/// Binds services to a volume, in place of the one that it `replaces`.
+pub async fn choose(
+    control: &Control,
+    id: &str,
+    replaces: Option<&str>,
+) -> Result<(), ControlError> {
     let state = control.cluster.state();
     let known = |id: &str| by_id(&state, id).map(|volume| volume.copy.id);
-    let (id, replaces) = (known(&id)?, parameter(&parameters, "replaces").map(known).transpose()?);
-    control.cluster.change(Command::Volume(VolumeCommand::Use { id, replaces })).await?;
-    Ok(StatusCode::NO_CONTENT)
+    let (id, replaces) = (known(id)?, replaces.map(known).transpose()?);
+    control.cluster.change(Command::Volume(VolumeCommand::Use { id, replaces })).await.map(drop)
 }
 
-/// `POST /bramble/volumes/{id}/discard`
-pub(super) async fn discard(
-    State(control): State<Arc<Control>>,
-    Path(id): Path<String>,
-) -> Result<StatusCode, ApiError> {
-    let id = by_id(&control.cluster.state(), &id)?.copy.id;
-    control.cluster.change(Command::Volume(VolumeCommand::Discard { id })).await?;
-    Ok(StatusCode::NO_CONTENT)
+/// Gives up a volume, so that its services may start with a new one.
+pub async fn discard(control: &Control, id: &str) -> Result<(), ControlError> {
+    let id = by_id(&control.cluster.state(), id)?.copy.id;
+    control.cluster.change(Command::Volume(VolumeCommand::Discard { id })).await.map(drop)
 }
 
-/// `GET /bramble/volumes/{id}/destination`: the node on which to restore a volume.
-pub(super) async fn destination(
-    State(control): State<Arc<Control>>,
-    Path(id): Path<String>,
-) -> Result<Json<String>, ApiError> {
-    let state = control.cluster.state();
-    let volume = by_id(&state, &id)?;
-    best_node_for(&state, volume).map(|node| Json(node.to_string())).ok_or_else(|| {
+/// The node on which to restore a volume.
+pub fn destination(state: &ClusterState, id: &str) -> Result<NodeId, ControlError> {
+    let volume = by_id(state, id)?;
+    best_node_for(state, volume).ok_or_else(|| {
         ControlError::Conflict(format!(
             "no active node without a volume {} meets the constraints of its services: choose one \
              with --node",
@@ -64,30 +43,27 @@ pub(super) async fn destination(
     }).map_err(ApiError)
 }
 
-/// `GET /bramble/volumes/{name}/places`: the nodes on which services have a volume.
-pub(super) async fn places(
-    State(control): State<Arc<Control>>,
-    Path(name): Path<String>,
-) -> Json<BTreeSet<NodeId>> {
-    let state = control.cluster.state();
-    let tracked = state.volumes().named(&name).filter(|it| !state.services_using(it).is_empty());
+/// The nodes on which services have a volume.
+pub fn nodes_of(state: &ClusterState, name: &str) -> BTreeSet<NodeId> {
+    let tracked = state.volumes().named(name).filter(|it| !state.services_using(it).is_empty());
     let users =
         state.services().values().filter(|it| it.spec.task.local_volumes().any(|n| n == name));
     let untracked = users.flat_map(|service| service.volumes.values().map(|place| place.node));
-    Json(tracked.map(|volume| volume.node).chain(untracked).collect())
+    tracked.map(|volume| volume.node).chain(untracked).collect()
 }
 
-/// `GET /bramble/needed-volumes`: the names that a prune keeps.
-pub(super) async fn needed(State(control): State<Arc<Control>>) -> Json<BTreeSet<String>> {
-    Json(needed_names(&control.cluster.state()))
+/// The names of the volumes that a prune keeps.
+pub fn needed(state: &ClusterState) -> BTreeSet<String> {
+    needed_names(state)
 }
 
-/// The same, from any node. A member that cannot reach the leader must not prune.
+/// [`needed`] from any node. A member that cannot reach the leader must not prune.
 pub(super) async fn fetch_needed(control: &Control) -> Result<BTreeSet<String>, ControlError> {
     if control.membership.state() != MembershipState::Member {
         return Ok(BTreeSet::new());
     }
-    let needed = ask(control, "/bramble/needed-volumes", |state| Ok(needed_names(state))).await;
+    let needed =
+        read_from_leader(control, "/bramble/needed-volumes", |state| Ok(needed_names(state))).await;
     needed.map_err(|error| {
         ControlError::Unavailable(format!(
             "failed to find out which volumes services need: {error}"
@@ -96,7 +72,7 @@ pub(super) async fn fetch_needed(control: &Control) -> Result<BTreeSet<String>, 
 }
 
 /// Waits until the cluster has recorded a volume of this node.
-pub(crate) async fn register(control: &Control, name: &str) -> Result<VolumeId, ControlError> {
+pub(super) async fn register(control: &Control, name: &str) -> Result<VolumeId, ControlError> {
     let identity = control.engine.volumes().identity(name).await;
     let id = identity.map_err(|error| ControlError::internal(&error))?.id;
     let is_pending = || {
@@ -123,7 +99,7 @@ pub(super) async fn record_of(control: &Control, name: &str) -> Option<Arc<Volum
     map.volumes.get(&id).filter(is_ours).cloned()
 }
 
-/// Records that a person deleted a volume. If this fails, the volume counts as missing, and its
+/// Records that a user deleted a volume. If this fails, the volume counts as missing, and its
 /// services wait until it is discarded.
 pub(super) async fn forget(control: &Control, volume: &Volume) {
     let command = VolumeCommand::Remove { id: volume.copy.id, version: Version(0) };
@@ -135,18 +111,15 @@ pub(super) async fn forget(control: &Control, volume: &Volume) {
     }
 }
 
-/// Queries the leader, or evaluates `own` if this node is the leader.
-pub(super) async fn ask<T: DeserializeOwned>(
+/// Reads `path` from the leader, or evaluates `local` if this node is the leader. It never falls back
+/// to a follower's state, because the result decides what happens to data.
+pub(crate) async fn read_from_leader<T: DeserializeOwned>(
     control: &Control,
     path: &str,
-    own: impl FnOnce(&ClusterState) -> Result<T, ControlError>,
+    local: impl FnOnce(&ClusterState) -> Result<T, ControlError>,
 ) -> Result<T, ControlError> {
-    match leader::ask(control, Right::Change, Method::GET, path, Body::empty()).await? {
-        Some(answer) => {
-            serde_json::from_slice(&answer).map_err(|error| ControlError::internal(&error))
-        }
-        None => own(&control.cluster.state()),
-    }
+    let call = Call { is_read: false, ..Call::get(path) };
+    leader::run(control, call, async { local(&control.cluster.state()) }).await
 }
 
 /// Fails while some node runs a release without the catalog.

@@ -3,34 +3,23 @@
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use axum::{
-    body::Body,
-    extract::Request,
-    http::{Method, StatusCode},
-};
 use bramble_api_types::volume::FinishedBackup;
 use bramble_cluster::{
     BackupName, ClusterState, Command, DesiredState, NetworkMap, NodeId, TaskId,
 };
-use bramble_control::{Control, ControlError};
 use bramble_storage::backup::{
-    BackupError, Backups, ClusterAccess, Deposit, LocalTask, ServiceRules, SpoolReader,
-    StoredBackup, service_rules,
+    BackupError, ClusterAccess, Deposit, LocalTask, ServiceRules, SpoolReader, StoredBackup,
+    service_rules,
 };
+use hyper::{Request, StatusCode};
 use serde::de::DeserializeOwned;
 
-use crate::{forward, leader, routes::Right, transfers::streamed};
-
-/// The backup operations of the node that serves `api`.
-pub fn backups(control: &Arc<Control>) -> Backups {
-    Backups {
-        engine: control.engine.clone(),
-        state: Arc::clone(&control.backups),
-        cluster: Arc::new(Access(Arc::clone(control))),
-    }
-}
-
-struct Access(Arc<Control>);
+use crate::{
+    Control, ControlError,
+    peer::{self, escape},
+    transfers::streamed,
+    volumes::catalog::read_from_leader,
+};
 
 #[async_trait]
 impl ClusterAccess for Access {
@@ -54,7 +43,9 @@ impl ClusterAccess for Access {
     async fn rules(&self) -> Result<ServiceRules, BackupError> {
         let node = self.0.cluster.node;
         let path = format!("/bramble/backups?of={node}");
-        ask_leader(&self.0, &path, |state| service_rules(state, node)).await.map_err(unavailable)
+        read_or_default(&self.0, &path, |state| service_rules(state, node))
+            .await
+            .map_err(unavailable)
     }
 
     async fn stop_task(&self, id: TaskId) -> Result<(), BackupError> {
@@ -72,43 +63,34 @@ impl ClusterAccess for Access {
         data: SpoolReader,
     ) -> Result<StoredBackup, BackupError> {
         let path = format!("{}&keep={keep}", file_path(&name, &target.to_string()));
-        let request = Request::put(path).body(streamed(data)).map_err(unavailable)?;
-        let response = forward::to(&self.0, node, request).await.map_err(unavailable)?;
+        let request =
+            Request::put(path).body(peer::stream_body(streamed(data))).map_err(unavailable)?;
+        let response = peer::send(&self.0, node, request).await.map_err(unavailable)?;
         if matches!(response.status(), StatusCode::NOT_FOUND | StatusCode::NOT_IMPLEMENTED) {
             return Err(unavailable(format!(
                 "the node of {target} runs an older release: update it"
             )));
         }
-        let answer = bramble_control::peer::success(response).await.map_err(unavailable)?;
-        let FinishedBackup { file, bytes } =
-            serde_json::from_slice(&answer).map_err(unavailable)?;
+        let FinishedBackup { file, bytes } = peer::json(response).await.map_err(unavailable)?;
         let name = BackupName::parse(&file).ok_or_else(|| unavailable("invalid response"))?;
         Ok(StoredBackup { name, bytes })
     }
 }
 
-/// Asks the leader, or computes the answer on the leader itself. A standalone node gets the default.
-pub(super) async fn ask_leader<T: DeserializeOwned + Default>(
+/// [`read_from_leader`], except that a node outside a cluster gets the default.
+pub(super) async fn read_or_default<T: DeserializeOwned + Default>(
     control: &Control,
     path: &str,
     compute: impl FnOnce(&ClusterState) -> T,
 ) -> Result<T, ControlError> {
-    match leader::ask(control, Right::Change, Method::GET, path, Body::empty()).await {
-        Ok(Some(body)) => {
-            serde_json::from_slice(&body).map_err(|error| ControlError::internal(&error))
-        }
-        Ok(None) => Ok(compute(&control.cluster.state())),
+    match read_from_leader(control, path, |state| Ok(compute(state))).await {
         Err(ControlError::Standalone | ControlError::Discovering) => Ok(T::default()),
-        Err(error) => Err(error),
+        result => result,
     }
 }
 
 pub(super) fn file_path(name: &BackupName, location: &str) -> String {
     format!("/bramble/backups/files/{name}?location={}", escape(location))
-}
-
-pub(super) fn escape(text: &str) -> String {
-    form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }
 
 fn unavailable(error: impl ToString) -> BackupError {

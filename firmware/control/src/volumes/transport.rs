@@ -1,38 +1,31 @@
 //! Carries `storage`'s volume streams between nodes, over `/bramble/volumes/{name}/arrival`.
 
-use std::sync::Arc;
+use std::{io::Read, sync::Arc};
 
-use axum::{
-    Json,
-    body::Body,
-    extract::{Path, Request, State},
-    http::StatusCode,
-};
 use bramble_cluster::{Command, NodeId, chain};
-use bramble_control::{Control, ControlError};
 use bramble_storage::{
     Disk, Reconciler,
     transfer::{self, Outgoing, ReceiveError},
 };
 use futures_util::TryStreamExt;
+use hyper::Request;
 use serde::Serialize;
 
-use super::{catalog, missing, tell};
+use super::{catalog, emit, find};
 use crate::{
-    error::ApiError,
-    forward,
-    transfers::{on_thread, reader, written},
+    Control, ControlError, peer,
+    transfers::{on_thread, written},
 };
 
 /// The response to a complete transfer.
 #[derive(Debug, Serialize)]
-pub(super) struct Received {
+pub struct Received {
     /// The total size of the files; `None` for a mount.
     bytes: Option<u64>,
 }
 
-/// This node's volume reconciler, connected to the other nodes through the API.
-pub fn volume_reconciler(control: &Arc<Control>) -> Reconciler {
+/// This node's volume reconciler, connected to the other nodes.
+pub fn reconciler(control: &Arc<Control>) -> Reconciler {
     let (node, hostname) = (control.cluster.node, control.node.facts().description.hostname);
     let (proposer, sender) = (Arc::clone(control), Arc::clone(control));
     Reconciler {
@@ -55,55 +48,50 @@ async fn send(control: &Control, to: NodeId, outgoing: Outgoing) -> Result<(), C
     let (name, total, mut bytes) = (outgoing.name.clone(), outgoing.bytes(), 0);
     let request = Request::post(format!("/bramble/volumes/{name}/arrival"));
     let progress = control.cluster.transfers.clone();
-    let chunks = written(move |stream| outgoing.write(stream)).into_data_stream();
+    let chunks = written(move |stream| outgoing.write(stream));
     let chunks = chunks.inspect_ok(move |chunk| {
         bytes += chunk.len() as u64;
         progress.send_replace((name.clone(), bytes, total.max(bytes)));
     });
     let request =
-        request.body(Body::from_stream(chunks)).map_err(|it| ControlError::internal(&it))?;
-    bramble_control::peer::success(forward::to(control, to, request).await?).await.map(drop)
+        request.body(peer::stream_body(chunks)).map_err(|it| ControlError::internal(&it))?;
+    peer::success(peer::send(control, to, request).await?).await.map(drop)
 }
 
-/// `POST`
-pub(super) async fn receive(
-    State(control): State<Arc<Control>>,
-    Path(name): Path<String>,
-    body: Body,
-) -> Result<Json<Received>, ApiError> {
-    let arriving = control.engine.keeper().begin_migration(&name).await;
+/// Receives a volume from the source of a migration.
+pub async fn receive(
+    control: &Control,
+    name: &str,
+    stream: impl Read + Send + 'static,
+) -> Result<Received, ControlError> {
+    let arriving = control.engine.keeper().begin_migration(name).await;
     let arriving = arriving.map_err(|error| ControlError::Conflict(chain(&error)))?;
     let arriving = arriving
         .ok_or_else(|| ControlError::BadRequest(format!("invalid volume name `{name}`")))?;
-    if control.engine.volume_users().contains_key(&name) {
+    if control.engine.volume_users().contains_key(name) {
         return Err(ControlError::Conflict(ReceiveError::Taken.to_string()).into());
     }
-    let stream = reader(body);
     on_thread(move || transfer::receive(arriving, stream)).await?.map_err(|error| match error {
         ReceiveError::Taken => ControlError::Conflict(error.to_string()),
         ReceiveError::Volume(_) => ControlError::internal(&error),
         _ => ControlError::BadRequest(chain(&error)),
     })?;
-    tell(&control, "create", &name);
-    let volume = control.engine.volumes().find(&name).await.ok_or_else(|| missing(&name))?;
-    Ok(Json(Received { bytes: control.engine.volumes().size(&volume).await }))
+    emit(control, "create", name);
+    let volume = find(control, name).await?;
+    Ok(Received { bytes: control.engine.volumes().size(&volume).await })
 }
 
-/// `DELETE`: a format-2 source withdraws its copy. Copies that the catalog knows are never deleted.
-pub(super) async fn withdraw(
-    State(control): State<Arc<Control>>,
-    Path(name): Path<String>,
-) -> Result<StatusCode, ApiError> {
-    let is_migrated = control.engine.volumes().identity(&name).await.is_ok_and(|it| it.epoch > 0);
-    if is_migrated
-        || catalog::record_of(&control, &name).await.is_some_and(|it| !it.users.is_empty())
+/// Deletes the copy that a format-2 source withdraws. Copies that the catalog knows are never deleted.
+pub async fn withdraw(control: &Control, name: &str) -> Result<(), ControlError> {
+    let is_migrated = control.engine.volumes().identity(name).await.is_ok_and(|it| it.epoch > 0);
+    if is_migrated || catalog::record_of(control, name).await.is_some_and(|it| !it.users.is_empty())
     {
-        return Ok(StatusCode::NO_CONTENT);
+        return Ok(());
     }
-    let (keeper, removed) = (control.engine.keeper().clone(), name.clone());
+    let (keeper, removed) = (control.engine.keeper().clone(), name.to_owned());
     let removed = on_thread(move || keeper.remove_arrival(&removed)).await?;
     if removed.map_err(|error| ControlError::internal(&error))? {
-        tell(&control, "destroy", &name);
+        emit(control, "destroy", name);
     }
-    Ok(StatusCode::NO_CONTENT)
+    Ok(())
 }

@@ -1,16 +1,10 @@
-//! `POST /bramble/volumes/{name}/move?to=NODE`: starts a migration and streams its progress. The
-//! leader drives it, so it continues if the client disconnects.
+//! Starts volume migrations and reports their progress. The leader drives a migration, so it continues
+//! if the client disconnects.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use axum::{
-    Json,
-    extract::{Path, State},
-    response::Response,
-};
 use bramble_api_types::volume::MoveProgress;
 use bramble_cluster::{ClusterState, Command, NodeId, Version, VolumeCommand, VolumeId};
-use bramble_control::{Control, ControlError, lookup};
 use bramble_manager::volumes::{MoveError, plan_move};
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -20,20 +14,16 @@ use tokio::{
 
 use super::{
     catalog::{self, POLL_INTERVAL},
-    missing,
+    find, missing,
 };
-use crate::{
-    error::ApiError,
-    parameters::{Parameters, parameter},
-    progress,
-};
+use crate::{Control, ControlError, lookup, peer::escape};
 
-/// How long the response waits for the source's copies to be deleted.
+/// How long the last progress line waits for the source's copies to be deleted.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The volumes that move together.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct MigrationPlan {
+pub struct MigrationPlan {
     names: BTreeSet<String>,
     to: NodeId,
     hostname: String,
@@ -46,28 +36,19 @@ pub(super) struct MigrationPlan {
     epoch: u64,
 }
 
-/// `GET /bramble/volumes/{name}/together?from=NODE&to=NODE`
-pub(super) async fn together(
-    State(control): State<Arc<Control>>,
-    Path(name): Path<String>,
-    parameters: Parameters,
-) -> Result<Json<MigrationPlan>, ApiError> {
-    let node = |key| parameter(&parameters, key).unwrap_or_default();
-    Ok(Json(plan(&control.cluster.state(), &name, node("from"), node("to"))?))
-}
-
-pub(super) async fn start(
-    State(control): State<Arc<Control>>,
-    Path(name): Path<String>,
-    parameters: Parameters,
-) -> Result<Response, ApiError> {
-    control.engine.volumes().find(&name).await.ok_or_else(|| missing(&name))?;
-    let id = catalog::register(&control, &name).await?;
-    let (from, to) =
-        (control.cluster.node.to_string(), parameter(&parameters, "to").unwrap_or_default());
-    let escaped: String = form_urlencoded::byte_serialize(to.as_bytes()).collect();
-    let path = format!("/bramble/volumes/{name}/together?from={from}&to={escaped}");
-    let plan = catalog::ask(&control, &path, |state| plan(state, &name, &from, to)).await?;
+/// Starts to move a volume of this node to the node `to`, and sends progress to `lines` until it ends.
+pub async fn start(
+    control: Arc<Control>,
+    name: &str,
+    to: &str,
+    lines: mpsc::Sender<MoveProgress>,
+) -> Result<(), ControlError> {
+    find(&control, name).await?;
+    let id = catalog::register(&control, name).await?;
+    let from = control.cluster.node.to_string();
+    let path = format!("/bramble/volumes/{name}/together?from={from}&to={}", escape(to));
+    let plan =
+        catalog::read_from_leader(&control, &path, |state| plan(state, name, &from, to)).await?;
     let users = control.engine.volume_users();
     if let Some((name, user)) = plan.names.iter().find_map(|it| Some((it, users.get(it)?.first()?)))
     {
@@ -76,7 +57,6 @@ pub(super) async fn start(
     }
     let command = VolumeCommand::StartMigration { ids: plan.ids.clone(), to: plan.to };
     control.cluster.change(Command::Volume(command)).await?;
-    let (lines, stream) = mpsc::channel(progress::LINES);
     bramble_threads::spawn(async move {
         let last = tokio::select! {
             last = follow(&control, id, &plan, &lines) => last,
@@ -84,10 +64,11 @@ pub(super) async fn start(
         };
         drop(lines.send(last).await);
     });
-    Ok(progress::answer(stream))
+    Ok(())
 }
 
-fn plan(
+/// Checks a migration and finds the volumes that must move with `name`.
+pub fn plan(
     state: &ClusterState,
     name: &str,
     from: &str,

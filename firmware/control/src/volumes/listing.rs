@@ -1,45 +1,43 @@
-//! `GET /bramble/volumes`: the volumes of all boards, or of the one that `?node=` names.
-//! With `?all=1` it includes bind mounts and the volumes that no node can show now.
+//! Lists volumes together with their records in the catalog.
 
 use std::{
     collections::BTreeSet,
-    sync::Arc,
     time::{Duration, Instant},
 };
 
-use axum::{Json, extract::State, http::HeaderMap};
 use bramble_api_types::{
     json::rfc3339,
     volume::{ListedBackup, ListedVolume},
 };
 use bramble_cluster::{NetworkMap, NodeId, Timestamp, VolumeState};
-use bramble_control::{
-    Control,
-    peer::{self, FORWARDED},
-};
 
-use super::{catalog, json::Volume, users};
-use crate::parameters::{Parameters, flag, parameter};
+use super::{catalog, describe, users};
+use crate::{Control, peer};
 
-/// How long a board counts the bytes of its volumes. Who asks does not wait for ever.
-const COUNTING: Duration = Duration::from_secs(2);
+/// How long a node spends measuring its volumes. The remaining ones are listed without a size.
+const SIZE_TIMEOUT: Duration = Duration::from_secs(2);
 
-pub(super) async fn list(
-    State(control): State<Arc<Control>>,
-    parameters: Parameters,
-    headers: HeaderMap,
-) -> Json<Vec<ListedVolume>> {
-    let is_local = headers.contains_key(FORWARDED) || parameter(&parameters, "node").is_some();
+/// What a list covers.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Scope {
+    /// Only this node, instead of all nodes.
+    pub is_local: bool,
+    /// Also bind mounts, and volumes that no node can show now.
+    pub has_unlisted: bool,
+}
+
+/// Lists volumes by name and node, from any node.
+pub async fn list(control: &Control, Scope { is_local, has_unlisted }: Scope) -> Vec<ListedVolume> {
     let others = async {
         if is_local {
             Vec::new()
         } else {
-            peer::query_all::<Vec<ListedVolume>>(&control, "/bramble/volumes").await
+            peer::query_all::<Vec<ListedVolume>>(control, "/bramble/volumes").await
         }
     };
-    let (mut all, others) = tokio::join!(own(&control), others);
+    let (mut all, others) = tokio::join!(local(control), others);
     all.extend(others.into_iter().flat_map(|(_, volumes)| volumes));
-    if flag(&parameters, "all") {
+    if has_unlisted {
         let (map, listed) =
             (control.node.network_map(), BTreeSet::from_iter(all.iter().map(|it| it.id.clone())));
         let records =
@@ -52,7 +50,7 @@ pub(super) async fn list(
         all.extend(unlisted.map(|record| recorded(&map, record)).filter(|it| !is_deleted(it)));
     }
     all.sort_by(|one, other| (&one.name, &one.hostname).cmp(&(&other.name, &other.hostname)));
-    Json(all)
+    all
 }
 
 /// A volume as the catalog has it.
@@ -80,22 +78,21 @@ fn recorded(map: &NetworkMap, volume: &bramble_cluster::Volume) -> ListedVolume 
     }
 }
 
-/// Those of one board; `None` if it does not answer.
-pub(crate) async fn of_board(control: &Control, node: NodeId) -> Option<Vec<ListedVolume>> {
+/// The volumes of one node; `None` if it does not respond.
+pub async fn of_node(control: &Control, node: NodeId) -> Option<Vec<ListedVolume>> {
     if node == control.cluster.node {
-        return Some(own(control).await);
+        return Some(local(control).await);
     }
     peer::query_one(control, node, "/bramble/volumes").await
 }
 
-/// Those of this board.
-async fn own(control: &Control) -> Vec<ListedVolume> {
-    let (began, store) = (Instant::now(), control.engine.volumes());
+async fn local(control: &Control) -> Vec<ListedVolume> {
+    let (started, store) = (Instant::now(), control.engine.volumes());
     let mut users = users(control).await;
     let hostname = control.node.facts().description.hostname;
     let mut listed = Vec::new();
     for volume in store.list().await {
-        let size = store.size_within(&volume, COUNTING.saturating_sub(began.elapsed())).await;
+        let size = store.size_within(&volume, SIZE_TIMEOUT.saturating_sub(started.elapsed())).await;
         let backup = volume.backup.clone().map(|record| ListedBackup {
             made_at: match record.made_at == Timestamp::default() {
                 true => String::new(),
@@ -108,20 +105,20 @@ async fn own(control: &Control) -> Vec<ListedVolume> {
         let record = catalog::record_of(control, &volume.name).await;
         let is_unused_copy = volume.is_unused_copy && record.is_none();
         let record = match record {
-            Some(record) => recorded(&control.node.network_map(), &record),
+            Some(record) => recorded(control.node.network_map(), &record),
             None => ListedVolume { status: "ready".to_owned(), ..ListedVolume::default() },
         };
-        let shown = Volume::of(volume);
+        let described = describe(volume);
         listed.push(ListedVolume {
             node: control.cluster.node.to_string(),
             hostname: hostname.clone(),
-            created_at: shown.created_at,
-            labels: shown.labels.unwrap_or_default(),
-            options: shown.options.unwrap_or_default(),
-            mountpoint: shown.mountpoint.to_string_lossy().into_owned(),
+            created_at: described.created_at,
+            labels: described.labels.unwrap_or_default(),
+            options: described.options.unwrap_or_default(),
+            mountpoint: described.mountpoint.to_string_lossy().into_owned(),
             size,
-            users: users.remove(&shown.name).unwrap_or_default().into_iter().collect(),
-            name: shown.name,
+            users: users.remove(&described.name).unwrap_or_default().into_iter().collect(),
+            name: described.name,
             backup,
             is_unused_copy,
             ..record

@@ -1,0 +1,59 @@
+//! Backups and restores. The `storage` crate does the work; this module connects it to the other nodes.
+
+mod cluster_access;
+pub mod restore;
+pub mod stored;
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use bramble_api_types::volume::FinishedBackup;
+use bramble_cluster::{BackupName, BackupTarget, ClusterState};
+use bramble_storage::backup::{self, Backups, ServiceRules};
+
+use crate::{Control, ControlError, lookup};
+
+/// This node's backup operations and scheduler.
+pub fn local(control: &Arc<Control>) -> Backups {
+    Backups {
+        engine: control.engine.clone(),
+        state: Arc::clone(&control.backups),
+        cluster: Arc::new(Access(Arc::clone(control))),
+    }
+}
+
+struct Access(Arc<Control>);
+
+/// Backs up a volume of this node to its configured target. It continues if the caller is dropped.
+pub async fn back_up_now(
+    control: &Arc<Control>,
+    name: String,
+) -> Result<FinishedBackup, ControlError> {
+    let backups = local(control);
+    let backup = bramble_threads::spawn(async move { backups.back_up_now(&name).await });
+    let (file, bytes) = backup.await.map_err(|error| ControlError::internal(&error))??;
+    Ok(FinishedBackup { file, bytes })
+}
+
+/// The backup rules that services set for a node's volumes.
+pub fn rules(state: &ClusterState, node: &str) -> Result<ServiceRules, ControlError> {
+    Ok(backup::service_rules(state, lookup::node(state, node)?.id))
+}
+
+/// The backup locations that labels name.
+pub fn targets(state: &ClusterState) -> BTreeSet<String> {
+    backup::targets(state)
+}
+
+/// Parses the file name of a backup.
+pub fn file_name(file: &str) -> Result<BackupName, ControlError> {
+    let invalid = || ControlError::BadRequest(format!("`{file}` is not the file name of a backup"));
+    BackupName::parse(file).ok_or_else(invalid)
+}
+
+/// Parses a backup location.
+pub fn location(text: &str) -> Result<BackupTarget, ControlError> {
+    BackupTarget::parse(text).ok_or_else(|| {
+        let expected = "expected /DIRECTORY or [NODE/]VOLUME:[DIRECTORY]";
+        ControlError::BadRequest(format!("invalid backup location `{text}`: {expected}"))
+    })
+}

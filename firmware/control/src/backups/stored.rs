@@ -1,0 +1,104 @@
+//! Lists stored backups.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use bramble_api_types::{
+    json::rfc3339,
+    volume::{BackupFile, BackupList},
+};
+use bramble_cluster::{BackupTarget, NodeId};
+use bramble_storage::backup::{StoredBackup, series_of};
+use futures_util::future::join_all;
+use tokio::time::timeout;
+
+use super::{cluster_access::read_or_default, local, location, targets};
+use crate::{
+    Control,
+    peer::{self, Call, escape, others},
+};
+
+const LIST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The backups on all nodes, oldest first, from any node. `only` restricts the list to one location,
+/// which no label needs to name.
+pub async fn list(control: &Arc<Control>, only: Option<BackupTarget>) -> BackupList {
+    let mut all = BackupList::default();
+    let wanted = match &only {
+        Some(only) => Ok(BTreeSet::from([only.to_string()])),
+        None => read_or_default(control, "/bramble/backups/targets", targets).await,
+    };
+    let wanted = wanted.unwrap_or_else(|error| {
+        all.warnings.push(format!("cannot read the configured backup targets: {error}"));
+        BTreeSet::new()
+    });
+    let unreachable = parse_all(&wanted).into_iter().filter_map(|target| {
+        Some(format!("cannot list {target}: {}", local(control).remote_node(&target).err()?))
+    });
+    all.warnings.extend(unreachable);
+    let remote = join_all(others(control).into_iter().map(|node| of_node(control, node, &wanted)));
+    let (own, remote) = tokio::join!(list_local(control, &wanted), remote);
+    for list in [own].into_iter().chain(remote) {
+        all.backups.extend(list.backups);
+        all.warnings.extend(list.warnings);
+    }
+    if let Some(only) = only {
+        let is_there = |file: &BackupFile| {
+            let nodes = [None, Some(&*file.hostname), Some(&*file.node)];
+            location(&file.location).is_ok_and(|at| nodes.iter().any(|it| at.on_node(*it) == only))
+        };
+        all.backups.retain(is_there);
+    }
+    // Several nodes see the same files on a share.
+    let key =
+        |it: &BackupFile| (it.created_at.clone(), it.file.clone(), it.location.clone(), it.bytes);
+    all.backups.sort_by_cached_key(key);
+    all.backups.dedup_by_key(|file| key(file));
+    all
+}
+
+fn parse_all(targets: &BTreeSet<String>) -> Vec<BackupTarget> {
+    targets.iter().filter_map(|target| BackupTarget::parse(target)).collect()
+}
+
+/// This node's backups in the `wanted` locations and in all that it has written to.
+pub async fn list_local(control: &Arc<Control>, wanted: &BTreeSet<String>) -> BackupList {
+    let (mut list, hostname) = (BackupList::default(), control.node.facts().description.hostname);
+    let map = control.node.network_map();
+    let owners = map.volumes.values().map(|it| (series_of(it.node, &it.copy), it.copy.id));
+    let owners: BTreeMap<_, _> = owners.collect();
+    let owner = |series| owners.get(&series).unwrap_or(&series).to_string();
+    for (location, listed) in local(control).list(&parse_all(wanted)).await {
+        let describe = |StoredBackup { name, bytes }| BackupFile {
+            file: name.to_string(),
+            volume_id: name.volume.map(owner).unwrap_or_default(),
+            created_at: rfc3339(name.taken_at),
+            bytes,
+            location: location.clone(),
+            node: control.cluster.node.to_string(),
+            hostname: hostname.clone(),
+        };
+        match listed {
+            Ok(stored) => list.backups.extend(stored.into_iter().map(describe)),
+            Err(error) => list.warnings.push(format!("{hostname}: {error}")),
+        }
+    }
+    list
+}
+
+async fn of_node(control: &Control, node: NodeId, wanted: &BTreeSet<String>) -> BackupList {
+    let listed = timeout(LIST_TIMEOUT, async {
+        let targets = escape(&serde_json::to_string(wanted).ok()?);
+        let path = format!("/bramble/backups/local?targets={targets}");
+        peer::call(control, node, &Call::get(path)).await.ok()
+    });
+    listed.await.ok().flatten().unwrap_or_else(|| {
+        let map = control.node.network_map();
+        let name = map.boards.get(&node).map_or_else(|| node.to_string(), |it| it.hostname.clone());
+        let warnings = vec![format!("node {name} did not list its backups")];
+        BackupList { warnings, ..BackupList::default() }
+    })
+}

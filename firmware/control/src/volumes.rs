@@ -1,0 +1,219 @@
+//! The local node's volumes, whether tasks or standalone containers use them.
+
+pub mod catalog;
+pub mod files;
+pub mod listing;
+pub mod migration;
+pub mod transport;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bramble_api_types::{
+    json::rfc3339,
+    submitted::Submitted,
+    task::name_in_service,
+    volume::{NewVolume, UsageData, Volume, VolumesPruned},
+};
+use bramble_cluster::Labels;
+use bramble_containers::{ANONYMOUS_LABEL, CreateVolumeError, VolumeError};
+use bramble_engine::Event;
+use bramble_manager::volumes::is_needed;
+
+use crate::{Control, ControlError, filters::Filters};
+
+/// The only volume driver.
+const DRIVER: &str = "local";
+/// Fields of an inspected volume, which a request to create one may repeat without effect.
+const OUTPUT_FIELDS: [&str; 5] = ["Mountpoint", "Scope", "CreatedAt", "Status", "UsageData"];
+
+/// Lists the volumes that pass the filters.
+pub async fn list(control: &Control, filters: &Filters) -> Vec<Volume> {
+    let users = users(control).await;
+    let mut volumes = control.engine.volumes().list().await;
+    volumes.retain(|volume| {
+        let is_unused = !users.contains_key(&volume.name);
+        filters.admits("dangling", |value| matches!(value, "true" | "1") == is_unused)
+            && filters.admits("driver", |value| value == DRIVER)
+            && filters.admits("name", |value| volume.name.contains(value))
+            && filters.admits_labels("label", &volume.labels)
+    });
+    volumes.into_iter().map(describe).collect()
+}
+
+/// Describes a volume.
+pub async fn inspect(control: &Control, name: &str) -> Result<Volume, ControlError> {
+    find(control, name).await.map(describe)
+}
+
+/// Creates a volume, or returns the existing one of that name.
+pub async fn create(
+    control: &Control,
+    request: Submitted<NewVolume>,
+) -> Result<Volume, ControlError> {
+    let driver = &request.value.driver;
+    if !matches!(driver.as_str(), "" | "default" | DRIVER) {
+        let message = format!("unknown volume driver `{driver}`: use `{DRIVER}`");
+        return Err(ControlError::Missing(message));
+    }
+    let unknown = request.leftovers(&request.value);
+    if let Some(field) = unknown.iter().find(|field| !OUTPUT_FIELDS.contains(&field.as_str())) {
+        let message = format!("Bramble does not support {field} of volumes");
+        return Err(ControlError::Unsupported(message));
+    }
+    let NewVolume { name, labels, driver_opts, .. } = request.value;
+    create_local(control, &name, labels, driver_opts).await.map(describe)
+}
+
+/// Removes an unused volume. With `force`, a missing volume is not an error.
+pub async fn remove(control: &Control, name: &str, force: bool) -> Result<(), ControlError> {
+    if let Some(users) = users(control).await.get(name) {
+        let users = users.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
+        return Err(
+            ControlError::Conflict(format!("remove {name}: volume is in use - [{users}]")).into()
+        );
+    }
+    let map = control.node.network_map();
+    let mut moving =
+        map.volumes.values().filter(|it| it.migration.is_some() && it.copy.name == name);
+    if moving.any(|volume| volume.nodes().any(|node| node == control.cluster.node)) {
+        return Err(ControlError::Conflict(format!("remove {name}: volume is being moved")).into());
+    }
+    match delete(control, name).await {
+        Ok(false) if !force => Err(missing(name)),
+        Ok(_) => Ok(()),
+        Err(error @ VolumeError::Mount { .. }) => {
+            Err(ControlError::Conflict(bramble_cluster::chain(&error)))
+        }
+        Err(error) => Err(ControlError::internal(&error)),
+    }
+}
+
+/// Removes the volumes that no container or service needs: the anonymous ones, or all.
+pub async fn prune(control: &Control, filters: &Filters) -> Result<VolumesPruned, ControlError> {
+    let are_all = filters.values("all").any(|value| matches!(value, "true" | "1"));
+    let users = users(control).await;
+    let needed = if are_all {
+        catalog::fetch_needed(control).await?
+    } else {
+        // Only volumes that a service has named are in the catalog, so this needs no leader.
+        control.node.network_map().volumes.values().map(|it| it.copy.name.clone()).collect()
+    };
+    let mut pruned = VolumesPruned::default();
+    for volume in control.engine.volumes().list().await {
+        let is_selected = !users.contains_key(&volume.name)
+            && !is_needed(&needed, &volume.name)
+            && (are_all || volume.labels.contains_key(ANONYMOUS_LABEL))
+            && filters.admits_labels("label", &volume.labels)
+            && filters.admits_no_label("label!", &volume.labels);
+        if !is_selected {
+            continue;
+        }
+        let size = control.engine.volumes().size(&volume).await.unwrap_or(0);
+        if delete(control, &volume.name).await.map_err(|error| ControlError::internal(&error))? {
+            pruned.volumes_deleted.push(volume.name);
+            pruned.space_reclaimed += size;
+        }
+    }
+    Ok(pruned)
+}
+
+/// All volumes, with their sizes and how many containers use them.
+pub async fn disk_usage(control: &Control) -> Vec<Volume> {
+    let users = users(control).await;
+    let mut volumes = Vec::new();
+    for volume in control.engine.volumes().list().await {
+        let size = control.engine.volumes().size(&volume).await;
+        let usage = UsageData {
+            size: size.map_or(-1, |size| i64::try_from(size).unwrap_or(i64::MAX)),
+            ref_count: users.get(&volume.name).map_or(0, BTreeSet::len),
+        };
+        volumes.push(Volume { usage_data: Some(usage), ..describe(volume) });
+    }
+    volumes
+}
+
+/// The containers that use each volume, by name. Exited containers count until they are removed.
+async fn users(control: &Control) -> BTreeMap<String, BTreeSet<String>> {
+    let mut users = control.engine.volume_users();
+    let containers = control.containers.list().into_iter();
+    let names = containers.filter_map(|container| {
+        let task = container.task?;
+        let name = name_in_service(&task.service_name, task.slot);
+        Some((container.status.id, format!("{name}.{}", task.id)))
+    });
+    let names: BTreeMap<_, _> = names.collect();
+    for (volume, ids) in control.engine.volumes().users().await {
+        let tasks = ids.iter().filter_map(|id| names.get(id).cloned());
+        users.entry(volume).or_default().extend(tasks);
+    }
+    users.retain(|_, users| !users.is_empty());
+    users
+}
+
+async fn find(control: &Control, name: &str) -> Result<bramble_containers::Volume, ControlError> {
+    control.engine.volumes().find(name).await.ok_or_else(|| missing(name))
+}
+
+async fn create_local(
+    control: &Control,
+    name: &str,
+    labels: Labels,
+    options: Labels,
+) -> Result<bramble_containers::Volume, ControlError> {
+    let is_new = control.engine.volumes().find(name).await.is_none();
+    let created = control.engine.volumes().create(name, labels, options).await;
+    let volume = created.map_err(|error| match error {
+        CreateVolumeError::Volume(error) => ControlError::internal(&error),
+        error => ControlError::BadRequest(error.to_string()),
+    })?;
+    if is_new {
+        emit(control, "create", &volume.name);
+    }
+    Ok(volume)
+}
+
+/// Deletes a volume and its record, so that services may start with a new one. Returns whether it
+/// existed.
+async fn delete(control: &Control, name: &str) -> Result<bool, VolumeError> {
+    let record = catalog::record_of(control, name).await;
+    let existed = control.engine.volumes().remove(name).await?;
+    if let Some(record) = record {
+        catalog::forget(control, &record).await;
+    }
+    if existed {
+        emit(control, "destroy", name);
+    }
+    Ok(existed)
+}
+
+/// Converts a volume to Docker's form, and masks a password among its options.
+fn describe(mut volume: bramble_containers::Volume) -> Volume {
+    if let Some(options) = volume.options.get_mut("o") {
+        let masked = options.split(',').map(|option| match option.split_once('=') {
+            Some((name @ ("password" | "pass"), _)) => format!("{name}=********"),
+            _ => option.to_owned(),
+        });
+        *options = masked.collect::<Vec<_>>().join(",");
+    }
+    let non_empty = |all: BTreeMap<String, String>| (!all.is_empty()).then_some(all);
+    Volume {
+        created_at: rfc3339(volume.created_at),
+        driver: DRIVER.to_owned(),
+        labels: non_empty(volume.labels),
+        mountpoint: volume.path,
+        name: volume.name,
+        options: non_empty(volume.options),
+        scope: "local".to_owned(),
+        usage_data: None,
+    }
+}
+
+/// Emits a volume event on this node.
+pub(crate) fn emit(control: &Control, action: &str, name: &str) {
+    let attributes = BTreeMap::from([("driver".to_owned(), DRIVER.to_owned())]);
+    control.engine.tell(Event::new("volume", action, name, attributes));
+}
+
+fn missing(name: &str) -> ControlError {
+    ControlError::Missing(format!("get {name}: no such volume"))
+}
