@@ -73,7 +73,6 @@ mod tls;
 
 pub use access::token::bearer_token;
 pub use axum::Router;
-pub use certificate::ServerCertificate;
 pub use connections::{Client, Connections, Hold, Limits, Opened};
 pub use error::ApiError;
 pub use metrics::Prefix;

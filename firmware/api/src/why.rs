@@ -1,18 +1,10 @@
-//! `/bramble/why`: why a service, a task or a board is as it is.
+//! `/bramble/why`: explains a service, a task or a node.
 
 use std::sync::Arc;
 
 use axum::{Json, extract::State, routing::get};
-use bramble_api_types::{
-    json::rfc3339,
-    why::{Decision, Fact, Why},
-};
-use bramble_cluster::{ClusterState, DesiredState, Node, Service, Slot, Task};
-use bramble_control::{Control, ControlError, lookup};
-use bramble_manager::{
-    Subject,
-    why::{self, Explanation},
-};
+use bramble_api_types::why::Why;
+use bramble_control::{Control, ControlError, why};
 
 use crate::{
     error::ApiError,
@@ -20,14 +12,11 @@ use crate::{
     routes::{Answerer, Routes},
 };
 
-/// Decisions that are shown; more are too many to read.
-const DECISIONS: usize = 12;
-
 pub(crate) fn routes() -> Routes {
     Routes::answered_by(Answerer::Leader).read("/bramble/why", get(explain))
 }
 
-/// `GET /bramble/why?of=SERVICE|TASK|BOARD`
+/// `GET /bramble/why?of=SERVICE|TASK|NODE`
 async fn explain(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
@@ -35,88 +24,7 @@ async fn explain(
     let name = parameter(&parameters, "of").filter(|name| !name.is_empty()).ok_or_else(|| {
         ControlError::BadRequest("`of` is missing: specify a service, task or node".to_owned())
     })?;
-    let (state, now) = (control.cluster.state(), (control.cluster.now)());
-    let named = Named::find(&state, name)?;
-    let (kind, id, subject, explanation) = match named {
-        Named::Service(it) => (
-            "service",
-            it.id.to_string(),
-            Subject::Service(it.id),
-            why::why_service(&state, now, it),
-        ),
-        Named::Task(it) => {
-            ("task", it.id.to_string(), Subject::Task(it.id), why::why_task(&state, now, it))
-        }
-        Named::Board(it) => {
-            ("board", it.id.to_string(), Subject::Node(it.id), why::why_board(&state, now, it))
-        }
-    };
-    let decisions = (control.cluster.decisions)();
-    let mut decisions: Vec<Decision> = decisions
-        .into_iter()
-        .filter(|decision| decision.concerns(subject, &state))
-        .map(|it| Decision { at: rfc3339(it.at), text: it.reason.text })
-        .collect();
-    decisions.drain(..decisions.len().saturating_sub(DECISIONS));
-    let Explanation { name, answer, is_fine, facts } = explanation;
-    let facts = facts.into_iter().map(|it| Fact { about: it.about, text: it.text }).collect();
-    let mut why = Why { kind: kind.to_owned(), id, name, answer, is_fine, facts, decisions };
-    // Whatever else there is to say: nothing is decided any more.
-    if let Err(lost) = bramble_control::leader::require_quorum(&control) {
-        why.is_fine = false;
-        why.answer = format!("The cluster has no leader. Last known state: {}", why.answer);
-        why.facts.insert(0, Fact { about: "cluster".to_owned(), text: lost.to_string() });
-    }
-    Ok(Json(why))
-}
-
-/// What a person asks about.
-enum Named<'a> {
-    Service(&'a Service),
-    Task(&'a Task),
-    Board(&'a Node),
-}
-
-impl<'a> Named<'a> {
-    /// What has the name. Services come first: a board can be named by its id, too.
-    fn find(state: &'a ClusterState, name: &str) -> Result<Self, ControlError> {
-        let is_unknown = |error: &ControlError| matches!(error, ControlError::NotFound { .. });
-        if let Some(service) = state.service_by_name(name) {
-            return Ok(Self::Service(service));
-        }
-        if let Some(task) = task_in_slot(state, name) {
-            return Ok(Self::Task(task));
-        }
-        match lookup::node(state, name) {
-            Err(error) if is_unknown(&error) => {}
-            found => return found.map(|node| Self::Board(node)),
-        }
-        match lookup::service(state, name) {
-            Err(error) if is_unknown(&error) => {}
-            found => return found.map(|service| Self::Service(service)),
-        }
-        // The name of a task's container ends with its id.
-        let id = name.rsplit('.').next().unwrap_or(name);
-        match lookup::task(state, id) {
-            Err(error) if is_unknown(&error) => {
-                Err(ControlError::NotFound { kind: "service, task or node", name: name.to_owned() })
-            }
-            found => found.map(|task| Self::Task(task)),
-        }
-    }
-}
-
-/// The task that has a slot now, by its name: `web.2`, or `web.pi-1` if there is one on each board.
-fn task_in_slot<'a>(state: &'a ClusterState, name: &str) -> Option<&'a Task> {
-    let (service, slot) = name.rsplit_once('.')?;
-    let service = state.service_by_name(service)?;
-    let slot = match slot.parse() {
-        Ok(number) if !service.spec.mode.is_global() => Slot::Replica(number),
-        _ => Slot::Node(lookup::node(state, slot).ok()?.id),
-    };
-    let tasks = state.tasks_in(service.id, slot);
-    let latest = tasks.max_by_key(|task| (task.desired == DesiredState::Running, task.created));
-    latest.map(AsRef::as_ref)
+    Ok(Json(why::explain(&control, name)?))
 }
 
 #[cfg(test)]

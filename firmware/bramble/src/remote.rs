@@ -4,9 +4,9 @@ use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
 use anyhow::{Context, Result};
 use bramble_agent::Agent;
-use bramble_api::{Remote, Router, ServerCertificate};
+use bramble_api::{Remote, Router};
 use bramble_cluster::{Generation, NetworkMap, chain};
-use bramble_control::Control;
+use bramble_control::{Control, certificate::ServerCertificate};
 use bramble_host::{Sources, neighbour::is_of_the_machine};
 use bramble_manager::Manager;
 use bramble_node::{CurrentAgent, HealthWarnings};

@@ -16,6 +16,7 @@
 
 pub mod admin;
 pub mod backups;
+pub mod certificate;
 pub mod cluster;
 pub mod credentials;
 pub mod diagnostics;
@@ -39,12 +40,15 @@ pub mod password;
 pub mod peer;
 pub mod pool;
 pub mod random;
+pub mod rehearsal;
 pub mod service_cache;
 pub mod services;
 pub mod swarm;
+pub mod trace;
 pub mod transfers;
 pub mod volume_survey;
 pub mod volumes;
+pub mod why;
 
 mod call;
 mod context;

@@ -14,15 +14,15 @@ use std::{
 
 use anyhow::{Context, Result, anyhow};
 use bramble_agent::{Agent, AgentConfig};
-use bramble_api::{Client, Connections, Router, ServerCertificate, Socket};
+use bramble_api::{Client, Connections, Router, Socket};
 use bramble_api_types::swarm::JoinTokens;
 use bramble_build::Builder;
 use bramble_cluster::{NodeDescription, Timestamp, chain};
 use bramble_config::Config;
 use bramble_containers::Keeper;
 use bramble_control::{
-    Control, cluster::Cluster, exec::record::Execs, live_view::viewers::Live,
-    operating_system::Power, os_rollout, password::PasswordVerifier,
+    Control, certificate::ServerCertificate, cluster::Cluster, exec::record::Execs,
+    live_view::viewers::Live, operating_system::Power, os_rollout, password::PasswordVerifier,
 };
 use bramble_dashboard::DashboardCertificate;
 use bramble_engine::{Engine, LookAround, Networks, Options as EngineOptions, Surroundings};

@@ -1,9 +1,9 @@
 use axum::{body::Body, http::StatusCode};
 use bramble_api::{
-    ServerCertificate,
     fixture::{World, access},
 };
 use bramble_cluster::Timestamp;
+use bramble_control::certificate::ServerCertificate;
 use rustls::crypto::ring::default_provider;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

@@ -7,53 +7,56 @@ use bramble_cluster::{
     ClusterState, ContainerNetwork, DesiredState, PortConfig, PortProtocol, Service, Slot, Task,
     TaskState,
 };
-use bramble_control::{ControlError, lookup};
 use serde::{Deserialize, Serialize};
 
-/// Services that are named when there is none of the name that was asked for.
+use crate::{ControlError, lookup};
+
+/// How many services are suggested for an unknown name.
 const NAMES: usize = 10;
 
 /// Where requests for a service should go.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Way {
+pub struct Route {
     /// Why there is none; the rest is empty then.
     pub(super) stop: Option<String>,
     /// The service's name.
     pub(super) service: String,
-    /// Whether its containers use their boards' network.
-    pub(super) is_on_boards: bool,
-    /// The published ports that were asked for.
+    /// Whether its containers use the host network.
+    #[serde(rename = "is_on_boards")]
+    pub(super) has_host_network: bool,
+    /// The requested published ports.
     pub(super) ports: Vec<PortConfig>,
-    /// What its name means, by network; nothing means the addresses of its tasks.
+    /// Its virtual IP by network; `None` if its name resolves to its tasks.
     pub(super) names: BTreeMap<String, Option<IpAddr>>,
-    /// Its tasks: those that take requests, and for each place without one the newest.
-    pub(super) tasks: Vec<Place>,
+    /// Its tasks: those that serve requests, and the newest of each slot without one.
+    pub(super) tasks: Vec<Backend>,
 }
 
-/// Where a task is, or why it is nowhere.
+/// Where a task runs, or why it does not.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Place {
+pub(super) struct Backend {
     /// Its id.
     pub(super) id: String,
     /// `web.1`
     pub(super) name: String,
-    /// The host name of its board.
-    pub(super) board: String,
-    /// Its board's node.
+    /// Its node's hostname.
+    #[serde(rename = "board")]
+    pub(super) hostname: String,
+    /// Its node's ID.
     pub(super) node: String,
-    /// Its address on the network that published ports lead through.
+    /// Its address on the ingress network.
     pub(super) ip: Option<IpAddr>,
-    /// Whether it takes requests.
+    /// Whether it serves requests.
     pub(super) is_serving: bool,
-    /// Its state, and why it waits or has ended.
+    /// Its state, and why it waits or has exited.
     pub(super) state: String,
 }
 
-impl Way {
-    /// The way to the service that a person names, or that publishes the port.
-    pub(super) fn find(state: &ClusterState, target: &str) -> Result<Self, ControlError> {
+impl Route {
+    /// The route to the service with this name or ID, or that publishes this port.
+    pub fn find(state: &ClusterState, target: &str) -> Result<Self, ControlError> {
         let whole = |service: &Service| Self::to(state, service, service.endpoint.ports.clone());
         if let Some(service) = state.service_by_name(target) {
             return Ok(whole(service));
@@ -75,14 +78,14 @@ impl Way {
         }
     }
 
-    /// The way to whoever publishes a port; no protocol means any.
+    /// The route to the service that publishes a port; an empty protocol matches any.
     fn by_port(state: &ClusterState, number: u16, protocol: &str) -> Self {
-        let is_asked_for = |port: &PortConfig| {
+        let is_requested = |port: &PortConfig| {
             port.published == number
                 && (protocol.is_empty() || port.protocol.to_string() == protocol)
         };
         let publisher = state.services().values().find_map(|service| {
-            let ports = service.endpoint.ports.iter().filter(|port| is_asked_for(port));
+            let ports = service.endpoint.ports.iter().filter(|port| is_requested(port));
             let ports: Vec<PortConfig> = ports.cloned().collect();
             (!ports.is_empty()).then_some((service, ports))
         });
@@ -109,46 +112,46 @@ impl Way {
         let named = spec.task.networks.iter().filter_map(|it| state.network(&it.target));
         let named = named.filter(|network| !network.spec.is_ingress);
         let names = named.map(|network| {
-            let virtual_ones = &service.endpoint.addresses;
-            let address = virtual_ones.iter().find(|address| address.network == network.id);
+            let virtual_ips = &service.endpoint.addresses;
+            let address = virtual_ips.iter().find(|address| address.network == network.id);
             (network.spec.name.clone(), address.map(|address| address.ip))
         });
         Self {
             stop: None,
             service: spec.name.clone(),
-            is_on_boards: spec.task.network() == ContainerNetwork::Board,
+            has_host_network: spec.task.network() == ContainerNetwork::Board,
             ports,
             names: names.collect(),
-            tasks: places(state, service),
+            tasks: backends(state, service),
         }
     }
 
-    /// Whether a port is one that can be connected to without saying something.
-    pub(super) fn is_connected(port: &PortConfig) -> bool {
+    /// Whether a port can be tested without sending data.
+    pub(super) fn can_probe(port: &PortConfig) -> bool {
         port.protocol == PortProtocol::Tcp
     }
 }
 
-fn places(state: &ClusterState, service: &Service) -> Vec<Place> {
+fn backends(state: &ClusterState, service: &Service) -> Vec<Backend> {
     let mut slots: BTreeMap<Slot, Vec<&Arc<Task>>> = BTreeMap::new();
     for task in state.tasks_of(service.id) {
         slots.entry(task.slot).or_default().push(task);
     }
-    let mut places = Vec::new();
+    let mut backends = Vec::new();
     for mut tasks in slots.into_values() {
         tasks.sort_by_key(|task| std::cmp::Reverse(task.created));
         let mut serving = tasks.iter().filter(|task| is_serving(task)).peekable();
         if serving.peek().is_some() {
-            places.extend(serving.map(|task| place(state, task, String::new())));
+            backends.extend(serving.map(|task| backend(state, task, String::new())));
             continue;
         }
-        // What is to stop and has no successor is a place that the service gave up.
+        // A slot whose tasks are all stopping was removed from the service.
         let wanted = tasks.iter().find(|task| task.desired == DesiredState::Running);
         if let Some(task) = wanted {
-            places.push(place(state, task, explanation(task, &tasks)));
+            backends.push(backend(state, task, explanation(task, &tasks)));
         }
     }
-    places
+    backends
 }
 
 fn is_serving(task: &Task) -> bool {
@@ -168,14 +171,14 @@ fn explanation(task: &Task, slot: &[&Arc<Task>]) -> String {
     }
 }
 
-fn place(state: &ClusterState, task: &Task, explanation: String) -> Place {
+fn backend(state: &ClusterState, task: &Task, explanation: String) -> Backend {
     let ingress = state.ingress().map(|network| network.id);
     let address = task.addresses.iter().find(|address| Some(address.network) == ingress);
     let node = task.node.and_then(|id| state.node(id));
-    Place {
+    Backend {
         id: task.id.to_string(),
         name: name_in_service(&task.service_name, task.slot),
-        board: node.map(|node| node.description.hostname.clone()).unwrap_or_default(),
+        hostname: node.map(|node| node.description.hostname.clone()).unwrap_or_default(),
         node: task.node.map(|id| id.to_string()).unwrap_or_default(),
         ip: address.map(|address| address.ip),
         is_serving: is_serving(task),

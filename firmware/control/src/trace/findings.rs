@@ -1,24 +1,24 @@
-//! What a board finds on the way of a request, in words for the person who looks after it.
+//! Describes the results of a trace for the user.
 
 use std::{io, time::Duration};
 
 use bramble_api_types::trace::{Finding, Step, Trace};
 use bramble_cluster::{NetworkMap, PortConfig, PublishMode, TaskId};
 
-use super::way::{Place, Way};
+use super::route::{Backend, Route};
 
-/// What was connected to.
+/// The target of a test connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Tried {
-    /// A task, at the port of its program; without one, only to see that it is there.
+pub(super) enum Probe {
+    /// A task. Without a port, only its reachability is tested.
     Task {
         /// The task's id.
         id: String,
         /// The port in its container.
         port: Option<u16>,
     },
-    /// A published port of this board.
-    Board {
+    /// A published port of this node.
+    Published {
         /// The port.
         published: u16,
     },
@@ -26,53 +26,53 @@ pub(super) enum Tried {
 
 /// The steps so far.
 pub(super) struct Findings<'a> {
-    board: &'a str,
-    way: &'a Way,
+    hostname: &'a str,
+    route: &'a Route,
     map: &'a NetworkMap,
     steps: Vec<Step>,
 }
 
 impl<'a> Findings<'a> {
-    /// None yet. `map` is the one that the network of this `board` is made from.
-    pub(super) fn new(board: &'a str, way: &'a Way, map: &'a NetworkMap) -> Self {
-        Self { board, way, map, steps: Vec::new() }
+    /// `map` is the network map of the node `hostname`.
+    pub(super) fn new(hostname: &'a str, route: &'a Route, map: &'a NetworkMap) -> Self {
+        Self { hostname, route, map, steps: Vec::new() }
     }
 
-    /// All steps, and what they come to.
-    pub(super) fn tell(mut self, tried: &[(Tried, io::Result<Duration>)]) -> Trace {
-        match &self.way.stop {
+    /// All steps, and the verdict.
+    pub(super) fn finish(mut self, probed: &[(Probe, io::Result<Duration>)]) -> Trace {
+        match &self.route.stop {
             Some(stop) => self.add("service", Finding::Broken, stop.clone()),
             None => {
                 self.service();
                 self.names();
-                self.tasks(tried);
-                self.ports(tried);
+                self.tasks(probed);
+                self.ports(probed);
             }
         }
         let is_broken = |step: &&Step| step.finding == Finding::Broken;
         let is_through = |step: &&Step| step.part == "task" && step.finding == Finding::Fine;
         let verdict = match self.steps.iter().find(is_broken) {
-            None if self.way.is_on_boards => {
+            None if self.route.has_host_network => {
                 format!(
                     "Requests for {} go directly to its nodes, bypassing the routing mesh.",
-                    self.way.service
+                    self.route.service
                 )
             }
-            None => format!("Requests for {} succeed.", self.way.service),
+            None => format!("Requests for {} succeed.", self.route.service),
             Some(step) if self.steps.iter().any(|step| is_through(&step)) => {
                 format!("Some requests fail: {}", step.text)
             }
             Some(step) => format!("Requests fail: {}", step.text),
         };
         let is_working = !self.steps.iter().any(|step| is_broken(&step));
-        Trace { board: self.board.to_owned(), steps: self.steps, is_working, verdict }
+        Trace { board: self.hostname.to_owned(), steps: self.steps, is_working, verdict }
     }
 
     fn add(&mut self, part: &str, finding: Finding, text: String) {
         self.steps.push(Step { part: part.to_owned(), finding, text, microseconds: None });
     }
 
-    fn add_tried(&mut self, part: &str, took: Duration, text: String) {
+    fn add_timed(&mut self, part: &str, took: Duration, text: String) {
         self.add(part, Finding::Fine, text);
         if let Some(step) = self.steps.last_mut() {
             step.microseconds = u64::try_from(took.as_micros()).ok();
@@ -80,8 +80,8 @@ impl<'a> Findings<'a> {
     }
 
     fn service(&mut self) {
-        let Way { service, ports, .. } = self.way;
-        if self.way.is_on_boards {
+        let Route { service, ports, .. } = self.route;
+        if self.route.has_host_network {
             let text = format!(
                 "service {service} uses the host network: it is reachable at its nodes' \
                  addresses, on the ports it listens on"
@@ -105,15 +105,15 @@ impl<'a> Findings<'a> {
     }
 
     fn names(&mut self) {
-        let Way { service, names, is_on_boards, .. } = self.way;
-        if *is_on_boards {
+        let Route { service, names, has_host_network, .. } = self.route;
+        if *has_host_network {
             return;
         }
         let id = self.map.services.iter().find(|(_, name)| *name == service).map(|(id, _)| *id);
         let Some(id) = id else {
             let text = format!(
                 "node {} has no record of service {service}: check its connection to the cluster",
-                self.board
+                self.hostname
             );
             return self.add("name", Finding::Broken, text);
         };
@@ -142,7 +142,7 @@ impl<'a> Findings<'a> {
                     format!(
                         "node {} has no DNS record that resolves {service} to {ip} on network \
                          {network}",
-                        self.board
+                        self.hostname
                     ),
                 ),
             };
@@ -150,13 +150,13 @@ impl<'a> Findings<'a> {
         }
     }
 
-    fn tasks(&mut self, tried: &[(Tried, io::Result<Duration>)]) {
-        let tasks = &self.way.tasks;
+    fn tasks(&mut self, probed: &[(Probe, io::Result<Duration>)]) {
+        let tasks = &self.route.tasks;
         if tasks.is_empty() {
             let text = format!(
                 "service {0} has no tasks: is it scaled to 0 (`docker service scale {0}=1`), or \
                  does no node meet its constraints?",
-                self.way.service
+                self.route.service
             );
             return self.add("task", Finding::Broken, text);
         }
@@ -164,82 +164,84 @@ impl<'a> Findings<'a> {
         for task in tasks {
             if !task.is_serving {
                 let finding = if is_any_serving { Finding::Noted } else { Finding::Broken };
-                let on = if task.board.is_empty() { "" } else { " on node " };
+                let on = if task.hostname.is_empty() { "" } else { " on node " };
                 let text =
-                    format!("{}{on}{} is not running: {}", task.name, task.board, task.state);
+                    format!("{}{on}{} is not running: {}", task.name, task.hostname, task.state);
                 self.add("task", finding, text);
-            } else if self.way.is_on_boards {
-                let text = format!("{} runs on node {}", task.name, task.board);
+            } else if self.route.has_host_network {
+                let text = format!("{} runs on node {}", task.name, task.hostname);
                 self.add("task", Finding::Fine, text);
             } else {
-                self.task(task, tried);
+                self.task(task, probed);
             }
         }
     }
 
-    fn task(&mut self, task: &Place, tried: &[(Tried, io::Result<Duration>)]) {
-        let Place { name, board, .. } = task;
+    fn task(&mut self, task: &Backend, probed: &[(Probe, io::Result<Duration>)]) {
+        let Backend { name, hostname, .. } = task;
         let is_known = task.id.parse().is_ok_and(|id: TaskId| self.map.tasks.contains_key(&id));
         if !is_known {
-            let text = format!("node {} has no record that {name} runs on {board}", self.board);
+            let text =
+                format!("node {} has no record that {name} runs on {hostname}", self.hostname);
             return self.add("task", Finding::Broken, text);
         }
-        let mut is_tried = false;
-        for (what, outcome) in tried {
-            let Tried::Task { id, port } = what else { continue };
+        let mut is_probed = false;
+        for (probe, outcome) in probed {
+            let Probe::Task { id, port } = probe else { continue };
             if *id != task.id {
                 continue;
             }
-            is_tried = true;
+            is_probed = true;
             let is_refused = |error: &io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
             match (outcome, port) {
                 (Ok(took), Some(port)) => {
-                    let text = format!("node {board}: {name} accepts connections on port {port}");
-                    self.add_tried("task", *took, text);
+                    let text =
+                        format!("node {hostname}: {name} accepts connections on port {port}");
+                    self.add_timed("task", *took, text);
                 }
-                (Ok(_), None) => self.add("task", Finding::Fine, there(task)),
+                (Ok(_), None) => self.add("task", Finding::Fine, reachable(task)),
                 (Err(error), None) if is_refused(error) => {
-                    self.add("task", Finding::Fine, there(task));
+                    self.add("task", Finding::Fine, reachable(task));
                 }
                 (Err(error), Some(port)) if is_refused(error) => {
                     let text = format!(
-                        "node {board}: {name} does not accept connections on port {port}: check \
+                        "node {hostname}: {name} does not accept connections on port {port}: check \
                          that the program listens on that port, and not only on 127.0.0.1"
                     );
                     self.add("task", Finding::Broken, text);
                 }
                 (Err(error), _) => {
-                    let text = unreachable(self.board, task, error);
+                    let text = unreachable(self.hostname, task, error);
                     self.add("task", Finding::Broken, text);
                 }
             }
         }
-        if !is_tried {
-            let text = format!("{name} runs on node {board}; it was not probed");
+        if !is_probed {
+            let text = format!("{name} runs on node {hostname}; it was not probed");
             self.add("task", Finding::Noted, text);
         }
     }
 
-    fn ports(&mut self, tried: &[(Tried, io::Result<Duration>)]) {
-        let board = self.board;
-        for port in self.way.ports.iter().filter(|_| !self.way.is_on_boards) {
+    fn ports(&mut self, probed: &[(Probe, io::Result<Duration>)]) {
+        let hostname = self.hostname;
+        for port in self.route.ports.iter().filter(|_| !self.route.has_host_network) {
             let PortConfig { published, protocol, .. } = port;
-            let is_its = |(what, _): &&(Tried, io::Result<Duration>)| {
-                Way::is_connected(port) && *what == Tried::Board { published: *published }
+            let is_this_port = |(probe, _): &&(Probe, io::Result<Duration>)| {
+                Route::can_probe(port) && *probe == Probe::Published { published: *published }
             };
-            match tried.iter().find(is_its) {
+            match probed.iter().find(is_this_port) {
                 Some((_, Ok(took))) => {
-                    let text = format!("node {board} responds on port {published}");
-                    self.add_tried("port", *took, text);
+                    let text = format!("node {hostname} responds on port {published}");
+                    self.add_timed("port", *took, text);
                 }
                 Some((_, Err(error))) => {
                     let text = format!(
-                        "node {board} does not respond on port {published}: {}",
+                        "node {hostname} does not respond on port {published}: {}",
                         reason(error)
                     );
                     self.add("port", Finding::Broken, text);
                 }
-                None if !Way::is_connected(port) => {
+                None if !Route::can_probe(port) => {
                     let text = format!(
                         "port {published}/{protocol} was not probed: only TCP ports can be tested"
                     );
@@ -248,8 +250,8 @@ impl<'a> Findings<'a> {
                 None if port.mode == PublishMode::Host => {
                     let text = format!(
                         "port {published} is reachable only on nodes that run a task of {} \
-                         (`mode=host`); node {board} runs none",
-                        self.way.service
+                         (`mode=host`); node {hostname} runs none",
+                        self.route.service
                     );
                     self.add("port", Finding::Noted, text);
                 }
@@ -259,18 +261,18 @@ impl<'a> Findings<'a> {
     }
 }
 
-fn there(task: &Place) -> String {
-    format!("node {}: {} is reachable", task.board, task.name)
+fn reachable(task: &Backend) -> String {
+    format!("node {}: {} is reachable", task.hostname, task.name)
 }
 
-fn unreachable(from: &str, task: &Place, error: &io::Error) -> String {
-    let Place { name, board, .. } = task;
+fn unreachable(from: &str, task: &Backend, error: &io::Error) -> String {
+    let Backend { name, hostname, .. } = task;
     let reason = reason(error);
-    if from == board {
-        return format!("node {board}: {name} does not respond: {reason}");
+    if from == hostname {
+        return format!("node {hostname}: {name} does not respond: {reason}");
     }
     format!(
-        "node {from} cannot reach {name} on node {board}: {reason}; check that UDP port 7420 is \
+        "node {from} cannot reach {name} on node {hostname}: {reason}; check that UDP port 7420 is \
          open between them"
     )
 }

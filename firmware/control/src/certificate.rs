@@ -1,0 +1,125 @@
+//! The TLS certificate that this node presents to clients, for its hostname and current addresses.
+//!
+//! A manager signs its own. A worker does not have the CA key, and requests one from the leader.
+
+use std::{convert::Infallible, net::IpAddr, sync::Arc, time::Duration};
+
+use bramble_cluster::{Digest, NetworkMap, Timestamp};
+use bramble_peering::{
+    access::{self, SERVER_LIFETIME, ServerKey},
+    authority::{self, Authority, AuthorityError},
+};
+use rustls::{
+    server::{ClientHello, ResolvesServerCert},
+    sign::CertifiedKey,
+};
+use serde::{Deserialize, Serialize};
+use tokio::{sync::watch, time::sleep};
+
+use crate::{Control, ControlError, leader, peer::Call};
+
+/// The route on which the leader issues certificates.
+pub const ROUTE: &str = "/bramble/certificate";
+/// How often the node's addresses and the clock, which may be set at any time, are checked.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The key and names of a certificate.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CertificateRequest {
+    public_key: String,
+    hostname: String,
+    addresses: Vec<IpAddr>,
+}
+
+/// Issues a certificate for a worker, in PEM.
+pub fn issue(control: &Control, request: &CertificateRequest) -> Result<String, ControlError> {
+    sign(control, request)?.ok_or(ControlError::Discovering)
+}
+
+/// Signs a certificate; `None` if this node does not have the CA key.
+fn sign(control: &Control, request: &CertificateRequest) -> Result<Option<String>, ControlError> {
+    let state = control.cluster.state();
+    let Some(cluster) = state.cluster() else { return Ok(None) };
+    let CertificateRequest { public_key, hostname, addresses } = request;
+    let signed = Authority::load(&cluster.authority).and_then(|authority| {
+        authority.sign_server(public_key, hostname, addresses, (control.cluster.now)())
+    });
+    // Cross-signed certificates follow, for clients that trust only a former CA.
+    let signed = signed.map(|signed| signed + &access::pem(&authority::links(cluster)));
+    signed.map(Some).map_err(|error| ControlError::internal(&error))
+}
+
+/// The certificate that this node presents. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub struct ServerCertificate(watch::Sender<Option<Arc<CertifiedKey>>>);
+
+impl ResolvesServerCert for ServerCertificate {
+    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        self.0.borrow().clone()
+    }
+}
+
+impl ServerCertificate {
+    /// Watches the certificate; `None` until the first is issued.
+    pub fn watch(&self) -> watch::Receiver<Option<Arc<CertifiedKey>>> {
+        self.0.subscribe()
+    }
+
+    /// Renews the certificate when the node's addresses, the floating IP or the CA change, and well
+    /// before it expires.
+    ///
+    /// # Errors
+    /// If no key can be generated.
+    pub async fn keep(
+        &self,
+        control: &Control,
+        map: watch::Receiver<Arc<NetworkMap>>,
+    ) -> Result<Infallible, AuthorityError> {
+        let key = ServerKey::draw()?;
+        let mut last: Option<(CertificateRequest, Option<Digest>, Timestamp)> = None;
+        loop {
+            let description = control.node.facts().description;
+            let own = description.addresses.iter().map(|address| address.ip());
+            // The floating IP may move to this node at any moment.
+            let floating_ip = map.borrow().shared_address;
+            let signer = map.borrow().authority.map(|authority| authority.digest);
+            let request = CertificateRequest {
+                public_key: key.public_key(),
+                hostname: description.hostname,
+                addresses: own.chain(floating_ip).collect(),
+            };
+            let now = (control.cluster.now)();
+            let is_current =
+                |(issued, by, at): &(CertificateRequest, Option<Digest>, Timestamp)| {
+                    *issued == request && *by == signer && now.since(*at) < SERVER_LIFETIME * 2 / 3
+                };
+            if !last.as_ref().is_some_and(is_current) {
+                match obtain(control, &key, &request).await {
+                    Ok(certified) => {
+                        self.0.send_replace(Some(Arc::new(certified)));
+                        last = Some((request, signer, now));
+                    }
+                    Err(error) => {
+                        tracing::debug!(%error, "cannot obtain a certificate for this node yet")
+                    }
+                }
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+async fn obtain(
+    control: &Control,
+    key: &ServerKey,
+    request: &CertificateRequest,
+) -> Result<CertifiedKey, ControlError> {
+    let signed = match sign(control, request)? {
+        Some(signed) => signed,
+        None => {
+            let local = async { issue(control, request) };
+            leader::run(control, Call::post(ROUTE, request), local).await?
+        }
+    };
+    key.certified(&signed).map_err(|error| ControlError::internal(&error))
+}

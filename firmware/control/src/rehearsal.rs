@@ -1,0 +1,136 @@
+//! Simulates the loss of nodes. Nothing is changed.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use bramble_api_types::{
+    rehearsal::{Move, Rehearsal, Volume, Wait},
+    volume::ListedVolume,
+};
+use bramble_cluster::{ClusterState, NodeId, Role, counted};
+use bramble_manager::rehearsal::{Rehearsal as Rehearsed, rehearse};
+use futures_util::future::join_all;
+use tokio::sync::Semaphore;
+
+use crate::{Control, ControlError, leader, lookup, volumes::listing};
+
+/// One simulation runs at a time, because each occupies a CPU and a thread of the shared pool.
+static SIMULATIONS: Semaphore = Semaphore::const_new(1);
+
+/// Reports what would happen if the named nodes were lost.
+pub async fn simulate(control: &Control, names: &[String]) -> Result<Rehearsal, ControlError> {
+    leader::require_quorum(control)?;
+    let state = control.cluster.state();
+    let lost: Result<BTreeSet<NodeId>, ControlError> =
+        names.iter().map(|name| lookup::node(&state, name).map(|node| node.id)).collect();
+    let lost = lost?;
+    if lost.is_empty() {
+        let message = "`lose` is missing: specify the node whose loss to simulate";
+        return Err(ControlError::BadRequest(message.to_owned()).into());
+    }
+    let leadership = control.cluster.leadership.borrow().clone();
+    let mut voters = leadership.voters;
+    if voters.is_empty() {
+        let managers = state.nodes().values().filter(|node| node.role == Role::Manager);
+        voters = managers.map(|node| node.id).collect();
+    }
+    let (leader, now) =
+        (leadership.leader.unwrap_or(control.cluster.node), (control.cluster.now)());
+    let (copy, without) = (Arc::clone(&state), lost.clone());
+    // Repeated planning for hundreds of tasks is slow.
+    let permit = SIMULATIONS.acquire().await.map_err(|error| ControlError::internal(&error))?;
+    let rehearsed = bramble_threads::spawn_blocking(move || {
+        let _permit = permit;
+        rehearse(&copy, &voters, leader, now, &without)
+    });
+    let volumes = join_all(lost.iter().map(|node| listing::of_node(control, *node)));
+    let (rehearsed, volumes) = tokio::join!(rehearsed, volumes);
+    let rehearsed = rehearsed.map_err(|error| ControlError::internal(&error))?;
+    let volumes: Vec<ListedVolume> = volumes.into_iter().flatten().flatten().collect();
+    Ok(describe(&state, &lost, rehearsed, volumes))
+}
+
+/// Combines the simulation with the volumes that the nodes list.
+fn describe(
+    state: &ClusterState,
+    lost: &BTreeSet<NodeId>,
+    rehearsed: Rehearsed,
+    listed: Vec<ListedVolume>,
+) -> Rehearsal {
+    let name = |node: NodeId| match state.node(node) {
+        Some(node) => node.description.hostname.clone(),
+        None => node.to_string(),
+    };
+    let mut volumes: BTreeMap<(String, String), Volume> = BTreeMap::new();
+    for volume in listed.into_iter().filter(|it| it.options.is_empty() && !it.is_unused_copy) {
+        let backup = volume.backup.map(|backup| backup.made_at).unwrap_or_default();
+        let key = (volume.hostname.clone(), volume.name.clone());
+        let (name, board, size) = (volume.name, volume.hostname, volume.size);
+        volumes.insert(key, Volume { name, board, services: Vec::new(), size, backup });
+    }
+    for volume in rehearsed.volumes {
+        let (board, name) = (name(volume.node), volume.name);
+        let known = volumes.entry((board.clone(), name.clone()));
+        let known = known.or_insert_with(|| Volume { name, board, ..Volume::default() });
+        known.services.push(volume.service);
+    }
+    let moves = rehearsed.moves.into_iter().map(|it| Move {
+        task: it.place.task,
+        from: name(it.place.node),
+        to: name(it.to),
+        without: it.without,
+    });
+    let waits =
+        rehearsed.waits.into_iter().map(|it| Wait { task: it.place.task, reason: it.reason });
+    let mut rehearsal = Rehearsal {
+        lost: lost.iter().map(|node| name(*node)).collect(),
+        managers: rehearsed.managers,
+        managers_left: rehearsed.managers_left,
+        has_quorum: rehearsed.has_quorum,
+        spare_managers: rehearsed.spare_managers,
+        moves: moves.collect(),
+        waits: waits.collect(),
+        ends: rehearsed.ends.into_iter().map(|place| place.task).collect(),
+        volumes: volumes.into_values().collect(),
+        images: rehearsed.images,
+        ..Rehearsal::default()
+    };
+    rehearsal.is_fine = rehearsal.has_quorum
+        && rehearsal.waits.is_empty()
+        && rehearsal.volumes.is_empty()
+        && rehearsal.images.is_empty();
+    rehearsal.answer = summary(&rehearsal);
+    rehearsal
+}
+
+fn summary(rehearsal: &Rehearsal) -> String {
+    let lost = rehearsal.lost.join(" and ");
+    let managers = format!(
+        "{} of {} would be left",
+        rehearsal.managers_left,
+        counted(rehearsal.managers, "manager")
+    );
+    if !rehearsal.has_quorum {
+        return format!(
+            "Without {lost} the cluster would lose quorum: {managers}. Tasks on other nodes would \
+             keep running, but nothing could be moved, started or changed."
+        );
+    }
+    let mut parts = Vec::new();
+    let mut add = |number: usize, noun: &str, text: &str| {
+        if number > 0 {
+            parts.push(format!("{} {text}", counted(number, noun)));
+        }
+    };
+    add(rehearsal.moves.len(), "task", "would be rescheduled");
+    add(rehearsal.waits.len(), "task", "could not be rescheduled");
+    add(rehearsal.volumes.len(), "volume", "would be unavailable");
+    let what = if parts.is_empty() {
+        "no workload would be affected".to_owned()
+    } else {
+        parts.join(", ")
+    };
+    format!("Without {lost} {what}. {managers}, which is enough for a quorum.")
+}
