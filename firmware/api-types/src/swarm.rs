@@ -1,5 +1,6 @@
 //! The swarm object: the cluster as Docker sees it.
 
+pub mod info;
 mod settings;
 
 use std::{collections::BTreeMap, net::IpAddr};

@@ -106,11 +106,11 @@ fn own_events(
 ) -> (Vec<Event>, BoxStream<'static, Event>) {
     let (past, receiver) = control.engine.events();
     let past = past.into_iter().filter(move |it| since.is_some_and(|at| it.at_nanoseconds >= at));
-    let past = past.map(Event::of_board).collect();
+    let past = past.map(Event::of_engine).collect();
     let news = stream::unfold(receiver, |mut receiver| async move {
         loop {
             match receiver.recv().await {
-                Ok(event) => return Some((Event::of_board(event), receiver)),
+                Ok(event) => return Some((Event::of_engine(event), receiver)),
                 // A client that reads slowly misses some.
                 Err(RecvError::Lagged(_)) => {}
                 Err(RecvError::Closed) => return None,
@@ -155,7 +155,7 @@ async fn cluster_events(control: &Arc<Control>) -> BoxStream<'static, Arc<Writte
             let lines = FramedRead::new(StreamReader::new(body), codec);
             let events = lines.filter_map(|line| {
                 let told = line.ok().and_then(|line| serde_json::from_str(&line).ok());
-                std::future::ready(told.map(Event::told).map(Event::written))
+                std::future::ready(told.map(Event::from_json).map(Event::written))
             });
             // This board's own go on when the leader's end.
             events.chain(stream::pending()).boxed()

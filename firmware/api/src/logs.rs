@@ -1,14 +1,6 @@
-//! Logs of services and tasks, gathered from the boards that run them.
-//!
-//! A board hands out the logs of its own containers (`/bramble/log`); whoever answers the request for
-//! a service's log reads from every board that has a part of it, over one connection each, and
-//! merges the lines: by their time as far as they are there, as they come when they are followed.
+//! The logs of services and tasks, and `/bramble/log`, through which nodes read each other's.
 
-mod gather;
 mod line;
-mod merge;
-mod relay;
-mod source;
 
 use std::{convert::Infallible, sync::Arc};
 
@@ -22,11 +14,13 @@ use axum::{
 use bramble_api_types::frames::{Channel, frame};
 use bramble_cluster::TaskId;
 use bramble_containers::LogQuery;
-use bramble_control::{Control, ControlError, lookup};
-use futures_util::{StreamExt, stream};
-use tokio::sync::mpsc;
+use bramble_control::{
+    Control, ControlError,
+    logs::{self, Item, Subject, relay},
+    lookup,
+};
+use futures_util::StreamExt;
 
-use self::source::Subject;
 use crate::{
     error::ApiError,
     parameters::{Parameters, flag, instant, parameter},
@@ -35,15 +29,12 @@ use crate::{
 
 pub(crate) use self::line::Style;
 
-/// Frames that may wait for a slow client.
-const FRAMES: usize = 256;
-
 pub(crate) fn routes() -> Routes {
     Routes::answered_by(Answerer::Leader)
         .read("/services/{id}/logs", get(of_service))
         .read("/tasks/{id}/logs", get(of_task))
         .and_by(Answerer::ThisBoard)
-        .read("/bramble/log", get(of_this_board))
+        .read("/bramble/log", get(of_this_node))
 }
 
 /// `GET /services/{id}/logs`
@@ -71,33 +62,28 @@ async fn of_task(
 }
 
 fn answer(control: &Arc<Control>, subject: Subject, style: Style, query: LogQuery) -> Response {
-    let (frames, mut written) = mpsc::channel(FRAMES);
-    let control = Arc::clone(control);
-    bramble_threads::spawn(async move {
-        if query.follow {
-            gather::follow(&control, subject, style, query, frames).await;
-        } else {
-            gather::once(&control, subject, style, query, frames).await;
-        }
+    let frames = logs::read(Arc::clone(control), subject, query).filter_map(move |item| {
+        std::future::ready(match item {
+            Item::Line(source, line) => style.write(Some(&source), &line),
+            Item::Incomplete(message) => Some(style.complain(&message)),
+        })
     });
-    let frames = stream::poll_fn(move |context| written.poll_recv(context));
-    let body = Body::from_stream(frames.map(Ok::<Bytes, Infallible>));
+    let body = Body::from_stream(frames.map(Ok::<_, Infallible>));
     ([(header::CONTENT_TYPE, style.content_type())], body).into_response()
 }
 
-/// `GET /bramble/log?tasks=…`: the logs of containers of this board, those that it has. Frames as
-/// Docker's, each line behind its task and its time.
-async fn of_this_board(
+/// `GET /bramble/log?tasks=…`: the logs of this node's tasks, in the [`relay`] format.
+async fn of_this_node(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let tasks = parameter(&parameters, "tasks").unwrap_or_default();
     let tasks: Result<Vec<TaskId>, _> = tasks.split(',').map(str::parse).collect();
     let tasks = tasks.map_err(|error| ControlError::BadRequest(error.to_string()))?;
-    let entries = gather::of_this_board(&control, &tasks, query(&parameters)?)?;
+    let entries = logs::local(&control, &tasks, query(&parameters)?)?;
     let frames = entries.map(|entry| {
         let bytes = match entry {
-            Ok((task, line)) => line::passed_on(task, &line),
+            Ok((task, line)) => relay::encode(task, &line),
             Err(error) => frame(Channel::Engine, error.to_string().as_bytes()),
         };
         Ok::<_, Infallible>(Bytes::from(bytes))

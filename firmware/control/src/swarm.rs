@@ -1,6 +1,7 @@
 //! The cluster as one object, and how a node joins and leaves it.
 
 pub mod authority;
+pub mod info;
 pub mod init;
 pub mod join;
 pub mod leave;

@@ -1,17 +1,16 @@
-//! Lines of logs on the wire: as Docker's clients read them, and as boards pass them on.
+//! Formats log lines for Docker's clients.
 
 use bramble_api_types::frames::{Channel, frame};
-use bramble_cluster::TaskId;
 use bramble_containers::{LogEntry, LogStream};
-use bramble_control::ControlError;
+use bramble_control::{
+    ControlError,
+    logs::{
+        Source,
+        relay::{channel, text},
+    },
+};
 
-use super::source::Source;
 use crate::parameters::{Parameters, flag};
-
-/// Bytes of the task's id before a line, between boards.
-const TASK_BYTES: usize = 16;
-/// Bytes of the time behind it.
-const TIME_BYTES: usize = 8;
 
 /// How a client wants its lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -96,48 +95,12 @@ fn fixed(at: u64) -> String {
     format!("{instant:.9}")
 }
 
-/// What was written, with the end of the line unless it goes on in the next entry.
-fn text(entry: &LogEntry) -> Vec<u8> {
-    let end: &[u8] = if entry.is_partial { b"" } else { b"\n" };
-    [entry.line.as_slice(), end].concat()
-}
-
-fn channel(stream: LogStream) -> Channel {
-    match stream {
-        LogStream::Output => Channel::Stdout,
-        LogStream::Error => Channel::Stderr,
-    }
-}
-
-/// An entry as boards pass it on: behind its task and its time, both big-endian.
-pub(super) fn passed_on(task: TaskId, entry: &LogEntry) -> Vec<u8> {
-    let (task, at) = (task.bits().to_be_bytes(), entry.at_nanoseconds.to_be_bytes());
-    frame(channel(entry.stream), &[task.as_slice(), at.as_slice(), &text(entry)].concat())
-}
-
-/// Reads it back; `None` if it is none.
-pub(super) fn received(channel: Channel, content: &[u8]) -> Option<(TaskId, LogEntry)> {
-    let (task, rest) = content.split_first_chunk::<TASK_BYTES>()?;
-    let (at, text) = rest.split_first_chunk::<TIME_BYTES>()?;
-    let line = text.strip_suffix(b"\n");
-    let entry = LogEntry {
-        at_nanoseconds: u64::from_be_bytes(*at),
-        stream: match channel {
-            Channel::Stderr => LogStream::Error,
-            Channel::Stdout | Channel::Engine => LogStream::Output,
-        },
-        line: line.unwrap_or(text).to_vec(),
-        is_partial: line.is_none(),
-    };
-    Some((TaskId::from_random(u128::from_be_bytes(*task)), entry))
-}
-
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeMap;
 
     use axum::extract::Query;
-    use bramble_cluster::{NodeId, ServiceId};
+    use bramble_cluster::{NodeId, ServiceId, TaskId};
 
     use super::*;
 
@@ -175,17 +138,5 @@ mod tests {
         let errors = style(&["stderr"], false).expect("valid");
         assert_eq!(errors.write(Some(&source()), &line), Some(frame(Channel::Stderr, b"hi\n")));
         assert!(style(&["timestamps"], false).is_err());
-    }
-
-    #[test]
-    fn boards_pass_lines_on_whole() {
-        let task = TaskId::from_random(7);
-        for is_partial in [false, true] {
-            let stream = LogStream::Output;
-            let entry = LogEntry { at_nanoseconds: 5, stream, line: vec![0xff], is_partial };
-            let frame = passed_on(task, &entry);
-            assert_eq!(received(Channel::Stdout, &frame[8..]), Some((task, entry)));
-        }
-        assert_eq!(received(Channel::Stdout, &[1; 23]), None);
     }
 }

@@ -1,50 +1,10 @@
 //! The engine itself: `docker version` and `docker info`.
 
-use bramble_api_types::{json::is_default, node::NETWORK_DRIVERS, swarm::Swarm};
+use bramble_api_types::{node::NETWORK_DRIVERS, swarm::info::SwarmInfo};
 use bramble_control::local_node::Facts;
-use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::prefix::{API_VERSION, MIN_API_VERSION};
-
-/// What the cluster adds to `docker info`.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub(crate) struct SwarmInfo {
-    /// This board's node.
-    #[serde(rename = "NodeID")]
-    pub(crate) node_id: String,
-    /// This board's address.
-    pub(crate) node_addr: String,
-    /// `active`; `pending` while the board looks for its cluster, `inactive` if it does not.
-    pub(crate) local_node_state: String,
-    /// Whether this board takes commands.
-    pub(crate) control_available: bool,
-    /// Why not, if there is no quorum.
-    pub(crate) error: String,
-    /// The managers.
-    pub(crate) remote_managers: Option<Vec<RemoteManager>>,
-    /// How many nodes there are.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) nodes: usize,
-    /// How many of them are managers.
-    #[serde(skip_serializing_if = "is_default")]
-    pub(crate) managers: usize,
-    /// The swarm object.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) cluster: Option<Swarm>,
-}
-
-/// A manager and where it listens.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub(crate) struct RemoteManager {
-    /// Its node.
-    #[serde(rename = "NodeID")]
-    pub(crate) node_id: String,
-    /// Where it listens.
-    pub(crate) addr: String,
-}
 
 /// The architecture as Go names it, where the kernel says it otherwise.
 fn go_architecture(machine: &str) -> &str {

@@ -1,42 +1,42 @@
-//! One event, in Docker's words.
+//! A Docker event.
 
 use std::{collections::BTreeMap, fmt::Display, sync::Arc};
 
 use bramble_api_types::words::word;
 use bramble_cluster::{Change, Changes, Document, DocumentKind, Node, Service, TaskId};
 use bramble_containers::{ContainerState, ContainerStatus};
-use bramble_engine::Event as OwnEvent;
+use bramble_engine::Event as EngineEvent;
 use bytes::Bytes;
 use serde_json::{Value, json};
 
 use crate::filters::Filters;
 
-/// The filters that name what an event is about.
+/// The filters that select an event's subject.
 const SUBJECTS: [&str; 8] =
     ["service", "node", "container", "volume", "network", "image", "secret", "config"];
 
-/// In nanoseconds since 1970.
+/// The current Unix time in nanoseconds.
 pub fn now() -> u64 {
     u64::try_from(jiff::Timestamp::now().as_nanosecond()).unwrap_or(0)
 }
 
-/// What happened to what.
+/// An action on an object.
 #[derive(Debug)]
 pub struct Event {
-    /// When, in nanoseconds since 1970.
+    /// The Unix time in nanoseconds.
     pub at: u64,
-    /// `swarm` if it is about what all boards share, or else `local`.
+    /// `swarm` for cluster objects, otherwise `local`.
     scope: String,
     /// `service`, `node`, `container`, …
     kind: String,
     /// `create`, `update`, `remove`, …
     action: String,
     id: String,
-    /// More about it: `name`, `state.old`, `state.new`, …
+    /// `name`, `state.old`, `state.new`, …
     attributes: BTreeMap<String, String>,
 }
 
-/// An event with its JSON, which is written once for all who hear of it.
+/// An event with its JSON, which is encoded once for all subscribers.
 #[derive(Debug)]
 pub struct Written {
     pub event: Event,
@@ -80,12 +80,12 @@ impl Event {
         Self::new(kind, change, document.id, &document.spec.name)
     }
 
-    pub fn of_board(event: OwnEvent) -> Self {
-        let OwnEvent { at_nanoseconds: at, kind, action, id, attributes } = event;
+    pub fn of_engine(event: EngineEvent) -> Self {
+        let EngineEvent { at_nanoseconds: at, kind, action, id, attributes } = event;
         Self { at, scope: "local".to_owned(), kind: kind.to_owned(), action, id, attributes }
     }
 
-    /// The beginning or the end of a task's container.
+    /// The start or exit of a task's container.
     pub fn of_task(
         status: &ContainerStatus,
         attributes: impl FnOnce(TaskId) -> BTreeMap<String, String>,
@@ -108,8 +108,8 @@ impl Event {
         })
     }
 
-    /// What another board told.
-    pub fn told(event: Value) -> Self {
+    /// Reads an event that another node sent.
+    pub fn from_json(event: Value) -> Self {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         let attributes = event["Actor"]["Attributes"].clone();
         Self {
@@ -138,18 +138,18 @@ impl Event {
         }
     }
 
-    /// Says what a part was and is, if that is not the same.
+    /// Records a field's old and new value if it changed.
     fn with<T>(
         mut self,
-        part: &str,
+        field: &str,
         change: &Change<'_, T>,
         word: impl Fn(&T) -> &'static str,
     ) -> Self {
         if let Change::Updated { before, after } = change
             && word(before) != word(after)
         {
-            self.attributes.insert(format!("{part}.old"), word(before).to_owned());
-            self.attributes.insert(format!("{part}.new"), word(after).to_owned());
+            self.attributes.insert(format!("{field}.old"), word(before).to_owned());
+            self.attributes.insert(format!("{field}.new"), word(after).to_owned());
         }
         self
     }
@@ -162,7 +162,7 @@ impl Event {
         };
         filters.admits("type", |value| value == self.kind)
             && filters.admits("event", |value| {
-                // `exec_create` is also what `exec_create: ls` is.
+                // `exec_create` also matches `exec_create: ls`.
                 self.action
                     .strip_prefix(value)
                     .is_some_and(|it| it.is_empty() || it.starts_with(':'))
@@ -174,8 +174,8 @@ impl Event {
             && filters.admits_labels("label", &self.attributes)
     }
 
-    /// As Docker writes it.
-    pub fn to_json(&self) -> Value {
+    /// Docker's JSON form.
+    fn to_json(&self) -> Value {
         let mut event = json!({
             "Type": self.kind,
             "Action": self.action,
@@ -185,7 +185,7 @@ impl Event {
             "timeNano": self.at,
         });
         if self.kind == "container" {
-            // As clients of old know it.
+            // For older clients.
             event["status"] = json!(self.action);
             event["id"] = json!(self.id);
             event["from"] = json!(self.attributes.get("image"));

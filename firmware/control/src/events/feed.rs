@@ -1,4 +1,4 @@
-//! What happens in the cluster, found out once for all who listen, and not at all for nobody.
+//! Derives cluster events from state changes: once for all subscribers, and only while there are any.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -17,29 +17,31 @@ use tokio::{
 
 use super::event::{Event, Written};
 
-/// Changes that a client may be behind; one that reads more slowly misses some.
-const BEHIND: usize = 1_024;
-/// What follows an event within this time is sent in one piece.
-const GATHER: Duration = Duration::from_millis(20);
+/// How many changes a subscriber may lag before it misses some.
+const LAG_MAX: usize = 1_024;
+/// Events within this time are sent together.
+const BATCH_WINDOW: Duration = Duration::from_millis(20);
 
 type States = watch::Receiver<Arc<ClusterState>>;
 type Sender = broadcast::Sender<Vec<Arc<Written>>>;
 
-/// Clones share it.
+/// The source of cluster events. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub struct Feed(Arc<Mutex<Option<Sender>>>);
 
 impl Feed {
-    /// What happens from now on.
+    /// Subscribes to future events.
     pub fn listen(&self, states: &States) -> impl Stream<Item = Arc<Written>> + use<> {
         let mut sender = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let sender = sender.get_or_insert_with(|| {
-            bramble_threads::spawn(self.clone().tell(states.clone(), Arc::clone(&states.borrow())));
-            Sender::new(BEHIND)
+            bramble_threads::spawn(
+                self.clone().publish(states.clone(), Arc::clone(&states.borrow())),
+            );
+            Sender::new(LAG_MAX)
         });
         let changes = stream::unfold(sender.subscribe(), |mut changes| async move {
             if changes.is_empty() {
-                sleep(GATHER).await;
+                sleep(BATCH_WINDOW).await;
             }
             match changes.recv().await {
                 Err(RecvError::Closed) => None,
@@ -49,8 +51,8 @@ impl Feed {
         changes.flat_map(stream::iter)
     }
 
-    /// Goes on until something happens that nobody listens to.
-    async fn tell(self, mut states: States, mut before: Arc<ClusterState>) {
+    /// Runs until a change finds no subscriber.
+    async fn publish(self, mut states: States, mut before: Arc<ClusterState>) {
         loop {
             let is_over = states.changed().await.is_err();
             let after = Arc::clone(&states.borrow_and_update());

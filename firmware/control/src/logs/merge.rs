@@ -1,22 +1,23 @@
-//! Merging streams of lines by their time.
+//! Merges streams of lines by timestamp.
 
 use std::{cmp::Reverse, collections::BinaryHeap};
 
 use bramble_cluster::TaskId;
 use bramble_containers::LogEntry;
-use bramble_control::ControlError;
 use futures_util::{
     Stream, StreamExt,
     stream::{self, BoxStream},
 };
 
-/// What was written, and by whom.
-pub(super) type Entry = (TaskId, LogEntry);
+use crate::ControlError;
 
-/// What one or more tasks wrote.
-pub(super) type Entries = BoxStream<'static, Result<Entry, ControlError>>;
+/// A line and its task.
+pub type Entry = (TaskId, LogEntry);
 
-/// The streams' lines, the oldest first, given that each is in order. An error comes at once.
+/// The lines of one or more tasks.
+pub type Entries = BoxStream<'static, Result<Entry, ControlError>>;
+
+/// Merges sorted streams, oldest line first. An error is passed on immediately.
 pub(super) fn by_time(streams: Vec<Entries>) -> impl Stream<Item = Result<Entry, ControlError>> {
     let heads = streams.iter().map(|_| None).collect();
     let unread = (0..streams.len()).collect();
@@ -31,7 +32,7 @@ struct Merge {
     streams: Vec<Entries>,
     /// The next line of each stream that has one.
     heads: Vec<Option<Result<Entry, ControlError>>>,
-    /// The times of the heads, and whose they are.
+    /// The timestamp and stream index of each head.
     order: BinaryHeap<Reverse<(u64, usize)>>,
     /// The streams whose head was taken.
     unread: Vec<usize>,

@@ -1,22 +1,22 @@
-//! Whose logs are asked for, and which boards have them.
+//! The tasks of a requested log, and their nodes.
 
 use bramble_cluster::{ClusterState, NodeId, ServiceId, Task, TaskId, TaskState};
 
-/// A task with a log, and where that is.
+/// A task that has a log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Source {
+pub struct Source {
     /// Its service.
-    pub(super) service: ServiceId,
-    /// Which.
-    pub(super) task: TaskId,
+    pub service: ServiceId,
+    /// Its ID.
+    pub task: TaskId,
     /// Where it runs or ran.
-    pub(super) node: NodeId,
+    pub node: NodeId,
 }
 
-/// Whose log is asked for.
+/// The subject of a log request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Subject {
-    /// All tasks of a service, those to come included.
+pub enum Subject {
+    /// All tasks of a service, including future ones.
     Service(ServiceId),
     /// One task.
     Task(TaskId),
@@ -33,8 +33,8 @@ impl Subject {
         }
     }
 
-    /// Whether it is still there, so that more may come.
-    pub(super) fn is_there(self, state: &ClusterState) -> bool {
+    /// Whether it still exists, so that more lines may come.
+    pub(super) fn exists(self, state: &ClusterState) -> bool {
         match self {
             Self::Service(service) => state.service(service).is_some(),
             Self::Task(task) => state.task(task).is_some(),

@@ -1,6 +1,6 @@
-//! What a board knows of its cluster: the consensus, and, if it leads, what the planner has to do.
+//! Metrics of membership and Raft and, on the leader, of the cluster's objects.
 //!
-//! Where Docker's own metrics have a name for something, it is that one.
+//! Docker's metric names are used where they exist.
 
 use std::collections::BTreeMap;
 
@@ -8,12 +8,11 @@ use bramble_api_types::words::word;
 use bramble_cluster::{
     ClusterState, DesiredState, DocumentKind, Metric, NodeState, TaskState, whole,
 };
-use bramble_control::Control;
 use bramble_manager::Leadership;
 
-use crate::containers;
+use crate::Control;
 
-/// The board as a member, and the consensus as it sees it.
+/// This node's identity, resources and view of Raft.
 pub(super) fn of_member(control: &Control) -> Vec<Metric> {
     let (facts, node) = (control.node.facts(), control.cluster.node.to_string());
     let description = &facts.description;
@@ -21,16 +20,7 @@ pub(super) fn of_member(control: &Control) -> Vec<Metric> {
     let cluster = control.cluster.state().cluster().map(|cluster| cluster.id.to_string());
     let cluster = cluster.unwrap_or_default();
     let resources = description.resources;
-    let (running, paused, stopped) = containers::count(control);
-    let mut states = Metric::gauge(
-        "engine_daemon_container_states_containers",
-        "Containers on this node by state.",
-    );
-    for (state, count) in [("running", running), ("paused", paused), ("stopped", stopped)] {
-        states.add(&[("state", state)], number(count));
-    }
     let mut metrics = vec![
-        states,
         Metric::gauge("node_meta", "Swarm identity of this node.").with(
             &[
                 ("node_id", &node),
@@ -64,12 +54,12 @@ pub(super) fn of_member(control: &Control) -> Vec<Metric> {
 
 fn of_consensus(control: &Control, leadership: &Leadership) -> Vec<Metric> {
     let is_manager = leadership.is_voter(control.cluster.node);
-    let claim = |is_so: bool| f64::from(u8::from(is_so));
+    let bit = |value: bool| f64::from(u8::from(value));
     let mut metrics = vec![
         Metric::gauge("swarm_node_manager", "Whether this node is a manager.")
-            .with(&[], claim(is_manager)),
+            .with(&[], bit(is_manager)),
         Metric::gauge("swarm_manager_leader", "Whether this node is the leader.")
-            .with(&[], claim(leadership.is_leader_here)),
+            .with(&[], bit(leadership.is_leader_here)),
     ];
     if is_manager {
         let age = leadership.state_age().as_secs_f64();
@@ -81,7 +71,7 @@ fn of_consensus(control: &Control, leadership: &Leadership) -> Vec<Metric> {
             Metric::gauge("bramble_raft_voters_reachable", "Managers reachable from this node.")
                 .with(&[], number(leadership.reachable.len())),
             Metric::gauge("bramble_raft_quorum", "Whether the cluster has a quorum.")
-                .with(&[], claim(leadership.quorum_lost.is_none())),
+                .with(&[], bit(leadership.quorum_lost.is_none())),
             Metric::gauge("bramble_raft_state_age_seconds", "Maximum age of this node's state.")
                 .with(&[], age),
             Metric::counter("bramble_raft_applied_entries_total", "Applied Raft log entries.")
@@ -91,16 +81,16 @@ fn of_consensus(control: &Control, leadership: &Leadership) -> Vec<Metric> {
     metrics
 }
 
-/// What the leader alone tells, so that nothing is counted twice.
+/// Only the leader reports these, so that nothing is counted twice.
 pub(super) fn of_leader(state: &ClusterState) -> Vec<Metric> {
     let mut metrics = vec![
-        by_word(
+        by_state(
             "swarm_manager_nodes",
             "Number of nodes by state.",
             &[NodeState::Ready, NodeState::Down, NodeState::Unknown].map(word),
             state.nodes().values().map(|node| word(node.status.state)),
         ),
-        by_word(
+        by_state(
             "swarm_manager_tasks_total",
             "Number of tasks by state, including task history.",
             &[TaskState::Running, TaskState::Pending, TaskState::Failed].map(word),
@@ -124,7 +114,7 @@ pub(super) fn of_leader(state: &ClusterState) -> Vec<Metric> {
     let waiting = wanted.filter(|task| task.node.is_none()).count();
     let mut ready = Metric::gauge("bramble_board_ready", "Whether the node is ready.");
     for node in state.nodes().values().filter(|node| !node.has_left) {
-        // Several may have one name.
+        // Several nodes may have the same hostname.
         let (id, name) = (node.id.to_string(), node.description.hostname.as_str());
         let is_ready = node.status.state == NodeState::Ready;
         ready.add(&[("node_id", &*id), ("node_name", name)], f64::from(u8::from(is_ready)));
@@ -142,8 +132,8 @@ pub(super) fn of_leader(state: &ClusterState) -> Vec<Metric> {
     metrics
 }
 
-/// How many there are of each word; of some, that there are none.
-fn by_word<'a>(
+/// Counts objects by state. The states in `always` are reported even at zero.
+fn by_state<'a>(
     name: &str,
     help: &str,
     always: &[&'a str],

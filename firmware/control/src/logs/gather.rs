@@ -1,32 +1,34 @@
-//! Reading the logs of several tasks, from the boards that have them, into one stream.
+//! Reads the logs of several tasks from their nodes into one stream.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
-use axum::{body::Bytes, http::StatusCode};
 use bramble_cluster::{NodeId, NodeState, TaskId};
 use bramble_containers::{LogError, LogQuery};
-use bramble_control::{Control, ControlError};
 use bramble_threads::JoinSet;
 use futures_util::{StreamExt, future, stream};
+use hyper::StatusCode;
 use tokio::sync::mpsc;
 
 use super::{
-    line::Style,
+    Item,
     merge::{Entries, Entry, by_time},
     relay,
     source::{Source, Subject},
 };
-use crate::forward;
+use crate::{
+    Control, ControlError,
+    peer::{self, Call},
+};
 
-/// Entries that may wait for their merger.
-const WAITING: usize = 256;
-/// Tasks in one request to another board; their ids must fit into its path.
+/// How many entries are buffered between the readers and the merge.
+const BUFFERED_ENTRIES: usize = 256;
+/// The most tasks in one request to another node; their IDs must fit into its path.
 const BATCH: usize = 500;
 
-/// Tasks whose logs lie on the same board.
+/// Tasks whose logs are on the same node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Batch {
     node: NodeId,
@@ -49,13 +51,12 @@ impl Batch {
     }
 }
 
-/// What is there now, the oldest line first.
+/// Sends the existing lines, oldest first.
 pub(super) async fn once(
     control: &Arc<Control>,
     subject: Subject,
-    style: Style,
     query: LogQuery,
-    frames: mpsc::Sender<Bytes>,
+    items: mpsc::Sender<Item>,
 ) {
     let sources: BTreeMap<TaskId, Source> =
         subject.sources(&control.cluster.state()).into_iter().map(|it| (it.task, it)).collect();
@@ -71,19 +72,15 @@ pub(super) async fn once(
     }
     let mut merged = std::pin::pin!(by_time(streams));
     while let Some(entry) = merged.next().await {
-        let frame = match entry {
+        match entry {
             Ok((task, line)) => {
-                sources.get(&task).and_then(|source| style.write(Some(source), &line))
+                if let Some(source) = sources.get(&task)
+                    && items.send(Item::Line(*source, line)).await.is_err()
+                {
+                    return;
+                }
             }
-            Err(error) => {
-                problems.insert(error.to_string());
-                None
-            }
-        };
-        if let Some(frame) = frame
-            && frames.send(frame.into()).await.is_err()
-        {
-            return;
+            Err(error) => drop(problems.insert(error.to_string())),
         }
     }
     if !problems.is_empty() {
@@ -93,30 +90,28 @@ pub(super) async fn once(
              reasons: {}\n",
             problems.join(", ")
         );
-        // The client may have gone; then nobody misses it.
-        let _ = frames.send(style.complain(&message).into()).await;
+        let _ = items.send(Item::Incomplete(message)).await;
     }
 }
 
-/// What happened while a log is followed.
-enum News {
+/// An event while a log is followed.
+enum Event {
     Entry(Entry),
     Changed,
     ReaderEnded(Batch, Result<(), ControlError>),
     Over,
 }
 
-/// What is there now and what comes, also from tasks that start later. A board that was lost is
-/// read on from where it was, when it is back.
+/// Sends existing and new lines, also of tasks that start later. When an unreachable node returns, its
+/// logs resume after the last line received.
 pub(super) async fn follow(
     control: &Arc<Control>,
     subject: Subject,
-    style: Style,
     query: LogQuery,
-    frames: mpsc::Sender<Bytes>,
+    items: mpsc::Sender<Item>,
 ) {
     let mut states = control.cluster.states.clone();
-    let (entries, mut received) = mpsc::channel::<Entry>(WAITING);
+    let (entries, mut received) = mpsc::channel::<Entry>(BUFFERED_ENTRIES);
     let mut readers = JoinSet::new();
     let mut progress = Progress::default();
     loop {
@@ -129,37 +124,34 @@ pub(super) async fn follow(
             });
         }
         let may_come = match subject {
-            Subject::Service(_) => subject.is_there(&state),
-            Subject::Task(task) => {
-                !progress.sources.contains_key(&task) && subject.is_there(&state)
-            }
+            Subject::Service(_) => subject.exists(&state),
+            Subject::Task(task) => !progress.sources.contains_key(&task) && subject.exists(&state),
         };
         loop {
             if readers.is_empty() && received.is_empty() && !may_come {
                 return;
             }
-            let news = tokio::select! {
-                Some(entry) = received.recv() => News::Entry(entry),
+            let event = tokio::select! {
+                Some(entry) = received.recv() => Event::Entry(entry),
                 Some(Ok((batch, ended))) = readers.join_next(), if !readers.is_empty() => {
-                    News::ReaderEnded(batch, ended)
+                    Event::ReaderEnded(batch, ended)
                 }
-                changed = states.changed() => changed.map_or(News::Over, |()| News::Changed),
-                () = frames.closed() => News::Over,
+                changed = states.changed() => changed.map_or(Event::Over, |()| Event::Changed),
+                () = items.closed() => Event::Over,
             };
-            match news {
-                News::Entry((task, line)) => {
+            match event {
+                Event::Entry((task, line)) => {
                     progress.seen.insert(task, line.at_nanoseconds);
-                    let source = progress.sources.get(&task);
-                    if let Some(frame) = source.and_then(|source| style.write(Some(source), &line))
-                        && frames.send(frame.into()).await.is_err()
+                    if let Some(source) = progress.sources.get(&task)
+                        && items.send(Item::Line(*source, line)).await.is_err()
                     {
                         return;
                     }
                 }
-                News::ReaderEnded(batch, Err(_)) => progress.lost.extend(batch.tasks),
-                News::ReaderEnded(_, Ok(())) => {}
-                News::Changed => break,
-                News::Over => return,
+                Event::ReaderEnded(batch, Err(_)) => progress.lost.extend(batch.tasks),
+                Event::ReaderEnded(_, Ok(())) => {}
+                Event::Changed => break,
+                Event::Over => return,
             }
         }
     }
@@ -170,16 +162,16 @@ pub(super) async fn follow(
 struct Progress {
     /// The tasks whose log is read, or was.
     sources: BTreeMap<TaskId, Source>,
-    /// Those of them whose board was lost while they were read.
+    /// Those of them whose node became unreachable while they were read.
     lost: BTreeSet<TaskId>,
     /// The time of the last line of each.
     seen: BTreeMap<TaskId, u64>,
-    /// Whether the first tasks were asked for; those get the tail that was asked for.
+    /// Whether the first tasks were requested. `tail` applies only to those.
     has_begun: bool,
 }
 
 impl Progress {
-    /// What is to be read now: new tasks together, lost ones each from where it was.
+    /// The reads to start: new tasks in batches, and each interrupted one from its last line.
     fn begin(&mut self, now: Vec<Source>, query: LogQuery) -> Vec<(Batch, LogQuery)> {
         let mut fresh = Vec::new();
         let mut reads = Vec::new();
@@ -194,7 +186,7 @@ impl Progress {
                 reads.push((batch, LogQuery { tail: None, since_nanoseconds, ..query }));
             }
         }
-        // What starts after the question is shown from its beginning.
+        // A task that starts after the request is shown in full.
         let tail = query.tail.filter(|_| !self.has_begun);
         self.has_begun = true;
         let fresh = Batch::of(fresh).into_iter();
@@ -203,7 +195,7 @@ impl Progress {
     }
 }
 
-/// Passes on what a board says until it has no more to say.
+/// Forwards a batch's entries until its stream ends.
 async fn read(
     control: &Arc<Control>,
     batch: &Batch,
@@ -226,7 +218,7 @@ async fn open(
     query: LogQuery,
 ) -> Result<Entries, ControlError> {
     if batch.node == control.cluster.node {
-        return of_this_board(control, &batch.tasks, query);
+        return local(control, &batch.tasks, query);
     }
     let state = control.cluster.state();
     let node = state.node(batch.node);
@@ -235,15 +227,15 @@ async fn open(
         let name = hostname.unwrap_or_else(|| batch.node.to_string());
         return Err(ControlError::Unavailable(format!("node {name} is not available")));
     }
-    let response = forward::fetch(control, batch.node, uri(batch, query)?).await?;
+    let response = peer::open(control, batch.node, &Call::get(path(batch, query))).await?;
     match response.status() {
         StatusCode::OK => Ok(relay::entries(response.into_body())),
         status => Err(ControlError::Unavailable(format!("node {} returned {status}", batch.node))),
     }
 }
 
-/// The logs of tasks of this board. That it has none of a task (any more) is no error.
-pub(super) fn of_this_board(
+/// The logs of tasks on this node. Tasks without a log are skipped.
+pub fn local(
     control: &Control,
     tasks: &[TaskId],
     query: LogQuery,
@@ -263,7 +255,7 @@ pub(super) fn of_this_board(
     Ok(if query.follow { stream::select_all(streams).boxed() } else { by_time(streams).boxed() })
 }
 
-fn uri(batch: &Batch, query: LogQuery) -> Result<axum::http::Uri, ControlError> {
+fn path(batch: &Batch, query: LogQuery) -> String {
     let tasks: Vec<String> = batch.tasks.iter().map(ToString::to_string).collect();
     let mut path = format!("/bramble/log?tasks={}", tasks.join(","));
     if query.follow {
@@ -279,5 +271,5 @@ fn uri(batch: &Batch, query: LogQuery) -> Result<axum::http::Uri, ControlError> 
             path.push_str(&format!("&{name}={seconds}.{rest:09}"));
         }
     }
-    path.parse().map_err(|_| ControlError::Internal(format!("no such path: {path}")))
+    path
 }
