@@ -52,3 +52,21 @@ pub struct NewAccess {
     /// How long it lasts.
     pub days: u32,
 }
+
+/// An entry of `GET /bramble/accesses`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ListedAccess {
+    /// The credential's ID.
+    pub id: String,
+    /// Its name.
+    pub name: String,
+    /// Whether it grants read-only access.
+    pub is_read_only: bool,
+    /// When it was issued.
+    pub created_at: String,
+    /// When it expires.
+    pub expires_at: String,
+    /// Whether it has expired by the cluster's clock.
+    pub has_expired: bool,
+}

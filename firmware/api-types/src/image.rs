@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bramble_cluster::{Image as ClusterImage, ImageName};
 use serde::{Deserialize, Serialize};
 
-use crate::json::integer;
+use crate::json::{integer, null_if_empty, nullable};
 
 /// An image in the list of `docker images`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,23 +36,56 @@ pub struct ImageSummary {
     pub holders: Vec<String>,
 }
 
+/// The response of `POST /images/prune`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ImagesPruned {
+    /// The removed tags and images.
+    #[serde(deserialize_with = "nullable", serialize_with = "null_if_empty")]
+    pub images_deleted: Vec<DeletedImage>,
+    /// The freed bytes.
+    pub space_reclaimed: u64,
+}
+
 /// One effect of removing an image.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ImageDeleted {
+pub enum DeletedImage {
     /// This tag was removed.
     Untagged(String),
-    /// The image with this ID was removed.
+    /// The image with this digest was removed.
     Deleted(String),
 }
 
-/// The response to `POST /images/prune`.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The response of `GET /distribution/{name}/json`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct ImagesPruned {
-    /// `null` if nothing was removed, as in Docker.
-    pub images_deleted: Option<Vec<ImageDeleted>>,
-    /// The bytes freed on all nodes.
-    pub space_reclaimed: u64,
+pub struct Distribution {
+    /// The manifest that the name resolves to.
+    pub descriptor: Descriptor,
+    /// The platforms that the image runs on.
+    pub platforms: Vec<ImagePlatform>,
+}
+
+/// An OCI descriptor.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Descriptor {
+    /// The media type of the content.
+    pub media_type: String,
+    /// Its digest.
+    pub digest: String,
+    /// Its size in bytes.
+    pub size: u64,
+}
+
+/// An OCI platform.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ImagePlatform {
+    /// The architecture, as Go names it.
+    pub architecture: String,
+    /// The operating system.
+    pub os: String,
 }
 
 impl ImageSummary {

@@ -22,11 +22,14 @@ pub mod mount;
 pub mod network;
 pub mod node;
 pub mod os;
+pub mod overview;
+pub mod privileges;
 pub mod rehearsal;
 pub mod service;
 pub mod stack;
 pub mod submitted;
 pub mod swarm;
+pub mod system;
 pub mod task;
 pub mod task_spec;
 pub mod trace;
@@ -36,7 +39,6 @@ pub mod words;
 
 mod escaping;
 mod label_warnings;
-mod privileges;
 
 pub use escaping::escape;
 pub use json::{InvalidField, Version};

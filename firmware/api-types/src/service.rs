@@ -68,6 +68,15 @@ pub struct JobStatus {
     pub last_execution: String,
 }
 
+/// The response of `POST /services/{id}/update`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ServiceUpdated {
+    /// Warnings for the user.
+    #[serde(deserialize_with = "nullable")]
+    pub warnings: Vec<String>,
+}
+
 impl JobStatus {
     fn of(state: &ClusterState, service: &ClusterService) -> Option<Self> {
         if !service.spec.mode.is_job() {

@@ -1,6 +1,5 @@
 //! The swarm object: the cluster as Docker sees it.
 
-pub mod info;
 mod settings;
 
 use std::{collections::BTreeMap, net::IpAddr};
@@ -116,6 +115,15 @@ pub struct Orchestration {
     /// How many ended tasks of a slot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub task_history_retention_limit: Option<i64>,
+}
+
+/// The body of `POST /bramble/keys`. It has no `Debug`, which keeps the key out of logs.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+#[expect(missing_debug_implementations, reason = "holds a secret")]
+pub struct NewKey {
+    /// The next cluster key, as 64 hexadecimal digits.
+    pub key: String,
 }
 
 impl Swarm {

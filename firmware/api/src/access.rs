@@ -10,12 +10,12 @@ use axum::{
     http::StatusCode,
     routing::{delete, get, post},
 };
+use bramble_api_types::access::ListedAccess;
 use bramble_api_types::{
     access::{Bundle, NewAccess},
     json::rfc3339,
 };
 use bramble_control::{Control, credentials};
-use serde_json::{Value, json};
 
 use crate::{
     body::JsonBody,
@@ -37,18 +37,16 @@ async fn add(
     Ok(Json(credentials::issue(&control, request).await?))
 }
 
-async fn list(State(control): State<Arc<Control>>) -> Json<Value> {
+async fn list(State(control): State<Arc<Control>>) -> Json<Vec<ListedAccess>> {
     let now = (control.cluster.now)();
     let state = control.cluster.state();
-    let accesses = state.accesses().values().map(|access| {
-        json!({
-            "id": access.id.to_string(),
-            "name": access.name,
-            "is_read_only": access.is_read_only,
-            "created_at": rfc3339(access.created_at),
-            "expires_at": rfc3339(access.expires_at),
-            "has_expired": access.has_expired(now),
-        })
+    let accesses = state.accesses().values().map(|access| ListedAccess {
+        id: access.id.to_string(),
+        name: access.name.clone(),
+        is_read_only: access.is_read_only,
+        created_at: rfc3339(access.created_at),
+        expires_at: rfc3339(access.expires_at),
+        has_expired: access.has_expired(now),
     });
     Json(accesses.collect())
 }

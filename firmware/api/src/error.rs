@@ -5,8 +5,8 @@ use axum::{
     http::HeaderName,
     response::{IntoResponse, Response},
 };
+use bramble_api_types::system::ErrorResponse;
 use bramble_control::ControlError;
-use serde_json::json;
 
 /// Marks a change whose outcome is unknown, so that the client can check it.
 const UNCERTAIN: HeaderName = HeaderName::from_static("bramble-uncertain");
@@ -25,7 +25,8 @@ impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let uncertain =
             matches!(self.0, ControlError::Uncertain(_)).then_some([(UNCERTAIN, "true")]);
-        (self.0.status(), uncertain, Json(json!({"message": self.0.to_string()}))).into_response()
+        (self.0.status(), uncertain, Json(ErrorResponse { message: self.0.to_string() }))
+            .into_response()
     }
 }
 

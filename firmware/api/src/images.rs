@@ -22,7 +22,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{delete, get, post},
 };
-use bramble_api_types::image::{ImageDeleted, ImageSummary, ImagesPruned};
+use bramble_api_types::{image::{Distribution, DeletedImage, ImageSummary, ImagesPruned}, system::DiskUsage};
 use bramble_cluster::{ImageName, chain};
 use bramble_control::{
     Control, ControlError,
@@ -166,7 +166,7 @@ async fn remove(
     State(control): State<Arc<Control>>,
     Path(name): Path<String>,
     parameters: Parameters,
-) -> Result<Json<Vec<ImageDeleted>>, ApiError> {
+) -> Result<Json<Vec<DeletedImage>>, ApiError> {
     let is_forced = flag(&parameters, "force");
     Ok(Json(removal::remove(&control, scope(&parameters), &name, is_forced).await?))
 }
@@ -233,13 +233,14 @@ async fn disk_usage(
         return Err(ControlError::BadRequest(message).into());
     }
     let is_wanted = |kind: &str| kinds.is_empty() || kinds.iter().any(|wanted| wanted == kind);
-    let mut usage = json!({
-        "LayersSize": 0, "Images": null, "Containers": null, "Volumes": null, "BuildCache": null,
-    });
+    let layers_size = if is_wanted("image") { control.images.usage().await.total() } else { 0 };
+    let mut usage = json!(DiskUsage { layers_size });
+    for key in ["Images", "Containers", "Volumes", "BuildCache"] {
+        usage[key] = Value::Null;
+    }
     if is_wanted("image") {
         let images = catalog::list(&control, Scope::Node).await;
         let images: Vec<_> = images.iter().map(|image| selection::summary(image, true)).collect();
-        usage["LayersSize"] = json!(control.images.usage().await.total());
         usage["Images"] = json!(images);
     }
     if is_wanted("container") {
@@ -259,17 +260,10 @@ async fn distribution(
     State(control): State<Arc<Control>>,
     Path(path): Path<String>,
     headers: HeaderMap,
-) -> Result<Json<Value>, ApiError> {
+) -> Result<Json<Distribution>, ApiError> {
     let name = without_suffix(&path, "/json")
         .ok_or_else(|| ControlError::Missing(format!("page not found: /distribution/{path}")))?;
-    let resolved = resolve::of(&control, name, credentials::of_request(&headers)).await?;
-    let Resolved { digest, size, media_type, platforms } = resolved;
-    let platforms =
-        platforms.iter().map(|it| json!({"architecture": it.architecture, "os": it.os}));
-    Ok(Json(json!({
-        "Descriptor": {"mediaType": media_type, "digest": digest.to_string(), "size": size},
-        "Platforms": platforms.collect::<Vec<_>>(),
-    })))
+    Ok(Json(resolve::distribution(&control, name, credentials::of_request(&headers)).await?))
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use axum::{
     http::header,
     response::{IntoResponse, Response},
 };
+use bramble_api_types::system::StreamMessage;
 use bramble_control::ControlError;
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
@@ -33,7 +34,9 @@ impl Messages {
 
 /// Tells that it failed, and why.
 pub(crate) fn failure(reason: &str) -> Value {
-    json!({"errorDetail": {"message": reason}, "error": reason})
+    let mut message = json!(StreamMessage { stream: None, error: Some(reason.to_owned()) });
+    message["errorDetail"] = json!({"message": reason});
+    message
 }
 
 /// Does something that takes long, and answers with what is told meanwhile and at the end. The answer

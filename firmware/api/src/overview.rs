@@ -19,6 +19,7 @@ use bramble_api_types::{
     image::ImageSummary,
     json::rfc3339,
     live::Readings,
+    overview::{ClusterOverview, Consensus, NodeOverview, NodeReport, ServiceOverview},
     service::{Service, ServiceStatus},
     swarm::Swarm,
     task::Task,
@@ -50,85 +51,83 @@ pub(crate) fn routes() -> Routes {
 }
 
 /// `GET /bramble/board`: this board and the cluster as it sees it, whoever leads.
-async fn board(State(control): State<Arc<Control>>) -> Json<Value> {
+async fn board(State(control): State<Arc<Control>>) -> Json<NodeReport> {
     let (running, paused, stopped) = containers::count(&control);
     let containers = running + paused + stopped;
     let facts = control.node.facts();
-    Json(json!({
-        "node": control.cluster.node.to_string(),
-        "hostname": facts.description.hostname,
-        "address": facts.address(),
-        "firmware_version": facts.description.engine_version,
-        "is_member": control.membership.state() == MembershipState::Member,
-        "standing": control.membership.state().word(),
-        "leader": (control.cluster.leader)().map(|leader| leader.to_string()),
-        "consensus": consensus(&control),
-        "containers": containers,
-        "problems": facts.problems,
-        "profile": facts.boot["board"],
-        "boot": facts.boot,
-    }))
+    Json(NodeReport {
+        node: control.cluster.node.to_string(),
+        hostname: facts.description.hostname.clone(),
+        address: facts.address(),
+        firmware_version: facts.description.engine_version.clone(),
+        is_member: control.membership.state() == MembershipState::Member,
+        standing: control.membership.state().word().to_owned(),
+        leader: (control.cluster.leader)().map(|leader| leader.to_string()),
+        consensus: consensus(&control),
+        containers,
+        problems: facts.problems,
+        profile: facts.boot.as_ref().and_then(|boot| boot.board.clone()),
+        boot: facts.boot,
+    })
 }
 
-fn consensus(control: &Control) -> Value {
+fn consensus(control: &Control) -> Consensus {
     let leadership = control.cluster.leadership.borrow();
     let names = |nodes: &BTreeSet<NodeId>| -> Vec<String> {
         nodes.iter().map(ToString::to_string).collect()
     };
-    json!({
-        "leader": leadership.leader.map(|leader| leader.to_string()),
-        "is_leader_here": leadership.is_leader_here,
-        "former_leader": leadership.former_leader.map(|leader| leader.to_string()),
-        "term": leadership.term,
-        "voters": names(&leadership.voters),
-        "reachable": names(&leadership.reachable),
-        "has_quorum": leadership.quorum_lost.is_none(),
-        "state_age_seconds": leadership.state_age().as_secs_f64(),
-    })
+    Consensus {
+        leader: leadership.leader.map(|leader| leader.to_string()),
+        is_leader_here: leadership.is_leader_here,
+        former_leader: leadership.former_leader.map(|leader| leader.to_string()),
+        term: leadership.term,
+        voters: names(&leadership.voters),
+        reachable: names(&leadership.reachable),
+        has_quorum: leadership.quorum_lost.is_none(),
+        state_age_seconds: leadership.state_age().as_secs_f64(),
+    }
 }
 
 /// `GET /bramble/cluster`
-async fn cluster(State(control): State<Arc<Control>>) -> Json<Value> {
+async fn cluster(State(control): State<Arc<Control>>) -> Json<ClusterOverview> {
     Json(overview(&control))
 }
 
 /// The cluster at a glance: who leads, which boards are there, how many tasks run.
-fn overview(control: &Control) -> Value {
+fn overview(control: &Control) -> ClusterOverview {
     let state = control.cluster.state();
     let vitals = (control.cluster.vitals)();
     let leader = control.cluster.leadership.borrow().leader;
-    let nodes = state.nodes().values().map(|node| {
-        json!({
-            "id": node.id.to_string(),
-            "hostname": node.description.hostname,
-            "addresses": node.description.addresses,
-            "role": if leader == Some(node.id) { "leader" } else { word(node.role) },
-            "pinned_role": node.spec.role.map(word),
-            "availability": word(node.spec.availability),
-            "state": word(node.status.state),
-            "message": node.status.message,
-            "tasks_running": state.running_on(node.id),
-            "vitals": vitals.get(&node.id).map(readings),
-        })
+    let nodes = state.nodes().values().map(|node| NodeOverview {
+        id: node.id.to_string(),
+        hostname: node.description.hostname.clone(),
+        addresses: node.description.addresses.iter().map(ToString::to_string).collect(),
+        role: if leader == Some(node.id) { "leader" } else { word(node.role) }.to_owned(),
+        pinned_role: node.spec.role.map(word).map(str::to_owned),
+        availability: word(node.spec.availability).to_owned(),
+        state: word(node.status.state).to_owned(),
+        message: node.status.message.clone(),
+        tasks_running: state.running_on(node.id),
+        vitals: vitals.get(&node.id).map(readings),
     });
     let services = state.services().values().map(|service| {
         let replicas = state.replicas(service);
-        json!({
-            "id": service.id.to_string(),
-            "name": service.spec.name,
-            "running": replicas.running,
-            "desired": replicas.desired,
-        })
+        ServiceOverview {
+            id: service.id.to_string(),
+            name: service.spec.name.clone(),
+            running: replicas.running,
+            desired: replicas.desired,
+        }
     });
-    json!({
-        "id": state.cluster().map(|cluster| cluster.id.to_string()),
-        "founded_at": state.cluster().map(|cluster| rfc3339(cluster.created_at)),
-        "version": state.version().0,
-        "holds_updates": state.cluster().is_some_and(|cluster| cluster.spec.holds_updates),
-        "consensus": consensus(control),
-        "nodes": nodes.collect::<Vec<_>>(),
-        "services": services.collect::<Vec<_>>(),
-    })
+    ClusterOverview {
+        id: state.cluster().map(|cluster| cluster.id.to_string()),
+        founded_at: state.cluster().map(|cluster| rfc3339(cluster.created_at)),
+        version: state.version().0,
+        holds_updates: state.cluster().is_some_and(|cluster| cluster.spec.holds_updates),
+        consensus: consensus(control),
+        nodes: nodes.collect(),
+        services: services.collect(),
+    }
 }
 
 /// `GET /bramble/state`: every object there is, in Docker's words.
@@ -174,7 +173,7 @@ async fn events(State(control): State<Arc<Control>>) -> Response {
             tokio::time::sleep(LIVE_EVERY.saturating_sub(Instant::elapsed(&last))).await;
         }
         states.borrow_and_update();
-        let line = overview(&control).to_string() + "\n";
+        let line = json!(overview(&control)).to_string() + "\n";
         Some((Ok::<_, Infallible>(line), (control, states, Some(Instant::now()))))
     });
     ([(header::CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(lines)).into_response()

@@ -9,6 +9,7 @@ use axum::{
     response::IntoResponse,
     routing::{delete, get, post},
 };
+use bramble_api_types::service::ServiceUpdated;
 use bramble_api_types::{
     service::{Service, ServiceCreated, ServiceSpec, ServiceStatus},
     submitted::Submitted,
@@ -20,7 +21,7 @@ use bramble_control::{
     lookup,
     services::{self, RegistryAuth, data},
 };
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use crate::{
     body::{self, JsonBody},
@@ -124,7 +125,7 @@ async fn update(
     parameters: Parameters,
     headers: HeaderMap,
     JsonBody(request): JsonBody<Value>,
-) -> Result<Json<Value>, ApiError> {
+) -> Result<Json<ServiceUpdated>, ApiError> {
     let version = version(&parameters)?;
     let warnings = match parameter(&parameters, "rollback") {
         Some("previous") => {
@@ -145,7 +146,7 @@ async fn update(
             return Err(ControlError::BadRequest(message).into());
         }
     };
-    Ok(Json(json!({"Warnings": warnings})))
+    Ok(Json(ServiceUpdated { warnings }))
 }
 
 async fn remove(

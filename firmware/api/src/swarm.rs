@@ -9,13 +9,13 @@ use axum::{
     response::IntoResponse,
     routing::{get, post},
 };
+use bramble_api_types::swarm::NewKey;
 use bramble_api_types::swarm::{Swarm, SwarmSpec};
 use bramble_control::{
     Control, lookup,
     peer::READ_ONLY,
     swarm::{self, Rotation, init, join, leave, lock},
 };
-use serde::Deserialize;
 
 use crate::{
     body::JsonBody,
@@ -78,15 +78,9 @@ async fn unlock(
     Ok(lock::unlock(&control, &key).await?)
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct NextKey {
-    key: String,
-}
-
 async fn rotate_keys(
     State(control): State<Arc<Control>>,
-    JsonBody(next): JsonBody<NextKey>,
+    JsonBody(next): JsonBody<NewKey>,
 ) -> Result<(), ApiError> {
     Ok(swarm::rotate_keys(&control, &next.key).await?)
 }

@@ -11,7 +11,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::get,
 };
-use bramble_api_types::swarm::info::SwarmInfo;
+use bramble_api_types::system::{SwarmInfo, SystemInfo};
 use bramble_control::{Control, lookup, membership::MembershipState, swarm};
 use serde_json::Value;
 
@@ -58,14 +58,25 @@ async fn plugins() -> Json<Value> {
 
 async fn info(State(control): State<Arc<Control>>) -> Json<Value> {
     let facts = control.node.facts();
-    let mut info = json::info(&facts, &swarm::info::local(&control, &facts).await);
     let (running, paused, stopped) = containers::count(&control);
+    let description = &facts.description;
+    let shared = SystemInfo {
+        name: description.hostname.clone(),
+        operating_system: format!("Bramble {}", description.engine_version),
+        kernel_version: facts.kernel.clone(),
+        architecture: facts.machine.clone(),
+        cpus: description.resources.nano_cpus / 1_000_000_000,
+        mem_total: description.resources.memory_bytes,
+        docker_root_dir: facts.data_dir.display().to_string(),
+        images: control.images.list().len(),
+        containers_running: running,
+        containers_stopped: stopped,
+        swarm: swarm::info::local(&control, &facts).await,
+    };
+    let mut info = json::info(&facts, &shared);
     info["ID"] = control.cluster.node.to_string().into();
     info["Containers"] = (running + paused + stopped).into();
-    info["ContainersRunning"] = running.into();
     info["ContainersPaused"] = paused.into();
-    info["ContainersStopped"] = stopped.into();
-    info["Images"] = control.images.list().len().into();
     info["SystemTime"] = jiff::Timestamp::now().to_string().into();
     Json(info)
 }

@@ -10,6 +10,7 @@ use std::{
 use async_trait::async_trait;
 use bramble_agent::{Agent, LocalContainer};
 use bramble_api_types::os::{OsProgress, OsStatus};
+use bramble_api_types::overview::{BootPhase, BootReport};
 use bramble_cluster::{ContainerId, Metric, NetworkMap, TaskId};
 use bramble_config::Config;
 use bramble_containers::{
@@ -70,7 +71,7 @@ impl LocalNode for ThisBoard {
             cgroup_version: if has_unified_cgroups { "2" } else { "1" },
             data_dir: self.data_dir.clone(),
             problems: self.problems.texts(),
-            boot: serde_json::to_value(&self.report).unwrap_or_default(),
+            boot: self.report.as_ref().map(boot_report),
         }
     }
 
@@ -179,5 +180,26 @@ impl OperatingSystem for Updating {
 
     fn end(&self, power: Power) -> Result<(), NodeError> {
         self.end(power)
+    }
+}
+
+fn boot_report(report: &Report) -> BootReport {
+    let Report { phases, kernel_ms, problems, slot, disk, board, is_trial, data_is_temporary } =
+        report.clone();
+    let phases = phases.into_iter().map(|it| BootPhase {
+        name: it.name,
+        started_ms: it.started_ms,
+        took_ms: it.took_ms,
+        note: it.note,
+    });
+    BootReport {
+        phases: phases.collect(),
+        kernel_ms,
+        problems,
+        slot: slot.map(|slot| slot.to_string()),
+        disk: disk.map(|disk| disk.display().to_string()),
+        board,
+        is_trial,
+        data_is_temporary,
     }
 }

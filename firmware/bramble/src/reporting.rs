@@ -7,7 +7,6 @@ use std::{convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result};
 use bramble_agent::{Agent, LocalContainer};
-use bramble_api::Router;
 use bramble_cluster::chain;
 use bramble_config::MqttConfig;
 use bramble_containers::ContainerState;
@@ -45,14 +44,10 @@ impl Reporting {
     ///
     /// # Errors
     /// Only when another part of the board has ended.
-    pub(crate) async fn run(
-        self,
-        mqtt: MqttConfig,
-        api: (Arc<Control>, Router),
-    ) -> Result<Infallible> {
-        let backups = Arc::clone(&api.0.backups);
+    pub(crate) async fn run(self, mqtt: MqttConfig, control: Arc<Control>) -> Result<Infallible> {
+        let backups = Arc::clone(&control.backups);
         let offers = watch::Sender::default();
-        let lead = self.clone().lead(mqtt.clone(), api, &offers);
+        let lead = self.clone().lead(mqtt.clone(), control, &offers);
         let broker = BrokerConfig {
             url: mqtt.url,
             username: mqtt.username,
@@ -94,17 +89,18 @@ impl Reporting {
     async fn lead(
         self,
         mqtt: MqttConfig,
-        (board, api): (Arc<Control>, Router),
+        control: Arc<Control>,
         offers: &watch::Sender<Offers>,
     ) -> Result<Infallible> {
         let (mut leadership, problems) = (self.manager.leadership(), &self.problems);
-        let updates = Updates { board: &board, address: mqtt.updates.as_deref(), offers, problems };
+        let updates =
+            Updates { board: &control, address: mqtt.updates.as_deref(), offers, problems };
         loop {
             leadership.wait_for(|it| it.is_leader_here).await.context("the manager has stopped")?;
             let me = self.peering.node_id();
             tokio::select! {
                 ended = updates.run() => return ended,
-                never = broker::keep(&mqtt, &api, &self.manager, problems) => match never {},
+                never = broker::keep(&mqtt, &control, &self.manager, problems) => match never {},
                 _ = leadership.wait_for(|it| it.leader.is_some_and(|leader| leader != me)) => {}
             }
             offers.send_replace(Offers::default());

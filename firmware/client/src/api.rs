@@ -9,7 +9,8 @@ mod outcome;
 use std::{collections::BTreeMap, path::Path};
 
 use anyhow::{Context, Result, anyhow};
-use bramble_api_types::stack::deployment::Requests;
+pub(crate) use bramble_api_types::escape;
+use bramble_api_types::system::ErrorResponse;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, combinators::BoxBody};
 use hyper::{Method, Request, Response, StatusCode, body::Incoming, header};
@@ -17,11 +18,8 @@ use hyper_util::rt::TokioIo;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use crate::{address::Address, disconnect};
-
-pub(crate) use bramble_api_types::escape;
-
 pub(crate) use self::outcome::read;
+use crate::{address::Address, disconnect};
 
 /// What a request carries.
 pub(crate) type Body = BoxBody<Bytes, std::io::Error>;
@@ -168,7 +166,7 @@ impl Client {
     }
 
     /// Sends a request and reads its whole answer; an empty one is `null`.
-    async fn call<T: DeserializeOwned>(
+    pub(crate) async fn call<T: DeserializeOwned>(
         &self,
         method: Method,
         path: &str,
@@ -218,28 +216,9 @@ impl Client {
         }
         let bytes = response.into_body().collect().await.map(|body| body.to_bytes());
         let bytes = bytes.unwrap_or_default();
-        let message = serde_json::from_slice::<Value>(&bytes)
-            .ok()
-            .and_then(|body| body.get("message")?.as_str().map(str::to_owned))
-            .unwrap_or_else(|| format!("the node returned {status}"));
+        let message = serde_json::from_slice::<ErrorResponse>(&bytes)
+            .map_or_else(|_| format!("the node returned {status}"), |body| body.message);
         Err(Refused { status, message, is_uncertain }.into())
-    }
-}
-
-impl Requests for Client {
-    type Error = anyhow::Error;
-
-    async fn ask(&self, method: &str, path: &str, body: &Value) -> Result<Value> {
-        let body = if body.is_null() { no_body() } else { json_body(body)? };
-        self.call(method.parse()?, path, &Query::new(), body).await
-    }
-
-    fn is_refusal(error: &anyhow::Error) -> bool {
-        error.is::<Refused>()
-    }
-
-    fn is_not_found(error: &anyhow::Error) -> bool {
-        is_not_found(error)
     }
 }
 

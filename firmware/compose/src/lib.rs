@@ -1,7 +1,8 @@
 //! Compose files: what they mean, and what a cluster has to create for them.
 //!
-//! This crate reads the [Compose Specification](https://compose-spec.io) as Docker Compose does, and
-//! touches nothing: files and the environment come in as arguments ([`Files`], [`Environment`]).
+//! This crate reads the [Compose Specification](https://compose-spec.io) as Docker Compose does.
+//! Files and the environment come in as arguments ([`Files`], [`Environment`]). Only [`deploy`] does
+//! I/O: it calls a cluster through a trait, and reads the files that it packs.
 //!
 //! # Terms
 //! - **model**: what the files say together, in JSON, with every short form written out and every name
@@ -15,11 +16,13 @@
 //!
 //! # Invariants
 //! - What is read is bounded: bytes, values (aliases counted as often as they are used), depth.
+//! - Only the model is untyped. A stack and its previews use the types of `bramble_api_types`.
 //! - Unknown keys are named in a warning and never fail.
 
 #![forbid(unsafe_code)]
 
 mod canonical;
+pub mod deploy;
 mod dotenv;
 mod error;
 mod extends;

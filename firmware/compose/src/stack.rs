@@ -5,35 +5,43 @@
 //! that stand in the file or in a variable.
 
 mod beside;
+mod container;
 mod fields;
 mod plan;
 mod preview;
 mod privileges;
 mod service;
+mod tree;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::{Path, PathBuf},
 };
 
-use base64::{Engine, prelude::BASE64_STANDARD};
-use serde_json::{Map, Value, json};
+use bramble_api_types::{
+    document::DocumentSpec,
+    network::{Ipam, IpamConfig, NewNetwork},
+    service::ServiceSpec,
+    volume::NewVolume,
+};
+use serde_json::Value;
 
+use self::tree::{entries, items, labels, mapping};
 use crate::{
     error::ComposeError,
     files::{Environment, Files},
     lines::Origins,
     load::Model,
     place::Place,
+    shape::text,
 };
 
 pub use beside::{Access, CONFIG_BYTES};
-pub use fields::Difference;
+pub use bramble_api_types::service::STACK_LABEL;
 pub use plan::{Existing, Step, plan, removal};
-pub use preview::{Action, Change, changes, remarks};
+pub(crate) use preview::changes;
+pub use preview::remarks;
 
-/// The label that says which stack an object belongs to. Docker's.
-pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 /// The label that keeps the image as the file names it. Docker's.
 const IMAGE_LABEL: &str = "com.docker.stack.image";
 /// The label that says what a service waits for before its first task starts: `db=healthy job=done`.
@@ -45,19 +53,19 @@ pub struct Stack {
     /// Its name.
     pub name: String,
     /// Networks that it does not share with others.
-    pub networks: Vec<Value>,
+    pub networks: Vec<NewNetwork>,
     /// Secrets, with their data.
-    pub secrets: Vec<Value>,
+    pub secrets: Vec<DocumentSpec>,
     /// Configs, with their data.
-    pub configs: Vec<Value>,
+    pub configs: Vec<DocumentSpec>,
     /// Services.
-    pub services: Vec<Value>,
+    pub services: Vec<ServiceSpec>,
     /// What a person should know: what a cluster has no use for.
     pub warnings: Vec<String>,
     /// The bind sources that the files give as relative paths: `/home/pi/shop/data` maps to `./data`.
     pub relative_paths: BTreeMap<String, String>,
     /// The volumes that adopt existing directories, each with the id of its node.
-    pub adoptions: Vec<(String, Value)>,
+    pub adoptions: Vec<(String, NewVolume)>,
     /// The directory that relative paths start from.
     folder: PathBuf,
     /// Where the files say all that.
@@ -65,12 +73,6 @@ pub struct Stack {
 }
 
 impl Stack {
-    /// One that has nothing.
-    #[must_use]
-    pub fn empty(name: String) -> Self {
-        Self { name, ..Self::default() }
-    }
-
     /// Why one of its services cannot be, with the line that names it.
     pub fn refuse(&self, service: &str, reason: impl Into<String>) -> ComposeError {
         let own = service.strip_prefix(&format!("{}_", self.name)).unwrap_or(service);
@@ -102,8 +104,8 @@ fn objects(
     let json = &model.json;
     let mut stack = Stack { name: model.name.clone(), ..Stack::default() };
     let mut used = BTreeSet::new();
-    for (name, service) in entries(json, "services") {
-        used.extend(entries(service, "networks").map(|(network, _)| network.clone()));
+    for (name, service) in entries(&json["services"]) {
+        used.extend(entries(&service["networks"]).map(|(network, _)| network.clone()));
         stack.services.push(service::service(
             &stack.name,
             name,
@@ -112,73 +114,47 @@ fn objects(
             &mut stack.warnings,
         )?);
     }
-    for (key, network) in entries(json, "networks") {
-        if network["external"] != json!(true) && used.contains(key) {
+    for (key, network) in entries(&json["networks"]) {
+        if network["external"] != true && used.contains(key) {
             stack.networks.push(write_network(&stack.name, network));
         }
     }
     for (kind, objects) in [("secrets", &mut stack.secrets), ("configs", &mut stack.configs)] {
-        for (key, object) in entries(json, kind) {
-            if object["external"] == json!(true) {
+        for (key, object) in entries(&json[kind]) {
+            if object["external"] == true {
                 continue;
             }
             let place = vec![kind.to_owned(), key.clone()];
             let data = content(object, &place, folder, environment, files)?;
-            let mut written = json!({
-                "Name": object["name"],
-                "Labels": labels(&stack.name, &object["labels"]),
-                "Data": BASE64_STANDARD.encode(&data),
-            });
-            if let Some(driver) = object["template_driver"].as_str() {
-                written["Templating"] = json!({"Name": driver});
-            }
-            objects.push(written);
+            let (name, labels) = (text(&object["name"]), labels(&stack.name, &object["labels"]));
+            let spec = DocumentSpec { name, labels, ..DocumentSpec::default() }.with_content(&data);
+            objects.push(spec.with_templating(object.get("template_driver").map(text)));
         }
     }
     Ok(stack)
 }
 
-/// The objects of one kind, by name.
-fn entries<'a>(value: &'a Value, kind: &str) -> impl Iterator<Item = (&'a String, &'a Value)> {
-    value[kind].as_object().into_iter().flatten()
-}
-
-/// Labels, and the stack's name among them.
-fn labels(stack: &str, own: &Value) -> Value {
-    let mut labels: Map<String, Value> = own.as_object().cloned().unwrap_or_default();
-    labels.insert(STACK_LABEL.to_owned(), stack.into());
-    labels.into()
-}
-
-fn write_network(stack: &str, network: &Value) -> Value {
-    let driver = network["driver"].as_str().unwrap_or("overlay");
-    let mut written = json!({
-        "Name": network["name"],
-        // A bridge is one board's: what a stack needs reaches over all.
-        "Driver": if driver == "bridge" { "overlay" } else { driver },
-        "Labels": labels(stack, &network["labels"]),
-        "Internal": network["internal"] == json!(true),
-        "Attachable": network["attachable"] == json!(true),
-        "EnableIPv6": network["enable_ipv6"] == json!(true),
-    });
-    if let Some(options) = network["driver_opts"].as_object() {
-        written["Options"] = options.clone().into();
+fn write_network(stack: &str, network: &Value) -> NewNetwork {
+    // A bridge is local to one node, and a stack spans the cluster.
+    let driver = network["driver"].as_str().filter(|driver| *driver != "bridge");
+    let pool = |pool: &Value| IpamConfig {
+        subnet: text(&pool["subnet"]),
+        gateway: text(&pool["gateway"]),
+        ip_range: text(&pool["ip_range"]),
+        ..IpamConfig::default()
+    };
+    let config = items(&network["ipam"]["config"]).map(pool).collect();
+    NewNetwork {
+        name: text(&network["name"]),
+        driver: driver.unwrap_or("overlay").to_owned(),
+        labels: labels(stack, &network["labels"]),
+        internal: network["internal"] == true,
+        attachable: network["attachable"] == true,
+        enable_ipv6: Some(network["enable_ipv6"] == true),
+        options: mapping(&network["driver_opts"]),
+        ipam: Ipam { config, ..Ipam::default() },
+        ..NewNetwork::default()
     }
-    if let Some(pools) = network["ipam"]["config"].as_array() {
-        let pool = |pool: &Value| {
-            let mut written = Map::new();
-            for (ours, theirs) in
-                [("subnet", "Subnet"), ("gateway", "Gateway"), ("ip_range", "IPRange")]
-            {
-                if let Some(value) = pool.get(ours) {
-                    written.insert(theirs.to_owned(), value.clone());
-                }
-            }
-            Value::Object(written)
-        };
-        written["IPAM"] = json!({"Config": pools.iter().map(pool).collect::<Vec<_>>()});
-    }
-    written
 }
 
 /// What a secret or a config holds.

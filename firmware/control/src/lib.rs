@@ -45,6 +45,7 @@ pub mod random;
 pub mod rehearsal;
 pub mod service_cache;
 pub mod services;
+pub mod stacks;
 pub mod swarm;
 pub mod trace;
 pub mod transfers;

@@ -4,12 +4,12 @@ use std::{fmt, io, net::SocketAddr, path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
 use bramble_agent::LocalContainer;
+use bramble_api_types::overview::BootReport;
 use bramble_cluster::{ContainerId, Metric, NetworkMap, NodeDescription, TaskId};
 use bramble_containers::{
     CallError, ContainerRoot, ExecIo, ExecRequest, LogEntry, LogError, LogQuery, Process, Usage,
 };
 use futures_util::{future::BoxFuture, stream::BoxStream};
-use serde_json::Value;
 
 use crate::diagnostics::Diagnostics;
 
@@ -94,9 +94,8 @@ pub struct Facts {
     pub data_dir: PathBuf,
     /// Its health warnings.
     pub problems: Vec<String>,
-    /// What it wrote down of its start: `phases`, `kernel_ms`, `slot`, `disk`, `board`. `null` where
-    /// Bramble is not the operating system.
-    pub boot: Value,
+    /// How it booted, if it is an appliance.
+    pub boot: Option<BootReport>,
 }
 
 impl Facts {

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, pin::pin, time::Duration};
 
+use bramble_api_types::system::ErrorResponse;
 use bramble_cluster::NodeId;
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -11,7 +12,7 @@ use hyper::{
     body::Incoming,
     header::{self, HeaderName, HeaderValue},
 };
-use serde::{Deserialize, de::DeserializeOwned};
+use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 
 use crate::{Control, ControlError, lookup};
@@ -44,11 +45,6 @@ pub enum Lost {
     NotSent,
     /// It may have arrived.
     NoAnswer,
-}
-
-#[derive(Deserialize)]
-struct ErrorBody {
-    message: String,
 }
 
 /// The node with this ID, hostname or ID prefix. Needs neither a leader nor a cluster.
@@ -173,7 +169,7 @@ where
     if status.is_success() {
         return Ok(response.into_body());
     }
-    let message = serde_json::from_slice::<ErrorBody>(&buffer(response.into_body()).await?)
+    let message = serde_json::from_slice::<ErrorResponse>(&buffer(response.into_body()).await?)
         .map_or_else(|_| format!("the node returned {status}"), |error| error.message);
     Err(ControlError::Refused { status, message })
 }

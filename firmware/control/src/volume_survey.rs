@@ -7,8 +7,8 @@ use std::{
     time::Duration,
 };
 
-use bramble_api_types::stack::content::inode_identity;
 use bramble_cluster::{DIRECTORY_LABEL, Labels, NodeId, NodeState};
+use bramble_compose::deploy::inode_identity;
 use bramble_containers::{Layout, host_path};
 use futures_util::future::join_all;
 use hyper::StatusCode;

@@ -64,9 +64,9 @@ fn describe(step: Progress) -> Option<String> {
 fn announcements(image: &StoredImage) -> Vec<Value> {
     let names = image.names.iter().filter_map(|name| name.parse::<ImageName>().ok());
     let names = names.map(|name| format!("Loaded image: {}\n", name.familiar()));
-    let mut lines: Vec<_> = names.map(|line| json!({"stream": line})).collect();
+    let mut lines: Vec<_> = names.map(text).collect();
     if lines.is_empty() {
-        lines.push(json!({"stream": format!("Loaded image ID: {}\n", image.digest)}));
+        lines.push(text(format!("Loaded image ID: {}\n", image.digest)));
     }
     lines
 }

@@ -1,6 +1,9 @@
 //! The engine itself: `docker version` and `docker info`.
 
-use bramble_api_types::{node::NETWORK_DRIVERS, swarm::info::SwarmInfo};
+use bramble_api_types::{
+    node::NETWORK_DRIVERS,
+    system::{SystemInfo, SystemVersion},
+};
 use bramble_control::local_node::Facts;
 use serde_json::{Value, json};
 
@@ -29,43 +32,54 @@ pub(super) fn version(facts: &Facts) -> Value {
         "Os": "linux",
     });
     let component = json!({"Name": "Engine", "Version": firmware, "Details": details});
-    json!({
+    let shared = SystemVersion {
+        version: firmware.clone(),
+        api_version: API_VERSION.to_string(),
+        min_api_version: MIN_API_VERSION.to_string(),
+        os: "linux".to_owned(),
+        arch: architecture.to_owned(),
+        kernel_version: facts.kernel.clone(),
+    };
+    let docker = json!({
         "Platform": {"Name": "Bramble"},
         "Components": [component],
-        "Version": firmware,
-        "ApiVersion": API_VERSION,
-        "MinAPIVersion": MIN_API_VERSION,
         "GitCommit": "",
         "GoVersion": "",
-        "Os": "linux",
-        "Arch": architecture,
-        "KernelVersion": facts.kernel,
         "BuildTime": "",
-    })
+    });
+    merge([json!(shared), docker])
 }
 
-/// `GET /info`, as far as it follows from what the board is.
-pub(super) fn info(facts: &Facts, swarm: &SwarmInfo) -> Value {
-    let parts = [engine(facts), machine(facts), kernel_features(), registries(), swarm_part(swarm)];
-    let mut info = serde_json::Map::new();
-    for part in parts {
-        if let Value::Object(part) = part {
-            info.extend(part);
+/// `GET /info`: the fields that the CLI reads, and the others that Docker's clients expect.
+pub(super) fn info(facts: &Facts, shared: &SystemInfo) -> Value {
+    merge([
+        json!(shared),
+        engine(facts),
+        machine(facts),
+        kernel_features(),
+        registries(),
+        plugins(),
+    ])
+}
+
+fn merge(objects: impl IntoIterator<Item = Value>) -> Value {
+    let mut merged = serde_json::Map::new();
+    for object in objects {
+        if let Value::Object(fields) = object {
+            merged.extend(fields);
         }
     }
-    Value::Object(info)
+    Value::Object(merged)
 }
 
 fn engine(facts: &Facts) -> Value {
     let labels = facts.description.engine_labels.iter();
     json!({
-        "Name": facts.description.hostname,
         "ServerVersion": facts.description.engine_version,
         "ContainersPaused": 0,
         "Driver": "overlayfs",
         "DriverStatus": [],
         "LoggingDriver": "bramble",
-        "DockerRootDir": facts.data_dir,
         "Labels": labels.map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>(),
         "Debug": false,
         "ExperimentalBuild": false,
@@ -80,13 +94,8 @@ fn engine(facts: &Facts) -> Value {
 fn machine(facts: &Facts) -> Value {
     let version = &facts.description.engine_version;
     json!({
-        "KernelVersion": facts.kernel,
-        "OperatingSystem": format!("Bramble {version}"),
         "OSVersion": version,
         "OSType": "linux",
-        "Architecture": facts.machine,
-        "NCPU": facts.description.resources.nano_cpus / 1_000_000_000,
-        "MemTotal": facts.description.resources.memory_bytes,
         "CgroupDriver": "cgroupfs",
         "CgroupVersion": facts.cgroup_version,
     })
@@ -117,9 +126,8 @@ fn registries() -> Value {
     })
 }
 
-fn swarm_part(swarm: &SwarmInfo) -> Value {
+fn plugins() -> Value {
     json!({
-        "Swarm": swarm,
         "Plugins": {
             "Volume": ["local"], "Network": NETWORK_DRIVERS, "Authorization": null, "Log": ["bramble"],
         },

@@ -150,7 +150,7 @@ pub(crate) async fn run(
     }
     tasks.spawn(drive_os_rollouts(Arc::clone(&api.0), problems.clone()));
     if let Some(mqtt) = config.mqtt.clone() {
-        tasks.spawn(reporting(&parts, supply.subscribe(), page).run(mqtt, api));
+        tasks.spawn(reporting(&parts, supply.subscribe(), page).run(mqtt, api.0));
     }
     health::spawn(daemon, &parts, &mut tasks);
     let Parts { updating, manager, agent, .. } = &parts;

@@ -5,18 +5,21 @@ mod access;
 use std::io::Write as _;
 
 use anyhow::{Context, Result, anyhow};
-use bramble_api_types::swarm::Swarm;
+use bramble_api_types::{
+    overview::{ClusterOverview, NodeReport},
+    swarm::{NewKey, Swarm},
+};
 use clap::{Subcommand, ValueEnum};
 use http_body_util::BodyExt;
 use hyper::Method;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::{
     human::{binary_size, capitalized, duration},
     output::{InspectFormat, ListFormat, Table, print},
 };
 use crate::{
-    api::{Client, Query, no_body},
+    api::{Client, Query, no_body, read},
     disconnect,
 };
 
@@ -156,7 +159,7 @@ fn draw_key() -> Result<String> {
 }
 
 async fn replace_keys(client: &Client, key: &str) -> Result<()> {
-    client.submit("/bramble/keys", &Query::new(), &json!({"Key": key})).await?;
+    client.submit("/bramble/keys", &Query::new(), &NewKey { key: key.to_owned() }).await?;
     eprintln!(
         "Rotated the cluster key, join tokens and CA. Put the new key in each node's \
          bramble.toml: a node needs it to rejoin after losing its data."
@@ -189,10 +192,9 @@ async fn join_token(client: &Client, role: Role, rotate: bool, quiet: bool) -> R
     if quiet {
         return print(&format!("{token}\n"));
     }
-    let overview: Value = client.get("/bramble/cluster", &Query::new()).await?;
-    let nodes = overview["nodes"].as_array().cloned().unwrap_or_default();
-    let leader = nodes.iter().find(|node| node["role"] == "leader");
-    let address = leader.and_then(|node| node["addresses"][0].as_str()).unwrap_or("ADDRESS:7420");
+    let overview: ClusterOverview = client.get("/bramble/cluster", &Query::new()).await?;
+    let leader = overview.nodes.iter().find(|node| node.role == "leader");
+    let address = leader.and_then(|node| node.addresses.first()).map_or("ADDRESS:7420", |it| it);
     let role = if role == Role::Worker { "worker" } else { "manager" };
     print(&format!(
         "To add a {role} to this cluster, put this in its bramble.toml:\n\n    [cluster]\n    \
@@ -217,41 +219,32 @@ async fn watch(client: &Client) -> Result<()> {
 }
 
 async fn info(client: &Client, format: &InspectFormat) -> Result<()> {
-    let board: Value = client.get("/bramble/board", &Query::new()).await?;
-    let is_member = board["is_member"] == true;
-    let cluster: Result<Value> = client.get("/bramble/cluster", &Query::new()).await;
-    let (overview, error) = match cluster {
-        Ok(overview) => (overview, None),
-        Err(error) if !is_member => {
-            return print(&format!("{error}\n"));
-        }
+    let node: NodeReport = client.get("/bramble/board", &Query::new()).await?;
+    let (raw, error) = match client.get("/bramble/cluster", &Query::new()).await {
+        Ok(raw) => (raw, None),
+        Err(error) if !node.is_member => return print(&format!("{error}\n")),
         Err(error) => (Value::Null, Some(error)),
     };
-    format.print(&overview, || {
-        error.map_or(Ok(()), Err)?;
+    format.print(&raw, || {
+        let overview = error.map_or_else(|| read(&raw), Err)?;
         print(&headline(&overview))?;
-        boards(&overview).print(&ListFormat::default())
+        nodes(&overview).print(&ListFormat::default())
     })
 }
 
-fn headline(overview: &Value) -> String {
-    let consensus = &overview["consensus"];
-    let nodes = overview["nodes"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let hostname = |id: &Value| {
-        let node = nodes.iter().find(|node| node["id"] == *id);
-        node.and_then(|node| node["hostname"].as_str()).unwrap_or("none").to_owned()
-    };
-    let count = |list: &Value| list.as_array().map_or(0, Vec::len);
+fn headline(overview: &ClusterOverview) -> String {
+    let consensus = &overview.consensus;
+    let leader = overview.nodes.iter().find(|node| Some(&node.id) == consensus.leader.as_ref());
     let mut text = format!(
         "Cluster: {}\nLeader: {} (term {})\nManagers: {}, {} of them reachable\n",
-        overview["id"].as_str().unwrap_or("none"),
-        hostname(&consensus["leader"]),
-        consensus["term"],
-        count(&consensus["voters"]),
-        count(&consensus["reachable"]),
+        overview.id.as_deref().unwrap_or("none"),
+        leader.map_or("none", |node| &node.hostname),
+        consensus.term,
+        consensus.voters.len(),
+        consensus.reachable.len(),
     );
-    if consensus["has_quorum"] == false {
-        let age = consensus["state_age_seconds"].as_f64().unwrap_or_default();
+    if !consensus.has_quorum {
+        let age = consensus.state_age_seconds;
         let age = duration(std::time::Duration::try_from_secs_f64(age).unwrap_or_default());
         text.push_str(&format!("No quorum. The state below is {} old.\n", age.to_lowercase()));
     }
@@ -259,7 +252,7 @@ fn headline(overview: &Value) -> String {
     text
 }
 
-fn boards(overview: &Value) -> Table {
+fn nodes(overview: &ClusterOverview) -> Table {
     let mut table = Table::new(&[
         ("NODE", "Hostname"),
         ("STATUS", "Status"),
@@ -270,30 +263,28 @@ fn boards(overview: &Value) -> Table {
         ("MEMORY", "Memory"),
         ("TEMPERATURE", "Temperature"),
     ]);
-    for node in overview["nodes"].as_array().map(Vec::as_slice).unwrap_or_default() {
-        let text = |key: &str| node[key].as_str().unwrap_or_default().to_owned();
-        let vitals = &node["vitals"];
-        let number = |key: &str, unit: &str| {
-            vitals[key].as_f64().map_or_else(|| "-".to_owned(), |value| format!("{value:.1}{unit}"))
+    for node in &overview.nodes {
+        let vitals = node.vitals.as_ref();
+        let number = |value: Option<f64>, unit: &str| {
+            value.map_or_else(|| "-".to_owned(), |value| format!("{value:.1}{unit}"))
         };
-        let memory = match (&vitals["memory_used_bytes"], &vitals["memory_total_bytes"]) {
-            (Value::Number(used), Value::Number(total)) => format!(
+        let memory = vitals.map(|it| {
+            format!(
                 "{} / {}",
-                binary_size(used.as_u64().unwrap_or(0)),
-                binary_size(total.as_u64().unwrap_or(0))
-            ),
-            _ => "-".to_owned(),
-        };
+                binary_size(it.memory_used_bytes),
+                binary_size(it.memory_total_bytes)
+            )
+        });
         table.row([
-            ("ID", text("id")),
-            ("Hostname", text("hostname")),
-            ("Status", capitalized(&text("state"))),
-            ("Role", capitalized(&text("role"))),
-            ("Availability", capitalized(&text("availability"))),
-            ("Tasks", node["tasks_running"].to_string()),
-            ("Cpu", number("cpu_percent", "%")),
-            ("Memory", memory),
-            ("Temperature", number("temperature_celsius", " °C")),
+            ("ID", node.id.clone()),
+            ("Hostname", node.hostname.clone()),
+            ("Status", capitalized(&node.state)),
+            ("Role", capitalized(&node.role)),
+            ("Availability", capitalized(&node.availability)),
+            ("Tasks", node.tasks_running.to_string()),
+            ("Cpu", number(vitals.map(|it| it.cpu_percent), "%")),
+            ("Memory", memory.unwrap_or_else(|| "-".to_owned())),
+            ("Temperature", number(vitals.and_then(|it| it.temperature_celsius), " °C")),
         ]);
     }
     table
@@ -301,6 +292,8 @@ fn boards(overview: &Value) -> Table {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -317,6 +310,7 @@ mod tests {
                 "vitals": {"cpu_percent": 12.5, "temperature_celsius": null},
             }],
         });
+        let overview: ClusterOverview = read(&overview)?;
         assert_eq!(
             headline(&overview),
             "Cluster: c\nLeader: pi-1 (term 4)\nManagers: 3, 1 of them reachable\nNo quorum. The \
@@ -326,7 +320,7 @@ mod tests {
             format: Some("{{.Hostname}} {{.Role}} {{.Tasks}} {{.Cpu}} {{.Temperature}}".into()),
             ..ListFormat::default()
         };
-        assert_eq!(boards(&overview).render(&format)?, "pi-1 Leader 3 12.5% -\n");
+        assert_eq!(nodes(&overview).render(&format)?, "pi-1 Leader 3 12.5% -\n");
         Ok(())
     }
 }

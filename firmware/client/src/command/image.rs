@@ -9,11 +9,14 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use bramble_api_types::{image::ImageSummary, node::Node};
+use bramble_api_types::{
+    image::{DeletedImage, ImageSummary, ImagesPruned},
+    node::Node,
+    system::{DiskUsage, StreamMessage},
+};
 use clap::Subcommand;
 use http_body_util::BodyExt;
 use hyper::Method;
-use serde_json::Value;
 use tokio::io::DuplexStream;
 
 use super::{
@@ -123,8 +126,7 @@ impl Image {
                 }
                 filters.extend(all.then(|| "dangling=false".to_owned()));
                 let query = on(node.as_deref()).with_filters(&filters)?;
-                let pruned: Value = client.post("/images/prune", &query, &Value::Null).await?;
-                print(&told_of(&pruned))
+                print(&describe_pruned(&client.post("/images/prune", &query, &()).await?))
             }
         }
     }
@@ -135,16 +137,13 @@ fn on(node: Option<&str>) -> Query {
     node.map_or_else(Query::new, |node| Query::new().with("node", node))
 }
 
-/// What a prune has removed, and how much room that made.
-fn told_of(pruned: &Value) -> String {
-    let removed = pruned["ImagesDeleted"].as_array().into_iter().flatten();
-    let line = |removed: &Value| {
-        let (what, name) = removed.as_object()?.iter().next()?;
-        Some(format!("{what}: {}\n", name.as_str()?))
+fn describe_pruned(pruned: &ImagesPruned) -> String {
+    let line = |image: &DeletedImage| match image {
+        DeletedImage::Untagged(name) => format!("Untagged: {name}\n"),
+        DeletedImage::Deleted(digest) => format!("Deleted: {digest}\n"),
     };
-    let lines: String = removed.filter_map(line).collect();
-    let bytes = pruned["SpaceReclaimed"].as_u64().unwrap_or(0);
-    format!("{lines}Total reclaimed space: {}\n", decimal_size(bytes))
+    let lines: String = pruned.images_deleted.iter().map(line).collect();
+    format!("{lines}Total reclaimed space: {}\n", decimal_size(pruned.space_reclaimed))
 }
 
 async fn list(client: &Client, node: Option<&str>, format: &ListFormat) -> Result<()> {
@@ -199,8 +198,8 @@ async fn disks(client: &Client, images: &[ImageSummary]) -> Result<String> {
     let mut disks = Vec::new();
     for holder in holders {
         let query = on(Some(holder)).with("type", "image");
-        let usage: Value = client.get("/system/df", &query).await?;
-        let bytes = decimal_size(usage["LayersSize"].as_u64().unwrap_or(0));
+        let usage: DiskUsage = client.get("/system/df", &query).await?;
+        let bytes = decimal_size(usage.layers_size);
         let node = nodes.iter().find(|node| node.id == *holder);
         disks.push(match node {
             Some(node) => format!("{bytes} on {}", node.description.hostname),
@@ -272,16 +271,14 @@ fn layout_archive(folder: &Path) -> Result<DuplexStream> {
 
 /// What Docker's stream of messages says; an error among them is one.
 fn report(answer: &[u8]) -> Result<Vec<String>> {
-    let messages = serde_json::Deserializer::from_slice(answer).into_iter::<Value>();
+    let messages = serde_json::Deserializer::from_slice(answer).into_iter::<StreamMessage>();
     let mut lines = Vec::new();
     for message in messages {
         let message = message.context("invalid response from the node")?;
-        if let Some(error) = message.get("error").and_then(Value::as_str) {
+        if let Some(error) = message.error {
             bail!("{error}");
         }
-        if let Some(text) = message.get("stream").and_then(Value::as_str) {
-            lines.push(text.to_owned());
-        }
+        lines.extend(message.stream);
     }
     Ok(lines)
 }
@@ -294,10 +291,11 @@ mod tests {
 
     #[test]
     fn a_prune_tells_what_went() {
+        let describe = |it| describe_pruned(&crate::api::read(it).expect("a valid response"));
         let pruned = json!({"ImagesDeleted": [{"Untagged": "a:1"}], "SpaceReclaimed": 2_000_000});
-        assert_eq!(told_of(&pruned), "Untagged: a:1\nTotal reclaimed space: 2MB\n");
+        assert_eq!(describe(&pruned), "Untagged: a:1\nTotal reclaimed space: 2MB\n");
         let nothing = json!({"ImagesDeleted": null, "SpaceReclaimed": 0});
-        assert_eq!(told_of(&nothing), "Total reclaimed space: 0B\n");
+        assert_eq!(describe(&nothing), "Total reclaimed space: 0B\n");
     }
 
     #[test]

@@ -4,7 +4,6 @@ use anyhow::Result;
 use bramble_api_types as types;
 use clap::{Subcommand, ValueEnum};
 use hyper::Method;
-use serde_json::Value;
 
 use super::{
     human::short_id,
@@ -237,9 +236,7 @@ pub(super) async fn resolve(client: &Client, name: &str) -> Result<String> {
 }
 
 async fn own_id(client: &Client) -> Result<String> {
-    let info: Value = client.get("/info", &Query::new()).await?;
-    let id = info.pointer("/Swarm/NodeID").and_then(Value::as_str);
-    Ok(id.unwrap_or_default().to_owned())
+    Ok(client.get::<types::system::SystemInfo>("/info", &Query::new()).await?.swarm.node_id)
 }
 
 async fn admit(client: &Client, boards: &[String], format: &ListFormat) -> Result<()> {

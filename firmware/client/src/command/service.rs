@@ -8,8 +8,8 @@ mod update;
 use anyhow::{Context, Result, anyhow};
 use bramble_api_types::{self as types, service::ServiceCreated};
 use clap::Subcommand;
-use serde::Deserialize;
 
+pub(super) use self::convergence::{Stuck, wait_for_all};
 use super::{
     human::{image_without_digest, short_id},
     logs::{LogOptions, Logs},
@@ -18,8 +18,6 @@ use super::{
     values::port::published,
 };
 use crate::api::{Client, Query, escape};
-
-pub(super) use self::convergence::{Stuck, wait_for_all};
 
 /// Services: what the cluster runs.
 #[derive(Debug, Subcommand)]
@@ -126,13 +124,6 @@ impl Service {
     }
 }
 
-/// What an update answers.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Updated {
-    warnings: Option<Vec<String>>,
-}
-
 fn path(service: &str) -> String {
     format!("/services/{}", escape(service))
 }
@@ -152,8 +143,9 @@ async fn submit_new(client: &Client, spec: &types::service::ServiceSpec) -> Resu
 async fn submit(client: &Client, service: &types::service::Service, query: Query) -> Result<()> {
     let query = query.with("version", service.version.index.to_string());
     let path = format!("{}/update", path(&service.id));
-    let updated: Option<Updated> = client.post(&path, &query, &service.spec).await?;
-    warn(&updated.unwrap_or_default().warnings.unwrap_or_default());
+    let updated: Option<types::service::ServiceUpdated> =
+        client.post(&path, &query, &service.spec).await?;
+    warn(&updated.unwrap_or_default().warnings);
     Ok(())
 }
 

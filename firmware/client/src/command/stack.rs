@@ -2,20 +2,21 @@
 
 mod files;
 mod preview;
+mod remote;
 mod sources;
 mod waiting;
 mod watch;
 
 use anyhow::{Context, Result, bail};
-use bramble_api_types::stack::{
-    deployment::{Preview, existing, preview, stacks, take},
-    preparation::prepare,
+use bramble_compose::{
+    deploy::{Cluster, Preview, existing, prepare, preview, stacks},
+    stack::{STACK_LABEL, Stack as Objects, Step, plan, remarks, removal},
 };
-use bramble_compose::stack::{STACK_LABEL, Stack as Objects, plan, remarks, removal};
 use clap::{Args, Subcommand};
 
 use self::{
     preview::{PlanFormat, print_changes},
+    remote::Remote,
     sources::{Disk, Sources},
     waiting::Deployment,
 };
@@ -26,9 +27,6 @@ use super::{
     service,
 };
 use crate::api::{Client, Query};
-
-/// The start of a preview's remark about a secret that the node refused to compare.
-const UNKNOWN_SECRET: &str = "cannot determine whether secret";
 
 /// Stacks: whole applications from Compose files.
 #[derive(Debug, Subcommand)]
@@ -114,6 +112,7 @@ pub struct Deploy {
 
 impl Stack {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
+        let cluster = &Remote { client, is_quiet: false };
         match self {
             Self::Deploy(deploy) => deploy.run(client).await,
             Self::Diff { name, sources, prune, format } => {
@@ -121,10 +120,10 @@ impl Stack {
                 let is_unchanged = async {
                     let wanted = read(&sources, name.as_deref(), &disk)?;
                     let preview = diff(client, wanted, &disk, prune, &format).await?;
-                    if preview.remarks.iter().any(|remark| remark.starts_with(UNKNOWN_SECRET)) {
-                        bail!("failed to compare secrets");
+                    if !preview.unknown_secrets.is_empty() {
+                        bail!("failed to compare secrets: {}", preview.unknown_secrets.join(", "));
                     }
-                    Ok(preview.changes.is_empty())
+                    Ok(preview.is_unchanged())
                 };
                 let is_unchanged = is_unchanged.await.map_err(|error| Ending::failed(2, error))?;
                 if is_unchanged { Ok(()) } else { Err(Ending::silent(1).into()) }
@@ -134,7 +133,7 @@ impl Stack {
                 warn(&model.warnings);
                 print(&format!("{}\n", serde_json::to_string_pretty(&model.json)?))
             }
-            Self::Ls { format } => list(client, &format).await,
+            Self::Ls { format } => list(cluster, &format).await,
             Self::Ps { name, format } => {
                 ps::list(client, vec![format!("label={STACK_LABEL}={name}")], &format).await
             }
@@ -143,13 +142,13 @@ impl Stack {
             }
             Self::Rm { names } => {
                 for name in &names {
-                    let steps = removal(&existing(client, name).await?);
+                    let steps = removal(&existing(cluster, name).await?);
                     if steps.is_empty() {
                         bail!("no such stack: {name}");
                     }
                     for step in &steps {
-                        print(&format!("{}\n", step.text))?;
-                        take(client, step).await.with_context(|| step.text.clone())?;
+                        print(&format!("{step}\n"))?;
+                        cluster.apply(step).await.with_context(|| step.to_string())?;
                     }
                 }
                 Ok(())
@@ -195,18 +194,19 @@ impl Deploy {
         disk: &Disk,
         is_again: bool,
     ) -> Result<Deployment> {
-        let (ref wanted, images) = prepare(client, wanted, disk).await?;
+        let cluster = &Remote { client, is_quiet: self.quiet };
+        let (ref wanted, images) = prepare(cluster, wanted, disk).await?;
         warn(&wanted.warnings);
         for image in images {
-            files::upload(client, image, self.quiet).await?;
+            cluster.upload(image).await?;
         }
-        let existing = existing(client, &wanted.name).await?;
+        let existing = existing(cluster, &wanted.name).await?;
         let mut steps = plan(wanted, &existing, self.prune);
         if is_again {
-            let preview = preview(client, wanted, &existing, self.prune).await?;
+            let preview = preview(cluster, wanted, &existing, self.prune).await?;
             warn(&preview.remarks);
             print_changes(&preview.changes, &self.format)?;
-            if preview.changes.is_empty() {
+            if preview.is_unchanged() {
                 steps.clear();
             }
         } else {
@@ -214,13 +214,17 @@ impl Deploy {
         }
         for step in &steps {
             if !is_again {
-                print(&format!("{}\n", step.text))?;
+                print(&format!("{step}\n"))?;
             }
-            take(client, step).await.with_context(|| step.text.clone())?;
+            cluster.apply(step).await.with_context(|| step.to_string())?;
         }
+        let services = steps.into_iter().filter_map(|step| match step {
+            Step::CreateService(spec) | Step::UpdateService { spec, .. } => Some(spec.name),
+            _ => None,
+        });
         Ok(Deployment {
             name: wanted.name.clone(),
-            services: steps.into_iter().filter_map(|step| step.service).collect(),
+            services: services.collect(),
             before: existing,
             goes_back: self.rollback,
             is_quiet: self.quiet,
@@ -243,18 +247,19 @@ async fn diff(
     prune: bool,
     format: &PlanFormat,
 ) -> Result<Preview> {
-    let (wanted, _) = prepare(client, wanted, disk).await?;
+    let cluster = &Remote { client, is_quiet: true };
+    let (wanted, _) = prepare(cluster, wanted, disk).await?;
     warn(&wanted.warnings);
-    let existing = existing(client, &wanted.name).await?;
-    let preview = preview(client, &wanted, &existing, prune).await?;
+    let existing = existing(cluster, &wanted.name).await?;
+    let preview = preview(cluster, &wanted, &existing, prune).await?;
     warn(&preview.remarks);
     print_changes(&preview.changes, format)?;
     Ok(preview)
 }
 
-async fn list(client: &Client, format: &ListFormat) -> Result<()> {
+async fn list(cluster: &Remote<'_>, format: &ListFormat) -> Result<()> {
     let mut table = Table::new(&[("NAME", "Name"), ("SERVICES", "Services")]);
-    for (name, count) in stacks(client).await? {
+    for (name, count) in stacks(cluster).await? {
         table.row([("Name", name), ("Services", count.to_string())]);
     }
     table.print(format)

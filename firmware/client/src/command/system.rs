@@ -1,6 +1,7 @@
 //! `bramble info`, `bramble version`
 
 use anyhow::Result;
+use bramble_api_types::system::{SystemInfo, SystemVersion};
 use clap::Args;
 use serde_json::{Value, json};
 
@@ -8,7 +9,7 @@ use super::{
     human::binary_size,
     output::{InspectFormat, print},
 };
-use crate::api::{Client, Query};
+use crate::api::{Client, Query, read};
 
 /// Show what the board and its cluster are.
 #[derive(Debug, Args)]
@@ -27,71 +28,58 @@ pub struct Version {
 impl Info {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         let info: Value = client.get("/info", &Query::new()).await?;
-        self.format.print(&info, || print(&describe(&info)))
+        self.format.print(&info, || print(&describe(&read(&info)?)))
     }
 }
 
-fn describe(info: &Value) -> String {
-    let text = |pointer: &str| match info.pointer(pointer) {
-        Some(Value::String(text)) => text.clone(),
-        Some(Value::Null) | None => String::new(),
-        Some(other) => other.to_string(),
-    };
-    let memory = info["MemTotal"].as_u64().unwrap_or(0);
-    let state = text("/Swarm/LocalNodeState");
+fn describe(info: &SystemInfo) -> String {
+    let swarm = &info.swarm;
     let mut lines = vec![
-        format!("Name: {}", text("/Name")),
-        format!("Firmware: {}", text("/OperatingSystem")),
-        format!("Kernel: {} ({})", text("/KernelVersion"), text("/Architecture")),
-        format!("CPUs: {}", text("/NCPU")),
-        format!("Memory: {}", binary_size(memory)),
-        format!("Data: {}", text("/DockerRootDir")),
-        format!("Images: {}", text("/Images")),
+        format!("Name: {}", info.name),
+        format!("Firmware: {}", info.operating_system),
+        format!("Kernel: {} ({})", info.kernel_version, info.architecture),
+        format!("CPUs: {}", info.cpus),
+        format!("Memory: {}", binary_size(info.mem_total)),
+        format!("Data: {}", info.docker_root_dir),
+        format!("Images: {}", info.images),
         format!(
             "Containers: {} running, {} stopped",
-            text("/ContainersRunning"),
-            text("/ContainersStopped")
+            info.containers_running, info.containers_stopped
         ),
-        format!("Cluster: {state}"),
+        format!("Cluster: {}", swarm.local_node_state),
     ];
-    if state == "active" {
-        lines.push(format!(" ID: {}", text("/Swarm/Cluster/ID")));
-        lines.push(format!(" Node: {} at {}", text("/Swarm/NodeID"), text("/Swarm/NodeAddr")));
-        lines.push(format!(" Nodes: {}", text("/Swarm/Nodes")));
-        lines.push(format!(" Managers: {}", text("/Swarm/Managers")));
+    if swarm.local_node_state == "active" {
+        // Without a leader the counts are unknown, not zero.
+        let count = |count: usize| if count == 0 { String::new() } else { count.to_string() };
+        lines.push(format!(" ID: {}", swarm.cluster.as_ref().map_or("", |cluster| &cluster.id)));
+        lines.push(format!(" Node: {} at {}", swarm.node_id, swarm.node_addr));
+        lines.push(format!(" Nodes: {}", count(swarm.nodes)));
+        lines.push(format!(" Managers: {}", count(swarm.managers)));
     }
-    let error = text("/Swarm/Error");
-    if !error.is_empty() {
-        lines.push(format!(" Error: {error}"));
+    if !swarm.error.is_empty() {
+        lines.push(format!(" Error: {}", swarm.error));
     }
     lines.join("\n") + "\n"
 }
 
 impl Version {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
-        let board: Result<Value> = client.get("/version", &Query::new()).await;
+        let server: Result<Value> = client.get("/version", &Query::new()).await;
         let both = json!({
             "Client": {"Version": env!("CARGO_PKG_VERSION")},
-            "Server": board.as_ref().ok(),
+            "Server": server.as_ref().ok(),
         });
         self.format.print(&both, || {
             print(&format!("Client: Bramble {}\n", env!("CARGO_PKG_VERSION")))?;
-            if let Ok(board) = &board {
-                let text = |key: &str| board[key].as_str().unwrap_or_default().to_owned();
-                print(&format!(
-                    "Server: Bramble {}\n API version: {} (minimum {})\n OS/Arch: {}/{}\n \
-                         Kernel: {}\n",
-                    text("Version"),
-                    text("ApiVersion"),
-                    text("MinAPIVersion"),
-                    text("Os"),
-                    text("Arch"),
-                    text("KernelVersion"),
-                ))?;
-            }
-            Ok(())
+            let Ok(server) = &server else { return Ok(()) };
+            let SystemVersion { version, api_version, min_api_version, os, arch, kernel_version } =
+                read(server)?;
+            print(&format!(
+                "Server: Bramble {version}\n API version: {api_version} (minimum \
+                 {min_api_version})\n OS/Arch: {os}/{arch}\n Kernel: {kernel_version}\n"
+            ))
         })?;
-        board.map(|_| ())
+        server.map(drop)
     }
 }
 
@@ -106,6 +94,7 @@ mod tests {
             "MemTotal": 4_u64 << 30,
             "Swarm": {"LocalNodeState": "active", "Nodes": 3, "NodeID": "n", "Error": "no quorum"},
         });
+        let describe = |info: &Value| describe(&read(info).expect("a valid response"));
         let text = describe(&info);
         assert!(text.contains("Memory: 4GiB\n"), "{text}");
         assert!(text.contains(" Nodes: 3\n"), "{text}");

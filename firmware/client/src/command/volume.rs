@@ -9,10 +9,12 @@ mod stored;
 mod subject;
 
 use anyhow::{Context, Result, anyhow, bail};
-use bramble_api_types::{LabelTarget, label_warnings, volume::MoveProgress};
+use bramble_api_types::{
+    LabelTarget, label_warnings,
+    volume::{MoveProgress, NewVolume, Volume as CreatedVolume},
+};
 use clap::{Args, Subcommand};
 use hyper::{Method, body::Incoming};
-use serde_json::{Value, json};
 
 use self::place::Place;
 use super::{
@@ -122,12 +124,17 @@ impl Volume {
                 print_objects(&objects, &format)
             }
             Self::Create { volume, node, label, opt } => {
-                warn(&label_warnings(&labels(&label), LabelTarget::Volume));
-                let query = Place::new(client, &volume, node.as_deref()).await?.query();
-                let body =
-                    json!({"Name": volume, "Labels": labels(&label), "DriverOpts": labels(&opt)});
-                let created: Value = client.post("/bramble/volumes", &query, &body).await?;
-                print(&format!("{}\n", created["Name"].as_str().unwrap_or(&volume)))
+                let request = NewVolume {
+                    name: volume,
+                    labels: labels(&label),
+                    driver_opts: labels(&opt),
+                    ..NewVolume::default()
+                };
+                warn(&label_warnings(&request.labels, LabelTarget::Volume));
+                let query = Place::new(client, &request.name, node.as_deref()).await?.query();
+                let created: CreatedVolume =
+                    client.post("/bramble/volumes", &query, &request).await?;
+                print(&format!("{}\n", created.name))
             }
             Self::Rm { volumes, on } => {
                 for name in &volumes {

@@ -2,10 +2,13 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use base64::{Engine, prelude::BASE64_STANDARD};
-use serde_json::{Value, json};
+use bramble_api_types::{
+    document::DocumentSpec,
+    document_reference::{ConfigReference, FileTarget},
+    mount::Mount,
+};
 
-use super::{Stack, labels};
+use super::{STACK_LABEL, Stack};
 use crate::{error::ComposeError, files::Files};
 
 /// Bytes in the name of a config.
@@ -37,41 +40,32 @@ impl Stack {
         let mut services = std::mem::take(&mut self.services);
         let mut known = BTreeMap::new();
         for service in &mut services {
-            let name = service["Name"].as_str().unwrap_or_default().to_owned();
-            let container = &mut service["TaskTemplate"]["ContainerSpec"];
-            let mounts = container["Mounts"].take();
-            let (mut kept, mut configs) = (Vec::new(), Vec::new());
-            for mount in mounts.as_array().into_iter().flatten() {
-                let file = self.small_file(mount, files).map_err(|it| self.refuse(&name, it))?;
+            let (name, container) = (&service.name, &mut service.task_template.container_spec);
+            for mount in std::mem::take(&mut container.mounts) {
+                let file = self.small_file(&mount, files).map_err(|it| self.refuse(name, it))?;
                 let Some((path, content)) = file else {
-                    kept.push(mount.clone());
+                    container.mounts.push(mount);
                     continue;
                 };
-                if mount["ReadOnly"] != json!(true) {
+                if !mount.read_only {
                     self.warnings
                         .push(format!("{name}: {path} is sent as a config, which is read-only"));
                 }
-                let access = mount["Source"].as_str().and_then(|source| access(Path::new(source)));
-                let Access { mode, user, group } =
-                    access.unwrap_or(Access { mode: 0o444, user: 0, group: 0 });
-                let (user, group) = (user.to_string(), group.to_string());
-                let config = known.entry(mount["Source"].to_string()).or_insert_with(|| {
-                    let config = json!({
-                        "Name": free_name(&self.name, &path, &self.configs),
-                        "Labels": labels(&self.name, &Value::Null),
-                        "Data": BASE64_STANDARD.encode(&content),
-                    });
-                    self.configs.push(config.clone());
-                    config["Name"].clone()
+                let Access { mode, user, group } = access(Path::new(&mount.source))
+                    .unwrap_or(Access { mode: 0o444, user: 0, group: 0 });
+                let config_name = known.entry(mount.source).or_insert_with(|| {
+                    let name = free_name(&self.name, &path, &self.configs);
+                    let labels = [(STACK_LABEL.to_owned(), self.name.clone())].into();
+                    let config = DocumentSpec { name: name.clone(), labels, ..Default::default() };
+                    self.configs.push(config.with_content(&content));
+                    name
                 });
-                configs.push(json!({
-                    "ConfigName": config,
-                    "File": {"Name": mount["Target"], "UID": user, "GID": group, "Mode": mode},
-                }));
-            }
-            container["Mounts"] = kept.into();
-            if let Some(own) = container["Configs"].as_array_mut() {
-                own.extend(configs);
+                let (uid, gid) = (user.to_string(), group.to_string());
+                container.configs.push(ConfigReference {
+                    file: FileTarget { name: mount.target, uid, gid, mode: Some(mode) },
+                    config_id: String::new(),
+                    config_name: config_name.clone(),
+                });
             }
         }
         Ok(Self { services, ..self })
@@ -80,12 +74,13 @@ impl Stack {
     /// The relative path and content of a mounted file that fits into a config.
     fn small_file(
         &self,
-        mount: &Value,
+        mount: &Mount,
         files: &dyn Files,
     ) -> Result<Option<(String, Vec<u8>)>, String> {
-        let Some(source) = mount["Source"].as_str().filter(|_| mount["Type"] == "bind") else {
+        if mount.kind != "bind" {
             return Ok(None);
-        };
+        }
+        let source = &mount.source;
         if let Some(path) = self.relative_paths.get(source) {
             let content = files.read(Path::new(source));
             let content = content.map_err(|error| format!("cannot send {path}: {error}"))?;
@@ -103,7 +98,7 @@ impl Stack {
 }
 
 /// A name for a file that no config has yet.
-fn free_name(stack: &str, path: &str, configs: &[Value]) -> String {
+fn free_name(stack: &str, path: &str, configs: &[DocumentSpec]) -> String {
     let letter = |letter: char| match letter {
         '-' | '_' | '.' => letter,
         _ if letter.is_ascii_alphanumeric() => letter,
@@ -117,6 +112,6 @@ fn free_name(stack: &str, path: &str, configs: &[Value]) -> String {
         let cut = plain.len().saturating_sub(room);
         format!("{stack}_{}{end}", &plain[cut..])
     });
-    let is_free = |name: &String| !configs.iter().any(|config| config["Name"] == **name);
+    let is_free = |name: &String| !configs.iter().any(|config| config.name == *name);
     names.find(is_free).unwrap_or_default()
 }

@@ -5,20 +5,10 @@ use std::{
     time::Duration,
 };
 
+use bramble_api_types::stack::Difference;
 use serde_json::{Map, Value};
 
 use super::{DEPENDS_LABEL, IMAGE_LABEL, STACK_LABEL};
-
-/// What differs in one field.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Difference {
-    /// Its name, as a Compose file has it: `deploy.replicas`.
-    pub field: String,
-    /// What it is; empty is nothing.
-    pub old: String,
-    /// What it would be; empty is nothing.
-    pub new: String,
-}
 
 /// What stands in place of what is nobody's business.
 pub(super) const HIDDEN: &str = "(not shown)";

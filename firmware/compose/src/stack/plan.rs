@@ -1,143 +1,153 @@
-//! What leads from the objects that there are to those of a stack: requests to the API, in order.
+//! The steps that lead from the objects in a cluster to those of a stack.
 
-use serde_json::{Value, json};
+use std::fmt;
+
+use bramble_api_types::{
+    document::{Document, DocumentSpec},
+    network::{Network, NewNetwork},
+    service::{Service, ServiceSpec},
+    stack::ObjectKind,
+    volume::NewVolume,
+};
+use bramble_cluster::DocumentKind;
 
 use super::Stack;
 
-/// What a stack has already: the lists of the API, of what bears its label.
+/// The objects in the cluster that have a stack's label.
 #[derive(Debug, Clone, Default)]
 pub struct Existing {
     /// Networks.
-    pub networks: Vec<Value>,
-    /// Secrets.
-    pub secrets: Vec<Value>,
+    pub networks: Vec<Network>,
+    /// Secrets, without their data.
+    pub secrets: Vec<Document>,
     /// Configs.
-    pub configs: Vec<Value>,
+    pub configs: Vec<Document>,
     /// Services.
-    pub services: Vec<Value>,
+    pub services: Vec<Service>,
 }
 
 impl Existing {
-    /// What the stack no longer has, and the kind of each: services, then what they may have used.
-    pub(super) fn gone(&self, stack: &Stack) -> Vec<(&'static str, &Value)> {
-        let kinds = [
-            ("service", &self.services, &stack.services),
-            ("secret", &self.secrets, &stack.secrets),
-            ("config", &self.configs, &stack.configs),
-            ("network", &self.networks, &stack.networks),
-        ];
-        let gone = kinds.into_iter().flat_map(|(kind, known, wanted)| {
-            let is_wanted =
-                move |known: &&Value| wanted.iter().any(|it| called(it) == called(known));
-            known.iter().filter(move |known| !is_wanted(known)).map(move |known| (kind, known))
-        });
-        gone.collect()
+    /// Finds a service by name.
+    #[must_use]
+    pub fn service(&self, name: &str) -> Option<&Service> {
+        self.services.iter().find(|service| service.spec.name == name)
+    }
+
+    pub(super) fn network(&self, name: &str) -> Option<&Network> {
+        self.networks.iter().find(|network| network.name == name)
+    }
+
+    pub(crate) fn document(&self, kind: DocumentKind, name: &str) -> Option<&Document> {
+        let documents = if kind == DocumentKind::Secret { &self.secrets } else { &self.configs };
+        documents.iter().find(|document| document.spec.name == name)
+    }
+
+    /// The objects that `stack` no longer has: services first, then the objects that they may use.
+    pub(super) fn obsolete(&self, stack: &Stack) -> Vec<(ObjectKind, &str, &str)> {
+        use ObjectKind::{Config, Network, Secret, Service};
+        let services = self.services.iter().map(|it| (Service, &*it.id, &*it.spec.name));
+        let secrets = self.secrets.iter().map(|it| (Secret, &*it.id, &*it.spec.name));
+        let configs = self.configs.iter().map(|it| (Config, &*it.id, &*it.spec.name));
+        let networks = self.networks.iter().map(|it| (Network, &*it.id, &*it.name));
+        let services = services.filter(|it| stack.services.iter().all(|own| own.name != it.2));
+        let secrets = secrets.filter(|it| stack.secrets.iter().all(|own| own.name != it.2));
+        let configs = configs.filter(|it| stack.configs.iter().all(|own| own.name != it.2));
+        let networks = networks.filter(|it| stack.networks.iter().all(|own| own.name != it.2));
+        services.chain(secrets).chain(configs).chain(networks).collect()
     }
 }
 
-/// An object's name, of one that is wanted or one that is there.
-pub(super) fn called(object: &Value) -> &str {
-    object.get("Name").unwrap_or_else(|| &object["Spec"]["Name"]).as_str().unwrap_or_default()
-}
-
-/// One request.
+/// One change to the cluster. It is displayed as `docker stack deploy` prints it.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Step {
-    /// What it does, as `docker stack deploy` says it.
-    pub text: String,
-    /// `POST` or `DELETE`.
-    pub method: &'static str,
-    /// The path, its query included.
-    pub path: String,
-    /// What is sent; `null` is nothing.
-    pub body: Value,
-    /// The id or name of the service that it is about.
-    pub service: Option<String>,
+#[expect(missing_docs, reason = "the fields are the arguments of the operation")]
+pub enum Step {
+    /// Creates a volume on the node with the given ID.
+    CreateVolume { node: String, volume: NewVolume },
+    /// Creates a network.
+    CreateNetwork(NewNetwork),
+    /// Creates a secret or config.
+    CreateDocument(DocumentKind, DocumentSpec),
+    /// Updates a secret or config.
+    UpdateDocument { kind: DocumentKind, id: String, version: u64, spec: DocumentSpec },
+    /// Creates a service.
+    CreateService(ServiceSpec),
+    /// Updates a service at its current version, which an earlier step may have advanced by
+    /// changing one of its secrets or configs.
+    UpdateService { id: String, spec: ServiceSpec },
+    /// Removes a service, network, secret or config.
+    Remove { kind: ObjectKind, id: String, name: String },
 }
 
 impl Step {
-    fn new(text: String, path: String, body: Value) -> Self {
-        Self { text, method: "POST", path, body, service: None }
+    /// The kind and name of the object that the step changes.
+    #[must_use]
+    pub fn object(&self) -> (ObjectKind, &str) {
+        match self {
+            Self::CreateVolume { volume, .. } => (ObjectKind::Volume, &volume.name),
+            Self::CreateNetwork(network) => (ObjectKind::Network, &network.name),
+            Self::CreateDocument(kind, spec) | Self::UpdateDocument { kind, spec, .. } => {
+                ((*kind).into(), &spec.name)
+            }
+            Self::CreateService(spec) | Self::UpdateService { spec, .. } => {
+                (ObjectKind::Service, &spec.name)
+            }
+            Self::Remove { kind, name, .. } => (*kind, name),
+        }
     }
 }
 
-/// Plans a deployment. With `prunes`, what the stack no longer has goes.
-pub fn plan(stack: &Stack, existing: &Existing, prunes: bool) -> Vec<Step> {
-    let mut steps = Vec::new();
-    let gone = if prunes { existing.gone(stack) } else { Vec::new() };
-    let (services, others): (Vec<_>, Vec<_>) =
-        gone.into_iter().partition(|(kind, _)| *kind == "service");
-    for (node, volume) in &stack.adoptions {
-        let text = format!("Creating volume {}", called(volume));
-        steps.push(Step::new(text, format!("/bramble/volumes?node={node}"), volume.clone()));
-    }
-    steps.extend(services.into_iter().map(|(kind, object)| remove(kind, object)));
-    for network in &stack.networks {
-        if !existing.networks.iter().any(|known| known["Name"] == network["Name"]) {
-            let text = format!("Creating network {}", name(&network["Name"]));
-            steps.push(Step::new(text, "/networks/create".to_owned(), network.clone()));
-        }
-    }
-    for (kind, noun, objects, known) in [
-        ("secrets", "secret", &stack.secrets, &existing.secrets),
-        ("configs", "config", &stack.configs, &existing.configs),
-    ] {
-        for object in objects {
-            let known = known.iter().find(|known| known["Spec"]["Name"] == object["Name"]);
-            let (text, path) = match known {
-                Some(known) => (
-                    "Updating",
-                    format!(
-                        "/{kind}/{}/update?version={}",
-                        name(&known["ID"]),
-                        known["Version"]["Index"]
-                    ),
-                ),
-                None => ("Creating", format!("/{kind}/create")),
-            };
-            let text = format!("{text} {noun} {}", name(&object["Name"]));
-            steps.push(Step::new(text, path, object.clone()));
-        }
-    }
-    for service in &stack.services {
-        let called = name(&service["Name"]).to_owned();
-        let known = existing.services.iter().find(|known| known["Spec"]["Name"] == service["Name"]);
-        let mut step = match known {
-            None => Step::new(
-                format!("Creating service {called}"),
-                "/services/create".to_owned(),
-                service.clone(),
-            ),
-            Some(known) => {
-                let id = name(&known["ID"]);
-                let mut service = service.clone();
-                // Nobody asked for a roll-out of what is the same.
-                service["TaskTemplate"]["ForceUpdate"] =
-                    known["Spec"]["TaskTemplate"]["ForceUpdate"].clone();
-                let path = format!("/services/{id}/update?version={}", known["Version"]["Index"]);
-                Step::new(format!("Updating service {called} (id: {id})"), path, service)
+impl fmt::Display for Step {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (kind, name) = self.object();
+        match self {
+            Self::UpdateService { id, .. } => {
+                write!(formatter, "Updating {kind} {name} (id: {id})")
             }
-        };
-        step.service = Some(called);
-        steps.push(step);
+            Self::UpdateDocument { .. } => write!(formatter, "Updating {kind} {name}"),
+            Self::Remove { .. } => write!(formatter, "Removing {kind} {name}"),
+            _ => write!(formatter, "Creating {kind} {name}"),
+        }
     }
-    // Services that are there still may have used them until now.
-    steps.extend(others.into_iter().map(|(kind, object)| remove(kind, object)));
+}
+
+/// Plans a deployment. With `prunes`, it removes the objects that the stack no longer has.
+pub fn plan(stack: &Stack, existing: &Existing, prunes: bool) -> Vec<Step> {
+    let obsolete = existing.obsolete(stack).into_iter().filter(|_| prunes);
+    let (old_services, old_resources): (Vec<_>, Vec<_>) = obsolete
+        .map(|(kind, id, name)| Step::Remove { kind, id: id.to_owned(), name: name.to_owned() })
+        .partition(|step| step.object().0 == ObjectKind::Service);
+    let adoptions = stack.adoptions.iter().cloned();
+    let mut steps: Vec<_> =
+        adoptions.map(|(node, volume)| Step::CreateVolume { node, volume }).collect();
+    steps.extend(old_services);
+    let networks = stack.networks.iter().filter(|it| existing.network(&it.name).is_none());
+    steps.extend(networks.cloned().map(Step::CreateNetwork));
+    for (kind, specs) in
+        [(DocumentKind::Secret, &stack.secrets), (DocumentKind::Config, &stack.configs)]
+    {
+        steps.extend(specs.iter().cloned().map(|spec| match existing.document(kind, &spec.name) {
+            Some(Document { id, version, .. }) => {
+                Step::UpdateDocument { kind, id: id.clone(), version: version.index, spec }
+            }
+            None => Step::CreateDocument(kind, spec),
+        }));
+    }
+    for mut spec in stack.services.iter().cloned() {
+        steps.push(match existing.service(&spec.name) {
+            Some(current) => {
+                // A different counter would restart the tasks of an unchanged service.
+                spec.task_template.force_update = current.spec.task_template.force_update;
+                Step::UpdateService { id: current.id.clone(), spec }
+            }
+            None => Step::CreateService(spec),
+        });
+    }
+    // The remaining services may have used these until now.
+    steps.extend(old_resources);
     steps
 }
 
-/// Plans the removal of all that a stack has.
+/// Plans the removal of a whole stack.
 pub fn removal(existing: &Existing) -> Vec<Step> {
-    let all = existing.gone(&Stack::default());
-    all.into_iter().map(|(kind, object)| remove(kind, object)).collect()
-}
-
-fn remove(kind: &str, object: &Value) -> Step {
-    let id = object.get("ID").or_else(|| object.get("Id")).unwrap_or(&Value::Null);
-    let text = format!("Removing {kind} {}", called(object));
-    Step { method: "DELETE", ..Step::new(text, format!("/{kind}s/{}", name(id)), json!(null)) }
-}
-
-fn name(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
+    plan(&Stack::default(), existing, true)
 }

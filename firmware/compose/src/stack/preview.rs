@@ -1,200 +1,137 @@
-//! What a deployment would change, for a person to read before it does.
+//! Describes the changes that a deployment would make.
 
-use std::{collections::BTreeSet, fmt};
+use std::collections::BTreeSet;
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use serde_json::{Value, json};
+use bramble_api_types::{
+    document::DocumentSpec,
+    network::Ipam,
+    service::ServiceSpec,
+    stack::{Action, Change, Difference, ObjectKind},
+};
+use bramble_cluster::DocumentKind;
+use serde_json::json;
 
 use super::{
-    Existing, Stack,
-    fields::{Difference, HIDDEN, differences},
-    plan::called,
+    Existing, Stack, Step,
+    fields::{HIDDEN, differences},
+    plan,
 };
 
-/// What happens to an object.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Action {
-    /// It is new.
-    Create,
-    /// It is another than it was.
-    Change,
-    /// It goes.
-    Remove,
-}
-
-impl fmt::Display for Action {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(match self {
-            Self::Create => "create",
-            Self::Change => "change",
-            Self::Remove => "remove",
-        })
-    }
-}
-
-/// What a deployment would do to one object.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Change {
-    /// What happens to it.
-    pub action: Action,
-    /// `service`, `network`, `secret`, `config` or `volume`.
-    pub kind: &'static str,
-    /// Its name in the cluster.
-    pub name: String,
-    /// What differs, if it is there already.
-    pub differences: Vec<Difference>,
-}
-
-/// All that a deployment would change, in its order.
+/// The changes of a deployment, in order.
 ///
-/// Of a service that is there, `stack` has to have what the cluster would make of it: see
-/// `GET /services`. What is in a secret nobody is told, so `same_secrets` names those that would stay
-/// what they are.
-pub fn changes(
+/// The services in `stack` must have the defaults that the cluster fills in. The API never returns
+/// the content of a secret, so `changed_secrets` names those whose content differs.
+pub(crate) fn changes(
     stack: &Stack,
     existing: &Existing,
-    same_secrets: &BTreeSet<String>,
+    changed_secrets: &BTreeSet<String>,
     prunes: bool,
 ) -> Vec<Change> {
-    let mut all = Vec::new();
-    let gone = if prunes { existing.gone(stack) } else { Vec::new() };
-    let (services, others): (Vec<_>, Vec<_>) =
-        gone.into_iter().partition(|(kind, _)| *kind == "service");
-    let removal = |(kind, object)| change(Action::Remove, kind, called(object), Vec::new());
-    for (_, volume) in &stack.adoptions {
-        all.push(change(Action::Create, "volume", called(volume), Vec::new()));
-    }
-    all.extend(services.into_iter().map(removal));
-    for network in &stack.networks {
-        if !existing.networks.iter().any(|known| known["Name"] == network["Name"]) {
-            all.push(change(Action::Create, "network", called(network), Vec::new()));
-        }
-    }
-    let secrets = (&*stack.secrets, &*existing.secrets);
-    let mut renewed = documents("secret", secrets, same_secrets, &mut all);
-    let configs = (&*stack.configs, &*existing.configs);
-    renewed.extend(documents("config", configs, same_secrets, &mut all));
-    for service in &stack.services {
-        let name = called(service);
-        let Some(known) = existing.services.iter().find(|known| called(known) == name) else {
-            all.push(change(Action::Create, "service", name, Vec::new()));
-            continue;
+    let (mut changes, mut renewed) = (Vec::new(), BTreeSet::new());
+    for step in plan(stack, existing, prunes) {
+        let (kind, name) = step.object();
+        let (action, differences) = match &step {
+            Step::UpdateDocument { kind: document, spec, .. } => {
+                let Some(old) = existing.document(*document, name) else { continue };
+                let content = match document {
+                    DocumentKind::Secret => {
+                        changed_secrets.contains(name).then(|| (HIDDEN.into(), HIDDEN.into()))
+                    }
+                    DocumentKind::Config => first_difference(&old.spec.data, &spec.data),
+                };
+                renewed.extend(content.is_some().then(|| (kind, name.to_owned())));
+                (Action::Change, document_differences(&old.spec, spec, content))
+            }
+            Step::UpdateService { spec, .. } => {
+                let Some(old) = existing.service(name) else { continue };
+                let mut found = differences(&json!(old.spec), &json!(spec));
+                let used = renewed.iter().filter(|(kind, name)| uses(spec, *kind, name));
+                found.extend(used.map(|(kind, name)| Difference {
+                    field: format!("{kind}s"),
+                    old: name.clone(),
+                    new: format!("{name} with new content"),
+                }));
+                (Action::Change, found)
+            }
+            Step::Remove { .. } => (Action::Remove, Vec::new()),
+            _ => (Action::Create, Vec::new()),
         };
-        let mut found = differences(&known["Spec"], service);
-        let used = renewed.iter().filter(|(kind, name)| uses(service, kind, name));
-        found.extend(used.map(|(kind, name)| Difference {
-            field: format!("{kind}s"),
-            old: name.clone(),
-            new: format!("{name} with new content"),
-        }));
-        if !found.is_empty() {
-            all.push(change(Action::Change, "service", name, found));
+        if action != Action::Change || !differences.is_empty() {
+            changes.push(Change { action, kind, name: name.to_owned(), differences });
         }
     }
-    all.extend(others.into_iter().map(removal));
-    all
+    changes
 }
 
-/// Adds what happens to secrets or configs; answers those that have another content afterwards.
-fn documents(
-    kind: &'static str,
-    (wanted, known): (&[Value], &[Value]),
-    same_secrets: &BTreeSet<String>,
-    all: &mut Vec<Change>,
-) -> BTreeSet<(&'static str, String)> {
-    let mut renewed = BTreeSet::new();
-    for object in wanted {
-        let name = called(object);
-        let Some(known) = known.iter().find(|known| called(known) == name) else {
-            all.push(change(Action::Create, kind, name, Vec::new()));
-            continue;
-        };
-        let known = &known["Spec"];
-        let content = match kind {
-            "secret" if same_secrets.contains(name) => None,
-            "secret" => Some((HIDDEN.to_owned(), HIDDEN.to_owned())),
-            _ => first_difference(&known["Data"], &object["Data"]),
-        };
-        let labels =
-            |of: &Value| json!({"TaskTemplate": {"ContainerSpec": {"Labels": of["Labels"]}}});
-        let mut found = differences(&labels(known), &labels(object));
-        if let Some((old, new)) = content {
-            renewed.insert((kind, name.to_owned()));
-            found.push(Difference { field: "content".to_owned(), old, new });
-        }
-        let driver = |of: &Value| of["Templating"]["Name"].as_str().unwrap_or_default().to_owned();
-        let (old, new) = (driver(known), driver(object));
-        if old != new {
-            found.push(Difference { field: "template_driver".to_owned(), old, new });
-        }
-        if !found.is_empty() {
-            all.push(change(Action::Change, kind, name, found));
-        }
+fn document_differences(
+    old: &DocumentSpec,
+    new: &DocumentSpec,
+    content: Option<(String, String)>,
+) -> Vec<Difference> {
+    let labels =
+        |of: &DocumentSpec| json!({"TaskTemplate": {"ContainerSpec": {"Labels": of.labels}}});
+    let mut found = differences(&labels(old), &labels(new));
+    found.extend(content.map(|(old, new)| Difference { field: "content".to_owned(), old, new }));
+    let driver = |of: &DocumentSpec| of.templating.clone().unwrap_or_default().name;
+    let (old, new) = (driver(old), driver(new));
+    if old != new {
+        found.push(Difference { field: "template_driver".to_owned(), old, new });
     }
-    renewed
+    found
 }
 
-/// What a person should know of what is there already, and stays as it is.
+/// Warnings about existing objects that differ from the stack and that a deployment leaves alone.
 pub fn remarks(stack: &Stack, existing: &Existing, prunes: bool) -> Vec<String> {
     let mut all = Vec::new();
-    for (kind, object) in existing.gone(stack).into_iter().filter(|_| !prunes) {
+    for (kind, _, name) in existing.obsolete(stack).into_iter().filter(|_| !prunes) {
         all.push(format!(
-            "{kind} {} is no longer in the Compose files: use --prune to remove it",
-            called(object)
+            "{kind} {name} is no longer in the Compose files: use --prune to remove it"
         ));
     }
-    for wanted in &stack.networks {
-        let Some(known) = existing.networks.iter().find(|known| known["Name"] == wanted["Name"])
-        else {
-            continue;
+    for new in &stack.networks {
+        let Some(old) = existing.network(&new.name) else { continue };
+        let subnets = |ipam: &Ipam| -> Vec<String> {
+            ipam.config.iter().map(|it| it.subnet.clone()).filter(|it| !it.is_empty()).collect()
         };
-        let differs = |key: &&str| wanted[*key] != known[*key];
-        let mut fields: Vec<&str> = ["Driver", "Internal", "Attachable", "EnableIPv6"]
-            .into_iter()
-            .filter(differs)
-            .collect();
-        let pools = |of: &Value| -> Vec<Value> {
-            let pools = of["IPAM"]["Config"].as_array().into_iter().flatten();
-            pools.map(|pool| pool["Subnet"].clone()).filter(|subnet| !subnet.is_null()).collect()
-        };
-        let asked = pools(wanted);
-        if !asked.is_empty() && asked != pools(known) {
-            fields.push("Subnet");
-        }
+        let requested = subnets(&new.ipam);
+        let fields = [
+            ("driver", new.driver != old.driver),
+            ("internal", new.internal != old.internal),
+            ("attachable", new.attachable != old.attachable),
+            ("enableipv6", new.enable_ipv6.unwrap_or(false) != old.enable_ipv6),
+            ("subnet", !requested.is_empty() && requested != subnets(&old.ipam)),
+        ];
+        let fields: Vec<_> = fields.iter().filter(|it| it.1).map(|it| it.0).collect();
         if !fields.is_empty() {
             all.push(format!(
                 "existing network {} differs from the Compose files ({}): remove it and redeploy \
                  to apply the change",
-                called(wanted),
-                fields.join(", ").to_lowercase()
+                new.name,
+                fields.join(", ")
             ));
         }
     }
     all
 }
 
-fn change(action: Action, kind: &'static str, name: &str, differences: Vec<Difference>) -> Change {
-    Change { action, kind, name: name.to_owned(), differences }
-}
-
-/// Whether a service gets a secret or a config.
-fn uses(service: &Value, kind: &str, name: &str) -> bool {
-    let (list, key) = match kind {
-        "secret" => ("Secrets", "SecretName"),
-        _ => ("Configs", "ConfigName"),
-    };
-    let files = service["TaskTemplate"]["ContainerSpec"][list].as_array();
-    files.into_iter().flatten().any(|file| file[key] == name)
+/// Whether a service mounts a secret or config.
+fn uses(service: &ServiceSpec, kind: ObjectKind, name: &str) -> bool {
+    let container = &service.task_template.container_spec;
+    match kind {
+        ObjectKind::Secret => container.secrets.iter().any(|it| it.secret_name == name),
+        _ => container.configs.iter().any(|it| it.config_name == name),
+    }
 }
 
 /// The first line that differs between two texts in base64.
-fn first_difference(old: &Value, new: &Value) -> Option<(String, String)> {
+fn first_difference(old: &str, new: &str) -> Option<(String, String)> {
     if old == new {
         return None;
     }
-    let text = |value: &Value| {
-        let bytes = BASE64_STANDARD.decode(value.as_str().unwrap_or_default()).unwrap_or_default();
-        String::from_utf8(bytes).unwrap_or_else(|_| "(binary)".to_owned())
+    let text = |data: &str| {
+        let text = BASE64_STANDARD.decode(data).ok().and_then(|it| String::from_utf8(it).ok());
+        text.unwrap_or_else(|| "(binary)".to_owned())
     };
     let (old, new) = (text(old), text(new));
     let (mut before, mut after) = (old.lines(), new.lines());
@@ -215,8 +152,15 @@ fn first_difference(old: &Value, new: &Value) -> Option<(String, String)> {
 
 #[cfg(test)]
 mod tests {
+    use serde::de::DeserializeOwned;
+    use serde_json::Value;
+
     use super::*;
     use crate::stack::STACK_LABEL;
+
+    fn typed<T: DeserializeOwned>(objects: Vec<Value>) -> Vec<T> {
+        serde_json::from_value(objects.into()).expect("valid objects")
+    }
 
     fn config(name: &str, text: &str) -> Value {
         json!({"Name": name, "Labels": {STACK_LABEL: "shop"}, "Data": BASE64_STANDARD.encode(text)})
@@ -248,20 +192,25 @@ mod tests {
     fn a_preview_names_all_that_a_deployment_would_change_and_shows_no_secret() {
         let stack = Stack {
             name: "shop".to_owned(),
-            networks: vec![json!({"Name": "shop_front"}), json!({"Name": "shop_back"})],
-            secrets: vec![config("shop_key", "new")],
-            configs: vec![config("shop_site", "a\nc")],
-            services: vec![web(3), json!({"Name": "shop_db"})],
+            networks: typed(vec![json!({"Name": "shop_front"}), json!({"Name": "shop_back"})]),
+            secrets: typed(vec![config("shop_key", "new")]),
+            configs: typed(vec![config("shop_site", "a\nc")]),
+            services: typed(vec![web(3), json!({"Name": "shop_db"})]),
             ..Stack::default()
         };
         let existing = Existing {
-            networks: vec![json!({"Name": "shop_back", "Id": "n", "Internal": true})],
-            secrets: vec![known(json!({"Name": "shop_key", "Labels": {STACK_LABEL: "shop"}}))],
-            configs: vec![known(config("shop_site", "a\nb")), known(config("shop_old", "x"))],
-            services: vec![known(web(2)), known(json!({"Name": "shop_old"}))],
+            networks: typed(vec![json!({"Name": "shop_back", "Id": "n", "Internal": true})]),
+            secrets: typed(vec![known(
+                json!({"Name": "shop_key", "Labels": {STACK_LABEL: "shop"}}),
+            )]),
+            configs: typed(vec![
+                known(config("shop_site", "a\nb")),
+                known(config("shop_old", "x")),
+            ]),
+            services: typed(vec![known(web(2)), known(json!({"Name": "shop_old"}))]),
         };
-        let none = BTreeSet::new();
-        let kept = lines(&changes(&stack, &existing, &none, false));
+        let changed = BTreeSet::from(["shop_key".to_owned()]);
+        let kept = lines(&changes(&stack, &existing, &changed, false));
         let expected = [
             "create network shop_front",
             "change secret shop_key content: (not shown) -> (not shown)",
@@ -270,10 +219,10 @@ mod tests {
             "create service shop_db",
         ];
         assert_eq!(kept, expected);
-        let pruned = lines(&changes(&stack, &existing, &none, true));
+        let pruned = lines(&changes(&stack, &existing, &changed, true));
         assert_eq!(pruned.first().map(String::as_str), Some("remove service shop_old"));
         assert_eq!(pruned.last().map(String::as_str), Some("remove config shop_old"));
-        let same = BTreeSet::from(["shop_key".to_owned()]);
+        let same = BTreeSet::new();
         assert!(!lines(&changes(&stack, &existing, &same, false)).concat().contains("shop_key"));
         let remarks = remarks(&stack, &existing, false);
         assert_eq!(remarks.len(), 3, "{remarks:?}");

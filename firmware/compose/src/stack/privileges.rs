@@ -1,6 +1,9 @@
 //! Devices and privileges of a service. Swarm has no words for most of them: labels say them.
 
-use serde_json::{Value, json};
+use bramble_api_types::privileges::Privileges;
+use serde_json::Value;
+
+use super::tree::items;
 
 /// What a service's labels say beside what its file says there. What has no meaning becomes a warning.
 pub(super) fn labels(
@@ -9,12 +12,11 @@ pub(super) fn labels(
     warnings: &mut Vec<String>,
 ) -> Vec<(&'static str, String)> {
     let mut all = Vec::new();
-    let devices = service["devices"].as_array().into_iter().flatten().map(device);
-    let devices: Vec<String> = devices.collect();
+    let devices: Vec<String> = items(&service["devices"]).map(device).collect();
     if !devices.is_empty() {
         all.push(("bramble.devices", devices.join(" ")));
     }
-    if service["privileged"] == json!(true) {
+    if service["privileged"] == true {
         all.push(("bramble.privileged", "true".to_owned()));
     }
     for (key, label) in [("pid", "bramble.pid"), ("ipc", "bramble.ipc")] {
@@ -42,15 +44,13 @@ fn device(device: &Value) -> String {
 }
 
 /// `security_opt` in the words of Swarm's specification.
-pub(super) fn security(name: &str, service: &Value, warnings: &mut Vec<String>) -> Value {
-    let mut privileges = json!({});
-    for option in service["security_opt"].as_array().into_iter().flatten() {
+pub(super) fn security(name: &str, service: &Value, warnings: &mut Vec<String>) -> Privileges {
+    let mut privileges = Privileges::default();
+    for option in items(&service["security_opt"]) {
         let option = option.as_str().unwrap_or_default();
         match option.split_once(['=', ':']).unwrap_or((option, "")) {
-            ("no-new-privileges", value) => {
-                privileges["NoNewPrivileges"] = (value != "false").into();
-            }
-            ("seccomp", "unconfined") => privileges["Seccomp"] = json!({"Mode": "unconfined"}),
+            ("no-new-privileges", value) => privileges.no_new_privileges = value != "false",
+            ("seccomp", "unconfined") => privileges.seccomp.mode = "unconfined".to_owned(),
             // No board has such labels.
             ("apparmor" | "label", _) => {}
             _ => warnings.push(format!(

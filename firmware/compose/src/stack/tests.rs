@@ -1,5 +1,7 @@
 use std::{collections::BTreeMap, io, path::PathBuf};
 
+use serde_json::json;
+
 use super::*;
 use crate::{Request, load};
 
@@ -22,6 +24,11 @@ fn deploy(files: &[(&'static str, &'static str)]) -> Result<Stack, ComposeError>
     };
     let model = load(&request, &files)?;
     stack(&model, Path::new("/lab"), &request.environment, &files)
+}
+
+/// The request bodies of a stack's services.
+fn services(stack: &Stack) -> Vec<Value> {
+    stack.services.iter().map(|service| json!(service)).collect()
 }
 
 #[test]
@@ -51,8 +58,8 @@ networks:
 "#;
     let stack = deploy(&[("/lab/compose.yml", text)]).expect("it is sound");
     assert_eq!((stack.name.as_str(), stack.networks.len()), ("lab", 1));
-    assert_eq!(stack.networks[0]["Name"], "lab_webnet");
-    let [redis, web] = &stack.services[..] else { panic!("two services") };
+    assert_eq!(stack.networks[0].name, "lab_webnet");
+    let [redis, web] = &services(&stack)[..] else { panic!("two services") };
     assert_eq!(web["Name"], "lab_web");
     assert_eq!(web["Mode"], json!({"Replicated": {"Replicas": 5}}));
     let limits = &web["TaskTemplate"]["Resources"]["Limits"];
@@ -65,9 +72,13 @@ networks:
     assert_eq!(container["Args"], json!(["redis-server", "--appendonly", "yes"]));
     assert_eq!(container["Mounts"][0]["Source"], "/home/docker/data");
     assert_eq!(redis["Labels"][DEPENDS_LABEL], "lab_web=started");
-    assert_eq!(web["UpdateConfig"], json!({"Parallelism": 2}), "the rest is the cluster's");
+    assert_eq!(
+        web["UpdateConfig"],
+        json!({"Parallelism": 2, "MaxFailureRatio": 0.0}),
+        "the rest is the cluster's"
+    );
     let steps = plan(&stack, &Existing::default(), false);
-    let texts: Vec<&str> = steps.iter().map(|step| step.text.as_str()).collect();
+    let texts: Vec<String> = steps.iter().map(Step::to_string).collect();
     assert_eq!(
         texts,
         ["Creating network lab_webnet", "Creating service lab_redis", "Creating service lab_web"]
@@ -83,9 +94,9 @@ configs: {conf: {content: 'a=${HOME_DIR:-b}'}}
 ";
     let files = [("/lab/compose.yml", text), ("/lab/password.txt", "geheim")];
     let stack = deploy(&files).expect("it is sound");
-    assert_eq!(stack.secrets[0]["Data"], "Z2VoZWlt");
-    assert_eq!(stack.configs[0]["Data"], "YT1i");
-    let container = &stack.services[0]["TaskTemplate"]["ContainerSpec"];
+    assert_eq!(stack.secrets[0].data, "Z2VoZWlt");
+    assert_eq!(stack.configs[0].data, "YT1i");
+    let container = &services(&stack)[0]["TaskTemplate"]["ContainerSpec"];
     assert_eq!(container["Secrets"][0]["File"]["Name"], "password");
     assert_eq!(container["Configs"][0]["File"]["Mode"], 0o440);
     let missing = deploy(&files[..1]).expect_err("the password is not there");
@@ -109,6 +120,8 @@ fn what_is_wrong_is_named_with_its_line() {
             "compose.yml:4: services.web.networks: undefined network `none-such`",
         ),
         ("services:\n  web:\n    image: ${X:?say it}\n", "missing a value: say it"),
+        ("services:\n  web: {image: x, healthcheck: {retries: -1}}", "services.web: retries: "),
+        ("services:\n  web: {image: x, ulimits: {nofile: 1.5}}", "services.web: nofile: "),
         ("- a\n", "Compose file must be a mapping"),
         (
             "services:\n  web: nginx\n",
@@ -127,7 +140,7 @@ fn a_service_that_is_extended_is_written_out() {
         "services: {web: {extends: {file: sub/base.yml, service: base}, environment: [B=2]}}";
     let files = [("/lab/compose.yml", text), ("/lab/sub/base.yml", base)];
     let stack = deploy(&files).expect("it is sound");
-    let container = &stack.services[0]["TaskTemplate"]["ContainerSpec"];
+    let container = &services(&stack)[0]["TaskTemplate"]["ContainerSpec"];
     assert_eq!(container["Env"], json!(["A=1", "B=2"]));
     assert_eq!(container["Mounts"][0]["Source"], "/lab/sub/data");
 }
@@ -148,7 +161,7 @@ services:
   plain: {image: x, pid: 'service:zigbee'}
 ";
     let stack = deploy(&[("/lab/compose.yml", text)]).expect("it is sound");
-    let [plain, zigbee] = &stack.services[..] else { panic!("two services") };
+    let [plain, zigbee] = &services(&stack)[..] else { panic!("two services") };
     let labels = &zigbee["Labels"];
     let devices =
         "usb:10c4:ea60:/dev/zigbee:rwm /dev/gpiomem:rwm /dev/a:/dev/b:r usb:1a86:7523:rwm";
@@ -176,7 +189,7 @@ services:
   again: {image: x, restart: 'no'}
 ";
     let stack = deploy(&[("/lab/compose.yml", text)]).expect("it is sound");
-    let [again, setup, web] = &stack.services[..] else { panic!("three services") };
+    let [again, setup, web] = &services(&stack)[..] else { panic!("three services") };
     assert_eq!(
         setup["Mode"],
         json!({"ReplicatedJob": {"MaxConcurrent": 1, "TotalCompletions": 1}})
@@ -209,9 +222,9 @@ networks: {back: }
     let stack = deploy(&[("/lab/compose.yml", text)]).expect("it is sound");
     assert_eq!(stack.warnings.len(), 2, "{:?}", stack.warnings);
     assert!(stack.warnings[0].contains("not only on 127.0.0.1"), "{:?}", stack.warnings);
-    let ports = stack.services[0]["EndpointSpec"]["Ports"].as_array().expect("a list");
+    let ports = &stack.services[0].endpoint_spec.as_ref().expect("an endpoint").ports;
     assert_eq!(ports.len(), 4, "all of a range");
-    let container = &stack.services[0]["TaskTemplate"]["ContainerSpec"];
+    let container = &services(&stack)[0]["TaskTemplate"]["ContainerSpec"];
     assert_eq!(container["ShmSize"], 64 << 20);
     assert_eq!(
         container["Mounts"][0]["TmpfsOptions"],
@@ -245,15 +258,18 @@ configs: {site.conf: {content: own}}
     let stack = deploy(&files).expect("it is sound");
     let access = |_: &Path| Some(Access { mode: 0o750, user: 7, group: 8 });
     let stack = stack.with_files_beside(&Folder(files.into()), access).expect("readable files");
-    let names: Vec<_> = stack.configs.iter().map(|it| it["Name"].as_str()).collect();
-    assert_eq!(names, [Some("lab_site.conf"), Some("lab_site.conf-2"), Some("lab_run.sh")]);
-    assert_eq!(stack.configs[1]["Data"], "bGlzdGVuIDgw");
-    let [other, web] = [0, 1].map(|it| &stack.services[it]["TaskTemplate"]["ContainerSpec"]);
+    let names: Vec<_> = stack.configs.iter().map(|it| it.name.as_str()).collect();
+    assert_eq!(names, ["lab_site.conf", "lab_site.conf-2", "lab_run.sh"]);
+    assert_eq!(stack.configs[1].data, "bGlzdGVuIDgw");
+    let [other, web] = [0, 1].map(|it| json!(stack.services[it].task_template.container_spec));
     let sources = web["Mounts"].as_array().into_iter().flatten().map(|it| it["Source"].as_str());
     let kept = ["/lab/empty.json", "/lab/data", "/etc/localtime"].map(Some);
     assert_eq!(sources.collect::<Vec<_>>(), kept);
     let script = json!({"Name": "/run.sh", "UID": "7", "GID": "8", "Mode": 0o750});
-    assert_eq!(web["Configs"][2], json!({"ConfigName": "lab_run.sh", "File": script}));
+    assert_eq!(
+        web["Configs"][2],
+        json!({"ConfigID": "", "ConfigName": "lab_run.sh", "File": script})
+    );
     assert_eq!(other["Configs"][0]["ConfigName"], "lab_site.conf-2");
     assert_eq!(stack.warnings.len(), 2, "{:?}", stack.warnings);
     assert!(stack.warnings[1].contains("run.sh is sent as a config"));
@@ -274,4 +290,16 @@ services:
         "/lab": ".", "/lab/data": "./data", "/lab/db/data": "./db/data", "/lab/y": "./y", "/up": "../up",
     });
     assert_eq!(json!(stack.relative_paths), expected);
+}
+
+#[test]
+fn an_ignored_subpath_gets_a_warning() {
+    let text = "
+services:
+  web: {image: x, volumes: [{type: volume, source: data, target: /d, volume: {subpath: a}}]}
+volumes: {data: }
+";
+    let stack = deploy(&[("/lab/compose.yml", text)]).expect("a valid file");
+    let warning = "services.web: volume subpath `a` is ignored: the whole volume is mounted";
+    assert_eq!(stack.warnings, [warning]);
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use bramble_api_types::image::{ImageDeleted, ImagesPruned};
+use bramble_api_types::image::{DeletedImage, ImagesPruned};
 use bramble_cluster::{ClusterState, ImageName};
 
 use super::{
@@ -25,7 +25,7 @@ pub async fn remove(
     scope: Scope,
     name: &str,
     is_forced: bool,
-) -> Result<Vec<ImageDeleted>, ControlError> {
+) -> Result<Vec<DeletedImage>, ControlError> {
     let image = catalog::get(control, scope, name).await?;
     let edit = plan(&image, name, is_forced)?;
     edit::apply(control, &image, &edit).await?;
@@ -121,10 +121,10 @@ fn short(id: &str) -> String {
     id.strip_prefix("sha256:").unwrap_or(id).chars().take(ID_DIGITS).collect()
 }
 
-fn report(edit: &Edit) -> Vec<ImageDeleted> {
+fn report(edit: &Edit) -> Vec<DeletedImage> {
     let tags = edit.names.iter().filter(|name| is_tagged(name));
-    let deleted = edit.is_removed.then(|| ImageDeleted::Deleted(edit.digest.clone()));
-    tags.map(|name| ImageDeleted::Untagged(familiar(name))).chain(deleted).collect()
+    let deleted = edit.is_removed.then(|| DeletedImage::Deleted(edit.digest.clone()));
+    tags.map(|name| DeletedImage::Untagged(familiar(name))).chain(deleted).collect()
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
+use bramble_api_types::image::{Descriptor, Distribution, ImagePlatform};
 use bramble_cluster::{
     Digest, Image, ImageName, ImageReference, Platform, ServiceSpec, Timestamp, chain,
 };
@@ -85,6 +86,19 @@ pub async fn of(
             parsed.familiar()
         ))),
     }
+}
+
+/// [`of`] in Docker's format.
+pub async fn distribution(
+    control: &Control,
+    name: &str,
+    credentials: Option<Credentials>,
+) -> Result<Distribution, ControlError> {
+    let Resolved { digest, size, media_type, platforms } = of(control, name, credentials).await?;
+    let platforms =
+        platforms.into_iter().map(|it| ImagePlatform { architecture: it.architecture, os: it.os });
+    let descriptor = Descriptor { media_type, digest: digest.to_string(), size };
+    Ok(Distribution { descriptor, platforms: platforms.collect() })
 }
 
 /// The current digest of a service's image name, if it can be resolved.

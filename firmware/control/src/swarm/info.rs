@@ -2,10 +2,8 @@
 
 use bramble_api_types::{
     node::is_manager,
-    swarm::{
-        Swarm,
-        info::{RemoteManager, SwarmInfo},
-    },
+    swarm::Swarm,
+    system::{RemoteManager, SwarmInfo},
 };
 use bramble_cluster::{ClusterState, NodeId, Role};
 

@@ -7,10 +7,12 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use bramble_api_types::access::{Bundle, NewAccess};
+use bramble_api_types::{
+    access::{Bundle, ListedAccess, NewAccess},
+    overview::NodeReport,
+};
 use clap::Subcommand;
 use jiff::Timestamp;
-use serde_json::Value;
 
 use crate::{
     api::{Client, Query, escape},
@@ -65,7 +67,7 @@ impl Access {
                 add(client, &wanted, &std::path::absolute(out)?).await
             }
             Self::Ls { format } => {
-                let accesses: Vec<Value> = client.get(PATH, &Query::new()).await?;
+                let accesses: Vec<ListedAccess> = client.get(PATH, &Query::new()).await?;
                 table(&accesses, Timestamp::now()).print(&format)
             }
             Self::Rm { names } => {
@@ -93,8 +95,8 @@ async fn add(client: &Client, wanted: &NewAccess, folder: &Path) -> Result<()> {
              {name}`"
         )
     })?;
-    let board: Value = client.get("/bramble/board", &Query::new()).await.unwrap_or_default();
-    let address = board["address"].as_str().filter(|address| !address.is_empty());
+    let node: NodeReport = client.get("/bramble/board", &Query::new()).await.unwrap_or_default();
+    let address = Some(node.address.as_str()).filter(|address| !address.is_empty());
     print(&instructions(wanted, folder, address.unwrap_or("bramble.local")))
 }
 
@@ -156,7 +158,7 @@ fn instructions(wanted: &NewAccess, folder: &Path, address: &str) -> String {
     )
 }
 
-fn table(accesses: &[Value], now: Timestamp) -> Table {
+fn table(accesses: &[ListedAccess], now: Timestamp) -> Table {
     let mut table = Table::new(&[
         ("NAME", "Name"),
         ("RIGHTS", "Rights"),
@@ -164,14 +166,13 @@ fn table(accesses: &[Value], now: Timestamp) -> Table {
         ("EXPIRES", "Expires"),
     ]);
     for access in accesses {
-        let text = |key: &str| access[key].as_str().unwrap_or_default().to_owned();
-        let day = text("expires_at").chars().take("2026-01-01".len()).collect();
+        let day = access.expires_at.chars().take("2026-01-01".len()).collect();
         table.row([
-            ("ID", text("id")),
-            ("Name", text("name")),
-            ("Rights", if access["is_read_only"] == true { "read" } else { "change" }.to_owned()),
-            ("Created", ago(&text("created_at"), now)),
-            ("Expires", if access["has_expired"] == true { "Expired".to_owned() } else { day }),
+            ("ID", access.id.clone()),
+            ("Name", access.name.clone()),
+            ("Rights", if access.is_read_only { "read" } else { "change" }.to_owned()),
+            ("Created", ago(&access.created_at, now)),
+            ("Expires", if access.has_expired { "Expired".to_owned() } else { day }),
         ]);
     }
     table
@@ -209,7 +210,8 @@ mod tests {
                 "created_at": "2026-01-01T00:00:00Z", "expires_at": "2027-01-01T00:00:00Z",
             })
         };
-        let accesses = [access("laptop", false), access("phone", true)];
+        let accesses: Vec<ListedAccess> =
+            serde_json::from_value(json!([access("laptop", false), access("phone", true)]))?;
         let format = Some("{{.Name}} {{.Rights}} {{.Created}} {{.Expires}}".to_owned());
         let format = ListFormat { format, ..ListFormat::default() };
         assert_eq!(

@@ -8,13 +8,11 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use bramble_api_types::stack::{
-    content::{ContentImage, FileData, FileEntry, FileTree},
-    deployment::Requests,
+use bramble_compose::{
+    deploy::{ContentImage, FileData, FileEntry, FileTree},
+    stack::Access,
 };
-use bramble_compose::stack::Access;
 use hyper::Method;
-use serde_json::Value;
 use tokio_util::io::SyncIoBridge;
 
 use super::sources::Disk;
@@ -23,18 +21,19 @@ use crate::{
     command::transfer::{PIECE_BYTES, body, progress},
 };
 
-/// Uploads a content image unless the cluster has it.
-pub(super) async fn upload(client: &Client, image: ContentImage, is_quiet: bool) -> Result<()> {
-    let path = format!("/bramble/stack-files/{}", image.digest);
-    if client.ask("POST", &path, &Value::Null).await? == true {
-        return Ok(());
-    }
+/// Streams a content image to the node.
+pub(super) async fn upload(
+    client: &Client,
+    path: &str,
+    image: ContentImage,
+    is_quiet: bool,
+) -> Result<()> {
     let (reader, writer) = tokio::io::duplex(PIECE_BYTES);
     let packing = bramble_threads::spawn_blocking(move || {
         image.write(io::BufWriter::with_capacity(PIECE_BYTES, SyncIoBridge::new(writer)))
     });
     let bar = progress(None, is_quiet);
-    let sent = client.send(Method::PUT, &path, &Query::new(), body(Box::new(reader), &bar)).await;
+    let sent = client.send(Method::PUT, path, &Query::new(), body(Box::new(reader), &bar)).await;
     bar.finish_and_clear();
     let result = match packing.await? {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error.into()),
@@ -84,7 +83,7 @@ fn describe(path: &Path, metadata: &Metadata) -> io::Result<FileEntry> {
 fn attributes(metadata: &Metadata) -> (Access, String) {
     use std::os::unix::fs::MetadataExt;
     let (mode, user, group) = (metadata.mode() & 0o7777, metadata.uid(), metadata.gid());
-    (Access { mode, user, group }, bramble_api_types::stack::content::inode_identity(metadata))
+    (Access { mode, user, group }, bramble_compose::deploy::inode_identity(metadata))
 }
 
 /// Windows has no execute bit, so every file gets one, as in `docker build`.

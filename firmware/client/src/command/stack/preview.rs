@@ -1,8 +1,7 @@
 //! What a deployment would change, said before it does.
 
 use anyhow::Result;
-use bramble_api_types::stack::StackChange;
-use bramble_compose::stack::Change;
+use bramble_api_types::stack::Change;
 use clap::Args;
 
 use super::super::output::{ListFormat, Table, print};
@@ -35,7 +34,7 @@ pub(super) fn print_changes(changes: &[Change], format: &PlanFormat) -> Result<(
 }
 
 fn line(change: &Change) -> Result<String> {
-    Ok(serde_json::to_string(&StackChange::from(change))? + "\n")
+    Ok(serde_json::to_string(change)? + "\n")
 }
 
 fn table(changes: &[Change], is_whole: bool) -> Table {
@@ -58,7 +57,7 @@ fn table(changes: &[Change], is_whole: bool) -> Table {
         let mut row = |field: &str, old: &str, new: &str| {
             table.row([
                 ("Action", change.action.to_string()),
-                ("Kind", change.kind.to_owned()),
+                ("Kind", change.kind.to_string()),
                 ("Name", change.name.clone()),
                 ("Field", field.to_owned()),
                 ("Old", short(old)),
@@ -87,7 +86,7 @@ fn hidden_prefix(old: &str, new: &str) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use bramble_compose::stack::{Action, Difference};
+    use bramble_api_types::stack::{Action, Difference, ObjectKind};
 
     use super::*;
 
@@ -95,8 +94,12 @@ mod tests {
     fn a_table_shows_where_long_values_differ() {
         let [old, new] = ["2m", "8m"].map(|size| format!("{} size={size}", "x".repeat(100)));
         let differences = vec![Difference { field: "volumes".into(), old, new }];
-        let change =
-            Change { action: Action::Change, kind: "service", name: "a".into(), differences };
+        let change = Change {
+            action: Action::Change,
+            kind: ObjectKind::Service,
+            name: "a".into(),
+            differences,
+        };
         let shown = table(&[change], false).render(&ListFormat::default()).expect("a list");
         assert!(shown.contains("size=2m") && shown.contains("size=8m"), "{shown}");
     }
@@ -107,7 +110,7 @@ mod tests {
         let difference = Difference { field: "command".into(), old: "a".into(), new: long.clone() };
         let change = Change {
             action: Action::Change,
-            kind: "service",
+            kind: ObjectKind::Service,
             name: "shop_web".into(),
             differences: vec![difference],
         };

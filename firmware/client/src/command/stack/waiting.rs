@@ -1,16 +1,14 @@
 //! Waiting until a stack runs, and what happens when it does not get there.
 
-use std::collections::BTreeMap;
-
 use anyhow::{Result, bail};
-use bramble_api_types::{self as types, stack::deployment::existing};
-use bramble_compose::stack::Existing;
-use serde_json::Value;
+use bramble_api_types::{self as types, service::Service};
+use bramble_compose::{deploy::existing, stack::Existing};
 
 use super::super::{
     logs::Logs,
     service::{Stuck, wait_for_all},
 };
+use super::remote::Remote;
 use crate::api::{Client, Query, json_body};
 
 /// Lines of a log that tell why something does not run.
@@ -33,8 +31,8 @@ pub(super) struct Deployment {
 impl Deployment {
     /// Waits until all its services run. If one does not get there, shows what it said last.
     pub(super) async fn wait(&self, client: &Client) -> Result<()> {
-        let now = existing(client, &self.name).await?;
-        let ids = self.services.iter().filter_map(|name| id(&now.services, name));
+        let now = existing(&Remote { client, is_quiet: self.is_quiet }, &self.name).await?;
+        let ids = self.services.iter().filter_map(|name| Some(now.service(name)?.id.clone()));
         let stuck = wait_for_all(client, &ids.collect::<Vec<_>>(), self.is_quiet).await?;
         if stuck.is_empty() {
             return Ok(());
@@ -52,23 +50,18 @@ impl Deployment {
 
     /// Lets the services that were changed be what they were before.
     async fn go_back(&self, client: &Client) -> Result<String> {
-        let now = existing(client, &self.name).await?;
-        let before: BTreeMap<&str, &Value> =
-            self.before.services.iter().filter_map(|it| Some((it["ID"].as_str()?, it))).collect();
+        let now = existing(&Remote { client, is_quiet: self.is_quiet }, &self.name).await?;
         let (mut changed, mut new) = (Vec::new(), Vec::new());
         for service in &now.services {
-            let (Some(id), Some(name)) = (service["ID"].as_str(), service["Spec"]["Name"].as_str())
-            else {
-                continue;
-            };
-            match before.get(id) {
-                None => new.push(name),
+            let id = &service.id;
+            match self.before.services.iter().find(|before| before.id == *id) {
+                None => new.push(service.spec.name.as_str()),
                 Some(before) if is_changed(before, service) => {
                     let query = Query::new()
                         .with("rollback", "previous")
-                        .with("version", service["Version"]["Index"].to_string());
+                        .with("version", service.version.index.to_string());
                     let path = format!("/services/{id}/update");
-                    let body = json_body(&service["Spec"])?;
+                    let body = json_body(&service.spec)?;
                     client.send(hyper::Method::POST, &path, &query, body).await?;
                     changed.push(id.to_owned());
                 }
@@ -91,15 +84,9 @@ impl Deployment {
 }
 
 /// Whether a service was changed since. New content of a secret rolls it out, too.
-fn is_changed(before: &Value, now: &Value) -> bool {
-    let began = |of: &Value| of["UpdateStatus"]["StartedAt"].clone();
-    now.get("PreviousSpec").is_some()
-        && (before["Spec"] != now["Spec"] || began(before) != began(now))
-}
-
-fn id(services: &[Value], name: &str) -> Option<String> {
-    let found = services.iter().find(|it| it["Spec"]["Name"] == name)?;
-    found["ID"].as_str().map(str::to_owned)
+fn is_changed(before: &Service, now: &Service) -> bool {
+    let began = |of: &Service| of.update_status.as_ref().and_then(|it| it.started_at.clone());
+    now.previous_spec.is_some() && (before.spec != now.spec || began(before) != began(now))
 }
 
 /// Shows what the newest task of a service that has run said last. It is help, and no error if it fails.

@@ -7,12 +7,11 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
+use bramble_api_types::volume::{BackupFile, ListedVolume, VOLUME_ID_HEADER};
 use bramble_api_types::{
     node::Node,
-    service::Service,
-    volume::{BackupFile, ListedVolume, VOLUME_ID_HEADER},
+    service::{STACK_LABEL, Service},
 };
-use bramble_compose::stack::STACK_LABEL;
 use clap::{ArgGroup, Args};
 use hyper::{Method, Response, body::Incoming};
 

@@ -1,4 +1,4 @@
-//! `POST /bramble/stacks/{name}/layout`: decides which volume each mount of a stack gets.
+//! Decides which volume each mount of a stack gets.
 //!
 //! This file gathers the facts on the leader. The modules below it decide without I/O.
 
@@ -9,55 +9,43 @@ mod facts;
 mod order;
 mod paths;
 
-use std::sync::Arc;
-
-use axum::{
-    Json,
-    body::Body,
-    extract::{Path, State},
-    http::HeaderMap,
-};
 use bramble_api_types::{
     container::write_image,
     mount::Mount,
-    service as json,
+    service::STACK_LABEL,
     stack::{Layout, LayoutRequest},
 };
 use bramble_cluster::{DIRECTORY_LABEL, ServiceSpec};
-use bramble_compose::stack::STACK_LABEL;
-use bramble_control::{
+use bramble_images::Credentials;
+use futures_util::future::join_all;
+
+use self::{
+    facts::{Facts, Refusal},
+};
+use crate::{
     Control,
     images::declared_volumes,
     services::data,
     volume_survey::{Query, Survey},
 };
-use bramble_images::Credentials;
-use futures_util::future::join_all;
 
-use self::facts::{Facts, Refusal};
-use crate::{body, error::ApiError, images::credentials};
-
-pub(super) async fn respond(
-    State(control): State<Arc<Control>>,
-    Path(stack): Path<String>,
-    headers: HeaderMap,
-    body: Body,
-) -> Result<Json<Layout>, ApiError> {
-    let request = body::read(body::json(&headers, body).await?)?;
-    let layout = match gather(&control, stack, request, &headers).await {
-        Ok(facts) => decide(&facts),
-        Err(refusal) => Err(refusal),
-    };
-    Ok(Json(layout.unwrap_or_else(|it| Layout { refusal: Some(it), ..Layout::default() })))
+/// Lays out the volumes of a stack without changing anything. Runs on the leader.
+pub async fn plan(
+    control: &Control,
+    stack: String,
+    request: LayoutRequest,
+    credentials: Option<Credentials>,
+) -> Layout {
+    let layout =
+        gather(control, stack, request, credentials).await.and_then(|facts| decide(&facts));
+    layout.unwrap_or_else(|it| Layout { refusal: Some(it), ..Layout::default() })
 }
 
-/// `GET /bramble/stacks/{name}/skipped-files`: warnings about files that nodes did not deliver.
-pub(super) async fn skipped_files(
-    State(control): State<Arc<Control>>,
-    Path(stack): Path<String>,
-) -> Json<Vec<String>> {
-    let survey = Survey::take(&control, &Query::default()).await;
-    let own = survey.volumes().filter(|it| it.labels.get(STACK_LABEL) == Some(&stack));
+/// Warnings about files that nodes did not deliver. Runs on the leader.
+pub async fn skipped_files(control: &Control, stack: &str) -> Vec<String> {
+    let survey = Survey::take(control, &Query::default()).await;
+    let own =
+        survey.volumes().filter(|it| it.labels.get(STACK_LABEL).is_some_and(|it| it == stack));
     let warnings = own.filter(|volume| !volume.skipped.is_empty()).map(|volume| {
         let (name, files) = (&volume.name, &volume.skipped);
         let path = volume.labels.get(DIRECTORY_LABEL).unwrap_or(name);
@@ -66,14 +54,14 @@ pub(super) async fn skipped_files(
              to overwrite it"
         )
     });
-    Json(warnings.collect())
+    warnings.collect()
 }
 
 async fn gather(
     control: &Control,
     stack: String,
     request: LayoutRequest,
-    headers: &HeaderMap,
+    credentials: Option<Credentials>,
 ) -> Result<Facts, Refusal> {
     let services = parse(&request)?;
     let paths = request.paths.into_iter().map(|(source, it)| (absolute(&source), (source, it)));
@@ -82,7 +70,7 @@ async fn gather(
     let mut lookups = Vec::new();
     for spec in &facts.services {
         let stored = || Credentials::read(&facts.previous(spec)?.registry_login);
-        let credentials = credentials::of_request(headers).or_else(stored);
+        let credentials = credentials.clone().or_else(stored);
         lookups.push(declared_volumes(
             control,
             write_image(&spec.task.container.image),
@@ -100,17 +88,13 @@ async fn gather(
 fn parse(request: &LayoutRequest) -> Result<Vec<ServiceSpec>, Refusal> {
     let mut services = Vec::new();
     for mut service in request.services.iter().cloned() {
-        let name = service["Name"].as_str().unwrap_or_default().to_owned();
-        let mounts = service.pointer_mut("/TaskTemplate/ContainerSpec/Mounts");
-        for mount in mounts.and_then(|mounts| mounts.as_array_mut()).into_iter().flatten() {
-            if let Some(it) = mount["Source"].as_str().filter(|it| request.paths.contains_key(*it))
-            {
-                mount["Source"] = absolute(it).into();
+        for mount in &mut service.task_template.container_spec.mounts {
+            if request.paths.contains_key(&mount.source) {
+                mount.source = absolute(&mount.source);
             }
         }
-        let spec = serde_json::from_value::<json::ServiceSpec>(service);
-        let spec = spec.map_err(|error| (name.clone(), error.to_string()))?;
-        services.push(spec.into_cluster(None).map_err(|error| (name, error.to_string()))?);
+        let name = service.name.clone();
+        services.push(service.into_cluster(None).map_err(|error| (name, error.to_string()))?);
     }
     Ok(services)
 }
@@ -147,6 +131,3 @@ fn decide(facts: &Facts) -> Result<Layout, Refusal> {
     }
     Ok(layout)
 }
-
-#[cfg(test)]
-mod tests;

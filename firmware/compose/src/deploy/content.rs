@@ -9,10 +9,11 @@ use std::{
 };
 
 use bramble_cluster::{CONTENT_ROOT, Digest};
-use bramble_compose::stack::Access;
 use ring::digest::{Context, SHA256};
 use serde_json::{Value, json};
 use tar::{Builder, EntryType, Header};
+
+use crate::stack::Access;
 
 /// The maximum size of the files in one content image.
 const BYTES: u64 = 1 << 30;
@@ -57,12 +58,13 @@ pub enum FileData {
 
 impl FileEntry {
     /// A directory that is known only as the parent of a file.
+    #[must_use]
     pub const fn implied_directory() -> Self {
         let access = Access { mode: 0o755, user: 0, group: 0 };
         Self { data: FileData::Directory, access, modified: 0, identity: String::new() }
     }
 
-    pub const fn size(&self) -> u64 {
+    pub(crate) const fn size(&self) -> u64 {
         match &self.data {
             FileData::OnDisk(_, size) => *size,
             FileData::InMemory(bytes) => bytes.len() as u64,
@@ -91,7 +93,10 @@ pub struct ContentImage {
 
 impl ContentImage {
     /// Reads `sources`, which maps paths in the volume to local paths.
-    pub fn pack(tree: &impl FileTree, sources: &BTreeMap<String, String>) -> io::Result<Self> {
+    pub(crate) fn pack(
+        tree: &impl FileTree,
+        sources: &BTreeMap<String, String>,
+    ) -> io::Result<Self> {
         let entries = scan(tree, sources)?;
         let layer = write_layer(&entries, Hasher::new())?.finish();
         let rootfs = json!({"diff_ids": [layer.0.to_string()], "type": "layers"});

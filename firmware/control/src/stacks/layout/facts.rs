@@ -5,13 +5,13 @@ use std::{
     sync::Arc,
 };
 
-use bramble_api_types::stack::LocalPath;
-use bramble_cluster::{ClusterState, Labels, Mount, MountKind, NodeId, Service, ServiceSpec};
-use bramble_compose::stack::STACK_LABEL;
-use bramble_control::{
+use crate::{
     services::data::{mounts, source_of},
     volume_survey::Survey,
 };
+use bramble_api_types::service::STACK_LABEL;
+use bramble_api_types::stack::LocalPath;
+use bramble_cluster::{ClusterState, Labels, Mount, MountKind, NodeId, Service, ServiceSpec};
 
 /// The name of a service that cannot be deployed, and the reason.
 pub(super) type Refusal = (String, String);

@@ -3,34 +3,32 @@
 
 use std::{collections::BTreeMap, fmt::Display, path::Path};
 
+use bramble_api_types::stack::{Layout, LayoutRequest, LocalPath, PathKind};
 use bramble_cluster::{CONTENT_LABEL, DIRECTORY_LABEL};
-use bramble_compose::{
-    ComposeError, Files,
-    stack::{CONFIG_BYTES, Stack},
-};
-use serde_json::{Value, json};
 
 use super::{
-    Layout, LayoutRequest, LocalPath, PathKind,
+    Cluster,
     content::{ContentImage, FileData, FileTree},
-    deployment::Requests,
+};
+use crate::{
+    ComposeError, Files,
+    stack::{CONFIG_BYTES, Stack},
 };
 
 /// Returns the stack as it is deployed, and the images to upload before its services change.
 ///
 /// # Errors
 /// If a file cannot be sent, or the deployment would separate a service from its data.
-pub async fn prepare<R: Requests>(
-    node: &R,
+pub async fn prepare<C: Cluster>(
+    cluster: &C,
     mut stack: Stack,
     files: &(impl Files + FileTree),
-) -> Result<(Stack, Vec<ContentImage>), R::Error> {
+) -> Result<(Stack, Vec<ContentImage>), C::Error> {
     let paths = local_paths(&stack, files)?;
     let request = LayoutRequest { services: stack.services.clone(), paths };
-    let route = format!("/bramble/stacks/{}/layout", stack.name);
-    let images = match node.ask("POST", &route, &json!(request)).await {
-        Ok(layout) => apply(&mut stack, layout, files)?,
-        Err(error) if R::is_not_found(&error) => {
+    let images = match cluster.layout(&stack.name, &request).await? {
+        Some(layout) => apply(&mut stack, layout, files)?,
+        None => {
             let mut paths = request.paths.iter();
             if let Some((source, _)) = paths.find(|(_, it)| it.kind != PathKind::SmallFile) {
                 let reason = "the cluster runs an earlier release: update all nodes first";
@@ -38,7 +36,6 @@ pub async fn prepare<R: Requests>(
             }
             Vec::new()
         }
-        Err(error) => return Err(error),
     };
     let access = |path: &Path| Some(files.entry(path).ok()??.access);
     Ok((stack.with_files_beside(files, access)?, images))
@@ -66,11 +63,9 @@ fn local_paths(
 
 fn apply(
     stack: &mut Stack,
-    layout: Value,
+    layout: Layout,
     files: &impl FileTree,
 ) -> Result<Vec<ContentImage>, ComposeError> {
-    let layout: Layout = serde_json::from_value(layout)
-        .map_err(|error| stack.refuse("", format!("invalid response from the leader: {error}")))?;
     if let Some((service, reason)) = layout.refusal {
         return Err(stack.refuse(&service, reason));
     }
@@ -83,8 +78,9 @@ fn apply(
         })?;
         images.insert(directory, image);
     }
-    let order = |service: &Value| layout.services.iter().position(|it| service["Name"] == it.0);
-    stack.services.sort_by_cached_key(order);
+    stack
+        .services
+        .sort_by_cached_key(|spec| layout.services.iter().position(|it| spec.name == it.0));
     for (service, (_, mut mounts)) in stack.services.iter_mut().zip(layout.services) {
         for options in mounts.iter_mut().filter_map(|mount| mount.volume_options.as_mut()) {
             if let Some(image) = options.labels.get(DIRECTORY_LABEL).and_then(|it| images.get(it)) {
@@ -92,7 +88,7 @@ fn apply(
                 options.labels.insert(CONTENT_LABEL.to_owned(), digest);
             }
         }
-        service["TaskTemplate"]["ContainerSpec"]["Mounts"] = json!(mounts);
+        service.task_template.container_spec.mounts = mounts;
     }
     stack.adoptions = layout.adoptions;
     stack.warnings.extend(layout.warnings);
@@ -102,10 +98,9 @@ fn apply(
 /// An error at the first service that mounts `source`.
 fn cannot_send(stack: &Stack, source: &str, reason: impl Display) -> ComposeError {
     let service = stack.services.iter().find(|service| {
-        let mounts = service["TaskTemplate"]["ContainerSpec"]["Mounts"].as_array();
-        mounts.into_iter().flatten().any(|mount| mount["Source"] == source)
+        service.task_template.container_spec.mounts.iter().any(|mount| mount.source == source)
     });
-    let name = service.and_then(|service| service["Name"].as_str()).unwrap_or_default();
+    let name = service.map_or("", |service| &service.name);
     let path = stack.relative_paths.get(source).map_or(source, String::as_str);
     stack.refuse(name, format!("cannot send {path}: {reason}"))
 }

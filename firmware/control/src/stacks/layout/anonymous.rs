@@ -3,9 +3,9 @@
 
 use std::{collections::BTreeSet, path::Path, sync::Arc};
 
+use crate::services::data::{ANONYMOUS_LABEL, is_anonymous, keep_anonymous_volumes};
+use bramble_api_types::service::STACK_LABEL;
 use bramble_cluster::{DesiredState, Labels, Mount, MountKind, ServiceSpec, TaskState};
-use bramble_compose::stack::STACK_LABEL;
-use bramble_control::services::data::{ANONYMOUS_LABEL, is_anonymous, keep_anonymous_volumes};
 
 use super::{facts::Facts, paths::volume_name};
 

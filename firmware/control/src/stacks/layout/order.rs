@@ -5,8 +5,8 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
+use crate::services::data::{holds_data, mounts, source_of};
 use bramble_cluster::{DEVICES_LABEL, ServiceSpec};
-use bramble_control::services::data::{holds_data, mounts, source_of};
 
 use super::facts::Facts;
 

@@ -8,13 +8,12 @@ use std::{
     path::{Component, Path, PathBuf},
 };
 
-use bramble_api_types::stack::Layout;
-use bramble_cluster::{DIRECTORY_LABEL, Labels, NodeId, ServiceSpec, TaskState, VolumeState};
-use bramble_control::{
+use crate::{
     services::data::{has_same_target, holds_data, mounts, source_of},
     volume_survey::{FoundPath, Query},
 };
-use serde_json::json;
+use bramble_api_types::{stack::Layout, volume::NewVolume};
+use bramble_cluster::{DIRECTORY_LABEL, Labels, NodeId, ServiceSpec, TaskState, VolumeState};
 
 use super::{
     facts::{Facts, RelativeMount},
@@ -124,10 +123,16 @@ impl Search<'_> {
                 ));
             }
             layout.warnings.push(format!("{path}: volume {volume} adopts the data in {location}"));
-            let options = json!({"type": "none", "o": "bind", "device": found.location});
+            let device = found.location.display().to_string();
+            let options = [("type", "none"), ("o", "bind"), ("device", &device)];
             let mut labels = labels.clone();
             labels.insert(ADOPTED_LABEL.to_owned(), found.source.display().to_string());
-            let body = json!({"Name": volume, "Labels": labels, "DriverOpts": options});
+            let body = NewVolume {
+                name: self.volume.to_owned(),
+                labels,
+                driver_opts: options.map(|(key, value)| (key.to_owned(), value.to_owned())).into(),
+                ..NewVolume::default()
+            };
             layout.adoptions.push((node.to_string(), body));
         }
         Ok(!chosen.is_empty())
@@ -137,8 +142,8 @@ impl Search<'_> {
     pub(super) fn is_clients_directory(&self, layout: &Layout) -> bool {
         let existing = self.facts.survey.volumes().filter(|it| it.name == self.volume);
         let existing = existing.filter_map(|it| it.options.get("device").map(String::as_str));
-        let new = layout.adoptions.iter().filter(|(_, body)| body["Name"] == self.volume);
-        let new = new.filter_map(|(_, body)| body["DriverOpts"]["device"].as_str());
+        let new = layout.adoptions.iter().filter(|(_, body)| body.name == self.volume);
+        let new = new.filter_map(|(_, body)| body.driver_opts.get("device").map(String::as_str));
         existing.chain(new).map(Path::new).any(|device| {
             self.found().any(|(_, found)| found.location == device && self.is_clients(found))
         })

@@ -5,12 +5,12 @@
 
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
+use crate::services::data::{mounts, source_of};
+use bramble_api_types::service::STACK_LABEL;
 use bramble_api_types::stack::{Layout, PathKind};
 use bramble_cluster::{
     CONTENT_LABEL, DIRECTORY_LABEL, Labels, MountKind, SUBPATH_LABEL, ServiceSpec,
 };
-use bramble_compose::stack::STACK_LABEL;
-use bramble_control::services::data::{mounts, source_of};
 
 use super::{
     adoption::Search,

@@ -1,0 +1,217 @@
+//! Deploys a stack through the [`Cluster`] trait, which the CLI and the daemon implement.
+//!
+//! A deployment calls [`prepare`], uploads the content images, reads the [`existing`] objects and
+//! applies the steps of [`plan`](crate::stack::plan). [`preview`] describes those steps.
+
+mod content;
+mod preparation;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Display,
+};
+
+use bramble_api_types::{
+    document::{Document, DocumentSpec},
+    network::Network,
+    service::{Service, ServiceSpec},
+    stack::{Change, Layout, LayoutRequest},
+};
+use bramble_cluster::DocumentKind;
+
+#[cfg(unix)]
+pub use self::content::inode_identity;
+pub use self::{
+    content::{ContentImage, FileData, FileEntry, FileTree},
+    preparation::prepare,
+};
+use crate::{
+    ComposeError,
+    stack::{Existing, STACK_LABEL, Stack, Step, changes, remarks},
+};
+
+/// The operations that a deployment needs. A `label` is a filter: `key` or `key=value`.
+#[expect(async_fn_in_trait, reason = "callers that need `Send` know the implementation")]
+pub trait Cluster {
+    /// A failed operation.
+    type Error: From<ComposeError> + Display;
+
+    /// Lists services.
+    async fn services(&self, label: &str) -> Result<Vec<Service>, Self::Error>;
+
+    /// Lists networks; all of them without a label.
+    async fn networks(&self, label: Option<&str>) -> Result<Vec<Network>, Self::Error>;
+
+    /// Lists secrets or configs.
+    async fn documents(
+        &self,
+        kind: DocumentKind,
+        label: &str,
+    ) -> Result<Vec<Document>, Self::Error>;
+
+    /// Creates, updates or removes one object.
+    async fn apply(&self, step: &Step) -> Result<(), Self::Error>;
+
+    /// Has the leader assign volumes to mounts. `None` if its release cannot.
+    async fn layout(
+        &self,
+        stack: &str,
+        request: &LayoutRequest,
+    ) -> Result<Option<Layout>, Self::Error>;
+
+    /// Stores a content image unless the cluster has it.
+    async fn upload(&self, image: ContentImage) -> Result<(), Self::Error>;
+
+    /// The digest that an image name resolves to, if it does.
+    async fn image_digest(&self, name: &str) -> Option<String>;
+
+    /// Compares a secret with the stored one of the same name.
+    async fn compare_secret(&self, secret: &DocumentSpec) -> Result<SecretState, Self::Error>;
+}
+
+/// The result of [`Cluster::compare_secret`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SecretState {
+    /// The content is equal.
+    Same,
+    /// The content differs.
+    Changed,
+    /// The cluster refused the comparison for this reason, as it does for read-only credentials.
+    Unknown(String),
+}
+
+/// The effect that a deployment would have.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Preview {
+    /// One entry for each object that is known to change.
+    pub changes: Vec<Change>,
+    /// Warnings for the user.
+    pub remarks: Vec<String>,
+    /// The secrets that could not be compared. They may change too.
+    pub unknown_secrets: Vec<String>,
+}
+
+impl Preview {
+    /// Whether the deployment is known to change nothing.
+    #[must_use]
+    pub const fn is_unchanged(&self) -> bool {
+        self.changes.is_empty() && self.unknown_secrets.is_empty()
+    }
+}
+
+/// The number of services in each stack.
+pub async fn stacks<C: Cluster>(cluster: &C) -> Result<BTreeMap<String, usize>, C::Error> {
+    let mut stacks = BTreeMap::new();
+    for mut service in cluster.services(STACK_LABEL).await? {
+        if let Some(name) = service.spec.labels.remove(STACK_LABEL) {
+            *stacks.entry(name).or_default() += 1;
+        }
+    }
+    Ok(stacks)
+}
+
+/// Lists the objects of a stack.
+pub async fn existing<C: Cluster>(cluster: &C, name: &str) -> Result<Existing, C::Error> {
+    let label = format!("{STACK_LABEL}={name}");
+    Ok(Existing {
+        networks: cluster.networks(Some(&label)).await?,
+        secrets: cluster.documents(DocumentKind::Secret, &label).await?,
+        configs: cluster.documents(DocumentKind::Config, &label).await?,
+        services: cluster.services(&label).await?,
+    })
+}
+
+/// Describes a deployment, and fails for a service that the cluster would reject.
+pub async fn preview<C: Cluster>(
+    cluster: &C,
+    stack: &Stack,
+    existing: &Existing,
+    prunes: bool,
+) -> Result<Preview, C::Error> {
+    let mut preview = Preview { remarks: remarks(stack, existing, prunes), ..Preview::default() };
+    let (mut desired, mut existing) = (stack.clone(), existing.clone());
+    let networks = cluster.networks(None).await?;
+    for new in &mut desired.services {
+        let mut old =
+            existing.services.iter_mut().map(|it| &mut it.spec).find(|it| it.name == new.name);
+        *new = with_defaults(stack, new, old.as_deref_mut())?;
+        let Some(old) = old else { continue };
+        pin_image(cluster, old, new).await;
+        for attachment in
+            old.task_template.networks.iter_mut().chain(&mut new.task_template.networks)
+        {
+            if let Some(network) = networks.iter().find(|it| it.id == attachment.target) {
+                attachment.target.clone_from(&network.name);
+            }
+        }
+    }
+    let mut changed_secrets = BTreeSet::new();
+    for secret in &stack.secrets {
+        let name = &secret.name;
+        if existing.document(DocumentKind::Secret, name).is_none() {
+            continue;
+        }
+        match cluster.compare_secret(secret).await? {
+            SecretState::Same => {}
+            SecretState::Changed => drop(changed_secrets.insert(name.clone())),
+            SecretState::Unknown(reason) => {
+                let remark =
+                    format!("cannot determine whether secret {name} would change: {reason}");
+                preview.remarks.push(remark);
+                preview.unknown_secrets.push(name.clone());
+            }
+        }
+    }
+    Ok(Preview { changes: changes(&desired, &existing, &changed_secrets, prunes), ..preview })
+}
+
+/// Validates a service and returns it as the API would after a deployment. Normalizes `old` in the
+/// same way, because another release may have written it.
+fn with_defaults(
+    stack: &Stack,
+    new: &ServiceSpec,
+    old: Option<&mut ServiceSpec>,
+) -> Result<ServiceSpec, ComposeError> {
+    let refuse = |error: &dyn Display| stack.refuse(&new.name, error.to_string());
+    let mut stored = None;
+    if let Some(old) = old {
+        let spec = old.clone().into_cluster(None).map_err(|error| refuse(&error))?;
+        *old = ServiceSpec::from_cluster(stored.insert(spec));
+    }
+    let spec = new.clone().into_cluster(stored.as_ref()).map_err(|error| refuse(&error))?;
+    bramble_cluster::validate::service_spec(&spec).map_err(|error| refuse(&error))?;
+    Ok(ServiceSpec::from_cluster(&spec))
+}
+
+/// Gives an unchanged image name its current digest, or the deployed one if it cannot be resolved.
+async fn pin_image(cluster: &impl Cluster, old: &ServiceSpec, new: &mut ServiceSpec) {
+    let old = &old.task_template.container_spec.image;
+    let name = &mut new.task_template.container_spec.image;
+    if old.split('@').next() == Some(name) {
+        let digest = cluster.image_digest(name).await;
+        *name = digest.map_or_else(|| old.clone(), |digest| format!("{name}@{digest}"));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn defaults_that_the_cluster_fills_in_are_not_differences() {
+        let spec: ServiceSpec = serde_json::from_value(json!({
+            "Name": "shop_web", "Labels": {"com.docker.stack.namespace": "shop"},
+            "Mode": {"Replicated": {"Replicas": 1}},
+            "TaskTemplate": {"ContainerSpec": {"Image": "whoami", "CapabilityAdd": ["net_admin"]}},
+            "UpdateConfig": {"Parallelism": 2},
+        }))
+        .expect("a specification");
+        let stack = Stack::default();
+        let mut old = with_defaults(&stack, &spec, None).expect("a valid service");
+        assert_eq!(json!(old.update_config)["FailureAction"], "pause");
+        let new = with_defaults(&stack, &spec, Some(&mut old)).expect("a valid service");
+        assert_eq!(old, new);
+    }
+}
