@@ -22,7 +22,10 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{delete, get, post},
 };
-use bramble_api_types::{image::{Distribution, DeletedImage, ImageSummary, ImagesPruned}, system::DiskUsage};
+use bramble_api_types::{
+    image::{DeletedImage, Distribution, ImageSummary, ImagesPruned},
+    system::DiskUsage,
+};
 use bramble_cluster::{ImageName, chain};
 use bramble_control::{
     Control, ControlError,
@@ -33,7 +36,7 @@ use bramble_control::{
         edit::{self, Edit},
         inventory::{self, LocalImage},
         removal::{self, NEEDED_ROUTE},
-        resolve::{self, Resolved},
+        resolve::{self},
         save::{self, Archive},
         selection::{self, FILTERS},
     },

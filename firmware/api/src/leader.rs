@@ -1,15 +1,9 @@
 //! Routes a client's request to the leader.
 
-use axum::{
-    body::{Body, Bytes},
-    extract::Request,
-    http::{HeaderName, Method},
-    middleware::Next,
-    response::Response,
-};
+use axum::{body::Body, extract::Request, http::HeaderName, middleware::Next, response::Response};
 use bramble_control::{
     Control, ControlError, leader,
-    peer::{self, Call, FORWARDED, JSON_BYTES},
+    peer::{Call, FORWARDED, JSON_BYTES},
 };
 
 use crate::{body, routes::Right};
@@ -49,22 +43,6 @@ pub(crate) async fn answer(
         response.headers_mut().insert(STATE_AGE, age.as_secs().into());
     }
     Ok(response)
-}
-
-/// [`leader::forward`] with axum's types.
-pub(crate) async fn ask(
-    control: &Control,
-    right: Right,
-    method: Method,
-    path: &str,
-    body: Body,
-) -> Result<Option<Bytes>, ControlError> {
-    let body = body::bytes(body, JSON_BYTES).await?;
-    let call = Call { body, is_read: right == Right::Read, ..Call::new(method, path) };
-    match leader::forward(control, &call).await? {
-        Some(response) => peer::success(response).await.map(Some),
-        None => Ok(None),
-    }
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use bramble_api_types::stack::{Layout, LayoutRequest, ListedStack, StackPlan};
 use bramble_cluster::chain;
 use bramble_control::{
     Control, ControlError,
+    images::bring,
     stacks::{self, DeployOptions, layout, upload},
     volume_survey,
 };
@@ -22,7 +23,7 @@ use tokio_util::io::StreamReader;
 use crate::{
     body::{self, JsonBody},
     error::ApiError,
-    images::{bring::bring, credentials},
+    images::credentials,
     parameters::{Parameters, flag},
     routes::{Answerer, Routes},
 };

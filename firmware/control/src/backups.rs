@@ -17,11 +17,9 @@ pub fn local(control: &Arc<Control>) -> Backups {
     Backups {
         engine: control.engine.clone(),
         state: Arc::clone(&control.backups),
-        cluster: Arc::new(Access(Arc::clone(control))),
+        cluster: Arc::new(cluster_access::Access(Arc::clone(control))),
     }
 }
-
-struct Access(Arc<Control>);
 
 /// Backs up a volume of this node to its configured target. It continues if the caller is dropped.
 pub async fn back_up_now(

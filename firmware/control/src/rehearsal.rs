@@ -28,7 +28,7 @@ pub async fn simulate(control: &Control, names: &[String]) -> Result<Rehearsal, 
     let lost = lost?;
     if lost.is_empty() {
         let message = "`lose` is missing: specify the node whose loss to simulate";
-        return Err(ControlError::BadRequest(message.to_owned()).into());
+        return Err(ControlError::BadRequest(message.to_owned()));
     }
     let leadership = control.cluster.leadership.borrow().clone();
     let mut voters = leadership.voters;

@@ -68,15 +68,13 @@ pub async fn create(
 pub async fn remove(control: &Control, name: &str, force: bool) -> Result<(), ControlError> {
     if let Some(users) = users(control).await.get(name) {
         let users = users.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
-        return Err(
-            ControlError::Conflict(format!("remove {name}: volume is in use - [{users}]")).into()
-        );
+        return Err(ControlError::Conflict(format!("remove {name}: volume is in use - [{users}]")));
     }
     let map = control.node.network_map();
     let mut moving =
         map.volumes.values().filter(|it| it.migration.is_some() && it.copy.name == name);
     if moving.any(|volume| volume.nodes().any(|node| node == control.cluster.node)) {
-        return Err(ControlError::Conflict(format!("remove {name}: volume is being moved")).into());
+        return Err(ControlError::Conflict(format!("remove {name}: volume is being moved")));
     }
     match delete(control, name).await {
         Ok(false) if !force => Err(missing(name)),

@@ -3,6 +3,7 @@
 use std::{io, sync::Arc};
 
 use axum::{body::Body, extract::State, response::Response};
+use bramble_api_types::system::StreamMessage;
 use bramble_cluster::ImageName;
 use bramble_control::{Control, images::load};
 use bramble_images::{Progress, StoredImage};
@@ -37,7 +38,7 @@ pub(super) async fn load(
             Err(error) => return Ok(vec![messages::failure(&error.to_string())]),
         };
         let mut lines: Vec<_> = loaded.images.iter().flat_map(announcements).collect();
-        let warning = |warning| json!({"stream": format!("Warning: {warning}\n")});
+        let warning = |warning| text(format!("Warning: {warning}\n"));
         lines.extend(loaded.warnings.iter().map(warning));
         Ok(lines)
     })
@@ -59,6 +60,10 @@ fn describe(step: Progress) -> Option<String> {
             Some(format!("unpacking layer {layer} of {layers}"))
         }
     }
+}
+
+fn text(text: String) -> Value {
+    json!(StreamMessage { stream: Some(text), error: None })
 }
 
 fn announcements(image: &StoredImage) -> Vec<Value> {

@@ -21,6 +21,8 @@ use crate::{
     volumes::catalog::read_from_leader,
 };
 
+pub(super) struct Access(pub(super) Arc<Control>);
+
 #[async_trait]
 impl ClusterAccess for Access {
     fn node(&self) -> NodeId {

@@ -57,7 +57,7 @@ pub async fn prune(
     for image in images.iter().filter(is_unused) {
         let edit = Edit::remove(image);
         pruned.space_reclaimed += edit::apply(control, image, &edit).await?;
-        pruned.images_deleted.get_or_insert_default().extend(report(&edit));
+        pruned.images_deleted.extend(report(&edit));
     }
     Ok(pruned)
 }

@@ -12,10 +12,10 @@ use futures_util::{
 use crate::ControlError;
 
 /// A line and its task.
-pub type Entry = (TaskId, LogEntry);
+pub(super) type Entry = (TaskId, LogEntry);
 
 /// The lines of one or more tasks.
-pub type Entries = BoxStream<'static, Result<Entry, ControlError>>;
+pub(super) type Entries = BoxStream<'static, Result<Entry, ControlError>>;
 
 /// Merges sorted streams, oldest line first. An error is passed on immediately.
 pub(super) fn by_time(streams: Vec<Entries>) -> impl Stream<Item = Result<Entry, ControlError>> {

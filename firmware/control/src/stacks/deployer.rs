@@ -68,7 +68,7 @@ impl Deployer {
     async fn create_volume(&self, node: &str, volume: &NewVolume) -> Result<(), ControlError> {
         let (control, node) = (&*self.control, peer::find_node(&self.control, node)?);
         if node == control.cluster.node {
-            return volumes::create(control, volume.clone()).await.map(drop);
+            return volumes::create(control, volume.clone().into()).await.map(drop);
         }
         let call = Call::post(format!("/bramble/volumes?node={node}"), volume);
         peer::call::<IgnoredAny>(control, node, &call).await.map(drop)

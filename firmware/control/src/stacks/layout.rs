@@ -19,9 +19,7 @@ use bramble_cluster::{DIRECTORY_LABEL, ServiceSpec};
 use bramble_images::Credentials;
 use futures_util::future::join_all;
 
-use self::{
-    facts::{Facts, Refusal},
-};
+use self::facts::{Facts, Refusal};
 use crate::{
     Control,
     images::declared_volumes,

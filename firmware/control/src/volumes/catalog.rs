@@ -40,7 +40,7 @@ pub fn destination(state: &ClusterState, id: &str) -> Result<NodeId, ControlErro
              with --node",
             volume.copy.name
         ))
-    }).map_err(ApiError)
+    })
 }
 
 /// The nodes on which services have a volume.

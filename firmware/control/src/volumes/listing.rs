@@ -105,7 +105,7 @@ async fn local(control: &Control) -> Vec<ListedVolume> {
         let record = catalog::record_of(control, &volume.name).await;
         let is_unused_copy = volume.is_unused_copy && record.is_none();
         let record = match record {
-            Some(record) => recorded(control.node.network_map(), &record),
+            Some(record) => recorded(&control.node.network_map(), &record),
             None => ListedVolume { status: "ready".to_owned(), ..ListedVolume::default() },
         };
         let described = describe(volume);

@@ -53,7 +53,7 @@ pub async fn start(
     if let Some((name, user)) = plan.names.iter().find_map(|it| Some((it, users.get(it)?.first()?)))
     {
         let message = format!("volume {name} is in use by container {user}: remove it first");
-        return Err(ControlError::Conflict(message).into());
+        return Err(ControlError::Conflict(message));
     }
     let command = VolumeCommand::StartMigration { ids: plan.ids.clone(), to: plan.to };
     control.cluster.change(Command::Volume(command)).await?;

@@ -69,7 +69,7 @@ pub async fn receive(
     let arriving = arriving
         .ok_or_else(|| ControlError::BadRequest(format!("invalid volume name `{name}`")))?;
     if control.engine.volume_users().contains_key(name) {
-        return Err(ControlError::Conflict(ReceiveError::Taken.to_string()).into());
+        return Err(ControlError::Conflict(ReceiveError::Taken.to_string()));
     }
     on_thread(move || transfer::receive(arriving, stream)).await?.map_err(|error| match error {
         ReceiveError::Taken => ControlError::Conflict(error.to_string()),

@@ -1,7 +1,5 @@
 use axum::{body::Body, http::StatusCode};
-use bramble_api::{
-    fixture::{World, access},
-};
+use bramble_api::fixture::{World, access};
 use bramble_cluster::Timestamp;
 use bramble_control::certificate::ServerCertificate;
 use rustls::crypto::ring::default_provider;
