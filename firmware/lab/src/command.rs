@@ -10,6 +10,7 @@ use crate::{
     cgroup,
     directory::{DEFAULT_DIRECTORY, LabDirectory, LabKind},
     node::Node,
+    overview::ready_nodes,
     power, resolvers, table,
 };
 
@@ -240,7 +241,7 @@ async fn wait_until_ready(
         loop {
             let ready = match kind.is_standalone {
                 true => node.ping().await.map(|()| nodes.len()),
-                false => node.overview().await.map(|overview| overview.ready_nodes()),
+                false => node.overview().await.map(|overview| ready_nodes(&overview)),
             };
             if matches!(ready, Ok(ready) if ready == nodes.len()) {
                 break;

@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
+use bramble_api_types::overview::ClusterOverview;
 use bramble_client::{Query, load_image, write_whoami_image};
 use clap::Args;
 use serde::de::IgnoredAny;
@@ -17,7 +18,7 @@ use crate::{
     command,
     directory::{LabDirectory, LabKind},
     node::Node,
-    overview::Overview,
+    overview::{leader, ready_nodes},
 };
 
 const DIRECTORY: &str = "/run/bramble-demo";
@@ -84,7 +85,7 @@ impl Demo {
         watch(&nodes, &nodes, PAUSE).await?;
 
         let overview = nodes[0].overview().await?;
-        let leader = &overview.leader().context("the cluster has no leader")?.hostname;
+        let leader = &leader(&overview).context("the cluster has no leader")?.hostname;
         let (victims, rest): (Vec<_>, Vec<_>) =
             nodes.iter().cloned().partition(|node| node.hostname() == *leader);
         let victim = victims.first().context("the leader is not a demo node")?;
@@ -101,7 +102,7 @@ impl Demo {
 
         println!("plugging the cable back in");
         victim.set_cable(true).await?;
-        until("the node to rejoin", &rest[0], |overview| overview.ready_nodes() == nodes.len())
+        until("the node to rejoin", &rest[0], |overview| ready_nodes(overview) == nodes.len())
             .await?;
         println!("{} has rejoined the cluster; tasks are rebalanced gradually", victim.hostname());
         if self.once || !std::io::stdout().is_terminal() {
@@ -157,7 +158,11 @@ async fn wait_for_replicas(observer: &Node, excluded: Option<&Node>, what: &str)
     .await
 }
 
-async fn until(what: &str, observer: &Node, condition: impl Fn(&Overview) -> bool) -> Result<()> {
+async fn until(
+    what: &str,
+    observer: &Node,
+    condition: impl Fn(&ClusterOverview) -> bool,
+) -> Result<()> {
     let started = Instant::now();
     while !observer.overview().await.is_ok_and(|overview| condition(&overview)) {
         if started.elapsed() > STEP_TIMEOUT {
@@ -180,7 +185,7 @@ async fn table(nodes: &[Node], observers: &[Node]) -> String {
     table
 }
 
-fn row(node: &Node, overview: &Overview) -> Option<String> {
+fn row(node: &Node, overview: &ClusterOverview) -> Option<String> {
     let (hostname, address) = (node.hostname(), node.address().to_string());
     let node = overview.nodes.iter().find(|node| node.hostname == hostname)?;
     let temperature = match node.vitals.as_ref().and_then(|vitals| vitals.temperature_celsius) {

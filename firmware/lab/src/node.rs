@@ -9,6 +9,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
+use bramble_api_types::overview::ClusterOverview;
 use bramble_client::{Client, Query};
 use nix::{
     errno::Errno,
@@ -17,7 +18,7 @@ use nix::{
     unistd::Pid,
 };
 
-use crate::{directory::LabDirectory, mounts, overview::Overview};
+use crate::{directory::LabDirectory, mounts};
 
 /// The file that marks a node's cable as unplugged.
 const UNPLUGGED: &str = "unplugged";
@@ -183,7 +184,7 @@ impl Node {
     }
 
     /// The cluster as this node sees it.
-    pub(crate) async fn overview(&self) -> Result<Overview> {
+    pub(crate) async fn overview(&self) -> Result<ClusterOverview> {
         self.client()?.get("/bramble/cluster", &Query::new()).await
     }
 
