@@ -5,7 +5,9 @@ use bramble_api_types::{
     node::{ManagerStatus, Node, NodeSpec, is_manager, shown_role},
     words::word,
 };
-use bramble_cluster::{ClusterState, Command, NodeId, NodeState, Role, Version, Vitals};
+use bramble_cluster::{
+    Availability, ClusterState, Command, NodeId, NodeState, Role, Version, Vitals,
+};
 use bramble_manager::Leadership;
 use bramble_peering::Applicant;
 
@@ -56,6 +58,18 @@ pub async fn update(
     }
     control.cluster.change(Command::UpdateNode { id: node.id, version, spec }).await?;
     Ok(())
+}
+
+/// Activates, pauses or drains a node.
+pub async fn set_availability(
+    control: &Control,
+    name: &str,
+    availability: Availability,
+) -> Result<(), ControlError> {
+    let node = lookup::node(&control.cluster.state(), name)?.clone();
+    let (id, version) = (node.id, node.version);
+    let spec = bramble_cluster::NodeSpec { availability, ..node.spec.clone() };
+    control.cluster.change(Command::UpdateNode { id, version, spec }).await.map(drop)
 }
 
 /// Removes a node from the cluster.

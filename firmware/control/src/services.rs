@@ -1,6 +1,7 @@
 //! Services.
 
 pub mod data;
+pub mod edit;
 mod request;
 
 use bramble_api_types::{

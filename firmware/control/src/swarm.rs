@@ -83,6 +83,18 @@ pub async fn update(
     Ok(())
 }
 
+/// Puts updates on hold, or resumes them.
+pub async fn hold_updates(control: &Control, holds_updates: bool) -> Result<(), ControlError> {
+    let state = control.cluster.state();
+    let cluster = state.cluster().ok_or(ControlError::Discovering)?;
+    let spec = ClusterSpec { holds_updates, ..cluster.spec.clone() };
+    control
+        .cluster
+        .change(Command::UpdateCluster { version: cluster.version, spec })
+        .await
+        .map(drop)
+}
+
 /// Replaces every secret that a removed or stolen node may know: the CA, the cluster key (given as 64
 /// hexadecimal digits) and the join tokens.
 pub async fn rotate_keys(control: &Control, next_key: &str) -> Result<(), ControlError> {

@@ -1,0 +1,50 @@
+//! Changes to one setting of a service. Each is rejected if the service has changed since it was read.
+
+use std::sync::Arc;
+
+use bramble_cluster::{Command, Digest, Service, ServiceMode, ServiceSpec};
+
+use crate::{Control, ControlError};
+
+/// Sets the number of replicas.
+pub async fn scale(
+    control: &Control,
+    service: &Service,
+    replicas: u32,
+) -> Result<(), ControlError> {
+    if !matches!(service.spec.mode, ServiceMode::Replicated { .. }) {
+        let mode = service.spec.mode.name();
+        return Err(ControlError::BadRequest(format!(
+            "the service is {mode} and cannot be scaled"
+        )));
+    }
+    edit(control, service, |spec| spec.mode = ServiceMode::Replicated { replicas }).await
+}
+
+/// Replaces all tasks in a rolling update.
+pub async fn restart(control: &Control, service: &Service) -> Result<(), ControlError> {
+    let next = service.spec.task.force_update.wrapping_add(1);
+    edit(control, service, |spec| Arc::make_mut(&mut spec.task).force_update = next).await
+}
+
+/// Pins the image to another digest and keeps its name.
+pub async fn set_image(
+    control: &Control,
+    service: &Service,
+    digest: Digest,
+) -> Result<(), ControlError> {
+    edit(control, service, |spec| {
+        Arc::make_mut(&mut spec.task).container.image.digest = Some(digest)
+    })
+    .await
+}
+
+async fn edit(
+    control: &Control,
+    service: &Service,
+    change: impl FnOnce(&mut ServiceSpec),
+) -> Result<(), ControlError> {
+    let (id, version, mut spec) = (service.id, service.version, Box::new(service.spec.clone()));
+    change(&mut spec);
+    control.cluster.change(Command::UpdateService { id, version, spec }).await.map(drop)
+}
