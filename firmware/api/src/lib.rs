@@ -65,6 +65,7 @@ pub mod fixture;
 
 // Who asks, and how.
 mod connections;
+pub mod listener;
 mod remote;
 mod router;
 mod server;

@@ -11,7 +11,13 @@
 //! the process that holds the other end: see [`IsTrusted`]. What a container asks for at the board's
 //! address comes as from anybody else.
 
-use std::{convert::Infallible, io, net::SocketAddr, sync::Arc};
+use std::{
+    convert::Infallible,
+    io,
+    net::{Ipv4Addr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 use axum::{
     Extension, Router,
@@ -21,9 +27,11 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bramble_api::{
-    Client, Connections, Opened, accept, bearer_token, client_credentials, restrict,
+    Client, Connections, Opened, accept, bearer_token, client_credentials,
+    listener::{bind, serve_unless},
+    restrict,
 };
-use bramble_cluster::{NetworkMap, REGISTRY_PORT_ALWAYS};
+use bramble_cluster::{NetworkMap, REGISTRY_PORT, REGISTRY_PORT_ALWAYS};
 use bramble_control::peer::READ_ONLY;
 use bramble_peering::Clock;
 use futures_util::{FutureExt, future::pending};
@@ -39,6 +47,8 @@ use crate::{
     refusal::{Code, Refusal},
 };
 
+/// The time between attempts to bind a port that is in use.
+const BIND_INTERVAL: Duration = Duration::from_secs(10);
 /// The first byte of every TLS connection.
 const HANDSHAKE: u8 = 0x16;
 
@@ -82,6 +92,28 @@ impl RegistryServer {
         let by_password = by_password.layer(middleware::from_fn_with_state(doorkeeper, log_in));
         let (acceptor, connections) = (TlsAcceptor::from(config), Connections::default());
         Self { acceptor, maps, clock, is_trusted, connections, registry, by_password }
+    }
+
+    /// Serves on the mirror port, and on the standard port while no service uses it.
+    ///
+    /// # Errors
+    /// If the network map's channel closes.
+    pub async fn run(&self) -> Result<Infallible, watch::error::RecvError> {
+        let is_claimed = |map: &Arc<NetworkMap>| {
+            let mut ports = map.endpoints.values().flat_map(|endpoint| &endpoint.ports);
+            // A container on the host network listens on its target port.
+            ports.any(|port| [port.published, port.target].contains(&REGISTRY_PORT))
+        };
+        tokio::select! {
+            never = self.serve_on(REGISTRY_PORT_ALWAYS) => match never {},
+            ended = serve_unless(self.maps.clone(), is_claimed, || self.serve_on(REGISTRY_PORT)) => ended,
+        }
+    }
+
+    async fn serve_on(&self, port: u16) -> Infallible {
+        let report =
+            |error| tracing::info!("the registry cannot listen on port {port} yet: {error}");
+        self.serve(bind((Ipv4Addr::UNSPECIFIED, port).into(), BIND_INTERVAL, report).await).await
     }
 
     /// Serves every connection, until the returned future is dropped.
