@@ -3,9 +3,7 @@
 //! Boots the board, becomes the keeper, and sees the board off when the keeper has ended. Runs with
 //! one thread from the first line to the last.
 
-mod led;
 pub(crate) mod services;
-pub(crate) mod status;
 
 use std::{
     fs,

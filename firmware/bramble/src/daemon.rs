@@ -13,7 +13,7 @@ use bramble_containers::{
     keeper::{self, KeeperEnd, KeeperOptions, exit_code},
 };
 use bramble_host::{Places, boot::imagers_script, consoles::Consoles};
-use bramble_node::HealthWarnings;
+use bramble_node::{HealthWarnings, discovery::InvalidToken, status_file};
 use clap::{
     Args,
     builder::{PathBufValueParser, TypedValueParser},
@@ -113,14 +113,14 @@ impl Daemon {
             log::record(&self.run_dir, &format!("ERROR the daemon failed: {error:#}"));
         }
         if let (true, Err(error)) = (self.appliance, &ended) {
-            crate::appliance::status::record_failure(&self.run_dir, error);
+            status_file::record_failure(&self.run_dir, &format!("{error:#}"));
         }
         match ended {
             Ok(node::End::Orderly) => end(exit_code::END),
             Ok(node::End::Restart) => end(exit_code::RESTART),
             Ok(node::End::Reboot) => end(exit_code::REBOOT),
             Ok(node::End::PowerOff) => end(exit_code::POWER_OFF),
-            Err(error) if error.is::<node::Unusable>() => {
+            Err(error) if error.is::<InvalidToken>() => {
                 Consoles::print(&format!("{error:#}"));
                 end(exit_code::REFUSED)
             }

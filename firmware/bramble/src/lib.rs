@@ -10,23 +10,15 @@
 //! Two programs are made of it: `bramble-init` is what cards carry, and these parts are all that it
 //! has; `bramble` has the command line, the lab and the demonstration too.
 //!
-//! This crate wires the others together, and installs and commits OS updates.
+//! This crate only constructs the components of the other crates and starts their tasks.
 
 #![forbid(unsafe_code)]
 
 mod appliance;
 mod backtrace;
-mod board;
 mod daemon;
-mod diagnostics;
 mod log;
-mod membership;
-mod networking;
-mod owner_page;
-mod registry;
 mod remote;
-mod reporting;
-mod updating;
 
 use std::{path::PathBuf, process::ExitCode};
 

@@ -11,6 +11,7 @@ mod files;
 mod html;
 mod origin;
 mod proxy;
+mod server;
 
 use std::{sync::Arc, time::Duration};
 
@@ -34,7 +35,10 @@ use bramble_control::{
     services,
 };
 
-pub use self::certificate::{DashboardCertificate, DashboardCertificateError};
+pub use self::{
+    certificate::{DashboardCertificate, DashboardCertificateError},
+    server::serve,
+};
 
 /// The size limit of a submitted form.
 const FORM_BYTES: usize = 4 * 1_024;

@@ -8,11 +8,12 @@ use std::{
     convert::Infallible,
     error::Error,
     net::SocketAddr,
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
 use bramble_cluster::{ClusterId, NodeId, chain};
+use bramble_config::ClusterConfig;
 use bramble_manager::Manager;
 use bramble_peering::{
     Founding, JoinError, JoinRefusal, JoinToken, MemberStatus, Neighbours, Peering,
@@ -82,6 +83,38 @@ pub enum Intent {
     PresentToken(Invitation),
 }
 
+/// The join token of the configuration cannot be parsed. It is a secret, so it is not quoted.
+#[derive(Debug, thiserror::Error)]
+#[error("[cluster] token: invalid join token")]
+pub struct InvalidToken;
+
+impl Intent {
+    /// The intent that the configuration expresses. A node that left its cluster waits.
+    ///
+    /// # Errors
+    /// If the join token is invalid.
+    pub fn from_config(
+        config: &ClusterConfig,
+        data_dir: &Path,
+        is_appliance: bool,
+    ) -> Result<Self, InvalidToken> {
+        let token =
+            config.token.as_deref().map(str::parse).transpose().map_err(|_| InvalidToken)?;
+        Ok(match token {
+            _ if leave::has_left(data_dir) => Self::Wait,
+            Some(token) => Self::PresentToken(Invitation { token, addresses: config.join.clone() }),
+            None if config.names_one() => Self::Discover,
+            None if requests_approval(config, is_appliance) => Self::RequestApproval,
+            None => Self::Wait,
+        })
+    }
+}
+
+/// Whether the node requests approval from any cluster. An appliance has no shell to join from.
+pub fn requests_approval(config: &ClusterConfig, is_appliance: bool) -> bool {
+    !config.names_one() && config.ask.unwrap_or(is_appliance)
+}
+
 /// This node's history with a neighbour.
 #[derive(Debug, Clone, Copy)]
 struct History {
@@ -98,6 +131,9 @@ impl Discovery {
         intent: Intent,
         requests: mpsc::Receiver<Request>,
     ) -> Self {
+        if leave::has_left(&data_dir) && peering.membership().borrow().member().is_none() {
+            info!("this node left its cluster: run `docker swarm init` or `docker swarm join`");
+        }
         let (histories, rivals) = (BTreeMap::new(), Vec::new());
         Self { peering, manager, data_dir, intent, requests, histories, rivals }
     }
@@ -172,9 +208,7 @@ impl Discovery {
             FoundingStep::Wait { until } => Ok(until.saturating_sub(began.elapsed())),
             FoundingStep::Join { via, cluster } => self.join(via, cluster, found).await,
             FoundingStep::Found => {
-                let draft =
-                    self.peering.draft_founding().map_err(failed_to("bootstrap a cluster"))?;
-                self.bootstrap(draft).await?;
+                self.bootstrap(self.draft()?).await?;
                 Ok(POLL_INTERVAL)
             }
             FoundingStep::Stay { rivals } => {
@@ -189,6 +223,10 @@ impl Discovery {
             }
             FoundingStep::Dissolve { via, into } => self.merge(via, into, found).await,
         }
+    }
+
+    fn draft(&self) -> Result<Founding, DiscoveryError> {
+        self.peering.draft_founding().map_err(failed_to("bootstrap a cluster"))
     }
 
     async fn bootstrap(&self, draft: Founding) -> Result<(), DiscoveryError> {

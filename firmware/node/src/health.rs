@@ -3,6 +3,7 @@
 pub mod cluster;
 pub mod disk;
 pub mod ports;
+pub mod power;
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 

@@ -1,8 +1,9 @@
 //! The connection to the broker.
 
-use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use bramble_cluster::chain;
+use bramble_config::MqttConfig;
 use rumqttc::{
     AsyncClient, ConnectionError, Event as MqttEvent, EventLoop, Incoming, LastWill, MqttOptions,
     QoS, StateError, SubscribeFilter, TlsConfiguration, Transport, mqttbytes,
@@ -25,29 +26,9 @@ const OUTGOING_BYTES_MAX: usize = 256 * 1024;
 const PORT: u16 = 1883;
 const PORT_TLS: u16 = 8883;
 
-/// Where the broker is and who we are to it.
-#[derive(Clone, PartialEq, Eq)]
-pub struct BrokerConfig {
-    /// `mqtt://host[:port]` or `mqtts://host[:port]`.
-    pub url: String,
-    /// Who logs in.
-    pub username: Option<String>,
-    /// With what password.
-    pub password: Option<String>,
-    /// The PEM file of the authority that signed the broker's certificate; `None` means those that
-    /// browsers trust.
-    pub ca: Option<PathBuf>,
-}
-
-impl fmt::Debug for BrokerConfig {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("BrokerConfig").field("url", &self.url).finish_non_exhaustive()
-    }
-}
-
 /// The broker's settings cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum BrokerConfigError {
+pub(crate) enum BrokerConfigError {
     /// The address is not one.
     #[error("[mqtt] url: invalid URL `{url}`: expected mqtt://host[:port] or mqtts://host[:port]")]
     Url {
@@ -102,7 +83,7 @@ pub(crate) struct Broker {
 impl Broker {
     /// Prepares the connection. `availability` is the topic that says `offline` when we are gone.
     pub(crate) fn new(
-        config: &BrokerConfig,
+        config: &MqttConfig,
         client_id: String,
         availability: &str,
     ) -> Result<Self, BrokerConfigError> {
@@ -138,12 +119,6 @@ impl Broker {
         self.client.try_subscribe_many(filters.iter().map(filter)).is_ok()
     }
 
-    /// Says goodbye, so that the broker does not send the last will.
-    pub(crate) fn disconnect(&self) {
-        // If it cannot be said, the last will says it for us.
-        let _ = self.client.try_disconnect();
-    }
-
     /// What happens next. May be dropped and called again.
     pub(crate) async fn next(&mut self) -> Signal {
         loop {
@@ -173,7 +148,7 @@ impl Broker {
     }
 }
 
-fn tls(config: &BrokerConfig) -> Result<ClientConfig, BrokerConfigError> {
+fn tls(config: &MqttConfig) -> Result<ClientConfig, BrokerConfigError> {
     let mut roots = RootCertStore::empty();
     match &config.ca {
         Some(path) => {
@@ -253,11 +228,11 @@ mod tests {
 
     #[test]
     fn the_password_is_not_shown_by_debug() {
-        let config = BrokerConfig {
+        let config = MqttConfig {
             url: "mqtt://h".to_owned(),
             username: Some("u".to_owned()),
             password: Some("hunter2".to_owned()),
-            ca: None,
+            ..MqttConfig::default()
         };
         assert!(!format!("{config:?}").contains("hunter2"));
     }

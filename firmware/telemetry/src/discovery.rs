@@ -7,12 +7,12 @@ use bramble_cluster::{ClusterId, NodeId, Service, ServiceMode, limits};
 use serde_json::{Map, Value, json};
 
 use crate::{
-    Event,
+    commands::{OFF, ON, PRESS},
+    events::Event,
     report::{BoardReport, CONDITIONS, STANDINGS, bounded},
     topics::{
         board_device, cluster_device, of_board, of_cluster, of_member, of_service, service_device,
     },
-    wishes::{OFF, ON, PRESS},
 };
 
 /// A device whose entities are put together.
@@ -234,9 +234,11 @@ pub(crate) fn service(
 
 #[cfg(test)]
 mod tests {
+    use bramble_host::mailbox::Throttled;
+
     use super::*;
     use crate::{
-        report::{Power, board_state},
+        report::board_state,
         sample::{CLUSTER, node},
     };
 
@@ -251,7 +253,7 @@ mod tests {
             problems: vec!["there is no network cable".to_owned()],
             backup_problems: vec!["overdue".to_owned()],
             cluster: Some(CLUSTER),
-            power: Some(Power { is_undervolted: true, is_slowed: false }),
+            power: Some(Throttled::from_flags(1)),
             ..BoardReport::default()
         };
         report.vitals.temperature_millicelsius = Some(48_500);

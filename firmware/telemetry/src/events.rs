@@ -3,75 +3,32 @@
 use bramble_cluster::{
     Change, Changes, ClusterState, DesiredState, Node, NodeId, NodeState, Slot, Task, TaskState,
 };
-use serde_json::{Value, json};
+use serde::Serialize;
 
-/// Something that happened.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Event {
-    /// A board is lost.
-    BoardDown {
-        /// Its host name.
-        board: String,
-        /// Why the leader thinks so.
-        reason: String,
-    },
-    /// A board is there, for the first time or again.
-    BoardReady {
-        /// Its host name.
-        board: String,
-    },
-    /// Another board leads.
-    LeaderChanged {
-        /// The new leader's host name.
-        board: String,
-    },
-    /// A task took over from one on another board.
-    TaskMoved {
-        /// Of which service.
-        service: String,
-        /// Which replica; none for global services.
-        slot: Option<u32>,
-        /// From which board.
-        from: String,
-        /// To which board.
-        to: String,
-    },
-    /// A task ended otherwise than it should.
-    TaskFailed {
-        /// Of which service.
-        service: String,
-        /// On which board.
-        board: String,
-        /// Why.
-        error: String,
-    },
+/// The payload of `bramble/cluster/<id>/event`. Nodes are given by hostname.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(tag = "event", rename_all = "snake_case")]
+pub(crate) enum Event {
+    /// A node is down.
+    BoardDown { board: String, reason: String },
+    /// A node became Ready, for the first time or again.
+    BoardReady { board: String },
+    /// Another node is the leader.
+    LeaderChanged { board: String },
+    /// A task replaced one on another node. A global service has no `slot`.
+    TaskMoved { service: String, slot: Option<u32>, from: String, to: String },
+    /// A task failed or was rejected.
+    TaskFailed { service: String, board: String, error: String },
 }
 
 impl Event {
     /// What they are called in their payloads.
     pub(crate) const NAMES: [&str; 5] =
         ["board_down", "board_ready", "leader_changed", "task_moved", "task_failed"];
-
-    /// The payload of `bramble/cluster/<id>/event`.
-    pub fn payload(&self) -> Value {
-        match self {
-            Self::BoardDown { board, reason } => {
-                json!({"event": "board_down", "board": board, "reason": reason})
-            }
-            Self::BoardReady { board } => json!({"event": "board_ready", "board": board}),
-            Self::LeaderChanged { board } => json!({"event": "leader_changed", "board": board}),
-            Self::TaskMoved { service, slot, from, to } => {
-                json!({"event": "task_moved", "service": service, "slot": slot, "from": from, "to": to})
-            }
-            Self::TaskFailed { service, board, error } => {
-                json!({"event": "task_failed", "service": service, "board": board, "error": error})
-            }
-        }
-    }
 }
 
 /// What happened on the way from `before` to `after`, boards first.
-pub fn events_between(before: &ClusterState, after: &ClusterState) -> Vec<Event> {
+pub(crate) fn events_between(before: &ClusterState, after: &ClusterState) -> Vec<Event> {
     let changes = Changes::between(before, after);
     let boards = changes.nodes.iter().filter_map(of_board);
     boards.chain(changes.tasks.iter().filter_map(|change| of_task(after, change))).collect()
@@ -122,5 +79,33 @@ pub(crate) fn board_name(state: &ClusterState, node: Option<NodeId>) -> String {
         Some((_, Some(node))) => node.description.hostname.clone(),
         Some((id, None)) => id.to_string(),
         None => String::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn payloads_keep_their_released_form() {
+        let text = str::to_owned;
+        let events = [
+            Event::BoardDown { board: text("a"), reason: text("r") },
+            Event::BoardReady { board: text("a") },
+            Event::LeaderChanged { board: text("a") },
+            Event::TaskMoved { service: text("s"), slot: None, from: text("a"), to: text("b") },
+            Event::TaskFailed { service: text("s"), board: text("a"), error: text("e") },
+        ];
+        let expected = [
+            r#"{"board":"a","event":"board_down","reason":"r"}"#,
+            r#"{"board":"a","event":"board_ready"}"#,
+            r#"{"board":"a","event":"leader_changed"}"#,
+            r#"{"event":"task_moved","from":"a","service":"s","slot":null,"to":"b"}"#,
+            r#"{"board":"a","error":"e","event":"task_failed","service":"s"}"#,
+        ];
+        assert_eq!(events.each_ref().map(|event| json!(event).to_string()), expected);
+        assert_eq!(events.map(|event| json!(event)["event"].clone()), Event::NAMES);
     }
 }

@@ -1,12 +1,11 @@
-//! Tells the world how the boards are, by MQTT, and hears what it wants of them.
+//! MQTT: publishes the state of the nodes and the cluster, and accepts a fixed set of commands.
 //!
-//! This crate owns the connection to the broker and the words that go over it. It reads the state of the
-//! board and of the cluster, and changes neither: what a message asks for becomes an [`Order`], which others
-//! follow the way they follow every other.
+//! This crate owns the broker connection, the topics and payloads, the check for updates and the built-in
+//! broker. It changes the cluster only through the operations of `bramble_control`.
 //!
 //! # Terms
 //! - **board topics** `bramble/board/<node id>/…`: what every board says of itself: `availability` (`online`,
-//!   or `offline` by itself, by last will, or by the leader, who knows first) and `state`, every 10 s. To it:
+//!   or `offline` by last will or by the leader, who knows first) and `state`, every 10 s. To it:
 //!   `set/reboot`.
 //! - **cluster topics** `bramble/cluster/<cluster id>/…`: what the leader says: `state`, `event` for what
 //!   happened, `board/<node id>/state`, `service/<service id>/state`. To it: `set/updates`,
@@ -28,6 +27,8 @@
 #![forbid(unsafe_code)]
 
 mod broker;
+mod builtin_broker;
+mod commands;
 mod discovery;
 mod events;
 mod leading;
@@ -37,12 +38,10 @@ mod report;
 mod reporter;
 #[cfg(test)]
 mod sample;
+mod sources;
+mod tasks;
 mod topics;
-mod wishes;
+mod updates;
 
-pub use broker::{BrokerConfig, BrokerConfigError};
-pub use events::{Event, events_between};
-pub use offers::Offers;
-pub use report::{BoardReport, Power};
-pub use reporter::{Reporter, Sources};
-pub use wishes::Order;
+pub use sources::Sources;
+pub use tasks::run;

@@ -7,15 +7,15 @@ use serde_json::{Value, json};
 
 /// What could be installed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Offers {
+pub(crate) struct Offers {
     /// What the names of services' images mean by now.
-    pub images: Vec<(ImageReference, Digest)>,
+    pub(crate) images: Vec<(ImageReference, Digest)>,
     /// The boards for which there is a newer system, and its version.
-    pub systems: BTreeMap<NodeId, String>,
+    pub(crate) systems: BTreeMap<NodeId, String>,
     /// The nodes on which it was requested and is being staged.
-    pub staging: BTreeSet<NodeId>,
+    pub(crate) staging: BTreeSet<NodeId>,
     /// The nodes of the active OS rollout.
-    pub installing: BTreeSet<NodeId>,
+    pub(crate) installing: BTreeSet<NodeId>,
 }
 
 impl Offers {

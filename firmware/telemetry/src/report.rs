@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use bramble_cluster::{
     Availability, ClusterId, ClusterState, Node, NodeState, Role, Service, UpdateState, Vitals,
 };
+use bramble_host::mailbox::Throttled;
 use serde_json::{Value, json};
 
 use crate::offers::Offers;
@@ -19,40 +20,31 @@ const TEXT_MAX: usize = 255;
 
 /// What a board says of itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct BoardReport {
+pub(crate) struct BoardReport {
     /// Its host name.
-    pub hostname: String,
+    pub(crate) hostname: String,
     /// The firmware's version.
-    pub version: String,
+    pub(crate) version: String,
     /// `leader`, `manager`, `worker` or `seeking`.
-    pub role: &'static str,
+    pub(crate) role: &'static str,
     /// How many containers run on it.
-    pub tasks_running: usize,
+    pub(crate) tasks_running: usize,
     /// What is wrong with it, each in words.
-    pub problems: Vec<String>,
+    pub(crate) problems: Vec<String>,
     /// The warnings among them about failed and overdue backups.
-    pub backup_problems: Vec<String>,
+    pub(crate) backup_problems: Vec<String>,
     /// What its sensors say.
-    pub vitals: Vitals,
+    pub(crate) vitals: Vitals,
     /// The SHA-256 of the certificate that its page for browsers has, if it has one.
-    pub page_fingerprint: Option<String>,
+    pub(crate) page_fingerprint: Option<String>,
     /// Whose member it is.
-    pub cluster: Option<ClusterId>,
+    pub(crate) cluster: Option<ClusterId>,
     /// What its firmware says of its power supply, if it has a firmware that tells.
-    pub power: Option<Power>,
+    pub(crate) power: Option<Throttled>,
     /// Whether it can start itself again: a machine is its owner's.
-    pub can_reboot: bool,
+    pub(crate) can_reboot: bool,
     /// How many percent of its life its card has used, if that tells.
-    pub card_wear: Option<u8>,
-}
-
-/// What slows a board down just now.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Power {
-    /// The voltage is too low.
-    pub is_undervolted: bool,
-    /// The processor is slower than it could be, by heat or voltage.
-    pub is_slowed: bool,
+    pub(crate) card_wear: Option<u8>,
 }
 
 /// The payload of `bramble/board/<id>/state`. Temperatures are in degrees Celsius, sizes in bytes,
@@ -84,8 +76,8 @@ pub(crate) fn board_state(report: &BoardReport) -> Value {
         state["card_wear"] = wear.into();
     }
     if let Some(power) = report.power {
-        state["undervoltage"] = power.is_undervolted.into();
-        state["slowed"] = power.is_slowed.into();
+        state["undervoltage"] = power.is_undervolted().into();
+        state["slowed"] = power.is_slowed().into();
     }
     state
 }

@@ -1,25 +1,26 @@
 //! The loop that looks at the board and the cluster and tells the broker.
 
-use std::{collections::BTreeSet, convert::Infallible, fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
 
 use bramble_cluster::{ClusterState, NodeId};
+use bramble_config::MqttConfig;
 use tokio::{
-    sync::{Notify, mpsc, oneshot, watch},
+    sync::{mpsc, watch},
     time::{Instant, sleep_until},
 };
 use tracing::{info, warn};
 
 use crate::{
-    Event,
-    broker::{Broker, BrokerConfig, BrokerConfigError, Received, Signal},
+    broker::{Broker, BrokerConfigError, Received, Signal},
+    commands::{self, Command, CommandError},
     discovery,
-    events::board_name,
-    events_between, leading,
+    events::{Event, board_name, events_between},
+    leading,
     offers::Offers,
-    outbox::{Message, Outbox},
-    report::{self, BoardReport},
+    outbox::Outbox,
+    report,
+    sources::Sources,
     topics::{self, Subject},
-    wishes::{self, Order, Refusal},
 };
 
 /// Until a board that starts knows how it is: its sensors, and whose member it is.
@@ -34,40 +35,18 @@ const GATHER: Duration = Duration::from_millis(100);
 const RETRY_FIRST: Duration = Duration::from_secs(1);
 /// The longest pause between two attempts.
 const RETRY_MAX: Duration = Duration::from_secs(60);
-/// How long the goodbye may take when the board ends.
-const GOODBYE: Duration = Duration::from_millis(300);
 /// Letters of a refused message's topic that are logged.
 const TOPIC_SHOWN: usize = 160;
 
-/// Where the reporter reads, and whom it tells what people want.
-pub struct Sources {
-    /// Which node this board is.
-    pub node: NodeId,
-    /// How this board is, now.
-    pub board: Box<dyn Fn() -> BoardReport + Send>,
-    /// Fired when how this board is should be told at once.
-    pub news: Arc<Notify>,
-    /// The cluster's state, as far as this board knows it.
-    pub state: watch::Receiver<Arc<ClusterState>>,
-    /// Whether this board leads, and knows all that was agreed on.
-    pub leads: watch::Receiver<bool>,
-    /// What could be installed, while this board leads.
-    pub offers: watch::Receiver<Offers>,
-    /// Who follows commands; `None` if nobody may give any by MQTT.
-    pub orders: Option<mpsc::Sender<Order>>,
-}
-
-impl fmt::Debug for Sources {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Sources").field("node", &self.node).finish_non_exhaustive()
-    }
-}
-
-/// Tells a broker how this board is and, while this board leads, how the cluster is.
+/// Publishes this node's state and, while it is the leader, the cluster's.
 #[derive(Debug)]
-pub struct Reporter {
-    broker: BrokerConfig,
-    sources: Sources,
+pub(crate) struct Reporter<'a> {
+    config: &'a MqttConfig,
+    sources: &'a Sources,
+    node: NodeId,
+    states: watch::Receiver<Arc<ClusterState>>,
+    offers: watch::Receiver<Offers>,
+    commands: mpsc::Sender<Command>,
     outbox: Outbox,
     /// What was last told of the cluster, while this board leads.
     told: Option<Told>,
@@ -90,12 +69,21 @@ struct Told {
     topics: BTreeSet<String>,
 }
 
-impl Reporter {
+impl<'a> Reporter<'a> {
     /// A reporter that has not connected yet.
-    pub fn new(broker: BrokerConfig, sources: Sources) -> Self {
+    pub(crate) fn new(
+        config: &'a MqttConfig,
+        sources: &'a Sources,
+        offers: watch::Receiver<Offers>,
+        commands: mpsc::Sender<Command>,
+    ) -> Self {
         Self {
-            broker,
+            config,
             sources,
+            node: sources.control.cluster.node,
+            states: sources.control.cluster.states.clone(),
+            offers,
+            commands,
             outbox: Outbox::default(),
             told: None,
             filters: Vec::new(),
@@ -106,18 +94,18 @@ impl Reporter {
         }
     }
 
-    /// Reports until `goodbye` fires, whatever happens to the broker.
+    /// Reports until it is dropped. The broker then publishes the last will.
     ///
     /// # Errors
-    /// Only if the settings cannot be used; a broker that is away is waited for.
-    pub async fn run(
-        mut self,
-        mut goodbye: oneshot::Receiver<Infallible>,
-    ) -> Result<(), BrokerConfigError> {
-        let availability = topics::of_board(self.sources.node, "availability");
-        let client_id = format!("bramble-{}", self.sources.node);
-        let mut broker = Broker::new(&self.broker, client_id, &availability)?;
+    /// If the settings cannot be used. An unreachable broker is retried.
+    pub(crate) async fn run(mut self) -> Result<Infallible, BrokerConfigError> {
+        let availability = topics::of_board(self.node, "availability");
+        let client_id = format!("bramble-{}", self.node);
+        let mut broker = Broker::new(self.config, client_id, &availability)?;
         let mut connection = Connection::default();
+        let mut warnings = self.sources.warnings.watch();
+        let mut leadership = self.sources.control.cluster.leadership.clone();
+        leadership.mark_changed();
         let mut next_report = self.settled_at;
         let mut next_look: Option<Instant> = None;
         loop {
@@ -125,32 +113,27 @@ impl Reporter {
                 self.send(&broker);
             }
             tokio::select! {
-                // Dropping the sender is the goodbye too: the board ends.
-                _ = &mut goodbye => break,
                 signal = connection.next(&mut broker) => self.hear(signal),
                 () = sleep_until(next_report) => {
                     next_report = Instant::now() + REPORT_EVERY;
                     self.look_at_board();
                 }
-                () = self.sources.news.notified() => self.look_at_board(),
-                changed = self.sources.state.changed(), if next_look.is_none() => match changed {
-                    Ok(()) => next_look = Some(Instant::now() + GATHER),
-                    // The board is about to end; the goodbye follows.
-                    Err(_) => tokio::time::sleep(GOODBYE).await,
-                },
+                Ok(()) = warnings.changed() => self.look_at_board(),
+                Ok(()) = self.states.changed(), if next_look.is_none() => {
+                    next_look = Some(Instant::now() + GATHER);
+                }
                 () = sleep_until(next_look.unwrap_or(next_report)), if next_look.is_some() => {
                     next_look = None;
                     self.look_at_cluster();
                 }
-                Ok(()) = self.sources.leads.changed() => self.look_at_cluster(),
-                Ok(()) = self.sources.offers.changed() => self.look_at_cluster(),
+                Ok(()) = leadership.changed() => {
+                    if leadership.borrow_and_update().is_leader_here != self.told.is_some() {
+                        self.look_at_cluster();
+                    }
+                }
+                Ok(()) = self.offers.changed() => self.look_at_cluster(),
             }
         }
-        if connection.is_up {
-            let is_told = self.withdrawn_until.is_none();
-            say_goodbye(&mut broker, is_told.then_some(availability)).await;
-        }
-        Ok(())
     }
 
     fn send(&mut self, broker: &Broker) {
@@ -165,15 +148,15 @@ impl Reporter {
     }
 
     fn hear(&mut self, signal: Signal) {
-        let url = &self.broker.url;
+        let url = &self.config.url;
         match signal {
             Signal::Connected => {
                 info!(%url, "connected to the MQTT broker");
                 self.appear();
                 self.outbox.start_over();
-                self.filters = topics::for_board(self.sources.node, self.is_commanded());
+                self.filters = topics::for_board(self.node, self.config.commands);
                 if let Some(cluster) = self.told.as_ref().and_then(|told| told.state.cluster()) {
-                    self.filters.extend(topics::for_leader(cluster.id, self.is_commanded()));
+                    self.filters.extend(topics::for_leader(cluster.id, self.config.commands));
                 }
                 self.look_at_board();
             }
@@ -193,7 +176,7 @@ impl Reporter {
                 self.is_repeat_wanted = true;
                 self.repeat_if_wanted();
             }
-            (Subject::Availability(node), said) if node == self.sources.node => match said {
+            (Subject::Availability(node), said) if node == self.node => match said {
                 // The leader held this board for lost, or this is the last will of an old connection.
                 b"offline" if self.withdrawn_until.is_none() => {
                     self.outbox.repeat_state(&received.topic)
@@ -204,7 +187,7 @@ impl Reporter {
             (_, b"") => {}
             _ => {
                 self.take_back(&received.topic);
-                self.follow(subject, received);
+                self.queue_command(subject, received);
             }
         }
     }
@@ -212,7 +195,7 @@ impl Reporter {
     /// Says that the board is there.
     fn appear(&mut self) {
         self.withdrawn_until = None;
-        let availability = topics::of_board(self.sources.node, "availability");
+        let availability = topics::of_board(self.node, "availability");
         self.outbox.put_state(availability, b"online".to_vec());
     }
 
@@ -230,7 +213,7 @@ impl Reporter {
     /// broker. It is silent for a while. The leader takes it back again if it is still no member then.
     fn withdraw(&mut self) {
         info!("this node was removed from its cluster: pausing MQTT reports");
-        for topic in leading::of_gone_board(self.sources.node) {
+        for topic in leading::of_gone_board(self.node) {
             self.outbox.clear_state(&topic);
         }
         self.withdrawn_until = Some(Instant::now() + SILENCE);
@@ -245,28 +228,22 @@ impl Reporter {
         }
     }
 
-    /// Follows a command, or says why not.
-    fn follow(&self, subject: Subject, received: &Received) {
-        let Some(orders) = &self.sources.orders else { return };
-        let state = self.sources.state.borrow().clone();
+    /// Queues a command, or logs why it is rejected.
+    fn queue_command(&self, subject: Subject, received: &Received) {
+        let state = self.states.borrow().clone();
         let is_ours = match subject.cluster() {
             Some(id) => self.told.is_some() && state.cluster().is_some_and(|it| it.id == id),
-            None => subject == Subject::Reboot(self.sources.node),
+            None => subject == Subject::Reboot(self.node),
         };
         let Received { topic, payload, is_retained } = received;
-        let asked = is_ours.then(|| {
-            wishes::order(subject, payload, *is_retained, &state, &self.sources.offers.borrow())
-        });
-        let Some(asked) = asked.flatten() else { return };
-        let sent = asked.and_then(|order| orders.try_send(order).map_err(|_| Refusal::TooMany));
+        let command = commands::parse(subject, payload, *is_retained);
+        let Some(command) = command.filter(|_| is_ours && self.config.commands) else { return };
+        let sent =
+            command.and_then(|it| self.commands.try_send(it).map_err(|_| CommandError::QueueFull));
         if let Err(reason) = sent {
             let topic: String = topic.chars().take(TOPIC_SHOWN).collect();
             warn!(topic, %reason, "rejected an MQTT command");
         }
-    }
-
-    fn is_commanded(&self) -> bool {
-        self.sources.orders.is_some()
     }
 
     fn look_at_board(&mut self) {
@@ -277,8 +254,8 @@ impl Reporter {
         if self.withdrawn_until.is_some() {
             self.appear();
         }
-        let (node, report) = (self.sources.node, (self.sources.board)());
-        let device = discovery::board(node, &report, self.is_commanded());
+        let (node, report) = (self.node, self.sources.report());
+        let device = discovery::board(node, &report, self.config.commands);
         let topic = topics::discovery(&topics::board_device(node));
         self.outbox.put_state(topic, device.to_string().into_bytes());
         let state = report::board_state(&report).to_string();
@@ -286,13 +263,13 @@ impl Reporter {
     }
 
     fn look_at_cluster(&mut self) {
-        let leads = *self.sources.leads.borrow_and_update();
-        let state = self.sources.state.borrow_and_update().clone();
+        let leads = self.sources.control.cluster.leadership.borrow().is_leader_here;
+        let state = self.states.borrow_and_update().clone();
         let Some(cluster) = state.cluster() else { return };
         if !leads {
             return self.stop_leading();
         }
-        let (me, is_commanded) = (self.sources.node, self.is_commanded());
+        let (me, is_commanded) = (self.node, self.config.commands);
         let events = match &self.told {
             Some(told) => events_between(&told.state, &state),
             None => {
@@ -301,10 +278,10 @@ impl Reporter {
             }
         };
         for event in events {
-            let payload = event.payload().to_string().into_bytes();
+            let payload = serde_json::json!(event).to_string().into_bytes();
             self.outbox.put_event(topics::of_cluster(cluster.id, "event"), payload);
         }
-        let kept = leading::kept(cluster, &state, me, is_commanded, &self.sources.offers.borrow());
+        let kept = leading::kept(cluster, &state, me, is_commanded, &self.offers.borrow());
         let topics: BTreeSet<String> = kept.keys().cloned().collect();
         for (topic, payload) in kept {
             self.outbox.put_state(topic, payload);
@@ -365,19 +342,5 @@ impl Connection {
             Signal::Confirmed | Signal::Received(_) => {}
         }
         signal
-    }
-}
-
-/// An orderly end is told by ourselves; only a lost board needs its last will.
-async fn say_goodbye(broker: &mut Broker, availability: Option<String>) {
-    if let Some(topic) = availability {
-        broker.publish(Message { topic, payload: b"offline".to_vec(), is_retained: true });
-    }
-    broker.disconnect();
-    let deadline = Instant::now() + GOODBYE;
-    while let Ok(signal) = tokio::time::timeout_at(deadline, broker.next()).await {
-        if matches!(signal, Signal::Lost(_)) {
-            break;
-        }
     }
 }

@@ -18,7 +18,7 @@ pub(crate) fn service() -> ServiceId {
 }
 
 /// `probe`, on every board.
-pub(crate) fn global() -> ServiceId {
+fn global() -> ServiceId {
     ServiceId::from_random(8)
 }
 

@@ -145,7 +145,7 @@ pub(crate) fn for_leader(cluster: ClusterId, is_commanded: bool) -> Vec<String> 
     let mut filters = vec!["bramble/board/+/availability".to_owned()];
     filters.extend(["board/+/state", "service/+/state"].map(|what| of_cluster(cluster, what)));
     if is_commanded {
-        let wishes = [
+        let commands = [
             "set/updates",
             "board/+/set/tasks",
             "service/+/set/replicas",
@@ -153,7 +153,7 @@ pub(crate) fn for_leader(cluster: ClusterId, is_commanded: bool) -> Vec<String> 
             "board/+/set/update",
             "service/+/set/update",
         ];
-        filters.extend(wishes.map(|what| of_cluster(cluster, what)));
+        filters.extend(commands.map(|what| of_cluster(cluster, what)));
     }
     filters
 }

@@ -2,65 +2,55 @@
 //!
 //! The order is the order of need: whom nobody needs starts last and ends first.
 
-mod discovery;
 mod ending;
-mod health;
+mod tasks;
 
 use std::{
-    convert::Infallible,
     net::{Ipv4Addr, SocketAddr},
     sync::Arc,
 };
 
 use anyhow::{Context, Result, anyhow};
 use bramble_agent::{Agent, AgentConfig};
-use bramble_api::{Client, Connections, Router, Socket};
+use bramble_api::Socket;
 use bramble_api_types::swarm::JoinTokens;
 use bramble_build::Builder;
 use bramble_cluster::{NodeDescription, Timestamp, chain};
 use bramble_config::Config;
 use bramble_containers::Keeper;
 use bramble_control::{
-    Control, certificate::ServerCertificate, cluster::Cluster, exec::record::Execs,
-    live_view::viewers::Live, operating_system::Power, os_rollout, password::PasswordVerifier,
+    Control, cluster::Cluster, exec::record::Execs, live_view::viewers::Live,
+    operating_system::Power, password::PasswordVerifier,
 };
-use bramble_dashboard::DashboardCertificate;
 use bramble_engine::{Engine, LookAround, Networks, Options as EngineOptions, Surroundings};
-use bramble_host::{Sources, boot::Report, clock, mailbox::Throttled};
+use bramble_host::{Sources, boot::Report, clock, led::Led};
 use bramble_images::{ImageStore, ImageStoreOptions};
 use bramble_manager::{Manager, ManagerConfig};
-use bramble_network::{ContainerLinks, serve_containers_alone};
+use bramble_network::{ContainerLinks, serve_containers_alone, uplink::Status};
 use bramble_node::{
-    CurrentAgent, HealthWarnings, authority, capabilities, corruption, leave, overlay_containers,
-    registries,
+    CurrentAgent, HealthWarnings, NodeMembership, ThisNode, admin_password, capabilities,
+    corruption,
+    discovery::{self, Intent, Request},
+    leave, led, members,
+    os::{
+        LocalOs, import,
+        trial::{self, TrialMonitor},
+    },
+    registries, status_file, uplink,
 };
-use bramble_peering::{
-    BoxedStream, ClusterKey, Discovery, PORT, PeerStream, Peering, PeeringConfig, Protocol,
-};
+use bramble_peering::{BoxedStream, ClusterKey, Discovery, PORT, Peering, PeeringConfig, Protocol};
 use bramble_storage::backup::BackupState;
-use bramble_threads::JoinSet;
 use futures_util::{FutureExt, TryFutureExt};
 use tokio::{
     runtime::Handle,
-    signal::unix::{SignalKind, signal},
+    signal::unix::{Signal, SignalKind, signal},
     sync::{Notify, mpsc, watch},
 };
 use tracing::info;
 
+use self::tasks::{Tasks, serve_api, serve_dashboard, start_controllers};
 use super::Daemon;
-use crate::{
-    appliance::{
-        services::{self, PowerSupply},
-        status,
-    },
-    board::ThisBoard,
-    membership::OwnMembership,
-    networking::{self, shared_address},
-    owner_page::{self, Settings},
-    remote::Computers,
-    reporting::Reporting,
-    updating::{self, PowerSwitch, Updating},
-};
+use crate::appliance::services;
 
 /// What people may ask for at a time: a cluster.
 const REQUESTS: usize = 4;
@@ -78,11 +68,6 @@ pub(crate) enum End {
     PowerOff,
 }
 
-/// The daemon cannot work with what it was given; starting it again would not help.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub(crate) struct Unusable(String);
-
 /// Every part of a running board.
 struct Parts {
     keeper: Keeper,
@@ -93,9 +78,8 @@ struct Parts {
     manager: Manager,
     agent: CurrentAgent,
     restart: Arc<Notify>,
-    problems: HealthWarnings,
-    power: PowerSwitch,
-    updating: Updating,
+    warnings: HealthWarnings,
+    os: LocalOs,
 }
 
 /// Runs the board until it is asked to end, or a part of it fails.
@@ -105,110 +89,106 @@ struct Parts {
 pub(crate) async fn run(
     daemon: &Daemon,
     config: Config,
-    problems: HealthWarnings,
+    warnings: HealthWarnings,
     raft: &Handle,
 ) -> Result<End> {
-    let report = load_report(daemon, &problems);
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    let mut tasks = JoinSet::new();
-    if daemon.appliance {
-        services::protect_daemon();
-    }
-    let supply = PowerSupply::default();
-    let start_network = || services::start_network(&config, &problems, &supply, &mut tasks);
-    let network = daemon.appliance.then(start_network);
-    let start = async || start(daemon, &config, report.as_ref(), &problems, raft).await;
-    let parts = corruption::start(&daemon.data_dir, daemon.recover, &problems, start).await?;
+    let report = load_report(daemon, &warnings);
+    let signals = [signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?];
+    let mut tasks = Tasks::new();
+    let (power_sender, power) = watch::channel(None);
+    let start_services = || services::start(&config, &warnings, power_sender, &mut tasks);
+    let network = daemon.appliance.then(start_services);
+    let start = async || start(daemon, &config, report.as_ref(), &warnings, raft).await;
+    let parts = corruption::start(&daemon.data_dir, daemon.recover, &warnings, start).await?;
     let keeper = parts.keeper.clone();
     tasks.spawn(async { Ok(bramble_containers::attend(keeper).await?) });
-    let (requests, asked) = mpsc::channel(REQUESTS);
-    discovery::spawn(daemon, &config, &parts, network.clone(), asked, &mut tasks)?;
-    let started = parts.updating.start().await;
+    let (requests, discovers) =
+        start_discovery(daemon, &config, &parts, network.clone(), &mut tasks)?;
+    let trial = trial::record_start(&parts.os).await;
     let socket = Arc::new(Socket::bind(&daemon.socket()).await?);
-    let membership = Arc::new(OwnMembership {
-        data_dir: daemon.data_dir.clone(),
-        peering: parts.peering.clone(),
-        manager: parts.manager.clone(),
-        keeper: parts.keeper.clone(),
-        agent: parts.agent.clone(),
-        seeks: discovery::seeks(daemon, &config)?,
-        requests,
-        socket: Arc::clone(&socket),
-        restart: Arc::clone(&parts.restart),
-    });
-    let api = serve(daemon, &config, report.as_ref(), &parts, membership, &mut tasks).await?;
-    tasks.spawn(reconcile_volumes(Arc::clone(&api.0), parts.agent.clone(), problems.clone()));
-    let page = serve_owner(daemon, &config, report.as_ref(), &parts, api.clone(), &mut tasks)?;
-    if daemon.appliance {
-        let Parts { peering, manager, problems, .. } = &parts;
+    let membership = membership(daemon, &parts, discovers, requests, Arc::clone(&socket));
+    let engine = parts.engine.clone();
+    tasks.spawn(async move { Ok(engine.supervise().await) });
+    let control = control(daemon, &config, report.as_ref(), &parts, membership).await;
+    start_controllers(daemon, &config, &parts, &control, &mut tasks);
+    let router = serve_api(&config, &parts, &control, Arc::clone(&socket), &mut tasks)?;
+    let dashboard_fingerprint =
+        serve_dashboard(daemon, &config, &parts, &control, router, &mut tasks)?;
+    let Parts { peering, manager, agent, os, .. } = &parts;
+    let disk = report.as_ref().and_then(|report| report.disk.clone());
+    if let Some(password) = config.owner.password.clone() {
+        let (control, file) = (Arc::clone(&control), daemon.config.clone());
+        tasks.spawn(
+            admin_password::run(control, password, file, disk.clone(), warnings.clone()).map(Ok),
+        );
+    }
+    if let Some(network) = network.clone() {
         services::say_ready(report.as_ref());
-        services::start_light(peering, manager, problems, &mut tasks);
-        if let Some((disk, network)) = report.clone().and_then(|it| it.disk).zip(network.clone()) {
-            tasks.spawn(status::run(disk, network, peering.clone(), problems.clone()));
+        if let Some(led) = Led::of_this_board(&Sources::default()) {
+            tasks.spawn(
+                led::run(led, peering.clone(), manager.clone(), warnings.clone()).err_into(),
+            );
+        }
+        if let Some(disk) = disk {
+            tasks.spawn(status_file::run(disk, network, peering.clone(), warnings.clone()).map(Ok));
         }
     }
-    tasks.spawn(drive_os_rollouts(Arc::clone(&api.0), problems.clone()));
+    let (os, cluster, socket_path) = (os.clone(), control.cluster.clone(), daemon.socket());
+    let monitor = TrialMonitor { os, cluster, agent: agent.clone(), network, socket: socket_path };
+    tasks.spawn(monitor.run(trial).map(Ok));
     if let Some(mqtt) = config.mqtt.clone() {
-        tasks.spawn(reporting(&parts, supply.subscribe(), page).run(mqtt, api.0));
+        let sources = bramble_telemetry::Sources {
+            control,
+            agent: agent.clone(),
+            peering: peering.clone(),
+            warnings: warnings.clone(),
+            is_appliance: parts.os.is_appliance(),
+            power,
+            dashboard_fingerprint,
+        };
+        tasks.spawn(bramble_telemetry::run(mqtt, sources).err_into());
     }
-    health::spawn(daemon, &parts, &mut tasks);
-    let Parts { updating, manager, agent, .. } = &parts;
-    let (manager, agent) = (manager.clone(), agent.clone());
-    let asked = daemon.socket();
-    tasks.spawn(updating::watch(updating.clone(), started, manager, agent, network, asked));
-    let mut power = parts.power.subscribe();
+    supervise(daemon, &parts, &socket, tasks, signals).await
+}
+
+/// Runs the agent and waits for a reason to end. Shuts down in order, unless that is a failure.
+async fn supervise(
+    daemon: &Daemon,
+    parts: &Parts,
+    socket: &Socket,
+    mut tasks: Tasks,
+    [mut terminate, mut interrupt]: [Signal; 2],
+) -> Result<End> {
     let end = tokio::select! {
         _ = terminate.recv() => Ok(End::Orderly),
         _ = interrupt.recv() => Ok(End::Orderly),
         () = parts.restart.notified() => Ok(End::Restart),
-        Ok(asked) = power.wait_for(Option::is_some) => Ok(end_by(*asked)),
-        ended = run_agent(daemon, &parts) => ended,
+        Some(power) = parts.os.shutdown_requested() => Ok(match power {
+            Power::Reboot => End::Reboot,
+            Power::Off => End::PowerOff,
+        }),
+        ended = run_agent(daemon, parts) => ended,
         error = ending::first_failure(&mut tasks, &daemon.data_dir) => Err(error),
         error = parts.peering.failed() => Err(anyhow!(error).context("peering has stopped")),
         reason = parts.manager.failed() => Err(anyhow!(reason).context("the manager has stopped")),
     };
     if let Ok(end) = end {
-        ending::end(end, &parts, &socket, tasks).await;
+        ending::end(end, parts, socket, tasks).await;
     }
     end
 }
 
-fn reporting(
-    parts: &Parts,
-    power: watch::Receiver<Option<Throttled>>,
-    page_fingerprint: Option<String>,
-) -> Reporting {
-    Reporting {
-        manager: parts.manager.clone(),
-        agent: parts.agent.clone(),
-        peering: parts.peering.clone(),
-        problems: parts.problems.clone(),
-        updating: parts.updating.clone(),
-        power,
-        page_fingerprint,
-    }
-}
-
-fn end_by(asked: Option<Power>) -> End {
-    match asked {
-        Some(Power::Reboot) => End::Reboot,
-        Some(Power::Off) => End::PowerOff,
-        None => End::Orderly,
-    }
-}
-
 /// How process 1 started the board, and what it found wrong; a machine has no such report.
-fn load_report(daemon: &Daemon, problems: &HealthWarnings) -> Option<Report> {
+fn load_report(daemon: &Daemon, warnings: &HealthWarnings) -> Option<Report> {
     match Report::load(&daemon.run_dir) {
         Ok(report) => {
             let texts = report.iter().flat_map(|report| report.problems.clone());
-            problems.set("boot", texts.collect());
+            warnings.set("boot", texts.collect());
             report
         }
         Err(error) => {
             let what = "OS updates are unavailable until the node is rebooted";
-            problems.add("boot", format!("{}: {what}", chain(&error)));
+            warnings.add("boot", format!("{}: {what}", chain(&error)));
             None
         }
     }
@@ -218,7 +198,7 @@ async fn start(
     daemon: &Daemon,
     config: &Config,
     report: Option<&Report>,
-    problems: &HealthWarnings,
+    warnings: &HealthWarnings,
     raft: &Handle,
 ) -> Result<Parts> {
     let mut description = describe(config)?;
@@ -228,7 +208,7 @@ async fn start(
     }
     leave::finish(&daemon.data_dir)
         .context("failed to remove the state of the cluster that this node left")?;
-    let registries = registries::from_config(&config.images, problems);
+    let registries = registries::from_config(&config.images, warnings);
     let options = ImageStoreOptions::new(daemon.layout().images());
     let options = ImageStoreOptions { registries, ..options };
     let images = bramble_threads::spawn_blocking(|| ImageStore::open(options)).await??;
@@ -241,7 +221,7 @@ async fn start(
         .context("failed to start cluster communication")?;
     info!(node = %peering.node_id(), hostname = %description.hostname, "node starting");
     let folder = daemon.data_dir.join("consensus");
-    updating::commit_before_import(report, &folder, peering.node_id()).await?;
+    import::commit_before_import(report, &folder, peering.node_id()).await?;
     let manager = match Manager::start(ManagerConfig { folder }, peering.clone()).await {
         Ok(manager) => manager,
         Err(error) => {
@@ -251,7 +231,7 @@ async fn start(
         }
     };
     if let Some(reason) = manager.outdated() {
-        problems.add("firmware", format!("this node cannot participate in its cluster: {reason}"));
+        warnings.add("firmware", format!("this node cannot participate in its cluster: {reason}"));
     }
     let (agent, restart) = (CurrentAgent::default(), Arc::default());
     let links = ContainerLinks::new(daemon.run_dir.join(bramble_agent::LINKS));
@@ -260,23 +240,9 @@ async fn start(
     let networks = networks.context("failed to load this node's networks")?;
     let own = EngineOptions { keeper: keeper.clone(), images: images.clone(), networks };
     let engine = bramble_threads::spawn_blocking(|| Engine::open(own)).await??;
-    let power = PowerSwitch::default();
-    let (data_dir, run_dir) = (&daemon.data_dir, &daemon.run_dir);
-    let updating = Updating::new(data_dir, run_dir, report, peering.clone(), power.clone());
-    let problems = problems.clone();
-    Ok(Parts {
-        keeper,
-        engine,
-        links,
-        images,
-        peering,
-        manager,
-        agent,
-        restart,
-        problems,
-        power,
-        updating,
-    })
+    let os = LocalOs::new(&daemon.data_dir, &daemon.run_dir, report, peering.clone());
+    let warnings = warnings.clone();
+    Ok(Parts { keeper, engine, links, images, peering, manager, agent, restart, warnings, os })
 }
 
 /// What the board's own networks must leave room for.
@@ -337,28 +303,66 @@ async fn run_agent(daemon: &Daemon, parts: &Parts) -> Result<End> {
     }
 }
 
-/// Serves the API on this board's socket, to the other boards, and to computers with an access. Returns
-/// what answers it.
-async fn serve(
+/// Starts cluster discovery. Returns its request queue, and whether it joins a cluster automatically.
+fn start_discovery(
+    daemon: &Daemon,
+    config: &Config,
+    Parts { peering, manager, agent, .. }: &Parts,
+    network: Option<watch::Receiver<Status>>,
+    tasks: &mut Tasks,
+) -> Result<(mpsc::Sender<Request>, bool)> {
+    tasks.spawn(discovery::announce(peering.clone(), manager.clone()).err_into());
+    tasks.spawn(members::follow(agent.clone(), manager.clone(), peering.clone()).err_into());
+    let intent = Intent::from_config(&config.cluster, &daemon.data_dir, daemon.appliance)?;
+    let (discovers, data_dir) = (!matches!(intent, Intent::Wait), daemon.data_dir.clone());
+    let (requests, queue) = mpsc::channel(REQUESTS);
+    let discovery =
+        discovery::Discovery::new(peering.clone(), manager.clone(), data_dir, intent, queue);
+    tasks.spawn(async move {
+        if let Some(network) = network {
+            uplink::wait_for_address(network).await;
+        }
+        Ok(discovery.run().await?)
+    });
+    Ok((requests, discovers))
+}
+
+fn membership(
+    daemon: &Daemon,
+    parts: &Parts,
+    discovers: bool,
+    requests: mpsc::Sender<Request>,
+    socket: Arc<Socket>,
+) -> NodeMembership {
+    let restart = Arc::clone(&parts.restart);
+    NodeMembership {
+        data_dir: daemon.data_dir.clone(),
+        peering: parts.peering.clone(),
+        manager: parts.manager.clone(),
+        keeper: parts.keeper.clone(),
+        agent: parts.agent.clone(),
+        discovers,
+        requests,
+        restart: Box::new(move || {
+            socket.rest();
+            restart.notify_one();
+        }),
+    }
+}
+
+/// Builds the context of all operations.
+async fn control(
     daemon: &Daemon,
     config: &Config,
     report: Option<&Report>,
-    parts: &Parts,
-    membership: Arc<OwnMembership>,
-    tasks: &mut JoinSet<Result<Infallible>>,
-) -> Result<(Arc<Control>, Router)> {
-    let Parts { keeper, images, peering, manager, agent, problems, updating, .. } = parts;
-    let engine = parts.engine.clone();
-    tasks.spawn(authority::follow(agent.clone(), peering.clone()).err_into());
-    tasks.spawn(
-        overlay_containers::run(engine.networks().clone(), agent.clone(), manager.clone()).map(Ok),
-    );
-    tasks.spawn(async move { Ok(engine.supervise().await) });
-    let board = Arc::new(ThisBoard {
+    Parts { keeper, engine, images, peering, manager, agent, warnings, os, .. }: &Parts,
+    membership: NodeMembership,
+) -> Arc<Control> {
+    let node = Arc::new(ThisNode {
         data_dir: daemon.data_dir.clone(),
         config: config.clone(),
         report: report.cloned(),
-        problems: problems.clone(),
+        warnings: warnings.clone(),
         keeper: keeper.clone(),
         peering: peering.clone(),
         agent: agent.clone(),
@@ -370,102 +374,22 @@ async fn serve(
         let tokens = bramble_peering::JoinTokens::of(cluster);
         JoinTokens { worker: tokens.worker.to_string(), manager: tokens.manager.to_string() }
     };
-    let cluster = Cluster::new(manager, dials, Arc::new(vitals), Arc::new(tokens));
-    let (containers, images) = (Arc::clone(&board), images.clone());
-    let system = Arc::new(updating.clone());
-    let builder = Builder::new(parts.engine.clone());
+    let builder = Builder::new(engine.clone());
     builder.clean().await;
-    let socket = Arc::clone(&membership.socket);
-    let api = Arc::new(Control {
-        cluster,
-        node: board,
+    Arc::new(Control {
+        cluster: Cluster::new(manager, dials, Arc::new(vitals), Arc::new(tokens)),
+        containers: node.clone(),
+        node,
         builder,
-        membership,
-        containers,
-        engine: parts.engine.clone(),
+        membership: Arc::new(membership),
+        engine: engine.clone(),
         execs: Execs::default(),
-        images,
-        system,
+        images: images.clone(),
+        system: Arc::new(os.clone()),
         passwords: PasswordVerifier::default(),
         live: Live::default(),
-        backups: BackupState::open(parts.engine.keeper().layout().data_dir()),
-    });
-    let (backups, found) = (bramble_control::backups::local(&api), problems.clone());
-    tasks.spawn(async move { Ok(backups.run(|texts| found.set("backups", texts)).await) });
-    let router = bramble_api::router(Arc::clone(&api), &[bramble_registry::routes]);
-    let incoming = peering.incoming(Protocol::Api).context("the API is already being served")?;
-    let (own, others) = (router.clone(), router.clone());
-    if let Some(listen) = config.api.listen {
-        let computers = Computers {
-            listen,
-            api: Arc::clone(&api),
-            router: router.clone(),
-            certificate: ServerCertificate::default(),
-            peering: peering.clone(),
-            manager: manager.clone(),
-            agent: agent.clone(),
-            problems: problems.clone(),
-        };
-        tasks.spawn(computers.serve());
-    }
-    let (configured, agent) = (config.network.address_shared, agent.clone());
-    tasks.spawn(shared_address::run(Arc::clone(&api), configured, agent, problems.clone()));
-    tasks.spawn(async move { Ok(socket.serve(own).await) });
-    tasks.spawn(serve_boards(incoming, others));
-    Ok((api, router))
-}
-
-async fn drive_os_rollouts(control: Arc<Control>, warnings: HealthWarnings) -> Result<Infallible> {
-    let warn = |texts| warnings.set(os_rollout::WARNING_SOURCE, texts);
-    Ok(os_rollout::OsRollouts(&control.cluster).run(&control, warn).await?)
-}
-
-async fn reconcile_volumes(
-    api: Arc<Control>,
-    agent: CurrentAgent,
-    problems: HealthWarnings,
-) -> Result<Infallible> {
-    let maps = agent.wait().await.network_map();
-    let warn = move |warnings| problems.set("volumes", warnings);
-    Ok(bramble_control::volumes::transport::reconciler(&api).run(maps, warn).await)
-}
-
-/// Serves the API to the other boards.
-async fn serve_boards(
-    mut incoming: mpsc::Receiver<PeerStream>,
-    router: Router,
-) -> Result<Infallible> {
-    let connections = Connections::default();
-    loop {
-        let stream = incoming.recv().await.context("peering has stopped")?;
-        let board = Client::Board(stream.peer());
-        bramble_threads::spawn(connections.serve(stream, board, router.clone()));
-    }
-}
-
-/// Serves the page that gives the owner an access, if one is of any use. Returns its certificate's
-/// fingerprint.
-fn serve_owner(
-    daemon: &Daemon,
-    config: &Config,
-    report: Option<&Report>,
-    parts: &Parts,
-    (board, api): (Arc<Control>, Router),
-    tasks: &mut JoinSet<Result<Infallible>>,
-) -> Result<Option<String>> {
-    let hostname = &parts.peering.description().hostname;
-    let certificate = DashboardCertificate::kept_in(&daemon.data_dir.join("page"), hostname)?;
-    let fingerprint = certificate.fingerprint();
-    if let Some(password) = config.owner.password.clone() {
-        let disk = report.and_then(|report| report.disk.clone());
-        let settings = Settings { file: daemon.config.clone(), disk };
-        let problems = parts.problems.clone();
-        tasks.spawn(owner_page::keep_password(Arc::clone(&board), password, settings, problems));
-    }
-    let Some(listen) = config.api.listen else { return Ok(None) };
-    let (states, links, port) = (parts.manager.state(), parts.links.clone(), listen.port());
-    tasks.spawn(owner_page::run((board, api), certificate, states, links, daemon.appliance, port));
-    Ok(Some(fingerprint))
+        backups: BackupState::open(keeper.layout().data_dir()),
+    })
 }
 
 /// What the board says of itself; its problems are a label that comes and goes.
@@ -486,8 +410,8 @@ fn peering_config(
         directory: daemon.data_dir.join("peering"),
         listen: config.board.listen.unwrap_or(anywhere),
         cluster_key: config.cluster.key.map(|key| ClusterKey::from_bytes(key.bytes())),
-        applies: discovery::applies(daemon, config),
-        discovery: Discovery::Mdns(networking::settings::seek_on(config)),
+        applies: discovery::requests_approval(&config.cluster, daemon.appliance),
+        discovery: Discovery::Mdns(uplink::settings::discovery_interfaces(config)),
         description: description.clone(),
         // A machine without a clock starts from here.
         built_at: Timestamp::from_millis(clock::built_at().as_secs() * 1000),

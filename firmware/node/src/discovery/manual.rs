@@ -3,12 +3,13 @@
 use std::net::SocketAddr;
 
 use bramble_cluster::{Availability, ClusterSpec, NodeSpec, Role};
+use bramble_control::NodeError;
 use bramble_peering::{JoinError, JoinToken};
 use tokio::sync::oneshot;
 use tracing::{error, info};
 
-use super::{Discovery, DiscoveryError, failed_to};
-use crate::leave;
+use super::Discovery;
+use crate::{failed, leave};
 
 /// A request of the administrator, with the channel for its result.
 #[derive(Debug)]
@@ -19,8 +20,8 @@ pub enum Request {
         spec: ClusterSpec,
         /// This node's availability.
         availability: Availability,
-        /// Receives `false` if this node is already a member.
-        done: oneshot::Sender<Result<bool, DiscoveryError>>,
+        /// Receives the result.
+        done: oneshot::Sender<Result<(), NodeError>>,
     },
     /// Joins a cluster with a token.
     Join {
@@ -50,16 +51,16 @@ impl Discovery {
         &self,
         spec: ClusterSpec,
         availability: Availability,
-    ) -> Result<bool, DiscoveryError> {
+    ) -> Result<(), NodeError> {
         if self.is_member() {
-            return Ok(false);
+            return Err(NodeError::InUse("this node is already part of a cluster".to_owned()));
         }
-        let mut draft = self.peering.draft_founding().map_err(failed_to("bootstrap a cluster"))?;
+        let mut draft = self.draft().map_err(failed)?;
         draft.cluster.spec = spec;
         draft.node.spec = NodeSpec { availability, role: Some(Role::Manager), ..draft.node.spec };
-        self.bootstrap(draft).await?;
+        self.bootstrap(draft).await.map_err(failed)?;
         leave::clear(&self.data_dir);
-        Ok(true)
+        Ok(())
     }
 
     /// The caller has checked that any current cluster is unused. The daemon restarts when it sees the

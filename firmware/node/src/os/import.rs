@@ -5,12 +5,13 @@
 
 use std::path::Path;
 
-use anyhow::{Context, Result, anyhow};
 use bramble_cluster::{NodeId, chain};
+use bramble_control::NodeError;
 use bramble_host::{boot::Report, update::Card};
 use bramble_manager::consensus::needs_import;
 
 use super::Appliance;
+use crate::failed;
 
 /// Makes the running slot the default if starting the manager will import its directory. The
 /// update ledger catches up later in the start, as it does after a power cut.
@@ -18,26 +19,27 @@ use super::Appliance;
 /// # Errors
 /// If the data cannot be converted or the slot cannot be committed. The trial then fails, and the
 /// previous OS finds its data unchanged.
-pub(crate) async fn commit_before_import(
+pub async fn commit_before_import(
     report: Option<&Report>,
     directory: &Path,
     node: NodeId,
-) -> Result<()> {
+) -> Result<(), NodeError> {
     let on_trial = report.filter(|report| report.is_trial).and_then(Appliance::of);
     let Some(appliance) = on_trial else { return Ok(()) };
     let directory = directory.to_owned();
     bramble_threads::spawn_blocking(move || {
         // Flattened to text, so that corruption recovery does not quarantine the directory.
-        let failed = |error| anyhow!("failed to read the cluster state: {}", chain(&error));
-        if needs_import(&directory, node).map_err(failed)? {
-            let context = "failed to commit the OS slot before importing storage format 1";
-            Card::open(&appliance.disk)
-                .context(context)?
-                .commit(appliance.slot)
-                .context(context)?;
+        let fail = |action, cause| NodeError::Failed(format!("failed to {action}: {cause}"));
+        let is_needed = needs_import(&directory, node);
+        if is_needed.map_err(|error| fail("read the cluster state", chain(&error)))? {
+            let committed =
+                Card::open(&appliance.disk).and_then(|mut it| it.commit(appliance.slot));
+            let action = "commit the OS slot before importing storage format 1";
+            committed.map_err(|error| fail(action, chain(&error)))?;
             tracing::info!(slot = %appliance.slot, "committed the OS slot for a one-way import");
         }
         Ok(())
     })
-    .await?
+    .await
+    .map_err(failed)?
 }

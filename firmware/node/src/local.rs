@@ -1,4 +1,4 @@
-//! This board, as its API needs it: what it is, and its containers.
+//! This node's description, metrics and containers, for `bramble_control`.
 
 use std::{
     io,
@@ -9,54 +9,49 @@ use std::{
 
 use async_trait::async_trait;
 use bramble_agent::{Agent, LocalContainer};
-use bramble_api_types::os::{OsProgress, OsStatus};
 use bramble_api_types::overview::{BootPhase, BootReport};
 use bramble_cluster::{ContainerId, Metric, NetworkMap, TaskId};
 use bramble_config::Config;
 use bramble_containers::{
     CallError, ContainerRoot, ExecIo, ExecRequest, Keeper, LogError, LogQuery, Process, Usage,
 };
-use bramble_control::{
-    NodeError,
-    local_node::{Containers, Facts, LocalNode, Log, StartedExec},
-    operating_system::{Archive, OperatingSystem, Power},
-};
+use bramble_control::local_node::{Containers, Facts, LocalNode, Log, StartedExec};
 use bramble_host::{Sources, boot::Report};
 use bramble_network::LINK_PREFIX;
-use bramble_node::{CurrentAgent, HealthWarnings};
 use bramble_peering::Peering;
 use futures_util::{
     FutureExt,
     stream::{self, StreamExt},
 };
 use nix::sys::utsname::{UtsName, uname};
-use tokio::{net::TcpStream, sync::mpsc};
+use tokio::net::TcpStream;
 
-use crate::updating::Updating;
+use crate::{CurrentAgent, HealthWarnings};
 
-/// The exit code of what was killed.
+/// The exit code of a process that was killed.
 const KILLED: i32 = 137;
 
-/// What the API may ask of this board.
-pub(crate) struct ThisBoard {
-    /// Where it keeps its data.
-    pub(crate) data_dir: PathBuf,
+/// This node, as `bramble_control` sees it.
+#[derive(Debug)]
+pub struct ThisNode {
+    /// The data directory.
+    pub data_dir: PathBuf,
     /// The settings that the daemon started with.
-    pub(crate) config: Config,
-    /// How it started; `None` where Bramble is not process 1.
-    pub(crate) report: Option<Report>,
-    /// What is wrong with it.
-    pub(crate) problems: HealthWarnings,
-    /// Its containers.
-    pub(crate) keeper: Keeper,
-    /// The other boards.
-    pub(crate) peering: Peering,
-    /// What this board should run.
-    pub(crate) agent: CurrentAgent,
+    pub config: Config,
+    /// The boot report; `None` on a Linux host.
+    pub report: Option<Report>,
+    /// The health warnings.
+    pub warnings: HealthWarnings,
+    /// The supervisor.
+    pub keeper: Keeper,
+    /// The connections to other nodes.
+    pub peering: Peering,
+    /// Runs the tasks.
+    pub agent: CurrentAgent,
 }
 
 #[async_trait]
-impl LocalNode for ThisBoard {
+impl LocalNode for ThisNode {
     fn facts(&self) -> Facts {
         let kernel = uname().ok();
         let text = |field: fn(&UtsName) -> &std::ffi::OsStr| {
@@ -70,7 +65,7 @@ impl LocalNode for ThisBoard {
             machine: text(UtsName::machine),
             cgroup_version: if has_unified_cgroups { "2" } else { "1" },
             data_dir: self.data_dir.clone(),
-            problems: self.problems.texts(),
+            problems: self.warnings.texts(),
             boot: self.report.as_ref().map(boot_report),
         }
     }
@@ -98,7 +93,7 @@ impl LocalNode for ThisBoard {
             let metric = Metric::gauge("node_hwmon_temp_celsius", help);
             metrics.push(metric.with(&sensor, f64::from(degrees) / 1_000.0));
         }
-        metrics.push(self.problems.metric());
+        metrics.push(self.warnings.metric());
         metrics
     }
 
@@ -108,7 +103,7 @@ impl LocalNode for ThisBoard {
 }
 
 #[async_trait]
-impl Containers for ThisBoard {
+impl Containers for ThisNode {
     fn list(&self) -> Vec<LocalContainer> {
         self.agent.get().map(Agent::containers).unwrap_or_default()
     }
@@ -119,7 +114,7 @@ impl Containers for ThisBoard {
             let mut reader = reader?;
             match reader.next().await {
                 Ok(entry) => Some((Ok(entry?), Some(reader))),
-                // What cannot be read will not be readable the next time either.
+                // A read error is permanent.
                 Err(error) => Some((Err(error), None)),
             }
         });
@@ -134,7 +129,7 @@ impl Containers for ThisBoard {
     ) -> Result<StartedExec, CallError> {
         let running = self.keeper.exec(container, request, io).await?;
         let pid = running.pid;
-        // Without its keeper it was killed.
+        // The process dies with its supervisor.
         let exit = async { running.wait().await.unwrap_or(KILLED) };
         Ok(StartedExec { pid, exit: exit.boxed() })
     }
@@ -153,33 +148,6 @@ impl Containers for ThisBoard {
 
     async fn usage(&self, container: ContainerId) -> Usage {
         self.keeper.usage(container).await
-    }
-}
-
-#[async_trait]
-impl OperatingSystem for Updating {
-    async fn status(&self) -> OsStatus {
-        self.status().await
-    }
-
-    async fn install(
-        &self,
-        file: Archive,
-        progress: mpsc::Sender<OsProgress>,
-    ) -> Result<String, NodeError> {
-        self.install(file, progress).await
-    }
-
-    async fn try_once(&self) -> Result<(), NodeError> {
-        self.try_once().await
-    }
-
-    async fn commit(&self) -> Result<(), NodeError> {
-        self.commit().await
-    }
-
-    fn end(&self, power: Power) -> Result<(), NodeError> {
-        self.end(power)
     }
 }
 

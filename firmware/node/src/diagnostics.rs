@@ -30,7 +30,7 @@ use bramble_host::{
 use futures_util::StreamExt;
 
 use self::sensitive::Sensitive;
-use crate::board::ThisBoard;
+use crate::ThisNode;
 
 /// The lines of each log in a report. A Linux host's kernel log can be much longer.
 const REPORT_LINES: usize = 10_000;
@@ -41,7 +41,7 @@ const LOGS: [(&str, NodeLogSource); 3] = [
 ];
 
 #[async_trait]
-impl Diagnostics for ThisBoard {
+impl Diagnostics for ThisNode {
     async fn node_log(&self, query: NodeLogQuery) -> Result<NodeLogStream, NodeError> {
         let log = match query.source {
             NodeLogSource::Daemon => NodeLog::daemon(self.keeper.layout().run_dir()),
@@ -91,11 +91,10 @@ impl Diagnostics for ThisBoard {
 }
 
 /// The part of the report that is in memory.
-fn describe(board: &ThisBoard, sources: &ReportSources) -> NodeReport {
-    let (facts, map) = (board.facts(), board.network_map());
+fn describe(node: &ThisNode, sources: &ReportSources) -> NodeReport {
+    let (facts, map) = (node.facts(), node.network_map());
     let peers = map.boards.iter();
-    let problems = board.problems.watch().borrow().clone();
-    let warnings = problems.into_iter();
+    let warnings = node.warnings.watch().borrow().clone().into_iter();
     NodeReport {
         id: sources.cluster.node.to_string(),
         hostname: facts.description.hostname,
@@ -103,7 +102,7 @@ fn describe(board: &ThisBoard, sources: &ReportSources) -> NodeReport {
         kernel: facts.kernel,
         architecture: facts.machine,
         time_ms: jiff::Timestamp::now().as_millisecond(),
-        is_appliance: board.report.is_some(),
+        is_appliance: node.report.is_some(),
         membership: membership(sources),
         peers: peers
             .map(|(id, node)| Peer { id: id.to_string(), hostname: node.hostname.clone() })
@@ -111,17 +110,17 @@ fn describe(board: &ThisBoard, sources: &ReportSources) -> NodeReport {
         warnings: warnings
             .map(|it| HealthWarning { kind: it.source.to_owned(), text: it.text })
             .collect(),
-        settings: settings::allowed(&board.config),
+        settings: settings::allowed(&node.config),
         ..NodeReport::default()
     }
 }
 
 fn membership(ReportSources { cluster, membership, .. }: &ReportSources) -> MembershipReport {
-    let (standing, raft) = (membership.state(), cluster.leadership.borrow().clone());
+    let (state, raft) = (membership.state(), cluster.leadership.borrow().clone());
     let ids = |nodes: &BTreeSet<NodeId>| nodes.iter().map(ToString::to_string).collect();
     MembershipReport {
-        is_member: standing == MembershipState::Member,
-        is_discovering: standing == MembershipState::Discovering,
+        is_member: state == MembershipState::Member,
+        is_discovering: state == MembershipState::Discovering,
         is_locked: membership.is_locked(),
         leader: (cluster.leader)().map(|leader| leader.to_string()),
         term: raft.term,

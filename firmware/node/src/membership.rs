@@ -1,10 +1,9 @@
-//! The way into a cluster and out of it, as this board's API needs it.
+//! Joining, unlocking and leaving a cluster, for `bramble_control`.
 
-use std::{net::SocketAddr, path::PathBuf, sync::Arc};
+use std::{net::SocketAddr, path::PathBuf};
 
 use async_trait::async_trait;
-use bramble_api::Socket;
-use bramble_cluster::{Availability, ClusterSpec, Digest, UnlockKey, chain};
+use bramble_cluster::{Availability, ClusterSpec, Digest, UnlockKey};
 use bramble_containers::Keeper;
 use bramble_control::{
     NodeError,
@@ -14,38 +13,38 @@ use bramble_manager::{
     Manager,
     consensus::{AloneError, UnlockError},
 };
-use bramble_node::{CurrentAgent, discovery::Request, leave};
 use bramble_peering::{Applicant, JoinError, JoinToken, Membership as Known, Peering};
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 
-/// This board's membership.
-pub(crate) struct OwnMembership {
-    /// Where it notes that it leaves.
-    pub(crate) data_dir: PathBuf,
-    /// What it is a member of.
-    pub(crate) peering: Peering,
-    /// What the boards agree on.
-    pub(crate) manager: Manager,
-    /// Its containers.
-    pub(crate) keeper: Keeper,
-    /// What the cluster has it run.
-    pub(crate) agent: CurrentAgent,
-    /// Whether it looks for a cluster by itself.
-    pub(crate) seeks: bool,
-    /// Who brings it into one.
-    pub(crate) requests: mpsc::Sender<Request>,
-    /// Where people ask for it.
-    pub(crate) socket: Arc<Socket>,
-    /// Fired when the daemon should start afresh.
-    pub(crate) restart: Arc<Notify>,
+use crate::{CurrentAgent, discovery::Request, failed, leave};
+
+/// This node's membership.
+#[expect(missing_debug_implementations, reason = "holds a closure")]
+pub struct NodeMembership {
+    /// The data directory.
+    pub data_dir: PathBuf,
+    /// Stores the membership.
+    pub peering: Peering,
+    /// Holds the Raft log.
+    pub manager: Manager,
+    /// The supervisor.
+    pub keeper: Keeper,
+    /// Runs the tasks.
+    pub agent: CurrentAgent,
+    /// Whether the node discovers a cluster automatically.
+    pub discovers: bool,
+    /// The queue of the discovery controller.
+    pub requests: mpsc::Sender<Request>,
+    /// Stops accepting API connections and restarts the daemon.
+    pub restart: Box<dyn Fn() + Send + Sync>,
 }
 
 #[async_trait]
-impl Membership for OwnMembership {
+impl Membership for NodeMembership {
     fn state(&self) -> MembershipState {
         match *self.peering.membership().borrow() {
             Known::Member(_) => MembershipState::Member,
-            Known::Seeking if self.seeks => MembershipState::Discovering,
+            Known::Seeking if self.discovers => MembershipState::Discovering,
             Known::Seeking => MembershipState::Standalone,
         }
     }
@@ -71,48 +70,38 @@ impl Membership for OwnMembership {
             Ok(()) => Ok(true),
             Err(UnlockError::WrongKey) => Ok(false),
             Err(error @ UnlockError::Open) => Err(NodeError::InUse(error.to_string())),
-            Err(error @ (UnlockError::Corrupt | UnlockError::Start(_))) => {
-                Err(NodeError::Failed(chain(&error)))
-            }
+            Err(error @ (UnlockError::Corrupt | UnlockError::Start(_))) => Err(failed(error)),
         }
     }
 
     async fn found(&self, spec: ClusterSpec, availability: Availability) -> Result<(), NodeError> {
-        let (done, answer) = oneshot::channel();
-        // Without a seeker nobody answers.
+        let (done, result) = oneshot::channel();
+        // If discovery has stopped, `done` is dropped.
         let _ = self.requests.send(Request::Bootstrap { spec, availability, done }).await;
-        match answer.await {
-            Ok(Ok(true)) => Ok(()),
-            Ok(Ok(false)) => {
-                Err(NodeError::InUse("this node is already part of a cluster".to_owned()))
-            }
-            Ok(Err(error)) => Err(NodeError::Failed(chain(&error))),
-            Err(_) => Err(NodeError::Failed("this node is shutting down".to_owned())),
-        }
+        result.await.map_err(|_| NodeError::Failed("this node is shutting down".to_owned()))?
     }
 
     async fn join(&self, token: JoinToken, managers: Vec<SocketAddr>) -> Result<(), JoinError> {
-        let (done, answer) = oneshot::channel();
+        let (done, result) = oneshot::channel();
         let _ = self.requests.send(Request::Join { token, managers, done }).await;
-        answer.await.unwrap_or(Err(JoinError::NotMember))
+        result.await.unwrap_or(Err(JoinError::NotMember))
     }
 
     async fn force_new_cluster(&self) -> Result<(), NodeError> {
         self.manager.go_on_alone().await.map_err(|error| match error {
             AloneError::Led => NodeError::InUse(error.to_string()),
             AloneError::NoLog => NodeError::Invalid(error.to_string()),
-            AloneError::Log(_) => NodeError::Failed(chain(&error)),
+            AloneError::Log(_) => failed(error),
         })
     }
 
     async fn leave(&self) -> Result<(), NodeError> {
-        leave::begin(&self.data_dir).map_err(|error| NodeError::Failed(chain(&error)))?;
+        leave::begin(&self.data_dir).map_err(failed)?;
         if let Some(agent) = self.agent.get() {
             agent.shut_down();
         }
         leave::stop_tasks(&self.keeper).await;
-        self.socket.rest();
-        self.restart.notify_one();
+        (self.restart)();
         Ok(())
     }
 }

@@ -1,11 +1,11 @@
-//! The board's settings, in the words of the network's code.
+//! Translates the configuration into network settings.
 
 use bramble_config::{Config, Method};
 use bramble_network::uplink::{self, Settings, Wifi};
 use bramble_peering::Interfaces;
 
-/// How a board with these settings and this host name gets on its network.
-pub(crate) fn uplink(config: &Config, hostname: &str) -> Settings {
+/// The settings of the uplink.
+pub(super) fn uplink(config: &Config, hostname: &str) -> Settings {
     let mut settings = Settings::new(hostname);
     let network = &config.network;
     settings.method = match (network.method(), network.address) {
@@ -28,8 +28,8 @@ pub(crate) fn uplink(config: &Config, hostname: &str) -> Settings {
     settings
 }
 
-/// The interfaces that other boards are looked for on.
-pub(crate) fn seek_on(config: &Config) -> Interfaces {
+/// The interfaces on which other nodes are discovered.
+pub fn discovery_interfaces(config: &Config) -> Interfaces {
     match (config.board.interfaces.as_slice(), config.network.vlan) {
         ([], None) => Interfaces::Physical,
         ([], Some(vlan)) => Interfaces::Tagged(vlan),
@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_of_ones_own_reaches_the_network_with_its_prefix_and_gateway() {
+    fn a_static_address_keeps_its_prefix_and_gateway() {
         let config =
             read("[network]\naddress = \"10.0.0.7/16\"\ngateway = \"10.0.0.1\"\nvlan = 12\n");
         let settings = uplink(&config, "kitchen");
@@ -57,7 +57,7 @@ mod tests {
         };
         assert_eq!((address.to_string().as_str(), prefix), ("10.0.0.7", 16));
         assert_eq!(gateway, Some([10, 0, 0, 1].into()));
-        assert_eq!(seek_on(&config), Interfaces::Tagged(12));
+        assert_eq!(discovery_interfaces(&config), Interfaces::Tagged(12));
     }
 
     #[test]
@@ -70,6 +70,6 @@ mod tests {
     fn without_settings_everything_is_by_dhcp_on_every_interface() {
         let config = read("");
         assert_eq!(uplink(&config, "kitchen"), Settings::new("kitchen"));
-        assert_eq!(seek_on(&config), Interfaces::Physical);
+        assert_eq!(discovery_interfaces(&config), Interfaces::Physical);
     }
 }

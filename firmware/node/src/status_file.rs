@@ -1,4 +1,4 @@
-//! Keeps `status.txt` current while a node starts, for an owner who cannot reach it.
+//! Keeps `status.txt` current while a node starts, for an administrator who cannot reach it.
 
 use std::{
     convert::Infallible,
@@ -6,18 +6,18 @@ use std::{
     time::Duration,
 };
 
-use anyhow::Result;
 use bramble_cluster::chain;
 use bramble_host::{Places, boot::Report, kernel_log, status_file};
 use bramble_network::uplink::Status;
-use bramble_node::HealthWarnings;
 use bramble_peering::Peering;
 use tokio::{sync::watch, time::sleep};
 use tracing::info;
 
+use crate::HealthWarnings;
+
 /// Long enough for DHCP and discovery, so that a normal start writes nothing.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
-/// Bounds the writes to the settings partition, however often the problems change.
+/// Bounds the writes to the settings partition, however often the warnings change.
 const CHECKS: usize = 10;
 const KERNEL_LINES: usize = 30;
 
@@ -30,18 +30,18 @@ struct Facts {
 }
 
 /// Checks the node during its first minutes and records what is wrong.
-pub(crate) async fn run(
+pub async fn run(
     disk: PathBuf,
     network: watch::Receiver<Status>,
     peering: Peering,
-    problems: HealthWarnings,
-) -> Result<Infallible> {
+    warnings: HealthWarnings,
+) -> Infallible {
     for _ in 0..CHECKS {
         sleep(CHECK_INTERVAL).await;
         let facts = Facts {
             is_member: peering.membership().borrow().member().is_some(),
             network: network.borrow().clone(),
-            problems: problems.texts(),
+            problems: warnings.texts(),
         };
         let disk = disk.clone();
         if !bramble_threads::blocking(move || store(&disk, facts.describe())).await {
@@ -52,10 +52,10 @@ pub(crate) async fn run(
 }
 
 /// Records the error that ended the daemon, which may never live until its first check. Blocks.
-pub(crate) fn record_failure(run_dir: &Path, error: &anyhow::Error) {
+pub fn record_failure(run_dir: &Path, error: &str) {
     let Ok(Some(Report { disk: Some(disk), problems, .. })) = Report::load(run_dir) else { return };
-    let failure = [format!("the daemon failed: {error:#}")];
-    store(&disk, Some(section("HealthWarnings", failure.iter().chain(&problems))));
+    let failure = [format!("the daemon failed: {error}")];
+    store(&disk, Some(section("Problems", failure.iter().chain(&problems))));
 }
 
 impl Facts {
@@ -74,7 +74,7 @@ impl Facts {
             addresses.map(|it| format!("{} {}/{}", it.interface, it.address, it.prefix));
         let gateway = network.gateway.map(|address| format!("gateway {address}"));
         let sections = [
-            section("HealthWarnings", problems),
+            section("Problems", problems),
             section("Cluster", [cluster]),
             section("Addresses", addresses.chain(gateway)),
         ];
@@ -128,10 +128,7 @@ mod tests {
             (Facts { is_member: false, ..healthy() }, "not a member"),
             (Facts { is_member: false, ..healthy() }, "eth0 192.168.1.7/24"),
             (Facts { network: Status::default(), ..healthy() }, "Addresses:\n  none"),
-            (
-                Facts { problems: vec!["no cable".into()], ..healthy() },
-                "HealthWarnings:\n  no cable",
-            ),
+            (Facts { problems: vec!["no cable".into()], ..healthy() }, "Problems:\n  no cable"),
         ] {
             let text = facts.describe().unwrap();
             assert!(text.contains(expected), "{text}");

@@ -1,5 +1,4 @@
-//! The cluster's own broker: mosquitto, as the stack `mqtt`. It moves as any service does, answers on every
-//! board, and costs those nothing who have a broker already.
+//! The built-in broker: Mosquitto, deployed as the ordinary stack `mqtt`.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -9,39 +8,42 @@ use bramble_control::{
     Control,
     stacks::{self, DeployOptions},
 };
-use bramble_manager::Manager;
 use bramble_node::HealthWarnings;
 use tokio::time::{sleep, timeout};
 
-/// A cluster that runs something dissolves into no other: boards have this long to find each other first.
-const FORMING: Duration = Duration::from_secs(60);
-/// Between two tries.
-const RETRY: Duration = Duration::from_secs(10);
+/// A cluster with a service no longer merges into another, so nodes get this long to find each other.
+const DISCOVERY_WAIT: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Deploys it, if it is wanted. For the leader.
-pub(super) async fn keep(
+/// Deploys the broker if it is configured. Call it on the leader.
+pub(crate) async fn deploy(
     mqtt: &MqttConfig,
     control: &Arc<Control>,
-    manager: &Manager,
-    problems: &HealthWarnings,
+    warnings: &HealthWarnings,
 ) -> Infallible {
     if let (Some(_), Some(user), Some(password)) = (mqtt.broker, &mqtt.username, &mqtt.password) {
-        drop(timeout(FORMING, manager.state().wait_for(|state| state.is_used())).await);
+        drop(
+            timeout(
+                DISCOVERY_WAIT,
+                control.cluster.states.clone().wait_for(|state| state.is_used()),
+            )
+            .await,
+        );
         let sources = || StackSources {
-            compose: include_str!("broker.yaml").to_owned(),
+            compose: include_str!("builtin_broker.yaml").to_owned(),
             environment: [("LOGIN".to_owned(), format!("{user}:{password}\n"))].into(),
             ..StackSources::default()
         };
         while let Err(error) =
             stacks::deploy(control, "mqtt".to_owned(), sources(), DeployOptions::default()).await
         {
-            problems.set(
+            warnings.set(
                 "broker",
                 vec![format!("[mqtt] broker: failed to deploy the built-in broker: {error}")],
             );
-            sleep(RETRY).await;
+            sleep(RETRY_INTERVAL).await;
         }
-        problems.set("broker", Vec::new());
+        warnings.set("broker", Vec::new());
     }
     std::future::pending().await
 }

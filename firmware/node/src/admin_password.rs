@@ -1,7 +1,8 @@
-//! The owner's password on a board's card: the cluster takes it, and its hash takes its place.
+//! The admin password in `bramble.toml`: it is stored in the cluster, then replaced with its hash.
 
 use std::{
     convert::Infallible,
+    error::Error,
     fs,
     io::Write,
     path::{Path, PathBuf},
@@ -9,53 +10,53 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result};
+use bramble_cluster::chain;
 use bramble_config::{OwnerPassword, with_owner_password};
 use bramble_control::{Control, admin::set_password};
 use bramble_host::{Places, disk, fat32::Volume, update};
-use bramble_node::HealthWarnings;
 use tokio::time::sleep;
 use tracing::{debug, info};
 
-/// The card's settings.
+use crate::HealthWarnings;
+
 const FILE: &str = "bramble.toml";
-/// Bytes of a sector, in which the kernel counts.
+/// The unit of the kernel's partition offsets.
 const SECTOR: u64 = 512;
-/// Between two attempts to tell the cluster.
-const TELL_AGAIN: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+const NOT_FOUND: &str = "cannot locate the password in the file";
 
-/// Where the settings are that the daemon reads.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Settings {
-    /// Their file. An appliance's is a copy that lives until the board is switched off.
-    pub(crate) file: Option<PathBuf>,
-    /// The disk whose first partition has them, on an appliance. It is mounted read-only.
-    pub(crate) disk: Option<PathBuf>,
-}
+/// Errors here only become the text of a health warning.
+type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
-/// Makes the password the owner's, as soon as there is a cluster, and hides it where it stands.
-pub(crate) async fn keep_password(
+/// Stores the password once there is a cluster, then replaces it in the configuration `file`. On an
+/// appliance that is a copy in memory, and the original is on the first partition of `disk`.
+pub async fn run(
     control: Arc<Control>,
     password: OwnerPassword,
-    settings: Settings,
-    problems: HealthWarnings,
-) -> Result<Infallible> {
+    file: Option<PathBuf>,
+    disk: Option<PathBuf>,
+    warnings: HealthWarnings,
+) -> Infallible {
     let hash = loop {
         match set_password(&control, password.text()).await {
             Ok(hash) => break hash,
             Err(error) => debug!(%error, "the admin password is not yet stored in the cluster"),
         }
-        sleep(TELL_AGAIN).await;
+        sleep(RETRY_INTERVAL).await;
     };
     if hash != password.text() {
-        let written = bramble_threads::spawn_blocking(move || hide(&settings, &hash)).await;
-        match written.context("failed to write the configuration")? {
+        let replace = move || {
+            disk.map_or(Ok(()), |disk| write_to_disk(&disk, &hash))?;
+            file.map_or(Ok(()), |file| write_to_file(&file, &hash))
+        };
+        match bramble_threads::blocking(replace).await {
             Ok(()) => info!("replaced the admin password in {FILE} with its hash"),
-            Err(error) => problems.add(
+            Err(error) => warnings.add(
                 "owner",
                 format!(
                     "the admin password is still in plain text in {FILE}, readable by anyone \
-                     with the SD card: remove it manually ({error:#})"
+                     with the SD card: remove it manually ({})",
+                    chain(&*error)
                 ),
             ),
         }
@@ -63,30 +64,21 @@ pub(crate) async fn keep_password(
     std::future::pending().await
 }
 
-fn hide(settings: &Settings, hash: &str) -> Result<()> {
-    if let Some(disk) = &settings.disk {
-        write_to_card(disk, hash)?;
-    }
-    settings.file.as_ref().map_or(Ok(()), |file| write_to_file(file, hash))
-}
-
-/// Puts a new file in the old one's place. It holds other secrets, so nobody may read it meanwhile.
+/// Replaces the file atomically. It holds other secrets, so the temporary file is private.
 fn write_to_file(path: &Path, hash: &str) -> Result<()> {
-    let content = with_owner_password(&fs::read(path)?, hash)
-        .context("cannot locate the password in the file")?;
+    let content = with_owner_password(&fs::read(path)?, hash).ok_or(NOT_FOUND)?;
     let mut file = bramble_durable::PendingFile::create_with_mode(path, 0o600)?;
     file.write_all(&content)?;
     file.file().set_permissions(fs::metadata(path)?.permissions())?;
     Ok(file.commit()?)
 }
 
-/// Overwrites the file in place, past the file system that is mounted: nothing else on the partition
-/// changes, and nobody else writes there.
-fn write_to_card(device: &Path, hash: &str) -> Result<()> {
-    let name =
-        device.file_name().and_then(|name| name.to_str()).context("the device has no name")?;
+/// Overwrites the file in place, bypassing the read-only mount. Nothing else on the partition
+/// changes, and it has no other writer.
+fn write_to_disk(device: &Path, hash: &str) -> Result<()> {
+    let name = device.file_name().and_then(|name| name.to_str()).ok_or("the device has no name")?;
     let card = disk::Disk::named(&Places::default(), name);
-    let extent = card.extent(1).context("the first partition was not found")?;
+    let extent = card.extent(1).ok_or("the first partition was not found")?;
     let mut medium = update::Disk::open(device)?;
     replace_on(&mut medium, extent.start * SECTOR, extent.length * SECTOR, hash)
 }
@@ -94,9 +86,8 @@ fn write_to_card(device: &Path, hash: &str) -> Result<()> {
 fn replace_on(medium: &mut dyn update::Medium, start: u64, length: u64, hash: &str) -> Result<()> {
     let mut volume = Volume::open(medium, start, length)?;
     let entry = volume.find(FILE)?;
-    let mut content = with_owner_password(&volume.read(&entry)?, hash)
-        .context("cannot locate the password in the file")?;
-    // The file may end in padding that it needs no more.
+    let mut content = with_owner_password(&volume.read(&entry)?, hash).ok_or(NOT_FOUND)?;
+    // The padding that reserved space for the hash is no longer needed.
     while content.ends_with(b"\n\n") {
         content.pop();
     }
@@ -108,16 +99,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_files_password_gives_way_and_nobody_else_may_read_it() {
+    fn the_password_in_a_file_is_replaced_and_the_file_stays_private() {
         use std::os::unix::fs::PermissionsExt;
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join(FILE);
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(FILE);
         fs::write(&path, "[owner]\npassword = \"open sesame\"\n").unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
         write_to_file(&path, "hash").unwrap();
         assert_eq!(fs::read_to_string(&path).unwrap(), "[owner]\npassword = \"hash\"\n");
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        assert!(write_to_file(&folder.path().join("none"), "hash").is_err());
+        assert!(write_to_file(&directory.path().join("none"), "hash").is_err());
     }
 
     #[test]
@@ -126,8 +117,8 @@ mod tests {
             let text = format!("\u{feff}[owner]\r\npassword = {password}\r\n");
             text.encode_utf16().flat_map(u16::to_le_bytes).collect()
         };
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join(FILE);
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join(FILE);
         fs::write(&path, utf16("“open sesame”")).unwrap();
         write_to_file(&path, "a-longer-hash").unwrap();
         assert_eq!(fs::read(&path).unwrap(), utf16("\"a-longer-hash\""));
@@ -135,15 +126,15 @@ mod tests {
 
     #[test]
     #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
-    fn a_cards_password_gives_way_in_place() {
+    fn the_password_on_an_sd_card_is_replaced_in_place() {
         use std::process::Command;
         let run = |command: &mut Command| {
             let output = command.output().expect("dosfstools and mtools are there");
             assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
             output.stdout
         };
-        let folder = tempfile::tempdir().unwrap();
-        let (card, toml) = (folder.path().join("card"), folder.path().join(FILE));
+        let directory = tempfile::tempdir().unwrap();
+        let (card, toml) = (directory.path().join("card"), directory.path().join(FILE));
         fs::write(&toml, "[board]\n[owner]\npassword = \"open sesame\"\n\n\n").unwrap();
         fs::File::create(&card).unwrap().set_len(34 << 20).unwrap();
         run(Command::new("mkfs.fat").args(["-F", "32"]).arg(&card));

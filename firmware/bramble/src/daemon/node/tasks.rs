@@ -1,0 +1,116 @@
+//! Starts the controllers and the servers of a node.
+
+use std::{convert::Infallible, sync::Arc};
+
+use anyhow::{Context, Result};
+use bramble_api::{Client, Connections, Router, Socket};
+use bramble_config::Config;
+use bramble_control::{
+    Control, backups,
+    os_rollout::{self, OsRollouts},
+    volumes,
+};
+use bramble_dashboard::DashboardCertificate;
+use bramble_node::{authority, floating_ip, health, overlay_containers};
+use bramble_peering::Protocol;
+use bramble_threads::JoinSet;
+use futures_util::{FutureExt, TryFutureExt};
+
+use super::Parts;
+use crate::{daemon::Daemon, remote};
+
+/// The daemon's tasks. None of them ends unless it fails.
+pub(super) type Tasks = JoinSet<Result<Infallible>>;
+
+/// Starts the controllers that every node runs. Call it after the trial boot's state is recorded.
+pub(super) fn start_controllers(
+    daemon: &Daemon,
+    config: &Config,
+    Parts { engine, peering, manager, agent, warnings, .. }: &Parts,
+    control: &Arc<Control>,
+    tasks: &mut Tasks,
+) {
+    tasks.spawn(authority::follow(agent.clone(), peering.clone()).err_into());
+    let networks = engine.networks().clone();
+    tasks.spawn(overlay_containers::run(networks, agent.clone(), manager.clone()).map(Ok));
+    if let Some(address) = config.network.address_shared {
+        tasks.spawn(floating_ip::offer(Arc::clone(control), address, warnings.clone()).map(Ok));
+    }
+    tasks.spawn(floating_ip::watch(agent.clone(), warnings.clone()).err_into());
+    tasks.spawn(health::publish(warnings.clone(), peering.clone()).err_into());
+    let data_dir = daemon.data_dir.clone();
+    tasks.spawn(health::disk::watch(data_dir, manager.clone(), warnings.clone()).map(Ok));
+    tasks.spawn(
+        health::cluster::watch(peering.clone(), manager.clone(), warnings.clone()).err_into(),
+    );
+    tasks.spawn(health::ports::watch(agent.clone(), engine.clone(), warnings.clone()).err_into());
+
+    let warner = |source| {
+        let warnings = warnings.clone();
+        move |texts| warnings.set(source, texts)
+    };
+    let (backups, warn) = (backups::local(control), warner("backups"));
+    tasks.spawn(async move { Ok(backups.run(warn).await) });
+    let (context, agent, warn) = (Arc::clone(control), agent.clone(), warner("volumes"));
+    tasks.spawn(async move {
+        let maps = agent.wait().await.network_map();
+        Ok(volumes::transport::reconciler(&context).run(maps, warn).await)
+    });
+    let (context, warn) = (Arc::clone(control), warner(os_rollout::WARNING_SOURCE));
+    tasks.spawn(async move { Ok(OsRollouts(&context.cluster).run(&context, warn).await?) });
+}
+
+/// Serves the API on the local socket, to the other nodes and to remote clients.
+pub(super) fn serve_api(
+    config: &Config,
+    Parts { peering, agent, warnings, .. }: &Parts,
+    control: &Arc<Control>,
+    socket: Arc<Socket>,
+    tasks: &mut Tasks,
+) -> Result<Router> {
+    let router = bramble_api::router(Arc::clone(control), &[bramble_registry::routes]);
+    let mut incoming =
+        peering.incoming(Protocol::Api).context("the API is already being served")?;
+    if let Some(address) = config.api.listen {
+        let (control, router, agent) = (Arc::clone(control), router.clone(), agent.clone());
+        tasks.spawn(remote::serve(
+            address,
+            control,
+            router,
+            peering.clone(),
+            agent,
+            warnings.clone(),
+        ));
+    }
+    let (local, peers, connections) = (router.clone(), router.clone(), Connections::default());
+    tasks.spawn(async move { Ok(socket.serve(local).await) });
+    tasks.spawn(async move {
+        loop {
+            let stream = incoming.recv().await.context("peering has stopped")?;
+            let client = Client::Board(stream.peer());
+            bramble_threads::spawn(connections.serve(stream, client, peers.clone()));
+        }
+    });
+    Ok(router)
+}
+
+/// Serves the dashboard if the remote API is enabled, and returns its certificate's fingerprint.
+pub(super) fn serve_dashboard(
+    daemon: &Daemon,
+    config: &Config,
+    parts: &Parts,
+    control: &Arc<Control>,
+    api: Router,
+    tasks: &mut Tasks,
+) -> Result<Option<String>> {
+    let hostname = &parts.peering.description().hostname;
+    let certificate = DashboardCertificate::kept_in(&daemon.data_dir.join("page"), hostname)?;
+    let Some(port) = config.api.listen.map(|address| address.port()) else { return Ok(None) };
+    let (fingerprint, control, links) =
+        (certificate.fingerprint(), Arc::clone(control), parts.links.clone());
+    let is_container = move |address| links.has_address(address);
+    let serve =
+        bramble_dashboard::serve(control, api, port, certificate, daemon.appliance, is_container);
+    tasks.spawn(async { serve.await.context("the manager has stopped") });
+    Ok(Some(fingerprint))
+}

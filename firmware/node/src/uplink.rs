@@ -1,0 +1,95 @@
+//! The network connection of an appliance, and its clock. Startup waits for neither.
+
+mod clock;
+pub mod settings;
+
+use std::{convert::Infallible, time::Duration};
+
+use bramble_config::Config;
+use bramble_host::{Places, Sources, programs};
+use bramble_network::uplink::{self, Origin, Status, UplinkError};
+use tokio::{sync::watch, time::timeout};
+use tracing::{info, warn};
+
+use crate::HealthWarnings;
+
+/// How long discovery waits for an address. A node without a cable must still run its tasks.
+const ADDRESS_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Keeps the node connected and its clock synchronized, and publishes the connection's `status`.
+///
+/// # Errors
+/// If the kernel's network interfaces can no longer be managed.
+pub async fn run(
+    config: Config,
+    status: watch::Sender<Status>,
+    warnings: HealthWarnings,
+) -> Result<Infallible, UplinkError> {
+    let hostname = bramble_host::hostname(&Sources::default()).unwrap_or_default();
+    let settings = settings::uplink(&config, &hostname);
+    if settings.wifi.is_none()
+        && let Err(error) = programs::discard(&Places::default(), "wpa_supplicant")
+    {
+        warn!(%error, "failed to free the memory of the unused Wi-Fi supplicant");
+    }
+    let reporting = report(status.subscribe(), &warnings);
+    let synchronizing = clock::synchronize(&config.time.servers, status.subscribe());
+    tokio::select! {
+        ended = uplink::run(settings, status) => ended,
+        never = reporting => match never {},
+        never = synchronizing => match never {},
+    }
+}
+
+/// Waits a limited time for an address. Without one, discovery would conclude that the node is alone.
+pub async fn wait_for_address(mut status: watch::Receiver<Status>) {
+    let has_address = status.wait_for(|status| !status.addresses.is_empty());
+    if timeout(ADDRESS_TIMEOUT, has_address).await.is_err() {
+        warn!("no IP address after {} s: check the network cable", ADDRESS_TIMEOUT.as_secs());
+    }
+}
+
+/// Logs changes and keeps the health warnings current.
+async fn report(mut status: watch::Receiver<Status>, warnings: &HealthWarnings) -> Infallible {
+    let mut known = Status::default();
+    loop {
+        let current = status.borrow_and_update().clone();
+        for gone in known.addresses.iter().filter(|address| !current.addresses.contains(address)) {
+            info!(interface = %gone.interface, address = %gone.address, "address removed");
+        }
+        for new in current.addresses.iter().filter(|address| !known.addresses.contains(address)) {
+            let origin = describe(new.origin);
+            let address = format!("{}/{}", new.address, new.prefix);
+            info!(interface = %new.interface, %address, "address {origin}");
+        }
+        for problem in current.problems.iter().filter(|problem| !known.problems.contains(problem)) {
+            warn!("network: {problem}");
+        }
+        warnings.set("network", faults(&current));
+        known = current;
+        if status.changed().await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+fn describe(origin: Origin) -> &'static str {
+    match origin {
+        Origin::Static => "configured statically",
+        Origin::Dhcp => "from DHCP",
+        Origin::LinkLocal => "self-assigned (no DHCP server responded)",
+        Origin::Autoconfiguration => "from a router advertisement",
+    }
+}
+
+/// A link-local address counts as a fault: it reaches only nodes that have one too.
+fn faults(status: &Status) -> Vec<String> {
+    let link_local = status.addresses.iter().filter(|address| address.origin == Origin::LinkLocal);
+    let link_local = link_local.map(|address| {
+        format!(
+            "{}: no DHCP server responded; using the link-local address {}",
+            address.interface, address.address
+        )
+    });
+    status.problems.iter().cloned().chain(link_local).collect()
+}

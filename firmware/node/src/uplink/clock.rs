@@ -1,0 +1,111 @@
+//! Synchronizes the clock of an appliance with SNTP.
+
+use std::{
+    convert::Infallible,
+    io,
+    net::IpAddr,
+    time::{Duration, SystemTime},
+};
+
+use bramble_host::{Places, clock};
+use bramble_network::{
+    sntp::{self, Policy},
+    uplink::Status,
+};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+use tracing::{info, warn};
+
+/// Used if neither the configuration nor DHCP names a time server.
+const DEFAULT_SERVERS: &[&str] =
+    &["0.pool.ntp.org", "1.pool.ntp.org", "2.pool.ntp.org", "time.cloudflare.com"];
+
+/// Queries the time when the policy says so, and immediately when the node gets its first address
+/// or its gateway or resolvers change.
+pub(super) async fn synchronize(
+    servers: &[String],
+    mut status: watch::Receiver<Status>,
+) -> Infallible {
+    let mut policy = Policy::default();
+    let mut has_logged_failure = false;
+    loop {
+        if status.wait_for(|status| !status.addresses.is_empty()).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+        let (egress, servers) = {
+            let status = status.borrow_and_update();
+            (egress(&status), choose(servers, &status.time_servers))
+        };
+        let outcome = sntp::ask(&servers).await;
+        let verdict = policy.judge(&outcome);
+        match outcome {
+            Ok(sample) => {
+                has_logged_failure = false;
+                if let Some(to) = sample.correct(SystemTime::now()).filter(|_| verdict.is_step) {
+                    let seconds = sample.ahead_ns / 1_000_000_000;
+                    match set_clock(to) {
+                        Ok(()) => info!(seconds, "clock synchronized with NTP"),
+                        Err(error) => warn!(%error, seconds, "failed to correct the clock"),
+                    }
+                }
+            }
+            // Logged once: a LAN without internet access is not a fault.
+            Err(error) if !has_logged_failure => {
+                has_logged_failure = true;
+                info!(%error, "clock not yet synchronized with NTP");
+            }
+            Err(_) => {}
+        }
+        // A new route may reach more servers.
+        let changed = async {
+            let is_other = |status: &Status| self::egress(status) != egress;
+            if status.wait_for(is_other).await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        };
+        if timeout(verdict.pause, changed).await.is_ok() {
+            policy = Policy::default();
+            // Routes and resolvers of one change come in several reports.
+            sleep(Duration::from_millis(200)).await;
+        }
+    }
+}
+
+fn set_clock(to: SystemTime) -> io::Result<()> {
+    let since = to.duration_since(SystemTime::UNIX_EPOCH).map_err(io::Error::other)?;
+    clock::step(since).map_err(io::Error::other)?;
+    // The next boot starts from this time, even if it reaches no server.
+    clock::save(&Places::default().bramble()).map_err(io::Error::other)
+}
+
+/// The part of the status that determines which servers are reachable.
+fn egress(status: &Status) -> (bool, Option<IpAddr>, Vec<IpAddr>) {
+    (status.addresses.is_empty(), status.gateway.map(IpAddr::V4), status.dns.clone())
+}
+
+/// The configured servers, or else those from DHCP, or else public ones.
+fn choose(configured: &[String], announced: &[IpAddr]) -> Vec<String> {
+    if !configured.is_empty() {
+        configured.to_vec()
+    } else if !announced.is_empty() {
+        announced.iter().map(IpAddr::to_string).collect()
+    } else {
+        DEFAULT_SERVERS.iter().map(|server| (*server).to_owned()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::choose;
+
+    #[test]
+    fn configured_servers_precede_dhcp_and_public_ones() {
+        let own = ["ntp.home.arpa".to_owned()];
+        let announced = ["192.0.2.1".parse().expect("an address")];
+        assert_eq!(choose(&own, &announced), own);
+        assert_eq!(choose(&[], &announced), ["192.0.2.1"]);
+        assert_eq!(choose(&[], &[]).len(), 4);
+    }
+}

@@ -1,0 +1,63 @@
+//! The parts of a node that telemetry reads.
+
+use std::sync::Arc;
+
+use bramble_agent::{Agent, LocalContainer};
+use bramble_containers::ContainerState;
+use bramble_control::Control;
+use bramble_host::mailbox::Throttled;
+use bramble_node::{CurrentAgent, HealthWarnings};
+use bramble_peering::{Membership, Peering};
+use tokio::sync::watch;
+
+use crate::report::BoardReport;
+
+/// The parts of a node that telemetry reads.
+#[derive(Debug)]
+pub struct Sources {
+    /// The cluster, and the operations that commands call.
+    pub control: Arc<Control>,
+    /// Has the sensor readings.
+    pub agent: CurrentAgent,
+    /// Has the hostname and the membership.
+    pub peering: Peering,
+    /// The node's health warnings.
+    pub warnings: HealthWarnings,
+    /// Whether the node can reboot and update itself.
+    pub is_appliance: bool,
+    /// The firmware's undervoltage and throttling flags, if it reports them.
+    pub power: watch::Receiver<Option<Throttled>>,
+    /// The SHA-256 of the dashboard's certificate, if the dashboard is served.
+    pub dashboard_fingerprint: Option<String>,
+}
+
+impl Sources {
+    /// The node's current state.
+    pub(crate) fn report(&self) -> BoardReport {
+        let leadership = self.control.cluster.leadership.borrow().clone();
+        let membership = self.peering.membership().borrow().clone();
+        let role = match membership {
+            Membership::Seeking => "seeking",
+            Membership::Member(_) if leadership.is_leader_here => "leader",
+            Membership::Member(_) if leadership.is_voter(self.peering.node_id()) => "manager",
+            Membership::Member(_) => "worker",
+        };
+        let containers = self.control.containers.list();
+        let is_running =
+            |local: &&LocalContainer| matches!(local.status.state, ContainerState::Running { .. });
+        BoardReport {
+            hostname: self.peering.description().hostname,
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            role,
+            tasks_running: containers.iter().filter(is_running).count(),
+            problems: self.warnings.texts(),
+            backup_problems: self.control.backups.warnings(),
+            vitals: self.agent.get().map(Agent::vitals).unwrap_or_default(),
+            page_fingerprint: self.dashboard_fingerprint.clone(),
+            cluster: membership.member().map(|member| member.cluster),
+            power: *self.power.borrow(),
+            can_reboot: self.is_appliance,
+            card_wear: bramble_host::card_wear(&bramble_host::Sources::default()),
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! Runs the reporter, the commands and the leader's duties together.
+
+use std::convert::Infallible;
+
+use bramble_cluster::chain;
+use bramble_config::MqttConfig;
+use bramble_node::Stopped;
+use tokio::sync::{mpsc, watch};
+
+use crate::{
+    builtin_broker, commands, offers::Offers, reporter::Reporter, sources::Sources,
+    updates::Updates,
+};
+
+/// The number of commands that may be pending.
+const COMMANDS_MAX: usize = 16;
+
+/// Reports to the broker and runs its commands. Unusable settings only raise a health warning.
+///
+/// # Errors
+/// If the manager stops.
+pub async fn run(config: MqttConfig, sources: Sources) -> Result<Infallible, Stopped> {
+    let offers = watch::Sender::default();
+    let (sender, queue) = mpsc::channel(COMMANDS_MAX);
+    let reporter = Reporter::new(&config, &sources, offers.subscribe(), sender);
+    tokio::select! {
+        Err(error) = reporter.run() => sources.warnings.add("telemetry", chain(&error)),
+        never = commands::run(&sources.control, &offers, queue) => match never {},
+        ended = lead(&config, &sources, &offers) => return ended,
+    }
+    std::future::pending().await
+}
+
+/// Checks for updates and deploys the built-in broker whenever this node is the leader.
+async fn lead(
+    config: &MqttConfig,
+    Sources { control, warnings, .. }: &Sources,
+    offers: &watch::Sender<Offers>,
+) -> Result<Infallible, Stopped> {
+    let (mut leadership, me) = (control.cluster.leadership.clone(), control.cluster.node);
+    let updates = Updates { control, url: config.updates.as_deref(), offers, warnings };
+    loop {
+        leadership.wait_for(|it| it.is_leader_here).await.map_err(|_| Stopped("the manager"))?;
+        tokio::select! {
+            ended = updates.run() => return ended,
+            never = builtin_broker::deploy(config, control, warnings) => match never {},
+            _ = leadership.wait_for(|it| it.leader.is_some_and(|leader| leader != me)) => {}
+        }
+        offers.send_replace(Offers::default());
+        warnings.set("broker", Vec::new());
+    }
+}
