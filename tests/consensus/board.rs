@@ -4,7 +4,7 @@ use std::{
     collections::BTreeSet,
     path::PathBuf,
     sync::Arc,
-    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant, SystemTime},
 };
 
 use bramble_cluster::{
@@ -92,7 +92,7 @@ impl Boards {
             dial: self.fabric.dial(node(number)),
             trusts: Arc::new(|_| true),
             managers: Arc::new(move || managers.clone()),
-            wall_clock: Arc::new(now),
+            wall_clock: Arc::new(|| SystemTime::now().into()),
             runtime: runtime.handle().clone(),
         }))?;
         self.fabric.plug(consensus.clone(), runtime.handle().clone());
@@ -293,9 +293,4 @@ pub fn service_id(service: usize) -> ServiceId {
 /// The services that a state lacks.
 pub fn missing(state: &ClusterState, services: impl IntoIterator<Item = usize>) -> BTreeSet<usize> {
     services.into_iter().filter(|it| state.service(service_id(*it)).is_none()).collect()
-}
-
-fn now() -> Timestamp {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970");
-    Timestamp::from_millis(u64::try_from(since_epoch.as_millis()).expect("before the end of time"))
 }

@@ -71,8 +71,7 @@ impl BoardClock {
 
     /// How the operating system's clock relates to this one now.
     pub(crate) fn system_clock(&self) -> SystemClock {
-        let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        SystemClock { system: Timestamp::default() + since_epoch, board: self.now() }
+        SystemClock { system: bramble_containers::now(), board: self.now() }
     }
 }
 

@@ -18,7 +18,8 @@ use axum::{
     routing::post,
 };
 use bramble_build::{Build, BuildError, FindImage, Output, Told};
-use bramble_cluster::{ImageName, Timestamp, chain};
+use bramble_cluster::{ImageName, chain};
+use bramble_containers::now;
 use bramble_control::{
     Control, ControlError,
     filters::{Filters, moment},
@@ -189,8 +190,7 @@ async fn prune(
         // No list shows what is kept, and so nothing of it has an id that anybody could name.
         return Ok(Json(json!({"CachesDeleted": null, "SpaceReclaimed": 0})));
     }
-    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    let now = Timestamp::default() + now;
+    let now = now();
     let mut before = now + Duration::from_secs(1);
     for until in filters.values("until") {
         before = before.min(moment("until", until, now)?);

@@ -24,7 +24,8 @@ use axum::{
     extract::State,
     routing::{delete, get, post},
 };
-use bramble_cluster::{Labels, TaskId, Timestamp};
+use bramble_cluster::{Labels, TaskId};
+use bramble_containers::now;
 use bramble_control::{Control, ControlError, filters::Filters};
 use serde_json::Value;
 
@@ -149,11 +150,6 @@ pub(crate) fn count(control: &Control) -> (usize, usize, usize) {
     let in_state = |states: &[&str]| all.iter().filter(|it| states.contains(it)).count();
     let (running, paused) = (in_state(&["running", "restarting"]), in_state(&["paused"]));
     (running, paused, all.len() - running - paused)
-}
-
-pub(crate) fn now() -> Timestamp {
-    let now = jiff::Timestamp::now().as_millisecond();
-    Timestamp::from_millis(u64::try_from(now).unwrap_or(0))
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep_until};
 
 use self::course::Course;
 use crate::{
-    CallError, Checkup, ContainerState, Health, Keeper, Layout, keeper::clock::timestamp,
+    CallError, Checkup, ContainerState, Health, Keeper, Layout, keeper::clock::now,
     runtime_spec::RuntimeSpec, spec,
 };
 
@@ -81,7 +81,7 @@ fn test_of(layout: &Layout, id: ContainerId) -> Option<Healthcheck> {
 /// Tests a container until it has ended.
 async fn test_on(keeper: Keeper, id: ContainerId, since: Timestamp, test: Healthcheck) {
     let Some(command) = probe::command(&test) else { return };
-    let age = timestamp().since(since);
+    let age = now().since(since);
     let started = Instant::now().checked_sub(age).unwrap_or_else(Instant::now);
     let mut course = Course::new(&test);
     let mut next = course.next(age);

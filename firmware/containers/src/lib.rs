@@ -81,6 +81,7 @@ pub use client::{
     delivery::Delivery,
 };
 pub use health::attend;
+pub use keeper::clock::now;
 pub use layout::Layout;
 pub use logs::{LogEntry, LogError, LogQuery, LogReader, LogStream};
 pub use processes::Process;

@@ -7,7 +7,9 @@ use std::{
 };
 
 use bramble_cluster::{ContainerId, Digest};
-use bramble_containers::{ContainerStatus, Keeper, LogError, LogQuery, LogReader, VolumeStore};
+use bramble_containers::{
+    ContainerStatus, Keeper, LogError, LogQuery, LogReader, VolumeStore, now,
+};
 use bramble_images::{ImageStore, StoredImage};
 use bramble_workload::{Config, HostConfig, Runtime};
 use tokio::sync::{Mutex, Notify, OwnedMutexGuard, broadcast, watch};
@@ -16,7 +18,7 @@ use crate::{
     container::{Container, Phase, State},
     endpoint::Endpoint,
     error::EngineError,
-    event::{Event, now},
+    event::Event,
     id::Id,
     mounts, names,
     networks::{self, Networks, Wishes},

@@ -5,8 +5,6 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use bramble_cluster::Timestamp;
-
 use crate::container::Container;
 
 /// Something that happened on this board.
@@ -50,11 +48,6 @@ impl Event {
         self.attributes.insert(name.to_owned(), value.to_string());
         self
     }
-}
-
-/// The board's clock.
-pub(crate) fn now() -> Timestamp {
-    Timestamp::from_millis(nanoseconds() / 1_000_000)
 }
 
 fn nanoseconds() -> u64 {

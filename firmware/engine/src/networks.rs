@@ -24,7 +24,7 @@ use bramble_cluster::{
     Attachment, ContainerId, Guest, Network, NetworkId, NetworkMap, NetworkSpec, NodeId, Rejection,
     Subnet, Version,
 };
-use bramble_containers::NetworkMode as ContainerNetwork;
+use bramble_containers::{NetworkMode as ContainerNetwork, now};
 use bramble_network::{ContainerLinks, LinkError, LinkedContainer};
 use bramble_workload::own_network;
 
@@ -38,7 +38,6 @@ pub(crate) use self::{
     arrangement::Joining,
     wishes::{InvalidWish, Wishes, places},
 };
-use crate::event::now;
 
 /// The folder of the links' namespaces, on the run folder.
 pub const LINKS: &str = "own-networks";

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, io, time::Duration};
 
 use bramble_cluster::{ContainerId, chain};
 use bramble_containers::{
-    CallError, Layout, NetworkMode, Owner, Refusal, create_host_path, signal_number,
+    CallError, Layout, NetworkMode, Owner, Refusal, create_host_path, now, signal_number,
 };
 use bramble_threads::spawn_blocking;
 use bramble_workload::{EffectiveSpec, HostConfig, RestartPolicy, Workload, own_network};
@@ -15,7 +15,7 @@ use crate::{
     container::{Container, MountPoint, MountType, Phase},
     engine::{Engine, draw_run},
     error::EngineError,
-    event::{Event, now},
+    event::Event,
     id::Id,
     waiting::Condition,
 };

@@ -8,7 +8,7 @@ use std::{
 };
 
 use bramble_cluster::{ContainerId, chain};
-use bramble_containers::{ContainerExit, ContainerState, Health};
+use bramble_containers::{ContainerExit, ContainerState, Health, now};
 use bramble_planner::restart::{EndedRun, restart_after, starts_with_board};
 use bramble_threads::JoinSet;
 use tokio::time::sleep;
@@ -17,7 +17,7 @@ use crate::{
     container::{Container, Phase},
     engine::{Engine, draw_run},
     error::EngineError,
-    event::{Event, now},
+    event::Event,
     id::Id,
 };
 

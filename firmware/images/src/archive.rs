@@ -9,6 +9,7 @@ use std::{
     io::{self, Read, Write},
     path::Path,
     sync::Arc,
+    time::SystemTime,
 };
 
 use bramble_cluster::{Digest, ImageName};
@@ -22,7 +23,7 @@ use super::{
     compression::{CHUNK_BYTES, Decoded},
     import::Import,
     manifest::{self, Descriptor, Document, Manifest, media},
-    store::{Inner, Pins, now},
+    store::{Inner, Pins},
     tar_stream::{EntryKind, TarReader},
 };
 
@@ -281,7 +282,7 @@ impl<'a> Files<'a> {
             let store = Arc::clone(self.store);
             let mut provide = |digest| self.provide(digest);
             let import = Import::new(&store, pins, &mut provide, progress);
-            let image = import.run(root, &names, now())?;
+            let image = import.run(root, &names, SystemTime::now().into())?;
             // It may have had others before.
             let names = names.iter().map(ImageName::full).collect();
             images.push(StoredImage { names, ..image });

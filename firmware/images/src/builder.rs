@@ -9,6 +9,7 @@ use std::{
     io::{self, Read, Write},
     path::PathBuf,
     sync::Arc,
+    time::SystemTime,
 };
 
 use bramble_cluster::{Digest, ImageName, Platform};
@@ -19,7 +20,7 @@ use super::{
     blobs::{Hasher, digest_of},
     import::Import,
     manifest::{Descriptor, Manifest, media, native_platform},
-    store::{Pins, now},
+    store::Pins,
 };
 
 /// What a file of a new image holds.
@@ -326,7 +327,8 @@ impl ImageStore {
         }
         let store = Arc::clone(&self.inner);
         // Building what is here already, as boards do at every start, names nothing anew.
-        let named_at = store.image(root).map_or_else(now, |image| image.named_at);
+        let named_at =
+            store.image(root).map_or_else(|| SystemTime::now().into(), |image| image.named_at);
         Import::new(&store, pins, &mut |_| Ok(()), &mut |_| {})
             .run(root, &BTreeSet::from([name]), named_at)
             .map_err(|error| BuildError::Refused(Box::new(error)))

@@ -1,6 +1,6 @@
 //! New images of containers: what one stands on, and what it wrote as a layer on top.
 
-use std::{collections::BTreeSet, io::BufWriter, path::Path, sync::Arc};
+use std::{collections::BTreeSet, io::BufWriter, path::Path, sync::Arc, time::SystemTime};
 
 use bramble_cluster::{Digest, ImageName};
 
@@ -13,7 +13,7 @@ use super::{
     draft::NewLayer,
     import::Import,
     manifest::{self, Document},
-    store::{Inner, Pins, now},
+    store::{Inner, Pins},
 };
 
 /// An image could not be made of a container.
@@ -133,7 +133,7 @@ impl Inner {
             self.blobs.write(document)?;
         }
         Import::new(self, pins, &mut |_| Ok(()), &mut |_| {})
-            .run(root, names, now())
+            .run(root, names, SystemTime::now().into())
             .map_err(|error| CommitError::Refused(Box::new(error)))
     }
 }

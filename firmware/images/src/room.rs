@@ -4,15 +4,16 @@
 //! again. What a person loaded, pulled, built or
 //! named stays until he removes it; it may be the last copy.
 
-use std::{collections::BTreeSet, fs, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    fs,
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use bramble_cluster::{Digest, Timestamp};
 
-use super::{
-    FetchError, ImageStore, LoadError, UnpackError,
-    blobs::BlobError,
-    store::{Inner, now},
-};
+use super::{FetchError, ImageStore, LoadError, UnpackError, blobs::BlobError, store::Inner};
 
 /// An image that nothing used for so long goes, however much room there is.
 const OLD: Duration = Duration::from_secs(14 * 24 * 3_600);
@@ -69,7 +70,7 @@ impl Inner {
                 is_given: image.named_at != Timestamp::default(),
                 is_services: services.as_ref().is_none_or(|it| it.contains(&image.digest)),
             });
-            let gone = to_remove(candidates.collect(), now(), is_scarce);
+            let gone = to_remove(candidates.collect(), SystemTime::now().into(), is_scarce);
             for digest in &gone {
                 tracing::info!(image = %digest, is_scarce, "removing an unused image");
                 images.remove(digest);
@@ -102,7 +103,7 @@ impl Inner {
                 is_given: artifact.named_at != Timestamp::default(),
                 is_services: services.contains(digest),
             });
-            let gone = to_remove(candidates.collect(), now(), is_scarce);
+            let gone = to_remove(candidates.collect(), SystemTime::now().into(), is_scarce);
             gone.iter().for_each(|digest| drop(pushed.artifacts.remove(digest)));
             removed = gone.len();
             Ok::<_, crate::IndexError>(())
@@ -120,8 +121,11 @@ impl Inner {
     /// When an image was last used: its manifest's file keeps that. One without is as good as new.
     fn used_at(&self, manifest: Digest) -> Timestamp {
         let modified = fs::metadata(self.blobs.path(manifest)).and_then(|it| it.modified());
-        let since = modified.ok().and_then(|it| it.duration_since(std::time::UNIX_EPOCH).ok());
-        since.map_or_else(now, |since| Timestamp::default() + since)
+        modified
+            .ok()
+            .filter(|at| *at >= SystemTime::UNIX_EPOCH)
+            .unwrap_or_else(SystemTime::now)
+            .into()
     }
 
     /// Notes that an image was in use until now.

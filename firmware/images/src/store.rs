@@ -5,6 +5,7 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, RwLock, Weak},
+    time::SystemTime,
 };
 
 use bramble_cluster::{Digest, Image, ImageName, Platform};
@@ -27,7 +28,7 @@ mod verification;
 
 pub use push::{PushManifestError, PushedManifest};
 pub use repositories::{FoundManifest, UnlistError};
-pub(super) use state::{Pins, is_tagged, now};
+pub(super) use state::{Pins, is_tagged};
 
 use state::{State, take_names};
 
@@ -363,7 +364,7 @@ fn tag(
     let unknown = || ResolveError::Unknown { name: digest.to_string() };
     let image = images.get_mut(&digest).ok_or_else(unknown)?;
     image.names.insert(name.full());
-    image.named_at = now();
+    image.named_at = SystemTime::now().into();
     if image.names.len() > LIMIT {
         return Err(ChangeImageError::TooManyNames { digest, limit: LIMIT });
     }

@@ -1,7 +1,6 @@
 //! The cluster clock: what stamps entries.
 
 use std::{
-    fmt,
     sync::{Arc, Mutex, PoisonError},
     time::Instant,
 };

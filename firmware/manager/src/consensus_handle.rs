@@ -1,7 +1,7 @@
 //! The narrow view that the leader's loops have of the consensus: what is true, who leads, and a
 //! way to change things. Behind it is the consensus; in tests, a state in memory.
 
-use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bramble_cluster::{ClusterState, Command, NodeId, Outcome, Timestamp};
 use futures_util::future::BoxFuture;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bramble_cluster::{ClusterState, Peer};
+use bramble_cluster::ClusterState;
 use bramble_peering::Peering;
 
 use crate::{Leadership, consensus::Consensus};

@@ -10,7 +10,7 @@ mod map;
 mod orders;
 mod session;
 
-use std::{convert::Infallible, fmt, sync::Arc};
+use std::{convert::Infallible, sync::Arc};
 
 use bramble_cluster::{ClusterState, NodeId, Peer, limits};
 use bramble_peering::PeerStream;

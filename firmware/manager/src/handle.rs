@@ -1,7 +1,7 @@
 //! The manager's handle: what the other parts of a board use.
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     io,
     path::PathBuf,
     sync::{Arc, Mutex, PoisonError},
@@ -9,7 +9,7 @@ use std::{
 
 use bramble_cluster::{ClusterState, Command, NodeId, Outcome, Peer, Timestamp, UnlockKey, Vitals};
 use bramble_peering::{Founding, PeerStream, Peering, Protocol};
-use bramble_planner::{Heard, why::Decision};
+use bramble_planner::why::Decision;
 use bramble_threads::JoinSet;
 use tokio::{
     io::DuplexStream,

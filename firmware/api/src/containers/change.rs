@@ -11,7 +11,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use bramble_cluster::ContainerId;
-use bramble_containers::{ContainerState, signal_number};
+use bramble_containers::{ContainerState, now, signal_number};
 use bramble_control::{
     Control, ControlError,
     filters::{Filters, moment},
@@ -23,7 +23,6 @@ use serde_json::{Value, json};
 
 use super::{
     listed::has_labels,
-    now,
     subject::{Kind, Subject},
 };
 use crate::{

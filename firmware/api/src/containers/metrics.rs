@@ -2,10 +2,10 @@
 
 use bramble_api_types::service::STACK_LABEL;
 use bramble_cluster::{Metric, whole};
-use bramble_containers::{Process, Usage};
+use bramble_containers::{Process, Usage, now};
 use bramble_control::Control;
 
-use super::{listed::Listed, now, subject::Subject};
+use super::{listed::Listed, subject::Subject};
 
 /// Containers that are told of; each has some thirty numbers.
 const CONTAINERS: usize = 500;

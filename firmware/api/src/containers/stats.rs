@@ -11,12 +11,12 @@ use axum::{
 };
 use bramble_api_types::json::{nanoseconds, rfc3339};
 use bramble_cluster::Timestamp;
-use bramble_containers::{Traffic, Usage};
+use bramble_containers::{Traffic, Usage, now};
 use bramble_control::Control;
 use futures_util::stream;
 use serde_json::{Map, Value, json};
 
-use super::{now, subject::Subject};
+use super::subject::Subject;
 use crate::{
     error::ApiError,
     parameters::{Parameters, flag, parameter},

@@ -8,12 +8,12 @@ use std::{
 use bramble_agent::LocalContainer;
 use bramble_api_types::task::name_in_service;
 use bramble_cluster::{ContainerId, Digest, Timestamp};
-use bramble_containers::{ContainerRoot, ContainerState, Layout, identity};
+use bramble_containers::{ContainerRoot, ContainerState, Layout, identity, now};
 use bramble_control::{Control, ControlError};
 use bramble_engine::{Container, EngineError, MountPoint, Phase, State};
 use bramble_workload::{Config, EffectiveSpec, HostConfig};
 
-use super::{mounts, now};
+use super::mounts;
 
 /// A container on this node.
 #[derive(Debug)]

@@ -10,11 +10,11 @@ use axum::{
     extract::{Path, State},
 };
 use bramble_cluster::Timestamp;
-use bramble_containers::Process;
+use bramble_containers::{Process, now};
 use bramble_control::{Control, ControlError};
 use serde_json::{Value, json};
 
-use super::{now, subject::Subject};
+use super::subject::Subject;
 use crate::{
     error::ApiError,
     parameters::{Parameters, parameter},

@@ -8,7 +8,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::{CallError, ExecIo, ExecRequest, Keeper, Probe, keeper::clock::timestamp};
+use crate::{CallError, ExecIo, ExecRequest, Keeper, Probe, keeper::clock::now};
 
 /// Bytes of a test's output that are kept; Docker keeps as many.
 const OUTPUT_BYTES: usize = 4_096;
@@ -33,12 +33,12 @@ pub(super) async fn run(
     command: Vec<String>,
     limit: Duration,
 ) -> Probe {
-    let started_at = timestamp();
+    let started_at = now();
     let (exit_code, output) = match test(keeper, id, command, limit).await {
         Ok(result) => result,
         Err(error) => (NO_EXIT_CODE, error.to_string()),
     };
-    Probe { started_at, ended_at: timestamp(), exit_code, output }
+    Probe { started_at, ended_at: now(), exit_code, output }
 }
 
 async fn test(

@@ -12,7 +12,7 @@ use nix::{libc, unistd::Pid};
 
 use super::{
     cleaning::Cleaning,
-    clock::{nanoseconds, timestamp},
+    clock::{nanoseconds, now},
     helper::Job,
     sessions::Asker,
     turn::State,
@@ -138,7 +138,7 @@ impl State {
         let mut container = Container::new(log, order);
         container.ring.go_on();
         container.has_helper = true;
-        container.started_at = timestamp();
+        container.started_at = now();
         container.starters.push(asker);
         container.save(&self.options.layout, id);
         self.containers.insert(id, container);
@@ -223,7 +223,7 @@ impl State {
         let Some(pid) = container.pid.or_else(|| early_end.map(|(pid, _)| pid)) else { return };
         container.has_helper = false;
         let pid = pid.as_raw().unsigned_abs();
-        container.started_at = timestamp();
+        container.started_at = now();
         container.state = ContainerState::Running { pid, since: container.started_at };
         container.save(&self.options.layout, id);
         let starters = std::mem::take(&mut container.starters);
@@ -250,7 +250,7 @@ impl State {
         if !matches!(container.state, ContainerState::Starting) {
             return;
         }
-        container.state = ContainerState::NotStarted { reason: reason.clone(), at: timestamp() };
+        container.state = ContainerState::NotStarted { reason: reason.clone(), at: now() };
         container.save(&self.options.layout, id);
         let starters = std::mem::take(&mut container.starters);
         self.end_log(id);
@@ -276,7 +276,7 @@ impl State {
             let cgroup = self.options.layout.container_cgroup(id);
             let is_out_of_memory = code != 0 && self.hierarchies.memory_kills(&cgroup) > 0;
             let started_at = container.started_at;
-            let exit = ContainerExit { code, is_out_of_memory, started_at, at: timestamp() };
+            let exit = ContainerExit { code, is_out_of_memory, started_at, at: now() };
             self.end_log(id);
             if let Some(container) = self.containers.get_mut(&id) {
                 container.state = ContainerState::Exited(exit);

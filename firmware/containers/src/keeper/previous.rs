@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fs, path::PathBuf, time::Duration};
 use bramble_cluster::ContainerId;
 use nix::mount::{MntFlags, umount2};
 
-use super::{clock::timestamp, containers::Container};
+use super::{clock::now, containers::Container};
 use crate::{
     ContainerExit, ContainerState, Layout, bundle, cgroups::Hierarchies, protocol::StatusFile,
 };
@@ -83,7 +83,7 @@ fn record(layout: &Layout, id: ContainerId) -> Option<Container> {
     let StatusFile::V1 { state, started_at } = status;
     let state = match state {
         ContainerState::Starting | ContainerState::Running { .. } => {
-            let at = timestamp();
+            let at = now();
             ContainerState::Exited(ContainerExit {
                 code: KILLED,
                 is_out_of_memory: false,

@@ -5,7 +5,7 @@ use std::{fs, io, path::Path};
 use bramble_cluster::{Labels, Timestamp};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use crate::keeper::clock::timestamp;
+use crate::keeper::clock::now;
 
 const FILE: &str = "volume.json";
 const LOST: &str = "the volume's labels and driver options are lost; if it had options, remove it \
@@ -58,7 +58,7 @@ pub(crate) struct About {
 impl About {
     /// A volume that is made now.
     pub(crate) fn new(labels: Labels, options: Labels) -> Self {
-        Self { labels, options, created_at: timestamp() }
+        Self { labels, options, created_at: now() }
     }
 
     /// Reads it from a volume's folder; what cannot be read says nothing.

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use bramble_api_types::network::{Container, Network, NetworkCreated, NetworksPruned};
-use bramble_cluster::{Network as ClusterNetwork, NetworkSpec, Timestamp};
+use bramble_cluster::{Network as ClusterNetwork, NetworkSpec};
+use bramble_containers::now;
 use bramble_engine::{BRIDGE, Endpoint, Event};
 use hyper::StatusCode;
 use serde::Deserialize;
@@ -125,11 +126,6 @@ fn emit(control: &Control, action: &str, network: &NetworkRef, container: Option
     ]);
     attributes.extend(container.map(|id| ("container".to_owned(), id)));
     control.engine.tell(Event::new("network", action, &network.id, attributes));
-}
-
-fn now() -> Timestamp {
-    let now = jiff::Timestamp::now().as_millisecond();
-    Timestamp::from_millis(u64::try_from(now).unwrap_or(0))
 }
 
 pub(super) fn remove(control: &Control, network: &ClusterNetwork) -> Result<(), ControlError> {

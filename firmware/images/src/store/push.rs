@@ -3,11 +3,12 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::SystemTime,
 };
 
 use bramble_cluster::{Digest, ImageName, ParseImageNameError, chain, limits};
 
-use super::{Inner, Pins, is_tagged, now, take_names};
+use super::{Inner, Pins, is_tagged, take_names};
 use crate::{
     BlobError, ContentDigest, DocumentError, IndexError, LoadError, OverLimit,
     blobs::digest_of,
@@ -198,7 +199,8 @@ impl Inner {
                 Some(_) => Ok(()),
                 None => Err(LoadError::Missing { path: digest.to_string() }),
             };
-            Import::new(self, pins, &mut provide, &mut |_| {}).run(root, &place.tags, now())?;
+            let now = SystemTime::now().into();
+            Import::new(self, pins, &mut provide, &mut |_| {}).run(root, &place.tags, now)?;
         }
         self.change(|images, _| {
             if let Some(image) = images.get_mut(&root) {
@@ -234,7 +236,7 @@ impl Inner {
             let artifact = pushed.artifacts.entry(root).or_default();
             artifact.names.extend(tags.iter().cloned().chain([place.member.clone()]));
             artifact.blobs.clone_from(found);
-            artifact.named_at = now();
+            artifact.named_at = SystemTime::now().into();
             if pushed.artifacts.len() > limits::IMAGES {
                 let what = "number of artifact manifests in the registry";
                 return Err(OverLimit { what, limit: limits::IMAGES as u64 }.into());

@@ -301,9 +301,3 @@ pub(super) fn take_names(images: &mut BTreeMap<Digest, StoredImage>, names: &BTr
 pub(crate) fn is_tagged(name: &str) -> bool {
     name.rsplit('/').next().is_some_and(|last| last.contains(':'))
 }
-
-/// The time by this board's clock.
-pub(crate) fn now() -> Timestamp {
-    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    Timestamp::default() + since.unwrap_or_default()
-}

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bramble_cluster::{NodeId, Timestamp};
+use bramble_cluster::NodeId;
 use openraft::{Instant as _, RaftMetrics, rt::WatchReceiver as _, type_config::alias::InstantOf};
 use tokio::time::sleep;
 

@@ -1,14 +1,9 @@
 //! What every backup operation can use.
 
-use std::{
-    fmt,
-    path::PathBuf,
-    sync::Arc,
-    time::{SystemTime, UNIX_EPOCH},
-};
+use std::{fmt, path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
-use bramble_cluster::{ContainerId, NetworkMap, NodeId, TaskId, Timestamp};
+use bramble_cluster::{ContainerId, NetworkMap, NodeId, TaskId};
 use bramble_engine::Engine;
 use bramble_planner::backup::ServiceRules;
 use tokio::sync::{Semaphore, oneshot};
@@ -78,10 +73,6 @@ impl fmt::Debug for Backups {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.debug_struct("Backups").finish_non_exhaustive()
     }
-}
-
-pub(super) fn now() -> Timestamp {
-    Timestamp::default() + SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 /// Starts long blocking work on its own thread, because the daemon's shared pool is small.

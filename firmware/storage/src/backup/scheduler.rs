@@ -11,14 +11,14 @@ use bramble_cluster::{
     BACKUP_EXCLUDE_LABEL, BACKUP_LABEL, BACKUP_TARGET_LABEL, BackupHistory, BackupName, BackupRule,
     BackupTarget,
 };
-use bramble_containers::BackupRecord;
+use bramble_containers::{BackupRecord, now};
 use bramble_images::Compression;
 use bramble_planner::backup::{is_due, is_overdue, record_attempt};
 use tokio::{task::JoinHandle, time::sleep};
 
 use super::{
     capture::Capture,
-    context::{Backups, now},
+    context::Backups,
     error::{BackupError, Result},
     repository::{Deposit, StoredBackup},
     source::Source,
