@@ -36,7 +36,7 @@ use tokio::sync::mpsc;
 use crate::leader::{Door, Leader};
 
 /// How long anything may take before a test fails.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 /// The name of the image that every board has: busybox that sleeps.
 pub(crate) const IMAGE: &str = "docker.io/library/sleeper:latest";
 const STAND_IN: &str = env!("CARGO_BIN_EXE_bramble-agent-stand-in");
@@ -79,7 +79,7 @@ impl Board {
         loop {
             match Keeper::connect(&self.layout.socket()).await {
                 Ok(keeper) => return keeper,
-                Err(error) if begin.elapsed() > PATIENCE => panic!("no keeper: {error:?}"),
+                Err(error) if begin.elapsed() > TIMEOUT => panic!("no keeper: {error:?}"),
                 Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
             }
         }
@@ -206,7 +206,7 @@ impl Board {
     /// Waits until nothing is left.
     pub(crate) async fn assert_clean(&self) {
         let begin = Instant::now();
-        while !self.leftovers().is_empty() && begin.elapsed() < PATIENCE {
+        while !self.leftovers().is_empty() && begin.elapsed() < TIMEOUT {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         assert_eq!(self.leftovers(), Vec::<String>::new());
@@ -224,7 +224,7 @@ impl Drop for Board {
         }
         let begin = Instant::now();
         while self.keeper.try_wait().expect("waits").is_none() {
-            if begin.elapsed() > PATIENCE {
+            if begin.elapsed() > TIMEOUT {
                 drop(self.keeper.kill());
                 drop(self.keeper.wait());
                 break;

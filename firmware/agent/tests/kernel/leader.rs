@@ -23,7 +23,7 @@ use tokio::{
     time::timeout,
 };
 
-use crate::board::PATIENCE;
+use crate::board::TIMEOUT;
 
 /// Where the agent's sessions come in.
 pub(crate) struct Door {
@@ -65,7 +65,7 @@ impl Leader {
 
     /// The same, in this term.
     pub(crate) async fn welcome_in(door: &mut Door, term: u64) -> Self {
-        let stream = timeout(PATIENCE, door.incoming.recv()).await.expect("in time").expect("open");
+        let stream = timeout(TIMEOUT, door.incoming.recv()).await.expect("in time").expect("open");
         let (mut sender, mut receiver) = leader_side(stream);
         let hello = receiver.receive().await.expect("sound").expect("a hello");
         assert!(matches!(hello, NodeMessage::Hello(_)), "{hello:?}");
@@ -119,7 +119,7 @@ impl Leader {
         let all = reported.wait_for(|reported| {
             tasks.iter().all(|task| reported.get(&task.id).is_some_and(|it| it.state == state))
         });
-        if timeout(PATIENCE, all).await.is_err() {
+        if timeout(TIMEOUT, all).await.is_err() {
             panic!("not all are {state:?}: {:?}", self.reported.borrow());
         }
     }
@@ -129,7 +129,7 @@ impl Leader {
         let mut reported = self.reported.clone();
         let says = |status: &TaskStatus| !status.error.is_empty();
         let told = reported.wait_for(|reported| reported.get(&task.id).is_some_and(says));
-        timeout(PATIENCE, told).await.expect("in time").expect("open")[&task.id].error.to_string()
+        timeout(TIMEOUT, told).await.expect("in time").expect("open")[&task.id].error.to_string()
     }
 
     pub(crate) fn status(&self, task: &AssignedTask) -> TaskStatus {

@@ -17,7 +17,7 @@ use nix::{
 };
 
 use crate::{
-    board::{Board, IMAGE, PATIENCE, add_image, pid, session, store},
+    board::{Board, IMAGE, TIMEOUT, add_image, pid, session, store},
     leader::Leader,
 };
 
@@ -188,7 +188,7 @@ async fn what_belongs_to_no_task_survives_an_agent_that_has_nothing_to_run() {
     leader.assign(&[]).await;
     let mut containers = keeper.containers();
     let is_gone = containers.wait_for(|all| !all.contains_key(&task.id.into()));
-    tokio::time::timeout(PATIENCE, is_gone).await.expect("in time").expect("a keeper");
+    tokio::time::timeout(TIMEOUT, is_gone).await.expect("in time").expect("a keeper");
 
     assert_eq!(keeper.list(), before);
     assert_eq!(keeper.unstarted(), [(created, Owner::Board)]);
@@ -346,6 +346,6 @@ async fn a_new_daemon_derives_the_effective_spec_that_an_older_release_did_not_s
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, derived).await.expect("it is derived");
+    tokio::time::timeout(TIMEOUT, derived).await.expect("it is derived");
     assert_eq!(load(), Some(stored));
 }
