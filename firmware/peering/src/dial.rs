@@ -164,7 +164,7 @@ impl Dialer {
         self.directory.confirm(node, address);
         let entry = self.connections.insert(node, introduction.instance, address, Instant::now());
         let entry = entry.map_err(|refusal| ConnectError::Refused { node, refusal })?;
-        Ok(PeerStream::new(stream.into(), buffer, node, address, protocol, entry))
+        Ok(PeerStream::new(stream.into(), buffer, node, &entry))
     }
 
     /// Where the node may be: what the directory knows, then what the caller knows.

@@ -63,7 +63,7 @@
 //! }
 //! // Talk to a member.
 //! let mut stream = peering.connect_to(peering.node_id(), Protocol::Session).await?;
-//! stream.send(&"hello").await?;
+//! tokio::io::AsyncWriteExt::write_all(&mut stream, b"hello").await?;
 //! # Ok(()) }
 //! ```
 
@@ -86,8 +86,8 @@ mod start;
 mod trust;
 
 pub use connection::{
-    PeerReader, PeerStream, PeerWriter,
-    frame::{FRAME_BYTES, ReceiveError, SendError},
+    PeerStream,
+    frame::{ReceiveError, SendError},
     member_list::MemberList,
     table::{Instance, Refusal},
 };

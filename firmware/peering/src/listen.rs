@@ -225,7 +225,7 @@ impl Listener {
         };
         trust.learn_time(peer, at);
         directory.confirm(peer, address);
-        let stream = PeerStream::new(stream.into(), buffer, peer, address, protocol, entry);
+        let stream = PeerStream::new(stream.into(), buffer, peer, &entry);
         permit.send(stream);
         Ok(())
     }

@@ -6,9 +6,6 @@ use bytes::{Buf, BufMut, BytesMut};
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// A frame of a member may have at most this many bytes.
-pub const FRAME_BYTES: usize = 16 * 1_024 * 1_024;
-
 const HEADER_BYTES: usize = 4;
 
 /// A frame could not be received.

@@ -10,11 +10,11 @@ use std::{
 
 use bramble_cluster::{Cluster, Digest, NodeDescription, NodeId, Peer, Timestamp};
 use bramble_peering::{
-    AdmissionRequest, ClusterKey, Discovery, JoinMethod, JoinRefusal, MemberStatus, Peering,
-    PeeringConfig, authority::CERTIFICATE_LIFETIME,
+    AdmissionRequest, ClusterKey, Discovery, JoinMethod, JoinRefusal, MemberStatus, PeerStream,
+    Peering, PeeringConfig, authority::CERTIFICATE_LIFETIME,
 };
 use tempfile::TempDir;
-use tokio::{sync::mpsc, task::JoinHandle, time::timeout};
+use tokio::{io::AsyncWriteExt, sync::mpsc, task::JoinHandle, time::timeout};
 
 /// When the tests' firmware was made.
 pub(crate) const BUILT_AT: Timestamp = Timestamp::from_millis(1_700_000_000_000);
@@ -173,6 +173,12 @@ async fn admit(peering: Peering, ledger: Ledger, mut admissions: mpsc::Receiver<
             Err(refusal) => request.refuse(refusal),
         }
     }
+}
+
+/// Writes and flushes `bytes`.
+pub(crate) async fn send(stream: &mut PeerStream, bytes: &[u8]) -> std::io::Result<()> {
+    stream.write_all(bytes).await?;
+    stream.flush().await
 }
 
 /// Waits until something holds.

@@ -6,8 +6,9 @@ use bramble_cluster::{NodeId, Peer, Role};
 use bramble_peering::{
     JoinError, JoinMethod, JoinRefusal, JoinToken, JoinTokens, MemberStatus, Membership, Protocol,
 };
+use tokio::io::AsyncReadExt;
 
-use crate::boards::{Board, KEY, Manager, OTHER_KEY, look, soon};
+use crate::boards::{Board, KEY, Manager, OTHER_KEY, look, send, soon};
 
 #[tokio::test]
 async fn a_board_with_the_key_joins_and_both_can_talk() -> anyhow::Result<()> {
@@ -24,11 +25,11 @@ async fn a_board_with_the_key_joins_and_both_can_talk() -> anyhow::Result<()> {
     let mut there = board.peering.connect_to(manager.board.id(), Protocol::Session).await?;
     let mut here = soon("the conversation", incoming.recv()).await.expect("open");
     assert_eq!((there.peer(), here.peer()), (manager.board.id(), board.id()));
-    assert_eq!((there.protocol(), here.protocol()), (Protocol::Session, Protocol::Session));
-    there.send(&("hello", 1u8)).await?;
-    assert_eq!(here.receive::<(String, u8)>().await?, ("hello".to_owned(), 1));
-    here.send(&vec![0u8; 1_000_000]).await?;
-    assert_eq!(there.receive::<Vec<u8>>().await?.len(), 1_000_000);
+    send(&mut there, &[1]).await?;
+    assert_eq!(here.read_u8().await?, 1);
+    let (long, mut received) = (vec![7; 1_000_000], vec![0; 1_000_000]);
+    tokio::try_join!(send(&mut here, &long), there.read_exact(&mut received))?;
+    assert!(received == long);
 
     // The manager learnt from the conversation where the board is.
     let mut outgoing = board.peering.incoming(Protocol::Raft).expect("not taken");

@@ -2,21 +2,20 @@
 
 use std::{
     collections::BTreeSet,
+    io::ErrorKind,
     net::SocketAddr,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use bramble_cluster::{NodeId, Peer};
-use bramble_peering::{
-    ConnectError, MemberList, Peering, Problem, Protocol, ReceiveError, Refusal, SendError,
-};
+use bramble_peering::{ConnectError, MemberList, Peering, Problem, Protocol, Refusal};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpListener,
 };
 
-use crate::boards::{BUILT_AT, Board, KEY, Manager, config, eventually, look, soon};
+use crate::boards::{BUILT_AT, Board, KEY, Manager, config, eventually, look, send, soon};
 
 #[tokio::test]
 async fn another_clusters_certificate_is_refused() -> anyhow::Result<()> {
@@ -53,13 +52,16 @@ async fn a_removed_node_is_refused() -> anyhow::Result<()> {
     let mut incoming = manager.peering().incoming(Protocol::Session).expect("not taken");
     let mut there = board.peering.connect_to(manager.board.id(), Protocol::Session).await?;
     let mut here = incoming.recv().await.expect("open");
-    let waiting = tokio::spawn(async move { here.receive::<String>().await });
+    let waiting = tokio::spawn(async move { here.read_u8().await });
 
     manager.peering().set_members(without(board.id()));
     // What it has ends at once, on both sides.
     let ended = soon("the end here", waiting).await?;
-    assert!(matches!(ended, Err(ReceiveError::Io(_))), "{ended:?}");
-    let ended = soon("the end there", there.receive::<String>()).await;
+    assert!(
+        matches!(&ended, Err(error) if error.kind() == ErrorKind::ConnectionAborted),
+        "{ended:?}"
+    );
+    let ended = soon("the end there", there.read_u8()).await;
     assert!(ended.is_err());
     // It gets nothing new, learns why, and nobody calls it.
     let refused = board.peering.connect_to(manager.board.id(), Protocol::Session).await;
@@ -90,12 +92,12 @@ async fn a_worker_refuses_a_board_that_was_removed() -> anyhow::Result<()> {
     tell_members(&worker.peering, &manager, &[]);
     let mut there = removed.peering.connect(&worker.peer(), Protocol::Api).await?;
     let mut here = soon("the call", incoming.recv()).await.expect("open");
-    let waiting = tokio::spawn(async move { here.receive::<String>().await });
+    let waiting = tokio::spawn(async move { here.read_u8().await });
 
     // A worker has no log: all that it hears is that the board is in the list no more.
     tell_members(&worker.peering, &manager, &[removed.id()]);
     assert!(soon("the end here", waiting).await?.is_err());
-    assert!(soon("the end there", there.receive::<String>()).await.is_err());
+    assert!(soon("the end there", there.read_u8()).await.is_err());
     for protocol in [Protocol::Api, Protocol::Session, Protocol::Blob, Protocol::Raft] {
         let refused = removed.peering.connect(&worker.peer(), protocol).await;
         let is_told =
@@ -252,55 +254,32 @@ async fn a_board_reaches_itself() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let mut incoming = manager.peering().incoming(Protocol::Session).expect("not taken");
     let mut there = manager.peering().connect_to(manager.board.id(), Protocol::Session).await?;
-    there.send(&7u8).await?;
+    send(&mut there, &[7]).await?;
     let mut here = soon("the call", incoming.recv()).await.expect("open");
     assert_eq!(here.peer(), manager.board.id());
-    assert_eq!(here.receive::<u8>().await?, 7);
+    assert_eq!(here.read_u8().await?, 7);
     Ok(())
 }
 
 #[tokio::test]
-async fn frames_and_bytes_may_alternate_and_a_dropped_future_loses_nothing() -> anyhow::Result<()> {
+async fn a_dropped_read_loses_nothing_and_a_shutdown_ends_the_stream() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let mut incoming = manager.peering().incoming(Protocol::Api).expect("not taken");
     let mut there = manager.peering().connect_to(manager.board.id(), Protocol::Api).await?;
     let mut here = incoming.recv().await.expect("open");
-    there.send(&"first").await?;
-    there.write_all(b"bytes").await?;
-    there.flush().await?;
-    there.send(&"second").await?;
-    assert_eq!(here.receive::<String>().await?, "first");
-    let mut bytes = [0; 5];
-    here.read_exact(&mut bytes).await?;
-    assert_eq!(&bytes, b"bytes");
-    assert_eq!(here.receive::<String>().await?, "second");
+    let mut received = Vec::new();
+    let early = tokio::time::timeout(Duration::from_millis(5), here.read_buf(&mut received)).await;
+    assert!(early.is_err(), "nothing was sent yet");
 
-    // A long message, received and sent by futures that are dropped again and again.
-    let long = vec![5u8; 10_000_000];
-    let message = long.clone();
-    let sender = tokio::spawn(async move {
-        let sent = tokio::time::timeout(Duration::from_millis(5), there.send(&message)).await;
-        assert!(sent.is_err(), "ten megabytes do not fit into the buffers");
-        there.send(&"after").await?;
-        there.shutdown().await?;
-        anyhow::Ok(there)
-    });
-    let mut drops = 0;
-    let received = soon("the long message", async {
-        loop {
-            match tokio::time::timeout(Duration::from_millis(1), here.receive::<Vec<u8>>()).await {
-                Ok(received) => break received,
-                Err(_) => drops += 1,
-            }
-        }
-    })
-    .await?;
-    assert!(received == long && drops > 0, "{drops} futures were dropped");
-    assert_eq!(here.receive::<String>().await?, "after");
-    let _there = sender.await??;
-    assert!(matches!(here.receive::<String>().await, Err(ReceiveError::Closed)));
-    let too_long = here.send(&vec![0u8; 17 * 1_024 * 1_024]).await;
-    assert!(matches!(too_long, Err(SendError::TooLong { .. })), "{too_long:?}");
+    // More than the socket buffers hold.
+    let long: Vec<u8> = (0..=250).cycle().take(10_000_000).collect();
+    let sending = async {
+        there.write_all(&long).await?;
+        there.shutdown().await
+    };
+    let transfer = async { tokio::try_join!(sending, here.read_to_end(&mut received)) };
+    soon("the end of the stream", transfer).await?;
+    assert!(received == long, "received {} bytes", received.len());
     Ok(())
 }
 

@@ -9,9 +9,10 @@ use std::{
 use bramble_cluster::NodeId;
 use bramble_peering::{Instance, MemberStatus, PORT, Peering, Problem, Protocol};
 use mdns_sd::{HostnameResolutionEvent, ServiceDaemon};
+use tokio::io::AsyncReadExt;
 
 use crate::{
-    boards::{Board, KEY, Manager, OTHER_KEY, eventually, look, soon},
+    boards::{Board, KEY, Manager, OTHER_KEY, eventually, look, send, soon},
     segment::{Segment, Station, address},
 };
 
@@ -253,12 +254,11 @@ async fn a_pulled_cable_ends_urgent_conversations_within_seconds() -> anyhow::Re
     two.cut()?;
     let start = Instant::now();
     // One side only listens: keep-alive must find out. The other has something to say.
-    let silent = one.on(|_| async move {
-        (soon("the end", here.receive::<u8>()).await.is_err(), Instant::now())
-    });
+    let silent =
+        one.on(|_| async move { (soon("the end", here.read_u8()).await.is_err(), Instant::now()) });
     let talking = two.on(|_| async move {
-        let _ = there.send(&1u8).await;
-        (soon("the end", there.receive::<u8>()).await.is_err(), Instant::now())
+        let _ = send(&mut there, &[1]).await;
+        (soon("the end", there.read_u8()).await.is_err(), Instant::now())
     });
     let ((is_silent_over, silent), (is_talking_over, talking)) = tokio::join!(silent, talking);
     assert!(is_silent_over && is_talking_over);

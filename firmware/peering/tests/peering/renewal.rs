@@ -8,8 +8,9 @@ use std::{
 use bramble_peering::{
     JoinMethod, Member, MemberList, NodeCertificate, Protocol, authority::BACK_DATED,
 };
+use tokio::io::AsyncReadExt;
 
-use crate::boards::{Board, KEY, Manager, eventually, look, soon};
+use crate::boards::{Board, KEY, Manager, eventually, look, send, soon};
 
 fn member(board: &Board) -> Arc<Member> {
     board.peering.membership().borrow().member().cloned().expect("a member")
@@ -33,8 +34,8 @@ async fn a_certificate_is_renewed_at_two_thirds_of_its_life() -> anyhow::Result<
     assert!(range.contains(&elapsed), "{elapsed:?}");
     assert!(manager.asked().contains(&(board.id(), JoinMethod::Certificate)));
     // Conversations go on, new ones use the new certificate, a restart finds it.
-    there.send(&1u8).await?;
-    assert_eq!(here.receive::<u8>().await?, 1);
+    send(&mut there, &[1]).await?;
+    assert_eq!(here.read_u8().await?, 1);
     board.peering.connect_to(manager.board.id(), Protocol::Session).await?;
     let renewed = member(&board);
     assert_eq!(renewed.cluster, first.cluster);
