@@ -13,8 +13,8 @@ use std::{
 
 use bramble_cluster::NodeId;
 use mdns_sd::{
-    DaemonEvent, IfKind, IfPredicate, Receiver, ResolvedService, ScopedIp, ServiceDaemon,
-    ServiceEvent, ServiceInfo,
+    DaemonEvent, IfKind, IfPredicate, ResolvedService, ScopedIp, ServiceDaemon, ServiceEvent,
+    ServiceInfo,
 };
 use tokio::{
     sync::{mpsc, watch},
@@ -272,12 +272,8 @@ async fn bid_farewell(daemon: &ServiceDaemon, node: NodeId) {
         let _ = timeout(FAREWELL, said.recv_async()).await;
     }
     if let Ok(stopped) = daemon.shutdown() {
-        wait_for(&stopped).await;
+        let _ = timeout(FAREWELL, stopped.recv_async()).await;
     }
-}
-
-async fn wait_for<T>(receiver: &Receiver<T>) {
-    let _ = timeout(FAREWELL, receiver.recv_async()).await;
 }
 
 fn note(event: &DaemonEvent) {

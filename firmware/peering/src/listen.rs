@@ -5,7 +5,7 @@
 
 use std::{
     convert::Infallible,
-    fmt, io,
+    io,
     net::SocketAddr,
     sync::{Arc, Mutex, PoisonError},
     time::Instant,
@@ -266,8 +266,10 @@ async fn read_hello(
 }
 
 /// The queues of incoming conversations.
+#[derive(Debug)]
 pub(crate) struct IncomingQueues(Vec<Queue>);
 
+#[derive(Debug)]
 struct Queue {
     sender: mpsc::Sender<PeerStream>,
     receiver: Mutex<Option<mpsc::Receiver<PeerStream>>>,
@@ -301,18 +303,6 @@ impl IncomingQueues {
     }
 }
 
-impl fmt::Debug for IncomingQueues {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("IncomingQueues").finish_non_exhaustive()
-    }
-}
-
 fn report(from: SocketAddr, error: &AcceptError) {
-    let mut causes = String::new();
-    let mut cause = std::error::Error::source(error);
-    while let Some(error) = cause {
-        causes = format!("{causes}: {error}");
-        cause = error.source();
-    }
-    tracing::debug!(%from, "incoming connection failed: {error}{causes}");
+    tracing::debug!(%from, "incoming connection failed: {}", bramble_cluster::chain(error));
 }

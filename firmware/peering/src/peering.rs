@@ -19,8 +19,8 @@ use tokio::{
 };
 
 use crate::{
-    AdmissionRequest, Applicant, Clock, ClusterKey, ConnectError, Directory, DiskKey, Instance,
-    JoinError, JoinToken, Member, MemberList, MemberStatus, Membership, MembershipError,
+    Admission, AdmissionRequest, Applicant, Clock, ClusterKey, ConnectError, Directory, DiskKey,
+    Instance, JoinError, JoinToken, Member, MemberList, MemberStatus, Membership, MembershipError,
     Neighbours, PeerStream, Problem, Protocol,
     connection::member_list::MembersFile,
     dial::Dialer,
@@ -28,7 +28,7 @@ use crate::{
     join::{self, Credential, server::JoinServer},
     listen::IncomingQueues,
     trust::{
-        authority::{self, Authority, AuthorityError, CERTIFICATE_LIFETIME, Subject},
+        authority::{self, AuthorityError, CERTIFICATE_LIFETIME},
         current_key::CurrentKey,
         identity,
     },
@@ -281,24 +281,12 @@ impl Peering {
     /// has it, since its founding time is announced.
     pub fn adopt(&self, cluster: &Cluster) -> Result<(), FoundError> {
         let trust = &self.0.dialer.trust;
-        let subject = Subject {
-            cluster: cluster.id,
-            node: self.node_id(),
-            public_key: trust.identity().public_key(),
-        };
-        let authority = Authority::load(&cluster.authority).map_err(FoundError::Authority)?;
+        let (node, key) = (self.node_id(), trust.identity().public_key());
         let lifetime = cluster.spec.certificate_lifetime.unwrap_or(CERTIFICATE_LIFETIME);
-        let mut certificate = authority
-            .sign(&subject, self.clock().now(), lifetime)
-            .map_err(FoundError::Authority)?;
-        certificate.extend(authority::links(cluster));
-        let member = Member {
-            cluster: cluster.id,
-            founded_at: cluster.created_at,
-            authority: authority::trusted(cluster),
-            certificate,
-            managers: Vec::new(),
-        };
+        let issued = Admission::issue(cluster, node, key, self.clock().now(), lifetime);
+        let Admission { cluster, founded_at, authority, certificate } =
+            issued.map_err(FoundError::Authority)?;
+        let member = Member { cluster, founded_at, authority, certificate, managers: Vec::new() };
         trust.enter(member).map_err(FoundError::Membership)
     }
 
@@ -323,11 +311,7 @@ impl Peering {
     /// What the manager knows of this board's place in the cluster, to be announced.
     pub fn set_status(&self, status: MemberStatus) {
         self.0.is_manager.send_replace(status.is_manager);
-        self.0.status.send_if_modified(|known| {
-            let is_new = *known != status;
-            *known = status;
-            is_new
-        });
+        self.0.status.send_if_modified(|known| std::mem::replace(known, status) != status);
     }
 
     /// The join secrets that hold now; only a manager knows them.

@@ -25,14 +25,8 @@ pub enum Problem {
 const PROBLEMS: usize = 16;
 
 /// The problems of this board. Cheap to clone; all clones are the same.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Problems(watch::Sender<BTreeSet<Problem>>);
-
-impl Default for Problems {
-    fn default() -> Self {
-        Self(watch::channel(BTreeSet::new()).0)
-    }
-}
 
 impl Problems {
     /// Tells of a problem, once.

@@ -203,11 +203,7 @@ impl Trust {
 
     /// What the cluster says that nodes should have certificates of, and trust.
     pub(crate) fn set_authority(&self, authority: Option<MappedAuthority>) {
-        self.0.authority.send_if_modified(|known| {
-            let is_new = *known != authority;
-            *known = authority;
-            is_new
-        });
+        self.0.authority.send_if_modified(|known| std::mem::replace(known, authority) != authority);
     }
 
     /// See [`Self::set_authority`].
@@ -426,15 +422,10 @@ impl MembershipFile {
 
     pub(crate) fn save(&self, member: &Member) -> Result<(), StoreError> {
         let Member { cluster, founded_at, authority, certificate, managers } = member.clone();
-        let bytes = postcard::to_stdvec(&Stored::V1 {
-            cluster,
-            founded_at,
-            authority,
-            certificate,
-            managers,
-        })
-        .map_err(|_| StoreError::Damaged { path: self.0.clone() })?;
-        private_file::write(&self.0, &bytes)
+        private_file::save(
+            &self.0,
+            &Stored::V1 { cluster, founded_at, authority, certificate, managers },
+        )
     }
 
     pub(crate) fn remove(&self) -> Result<(), StoreError> {

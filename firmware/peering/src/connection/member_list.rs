@@ -104,9 +104,7 @@ impl MembersFile {
             return Ok(());
         }
         let MemberList { version, keys, removed } = members.clone();
-        let bytes = postcard::to_stdvec(&Stored::V1 { cluster, version, keys, removed });
-        let bytes = bytes.map_err(|_| StoreError::Damaged { path: self.0.clone() })?;
-        private_file::write(&self.0, &bytes)
+        private_file::save(&self.0, &Stored::V1 { cluster, version, keys, removed })
     }
 }
 

@@ -19,10 +19,10 @@ pub(crate) const HINTS: usize = 8;
 pub(crate) const CONFIRMED: usize = 4;
 
 /// Who is where. Cheap to clone; all clones are the same directory.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Directory(Arc<Inner>);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Inner {
     book: Mutex<Book>,
     changes: watch::Sender<u64>,
@@ -42,13 +42,6 @@ struct Places {
     confirmed: Vec<SocketAddr>,
     /// Where it may be, the most promising first.
     hinted: Vec<SocketAddr>,
-}
-
-impl Default for Directory {
-    fn default() -> Self {
-        let (changes, _) = watch::channel(0);
-        Self(Arc::new(Inner { book: Mutex::default(), changes }))
-    }
 }
 
 impl Directory {

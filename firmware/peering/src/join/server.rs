@@ -71,6 +71,23 @@ pub struct Admission {
     pub certificate: Vec<u8>,
 }
 
+impl Admission {
+    /// Signs a certificate for a node's key with the cluster's CA.
+    pub(crate) fn issue(
+        cluster: &Cluster,
+        node: NodeId,
+        public_key: PublicKey,
+        now: Timestamp,
+        lifetime: Duration,
+    ) -> Result<Self, AuthorityError> {
+        let subject = Subject { cluster: cluster.id, node, public_key };
+        let mut certificate = Authority::load(&cluster.authority)?.sign(&subject, now, lifetime)?;
+        certificate.extend(authority::links(cluster));
+        let authority = authority::trusted(cluster);
+        Ok(Self { cluster: cluster.id, founded_at: cluster.created_at, authority, certificate })
+    }
+}
+
 impl AdmissionRequest {
     /// Signs what the board asks for. Commit the admission first.
     pub fn sign(&self, cluster: &Cluster, now: Timestamp) -> Result<Admission, AuthorityError> {
@@ -85,17 +102,7 @@ impl AdmissionRequest {
         now: Timestamp,
         lifetime: Duration,
     ) -> Result<Admission, AuthorityError> {
-        let subject =
-            Subject { cluster: cluster.id, node: self.node.id, public_key: self.public_key };
-        let mut certificate = Authority::load(&cluster.authority)?.sign(&subject, now, lifetime)?;
-        certificate.extend(authority::links(cluster));
-        let authority = authority::trusted(cluster);
-        Ok(Admission {
-            cluster: cluster.id,
-            founded_at: cluster.created_at,
-            authority,
-            certificate,
-        })
+        Admission::issue(cluster, self.node.id, self.public_key, now, lifetime)
     }
 
     /// Lets the board in.

@@ -113,9 +113,7 @@ impl Clock {
     /// Keeps the time for the next start, if members vouch for it.
     pub fn save(&self) -> Result<(), StoreError> {
         let Some(at) = self.heard().vouched() else { return Ok(()) };
-        let bytes = postcard::to_stdvec(&Stored::V1 { at: at.min(self.now()) });
-        let bytes = bytes.map_err(|_| StoreError::Damaged { path: self.0.path.clone() })?;
-        private_file::write(&self.0.path, &bytes)
+        private_file::save(&self.0.path, &Stored::V1 { at: at.min(self.now()) })
     }
 
     fn heard(&self) -> MutexGuard<'_, Heard> {

@@ -62,9 +62,7 @@ impl CurrentKey {
         if self.get().as_ref() == Some(&key) {
             return Ok(());
         }
-        let bytes = postcard::to_stdvec(&Stored::V1 { cluster, key: *key.bytes() });
-        let bytes = bytes.map_err(|_| StoreError::Damaged { path: self.0.file.clone() })?;
-        private_file::write(&self.0.file, &bytes)?;
+        private_file::save(&self.0.file, &Stored::V1 { cluster, key: *key.secret() })?;
         self.0.present.send_replace(Some(key));
         tracing::info!("the cluster key has changed");
         Ok(())

@@ -86,6 +86,12 @@ pub fn write(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
     })
 }
 
+/// Encodes `value` with postcard and replaces the file with it.
+pub(crate) fn save(path: &Path, value: &impl serde::Serialize) -> Result<(), StoreError> {
+    let bytes = postcard::to_stdvec(value);
+    write(path, &bytes.map_err(|_| StoreError::Damaged { path: path.to_owned() })?)
+}
+
 /// Removes a private file, if there is one.
 pub(crate) fn remove(path: &Path) -> Result<(), StoreError> {
     bramble_durable::remove_file(path).map_err(|source| StoreError::Io {

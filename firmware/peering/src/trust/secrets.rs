@@ -62,11 +62,7 @@ impl ClusterKey {
         ClusterTag(bytes)
     }
 
-    pub(crate) const fn secret(&self) -> &[u8] {
-        &self.0
-    }
-
-    pub(super) const fn bytes(&self) -> &[u8; 32] {
+    pub(crate) const fn secret(&self) -> &[u8; 32] {
         &self.0
     }
 }
