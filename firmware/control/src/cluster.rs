@@ -7,7 +7,8 @@ use bramble_cluster::{
     Applied, Cluster as ClusterObject, ClusterState, Command, NodeId, OsRollout, Outcome,
     Timestamp, Vitals,
 };
-use bramble_manager::{Dial, Leadership, Manager, consensus::ProposeError, why::Decision};
+use bramble_manager::{Dial, Leadership, Manager, consensus::ProposeError};
+use bramble_planner::why::Decision;
 use futures_util::future::BoxFuture;
 use tokio::sync::{Mutex, watch};
 

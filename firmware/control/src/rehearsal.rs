@@ -10,7 +10,7 @@ use bramble_api_types::{
     volume::ListedVolume,
 };
 use bramble_cluster::{ClusterState, NodeId, Role, counted};
-use bramble_manager::rehearsal::{Rehearsal as Rehearsed, rehearse};
+use bramble_planner::rehearsal::{Rehearsal as Rehearsed, rehearse};
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 

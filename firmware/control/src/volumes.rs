@@ -17,7 +17,7 @@ use bramble_api_types::{
 use bramble_cluster::Labels;
 use bramble_containers::{ANONYMOUS_LABEL, CreateVolumeError, VolumeError};
 use bramble_engine::Event;
-use bramble_manager::volumes::is_needed;
+use bramble_planner::volumes::is_needed;
 
 use crate::{Control, ControlError, filters::Filters};
 

@@ -5,7 +5,7 @@ use bramble_api_types::{
     why::{Decision, Fact, Why},
 };
 use bramble_cluster::{ClusterState, DesiredState, Node, Service, Slot, Task};
-use bramble_manager::{
+use bramble_planner::{
     Subject,
     why::{self, Explanation},
 };

@@ -16,12 +16,6 @@ pub(crate) struct ClusterClock {
     started: Arc<Mutex<Option<Start>>>,
 }
 
-impl fmt::Debug for ClusterClock {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("ClusterClock").finish_non_exhaustive()
-    }
-}
-
 #[derive(Debug, Clone, Copy)]
 struct Start {
     term: u64,

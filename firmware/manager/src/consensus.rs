@@ -168,6 +168,16 @@ impl fmt::Debug for Inner {
 }
 
 impl Inner {
+    /// The cluster's time, given this node's role in `leadership`.
+    fn now(&self, leadership: &Leadership) -> Timestamp {
+        let last_entry = self.last_instant.get();
+        if leadership.is_leader_here {
+            self.clock.now(leadership.term, last_entry)
+        } else {
+            self.clock.wall().max(last_entry)
+        }
+    }
+
     /// Where the log and the snapshot are, whose, and what they are sealed by.
     fn disk(&self) -> (PathBuf, NodeId, DiskKey) {
         let seal = self.seal.read().unwrap_or_else(PoisonError::into_inner);
@@ -287,13 +297,7 @@ impl Consensus {
 
     /// The cluster's time. Only the leader's is ever written down.
     pub fn now(&self) -> Timestamp {
-        let leadership = self.inner.leadership.borrow();
-        let last_entry = self.inner.last_instant.get();
-        if leadership.is_leader_here {
-            self.inner.clock.now(leadership.term, last_entry)
-        } else {
-            self.inner.clock.wall().max(last_entry)
-        }
+        self.inner.now(&self.inner.leadership.borrow())
     }
 
     /// How long ago a quorum last answered this node as leader; `None` if it does not lead.

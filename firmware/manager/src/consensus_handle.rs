@@ -40,12 +40,6 @@ pub(crate) struct ConsensusHandle {
     pub(crate) now: Arc<dyn Fn() -> Timestamp + Send + Sync>,
 }
 
-impl fmt::Debug for ConsensusHandle {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("ConsensusHandle").field("me", &self.me).finish_non_exhaustive()
-    }
-}
-
 impl ConsensusHandle {
     /// Of this node's consensus.
     pub(crate) fn of(consensus: &Consensus) -> Self {

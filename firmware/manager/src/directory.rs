@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bramble_cluster::ClusterState;
 use bramble_peering::Peering;
 
-use crate::{Leadership, consensus::Consensus};
+use crate::{Leadership, consensus::Consensus, dispatcher::managers};
 
 /// Repeats it whenever either changes. A board without a log has nothing to tell: there its
 /// session does.
@@ -30,12 +30,6 @@ fn update(peering: &Peering, state: &ClusterState, leadership: &Leadership) {
     for node in state.nodes().values().filter(|node| node.id != peering.node_id()) {
         directory.hint(node.id, &node.description.addresses);
     }
-    let managers: Vec<Peer> = leadership
-        .voters
-        .iter()
-        .filter_map(|voter| state.node(*voter))
-        .map(|node| Peer { id: node.id, addresses: node.description.addresses.clone() })
-        .collect();
-    directory.set_managers(&managers);
+    directory.set_managers(&managers(state, &leadership.voters));
     directory.set_leader(leadership.leader);
 }

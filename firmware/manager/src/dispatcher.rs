@@ -61,15 +61,6 @@ pub(crate) struct Context {
     pub(crate) maps: watch::Receiver<Drawn>,
 }
 
-impl fmt::Debug for Context {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter
-            .debug_struct("Context")
-            .field("consensus", &self.consensus)
-            .finish_non_exhaustive()
-    }
-}
-
 impl Dispatcher {
     pub(crate) fn new(
         consensus: ConsensusHandle,
@@ -129,7 +120,10 @@ impl Context {
 }
 
 /// The managers and their addresses.
-fn managers(state: &ClusterState, voters: &std::collections::BTreeSet<NodeId>) -> Vec<Peer> {
+pub(crate) fn managers(
+    state: &ClusterState,
+    voters: &std::collections::BTreeSet<NodeId>,
+) -> Vec<Peer> {
     voters.iter().filter_map(|voter| peer(state, *voter)).collect()
 }
 

@@ -41,13 +41,6 @@ const OWN_SESSIONS: usize = 4;
 /// Bytes under way in a session of this board's own agent.
 const OWN_SESSION_BYTES: usize = 256 * 1024;
 
-/// What the manager needs to know.
-#[derive(Debug, Clone)]
-pub struct ManagerConfig {
-    /// The folder for the consensus, below the board's data folder.
-    pub folder: PathBuf,
-}
-
 /// Why this board cannot found a cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum FoundingError {
@@ -71,20 +64,12 @@ pub struct Manager {
     tasks: Arc<Mutex<JoinSet<()>>>,
 }
 
-/// What the leader hears of the nodes, in its memory only.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Hearing {
-    /// Who was heard of, and when.
-    pub heard: Heard,
-    /// The latest sensor values of each node that sent some.
-    pub vitals: BTreeMap<NodeId, Vitals>,
-}
-
 impl Manager {
     /// Starts: a board with a log rejoins the other managers, any other waits to be chosen.
     /// Raft runs on [`Peering::raft_runtime`], and everything else on the caller's runtime.
-    pub async fn start(config: ManagerConfig, peering: Peering) -> Result<Self, StartError> {
-        let consensus = Consensus::start(consensus_config(config, &peering)).await?;
+    /// `folder` holds the Raft log and snapshots.
+    pub async fn start(folder: PathBuf, peering: Peering) -> Result<Self, StartError> {
+        let consensus = Consensus::start(consensus_config(folder, &peering)).await?;
         if consensus.outdated().is_none() && !consensus.is_locked() {
             membership::reconcile(&consensus, &peering).await?;
         }
@@ -169,12 +154,9 @@ impl Manager {
         self.consensus.now()
     }
 
-    /// What this node hears of the others; `None` unless it leads.
-    pub fn hearing(&self) -> Option<Hearing> {
-        self.contacts.term()?;
-        let voters = self.consensus.leadership().borrow().voters.clone();
-        let heard = self.contacts.heard(self.consensus.node(), voters);
-        Some(Hearing { heard, vitals: self.contacts.vitals() })
+    /// The latest sensor readings of each node. Empty unless this node is the leader.
+    pub fn vitals(&self) -> BTreeMap<NodeId, Vitals> {
+        self.contacts.term().map(|_| self.contacts.vitals()).unwrap_or_default()
     }
 
     /// What this node decided as leader, and why, the oldest first.
@@ -197,11 +179,6 @@ impl Manager {
     /// majority is reachable this fails within about a second.
     pub async fn propose(&self, commands: Vec<Command>) -> Result<Vec<Outcome>, ProposeError> {
         self.consensus.propose(commands).await
-    }
-
-    /// Makes these nodes the managers; only on the leader.
-    pub async fn change_voters(&self, voters: BTreeSet<NodeId>) -> Result<(), VotersError> {
-        self.consensus.change_voters(voters).await
     }
 
     /// Hands leadership over before this board goes down on purpose.
@@ -266,11 +243,11 @@ impl Manager {
     }
 }
 
-pub(crate) fn consensus_config(config: ManagerConfig, peering: &Peering) -> ConsensusConfig {
+pub(crate) fn consensus_config(folder: PathBuf, peering: &Peering) -> ConsensusConfig {
     let (managing, dating, trusting) = (peering.clone(), peering.clone(), peering.clone());
     ConsensusConfig {
         node: peering.node_id(),
-        folder: config.folder,
+        folder,
         key: peering.disk_key(),
         dial: peering.dial(Protocol::Raft),
         // Which members manage is what the log says, and a board that is about to receive it cannot

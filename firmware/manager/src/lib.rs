@@ -38,6 +38,5 @@ mod locking;
 mod membership;
 
 pub use bramble_peering::{BoxedStream, Dial, DiskKey};
-pub use bramble_planner::{Subject, meets, rehearsal, volumes, why};
-pub use handle::{FoundingError, Hearing, Manager, ManagerConfig};
+pub use handle::{FoundingError, Manager};
 pub use leadership::Leadership;

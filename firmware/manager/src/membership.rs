@@ -110,7 +110,7 @@ mod tests {
     use bramble_peering::{ClusterKey, Discovery, Founding, PeeringConfig};
 
     use super::*;
-    use crate::{ManagerConfig, handle::consensus_config};
+    use crate::handle::consensus_config;
 
     async fn board(folder: &Path) -> (Consensus, Peering) {
         let config = PeeringConfig {
@@ -123,7 +123,7 @@ mod tests {
             built_at: Timestamp::from_millis(1_700_000_000_000),
         };
         let peering = Peering::start(config).await.expect("peering starts");
-        let config = ManagerConfig { folder: folder.join("consensus") };
+        let config = folder.join("consensus");
         let consensus = Consensus::start(consensus_config(config, &peering)).await;
         (consensus.expect("the consensus starts"), peering)
     }

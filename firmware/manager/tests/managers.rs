@@ -13,7 +13,7 @@ use bramble_cluster::{
     Command, Digest, MappedAuthority, NodeDescription, NodeId, Peer, Role, ServiceId, ServiceMode,
     ServiceSpec, TaskSpec, Timestamp,
 };
-use bramble_manager::{Leadership, Manager, ManagerConfig};
+use bramble_manager::{Leadership, Manager};
 use bramble_peering::{
     ClusterKey, Discovery, MemberList, MemberStatus, Peering, PeeringConfig, Protocol,
     session::{Hello, LeaderMessage, NodeMessage, node_side},
@@ -54,7 +54,7 @@ impl Board {
         };
         std::fs::create_dir_all(&config.directory).expect("a folder");
         let peering = Peering::start_with_raft_runtime(config, raft).await.expect("peering starts");
-        let config = ManagerConfig { folder: folder.join("consensus") };
+        let config = folder.join("consensus");
         let manager = Manager::start(config, peering.clone()).await.expect("the manager starts");
         let agent = tokio::spawn(be_there(manager.clone(), peering.clone()));
         let situation = tokio::spawn(announce(manager.clone(), peering.clone()));

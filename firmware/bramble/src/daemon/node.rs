@@ -25,7 +25,7 @@ use bramble_control::{
 use bramble_engine::{Engine, LookAround, Networks, Options as EngineOptions, Surroundings};
 use bramble_host::{Sources, boot::Report, clock, led::Led};
 use bramble_images::{ImageStore, ImageStoreOptions};
-use bramble_manager::{Manager, ManagerConfig};
+use bramble_manager::Manager;
 use bramble_network::{ContainerLinks, serve_containers_alone, uplink::Status};
 use bramble_node::{
     CurrentAgent, HealthWarnings, NodeMembership, ThisNode, admin_password, capabilities,
@@ -222,7 +222,7 @@ async fn start(
     info!(node = %peering.node_id(), hostname = %description.hostname, "node starting");
     let folder = daemon.data_dir.join("consensus");
     import::commit_before_import(report, &folder, peering.node_id()).await?;
-    let manager = match Manager::start(ManagerConfig { folder }, peering.clone()).await {
+    let manager = match Manager::start(folder, peering.clone()).await {
         Ok(manager) => manager,
         Err(error) => {
             // It would hold its port as long as this process lives.
@@ -368,8 +368,8 @@ async fn control(
         agent: agent.clone(),
     });
     let dials = [peering.dial(Protocol::Api), peering.dial(Protocol::Blob)];
-    let hearing = manager.clone();
-    let vitals = move || hearing.hearing().map(|hearing| hearing.vitals).unwrap_or_default();
+    let leader = manager.clone();
+    let vitals = move || leader.vitals();
     let tokens = |cluster: &bramble_cluster::Cluster| {
         let tokens = bramble_peering::JoinTokens::of(cluster);
         JoinTokens { worker: tokens.worker.to_string(), manager: tokens.manager.to_string() }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bramble_cluster::{ClusterState, Command, NodeId, Version, Volume, VolumeCommand, VolumeId};
-use bramble_manager::volumes::{best_node_for, needed_names};
+use bramble_planner::volumes::{best_node_for, needed_names};
 use serde::de::DeserializeOwned;
 use tokio::time::{sleep, timeout};
 

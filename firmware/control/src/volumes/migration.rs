@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bramble_api_types::volume::MoveProgress;
 use bramble_cluster::{ClusterState, Command, NodeId, Version, VolumeCommand, VolumeId};
-use bramble_manager::volumes::{MoveError, plan_move};
+use bramble_planner::volumes::{MoveError, plan_move};
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::mpsc,

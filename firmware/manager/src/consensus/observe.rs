@@ -139,7 +139,7 @@ impl Observer {
             || seen.is_leader_here != former.is_leader_here
             || (seen.leader.is_some() && seen.term != former.term);
         if is_turn {
-            seen.since = now(inner, &seen);
+            seen.since = inner.now(&seen);
             match seen.leader {
                 Some(leader) => {
                     tracing::info!(%leader, term = seen.term, here = seen.is_leader_here, "leader");
@@ -191,14 +191,5 @@ impl Observer {
             self.snapshot_wanted_at = bytes.saturating_add(LOG_BYTES);
         }
         is_due
-    }
-}
-
-fn now(inner: &Inner, seen: &Leadership) -> Timestamp {
-    let last_entry = inner.last_instant.get();
-    if seen.is_leader_here {
-        inner.clock.now(seen.term, last_entry)
-    } else {
-        inner.clock.wall().max(last_entry)
     }
 }

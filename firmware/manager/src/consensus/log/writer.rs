@@ -102,8 +102,9 @@ impl Writer {
             if self.failure.is_none()
                 && let Err(error) = self.write()
             {
-                tracing::error!(error = %Chain(&error), "failed to write the Raft log");
-                self.failure = Some(Chain(&error).to_string());
+                let error = bramble_cluster::chain(&error);
+                tracing::error!(%error, "failed to write the Raft log");
+                self.failure = Some(error);
             }
             self.latency.end_flush(Instant::now());
             for done in done {
@@ -161,20 +162,5 @@ impl Frame {
         }
         self.summary = Some(job.summary);
         self.done.extend(job.done);
-    }
-}
-
-/// An error with its causes on one line.
-struct Chain<'a>(&'a LogError);
-
-impl std::fmt::Display for Chain<'_> {
-    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.0.fmt(formatter)?;
-        let mut cause = std::error::Error::source(self.0);
-        while let Some(error) = cause {
-            write!(formatter, ": {error}")?;
-            cause = error.source();
-        }
-        Ok(())
     }
 }
