@@ -34,7 +34,7 @@ use crate::{
     lease,
     orders::{Current, Orders},
     outbox::Outbox,
-    reconciler::{self, Progress},
+    reconciler,
     reloads::Reloads,
     session::{Listing, Managers, Session},
     surroundings::{OwnSession, Surroundings},
@@ -97,7 +97,6 @@ struct Inner {
     node: NodeId,
     keeper: Keeper,
     images: ImageStore,
-    surroundings: Surroundings,
     orders: Orders,
     outbox: Outbox,
     managers: watch::Sender<Managers>,
@@ -105,7 +104,6 @@ struct Inner {
     listed: watch::Receiver<u64>,
     is_leaving: watch::Sender<bool>,
     address_problem: watch::Receiver<Option<String>>,
-    progress: watch::Receiver<Progress>,
     tasks: Mutex<JoinSet<Result<Infallible, AgentError>>>,
 }
 
@@ -163,7 +161,6 @@ impl Agent {
             Jobs::new(Tools::new(keeper.clone(), supply, board, links.clone(), devices.clone()));
         let containers = (keeper.containers(), keeper.checkups());
         let board_tasks = Tasks::take_over(orders.clone(), containers, outbox.clone(), jobs);
-        let (told, progress) = watch::channel(Progress::default());
         let mut sensors = Sensors::new(config.sources, config.data_dir);
         let (vitals_sender, vitals) = watch::channel(sensors.read());
         let (listing_sender, listing) = watch::channel(listing(&images));
@@ -185,8 +182,8 @@ impl Agent {
             is_leaving: leaving,
         };
         let mut tasks = JoinSet::new();
-        tasks.spawn(async { reconciler::run(board_tasks.await, told).await });
-        tasks.spawn(reconciler::run(reloads, watch::Sender::default()));
+        tasks.spawn(async { reconciler::run(board_tasks.await).await });
+        tasks.spawn(reconciler::run(reloads));
         tasks.spawn(keep_session(session, keys.clone()));
         watched.keep_watch(config.names_devices);
         tasks.spawn(lease::renew(orders.clone(), keeper.clone()));
@@ -199,7 +196,6 @@ impl Agent {
             node: config.node,
             keeper,
             images,
-            surroundings,
             orders,
             outbox,
             managers,
@@ -207,7 +203,6 @@ impl Agent {
             listed,
             is_leaving,
             address_problem,
-            progress,
             tasks: Mutex::new(tasks),
         })))
     }
@@ -215,11 +210,6 @@ impl Agent {
     /// This node.
     pub fn node_id(&self) -> NodeId {
         self.0.node
-    }
-
-    /// How far this board is with the tasks that it should run.
-    pub fn progress(&self) -> Progress {
-        *self.0.progress.borrow()
     }
 
     /// Who is where in the cluster, and which name means whom, as last heard.
@@ -237,19 +227,9 @@ impl Agent {
         self.0.orders.subscribe().borrow().leader
     }
 
-    /// Whom this board asks for the leader.
-    pub fn managers(&self) -> Managers {
-        self.0.managers.borrow().clone()
-    }
-
     /// What the sensors said last.
     pub fn vitals(&self) -> Vitals {
         self.0.vitals.borrow().clone()
-    }
-
-    /// What this board says of itself.
-    pub fn description(&self) -> NodeDescription {
-        (self.0.surroundings.describe)()
     }
 
     /// The containers of this board's tasks, ended ones included.

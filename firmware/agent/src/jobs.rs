@@ -3,7 +3,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt,
     sync::Arc,
     time::Duration,
 };
@@ -91,12 +90,6 @@ impl Tools {
         let preparing = Arc::new(Semaphore::new(PREPARING));
         let runtime = Runtime { keeper, images: supply.store.clone() };
         Self { runtime, supply, board, links, devices, preparing }
-    }
-}
-
-impl fmt::Debug for Jobs {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Jobs").field("running", &self.running.len()).finish_non_exhaustive()
     }
 }
 

@@ -48,6 +48,5 @@ mod work;
 pub use clock::LoadClockError;
 pub use error::{AgentError, StartError};
 pub use handle::{Agent, AgentConfig, LINKS, LocalContainer, RESOLV_CONF};
-pub use reconciler::Progress;
 pub use session::{Describe, Managers};
 pub use surroundings::{OwnSession, Surroundings};

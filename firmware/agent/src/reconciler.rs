@@ -6,10 +6,7 @@
 
 use std::convert::Infallible;
 
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep_until},
-};
+use tokio::time::{Instant, sleep_until};
 
 use crate::error::AgentError;
 
@@ -34,29 +31,13 @@ pub(crate) struct Step {
     pub(crate) wake_at: Option<Instant>,
 }
 
-/// How far a reconciler is, for whoever waits for it or wants to know.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Progress {
-    /// How often it has looked.
-    pub rounds: u64,
-    /// Whether there was nothing left to begin when it last looked.
-    pub is_settled: bool,
-}
-
 /// Reconciles until a part of the board is gone.
-pub(crate) async fn run<R: Reconcile>(
-    mut reconciler: R,
-    progress: watch::Sender<Progress>,
-) -> Result<Infallible, AgentError> {
+pub(crate) async fn run<R: Reconcile>(mut reconciler: R) -> Result<Infallible, AgentError> {
     loop {
         let mut wake_at = None;
         for _ in 0..ROUNDS {
             let step = reconciler.step();
             wake_at = step.wake_at;
-            progress.send_modify(|progress| {
-                progress.rounds += 1;
-                progress.is_settled = !step.has_begun;
-            });
             if !step.has_begun {
                 break;
             }
@@ -72,12 +53,21 @@ pub(crate) async fn run<R: Reconcile>(
 mod tests {
     use std::time::Duration;
 
+    use tokio::sync::watch;
+
     use super::*;
 
     /// Should have as many things as it was told last, and begins one a round.
     struct Counter {
         wanted: watch::Receiver<u32>,
         begun: u32,
+        progress: watch::Sender<Progress>,
+    }
+
+    #[derive(Default)]
+    struct Progress {
+        rounds: u64,
+        is_settled: bool,
     }
 
     impl Reconcile for Counter {
@@ -85,6 +75,10 @@ mod tests {
             let has_begun = self.begun < *self.wanted.borrow_and_update();
             self.begun += u32::from(has_begun);
             let wake_at = has_begun.then(|| Instant::now() + Duration::from_millis(1));
+            self.progress.send_modify(|progress| {
+                progress.rounds += 1;
+                progress.is_settled = !has_begun;
+            });
             Step { has_begun, wake_at }
         }
 
@@ -97,7 +91,7 @@ mod tests {
     async fn a_reconciler_goes_on_until_it_is_settled_and_again_when_more_is_wanted() {
         let (wanted, wants) = watch::channel(10);
         let (sender, mut progress) = watch::channel(Progress::default());
-        let running = tokio::spawn(run(Counter { wanted: wants, begun: 0 }, sender));
+        let running = tokio::spawn(run(Counter { wanted: wants, begun: 0, progress: sender }));
         let settled = progress.wait_for(|progress| progress.is_settled).await.expect("it runs");
         assert_eq!(settled.rounds, 11, "one for each thing, and one that finds nothing to do");
         drop(settled);

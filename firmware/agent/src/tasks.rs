@@ -21,7 +21,6 @@ use crate::{
 const LAST_CONNECTIONS: Duration = Duration::from_millis(100);
 
 /// The tasks of this board.
-#[derive(Debug)]
 pub(crate) struct Tasks {
     orders: Orders,
     current: watch::Receiver<Current>,

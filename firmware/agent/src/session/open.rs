@@ -115,10 +115,7 @@ impl<'a> Open<'a> {
         // Heartbeats first: the leader counts from them.
         self.beat().await?;
         self.tell_images().await?;
-        if *self.session.is_leaving.borrow_and_update() {
-            self.send(NodeMessage::Leaving).await?;
-        }
-        Ok(())
+        self.leave().await
     }
 
     /// What happens next. Cancel-safe, so that every arm may be first.
