@@ -254,13 +254,6 @@ impl NetworkMap {
         });
         tasks.chain(guests)
     }
-
-    /// The running tasks of the service with a name.
-    pub fn tasks_of<'a>(&'a self, name: &str) -> impl Iterator<Item = (TaskId, &'a MappedTask)> {
-        let service = self.services.iter().find(|(_, known)| *known == name).map(|(id, _)| *id);
-        let is_its = move |task: &MappedTask| Some(task.service) == service;
-        self.tasks.iter().filter(move |(_, task)| is_its(task)).map(|(id, task)| (*id, task))
-    }
 }
 
 impl NetworkMapChange {

@@ -1,7 +1,5 @@
 //! When a job runs: `0 3 * * *`, as cron writes it, by the clock of a time zone.
 
-use std::time::Duration;
-
 use jiff::{Timestamp as Instant, ToSpan, civil::Date, tz::TimeZone};
 
 use crate::{Labels, Rejection, Timestamp};
@@ -100,18 +98,6 @@ impl Schedule {
         None
     }
 
-    /// The last time within `span` before an instant, or at it.
-    pub fn last(&self, before: Timestamp, span: Duration) -> Option<Timestamp> {
-        let began = before.as_millis().saturating_sub(u64::try_from(span.as_millis()).ok()?);
-        let mut last = None;
-        let mut next = self.next(Timestamp::from_millis(began));
-        while let Some(time) = next.filter(|time| *time <= before) {
-            last = Some(time);
-            next = self.next(time);
-        }
-        last
-    }
-
     fn has(&self, day: Date) -> bool {
         let is_in = |set: u64, number: i8| set >> number & 1 == 1;
         let by_number = is_in(self.days, day.day());
@@ -195,17 +181,6 @@ mod tests {
         assert_eq!(next("0 3 * * *", zone, "2026-12-01T00:00:00Z"), "2026-12-01T02:00:00Z");
         // The clock goes from 2 to 3.
         assert_eq!(next("30 2 * * *", zone, "2026-03-28T23:30:00Z"), "2026-03-29T01:30:00Z");
-    }
-
-    #[test]
-    fn the_last_time_is_known_for_who_missed_it() {
-        let labels: Labels = [(SCHEDULE_LABEL.to_owned(), "0 3 * * *".to_owned())].into();
-        let schedule = Schedule::of(&labels).unwrap().unwrap();
-        let hour = 3_600_000;
-        let last = |at| schedule.last(Timestamp::from_millis(at), Duration::from_secs(86_400));
-        assert_eq!(last(30 * hour), Some(Timestamp::from_millis(27 * hour)));
-        assert_eq!(last(27 * hour), Some(Timestamp::from_millis(27 * hour)));
-        assert_eq!(last(hour), None);
     }
 
     #[test]

@@ -200,8 +200,9 @@ async fn every_node_hears_who_is_where() {
         .send(NodeMessage::Reports { sequence: 1, reports: reports(&ids, TaskState::Running) })
         .await;
     let map = second.map_with(ids.len()).await;
-    let name = map.services.values().next().expect("a service").clone();
-    let found: Vec<TaskId> = map.tasks_of(&name).map(|(id, _)| id).collect();
+    let service = *map.services.keys().next().expect("a service");
+    let tasks = map.tasks.iter().filter(|(_, task)| task.service == service);
+    let found: Vec<TaskId> = tasks.map(|(id, _)| *id).collect();
     assert_eq!(found, ids);
     assert!(map.tasks.values().all(|task| task.node == id(1)), "{map:?}");
     assert!(!map.boards[&id(1)].addresses.is_empty());
