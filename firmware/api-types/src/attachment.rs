@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     builtin,
-    json::{Version, is_default, nullable, rfc3339},
+    json::{Driver, Version, is_default, nullable, rfc3339},
     network::IpamConfig,
     words::word,
 };
@@ -91,17 +91,6 @@ pub struct AttachedNetworkSpec {
     pub ingress: bool,
     /// Always `swarm`.
     pub scope: String,
-}
-
-/// What makes networks, or gives them addresses.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct Driver {
-    /// Its name.
-    pub name: String,
-    /// Its options.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "nullable")]
-    pub options: BTreeMap<String, String>,
 }
 
 /// Where a network gets its addresses from.

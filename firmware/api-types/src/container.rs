@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     document_reference::{ConfigReference, SecretReference},
-    json::{InvalidField, is_default, nanoseconds, nullable, optional_duration},
+    json::{InvalidField, amount, integer, is_default, nanoseconds, nullable, optional_duration},
     mount::Mount,
     privileges::Privileges,
 };
@@ -195,7 +195,7 @@ impl ContainerSpec {
             capability_drop: spec.capabilities_dropped.clone(),
             ulimits: spec.ulimits.iter().map(Ulimit::from_cluster).collect(),
             oom_score_adj: i64::from(spec.oom_score_adjustment),
-            shm_size: i64::try_from(spec.shared_memory_bytes).unwrap_or(i64::MAX),
+            shm_size: integer(spec.shared_memory_bytes),
             storage_size: spec.storage_bytes,
             privileges: Privileges::from_cluster(&spec.privileges),
             secrets: documents(DocumentKind::Secret).map(SecretReference::from_cluster).collect(),
@@ -253,8 +253,7 @@ impl ContainerSpec {
                 .map(|name| capability(name))
                 .collect(),
             ulimits: self.ulimits.into_iter().map(Ulimit::into_cluster).collect(),
-            shared_memory_bytes: u64::try_from(self.shm_size)
-                .map_err(|_| InvalidField::new(at("ShmSize"), "must not be negative"))?,
+            shared_memory_bytes: amount(&at("ShmSize"), self.shm_size)?,
             storage_bytes: self.storage_size,
             documents,
             privileges: self.privileges.into_cluster(&at("Privileges"))?,

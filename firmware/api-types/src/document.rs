@@ -8,7 +8,7 @@ use bramble_cluster::{
 };
 use serde::{Deserialize, Serialize};
 
-use crate::json::{InvalidField, Version, nullable, rfc3339};
+use crate::json::{Driver, InvalidField, Version, nullable, rfc3339};
 
 /// The template driver that there is: `{{.Node.Hostname}}` and the like.
 const TEMPLATES: &str = "golang";
@@ -48,18 +48,6 @@ pub struct DocumentSpec {
     /// Who fills in templates in it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub templating: Option<Driver>,
-}
-
-/// Something that Docker has plugins for.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct Driver {
-    /// Its name; Docker's Python SDK writes it small.
-    #[serde(alias = "name")]
-    pub name: String,
-    /// Its options.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "nullable")]
-    pub options: BTreeMap<String, String>,
 }
 
 /// What creating one answers.

@@ -1,7 +1,7 @@
 //! What the JSON of all nouns has in common: instants, durations, versions, and the error that names
 //! a field.
 
-use std::{fmt, time::Duration};
+use std::{collections::BTreeMap, fmt, time::Duration};
 
 use bramble_cluster::Timestamp;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -35,6 +35,18 @@ impl From<bramble_cluster::Version> for Version {
     fn from(version: bramble_cluster::Version) -> Self {
         Self { index: version.0 }
     }
+}
+
+/// A network, volume, logging, secret or template driver.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Driver {
+    /// Its name. Docker's Python SDK sends the key in lowercase.
+    #[serde(alias = "name")]
+    pub name: String,
+    /// Its options.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "nullable")]
+    pub options: BTreeMap<String, String>,
 }
 
 /// An instant as Docker writes it: RFC 3339, with as many digits of a second as there are.

@@ -41,5 +41,5 @@ mod escaping;
 mod label_warnings;
 
 pub use escaping::escape;
-pub use json::{InvalidField, Version};
+pub use json::{Driver, InvalidField, Version};
 pub use label_warnings::{LabelTarget, label_warnings, service_label_warnings};

@@ -6,7 +6,7 @@ use bramble_cluster::{Mount as ClusterMount, MountKind, Propagation};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    json::{InvalidField, amount, integer, is_default, nullable},
+    json::{Driver, InvalidField, amount, integer, is_default, nullable},
     words::{parse_word, word},
 };
 
@@ -57,18 +57,7 @@ pub struct VolumeOptions {
     pub labels: BTreeMap<String, String>,
     /// Who makes it, always `local`, and of what it is a mount.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub driver_config: Option<VolumeDriver>,
-}
-
-/// Who makes a volume.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct VolumeDriver {
-    /// Its name.
-    pub name: String,
-    /// Its options.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "nullable")]
-    pub options: BTreeMap<String, String>,
+    pub driver_config: Option<Driver>,
 }
 
 /// What only memory has.
@@ -101,7 +90,7 @@ impl Mount {
             }
             MountKind::Volume { name, labels, is_not_filled, options } => {
                 let (no_copy, labels) = (*is_not_filled, labels.clone());
-                let driver = VolumeDriver { name: "local".to_owned(), options: options.clone() };
+                let driver = Driver { name: "local".to_owned(), options: options.clone() };
                 let driver_config = (!options.is_empty()).then_some(driver);
                 let options = VolumeOptions { no_copy, labels, driver_config };
                 Self {

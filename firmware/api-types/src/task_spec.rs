@@ -1,18 +1,17 @@
 //! What each task of a service runs: the container, its limits, where it may go.
 
-use std::collections::BTreeMap;
-
 use bramble_cluster::{
-    Constraint, ConstraintOperator, LogDriver as ClusterLogDriver, Placement as ClusterPlacement,
-    ResourceLimits, RestartPolicy as ClusterRestartPolicy, SpreadPreference,
-    TaskSpec as ClusterTaskSpec,
+    Constraint, ConstraintOperator, LogDriver, Placement as ClusterPlacement, ResourceLimits,
+    RestartPolicy as ClusterRestartPolicy, SpreadPreference, TaskSpec as ClusterTaskSpec,
 };
 use serde::{Deserialize, Serialize};
 
 use crate::{
     attachment::NetworkAttachment,
     container::ContainerSpec,
-    json::{InvalidField, amount, integer, is_default, nanoseconds, nullable, optional_duration},
+    json::{
+        Driver, InvalidField, amount, integer, is_default, nanoseconds, nullable, optional_duration,
+    },
     node::Platform,
     words::{parse_word, word},
 };
@@ -38,7 +37,7 @@ pub struct TaskSpec {
     pub networks: Vec<NetworkAttachment>,
     /// Where its log goes.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub log_driver: Option<LogDriver>,
+    pub log_driver: Option<Driver>,
     /// Raised to roll an equal specification out again.
     pub force_update: u64,
     /// Always `container`.
@@ -138,17 +137,6 @@ pub struct Spread {
     pub spread_descriptor: String,
 }
 
-/// Where a log goes.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub struct LogDriver {
-    /// The driver's name.
-    pub name: String,
-    /// Its options.
-    #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "nullable")]
-    pub options: BTreeMap<String, String>,
-}
-
 impl TaskSpec {
     /// As Docker writes it.
     pub fn from_cluster(spec: &ClusterTaskSpec) -> Self {
@@ -159,7 +147,7 @@ impl TaskSpec {
             restart_policy: Some(RestartPolicy::from_cluster(&spec.restart)),
             placement: Placement::from_cluster(&spec.placement),
             networks: attachments.map(NetworkAttachment::from_cluster).collect(),
-            log_driver: spec.log_driver.as_ref().map(|driver| LogDriver {
+            log_driver: spec.log_driver.as_ref().map(|driver| Driver {
                 name: driver.name.clone(),
                 options: driver.options.clone(),
             }),
@@ -186,7 +174,7 @@ impl TaskSpec {
             networks: self.networks.into_iter().map(NetworkAttachment::into_cluster).collect(),
             log_driver: self
                 .log_driver
-                .map(|driver| ClusterLogDriver { name: driver.name, options: driver.options }),
+                .map(|driver| LogDriver { name: driver.name, options: driver.options }),
             force_update: self.force_update,
             reload_signal: None,
             ..ClusterTaskSpec::default()

@@ -72,6 +72,11 @@ impl Query {
         if is_set { self.with(key, "1") } else { self }
     }
 
+    /// Adds a parameter if it has a value.
+    pub(crate) fn with_optional(self, key: &str, value: Option<impl AsRef<str>>) -> Self {
+        value.into_iter().fold(self, |query, value| query.with(key, value))
+    }
+
     /// The `filters` of a list: `key=value` each, as on the command line.
     pub(crate) fn with_filters(self, filters: &[String]) -> Result<Self> {
         if filters.is_empty() {
@@ -105,6 +110,18 @@ pub(crate) fn no_body() -> Body {
 
 fn full(bytes: impl Into<Bytes>) -> Body {
     Full::new(bytes.into()).map_err(|never| match never {}).boxed()
+}
+
+/// Reads the whole body of a response.
+pub(crate) async fn collect(response: Response<Incoming>) -> Result<Bytes> {
+    let body = response.into_body().collect().await.map_err(disconnect::explain);
+    Ok(body.context("the response was interrupted")?.to_bytes())
+}
+
+/// Reads the next chunk of a body; `None` at its end.
+pub(crate) async fn next_chunk(body: &mut Incoming) -> Result<Option<Bytes>> {
+    let frame = body.frame().await.transpose().map_err(disconnect::explain)?;
+    Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
 }
 
 impl Client {
@@ -144,6 +161,16 @@ impl Client {
         self.change(Method::POST, path, query, &serde_json::to_value(value)?).await.map(drop)
     }
 
+    /// Sends a `GET` request and returns the unread response.
+    pub(crate) async fn open(&self, path: &str, query: &Query) -> Result<Response<Incoming>> {
+        self.send(Method::GET, path, query, no_body()).await
+    }
+
+    /// Sends a `POST` request without a body and returns the unread response.
+    pub(crate) async fn trigger(&self, path: &str, query: &Query) -> Result<Response<Incoming>> {
+        self.send(Method::POST, path, query, no_body()).await
+    }
+
     /// Deletes an object.
     pub(crate) async fn delete(&self, path: &str, query: &Query) -> Result<()> {
         self.change(Method::DELETE, path, query, &Value::Null).await.map(drop)
@@ -173,14 +200,7 @@ impl Client {
         query: &Query,
         body: Body,
     ) -> Result<T> {
-        let response = self.send(method, path, query, body).await?;
-        let bytes = response
-            .into_body()
-            .collect()
-            .await
-            .map_err(disconnect::explain)
-            .context("the response was interrupted")?;
-        let bytes = bytes.to_bytes();
+        let bytes = collect(self.send(method, path, query, body).await?).await?;
         let text: &[u8] = if bytes.is_empty() { b"null" } else { &bytes };
         serde_json::from_slice(text).context("invalid response from the node")
     }
@@ -214,8 +234,7 @@ impl Client {
         if status.is_success() {
             return Ok(response);
         }
-        let bytes = response.into_body().collect().await.map(|body| body.to_bytes());
-        let bytes = bytes.unwrap_or_default();
+        let bytes = collect(response).await.unwrap_or_default();
         let message = serde_json::from_slice::<ErrorResponse>(&bytes)
             .map_or_else(|_| format!("the node returned {status}"), |body| body.message);
         Err(Refused { status, message, is_uncertain }.into())

@@ -36,6 +36,7 @@ mod why;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result};
+use bramble_api_types::stack::ObjectKind;
 use clap::{Args, Subcommand};
 
 pub use ending::exit_code;
@@ -46,6 +47,7 @@ pub use output::print;
 
 #[cfg(not(target_os = "linux"))]
 use self::no_cards::{NoCards as Card, NoCards as Flash};
+use self::output::{InspectFormat, ListFormat};
 #[cfg(target_os = "linux")]
 use self::{card::Card, flash::Flash};
 use crate::{api::Client, context};
@@ -139,7 +141,7 @@ pub enum Command {
     /// List the tasks running in the cluster
     Ps(ps::Ps),
     /// Show a live view of nodes, services and tasks
-    Top(top::Top),
+    Top(ListFormat),
     /// Show the logs of a service or a task
     Logs(logs::Logs),
     /// Explain the state of a service, task or node
@@ -147,7 +149,7 @@ pub enum Command {
     /// Simulate the loss of nodes without changing anything
     Rehearse(rehearse::Rehearse),
     /// Show this node's hardware, health warnings and boot times
-    Board(board::Board),
+    Board(InspectFormat),
     /// Check every node and write a redacted support bundle
     Doctor(doctor::Doctor),
     /// Edit the settings on an SD card, in a disk image or in a bramble.toml
@@ -155,9 +157,9 @@ pub enum Command {
     /// Write a disk image to an SD card and verify it
     Flash(Flash),
     /// Show information about the node and its cluster
-    Info(system::Info),
+    Info(InspectFormat),
     /// Show the client and firmware versions
-    Version(system::Version),
+    Version(InspectFormat),
 }
 
 /// Does what the command line says.
@@ -184,22 +186,22 @@ pub fn run(command: Command, connection: &Connection) -> Result<()> {
             Command::Task(verb) => verb.run(&client).await,
             Command::Network(verb) => verb.run(&client).await,
             Command::Volume(verb) => verb.run(&client).await,
-            Command::Secret(verb) => verb.run(&client, document::Kind::Secret).await,
-            Command::Config(verb) => verb.run(&client, document::Kind::Config).await,
+            Command::Secret(verb) => verb.run(&client, ObjectKind::Secret).await,
+            Command::Config(verb) => verb.run(&client, ObjectKind::Config).await,
             Command::Image(verb) => verb.run(&client).await,
             Command::Cluster(verb) => verb.run(&client).await,
             Command::Os(verb) => verb.run(&client).await,
             Command::Ps(verb) => verb.run(&client).await,
-            Command::Top(verb) => verb.run(&client).await,
+            Command::Top(format) => top::run(&client, &format).await,
             Command::Logs(verb) => verb.run(&client).await,
             Command::Why(verb) => verb.run(&client).await,
             Command::Rehearse(verb) => verb.run(&client).await,
-            Command::Board(verb) => verb.run(&client).await,
+            Command::Board(format) => board::show(&client, &format).await,
             Command::Doctor(verb) => verb.run(&client).await,
             Command::Card(verb) => verb.run(),
             Command::Flash(verb) => verb.run(),
-            Command::Info(verb) => verb.run(&client).await,
-            Command::Version(verb) => verb.run(&client).await,
+            Command::Info(format) => system::info(&client, &format).await,
+            Command::Version(format) => system::version(&client, &format).await,
         }
     })
 }

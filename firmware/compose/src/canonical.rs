@@ -15,8 +15,8 @@ type Rule = fn(Value) -> Result<Value, String>;
 
 /// What may be written shorter than it is.
 const RULES: &[(&str, Rule)] = &[
-    ("services.*.build", build),
-    ("services.*.configs.[]", mounted_file),
+    ("services.*.build", |value| named(value, "context")),
+    ("services.*.configs.[]", |value| named(value, "source")),
     ("services.*.depends_on", dependencies),
     ("services.*.devices.[]", device),
     ("services.*.dns", list),
@@ -27,7 +27,7 @@ const RULES: &[(&str, Rule)] = &[
     ("services.*.extends", |value| named(value, "service")),
     ("services.*.networks", keys),
     ("services.*.ports", ports),
-    ("services.*.secrets.[]", mounted_file),
+    ("services.*.secrets.[]", |value| named(value, "source")),
     ("services.*.volumes.[]", mount),
     ("volumes.*", external),
     ("networks.*", external),
@@ -107,7 +107,8 @@ fn members<'a>(
     list.into_iter().flatten().filter_map(Value::as_object_mut)
 }
 
-fn wrong(value: &Value, wanted: &str) -> String {
+/// The message for a value of the wrong type.
+pub(crate) fn wrong(value: &Value, wanted: &str) -> String {
     format!("invalid value `{value}`: expected a {wanted}")
 }
 
@@ -121,14 +122,6 @@ fn named(value: Value, key: &str) -> Result<Value, String> {
         Value::Object(_) => Ok(value),
         other => Err(wrong(&other, "mapping")),
     }
-}
-
-fn build(value: Value) -> Result<Value, String> {
-    named(value, "context")
-}
-
-fn mounted_file(value: Value) -> Result<Value, String> {
-    named(value, "source")
 }
 
 fn keys(value: Value) -> Result<Value, String> {

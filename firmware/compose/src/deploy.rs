@@ -59,9 +59,6 @@ pub trait Cluster {
         request: &LayoutRequest,
     ) -> Result<Option<Layout>, Self::Error>;
 
-    /// Stores a content image unless the cluster has it.
-    async fn upload(&self, image: ContentImage) -> Result<(), Self::Error>;
-
     /// The digest that an image name resolves to, if it does.
     async fn image_digest(&self, name: &str) -> Option<String>;
 

@@ -6,7 +6,7 @@ use crate::{files::Environment, template::substitute};
 const BYTES: usize = 4 << 20;
 
 /// Reads a file of variables. Values may name variables that come before, or are in `outer`.
-pub fn read(text: &str, outer: &Environment) -> Result<Environment, String> {
+pub(crate) fn read(text: &str, outer: &Environment) -> Result<Environment, String> {
     let (mut found, mut known) = (Environment::new(), outer.clone());
     let mut bytes = 0;
     let mut rest = text.strip_prefix('\u{feff}').unwrap_or(text);

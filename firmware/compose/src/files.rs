@@ -14,16 +14,6 @@ pub trait Files {
     fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
 }
 
-/// For a Compose file that comes alone, over a network.
-#[derive(Debug, Clone, Copy, Default)]
-pub struct NoFiles;
-
-impl Files for NoFiles {
-    fn read(&self, _: &Path) -> io::Result<Vec<u8>> {
-        Err(io::Error::new(io::ErrorKind::NotFound, "no files were sent with the Compose file"))
-    }
-}
-
 /// Reads a text.
 pub(crate) fn text(files: &dyn Files, path: &Path) -> io::Result<String> {
     let bytes = files.read(path)?;

@@ -45,7 +45,7 @@ mod unique;
 mod volume;
 mod yaml;
 
-pub use dotenv::read as read_environment;
 pub use error::ComposeError;
-pub use files::{Environment, Files, NoFiles};
+pub use files::{Environment, Files};
 pub use load::{Model, Request, load};
+pub use volume::clean as clean_path;

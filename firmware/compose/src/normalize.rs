@@ -8,7 +8,7 @@ use std::{
 use serde_json::{Map, Value, json};
 
 use crate::{
-    canonical::services,
+    canonical::{services, wrong},
     dotenv,
     error::ComposeError,
     files::{Environment, Files, text},
@@ -18,9 +18,8 @@ use crate::{
 /// Refuses what is no mapping where only a mapping makes sense.
 pub(crate) fn check_mappings(model: &Value) -> Result<(), ComposeError> {
     for section in ["services", "networks", "volumes", "secrets", "configs"] {
-        let refuse = |place: &[String], value: &Value| {
-            Err(ComposeError::at(place, format!("invalid value `{value}`: expected a mapping")))
-        };
+        let refuse =
+            |place: &[String], value| Err(ComposeError::at(place, wrong(value, "mapping")));
         let all = match &model[section] {
             Value::Null => continue,
             Value::Object(all) => all,
@@ -212,28 +211,20 @@ fn settle_scale(service: &mut Map<String, Value>) -> Result<(), ComposeError> {
 
 /// A variable without a value is what it is outside.
 fn settle_variables(service: &mut Map<String, Value>, environment: &Environment) {
-    if let Some(variables) = service.remove("environment") {
+    let resolve = |variables: Value| {
         let mut variables = mapping(variables);
-        for (name, value) in &mut variables {
-            if value.is_null()
-                && let Some(outer) = environment.get(name)
-            {
-                *value = outer.clone().into();
-            }
+        for (name, value) in variables.iter_mut().filter(|(_, value)| value.is_null()) {
+            *value = environment.get(name).cloned().into();
         }
-        service.insert("environment".to_owned(), variables.into());
+        variables
+    };
+    if let Some(variables) = service.remove("environment") {
+        service.insert("environment".to_owned(), resolve(variables).into());
     }
     if let Some(build) = service.get_mut("build").and_then(Value::as_object_mut)
         && let Some(arguments) = build.remove("args")
     {
-        let mut arguments = mapping(arguments);
-        for (name, value) in &mut arguments {
-            if value.is_null()
-                && let Some(outer) = environment.get(name)
-            {
-                *value = outer.clone().into();
-            }
-        }
+        let mut arguments = resolve(arguments);
         arguments.retain(|_, value| !value.is_null());
         build.insert("args".to_owned(), arguments.into());
     }

@@ -13,11 +13,8 @@ pub(crate) fn ports(text: &str) -> Result<Vec<Value>, String> {
     if !matches!(protocol.as_str(), "tcp" | "udp" | "sctp") {
         return Err(format!("invalid protocol `{protocol}`: expected tcp, udp or sctp"));
     }
-    let (rest, target) = rest.rsplit_once(':').map_or(("", rest), |(rest, target)| (rest, target));
-    let (address, published) = match rest.rsplit_once(':') {
-        Some((address, published)) => (address, published),
-        None => ("", rest),
-    };
+    let (rest, target) = rest.rsplit_once(':').unwrap_or(("", rest));
+    let (address, published) = rest.rsplit_once(':').unwrap_or(("", rest));
     let address = address.trim_start_matches('[').trim_end_matches(']');
     if !address.is_empty() && address.parse::<IpAddr>().is_err() {
         return Err(format!("invalid IP address `{address}`"));
@@ -69,10 +66,8 @@ fn range(text: &str) -> Result<(u32, u32), String> {
             .map(u32::from)
             .map_err(|_| format!("invalid port `{text}`: expected a number up to 65535"))
     };
-    let (first, last) = match text.split_once('-') {
-        Some((first, last)) => (port(first)?, port(last)?),
-        None => (port(text)?, port(text)?),
-    };
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    let (first, last) = (port(first)?, port(last)?);
     if last < first {
         Err(format!("invalid port range `{text}`: the end is lower than the start"))
     } else {

@@ -28,9 +28,7 @@ fn number(text: &str) -> Option<Value> {
         }
         return Some(if is_negative { value.checked_neg()? } else { value }.into());
     }
-    if !is_float(text) {
-        return None;
-    }
+    // Rust's syntax for floats is YAML's, plus `inf` and `nan`, which `from_f64` rejects.
     Number::from_f64(text.parse().ok()?).map(Value::Number)
 }
 
@@ -44,27 +42,6 @@ fn integer(digits: &str) -> Option<i64> {
     };
     let is_plain = digits.bytes().all(|byte| byte.is_ascii_alphanumeric());
     if is_plain { i64::from_str_radix(digits, radix).ok() } else { None }
-}
-
-/// `[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?`
-fn is_float(text: &str) -> bool {
-    let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
-    let (mantissa, exponent) = match unsigned.split_once(['e', 'E']) {
-        Some((mantissa, exponent)) => (mantissa, Some(exponent)),
-        None => (unsigned, None),
-    };
-    let are_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
-    let is_mantissa = match mantissa.split_once('.') {
-        Some((whole, part)) => {
-            are_digits(whole) && are_digits(part) && !(whole.is_empty() && part.is_empty())
-        }
-        None => !mantissa.is_empty() && are_digits(mantissa),
-    };
-    is_mantissa
-        && exponent.is_none_or(|exponent| {
-            let exponent = exponent.strip_prefix(['-', '+']).unwrap_or(exponent);
-            !exponent.is_empty() && are_digits(exponent)
-        })
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use bramble_units::{DurationSyntax, format_duration, parse_duration, parse_signe
 use serde_json::{Map, Value, json};
 
 use crate::{
+    canonical::wrong,
     error::ComposeError,
     normalize::mapping,
     place::{MEMBER, Place, next},
@@ -50,9 +51,7 @@ fn one(
     place: &Place,
     warnings: &mut Vec<String>,
 ) -> Result<Option<Value>, ComposeError> {
-    let wrong = |value: &Value, wanted: &str| {
-        ComposeError::at(place, format!("invalid value `{value}`: expected a {wanted}"))
-    };
+    let wrong = |value: &Value, wanted: &str| ComposeError::at(place, wrong(value, wanted));
     if value.is_null() {
         return match kind {
             Kind::Command => Ok(Some(Value::Null)),
@@ -202,7 +201,7 @@ fn hosts(value: Value) -> Result<Value, String> {
             };
             list.iter().map(entry).collect::<Result<_, _>>()?
         }
-        other => return Err(format!("invalid value `{other}`: expected a list of hosts")),
+        other => return Err(wrong(&other, "list of hosts")),
     };
     let mut lines: Vec<String> = Vec::new();
     for (name, addresses) in entries {
@@ -218,10 +217,7 @@ fn hosts(value: Value) -> Result<Value, String> {
 
 fn limits(value: Value, place: &Place) -> Result<Value, ComposeError> {
     let Value::Object(all) = value else {
-        return Err(ComposeError::at(
-            place,
-            format!("invalid value `{value}`: expected a mapping"),
-        ));
+        return Err(ComposeError::at(place, wrong(&value, "mapping")));
     };
     let limit = |(name, value): (String, Value)| {
         let wrong = || {
@@ -253,9 +249,7 @@ fn list(
     let place = next(place, MEMBER);
     let shape = |value: Value| match value {
         Value::Object(values) => object(values, fields, &place, warnings).map(Value::Object),
-        other => {
-            Err(ComposeError::at(&place, format!("invalid value `{other}`: expected a mapping")))
-        }
+        other => Err(ComposeError::at(&place, wrong(&other, "mapping"))),
     };
     members.into_iter().map(shape).collect::<Result<Vec<_>, _>>().map(Value::Array)
 }
@@ -267,10 +261,7 @@ fn objects(
     warnings: &mut Vec<String>,
 ) -> Result<Value, ComposeError> {
     let Value::Object(all) = value else {
-        return Err(ComposeError::at(
-            place,
-            format!("invalid value `{value}`: expected a mapping"),
-        ));
+        return Err(ComposeError::at(place, wrong(&value, "mapping")));
     };
     let mut shaped = Map::new();
     for (name, value) in all {
@@ -279,12 +270,7 @@ fn objects(
             Value::Object(values) => object(values, fields, &inner, warnings)?.into(),
             // A network that a service is on without saying more.
             Value::Null => Value::Null,
-            other => {
-                return Err(ComposeError::at(
-                    &inner,
-                    format!("invalid value `{other}`: expected a mapping"),
-                ));
-            }
+            other => return Err(ComposeError::at(&inner, wrong(&other, "mapping"))),
         };
         shaped.insert(name, value);
     }

@@ -48,16 +48,10 @@ pub(crate) fn enforce(value: &mut Value, place: &Place) {
             let mut places = BTreeMap::new();
             let mut kept: Vec<Value> = Vec::with_capacity(list.len());
             for member in list.drain(..) {
-                let known = key(&member).and_then(|key| match places.get(&key) {
-                    Some(at) => Some(*at),
-                    None => {
-                        places.insert(key, kept.len());
-                        None
-                    }
-                });
-                match known {
-                    Some(at) => kept[at] = member,
-                    None => kept.push(member),
+                let end = kept.len();
+                match key(&member).map(|key| *places.entry(key).or_insert(end)) {
+                    Some(at) if at < end => kept[at] = member,
+                    _ => kept.push(member),
                 }
             }
             *list = kept;

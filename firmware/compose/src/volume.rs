@@ -70,8 +70,8 @@ fn is_path(source: &str) -> bool {
     source.starts_with(['.', '/', '~']) || source.starts_with(r"\\") || is_drive
 }
 
-/// A path without what says nothing: `/a//b/../c/` is `/a/c`.
-pub(crate) fn clean(path: &str) -> String {
+/// Normalizes a path lexically: `/a//b/../c/` is `/a/c`.
+pub fn clean(path: &str) -> String {
     let mut parts: Vec<&str> = Vec::new();
     let is_absolute = path.starts_with('/');
     for part in path.split('/') {

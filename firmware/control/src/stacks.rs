@@ -49,8 +49,10 @@ pub async fn deploy(
     let preview = preview(&deployer, &stack, &existing, prunes).await?;
     if !is_dry_run {
         // Even an unchanged stack replaces a content image that was lost.
-        for image in images {
-            deployer.upload(image).await?;
+        for image in images.iter().filter(|it| control.images.find(it.digest).is_none()) {
+            let mut archive = Vec::new();
+            image.write(&mut archive).map_err(|error| ControlError::internal(&error))?;
+            upload::store(control, image.digest, std::io::Cursor::new(archive)).await?;
         }
         if !preview.is_unchanged() {
             apply(deployer, plan(&stack, &existing, prunes)).await?;

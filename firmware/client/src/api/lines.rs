@@ -2,11 +2,10 @@
 
 use anyhow::{Context, Result, bail};
 use bytes::BytesMut;
-use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use serde::de::DeserializeOwned;
 
-use crate::disconnect;
+use super::next_chunk;
 
 /// The lines of an answer.
 #[derive(Debug)]
@@ -38,10 +37,9 @@ impl Lines {
             if searched > self.longest {
                 bail!("invalid response from the node: a line is too long");
             }
-            let Some(frame) = self.body.frame().await else { return Ok(None) };
-            let frame =
-                frame.map_err(disconnect::explain).context("the response was interrupted")?;
-            self.unread.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
+            let chunk = next_chunk(&mut self.body).await.context("the response was interrupted")?;
+            let Some(chunk) = chunk else { return Ok(None) };
+            self.unread.extend_from_slice(&chunk);
         }
     }
 }

@@ -1,15 +1,14 @@
 //! SHA-256 sums, and the `FILE.sha256` that lies beside an image.
 
 use std::{
-    fs::{self, File},
-    io::{self, Read},
+    fs::{self},
+    io,
     path::{Path, PathBuf},
 };
 
 use ring::digest::{Context, SHA256};
 
-/// Bytes that are read at a time.
-const PIECE: usize = 1 << 20;
+use super::image::read_chunks;
 
 /// An image is not the one that its checksum was made of.
 #[derive(Debug, thiserror::Error)]
@@ -86,17 +85,11 @@ pub(crate) fn renew(image: &Path) -> Result<(), ChecksumError> {
 
 /// The sum of a file as hexadecimal digits. `tell` hears of every piece that was read.
 fn sum_of(path: &Path, mut tell: impl FnMut(u64)) -> Result<String, ChecksumError> {
-    let failed = |source| ChecksumError::File { path: path.to_owned(), source };
-    let mut file = File::open(path).map_err(failed)?;
     let mut context = Context::new(&SHA256);
-    let mut piece = vec![0; PIECE];
-    loop {
-        match file.read(&mut piece).map_err(failed)? {
-            0 => return Ok(hex::encode(context.finish())),
-            count => {
-                context.update(&piece[..count]);
-                tell(count as u64);
-            }
-        }
-    }
+    let read = read_chunks(path, |chunk| {
+        context.update(chunk);
+        tell(chunk.len() as u64);
+    });
+    read.map_err(|source| ChecksumError::File { path: path.to_owned(), source })?;
+    Ok(hex::encode(context.finish()))
 }

@@ -1,12 +1,10 @@
 //! Images as they are kept: raw, or compressed with zstd.
 
 use std::{
-    cell::Cell,
     fmt,
     fs::File,
     io::{self, BufReader, Read, Seek, SeekFrom, Write},
     path::{Path, PathBuf},
-    rc::Rc,
 };
 
 use bramble_host::disk::IMAGE_WINDOW_LOG;
@@ -55,12 +53,10 @@ pub(crate) enum ImageError {
 pub(crate) struct Image {
     path: PathBuf,
     reader: Box<dyn Read>,
-    /// Bytes of the file that were read so far.
-    consumed: Rc<Cell<u64>>,
+    /// Shares its offset with the file that `reader` reads.
+    file: File,
     file_length: u64,
     length: Option<u64>,
-    /// The first sector, which was looked at already.
-    first: Vec<u8>,
 }
 
 impl fmt::Debug for Image {
@@ -82,14 +78,13 @@ impl Image {
             });
         }
         let is_compressed = is_compressed(&mut file).map_err(failed)?;
-        let consumed = Rc::new(Cell::new(0));
-        let counted = Counted { file, count: Rc::clone(&consumed) };
+        let source = file.try_clone().map_err(failed)?;
         let mut reader: Box<dyn Read> = match is_compressed {
             true => {
-                let buffered = BufReader::with_capacity(PIECE, counted);
+                let buffered = BufReader::with_capacity(PIECE, source);
                 Box::new(zstd_decoder(buffered, IMAGE_WINDOW_LOG).map_err(failed)?)
             }
-            false => Box::new(counted),
+            false => Box::new(source),
         };
         let mut first = Vec::new();
         reader.by_ref().take(512).read_to_end(&mut first).map_err(failed)?;
@@ -99,7 +94,8 @@ impl Image {
             .map_err(|reason| ImageError::NoImage { path: path.to_owned(), reason })?;
         let length = (!is_compressed).then_some(metadata.len());
         let file_length = metadata.len();
-        Ok(Self { path: path.to_owned(), reader, consumed, file_length, length, first })
+        let reader = Box::new(io::Cursor::new(first).chain(reader));
+        Ok(Self { path: path.to_owned(), reader, file, file_length, length })
     }
 
     /// Bytes of the card, if they are known before all is read.
@@ -114,14 +110,12 @@ impl Image {
 
     /// How many of them were read.
     pub(crate) fn consumed(&self) -> u64 {
-        self.consumed.get()
+        (&self.file).stream_position().unwrap_or(0)
     }
 
     /// Fills `piece` with what comes next; fewer bytes only at the end.
     pub(crate) fn read(&mut self, piece: &mut [u8]) -> Result<usize, ImageError> {
-        let mut filled = self.first.len().min(piece.len());
-        piece[..filled].copy_from_slice(&self.first[..filled]);
-        self.first.drain(..filled);
+        let mut filled = 0;
         while filled < piece.len() {
             match self.reader.read(&mut piece[filled..]) {
                 Ok(0) => break,
@@ -164,25 +158,21 @@ impl Image {
     }
 }
 
+/// Passes a file to `consume` in chunks.
+pub(crate) fn read_chunks(path: &Path, mut consume: impl FnMut(&[u8])) -> io::Result<()> {
+    let (mut file, mut chunk) = (File::open(path)?, vec![0; PIECE]);
+    while let count @ 1.. = file.read(&mut chunk)? {
+        consume(&chunk[..count]);
+    }
+    Ok(())
+}
+
 /// Whether the file is compressed with zstd.
 pub(crate) fn is_compressed(file: &mut File) -> io::Result<bool> {
     let mut magic = Vec::new();
     Read::by_ref(file).take(ZSTD_MAGIC.len() as u64).read_to_end(&mut magic)?;
     file.rewind()?;
     Ok(magic == ZSTD_MAGIC)
-}
-
-struct Counted {
-    file: File,
-    count: Rc<Cell<u64>>,
-}
-
-impl Read for Counted {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = self.file.read(buffer)?;
-        self.count.set(self.count.get() + count as u64);
-        Ok(count)
-    }
 }
 
 #[cfg(test)]

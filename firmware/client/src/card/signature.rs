@@ -1,14 +1,14 @@
 //! Signatures of images: the `FILE.minisig` that lies beside one, as minisign makes it too.
 
 use std::{
-    fs::{self, File},
-    io::{self, Read},
+    fs::{self},
+    io::{self},
     path::{Path, PathBuf},
 };
 
 use minisign_verify::{PublicKey, Signature};
 
-use super::image::PIECE;
+use super::image::read_chunks;
 
 /// Bytes of a key's or a signature's file, at most.
 const TEXT_BYTES_MAX: u64 = 4 << 10;
@@ -103,19 +103,11 @@ pub(crate) fn verify(
     if verifiers.is_empty() {
         return Err(SignatureError::Untrusted { path });
     }
-    let failed = |source| SignatureError::Read { path: image.to_owned(), source };
-    let mut file = File::open(image).map_err(failed)?;
-    let mut piece = vec![0; PIECE];
-    loop {
-        let count = file.read(&mut piece).map_err(failed)?;
-        if count == 0 {
-            break;
-        }
-        for (verifier, _) in &mut verifiers {
-            verifier.update(&piece[..count]);
-        }
-        tell(count as u64);
-    }
+    let read = read_chunks(image, |chunk| {
+        verifiers.iter_mut().for_each(|(verifier, _)| verifier.update(chunk));
+        tell(chunk.len() as u64);
+    });
+    read.map_err(|source| SignatureError::Read { path: image.to_owned(), source })?;
     verifiers
         .into_iter()
         .find_map(|(mut verifier, key)| verifier.finalize().is_ok().then(|| key.clone()))
@@ -140,6 +132,7 @@ mod tests {
     use minisign::KeyPair;
 
     use super::*;
+    use crate::card::image::PIECE;
 
     /// A folder with an image, two public keys `a` and `b`, and the signature by `a`.
     fn signed() -> tempfile::TempDir {

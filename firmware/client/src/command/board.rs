@@ -2,30 +2,21 @@
 
 use anyhow::Result;
 use bramble_api_types::overview::{BootReport, NodeReport};
-use clap::Args;
 use serde_json::Value;
 
 use super::output::{InspectFormat, ListFormat, Table, print};
 use crate::api::{Client, Query, read};
 
-/// Show the board itself: its problems, and how it started
-#[derive(Debug, Args)]
-pub struct Board {
-    #[command(flatten)]
-    format: InspectFormat,
-}
-
-impl Board {
-    pub(super) async fn run(self, client: &Client) -> Result<()> {
-        let raw: Value = client.get("/bramble/board", &Query::new()).await?;
-        self.format.print(&raw, || {
-            let node: NodeReport = read(&raw)?;
-            print(&describe(&node))?;
-            let Some(boot) = &node.boot else { return Ok(()) };
-            print("\n")?;
-            phases(boot).print(&ListFormat::default())
-        })
-    }
+/// Prints the node's health warnings and boot times.
+pub(super) async fn show(client: &Client, format: &InspectFormat) -> Result<()> {
+    let raw: Value = client.get("/bramble/board", &Query::new()).await?;
+    format.print(&raw, || {
+        let node: NodeReport = read(&raw)?;
+        print(&describe(&node))?;
+        let Some(boot) = &node.boot else { return Ok(()) };
+        print("\n")?;
+        phases(boot).print(&ListFormat::default())
+    })
 }
 
 fn describe(node: &NodeReport) -> String {

@@ -5,7 +5,7 @@ mod secret;
 
 use std::{
     fs::{self, File},
-    io::{self, IsTerminal, Write as _},
+    io::Write as _,
     path::{Path, PathBuf},
 };
 
@@ -78,7 +78,7 @@ enum Place {
 
 impl Card {
     pub(super) fn run(mut self) -> Result<()> {
-        let is_changing = self.reset || !self.changes.is_empty();
+        let is_changing = self.reset || self.changes != Changes::default();
         if !is_changing && !self.show && self.out.is_none() {
             bail!("no changes specified: see `bramble card --help`, or use --show");
         }
@@ -120,9 +120,8 @@ impl Card {
         }
         let image = Image::open(&self.file)?;
         checksum::verify(&self.file, |_| {})?;
-        let is_quiet = !io::stderr().is_terminal();
-        check_signature(&self.file, &self.trust, is_quiet)?;
-        let bar = bar(is_quiet, "copying", image.file_length());
+        check_signature(&self.file, &self.trust, false)?;
+        let bar = bar(false, "copying", image.file_length());
         let copied = image.copy_to(out, |consumed| bar.set_position(consumed));
         bar.finish_and_clear();
         copied?;

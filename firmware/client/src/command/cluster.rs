@@ -2,26 +2,19 @@
 
 mod access;
 
-use std::io::Write as _;
-
 use anyhow::{Context, Result, anyhow};
 use bramble_api_types::{
     overview::{ClusterOverview, NodeReport},
     swarm::{NewKey, Swarm},
 };
-use clap::{Subcommand, ValueEnum};
-use http_body_util::BodyExt;
-use hyper::Method;
+use clap::{Args, Subcommand, ValueEnum};
 use serde_json::Value;
 
 use super::{
     human::{binary_size, capitalized, duration},
     output::{InspectFormat, ListFormat, Table, print},
 };
-use crate::{
-    api::{Client, Query, no_body, read},
-    disconnect,
-};
+use crate::api::{Client, Query, next_chunk, read};
 
 /// The cluster itself.
 #[derive(Debug, Subcommand)]
@@ -57,24 +50,7 @@ pub enum Cluster {
         quiet: bool,
     },
     /// Update the cluster's settings
-    Update {
-        /// Number of stopped tasks to keep per replica slot
-        #[arg(long, value_name = "COUNT")]
-        task_history_limit: Option<i64>,
-        /// Address pool for new networks, in CIDR notation (repeatable, used in order)
-        #[arg(long = "default-addr-pool", value_name = "SUBNET")]
-        address_pools: Vec<String>,
-        /// Subnet prefix length for new networks
-        #[arg(long = "default-addr-pool-mask-length", value_name = "BITS")]
-        subnet_size: Option<u8>,
-        /// Floating IP, held by one node at a time, for your router's port forwarding ("" removes
-        /// it)
-        #[arg(long, value_name = "ADDRESS")]
-        shared_address: Option<String>,
-        /// Pause service and OS updates until this is set to `false`
-        #[arg(long, value_name = "BOOL")]
-        hold_updates: Option<bool>,
-    },
+    Update(Update),
     /// Manage client credentials
     #[command(subcommand)]
     Access(access::Access),
@@ -84,6 +60,27 @@ pub enum Cluster {
         #[arg(short, long)]
         force: bool,
     },
+}
+
+/// The settings to change.
+#[derive(Debug, Default, PartialEq, Args)]
+pub struct Update {
+    /// Number of stopped tasks to keep per replica slot
+    #[arg(long, value_name = "COUNT")]
+    task_history_limit: Option<i64>,
+    /// Address pool for new networks, in CIDR notation (repeatable, used in order)
+    #[arg(long = "default-addr-pool", value_name = "SUBNET")]
+    address_pools: Vec<String>,
+    /// Subnet prefix length for new networks
+    #[arg(long = "default-addr-pool-mask-length", value_name = "BITS")]
+    subnet_size: Option<u8>,
+    /// Floating IP, held by one node at a time, for your router's port forwarding ("" removes
+    /// it)
+    #[arg(long, value_name = "ADDRESS")]
+    shared_address: Option<String>,
+    /// Pause service and OS updates until this is set to `false`
+    #[arg(long, value_name = "BOOL")]
+    hold_updates: Option<bool>,
 }
 
 /// As what a machine joins.
@@ -100,7 +97,7 @@ impl Cluster {
         match self {
             Self::Info { format } => info(client, &format).await,
             Self::Key { rotate } => {
-                let key = draw_key()?;
+                let key = generate_key()?;
                 if rotate {
                     replace_keys(client, &key).await?;
                 }
@@ -113,30 +110,19 @@ impl Cluster {
             Self::JoinToken { role, rotate, quiet } => {
                 join_token(client, role, rotate, quiet).await
             }
-            Self::Update {
-                task_history_limit: None,
-                address_pools,
-                subnet_size: None,
-                shared_address: None,
-                hold_updates: None,
-            } if address_pools.is_empty() => {
+            Self::Update(changes) if changes == Update::default() => {
                 print("Nothing was changed: see `bramble cluster update --help` for options.\n")
             }
-            Self::Update {
-                task_history_limit,
-                address_pools,
-                subnet_size,
-                shared_address,
-                hold_updates,
-            } => {
+            Self::Update(changes) => {
                 let mut swarm: Swarm = client.get("/swarm", &Query::new()).await?;
-                if task_history_limit.is_some() {
-                    swarm.spec.orchestration.task_history_retention_limit = task_history_limit;
+                let spec = &mut swarm.spec;
+                if changes.task_history_limit.is_some() {
+                    spec.orchestration.task_history_retention_limit = changes.task_history_limit;
                 }
-                swarm.spec.default_addr_pool = (!address_pools.is_empty()).then_some(address_pools);
-                swarm.spec.subnet_size = subnet_size;
-                swarm.spec.shared_address = shared_address;
-                swarm.spec.hold_updates = hold_updates;
+                spec.default_addr_pool = Some(changes.address_pools).filter(|it| !it.is_empty());
+                spec.subnet_size = changes.subnet_size;
+                spec.shared_address = changes.shared_address;
+                spec.hold_updates = changes.hold_updates;
                 update(client, &swarm, Query::new()).await?;
                 print("Cluster updated.\n")
             }
@@ -151,7 +137,7 @@ impl Cluster {
 }
 
 /// 32 random bytes as `bramble.toml` takes them.
-fn draw_key() -> Result<String> {
+pub(super) fn generate_key() -> Result<String> {
     let mut key = [0; 32];
     getrandom::fill(&mut key)
         .map_err(|error| anyhow!("failed to generate a cluster key: {error}"))?;
@@ -203,17 +189,11 @@ async fn join_token(client: &Client, role: Role, rotate: bool, quiet: bool) -> R
 }
 
 async fn watch(client: &Client) -> Result<()> {
-    let response = client.send(Method::GET, "/bramble/events", &Query::new(), no_body()).await?;
-    let mut body = response.into_body();
-    while let Some(piece) = body.frame().await {
-        if let Ok(bytes) = piece
-            .map_err(disconnect::explain)
-            .context("the event stream was interrupted")?
-            .into_data()
-        {
-            print(&String::from_utf8_lossy(&bytes))?;
-            std::io::stdout().flush()?;
-        }
+    let mut body = client.open("/bramble/events", &Query::new()).await?.into_body();
+    while let Some(chunk) =
+        next_chunk(&mut body).await.context("the event stream was interrupted")?
+    {
+        print(&String::from_utf8_lossy(&chunk))?;
     }
     Ok(())
 }

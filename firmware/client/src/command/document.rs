@@ -1,13 +1,13 @@
 //! `bramble secret …` and `bramble config …`
 
-use std::{
-    fmt,
-    io::{self, IsTerminal, Read},
-};
+use std::io::{self, IsTerminal, Read};
 
 use anyhow::{Context, Result, bail};
-use bramble_api_types::document::{Document as ApiDocument, DocumentCreated, DocumentSpec};
-use clap::{Args, Subcommand};
+use bramble_api_types::{
+    document::{Document as ApiDocument, DocumentCreated, DocumentSpec},
+    stack::ObjectKind,
+};
+use clap::Subcommand;
 use jiff::Timestamp;
 
 use super::{
@@ -20,27 +20,23 @@ use crate::api::{Client, Query, escape};
 /// Bytes that are read at most: more than any may have.
 const CONTENT_BYTES: u64 = 2 * 1_024 * 1_024;
 
-/// Which noun is meant.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Kind {
-    Secret,
-    Config,
-}
-
-impl fmt::Display for Kind {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(match self {
-            Self::Secret => "secret",
-            Self::Config => "config",
-        })
-    }
-}
-
 /// Secrets and configs: what containers get as files.
 #[derive(Debug, Subcommand)]
 pub enum Document {
     /// Create from a file or standard input
-    Create(Create),
+    Create {
+        /// Name of the secret or config
+        name: String,
+        /// File with the content (`-` for standard input)
+        #[arg(default_value = "-")]
+        file: String,
+        /// Set a label
+        #[arg(short, long = "label", value_name = "KEY=VALUE")]
+        labels: Vec<String>,
+        /// Template driver for placeholders such as {{.Node.Hostname}}: golang
+        #[arg(long, value_name = "DRIVER")]
+        template_driver: Option<String>,
+    },
     /// List secrets or configs
     #[command(alias = "list")]
     Ls {
@@ -75,27 +71,11 @@ pub enum Document {
     },
 }
 
-/// Create one from a file or the standard input.
-#[derive(Debug, Args)]
-pub struct Create {
-    /// Name of the secret or config
-    name: String,
-    /// File with the content (`-` for standard input)
-    #[arg(default_value = "-")]
-    file: String,
-    /// Set a label
-    #[arg(short, long = "label", value_name = "KEY=VALUE")]
-    labels: Vec<String>,
-    /// Template driver for placeholders such as {{.Node.Hostname}}: golang
-    #[arg(long, value_name = "DRIVER")]
-    template_driver: Option<String>,
-}
-
 impl Document {
-    pub(super) async fn run(self, client: &Client, kind: Kind) -> Result<()> {
+    pub(super) async fn run(self, client: &Client, kind: ObjectKind) -> Result<()> {
         let path = |name: &str| format!("/{kind}s/{}", escape(name));
         match self {
-            Self::Create(Create { name, file, labels: given, template_driver }) => {
+            Self::Create { name, file, labels: given, template_driver } => {
                 let spec = DocumentSpec { name, labels: labels(&given), ..DocumentSpec::default() };
                 let spec = spec.with_content(&read(&file)?).with_templating(template_driver);
                 let path = format!("/{kind}s/create");

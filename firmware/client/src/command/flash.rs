@@ -1,20 +1,17 @@
 //! `bramble flash`
 
-use std::{
-    io::{self, IsTerminal},
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
+use indicatif::ProgressBar;
 use serde_json::json;
 
 use super::{
     human::decimal_size,
     output::{ListFormat, Table, print},
     question::is_agreed,
+    transfer::start_bar,
 };
 use crate::card::{
     checksum,
@@ -23,9 +20,6 @@ use crate::card::{
     signature,
     writing::{Step, write},
 };
-
-/// Between two drawings of the progress.
-const REDRAW: Duration = Duration::from_millis(100);
 
 /// Write a card image to a card, and read it back
 ///
@@ -61,21 +55,20 @@ impl Flash {
             if let Some(file) = &self.file {
                 // A wrong file is worth knowing of before the card is chosen.
                 Image::open(file)?;
-                check_signature(file, &self.trust, self.is_quiet())?;
+                check_signature(file, &self.trust, self.quiet)?;
             }
             return list(&disks.candidates(), self.format.clone());
         };
         let image = Image::open(file)?;
-        let is_signed = check_signature(file, &self.trust, self.is_quiet())?;
+        let is_signed = check_signature(file, &self.trust, self.quiet)?;
         let disk = disks.writable(device)?;
         if !self.yes && !is_agreed(&question(device, &disk), "--yes")? {
             bail!("nothing was written");
         }
-        let is_quiet = self.is_quiet();
-        let bar = bar(is_quiet, "checking", image.file_length());
+        let bar = bar(self.quiet, "checking", image.file_length());
         let is_verified = checksum::verify(file, |count| bar.inc(count))?;
         bar.finish_and_clear();
-        let bar = self::bar(is_quiet, "writing", image.file_length());
+        let bar = self::bar(self.quiet, "writing", image.file_length());
         let written = write(image, device, &disk, |step| match step {
             Step::Written(at) => bar.set_position(at),
             Step::ReadBack(at, length) => {
@@ -102,10 +95,6 @@ impl Flash {
                 if is_signed { "; signature OK" } else { "" },
             )),
         }
-    }
-
-    fn is_quiet(&self) -> bool {
-        self.quiet || !io::stderr().is_terminal()
     }
 }
 
@@ -166,14 +155,6 @@ fn list(disks: &[Disk], format: Option<String>) -> Result<()> {
 
 /// A bar for so many bytes.
 pub(super) fn bar(is_quiet: bool, message: &'static str, length: u64) -> ProgressBar {
-    if is_quiet {
-        return ProgressBar::hidden();
-    }
-    let bar = ProgressBar::new(length).with_message(message);
-    bar.enable_steady_tick(REDRAW);
     let template = "{msg:12} {bar:40} {percent}%  {bytes}/{total_bytes}  {eta} left";
-    match ProgressStyle::with_template(template) {
-        Ok(style) => bar.with_style(style),
-        Err(_) => bar,
-    }
+    start_bar(Some(length), template, is_quiet).with_message(message)
 }

@@ -78,6 +78,14 @@ pub(super) fn short_id(id: &str) -> &str {
     id.get(..12).unwrap_or(id)
 }
 
+/// Shortens a text to `width` characters that end in an ellipsis, unless `is_whole`.
+pub(super) fn truncated(text: &str, width: usize, is_whole: bool) -> String {
+    if is_whole || text.chars().count() <= width {
+        return text.to_owned();
+    }
+    text.chars().take(width - 1).chain(['…']).collect()
+}
+
 /// `Running`, from `running`.
 pub(super) fn capitalized(word: &str) -> String {
     let mut characters = word.chars();

@@ -15,7 +15,6 @@ use bramble_api_types::{
     system::{DiskUsage, StreamMessage},
 };
 use clap::Subcommand;
-use http_body_util::BodyExt;
 use hyper::Method;
 use tokio::io::DuplexStream;
 
@@ -25,10 +24,7 @@ use super::{
     question::is_agreed,
     transfer::{Reader, body, open, progress},
 };
-use crate::{
-    api::{Client, Query, escape},
-    disconnect,
-};
+use crate::api::{Client, Query, collect, escape};
 
 /// Images of the cluster, or on one board.
 #[derive(Debug, Subcommand)]
@@ -110,7 +106,9 @@ impl Image {
             }
             Self::Rm { images, node, force } => {
                 for name in &images {
-                    let query = on(node.as_deref()).with_flag("force", force);
+                    let query = Query::new()
+                        .with_optional("node", node.as_deref())
+                        .with_flag("force", force);
                     client.delete(&format!("/images/{}", escape(name)), &query).await?;
                     print(&format!("Untagged: {name}\n"))?;
                 }
@@ -125,16 +123,12 @@ impl Image {
                     return Ok(());
                 }
                 filters.extend(all.then(|| "dangling=false".to_owned()));
-                let query = on(node.as_deref()).with_filters(&filters)?;
+                let query =
+                    Query::new().with_optional("node", node.as_deref()).with_filters(&filters)?;
                 print(&describe_pruned(&client.post("/images/prune", &query, &()).await?))
             }
         }
     }
-}
-
-/// What is asked of one board, or of the cluster.
-fn on(node: Option<&str>) -> Query {
-    node.map_or_else(Query::new, |node| Query::new().with("node", node))
 }
 
 fn describe_pruned(pruned: &ImagesPruned) -> String {
@@ -147,7 +141,7 @@ fn describe_pruned(pruned: &ImagesPruned) -> String {
 }
 
 async fn list(client: &Client, node: Option<&str>, format: &ListFormat) -> Result<()> {
-    let query = on(node).with("shared-size", "1");
+    let query = Query::new().with_optional("node", node).with("shared-size", "1");
     let images: Vec<ImageSummary> = client.get("/images/json", &query).await?;
     let mut table = Table::new(&[
         ("REPOSITORY", "Repository"),
@@ -197,7 +191,7 @@ async fn disks(client: &Client, images: &[ImageSummary]) -> Result<String> {
     let nodes: Vec<Node> = client.get("/nodes", &Query::new()).await.unwrap_or_default();
     let mut disks = Vec::new();
     for holder in holders {
-        let query = on(Some(holder)).with("type", "image");
+        let query = Query::new().with("node", holder).with("type", "image");
         let usage: DiskUsage = client.get("/system/df", &query).await?;
         let bytes = decimal_size(usage.layers_size);
         let node = nodes.iter().find(|node| node.id == *holder);
@@ -226,21 +220,9 @@ async fn load(client: &Client, file: &Path, is_quiet: bool) -> Result<Vec<String
     let bar = progress(length, is_quiet);
     let query = Query::new().with("quiet", "1");
     let sent = client.send(Method::POST, "/images/load", &query, body(reader, &bar)).await;
-    let response = match sent {
-        Ok(response) => response,
-        Err(error) => {
-            bar.abandon();
-            return Err(error);
-        }
-    };
+    let response = sent.inspect_err(|_| bar.abandon())?;
     bar.finish_and_clear();
-    let answer = response
-        .into_body()
-        .collect()
-        .await
-        .map_err(disconnect::explain)
-        .context("the response was interrupted")?;
-    report(&answer.to_bytes())
+    report(&collect(response).await?)
 }
 
 /// An OCI layout folder as the archive that the board takes, written while it is read.

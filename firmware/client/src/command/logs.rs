@@ -6,20 +6,17 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use bramble_api_types::{
-    self as types,
-    frames::{Channel, HEADER_BYTES, Header},
-};
+use bramble_api_types::frames::{Channel, HEADER_BYTES, Header};
 use bytes::{Buf, BytesMut};
 use clap::Args;
-use http_body_util::BodyExt;
-use hyper::Method;
+use hyper::{Response, body::Incoming};
 
-use super::{human::short_id, ps::Names, values::duration};
-use crate::{
-    api::{Client, Query, escape, is_not_found, no_body},
-    disconnect,
+use super::{
+    human::short_id,
+    ps::{Names, tasks},
+    values::duration,
 };
+use crate::api::{Client, Query, escape, is_not_found, next_chunk};
 
 /// Bytes in a frame at most: what says more is not a log.
 const FRAME_BYTES: u32 = 16 * 1_024 * 1_024;
@@ -58,10 +55,7 @@ impl LogSelection {
             bail!("invalid --tail `{}`: expected a number or `all`", self.tail);
         }
         let query = Query::new().with("tail", &self.tail).with_flag("follow", self.follow);
-        Ok(match &self.since {
-            Some(since) => query.with("since", instant(since)?),
-            None => query,
-        })
+        Ok(query.with_optional("since", self.since.as_deref().map(instant).transpose()?))
     }
 }
 
@@ -109,11 +103,10 @@ impl Logs {
         let mut printer = Printer { options, names, tasks: BTreeMap::new(), client };
         let mut body = response.into_body();
         let mut buffer = BytesMut::new();
-        while let Some(piece) = body.frame().await {
-            let piece =
-                piece.map_err(disconnect::explain).context("the log stream was interrupted")?;
-            let Ok(bytes) = piece.into_data() else { continue };
-            buffer.extend_from_slice(&bytes);
+        while let Some(chunk) =
+            next_chunk(&mut body).await.context("the log stream was interrupted")?
+        {
+            buffer.extend_from_slice(&chunk);
             while let Some((channel, content)) = next_frame(&mut buffer)? {
                 if !printer.print(channel, &content).await? {
                     return Ok(());
@@ -124,22 +117,14 @@ impl Logs {
     }
 
     /// A service's log, or a task's if no service has the name.
-    async fn open(
-        &self,
-        client: &Client,
-        query: &Query,
-    ) -> Result<hyper::Response<hyper::body::Incoming>> {
+    async fn open(&self, client: &Client, query: &Query) -> Result<Response<Incoming>> {
         let name = escape(&self.name);
-        let service = format!("/services/{name}/logs");
-        let error = match client.send(Method::GET, &service, query, no_body()).await {
-            Ok(response) => return Ok(response),
-            Err(error) => error,
-        };
-        if !is_not_found(&error) {
-            return Err(error);
+        match client.open(&format!("/services/{name}/logs"), query).await {
+            Err(error) if is_not_found(&error) => {}
+            response => return response,
         }
         let task = format!("/tasks/{name}/logs");
-        match client.send(Method::GET, &task, query, no_body()).await {
+        match client.open(&task, query).await {
             Err(error) if is_not_found(&error) => bail!("no such service or task: {}", self.name),
             other => other,
         }
@@ -248,10 +233,7 @@ impl Printer<'_> {
 
     /// Asks for the names of all tasks of a service; what is unknown then stays without a name.
     async fn learn(&mut self, service: &str) {
-        let query = Query::new().with_filters(&[format!("service={service}")]);
-        let Ok(query) = query else { return };
-        let tasks: Result<Vec<types::task::Task>> = self.client.get("/tasks", &query).await;
-        for task in tasks.unwrap_or_default() {
+        for task in tasks(self.client, &[format!("service={service}")]).await.unwrap_or_default() {
             let name = self.names.task(&task);
             self.tasks.insert(task.id, name);
         }

@@ -3,7 +3,6 @@
 use anyhow::Result;
 use bramble_api_types as types;
 use clap::{Subcommand, ValueEnum};
-use hyper::Method;
 
 use super::{
     human::short_id,
@@ -12,7 +11,7 @@ use super::{
     ps::{self, TaskFormat},
     values::labels,
 };
-use crate::api::{Client, Query, escape, no_body};
+use crate::api::{Client, Query, escape};
 
 /// Boards of the cluster.
 #[derive(Debug, Subcommand)]
@@ -179,17 +178,10 @@ impl Node {
 /// Boards end in the order they were named in.
 async fn power(client: &Client, nodes: &[String], what: &str) -> Result<()> {
     for name in nodes {
-        let resolved = resolve(client, name).await?;
-        // A board is reached by its id; the one that is talked to may have no cluster to ask.
-        let id = match name.as_str() {
-            "self" => resolved,
-            _ => {
-                let node: types::node::Node = client.get(&path(&resolved), &Query::new()).await?;
-                node.id
-            }
-        };
+        // Requests name a node by ID. The connected node may be in no cluster.
+        let id = if name == "self" { own_id(client).await? } else { fetch(client, name).await?.id };
         let query = Query::new().with("node", id);
-        client.send(Method::POST, &format!("/bramble/power/{what}"), &query, no_body()).await?;
+        client.trigger(&format!("/bramble/power/{what}"), &query).await?;
         print(&format!("{name}\n"))?;
     }
     Ok(())
@@ -216,11 +208,15 @@ pub(super) async fn update(
     name: &str,
     change: impl FnOnce(&mut types::node::NodeSpec),
 ) -> Result<()> {
-    let name = resolve(client, name).await?;
-    let mut node: types::node::Node = client.get(&path(&name), &Query::new()).await?;
+    let mut node = fetch(client, name).await?;
     change(&mut node.spec);
     let query = Query::new().with("version", node.version.index.to_string());
     client.submit(&format!("{}/update", path(&node.id)), &query, &node.spec).await
+}
+
+/// Fetches a node by ID, hostname or `self`.
+pub(super) async fn fetch(client: &Client, name: &str) -> Result<types::node::Node> {
+    client.get(&path(&resolve(client, name).await?), &Query::new()).await
 }
 
 fn path(node: &str) -> String {
@@ -229,10 +225,7 @@ fn path(node: &str) -> String {
 
 /// `self` is the node of the board that is talked to.
 pub(super) async fn resolve(client: &Client, name: &str) -> Result<String> {
-    if name != "self" {
-        return Ok(name.to_owned());
-    }
-    own_id(client).await
+    if name == "self" { own_id(client).await } else { Ok(name.to_owned()) }
 }
 
 async fn own_id(client: &Client) -> Result<String> {
@@ -242,7 +235,7 @@ async fn own_id(client: &Client) -> Result<String> {
 async fn admit(client: &Client, boards: &[String], format: &ListFormat) -> Result<()> {
     for board in boards {
         let path = format!("/bramble/applicants/{}/admit", escape(board));
-        client.send(Method::POST, &path, &Query::new(), no_body()).await?;
+        client.trigger(&path, &Query::new()).await?;
         print(&format!("{board}\n"))?;
     }
     if boards.is_empty() {

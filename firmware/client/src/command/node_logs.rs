@@ -5,10 +5,10 @@ use std::io::{self, Write};
 use anyhow::{Error, Result, anyhow};
 use bramble_api_types::diagnostics::LogLine;
 use clap::Args;
-use hyper::{Method, StatusCode};
+use hyper::StatusCode;
 
 use super::{logs::LogSelection, printable::printable};
-use crate::api::{Client, Query, Refused, lines::Lines, no_body};
+use crate::api::{Client, Query, Refused, lines::Lines};
 
 const PATH: &str = "/bramble/node/logs";
 /// Far above the longest line that a node logs, even with every byte escaped.
@@ -36,7 +36,7 @@ pub struct NodeLogs {
 
 impl NodeLogs {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
-        let response = match client.send(Method::GET, PATH, &self.query()?, no_body()).await {
+        let response = match client.open(PATH, &self.query()?).await {
             Err(error) if is_unknown_route(&error) => return Err(self.outdated(client).await),
             response => response?,
         };
@@ -65,14 +65,13 @@ impl NodeLogs {
             (_, true) => "panic",
             _ => "daemon",
         };
-        let query = self.selection.query()?.with("source", source);
-        Ok(self.node().into_iter().fold(query, |query, node| query.with("node", node)))
+        Ok(self.selection.query()?.with("source", source).with_optional("node", self.node()))
     }
 
     /// Names the node that lacks the route: the connected node must know it to forward it.
     async fn outdated(&self, client: &Client) -> Error {
         let probe = Query::new().with("tail", "0");
-        let is_forwarded = client.send(Method::GET, PATH, &probe, no_body()).await.is_ok();
+        let is_forwarded = client.open(PATH, &probe).await.is_ok();
         let node = match self.node() {
             Some(node) if is_forwarded => format!("node {node}"),
             _ => "the connected node".to_owned(),

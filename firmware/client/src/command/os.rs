@@ -10,13 +10,12 @@ use std::path::PathBuf;
 use anyhow::{Result, bail};
 use bramble_api_types::{node::Node, os::OsStatus};
 use clap::{Args, Subcommand};
-use serde_json::Value;
 
 use super::{
     human::short_id,
     output::{ListFormat, Table, print},
 };
-use crate::api::{Client, Query, no_body};
+use crate::api::{Client, Query};
 
 /// The boards' operating system.
 #[derive(Debug, Subcommand)]
@@ -62,11 +61,8 @@ impl Os {
             Self::Watch => rollout::watch(client, rollout::status(client).await?).await,
             Self::Cancel => rollout::cancel(client).await,
             Self::Commit { node } => {
-                let id = super::node::resolve(client, &node).await?;
-                let node: Node = client.get(&format!("/nodes/{id}"), &Query::new()).await?;
-                let query = Query::new().with("node", &node.id);
-                let path = "/bramble/os/commit";
-                client.send(hyper::Method::POST, path, &query, no_body()).await?;
+                let node = super::node::fetch(client, &node).await?;
+                client.trigger("/bramble/os/commit", &Query::new().with("node", &node.id)).await?;
                 print(&format!("{}\n", node.description.hostname))
             }
         }
@@ -184,9 +180,7 @@ impl Update {
     ) -> Result<Vec<&'all Entry>> {
         let mut named = Vec::new();
         for name in &self.boards {
-            let id = super::node::resolve(client, name).await?;
-            let node: Value = client.get(&format!("/nodes/{id}"), &Query::new()).await?;
-            named.push(node["ID"].as_str().unwrap_or_default().to_owned());
+            named.push(super::node::fetch(client, name).await?.id);
         }
         let mut targets = Vec::new();
         for entry in entries {

@@ -86,15 +86,14 @@ impl Table {
     }
 
     /// Adds a row.
-    pub(super) fn row<const N: usize>(&mut self, fields: [(&str, String); N]) {
+    pub(super) fn row<'a>(&mut self, fields: impl IntoIterator<Item = (&'a str, String)>) {
         let fields = fields.into_iter();
         self.rows.push(fields.map(|(name, value)| (name.to_owned(), value.into())).collect());
     }
 
     /// Prints the list as asked for.
     pub(super) fn print(&self, format: &ListFormat) -> Result<()> {
-        let text = self.render(format)?;
-        print(&text)
+        print(&self.render(format)?)
     }
 
     pub(super) fn render(&self, format: &ListFormat) -> Result<String> {

@@ -1,14 +1,14 @@
 //! `bramble ps`, and the lists of tasks that `node ps` and `service ps` print.
 
-use std::collections::BTreeMap;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use anyhow::Result;
-use bramble_api_types as types;
+use bramble_api_types::{self as types, task::Task};
 use clap::Args;
 use jiff::Timestamp;
 
 use super::{
-    human::{ago, capitalized, image_without_digest, short_id},
+    human::{ago, capitalized, image_without_digest, short_id, truncated},
     output::{ListFormat, Table},
     values::port::published,
 };
@@ -54,10 +54,14 @@ pub(super) async fn list(
     format: &TaskFormat,
 ) -> Result<()> {
     filters.extend(format.filters.iter().cloned());
-    let query = Query::new().with_filters(&filters)?;
-    let tasks: Vec<types::task::Task> = client.get("/tasks", &query).await?;
+    let tasks = tasks(client, &filters).await?;
     let names = Names::fetch(client, format.no_resolve).await?;
     table(tasks, &names, &format.list, Timestamp::now()).print(&format.list)
+}
+
+/// Fetches the tasks that match `key=value` filters.
+pub(super) async fn tasks(client: &Client, filters: &[String]) -> Result<Vec<Task>> {
+    client.get("/tasks", &Query::new().with_filters(filters)?).await
 }
 
 /// Names of services and nodes by their ids.
@@ -88,7 +92,7 @@ impl Names {
     }
 
     /// `web.2`; a global service's tasks are named after their nodes.
-    pub(super) fn task(&self, task: &types::task::Task) -> String {
+    pub(super) fn task(&self, task: &Task) -> String {
         let service = self.services.get(&task.service_id).unwrap_or(&task.service_id);
         if task.slot == 0 {
             format!("{service}.{}", task.node_id)
@@ -98,24 +102,11 @@ impl Names {
     }
 }
 
-fn table(
-    mut tasks: Vec<types::task::Task>,
-    names: &Names,
-    format: &ListFormat,
-    now: Timestamp,
-) -> Table {
-    let place = |task: &types::task::Task| {
-        let node =
-            if task.slot == 0 { names.node(&task.node_id).to_owned() } else { String::new() };
-        (names.task(task), task.slot, node)
-    };
-    tasks.sort_by(|one, other| {
-        let (one_name, one_slot, one_node) = place(one);
-        let (other_name, other_slot, other_node) = place(other);
-        let service = |name: &str| name.rsplit_once('.').map(|(name, _)| name.to_owned());
-        (service(&one_name), one_slot, one_node)
-            .cmp(&(service(&other_name), other_slot, other_node))
-            .then_with(|| other.created_at.cmp(&one.created_at))
+fn table(mut tasks: Vec<Task>, names: &Names, format: &ListFormat, now: Timestamp) -> Table {
+    tasks.sort_by_cached_key(|task| {
+        let service = names.services.get(&task.service_id).unwrap_or(&task.service_id).clone();
+        let node = (task.slot == 0).then(|| names.node(&task.node_id).to_owned());
+        (service, task.slot, node, Reverse(task.created_at.clone()))
     });
     let mut table = Table::new(&[
         ("ID", "ShortID"),
@@ -157,31 +148,29 @@ fn error(text: &str, is_whole: bool) -> String {
     if text.is_empty() {
         return String::new();
     }
-    if is_whole || text.chars().count() <= ERROR_WIDTH {
-        return format!("\"{text}\"");
-    }
-    let cut: String = text.chars().take(ERROR_WIDTH - 1).collect();
-    format!("\"{cut}…\"")
+    format!("\"{}\"", truncated(text, ERROR_WIDTH, is_whole))
 }
 
 #[cfg(test)]
 mod tests {
+    use bramble_api_types::task::TaskStatus;
+
     use super::*;
 
-    fn task(id: &str, slot: u32, created: &str, state: &str) -> types::task::Task {
-        types::task::Task {
+    fn task(id: &str, slot: u32, created: &str, state: &str) -> Task {
+        Task {
             id: id.to_owned(),
             service_id: "s".to_owned(),
             slot,
             created_at: created.to_owned(),
             node_id: "n".to_owned(),
             desired_state: "running".to_owned(),
-            status: types::task::TaskStatus {
+            status: TaskStatus {
                 state: state.to_owned(),
                 timestamp: "2026-01-01T00:00:00Z".to_owned(),
-                ..types::task::TaskStatus::default()
+                ..TaskStatus::default()
             },
-            ..types::task::Task::default()
+            ..Task::default()
         }
     }
 

@@ -6,13 +6,13 @@ mod options;
 mod update;
 
 use anyhow::{Context, Result, anyhow};
-use bramble_api_types::{self as types, service::ServiceCreated};
+use bramble_api_types::{self as types};
 use clap::Subcommand;
 
-pub(super) use self::convergence::{Stuck, wait_for_all};
+pub(super) use self::convergence::{Stuck, WaitOptions, wait_for_all};
 use super::{
     human::{image_without_digest, short_id},
-    logs::{LogOptions, Logs},
+    logs::Logs,
     output::{InspectFormat, ListFormat, Table, print, warn},
     ps::{self, TaskFormat},
     values::port::published,
@@ -64,12 +64,8 @@ pub enum Service {
     Rollback {
         /// Name or ID
         service: String,
-        /// Exit immediately instead of waiting for tasks to converge
-        #[arg(short, long)]
-        detach: bool,
-        /// Suppress progress output
-        #[arg(short, long)]
-        quiet: bool,
+        #[command(flatten)]
+        wait: WaitOptions,
     },
     /// Remove services
     #[command(alias = "remove")]
@@ -79,13 +75,7 @@ pub enum Service {
         services: Vec<String>,
     },
     /// Show the logs of a service or a task
-    Logs {
-        /// Service name or ID, or task ID
-        #[arg(value_name = "SERVICE|TASK")]
-        name: String,
-        #[command(flatten)]
-        options: LogOptions,
-    },
+    Logs(Logs),
 }
 
 impl Service {
@@ -105,12 +95,12 @@ impl Service {
             }
             Self::Scale { scales, detach } => scale(client, &scales, detach).await,
             Self::Update(update) => update.run(client).await,
-            Self::Rollback { service, detach, quiet } => {
+            Self::Rollback { service, wait } => {
                 let current = fetch(client, &service).await?;
                 let query = Query::new().with("rollback", "previous");
                 submit(client, &current, query).await?;
                 print(&format!("{service}\n"))?;
-                convergence::wait(client, &current.id, detach, quiet).await
+                wait.until_converged(client, &current.id).await
             }
             Self::Rm { services } => {
                 for name in &services {
@@ -119,7 +109,7 @@ impl Service {
                 }
                 Ok(())
             }
-            Self::Logs { name, options } => Logs::new(name, options).run(client).await,
+            Self::Logs(logs) => logs.run(client).await,
         }
     }
 }
@@ -132,13 +122,6 @@ async fn fetch(client: &Client, name: &str) -> Result<types::service::Service> {
     client.get(&path(name), &Query::new()).await
 }
 
-/// Creates a service and prints what the person should know.
-async fn submit_new(client: &Client, spec: &types::service::ServiceSpec) -> Result<String> {
-    let created: ServiceCreated = client.post("/services/create", &Query::new(), spec).await?;
-    warn(&created.warnings);
-    Ok(created.id)
-}
-
 /// Sends a changed service back, made for the version it was read at.
 async fn submit(client: &Client, service: &types::service::Service, query: Query) -> Result<()> {
     let query = query.with("version", service.version.index.to_string());
@@ -149,7 +132,7 @@ async fn submit(client: &Client, service: &types::service::Service, query: Query
     Ok(())
 }
 
-async fn scale(client: &Client, scales: &[String], is_detached: bool) -> Result<()> {
+async fn scale(client: &Client, scales: &[String], detach: bool) -> Result<()> {
     let mut wanted = Vec::new();
     for text in scales {
         let (name, replicas) = text
@@ -172,7 +155,7 @@ async fn scale(client: &Client, scales: &[String], is_detached: bool) -> Result<
         scaled.push(service.id);
     }
     for id in scaled {
-        convergence::wait(client, &id, is_detached, false).await?;
+        WaitOptions { detach, quiet: false }.until_converged(client, &id).await?;
     }
     Ok(())
 }

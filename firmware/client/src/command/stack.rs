@@ -16,7 +16,6 @@ use clap::{Args, Subcommand};
 
 use self::{
     preview::{PlanFormat, print_changes},
-    remote::Remote,
     sources::{Disk, Sources},
     waiting::Deployment,
 };
@@ -24,7 +23,7 @@ use super::{
     ending::Ending,
     output::{ListFormat, Table, print, warn},
     ps::{self, TaskFormat},
-    service,
+    service::{self, WaitOptions},
 };
 use crate::api::{Client, Query};
 
@@ -102,23 +101,18 @@ pub struct Deploy {
     /// Roll back if a service fails to converge
     #[arg(long, conflicts_with = "detach")]
     rollback: bool,
-    /// Exit immediately instead of waiting for tasks to converge
-    #[arg(short, long)]
-    detach: bool,
-    /// Suppress progress output
-    #[arg(short, long)]
-    quiet: bool,
+    #[command(flatten)]
+    wait: WaitOptions,
 }
 
 impl Stack {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
-        let cluster = &Remote { client, is_quiet: false };
         match self {
             Self::Deploy(deploy) => deploy.run(client).await,
             Self::Diff { name, sources, prune, format } => {
                 let disk = Disk::default();
                 let is_unchanged = async {
-                    let wanted = read(&sources, name.as_deref(), &disk)?;
+                    let wanted = sources.stack(name.as_deref(), &disk)?;
                     let preview = diff(client, wanted, &disk, prune, &format).await?;
                     if !preview.unknown_secrets.is_empty() {
                         bail!("failed to compare secrets: {}", preview.unknown_secrets.join(", "));
@@ -129,11 +123,11 @@ impl Stack {
                 if is_unchanged { Ok(()) } else { Err(Ending::silent(1).into()) }
             }
             Self::Config(sources) => {
-                let model = sources.model("", &Disk::default())?;
+                let (model, _) = sources.load("", &Disk::default())?;
                 warn(&model.warnings);
                 print(&format!("{}\n", serde_json::to_string_pretty(&model.json)?))
             }
-            Self::Ls { format } => list(cluster, &format).await,
+            Self::Ls { format } => list(client, &format).await,
             Self::Ps { name, format } => {
                 ps::list(client, vec![format!("label={STACK_LABEL}={name}")], &format).await
             }
@@ -142,13 +136,13 @@ impl Stack {
             }
             Self::Rm { names } => {
                 for name in &names {
-                    let steps = removal(&existing(cluster, name).await?);
+                    let steps = removal(&existing(client, name).await?);
                     if steps.is_empty() {
                         bail!("no such stack: {name}");
                     }
                     for step in &steps {
                         print(&format!("{step}\n"))?;
-                        cluster.apply(step).await.with_context(|| step.to_string())?;
+                        client.apply(step).await.with_context(|| step.to_string())?;
                     }
                 }
                 Ok(())
@@ -163,14 +157,14 @@ impl Deploy {
             return watch::watch(&self, client).await;
         }
         let disk = Disk::default();
-        let wanted = self.read(&disk)?;
+        let wanted = self.sources.stack(self.name.as_deref(), &disk)?;
         if self.dry_run {
             return diff(client, wanted, &disk, self.prune, &self.format).await.map(drop);
         }
         let has_files = !wanted.relative_paths.is_empty();
         let skipped = format!("/bramble/stacks/{}/skipped-files", wanted.name);
         let deployment = self.apply(client, wanted, &disk, false).await?;
-        if self.detach {
+        if self.wait.detach {
             return Ok(());
         }
         let converged = deployment.wait(client).await;
@@ -181,11 +175,6 @@ impl Deploy {
         converged
     }
 
-    /// What the files say now.
-    fn read(&self, disk: &Disk) -> Result<Objects> {
-        read(&self.sources, self.name.as_deref(), disk)
-    }
-
     /// Makes a stack what it is to be. `is_again` shows what differs, and touches nothing if nothing does.
     async fn apply(
         &self,
@@ -194,16 +183,15 @@ impl Deploy {
         disk: &Disk,
         is_again: bool,
     ) -> Result<Deployment> {
-        let cluster = &Remote { client, is_quiet: self.quiet };
-        let (ref wanted, images) = prepare(cluster, wanted, disk).await?;
+        let (ref wanted, images) = prepare(client, wanted, disk).await?;
         warn(&wanted.warnings);
         for image in images {
-            cluster.upload(image).await?;
+            files::upload(client, image, self.wait.quiet).await?;
         }
-        let existing = existing(cluster, &wanted.name).await?;
+        let existing = existing(client, &wanted.name).await?;
         let mut steps = plan(wanted, &existing, self.prune);
         if is_again {
-            let preview = preview(cluster, wanted, &existing, self.prune).await?;
+            let preview = preview(client, wanted, &existing, self.prune).await?;
             warn(&preview.remarks);
             print_changes(&preview.changes, &self.format)?;
             if preview.is_unchanged() {
@@ -216,7 +204,7 @@ impl Deploy {
             if !is_again {
                 print(&format!("{step}\n"))?;
             }
-            cluster.apply(step).await.with_context(|| step.to_string())?;
+            client.apply(step).await.with_context(|| step.to_string())?;
         }
         let services = steps.into_iter().filter_map(|step| match step {
             Step::CreateService(spec) | Step::UpdateService { spec, .. } => Some(spec.name),
@@ -227,16 +215,9 @@ impl Deploy {
             services: services.collect(),
             before: existing,
             goes_back: self.rollback,
-            is_quiet: self.quiet,
+            is_quiet: self.wait.quiet,
         })
     }
-}
-
-/// What the files of a stack say; warns of what they say in vain.
-fn read(sources: &Sources, name: Option<&str>, disk: &Disk) -> Result<Objects> {
-    let (stack, warnings) = sources.stack(name.unwrap_or_default(), disk)?;
-    warn(&warnings);
-    Ok(stack)
 }
 
 /// Prints what a deployment would change.
@@ -247,19 +228,18 @@ async fn diff(
     prune: bool,
     format: &PlanFormat,
 ) -> Result<Preview> {
-    let cluster = &Remote { client, is_quiet: true };
-    let (wanted, _) = prepare(cluster, wanted, disk).await?;
+    let (wanted, _) = prepare(client, wanted, disk).await?;
     warn(&wanted.warnings);
-    let existing = existing(cluster, &wanted.name).await?;
-    let preview = preview(cluster, &wanted, &existing, prune).await?;
+    let existing = existing(client, &wanted.name).await?;
+    let preview = preview(client, &wanted, &existing, prune).await?;
     warn(&preview.remarks);
     print_changes(&preview.changes, format)?;
     Ok(preview)
 }
 
-async fn list(cluster: &Remote<'_>, format: &ListFormat) -> Result<()> {
+async fn list(client: &Client, format: &ListFormat) -> Result<()> {
     let mut table = Table::new(&[("NAME", "Name"), ("SERVICES", "Services")]);
-    for (name, count) in stacks(cluster).await? {
+    for (name, count) in stacks(client).await? {
         table.row([("Name", name), ("Services", count.to_string())]);
     }
     table.print(format)

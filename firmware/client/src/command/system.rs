@@ -2,7 +2,6 @@
 
 use anyhow::Result;
 use bramble_api_types::system::{SystemInfo, SystemVersion};
-use clap::Args;
 use serde_json::{Value, json};
 
 use super::{
@@ -11,25 +10,10 @@ use super::{
 };
 use crate::api::{Client, Query, read};
 
-/// Show what the board and its cluster are.
-#[derive(Debug, Args)]
-pub struct Info {
-    #[command(flatten)]
-    format: InspectFormat,
-}
-
-/// Show the versions of the client and of the board's firmware.
-#[derive(Debug, Args)]
-pub struct Version {
-    #[command(flatten)]
-    format: InspectFormat,
-}
-
-impl Info {
-    pub(super) async fn run(self, client: &Client) -> Result<()> {
-        let info: Value = client.get("/info", &Query::new()).await?;
-        self.format.print(&info, || print(&describe(&read(&info)?)))
-    }
+/// Prints a summary of the node and its cluster.
+pub(super) async fn info(client: &Client, format: &InspectFormat) -> Result<()> {
+    let info: Value = client.get("/info", &Query::new()).await?;
+    format.print(&info, || print(&describe(&read(&info)?)))
 }
 
 fn describe(info: &SystemInfo) -> String {
@@ -62,25 +46,24 @@ fn describe(info: &SystemInfo) -> String {
     lines.join("\n") + "\n"
 }
 
-impl Version {
-    pub(super) async fn run(self, client: &Client) -> Result<()> {
-        let server: Result<Value> = client.get("/version", &Query::new()).await;
-        let both = json!({
-            "Client": {"Version": env!("CARGO_PKG_VERSION")},
-            "Server": server.as_ref().ok(),
-        });
-        self.format.print(&both, || {
-            print(&format!("Client: Bramble {}\n", env!("CARGO_PKG_VERSION")))?;
-            let Ok(server) = &server else { return Ok(()) };
-            let SystemVersion { version, api_version, min_api_version, os, arch, kernel_version } =
-                read(server)?;
-            print(&format!(
-                "Server: Bramble {version}\n API version: {api_version} (minimum \
+/// Prints the client's version even if the node is unreachable.
+pub(super) async fn version(client: &Client, format: &InspectFormat) -> Result<()> {
+    let server: Result<Value> = client.get("/version", &Query::new()).await;
+    let both = json!({
+        "Client": {"Version": env!("CARGO_PKG_VERSION")},
+        "Server": server.as_ref().ok(),
+    });
+    format.print(&both, || {
+        print(&format!("Client: Bramble {}\n", env!("CARGO_PKG_VERSION")))?;
+        let Ok(server) = &server else { return Ok(()) };
+        let SystemVersion { version, api_version, min_api_version, os, arch, kernel_version } =
+            read(server)?;
+        print(&format!(
+            "Server: Bramble {version}\n API version: {api_version} (minimum \
                  {min_api_version})\n OS/Arch: {os}/{arch}\n Kernel: {kernel_version}\n"
-            ))
-        })?;
-        server.map(drop)
-    }
+        ))
+    })?;
+    server.map(drop)
 }
 
 #[cfg(test)]

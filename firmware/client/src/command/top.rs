@@ -16,8 +16,6 @@ use std::{
 
 use anyhow::{Context, Result};
 use bramble_api_types::live::Change;
-use clap::Args;
-use hyper::Method;
 use ratatui_crossterm::crossterm::event::Event;
 use tokio::{
     sync::mpsc,
@@ -26,7 +24,7 @@ use tokio::{
 
 use self::{cluster::Cluster, drawing::Picture, terminal::Terminal, view::View};
 use super::output::{ListFormat, Table};
-use crate::api::{Client, Query, lines::Lines, no_body};
+use crate::api::{Client, Query, lines::Lines};
 
 /// Bytes of a line, at most: the first one tells of everything there is.
 const LINE_BYTES_MAX: usize = 64 << 20;
@@ -39,15 +37,6 @@ const TICK: Duration = Duration::from_secs(1);
 /// Changes that wait until they are drawn.
 const CHANGES_MAX: usize = 64;
 
-/// Show boards, services and tasks as they change.
-///
-/// Where there is no terminal, it prints the boards once.
-#[derive(Debug, Args)]
-pub struct Top {
-    #[command(flatten)]
-    format: ListFormat,
-}
-
 /// What comes from the board.
 enum News {
     /// Everything, after the board was reached.
@@ -57,27 +46,26 @@ enum News {
     Lost(anyhow::Error),
 }
 
-impl Top {
-    pub(super) async fn run(self, client: &Client) -> Result<()> {
-        let mut lines = open(client).await?;
-        let mut cluster = Cluster::default();
-        cluster.take(next(&mut lines).await?)?;
-        let is_asked = self.format.quiet || self.format.format.is_some();
-        let is_dumb = env::var("TERM").is_ok_and(|terminal| ["", "dumb"].contains(&&*terminal));
-        if is_asked || is_dumb || !io::stdout().is_terminal() {
-            return table(&cluster).print(&self.format);
-        }
-        let (sender, news) = mpsc::channel(CHANGES_MAX);
-        tokio::select! {
-            never = follow(client, lines, sender) => match never? {},
-            ended = show(cluster, news) => ended,
-        }
+/// Shows the live view. Without a terminal, prints the nodes once.
+pub(super) async fn run(client: &Client, format: &ListFormat) -> Result<()> {
+    let mut lines = open(client).await?;
+    let mut cluster = Cluster::default();
+    cluster.take(next(&mut lines).await?)?;
+    let is_asked = format.quiet || format.format.is_some();
+    let is_dumb = env::var("TERM").is_ok_and(|terminal| ["", "dumb"].contains(&&*terminal));
+    if is_asked || is_dumb || !io::stdout().is_terminal() {
+        return table(&cluster).print(format);
+    }
+    let (sender, news) = mpsc::channel(CHANGES_MAX);
+    tokio::select! {
+        never = follow(client, lines, sender) => match never? {},
+        ended = show(cluster, news) => ended,
     }
 }
 
 async fn open(client: &Client) -> Result<Lines> {
     let query = Query::new();
-    let answer = timeout(SILENCE, client.send(Method::GET, "/bramble/live", &query, no_body()));
+    let answer = timeout(SILENCE, client.open("/bramble/live", &query));
     let answer = answer.await.context("the node did not respond")??;
     Ok(Lines::of(answer.into_body(), LINE_BYTES_MAX))
 }
@@ -155,7 +143,7 @@ async fn show(mut cluster: Cluster, mut news: mpsc::Receiver<News>) -> Result<()
 
 /// The boards, for who has no terminal.
 fn table(cluster: &Cluster) -> Table {
-    let mut table = Table::new(&[
+    const COLUMNS: &[(&str, &str)] = &[
         ("NODE", "Name"),
         ("ROLE", "Role"),
         ("CPU", "CPU"),
@@ -165,15 +153,11 @@ fn table(cluster: &Cluster) -> Table {
         ("TASKS", "Tasks"),
         ("UPTIME", "Uptime"),
         ("STATE", "State"),
-    ]);
+    ];
+    let mut table = Table::new(COLUMNS);
     for row in lists::boards(cluster, cluster.at, 0).rows {
-        let mut cells = row.cells.into_iter().map(|cell| cell.text);
-        let names = ["Name", "Role", "CPU", "Memory", "Temperature", "Disk", "Tasks", "Uptime"];
-        let fields = names.map(|name| (name, cells.next().unwrap_or_default()));
-        let [name, role, cpu, memory, temperature, disk, tasks, uptime] = fields;
-        let state = ("State", cells.next().unwrap_or_default());
-        let id = ("ID", row.id);
-        table.row([id, name, role, cpu, memory, temperature, disk, tasks, uptime, state]);
+        let cells = COLUMNS.iter().zip(row.cells).map(|((_, field), cell)| (*field, cell.text));
+        table.row(cells.chain([("ID", row.id)]));
     }
     table
 }

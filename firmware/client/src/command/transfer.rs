@@ -8,8 +8,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail};
-use bytes::{Bytes, BytesMut};
-use futures_util::{StreamExt, stream};
+use futures_util::TryStreamExt;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::{
     Response,
@@ -17,7 +16,8 @@ use hyper::{
 };
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::de::DeserializeOwned;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio_util::io::ReaderStream;
 
 use crate::api::{Body, lines::Lines};
 
@@ -31,23 +31,26 @@ const REDRAW: Duration = Duration::from_millis(100);
 /// What an archive is read from.
 pub(super) type Reader = Box<dyn AsyncRead + Send + Sync + Unpin>;
 
-/// Shows how far a transfer is, if there is somebody to see it.
-pub(super) fn progress(length: Option<u64>, is_quiet: bool) -> ProgressBar {
+/// Styles and starts a progress bar, or hides it if `is_quiet` or standard error is not a terminal.
+pub(super) fn start_bar(length: Option<u64>, template: &str, is_quiet: bool) -> ProgressBar {
     if is_quiet || !io::stderr().is_terminal() {
         return ProgressBar::hidden();
     }
-    let (bar, template) = match length {
-        Some(length) => (
-            ProgressBar::new(length),
-            "{bar:40} {bytes}/{total_bytes}  {bytes_per_sec}  {eta} left",
-        ),
-        None => (ProgressBar::new_spinner(), "{spinner} {bytes}  {bytes_per_sec}"),
-    };
-    bar.enable_steady_tick(REDRAW);
-    match ProgressStyle::with_template(template) {
-        Ok(style) => bar.with_style(style),
-        Err(_) => bar,
+    let bar = length.map_or_else(ProgressBar::new_spinner, ProgressBar::new);
+    if let Ok(style) = ProgressStyle::with_template(template) {
+        bar.set_style(style);
     }
+    bar.enable_steady_tick(REDRAW);
+    bar
+}
+
+/// The progress bar of a transfer, or a spinner if its length is unknown.
+pub(super) fn progress(length: Option<u64>, is_quiet: bool) -> ProgressBar {
+    let template = match length {
+        Some(_) => "{bar:40} {bytes}/{total_bytes}  {bytes_per_sec}  {eta} left",
+        None => "{spinner} {bytes}  {bytes_per_sec}",
+    };
+    start_bar(length, template, is_quiet)
 }
 
 /// An archive from a file, or from the standard input for `-`, and its length if that is known.
@@ -67,19 +70,9 @@ pub(super) async fn open(file: &Path) -> Result<(Reader, Option<u64>)> {
 /// What is sent, read as the board takes it.
 pub(super) fn body(reader: Reader, bar: &ProgressBar) -> Body {
     let bar = bar.clone();
-    let pieces = stream::unfold((reader, bar), |(mut reader, bar)| async move {
-        let mut piece = BytesMut::with_capacity(PIECE_BYTES);
-        match reader.read_buf(&mut piece).await {
-            Ok(0) => None,
-            Ok(length) => {
-                bar.inc(length as u64);
-                Some((Ok(piece.freeze()), (reader, bar)))
-            }
-            Err(error) => Some((Err(error), (reader, bar))),
-        }
-    });
-    let frames = pieces.map(|piece: io::Result<Bytes>| piece.map(Frame::data));
-    BodyExt::boxed(StreamBody::new(frames))
+    let chunks = ReaderStream::with_capacity(reader, PIECE_BYTES);
+    let chunks = chunks.inspect_ok(move |chunk| bar.inc(chunk.len() as u64));
+    BodyExt::boxed(StreamBody::new(chunks.map_ok(Frame::data)))
 }
 
 /// Writes what a board answers to a file, or to the standard output for `-`. The file has its name when it is

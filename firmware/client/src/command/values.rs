@@ -7,6 +7,11 @@ pub(super) mod port;
 use std::{collections::BTreeMap, path::Path};
 
 use anyhow::{Context, Result, anyhow, bail};
+use bramble_api_types::{
+    attachment::NetworkAttachment,
+    container::Ulimit,
+    task_spec::{Preference, Spread},
+};
 use bramble_units::{DurationSyntax, parse_decimal, parse_duration};
 
 /// Nanoseconds of a duration as Go writes it: `1m30s`, `1.5h`, `0`.
@@ -83,31 +88,25 @@ pub(super) fn host(text: &str) -> Result<String> {
 }
 
 /// `nofile=1024:2048`, or one number for both.
-pub(super) fn ulimit(text: &str) -> Result<bramble_api_types::container::Ulimit> {
+pub(super) fn ulimit(text: &str) -> Result<Ulimit> {
     let wrong = || anyhow!("invalid ulimit `{text}`: expected name=soft[:hard]");
     let (name, limits) = text.split_once('=').ok_or_else(wrong)?;
     let (soft, hard) = limits.split_once(':').unwrap_or((limits, limits));
     let number = |text: &str| text.parse::<i64>().map_err(|_| wrong());
-    Ok(bramble_api_types::container::Ulimit {
-        name: name.to_owned(),
-        soft: number(soft)?,
-        hard: number(hard)?,
-    })
+    Ok(Ulimit { name: name.to_owned(), soft: number(soft)?, hard: number(hard)? })
 }
 
 /// `spread=node.labels.room`.
-pub(super) fn preference(text: &str) -> Result<bramble_api_types::task_spec::Preference> {
+pub(super) fn preference(text: &str) -> Result<Preference> {
     let Some(descriptor) = text.strip_prefix("spread=") else {
         bail!("invalid placement preference `{text}`: expected spread=node.labels.<name>");
     };
-    Ok(bramble_api_types::task_spec::Preference {
-        spread: bramble_api_types::task_spec::Spread { spread_descriptor: descriptor.to_owned() },
-    })
+    Ok(Preference { spread: Spread { spread_descriptor: descriptor.to_owned() } })
 }
 
 /// `name` or `name=net,alias=web`.
-pub(super) fn network(text: &str) -> Result<bramble_api_types::attachment::NetworkAttachment> {
-    let mut attachment = bramble_api_types::attachment::NetworkAttachment::default();
+pub(super) fn network(text: &str) -> Result<NetworkAttachment> {
+    let mut attachment = NetworkAttachment::default();
     if !text.contains('=') {
         attachment.target = text.to_owned();
         return Ok(attachment);

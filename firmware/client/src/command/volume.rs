@@ -14,7 +14,7 @@ use bramble_api_types::{
     volume::{MoveProgress, NewVolume, Volume as CreatedVolume},
 };
 use clap::{Args, Subcommand};
-use hyper::{Method, body::Incoming};
+use hyper::body::Incoming;
 
 use self::place::Place;
 use super::{
@@ -22,7 +22,7 @@ use super::{
     transfer::{follow, progress},
     values::labels,
 };
-use crate::api::{Client, Query, no_body};
+use crate::api::{Client, Query};
 
 /// Manage volumes and their backups.
 #[derive(Debug, Subcommand)]
@@ -154,7 +154,7 @@ impl Volume {
                 let target = super::node::resolve(client, &target).await?;
                 let place = Place::find(client, &volume, on.node.as_deref()).await?;
                 let (path, query) = (place.path("/move"), place.query().with("to", target));
-                let response = client.send(Method::POST, &path, &query, no_body()).await?;
+                let response = client.trigger(&path, &query).await?;
                 let hostname = follow_move(response.into_body()).await?;
                 eprintln!("moved volume {volume} to {hostname}");
                 Ok(())
@@ -187,7 +187,7 @@ async fn post(client: &Client, id: &str, action: &str) -> Result<()> {
         bail!("the cluster does not track this volume yet: update all nodes first");
     }
     let path = format!("/bramble/volumes/{id}/{action}");
-    client.send(Method::POST, &path, &Query::new(), no_body()).await.map(drop)
+    client.trigger(&path, &Query::new()).await.map(drop)
 }
 
 /// Shows the progress of a move, and returns the destination's host name.

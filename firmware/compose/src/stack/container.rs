@@ -1,9 +1,10 @@
 //! Translates the container of a service: its process, mounts, secrets and configs.
 
 use bramble_api_types::{
+    Driver,
     container::{ContainerSpec, DnsConfig, Healthcheck, Ulimit},
     document_reference::{ConfigReference, FileTarget, SecretReference},
-    mount::{BindOptions, Mount, TmpfsOptions, VolumeDriver, VolumeOptions},
+    mount::{BindOptions, Mount, TmpfsOptions, VolumeOptions},
 };
 use bramble_units::parse_signed_size;
 use serde_json::Value;
@@ -143,7 +144,7 @@ fn mount(stack: &str, entry: &Value, model: &Value) -> Result<Mount, String> {
         mount.volume_options = (volume["external"] != true).then(|| VolumeOptions {
             no_copy: entry["volume"]["nocopy"] == true,
             labels: labels(stack, &volume["labels"]),
-            driver_config: has_driver.then(|| VolumeDriver {
+            driver_config: has_driver.then(|| Driver {
                 name: volume["driver"].as_str().unwrap_or("local").to_owned(),
                 options: mapping(&volume["driver_opts"]),
             }),

@@ -6,9 +6,9 @@ use std::{
 };
 
 use bramble_api_types::stack::Difference;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
-use super::{DEPENDS_LABEL, IMAGE_LABEL, STACK_LABEL};
+use super::{DEPENDS_LABEL, IMAGE_LABEL, STACK_LABEL, tree::entries};
 
 /// What stands in place of what is nobody's business.
 pub(super) const HIDDEN: &str = "(not shown)";
@@ -65,7 +65,7 @@ enum Form {
     /// An image; the first digits of its digest tell enough.
     Image,
     /// Several objects, each in one word.
-    Each(fn(&Map<String, Value>) -> String),
+    Each(fn(&Value) -> String),
     /// Follows from other fields.
     Left,
 }
@@ -214,7 +214,7 @@ fn collect(path: &str, name: &str, value: &Value, found: &mut BTreeMap<String, S
             }
         }
         (Form::Each(write), Value::Array(list)) => {
-            let all: Vec<String> = list.iter().filter_map(Value::as_object).map(write).collect();
+            let all: Vec<String> = list.iter().map(write).collect();
             set(all.join(", "));
         }
         (Form::Words, Value::Array(list)) => {
@@ -258,8 +258,8 @@ fn bytes(value: &Value) -> String {
 }
 
 /// `data:/var/lib/data:ro`
-fn mount(mount: &Map<String, Value>) -> String {
-    let part = |key: &str| mount.get(key).map(text).unwrap_or_default();
+fn mount(mount: &Value) -> String {
+    let part = |key: &str| text(&mount[key]);
     let source = if part("Type") == "tmpfs" { "tmpfs".to_owned() } else { part("Source") };
     let mut words: Vec<String> =
         [source, part("Target")].into_iter().filter(|word| !word.is_empty()).collect();
@@ -267,7 +267,7 @@ fn mount(mount: &Map<String, Value>) -> String {
         words.push("ro".to_owned());
     }
     let mut options = BTreeMap::new();
-    for (key, value) in mount.iter().filter(|(key, _)| key.ends_with("Options")) {
+    for (key, value) in entries(mount).filter(|(key, _)| key.ends_with("Options")) {
         collect(key, "", value, &mut options);
     }
     let options = options.into_iter().map(|(key, value)| format!(" {key}={value}"));
@@ -275,13 +275,13 @@ fn mount(mount: &Map<String, Value>) -> String {
 }
 
 /// `nofile=1024:2048`
-fn limit(limit: &Map<String, Value>) -> String {
-    let part = |key: &str| limit.get(key).map(text).unwrap_or_default();
+fn limit(limit: &Value) -> String {
+    let part = |key: &str| text(&limit[key]);
     format!("{}={}:{}", part("Name"), part("Soft"), part("Hard"))
 }
 
 /// `shop_password`, and where it differs from the usual, as which file, whose, and with which mode.
-fn mounted_file(file: &Map<String, Value>) -> String {
+fn mounted_file(file: &Value) -> String {
     let name = ["SecretName", "ConfigName"].into_iter().find_map(|key| file.get(key)).map(text);
     let target = file.get("File").unwrap_or(&Value::Null);
     let mode = target["Mode"].as_u64().unwrap_or_default();
@@ -296,13 +296,13 @@ fn mounted_file(file: &Map<String, Value>) -> String {
     words
 }
 
-fn preference(preference: &Map<String, Value>) -> String {
+fn preference(preference: &Value) -> String {
     preference.get("Spread").map(|spread| text(&spread["SpreadDescriptor"])).unwrap_or_default()
 }
 
 /// `shop_back (web, db)`
-fn network(network: &Map<String, Value>) -> String {
-    let part = |key: &str| network.get(key).map(text).unwrap_or_default();
+fn network(network: &Value) -> String {
+    let part = |key: &str| text(&network[key]);
     match part("Aliases") {
         aliases if aliases.is_empty() => part("Target"),
         aliases => format!("{} ({aliases})", part("Target")),
@@ -310,8 +310,8 @@ fn network(network: &Map<String, Value>) -> String {
 }
 
 /// `8080:80/udp`
-fn port(port: &Map<String, Value>) -> String {
-    let part = |key: &str| port.get(key).map(text).unwrap_or_default();
+fn port(port: &Value) -> String {
+    let part = |key: &str| text(&port[key]);
     let mut word = [part("PublishedPort"), part("TargetPort")]
         .into_iter()
         .filter(|number| !number.is_empty() && number != "0")

@@ -94,6 +94,21 @@ impl Step {
             Self::Remove { kind, name, .. } => (*kind, name),
         }
     }
+
+    /// The API path of the step's request. For [`Self::UpdateService`], that of the service, whose
+    /// version must be read first.
+    #[must_use]
+    pub fn path(&self) -> String {
+        let kind = self.object().0;
+        match self {
+            Self::CreateVolume { node, .. } => format!("/bramble/volumes?node={node}"),
+            Self::UpdateDocument { id, version, .. } => {
+                format!("/{kind}s/{id}/update?version={version}")
+            }
+            Self::UpdateService { id, .. } | Self::Remove { id, .. } => format!("/{kind}s/{id}"),
+            _ => format!("/{kind}s/create"),
+        }
+    }
 }
 
 impl fmt::Display for Step {

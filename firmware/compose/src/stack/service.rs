@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use bramble_api_types::{
+    Driver,
     attachment::NetworkAttachment,
     container::ContainerSpec,
     endpoint::{EndpointSpec, Port},
     service::{Global, Replicated, ReplicatedJob, ServiceMode, ServiceSpec, UpdateConfig},
     task_spec::{
-        Limits, LogDriver, Placement, Preference, Reservations, Resources, RestartPolicy, Spread,
-        TaskSpec,
+        Limits, Placement, Preference, Reservations, Resources, RestartPolicy, Spread, TaskSpec,
     },
 };
 use serde_json::Value;
@@ -101,7 +101,7 @@ pub(super) fn service(
             restart_policy: restart_policy(service).map_err(at("deploy"))?,
             placement: placement(&deploy["placement"]),
             networks: networks(name, service, model).map_err(at("networks"))?,
-            log_driver: service.get("logging").map(|logging| LogDriver {
+            log_driver: service.get("logging").map(|logging| Driver {
                 name: text(&logging["driver"]),
                 options: mapping(&logging["options"]),
             }),

@@ -8,20 +8,19 @@ use bramble_api_types::{
     escape,
     image::Distribution,
     network::Network,
-    service::{Service, ServiceSpec},
+    service::Service,
     stack::{Layout, LayoutRequest, ObjectKind},
-    volume::NewVolume,
 };
 use bramble_cluster::{DocumentKind, Version};
 use bramble_compose::{
-    deploy::{Cluster, ContentImage, SecretState},
+    deploy::{Cluster, SecretState},
     stack::Step,
 };
 use bramble_images::Credentials;
 use hyper::{Method, StatusCode, header::HeaderValue};
 use serde::de::{DeserializeOwned, IgnoredAny};
 
-use super::{layout, upload};
+use super::layout;
 use crate::{
     Control, ControlError, documents,
     filters::Filters,
@@ -65,33 +64,8 @@ impl Deployer {
         self.run(call, async { local.await.map(|_| IgnoredAny) }).await.map(drop)
     }
 
-    async fn create_volume(&self, node: &str, volume: &NewVolume) -> Result<(), ControlError> {
-        let (control, node) = (&*self.control, peer::find_node(&self.control, node)?);
-        if node == control.cluster.node {
-            return volumes::create(control, volume.clone().into()).await.map(drop);
-        }
-        let call = Call::post(format!("/bramble/volumes?node={node}"), volume);
-        peer::call::<IgnoredAny>(control, node, &call).await.map(drop)
-    }
-
-    async fn update_service(&self, id: &str, spec: &ServiceSpec) -> Result<(), ControlError> {
-        let control = &*self.control;
-        let current = self.run(Call::get(format!("/services/{id}")), async {
-            let state = control.cluster.state();
-            Ok(Service::from_cluster(&state, lookup::service(&state, id)?))
-        });
-        let version = current.await?.version.index;
-        let auth = self.credentials.clone().map_or(RegistryAuth::Current, RegistryAuth::New);
-        let call = Call::post(format!("/services/{id}/update?version={version}"), spec);
-        self.change(
-            call,
-            services::update(control, id, Version(version), spec.clone().into(), auth),
-        )
-        .await
-    }
-
-    async fn remove(&self, kind: ObjectKind, id: &str) -> Result<(), ControlError> {
-        let (control, call) = (&*self.control, Call::new(Method::DELETE, format!("/{kind}s/{id}")));
+    async fn remove(&self, path: String, kind: ObjectKind, id: &str) -> Result<(), ControlError> {
+        let (control, call) = (&*self.control, Call::new(Method::DELETE, path));
         let document = |kind| documents::remove(control, kind, id);
         match kind {
             ObjectKind::Service => self.change(call, services::remove(control, id)).await,
@@ -128,28 +102,44 @@ impl Cluster for Deployer {
     }
 
     async fn apply(&self, step: &Step) -> Result<(), ControlError> {
-        let (control, objects) = (&*self.control, format!("/{}s", step.object().0));
+        let (control, path) = (&*self.control, step.path());
         match step {
-            Step::CreateVolume { node, volume } => self.create_volume(node, volume).await,
+            Step::CreateVolume { node, volume } => {
+                let node = peer::find_node(control, node)?;
+                if node == control.cluster.node {
+                    return volumes::create(control, volume.clone().into()).await.map(drop);
+                }
+                peer::call::<IgnoredAny>(control, node, &Call::post(path, volume)).await.map(drop)
+            }
             Step::CreateNetwork(network) => {
                 networks::create(control, network.clone().into()).await.map(drop)
             }
             Step::CreateDocument(kind, spec) => {
-                let call = Call::post(format!("{objects}/create"), spec);
-                self.change(call, documents::create(control, *kind, spec.clone())).await
+                let local = documents::create(control, *kind, spec.clone());
+                self.change(Call::post(path, spec), local).await
             }
             Step::UpdateDocument { kind, id, version, spec } => {
-                let call = Call::post(format!("{objects}/{id}/update?version={version}"), spec);
                 let local = documents::update(control, *kind, id, Version(*version), spec.clone());
-                self.change(call, local).await
+                self.change(Call::post(path, spec), local).await
             }
             Step::CreateService(spec) => {
                 let local =
                     services::create(control, spec.clone().into(), self.credentials.clone());
-                self.change(Call::post("/services/create", spec), local).await
+                self.change(Call::post(path, spec), local).await
             }
-            Step::UpdateService { id, spec } => self.update_service(id, spec).await,
-            Step::Remove { kind, id, .. } => self.remove(*kind, id).await,
+            Step::UpdateService { id, spec } => {
+                let current = self.run(Call::get(path.clone()), async {
+                    let state = control.cluster.state();
+                    Ok(Service::from_cluster(&state, lookup::service(&state, id)?))
+                });
+                let version = Version(current.await?.version.index);
+                let auth =
+                    self.credentials.clone().map_or(RegistryAuth::Current, RegistryAuth::New);
+                let call = Call::post(format!("{path}/update?version={}", version.0), spec);
+                let local = services::update(control, id, version, spec.clone().into(), auth);
+                self.change(call, local).await
+            }
+            Step::Remove { kind, id, .. } => self.remove(path, *kind, id).await,
         }
     }
 
@@ -169,15 +159,6 @@ impl Cluster for Deployer {
             Err(error) if error.status() == StatusCode::NOT_FOUND => Ok(None),
             layout => layout.map(Some),
         }
-    }
-
-    async fn upload(&self, image: ContentImage) -> Result<(), ControlError> {
-        if self.control.images.find(image.digest).is_some() {
-            return Ok(());
-        }
-        let mut archive = Vec::new();
-        image.write(&mut archive).map_err(|error| ControlError::internal(&error))?;
-        upload::store(&self.control, image.digest, std::io::Cursor::new(archive)).await
     }
 
     async fn image_digest(&self, name: &str) -> Option<String> {

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     io,
     ops::Bound,
-    path::{Component, Path, PathBuf},
+    path::{Path, PathBuf},
 };
 
 use crate::ControlError;
@@ -132,12 +132,5 @@ impl FileTree for Directory {
 
 /// Resolves `..` in an absolute path.
 fn normalize(path: &Path) -> PathBuf {
-    let mut plain = PathBuf::new();
-    for part in path.components() {
-        match part {
-            Component::ParentDir => drop(plain.pop()),
-            part => plain.push(part),
-        }
-    }
-    plain
+    bramble_compose::clean_path(&path.to_string_lossy()).into()
 }

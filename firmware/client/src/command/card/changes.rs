@@ -1,14 +1,14 @@
 //! What `bramble card` changes, by its arguments.
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail};
 use clap::Args;
 use toml::{Table, Value};
 
-use super::secret::{Secrets, is_terminal};
-use crate::card::settings::Settings;
+use super::secret::{self, is_terminal};
+use crate::{card::settings::Settings, command::cluster::generate_key};
 
 /// Settings to change.
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Default, PartialEq, Args)]
 pub(super) struct Changes {
     /// Cluster key: @FILE, `-` (standard input), `new` to generate one, or 64 hexadecimal digits
     /// (visible to other users of this machine)
@@ -87,34 +87,9 @@ pub(super) struct Outcome {
 }
 
 impl Changes {
-    /// Whether nothing is to be changed.
-    pub(super) fn is_empty(&self) -> bool {
-        let Self { join, label, dns, time_server, unset, .. } = self;
-        let texts = [
-            &self.key,
-            &self.token,
-            &self.hostname,
-            &self.address,
-            &self.gateway,
-            &self.interface,
-            &self.wifi,
-            &self.wifi_password_file,
-            &self.wifi_country,
-            &self.mqtt,
-            &self.mqtt_username,
-            &self.mqtt_password_file,
-            &self.mqtt_ca,
-        ];
-        texts.iter().all(|text| text.is_none())
-            && [join, label, dns, time_server, unset].iter().all(|list| list.is_empty())
-            && self.vlan.is_none()
-            && !self.wifi_open
-            && !self.wifi_hidden
-    }
-
     /// Makes the changes.
     pub(super) fn apply(self, settings: &mut Settings) -> Result<Outcome> {
-        let mut editor = Editor { settings, secrets: Secrets, outcome: Outcome::default() };
+        let mut editor = Editor { settings, outcome: Outcome::default() };
         for name in &self.unset {
             let (section, key) = name
                 .split_once('.')
@@ -132,18 +107,15 @@ impl Changes {
 
     fn apply_cluster(&self, editor: &mut Editor<'_>) -> Result<()> {
         if self.key.as_deref() == Some("new") {
-            let mut key = [0; 32];
-            getrandom::fill(&mut key)
-                .map_err(|error| anyhow!("failed to generate a cluster key: {error}"))?;
-            let key = hex::encode(key);
+            let key = generate_key()?;
             editor.outcome.drawn_key = Some(key.clone());
             editor.secret("cluster", "key", key)?;
         } else if let Some(key) = &self.key {
-            let key = editor.secrets.read("--key", key)?;
+            let key = secret::read("--key", key)?;
             editor.secret("cluster", "key", key)?;
         }
         if let Some(token) = &self.token {
-            let token = editor.secrets.read("--token", token)?;
+            let token = secret::read("--token", token)?;
             editor.secret("cluster", "token", token)?;
         }
         editor.list("cluster", "join", &self.join)
@@ -176,7 +148,7 @@ impl Changes {
         if self.wifi_open {
             editor.unset("wifi", "password")?;
         } else if let Some(file) = &self.wifi_password_file {
-            let password = editor.secrets.read_file("--wifi-password-file", file)?;
+            let password = secret::read_file("--wifi-password-file", file)?;
             editor.secret("wifi", "password", password)?;
         } else if let Some(ssid) = &self.wifi {
             if !is_terminal() {
@@ -185,7 +157,7 @@ impl Changes {
                      password"
                 );
             }
-            let password = editor.secrets.ask(&format!("Wi-Fi password for {ssid}: "))?;
+            let password = secret::prompt(&format!("Wi-Fi password for {ssid}: "))?;
             editor.secret("wifi", "password", password)?;
         }
         editor.text("wifi", "country", self.wifi_country.as_deref())?;
@@ -199,10 +171,10 @@ impl Changes {
         editor.text("mqtt", "url", self.mqtt.as_deref())?;
         editor.text("mqtt", "username", self.mqtt_username.as_deref())?;
         if let Some(file) = &self.mqtt_password_file {
-            let password = editor.secrets.read_file("--mqtt-password-file", file)?;
+            let password = secret::read_file("--mqtt-password-file", file)?;
             editor.secret("mqtt", "password", password)?;
         } else if let Some(username) = self.mqtt_username.as_ref().filter(|_| is_terminal()) {
-            let password = editor.secrets.ask(&format!("MQTT password for {username}: "))?;
+            let password = secret::prompt(&format!("MQTT password for {username}: "))?;
             editor.secret("mqtt", "password", password)?;
         }
         editor.text("mqtt", "ca", self.mqtt_ca.as_deref())
@@ -212,7 +184,6 @@ impl Changes {
 /// Changes settings and remembers what was done.
 struct Editor<'a> {
     settings: &'a mut Settings,
-    secrets: Secrets,
     outcome: Outcome,
 }
 

@@ -3,17 +3,14 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail};
-use bramble_api_types::{
-    node::Node,
-    trace::{Finding, Step, Trace as Traced},
-};
+use bramble_api_types::trace::{Finding, Step, Trace as Traced};
 use clap::Args;
 
 use super::super::{
-    node::resolve,
+    node,
     output::{InspectFormat, print},
 };
-use crate::api::{Client, Query, escape};
+use crate::api::{Client, Query};
 
 /// Follow a request to a service, and say where it stops.
 #[derive(Debug, Args)]
@@ -33,9 +30,7 @@ impl Trace {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         let mut query = Query::new().with("to", &self.target);
         if self.from != "self" {
-            let id = resolve(client, &self.from).await?;
-            let node: Node = client.get(&format!("/nodes/{}", escape(&id)), &Query::new()).await?;
-            query = query.with("node", &node.id);
+            query = query.with("node", node::fetch(client, &self.from).await?.id);
         }
         let trace: Traced = client.get("/bramble/network/trace", &query).await?;
         self.format.print(&trace, || print(&describe(&trace)))?;

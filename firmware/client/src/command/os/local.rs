@@ -4,16 +4,19 @@
 use std::time::Instant;
 
 use anyhow::{Context, Result};
+use bramble_api_types::{
+    overview::{ClusterOverview, NodeReport},
+    words::{parse_word, word},
+};
 use bramble_cluster::{
-    AvailabilityChange, DRAINED_LABEL, NodeSpec, OsRollout, OsRolloutCommand, Timestamp, Version,
+    Availability, AvailabilityChange, DRAINED_LABEL, NodeSpec, OsRollout, OsRolloutCommand,
+    Timestamp, Version,
 };
 use bramble_planner::os_update::{Driver, Node, System};
-use hyper::Method;
-use serde::Deserialize;
 
 use super::{Entry, entries};
 use crate::{
-    api::{Client, Query, no_body},
+    api::{Client, Query},
     command::node,
 };
 
@@ -22,27 +25,6 @@ pub(super) struct LocalRollout {
     rollout: OsRollout,
     driver: Driver,
     started: Instant,
-}
-
-/// The fields of `/bramble/cluster` that the driver needs.
-#[derive(Deserialize)]
-struct Overview {
-    /// Absent in the first release, which had no hold.
-    #[serde(default)]
-    holds_updates: bool,
-    nodes: Vec<Load>,
-}
-
-#[derive(Deserialize)]
-struct Load {
-    id: String,
-    tasks_running: u64,
-}
-
-/// The field of `/bramble/board` that names the connected node.
-#[derive(Deserialize)]
-struct Connected {
-    node: String,
 }
 
 impl LocalRollout {
@@ -64,7 +46,7 @@ impl LocalRollout {
             self.rollout = rollout;
             if let Some(node) = reboot {
                 let query = Query::new().with("node", node.to_string());
-                let sent = client.send(Method::POST, "/bramble/os/try", &query, no_body()).await;
+                let sent = client.trigger("/bramble/os/try", &query).await;
                 sent.inspect_err(|error| self.driver.reboot_failed(node, &format!("{error:#}")))
                     .ok();
             }
@@ -74,25 +56,22 @@ impl LocalRollout {
 }
 
 async fn change_availability(client: &Client, change: AvailabilityChange) -> Result<()> {
-    use bramble_cluster::Availability::{Active, Drain, Pause};
-    const NAMES: [(bramble_cluster::Availability, &str); 3] =
-        [(Active, "active"), (Pause, "pause"), (Drain, "drain")];
     node::update(client, &change.node.to_string(), |shown| {
         let availability =
-            NAMES.iter().find(|it| it.1 == shown.availability).map_or(Drain, |it| it.0);
+            parse_word("Availability", &shown.availability).unwrap_or(Availability::Drain);
         let mut spec =
             NodeSpec { labels: shown.labels.clone(), availability, ..NodeSpec::default() };
         change.apply(&mut spec);
         shown.labels = spec.labels;
-        shown.availability = format!("{:?}", spec.availability).to_lowercase();
+        shown.availability = word(spec.availability).to_owned();
     })
     .await
 }
 
 /// The nodes, and whether updates are on hold.
 async fn observe(client: &Client) -> Result<(Vec<Node>, bool)> {
-    let overview: Overview = client.get("/bramble/cluster", &Query::new()).await?;
-    let connected: Connected = client.get("/bramble/board", &Query::new()).await?;
+    let overview: ClusterOverview = client.get("/bramble/cluster", &Query::new()).await?;
+    let connected: NodeReport = client.get("/bramble/board", &Query::new()).await?;
     let nodes = entries(client).await?.into_iter().map(|Entry { node, system }| {
         Ok(Node {
             id: node.id.parse().context("invalid node ID")?,

@@ -6,11 +6,10 @@ use anyhow::{Context, Result, bail};
 use bramble_api_types::os::{Rollout, RolloutRequest, RolloutStatus};
 use bramble_cluster::{OsRolloutCommand, OsRolloutState};
 use bramble_planner::os_update::Driver;
-use hyper::{Method, StatusCode};
 
 use super::local::LocalRollout;
 use crate::{
-    api::{Client, Query, Refused, no_body},
+    api::{Client, Query, is_not_found},
     command::output::print,
 };
 
@@ -21,9 +20,8 @@ const PATH: &str = "/bramble/os/rollout";
 
 /// The leader's rollout. `None` if the connected node or the leader predates this route.
 pub(super) async fn status(client: &Client) -> Result<Option<RolloutStatus>> {
-    let is_unknown = |it: &Refused| it.status == StatusCode::NOT_FOUND;
     match client.get(PATH, &Query::new()).await {
-        Err(error) if error.downcast_ref().is_some_and(is_unknown) => Ok(None),
+        Err(error) if is_not_found(&error) => Ok(None),
         status => status.map(Some),
     }
 }
@@ -55,7 +53,7 @@ pub(super) async fn watch(client: &Client, status: Option<RolloutStatus>) -> Res
 
 /// Asks the leader to end its rollout.
 pub(super) async fn cancel(client: &Client) -> Result<()> {
-    client.send(Method::POST, &format!("{PATH}/cancel"), &Query::new(), no_body()).await.map(drop)
+    client.trigger(&format!("{PATH}/cancel"), &Query::new()).await.map(drop)
 }
 
 async fn follow(mut poll: impl AsyncFnMut() -> Result<Rollout>) -> Result<()> {

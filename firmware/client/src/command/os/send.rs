@@ -1,33 +1,21 @@
 //! An update on its way to a board.
 
-use std::{
-    io::{self, IsTerminal},
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow};
 use bramble_api_types::os::{OsProgress, OsStatus};
 use bramble_update::{Header, peek_head};
-use bytes::{Bytes, BytesMut};
-use futures_util::{StreamExt, stream};
-use http_body_util::{BodyExt, StreamBody};
-use hyper::{
-    Method,
-    body::{Frame, Incoming},
-};
-use indicatif::{ProgressBar, ProgressStyle};
-use tokio::{fs::File, io::AsyncReadExt};
+use hyper::{Method, body::Incoming};
+use indicatif::ProgressBar;
+use tokio::fs::File;
 
 use crate::{
-    api::{Body, Client, Query},
-    command::{output::print, transfer::follow},
+    api::{Client, Query},
+    command::{
+        output::print,
+        transfer::{body, follow, start_bar},
+    },
 };
-
-/// Bytes that are read at a time.
-const PIECE_BYTES: usize = 64 << 10;
-/// Between two drawings of the progress.
-const REDRAW: Duration = Duration::from_millis(100);
 
 /// An update file of this machine.
 #[derive(Debug)]
@@ -67,7 +55,8 @@ impl UpdateFile {
         let file = File::open(&self.path).await;
         let file = file.with_context(|| format!("cannot read {}", self.path.display()))?;
         let query = Query::new().with("node", node);
-        let response = client.send(Method::POST, "/bramble/os", &query, body(file)).await;
+        let body = body(Box::new(file), &ProgressBar::hidden());
+        let response = client.send(Method::POST, "/bramble/os", &query, body).await;
         let response = response.with_context(|| name.to_owned())?;
         let staged = self.follow(name, response.into_body()).await;
         let staged = staged.with_context(|| name.to_owned())?;
@@ -89,7 +78,8 @@ impl UpdateFile {
 
     /// Shows how it goes until it has ended; returns the version that lies ready.
     async fn follow(&self, name: &str, body: Incoming) -> Result<String> {
-        let bar = progress(name);
+        let template = "{prefix} {msg:8} {bar:40} {bytes}/{total_bytes}  {eta} left";
+        let bar = start_bar(Some(0), template, false).with_prefix(name.to_owned());
         let ended = follow(body, |progress| {
             match progress {
                 OsProgress::Written { bytes, total } => show(&bar, "writing", bytes, total),
@@ -105,37 +95,10 @@ impl UpdateFile {
     }
 }
 
-fn progress(name: &str) -> ProgressBar {
-    if !io::stderr().is_terminal() {
-        return ProgressBar::hidden();
-    }
-    let bar = ProgressBar::new(0).with_prefix(name.to_owned());
-    bar.enable_steady_tick(REDRAW);
-    match ProgressStyle::with_template(
-        "{prefix} {msg:8} {bar:40} {bytes}/{total_bytes}  {eta} left",
-    ) {
-        Ok(style) => bar.with_style(style),
-        Err(_) => bar,
-    }
-}
-
 fn show(bar: &ProgressBar, what: &'static str, bytes: u64, total: u64) {
     bar.set_message(what);
     bar.set_length(total);
     bar.set_position(bytes);
-}
-
-fn body(file: File) -> Body {
-    let pieces = stream::unfold(file, |mut file| async move {
-        let mut piece = BytesMut::with_capacity(PIECE_BYTES);
-        match file.read_buf(&mut piece).await {
-            Ok(0) => None,
-            Ok(_) => Some((Ok(piece.freeze()), file)),
-            Err(error) => Some((Err(error), file)),
-        }
-    });
-    let frames = pieces.map(|piece: io::Result<Bytes>| piece.map(Frame::data));
-    BodyExt::boxed(StreamBody::new(frames))
 }
 
 #[cfg(test)]

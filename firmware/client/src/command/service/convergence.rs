@@ -8,9 +8,13 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use bramble_api_types as types;
+use clap::Args;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-use crate::api::{Client, Query};
+use crate::{
+    api::{Client, Query},
+    command::ps,
+};
 
 /// Between two looks.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
@@ -42,19 +46,26 @@ pub(in crate::command) struct Stuck {
     pub(in crate::command) reason: String,
 }
 
-/// Waits until the service runs as it is wanted, unless nobody wants to wait.
-pub(super) async fn wait(
-    client: &Client,
-    id: &str,
-    is_detached: bool,
-    is_quiet: bool,
-) -> Result<()> {
-    if is_detached {
-        return Ok(());
-    }
-    match wait_for_all(client, &[id.to_owned()], is_quiet).await?.pop() {
-        Some(stuck) => bail!(stuck.reason),
-        None => Ok(()),
+/// Whether and how a command waits for its services.
+#[derive(Debug, Clone, Copy, Args)]
+pub struct WaitOptions {
+    /// Exit immediately instead of waiting for tasks to converge
+    #[arg(short, long)]
+    pub(in crate::command) detach: bool,
+    /// Suppress progress output
+    #[arg(short, long)]
+    pub(in crate::command) quiet: bool,
+}
+
+impl WaitOptions {
+    /// Waits until a service has converged, unless detached.
+    pub(super) async fn until_converged(self, client: &Client, id: &str) -> Result<()> {
+        if !self.detach
+            && let Some(stuck) = wait_for_all(client, &[id.to_owned()], self.quiet).await?.pop()
+        {
+            bail!(stuck.reason);
+        }
+        Ok(())
     }
 }
 
@@ -189,11 +200,8 @@ impl Way {
 
 /// The service's name, and how far it is.
 async fn look(client: &Client, id: &str) -> Result<(String, Progress)> {
-    let query = Query::new().with_filters(&[format!("service={id}")])?;
-    let tasks: Vec<types::task::Task> = client.get("/tasks", &query).await?;
-    let current =
-        Query::new().with_filters(&[format!("service={id}"), "_up-to-date=true".to_owned()])?;
-    let current: Vec<types::task::Task> = client.get("/tasks", &current).await?;
+    let tasks = ps::tasks(client, &[format!("service={id}")]).await?;
+    let current = ps::tasks(client, &[format!("service={id}"), "_up-to-date=true".into()]).await?;
     let current = current.into_iter().map(|task| task.id).collect();
     // Read last: if it says that a roll-out is over, the tasks above are as it left them.
     let query = Query::new().with_flag("status", true).with_filters(&[format!("id={id}")])?;

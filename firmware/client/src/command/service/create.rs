@@ -6,17 +6,17 @@ use anyhow::Result;
 use bramble_api_types::{
     container::DnsConfig,
     endpoint::EndpointSpec,
-    service::{Global, Replicated, ReplicatedJob, ServiceMode, ServiceSpec},
+    service::{Global, Replicated, ReplicatedJob, ServiceCreated, ServiceMode, ServiceSpec},
     task_spec::TaskSpec,
 };
 use bramble_cluster::{SCHEDULE_LABEL, TIME_ZONE_LABEL};
 use clap::{Args, ValueEnum};
 
-use super::{convergence, options::Options, submit_new};
+use super::{WaitOptions, options::Options};
 use crate::{
-    api::Client,
+    api::{Client, Query},
     command::{
-        output::print,
+        output::{print, warn},
         values::{
             document::{config, secret},
             environment, environment_file, host, labels,
@@ -52,12 +52,8 @@ pub struct Create {
     lists: Lists,
     #[command(flatten)]
     options: Options,
-    /// Exit immediately instead of waiting for tasks to converge
-    #[arg(short, long)]
-    detach: bool,
-    /// Suppress progress output
-    #[arg(short, long)]
-    quiet: bool,
+    #[command(flatten)]
+    wait: WaitOptions,
 }
 
 /// This computer's time zone as POSIX writes it: the last line of its file says that.
@@ -143,26 +139,21 @@ struct Lists {
 
 impl Create {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
-        let (is_detached, is_quiet) = (self.detach, self.quiet);
-        let id = submit_new(client, &self.into_spec()?).await?;
-        print(&format!("{id}\n"))?;
-        convergence::wait(client, &id, is_detached, is_quiet).await
+        let (wait, spec) = (self.wait, self.into_spec()?);
+        let created: ServiceCreated = client.post("/services/create", &Query::new(), &spec).await?;
+        warn(&created.warnings);
+        print(&format!("{}\n", created.id))?;
+        wait.until_converged(client, &created.id).await
     }
 
     fn into_spec(self) -> Result<ServiceSpec> {
-        let mode = match self.mode {
-            Mode::Replicated => {
-                ServiceMode { replicated: Some(Replicated::default()), ..ServiceMode::default() }
-            }
-            Mode::Global => ServiceMode { global: Some(Global {}), ..ServiceMode::default() },
-            Mode::ReplicatedJob => ServiceMode {
-                replicated_job: Some(ReplicatedJob::default()),
-                ..ServiceMode::default()
-            },
-            Mode::GlobalJob => {
-                ServiceMode { global_job: Some(Global {}), ..ServiceMode::default() }
-            }
-        };
+        let mut mode = ServiceMode::default();
+        match self.mode {
+            Mode::Replicated => mode.replicated = Some(Replicated::default()),
+            Mode::Global => mode.global = Some(Global {}),
+            Mode::ReplicatedJob => mode.replicated_job = Some(ReplicatedJob::default()),
+            Mode::GlobalJob => mode.global_job = Some(Global {}),
+        }
         let mut spec = ServiceSpec {
             name: self.name.unwrap_or_default(),
             labels: labels(&self.labels),

@@ -2,10 +2,11 @@
 
 use anyhow::{Result, bail};
 use bramble_api_types::{
+    Driver,
     container::{ContainerSpec, Healthcheck},
     endpoint::EndpointSpec,
     service::{ServiceSpec, UpdateConfig},
-    task_spec::{LogDriver, RestartPolicy, TaskSpec},
+    task_spec::{RestartPolicy, TaskSpec},
 };
 use clap::{Args, ValueEnum};
 
@@ -284,7 +285,7 @@ impl ContainerOptions {
     fn apply_log(&self, task: &mut TaskSpec) -> Result<()> {
         if let Some(name) = &self.log_driver {
             let options = labels(&self.log_options);
-            task.log_driver = Some(LogDriver { name: name.clone(), options });
+            task.log_driver = Some(Driver { name: name.clone(), options });
         } else if !self.log_options.is_empty() {
             let Some(driver) = &mut task.log_driver else {
                 bail!("--log-opt needs --log-driver");

@@ -8,7 +8,7 @@ use bramble_api_types::{
 };
 use clap::Args;
 
-use super::{convergence, create::each, fetch, options::Options, submit};
+use super::{WaitOptions, create::each, fetch, options::Options, submit};
 use crate::{
     api::{Client, Query},
     command::{
@@ -48,12 +48,8 @@ pub struct Update {
     removed: Removed,
     #[command(flatten)]
     options: Options,
-    /// Exit immediately instead of waiting for tasks to converge
-    #[arg(short, long)]
-    detach: bool,
-    /// Suppress progress output
-    #[arg(short, long)]
-    quiet: bool,
+    #[command(flatten)]
+    wait: WaitOptions,
 }
 
 /// What is added; what has the same key is replaced.
@@ -185,7 +181,7 @@ impl Update {
         };
         submit(client, &service, query).await?;
         print(&format!("{}\n", self.service))?;
-        convergence::wait(client, &service.id, self.detach, self.quiet).await
+        self.wait.until_converged(client, &service.id).await
     }
 
     fn apply(&self, spec: &mut ServiceSpec, networks: &NetworkIds) -> Result<()> {
@@ -293,22 +289,10 @@ impl Added {
             container.env.retain(|old| !old.starts_with(&name));
             container.env.push(variable);
         }
-        for mount in each(&self.mounts, mount)? {
-            container.mounts.retain(|old| old.target != mount.target);
-            container.mounts.push(mount);
-        }
-        for limit in each(&self.ulimits, ulimit)? {
-            container.ulimits.retain(|old| old.name != limit.name);
-            container.ulimits.push(limit);
-        }
-        for secret in each(&self.secrets, secret)? {
-            container.secrets.retain(|old| old.file.name != secret.file.name);
-            container.secrets.push(secret);
-        }
-        for config in each(&self.configs, config)? {
-            container.configs.retain(|old| old.file.name != config.file.name);
-            container.configs.push(config);
-        }
+        replace(&mut container.mounts, each(&self.mounts, mount)?, |it| &it.target);
+        replace(&mut container.ulimits, each(&self.ulimits, ulimit)?, |it| &it.name);
+        replace(&mut container.secrets, each(&self.secrets, secret)?, |it| &it.file.name);
+        replace(&mut container.configs, each(&self.configs, config)?, |it| &it.file.name);
         add_new(&mut container.groups, self.groups.clone());
         add_new(&mut container.hosts, each(&self.hosts, host)?);
         add_new(&mut container.dns.nameservers, self.dns.clone());
@@ -324,6 +308,14 @@ impl Added {
         add_new(&mut container.capability_add, self.capabilities_added.clone());
         add_new(&mut container.capability_drop, self.capabilities_dropped.clone());
         Ok(())
+    }
+}
+
+/// Appends each item, and removes those that had its key.
+fn replace<T>(list: &mut Vec<T>, items: Vec<T>, key: fn(&T) -> &str) {
+    for item in items {
+        list.retain(|old| key(old) != key(&item));
+        list.push(item);
     }
 }
 

@@ -17,17 +17,16 @@ use tokio_util::io::SyncIoBridge;
 
 use super::sources::Disk;
 use crate::{
-    api::{Client, Query},
+    api::{Client, Query, no_body},
     command::transfer::{PIECE_BYTES, body, progress},
 };
 
-/// Streams a content image to the node.
-pub(super) async fn upload(
-    client: &Client,
-    path: &str,
-    image: ContentImage,
-    is_quiet: bool,
-) -> Result<()> {
+/// Streams a content image to the node, unless the cluster has it.
+pub(super) async fn upload(client: &Client, image: ContentImage, is_quiet: bool) -> Result<()> {
+    let path = &format!("/bramble/stack-files/{}", image.digest);
+    if client.call(Method::POST, path, &Query::new(), no_body()).await? {
+        return Ok(());
+    }
     let (reader, writer) = tokio::io::duplex(PIECE_BYTES);
     let packing = bramble_threads::spawn_blocking(move || {
         image.write(io::BufWriter::with_capacity(PIECE_BYTES, SyncIoBridge::new(writer)))

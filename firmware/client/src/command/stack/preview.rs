@@ -4,7 +4,10 @@ use anyhow::Result;
 use bramble_api_types::stack::Change;
 use clap::Args;
 
-use super::super::output::{ListFormat, Table, print};
+use crate::command::{
+    human::truncated,
+    output::{ListFormat, Table, print},
+};
 
 /// Letters of a value that a table shows.
 const VALUE_WIDTH: usize = 40;
@@ -46,13 +49,7 @@ fn table(changes: &[Change], is_whole: bool) -> Table {
         ("OLD", "Old"),
         ("NEW", "New"),
     ]);
-    let short = |text: &str| {
-        let text = text.replace('\n', "\\n");
-        if is_whole || text.chars().count() <= VALUE_WIDTH {
-            return text;
-        }
-        text.chars().take(VALUE_WIDTH - 1).chain(['…']).collect()
-    };
+    let short = |text: &str| truncated(&text.replace('\n', "\\n"), VALUE_WIDTH, is_whole);
     for change in changes {
         let mut row = |field: &str, old: &str, new: &str| {
             table.row([

@@ -12,6 +12,8 @@ use anyhow::{Context, Result};
 use bramble_compose::{Environment, Files, Model, Request, load, stack, stack::Stack};
 use clap::Args;
 
+use crate::command::output::warn;
+
 /// The names of a Compose file, where none is given.
 const USUAL: [&str; 4] =
     ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
@@ -31,20 +33,17 @@ pub struct Sources {
 }
 
 impl Sources {
-    /// What the files say together.
-    pub(super) fn model(&self, name: &str, disk: &Disk) -> Result<Model> {
-        self.load(name, disk).map(|(model, _)| model)
-    }
-
-    /// The stack that the files describe, and what a person should know of it.
-    pub(super) fn stack(&self, name: &str, disk: &Disk) -> Result<(Stack, Vec<String>)> {
-        let (model, request) = self.load(name, disk)?;
+    /// Loads the stack that the files describe, and prints its warnings.
+    pub(super) fn stack(&self, name: Option<&str>, disk: &Disk) -> Result<Stack> {
+        let (model, request) = self.load(name.unwrap_or_default(), disk)?;
         let mut stack = stack::stack(&model, &request.folder, &request.environment, disk)?;
-        let warnings = model.warnings.into_iter().chain(stack.warnings.drain(..)).collect();
-        Ok((stack, warnings))
+        warn(&model.warnings);
+        warn(&std::mem::take(&mut stack.warnings));
+        Ok(stack)
     }
 
-    fn load(&self, name: &str, disk: &Disk) -> Result<(Model, Request)> {
+    /// Loads and merges the files.
+    pub(super) fn load(&self, name: &str, disk: &Disk) -> Result<(Model, Request)> {
         let here = std::env::current_dir().context("cannot determine the current directory")?;
         let named = if self.files.is_empty() { &[PathBuf::new()][..] } else { &self.files };
         let is_input = named.iter().any(|file| file.as_os_str() == "-");
@@ -153,7 +152,7 @@ mod tests {
         file("key.txt", "geheim")?;
         let sources = Sources { files: vec![folder.path().to_owned()], profiles: Vec::new() };
         let disk = Disk::default();
-        let (stack, _) = sources.stack("shop", &disk)?;
+        let stack = sources.stack(Some("shop"), &disk)?;
         assert_eq!((stack.services.len(), disk.has_changed()), (2, false));
         for (name, text) in [
             ("compose.yaml", "services: [broken"),
@@ -168,7 +167,7 @@ mod tests {
             disk.look_again();
             assert!(!disk.has_changed(), "{name}");
         }
-        assert!(sources.stack("shop", &disk).is_err());
+        assert!(sources.stack(Some("shop"), &disk).is_err());
         file("compose.yaml", "services: {web: {image: a}}")?;
         assert!(disk.has_changed(), "what is broken is watched, too");
         Ok(())
@@ -177,7 +176,7 @@ mod tests {
     #[test]
     fn a_folder_without_a_compose_file_is_named() {
         let sources = Sources { files: vec!["/proc".into()], profiles: Vec::new() };
-        let error = sources.model("", &Disk::default()).expect_err("there is none").to_string();
+        let error = sources.load("", &Disk::default()).expect_err("there is none").to_string();
         assert_eq!(error, "no compose.yaml found in /proc: specify a file with -c");
     }
 }

@@ -6,9 +6,9 @@ use bramble_compose::{deploy::existing, stack::Existing};
 
 use super::super::{
     logs::Logs,
+    ps,
     service::{Stuck, wait_for_all},
 };
-use super::remote::Remote;
 use crate::api::{Client, Query, json_body};
 
 /// Lines of a log that tell why something does not run.
@@ -31,7 +31,7 @@ pub(super) struct Deployment {
 impl Deployment {
     /// Waits until all its services run. If one does not get there, shows what it said last.
     pub(super) async fn wait(&self, client: &Client) -> Result<()> {
-        let now = existing(&Remote { client, is_quiet: self.is_quiet }, &self.name).await?;
+        let now = existing(client, &self.name).await?;
         let ids = self.services.iter().filter_map(|name| Some(now.service(name)?.id.clone()));
         let stuck = wait_for_all(client, &ids.collect::<Vec<_>>(), self.is_quiet).await?;
         if stuck.is_empty() {
@@ -50,7 +50,7 @@ impl Deployment {
 
     /// Lets the services that were changed be what they were before.
     async fn go_back(&self, client: &Client) -> Result<String> {
-        let now = existing(&Remote { client, is_quiet: self.is_quiet }, &self.name).await?;
+        let now = existing(client, &self.name).await?;
         let (mut changed, mut new) = (Vec::new(), Vec::new());
         for service in &now.services {
             let id = &service.id;
@@ -91,9 +91,8 @@ fn is_changed(before: &Service, now: &Service) -> bool {
 
 /// Shows what the newest task of a service that has run said last. It is help, and no error if it fails.
 async fn show_last_lines(client: &Client, service: &str) {
-    let Ok(query) = Query::new().with_filters(&[format!("service={service}")]) else { return };
-    let tasks: Result<Vec<types::task::Task>> = client.get("/tasks", &query).await;
-    let tasks = tasks.unwrap_or_default().into_iter();
+    let tasks =
+        ps::tasks(client, &[format!("service={service}")]).await.unwrap_or_default().into_iter();
     // One that runs and one that was not tried have nothing to tell.
     let has_failed = |task: &types::task::Task| {
         task.status.container_status.is_some() && task.status.state != "running"

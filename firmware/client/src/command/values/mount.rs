@@ -41,30 +41,18 @@ pub(in crate::command) fn mount(text: &str) -> Result<Mount> {
     if mount.target.is_empty() {
         bail!("invalid mount `{text}`: target=<path> is missing");
     }
-    check_kind(text, &mount, &volume, &tmpfs)?;
     mount.volume_options = (volume != VolumeOptions::default()).then_some(volume);
     mount.tmpfs_options = (tmpfs != TmpfsOptions::default()).then_some(tmpfs);
-    Ok(mount)
-}
-
-fn check_kind(
-    text: &str,
-    mount: &Mount,
-    volume: &VolumeOptions,
-    tmpfs: &TmpfsOptions,
-) -> Result<()> {
-    let is_volume = mount.kind == "volume";
-    let is_tmpfs = mount.kind == "tmpfs";
-    if !is_volume && *volume != VolumeOptions::default() {
+    if mount.kind != "volume" && mount.volume_options.is_some() {
         bail!("invalid mount `{text}`: volume-* options require type=volume");
     }
-    if !is_tmpfs && *tmpfs != TmpfsOptions::default() {
+    if mount.kind != "tmpfs" && mount.tmpfs_options.is_some() {
         bail!("invalid mount `{text}`: tmpfs-* options require type=tmpfs");
     }
     if mount.kind == "bind" && mount.source.is_empty() {
         bail!("invalid mount `{text}`: source=<path on the node> is missing");
     }
-    Ok(())
+    Ok(mount)
 }
 
 fn claim(part: &str, value: &str) -> Result<bool> {

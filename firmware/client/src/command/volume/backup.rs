@@ -6,11 +6,11 @@ use anyhow::Result;
 use bramble_api_types::volume::FinishedBackup;
 use bramble_cluster::BackupName;
 use clap::Args;
-use hyper::{Method, header};
+use hyper::header;
 
-use super::place::Place;
+use super::{OnNode, place::Place};
 use crate::{
-    api::{Client, no_body},
+    api::Client,
     command::{
         human::decimal_size,
         transfer::{check_output, save},
@@ -32,15 +32,14 @@ pub struct Backup {
     /// Run the scheduled backup now, to the target in the label bramble.backup.to
     #[arg(long, conflicts_with_all = ["to", "files"])]
     now: bool,
-    /// Node that holds the volume (default: search all nodes)
-    #[arg(long, value_name = "NODE")]
-    node: Option<String>,
+    #[command(flatten)]
+    on: OnNode,
 }
 
 impl Backup {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         self.to.as_deref().map_or(Ok(()), check_output)?;
-        let place = Place::find(client, &self.volume, self.node.as_deref()).await?;
+        let place = Place::find(client, &self.volume, self.on.node.as_deref()).await?;
         let Place { volume, hostname, .. } = &place;
         if self.now {
             let FinishedBackup { file, bytes } =
@@ -53,7 +52,7 @@ impl Backup {
         }
         let compression = self.to.as_deref().map_or("gzip", compression);
         let query = place.query().with("compression", compression).with_flag("files", self.files);
-        let response = client.send(Method::GET, &place.path("/archive"), &query, no_body()).await?;
+        let response = client.open(&place.path("/archive"), &query).await?;
         let content = response.headers().get(header::CONTENT_TYPE);
         let kind = if content.is_some_and(|it| it == "application/x-tar") { "tar" } else { "dump" };
         let file =

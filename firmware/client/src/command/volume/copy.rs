@@ -8,11 +8,11 @@ use anyhow::{Context, Result, bail};
 use bramble_api_types::volume::FileInVolume;
 use clap::Args;
 use http_body_util::BodyExt;
-use hyper::Method;
+use hyper::{Method, Response, body::Incoming};
 
 use super::place::{Place, upload};
 use crate::{
-    api::{Body, Client, is_not_found, no_body},
+    api::{Body, Client, is_not_found},
     command::transfer::{check_output, save},
 };
 
@@ -72,16 +72,11 @@ impl Copy {
             }
             (End::Volume { .. }, End::Local(file)) if file == Path::new("-") => {
                 check_output(&file)?;
-                let (place, query) = from_volume(client, &source, None).await?;
-                let path = place.path("/archive");
-                save(client.send(Method::GET, &path, &query, no_body()).await?, &file).await
+                save(download(client, &source, None).await?, &file).await
             }
             (End::Volume { .. }, End::Local(path)) => {
                 let (folder, name) = local::target(&path, source.is_content())?;
-                let (place, query) = from_volume(client, &source, name.as_deref()).await?;
-                let path = place.path("/archive");
-                let response = client.send(Method::GET, &path, &query, no_body()).await?;
-                local::unpack(response, &folder).await
+                local::unpack(download(client, &source, name.as_deref()).await?, &folder).await
             }
             (_, End::Volume { node, volume, path }) => {
                 let place = Place::find_or_new(client, &volume, node.as_deref()).await?;
@@ -109,31 +104,21 @@ async fn read(client: &Client, source: &End, name: Option<&str>) -> Result<Body>
     match source {
         End::Local(path) => local::pack(path, name),
         End::Volume { .. } => {
-            let (place, query) = from_volume(client, source, name).await?;
-            let path = place.path("/archive");
-            let response = client.send(Method::GET, &path, &query, no_body()).await?;
+            let response = download(client, source, name).await?;
             Ok(response.into_body().map_err(std::io::Error::other).boxed())
         }
     }
 }
 
-/// What to ask a volume's board for. A whole volume is copied as a backup is: its users are paused.
-async fn from_volume(
-    client: &Client,
-    source: &End,
-    name: Option<&str>,
-) -> Result<(Place, crate::api::Query)> {
+/// Requests an archive from a volume's node. As in a backup, copying a whole volume pauses its users.
+async fn download(client: &Client, source: &End, name: Option<&str>) -> Result<Response<Incoming>> {
     let End::Volume { node, volume, path } = source else { bail!("the source must be a volume") };
     let place = Place::find(client, volume, node.as_deref()).await?;
-    let mut query = place.query();
-    query = match path == CONTENT {
-        true => query.with_flag("files", true),
-        false => query.with("path", path),
+    let query = match path == CONTENT {
+        true => place.query().with_flag("files", true),
+        false => place.query().with("path", path),
     };
-    if let Some(name) = name {
-        query = query.with("name", name);
-    }
-    Ok((place, query))
+    client.open(&place.path("/archive"), &query.with_optional("name", name)).await
 }
 
 /// The folder of a volume that files go into, and the name that they get there.

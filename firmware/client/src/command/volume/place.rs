@@ -68,7 +68,7 @@ impl Place {
 
     /// The parameters that select the node.
     pub(super) fn query(&self) -> Query {
-        self.node.iter().fold(Query::new(), |query, node| query.with("node", node))
+        Query::new().with_optional("node", self.node.as_ref())
     }
 }
 

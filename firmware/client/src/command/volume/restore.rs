@@ -7,10 +7,10 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use bramble_api_types::volume::{BackupFile, ListedVolume, VOLUME_ID_HEADER};
 use bramble_api_types::{
     node::Node,
     service::{STACK_LABEL, Service},
+    volume::{BackupFile, ListedVolume, VOLUME_ID_HEADER},
 };
 use clap::{ArgGroup, Args};
 use hyper::{Method, Response, body::Incoming};
@@ -22,7 +22,7 @@ use super::{
     subject::{Subject, needs_restore},
 };
 use crate::{
-    api::{Client, Query, no_body},
+    api::{Client, Query},
     command::human::ago,
 };
 
@@ -167,7 +167,7 @@ impl Restore {
         let relation = if input.is_dump() { "for" } else { "from" };
         eprintln!("created new volume {name} on {hostname} {relation} {}", input.describe());
         let query = Query::new().with("replaces", &old.id);
-        client.send(Method::POST, &path, &query, no_body()).await.with_context(|| {
+        client.trigger(&path, &query).await.with_context(|| {
             format!("cannot switch the services: run `bramble volume use {name} --node {hostname}`")
         })?;
         if !old.services.is_empty() {
@@ -251,7 +251,7 @@ impl<'a> Input<'a> {
             Self::Stored(BackupFile { file, location, node, .. }) => {
                 let query =
                     query.with("backup", file).with("location", location).with("holder", node);
-                client.send(Method::POST, &path, &query, no_body()).await
+                client.trigger(&path, &query).await
             }
         }
     }

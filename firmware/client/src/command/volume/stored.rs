@@ -69,7 +69,7 @@ impl Backups {
 impl Stored {
     /// Lists the backups, and warns about the locations that could not be searched.
     pub(super) async fn fetch(client: &Client, from: Option<&str>) -> Result<Self> {
-        let query = from.iter().fold(Query::new(), |query, from| query.with("location", from));
+        let query = Query::new().with_optional("location", from);
         let list: BackupList = client.get("/bramble/backups/files", &query).await?;
         warn(&list.warnings);
         Ok(Self::new(list.backups))
