@@ -29,7 +29,7 @@ pub(super) fn container(
     Ok(ContainerSpec {
         image: text(&service["image"]),
         labels: labels(stack, &service["labels"]),
-        command: texts(&service["entrypoint"]),
+        command: entrypoint(service)?,
         args: texts(&service["command"]),
         hostname: text(&service["hostname"]),
         env: entries(&service["environment"]).map(variable).collect(),
@@ -60,6 +60,18 @@ pub(super) fn container(
         configs: files("configs").map(|it| it.map(config)).collect::<Result<_, _>>()?,
         ..ContainerSpec::default()
     })
+}
+
+/// A specification cannot tell an empty list from an unset one, so `[""]` clears the entrypoint.
+fn entrypoint(service: &Value) -> Result<Vec<String>, String> {
+    let words = texts(&service["entrypoint"]);
+    if service["entrypoint"].is_null() || !(words.is_empty() || words == [""]) {
+        return Ok(words);
+    }
+    if texts(&service["command"]).is_empty() {
+        return Err("an empty `entrypoint` also clears the image's command: set `command`".into());
+    }
+    Ok(vec![String::new()])
 }
 
 fn ulimits(limits: &Value) -> Result<Vec<Ulimit>, String> {

@@ -303,3 +303,83 @@ volumes: {data: }
     let warning = "services.web: volume subpath `a` is ignored: the whole volume is mounted";
     assert_eq!(stack.warnings, [warning]);
 }
+
+/// Translates a Compose file with one service.
+fn only_service(text: &'static str) -> Result<ServiceSpec, ComposeError> {
+    Ok(deploy(&[("/lab/compose.yml", text)])?.services.remove(0))
+}
+
+#[test]
+fn an_empty_entrypoint_clears_that_of_the_image() {
+    for (text, expected) in [
+        ("services: {a: {image: a, command: run, entrypoint: ['']}}", &[""][..]),
+        ("services: {a: {image: a, command: run, entrypoint: []}}", &[""]),
+        ("services: {a: {image: a, command: run, entrypoint: ''}}", &[""]),
+        ("services: {a: {image: a, command: run, entrypoint: null}}", &[]),
+        ("services: {a: {image: a, command: run}}", &[]),
+        ("services: {a: {image: a, command: run, entrypoint: sh -c}}", &["sh", "-c"]),
+    ] {
+        let container = only_service(text).expect(text).task_template.container_spec;
+        assert_eq!(container.command, expected, "{text}");
+        assert_eq!(container.args, ["run"], "{text}");
+    }
+    let error = only_service("services: {a: {image: a, entrypoint: []}}").expect_err("no command");
+    assert!(error.reason.ends_with("set `command`"), "{error}");
+}
+
+/// A difference would restart the tasks when an unchanged file is deployed after an update.
+#[test]
+fn a_service_equals_the_request_of_the_first_release() {
+    let text = "
+services:
+  web:
+    image: whoami
+    command: serve --port 80
+    environment: {A: one}
+    ports: ['8080:80']
+    restart: on-failure:3
+    mem_limit: 64m
+    ulimits: {nofile: 1024}
+    tmpfs: /run:size=1m
+    healthcheck: {test: check, interval: 5s}
+    volumes: ['data:/data']
+    deploy: {update_config: {delay: 2s}}
+volumes: {data: {}}
+";
+    let labels = json!({STACK_LABEL: "lab"});
+    let container = json!({
+        "Image": "whoami", "Args": ["serve", "--port", "80"], "Labels": labels, "Env": ["A=one"],
+        "Hosts": [], "Secrets": [], "Configs": [], "Privileges": {},
+        "Healthcheck": {"Test": ["CMD-SHELL", "check"], "Interval": 5_000_000_000_u64},
+        "Ulimits": [{"Name": "nofile", "Soft": 1024, "Hard": 1024}],
+        "Mounts": [
+            {
+                "Type": "volume", "Source": "lab_data", "Target": "/data", "ReadOnly": false,
+                "VolumeOptions": {"Labels": labels},
+            },
+            {"Type": "tmpfs", "Target": "/run", "TmpfsOptions": {"SizeBytes": 1_048_576, "Mode": 0}},
+        ],
+    });
+    let port = json!({
+        "Protocol": "tcp", "TargetPort": 80, "PublishedPort": 8080, "PublishMode": "ingress",
+    });
+    let released = json!({
+        "Name": "lab_web",
+        "Labels": {STACK_LABEL: "lab", IMAGE_LABEL: "whoami"},
+        "TaskTemplate": {
+            "ContainerSpec": container,
+            "Resources": {
+                "Limits": {"NanoCPUs": 0, "MemoryBytes": 67_108_864},
+                "Reservations": {"NanoCPUs": 0, "MemoryBytes": 0},
+            },
+            "Placement": {"Constraints": [], "Preferences": [], "MaxReplicas": 0},
+            "Networks": [{"Target": "lab_default", "Aliases": ["web"]}],
+            "RestartPolicy": {"Condition": "on-failure", "MaxAttempts": 3},
+        },
+        "Mode": {"Replicated": {"Replicas": 1}},
+        "EndpointSpec": {"Mode": "", "Ports": [port]},
+        "UpdateConfig": {"Parallelism": 1, "Delay": 2_000_000_000},
+    });
+    let released: ServiceSpec = serde_json::from_value(released).expect("a valid request");
+    assert_eq!(only_service(text), Ok(released));
+}
