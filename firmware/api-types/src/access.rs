@@ -1,27 +1,27 @@
-//! Accesses, as they are asked for and given.
+//! Client credentials.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// What a computer needs to use the cluster; certificates and key as PEM. It is not kept anywhere.
+/// The files of a client credential, with certificates and key in PEM. The cluster does not store
+/// them.
 #[derive(Default, Serialize, Deserialize)]
 pub struct Bundle {
-    /// The certificate of the cluster's authority.
+    /// The cluster's CA certificate.
     pub ca: String,
-    /// The computer's certificate.
+    /// The client certificate.
     pub certificate: String,
     /// Its private key.
     pub key: String,
-    /// The password for programs that log in to the cluster's registry and show no certificate.
+    /// The bearer token and registry password, for clients without a certificate.
     #[serde(default)]
     pub token: String,
 }
 
 impl Bundle {
-    /// The files of a folder that gives a computer the access: the first three under the names that
-    /// `docker` looks for to use the cluster, those below `registry` as `docker`, `podman` and `skopeo`
-    /// want them to push and pull, and the token for what shows no certificate.
+    /// The files of a credential directory: three with the names that `docker` expects, those under
+    /// `registry` for pushing and pulling with `docker`, `podman` and `skopeo`, and the token.
     pub fn files(&self) -> [(&'static str, &str); 7] {
         let Self { ca, certificate, key, token } = self;
         [
@@ -42,14 +42,14 @@ impl fmt::Debug for Bundle {
     }
 }
 
-/// What a person wants.
+/// The body of `POST /bramble/accesses`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewAccess {
-    /// What the access is called.
+    /// The credential's name.
     pub name: String,
-    /// Whether it may look and change nothing.
+    /// Whether it grants read-only access.
     pub is_read_only: bool,
-    /// How long it lasts.
+    /// Its validity in days.
     pub days: u32,
 }
 

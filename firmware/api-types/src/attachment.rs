@@ -1,4 +1,4 @@
-//! Places of services and tasks on networks, as Docker writes them.
+//! Network attachments of services and tasks.
 
 use std::collections::BTreeMap;
 
@@ -16,14 +16,14 @@ use crate::{
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NetworkAttachment {
-    /// The network's name or id.
+    /// The network's name or ID.
     pub target: String,
-    /// Further names of the task there.
+    /// Additional DNS names of the tasks on that network.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "nullable")]
     pub aliases: Vec<String>,
 }
 
-/// A service's address on a network; what it reaches is a running task.
+/// A service's virtual IP, which routes to its running tasks.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct VirtualAddress {
@@ -34,39 +34,39 @@ pub struct VirtualAddress {
     pub addr: String,
 }
 
-/// A task's place on a network.
+/// A task's attachment to a network.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TaskAttachment {
     /// The network.
     pub network: AttachedNetwork,
-    /// `10.0.1.7/24` each.
+    /// Its addresses, such as `10.0.1.7/24`.
     pub addresses: Vec<String>,
 }
 
-/// A network in the words of Docker's Swarm, which are not those of `/networks`.
+/// A network in Swarm's format, which differs from that of `/networks`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AttachedNetwork {
-    /// Its id.
+    /// Its ID.
     #[serde(rename = "ID")]
     pub id: String,
-    /// The change it is at.
+    /// Its version.
     pub version: Version,
     /// When it was created.
     pub created_at: String,
-    /// When it was last changed: never.
+    /// Equal to `created_at`: networks are immutable.
     pub updated_at: String,
-    /// What is wanted of it.
+    /// Its specification.
     pub spec: AttachedNetworkSpec,
-    /// What makes it.
+    /// Its driver.
     pub driver_state: Driver,
-    /// Its addresses.
+    /// Its IPAM configuration.
     #[serde(rename = "IPAMOptions")]
     pub ipam_options: IpamOptions,
 }
 
-/// What is wanted of a network.
+/// The specification of an [`AttachedNetwork`].
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct AttachedNetworkSpec {
@@ -75,25 +75,25 @@ pub struct AttachedNetworkSpec {
     /// Labels.
     #[serde(deserialize_with = "nullable")]
     pub labels: BTreeMap<String, String>,
-    /// What makes it.
+    /// Its driver.
     pub driver_configuration: Driver,
     /// Whether it has IPv6 addresses.
     #[serde(rename = "IPv6Enabled", skip_serializing_if = "is_default")]
     pub ipv6_enabled: bool,
-    /// Whether there is no way out of the cluster by it.
+    /// Whether traffic to destinations outside the cluster is blocked.
     #[serde(skip_serializing_if = "is_default")]
     pub internal: bool,
-    /// Whether containers of no service may be attached.
+    /// Whether standalone containers may attach.
     #[serde(skip_serializing_if = "is_default")]
     pub attachable: bool,
-    /// Whether published ports lead through it.
+    /// Whether it is the ingress network for published ports.
     #[serde(skip_serializing_if = "is_default")]
     pub ingress: bool,
     /// Always `swarm`.
     pub scope: String,
 }
 
-/// Where a network gets its addresses from.
+/// A network's IP address management.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct IpamOptions {
@@ -105,14 +105,14 @@ pub struct IpamOptions {
 }
 
 impl NetworkAttachment {
-    /// As Docker writes it: with the id.
+    /// Converts from the cluster's type. A built-in network is named by ID.
     pub fn from_cluster(attachment: &bramble_cluster::NetworkAttachment) -> Self {
         let builtin = builtin::find(&attachment.target);
         let target = builtin.map_or(&*attachment.target, |network| network.id);
         Self { target: target.to_owned(), aliases: attachment.aliases.clone() }
     }
 
-    /// As the cluster knows it: what every board has goes by its name.
+    /// Converts to the cluster's type, in which a built-in network goes by name.
     pub fn into_cluster(self) -> bramble_cluster::NetworkAttachment {
         let builtin = builtin::find(&self.target).map(|network| network.name.to_owned());
         bramble_cluster::NetworkAttachment {
@@ -123,7 +123,7 @@ impl NetworkAttachment {
 }
 
 impl VirtualAddress {
-    /// As Docker writes it; `None` if the network is gone.
+    /// Converts from the cluster's type; `None` if the network was removed.
     pub fn from_cluster(state: &ClusterState, address: &Address) -> Option<Self> {
         let network = state.networks().get(&address.network)?;
         let addr = with_prefix(network, address)?;
@@ -132,8 +132,8 @@ impl VirtualAddress {
 }
 
 impl TaskAttachment {
-    /// The places of a task. All tasks have one on the network that published ports lead through;
-    /// Docker shows it only if the service publishes some.
+    /// The attachments of a task. Every task is on the ingress network, but Docker shows that only
+    /// if the service publishes ports.
     pub fn of(state: &ClusterState, task: &Task) -> Vec<Self> {
         let is_published = state.service(task.service).is_some_and(|service| {
             service.spec.endpoint.ports.iter().any(|port| port.mode == PublishMode::Ingress)
@@ -181,7 +181,7 @@ impl AttachedNetwork {
     }
 }
 
-/// An address with the length of its network's prefix, `10.0.1.7/24`.
+/// An address in CIDR notation, such as `10.0.1.7/24`.
 pub fn with_prefix(network: &Network, address: &Address) -> Option<String> {
     let subnet = network.subnet_of(address.ip)?;
     Some(format!("{}/{}", address.ip, subnet.prefix()))

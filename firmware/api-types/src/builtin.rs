@@ -1,34 +1,34 @@
-//! The networks that every board has, without anybody creating them.
+//! The built-in networks, which exist on every node.
 
 use crate::network::{Ipam, Network};
 
-/// A network that every board has.
+/// A built-in network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Builtin {
     /// Its name.
     pub name: &'static str,
-    /// Its id, fixed so that every board says the same.
+    /// Its ID, which is the same on all nodes.
     pub id: &'static str,
-    /// What makes it.
+    /// Its driver.
     pub driver: &'static str,
-    /// What a list says of where it is. Clients offer services those of the swarm alone.
+    /// Its listed scope. Clients offer only `swarm` networks to services.
     pub scope: &'static str,
 }
 
-/// The networks that every board has. Services may name any.
+/// The built-in networks. Services may use any of them.
 pub const BUILTIN: [Builtin; 3] = [
     Builtin { name: "bridge", id: "bramblebridge000000000001", driver: "bridge", scope: "local" },
     Builtin { name: "host", id: "bramblehost00000000000001", driver: "host", scope: "swarm" },
     Builtin { name: "none", id: "bramblenone00000000000001", driver: "null", scope: "local" },
 ];
 
-/// The network of that name or id.
+/// Finds a built-in network by name or ID.
 pub fn find(text: &str) -> Option<&'static Builtin> {
     BUILTIN.iter().find(|network| network.name == text || network.id == text)
 }
 
 impl Builtin {
-    /// As Docker writes it; it is as old as the cluster.
+    /// Converts to the API's type. `created` is the cluster's creation time.
     pub fn to_json(self, created: String) -> Network {
         Network {
             name: self.name.to_owned(),

@@ -1,4 +1,4 @@
-//! What a task's container is made from.
+//! The container specification of a task.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use crate::{
     privileges::Privileges,
 };
 
-/// A container as a service's specification describes it.
+/// A container in a service specification.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ContainerSpec {
@@ -30,10 +30,10 @@ pub struct ContainerSpec {
     /// Replaces the image's command.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "nullable")]
     pub args: Vec<String>,
-    /// The host name.
+    /// The hostname.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub hostname: String,
-    /// `NAME=value` each.
+    /// Environment variables, as `NAME=value`.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "nullable")]
     pub env: Vec<String>,
     /// The working directory.
@@ -42,13 +42,13 @@ pub struct ContainerSpec {
     /// `user[:group]`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub user: String,
-    /// Further groups.
+    /// Supplementary groups.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "nullable")]
     pub groups: Vec<String>,
-    /// Whether a tiny init runs first.
+    /// Whether an init process runs as PID 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub init: Option<bool>,
-    /// The signal that asks it to stop.
+    /// The signal that stops it.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub stop_signal: String,
     /// Whether it has a terminal.
@@ -60,57 +60,57 @@ pub struct ContainerSpec {
     /// Whether its root file system is read-only.
     #[serde(skip_serializing_if = "is_default")]
     pub read_only: bool,
-    /// What is mounted into it.
+    /// Its mounts.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "nullable")]
     pub mounts: Vec<Mount>,
-    /// How long it has to stop.
+    /// The time between the stop signal and `SIGKILL`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stop_grace_period: Option<i64>,
-    /// How to tell that it works.
+    /// Its health check.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub healthcheck: Option<Healthcheck>,
     /// Lines for `/etc/hosts`.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "nullable")]
     pub hosts: Vec<String>,
-    /// How it resolves names.
+    /// Its resolver configuration.
     #[serde(rename = "DNSConfig", deserialize_with = "nullable")]
     pub dns: DnsConfig,
-    /// Always `default`: what Docker calls isolation only Windows has.
+    /// Always `default`: other isolation modes exist only on Windows.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub isolation: String,
     /// Kernel parameters.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "nullable")]
     pub sysctls: BTreeMap<String, String>,
-    /// Capabilities on top of the default set.
+    /// Capabilities added to the default set.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "nullable")]
     pub capability_add: Vec<String>,
-    /// Capabilities taken from it.
+    /// Capabilities dropped from the default set.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "nullable")]
     pub capability_drop: Vec<String>,
     /// Resource limits of its processes.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "nullable")]
     pub ulimits: Vec<Ulimit>,
-    /// How willing the kernel is to kill it for memory.
+    /// Its OOM score adjustment.
     #[serde(skip_serializing_if = "is_default")]
     pub oom_score_adj: i64,
-    /// Bytes of `/dev/shm`, as `docker run` has it; Swarm has no word for it.
+    /// The size of `/dev/shm` in bytes. An extension of Swarm's API.
     #[serde(skip_serializing_if = "is_default")]
     pub shm_size: i64,
-    /// Bytes that it may write outside its volumes; Swarm has no word for that either.
+    /// The size limit of its writable layer in bytes. An extension of Swarm's API.
     #[serde(skip_serializing_if = "is_default")]
     pub storage_size: u64,
-    /// What keeps its programs from what others may do.
+    /// Its security options.
     #[serde(skip_serializing_if = "is_default", deserialize_with = "nullable")]
     pub privileges: Privileges,
-    /// Secrets that it gets.
+    /// The secrets that it mounts.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "nullable")]
     pub secrets: Vec<SecretReference>,
-    /// Configs that it gets.
+    /// The configs that it mounts.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "nullable")]
     pub configs: Vec<ConfigReference>,
 }
 
-/// How a container resolves names.
+/// A container's resolver configuration.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DnsConfig {
@@ -125,26 +125,26 @@ pub struct DnsConfig {
     pub options: Vec<String>,
 }
 
-/// How to tell that a container works; durations in nanoseconds.
+/// A health check. Durations are in nanoseconds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Healthcheck {
     /// `["NONE"]`, `["CMD", …]` or `["CMD-SHELL", line]`.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "nullable")]
     pub test: Vec<String>,
-    /// Between two tests.
+    /// The time between checks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub interval: Option<i64>,
-    /// For one test.
+    /// The timeout of one check.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub timeout: Option<i64>,
-    /// Failures do not count for so long.
+    /// The time after startup during which failures are ignored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub start_period: Option<i64>,
-    /// Between two tests meanwhile.
+    /// The time between checks during the start period.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub start_interval: Option<i64>,
-    /// How many failures mean it does not work.
+    /// The consecutive failures after which the container is unhealthy.
     #[serde(skip_serializing_if = "is_default")]
     pub retries: u32,
 }
@@ -155,14 +155,14 @@ pub struct Healthcheck {
 pub struct Ulimit {
     /// `nofile`.
     pub name: String,
-    /// What a process may raise it to.
+    /// The hard limit.
     pub hard: i64,
-    /// What a process has.
+    /// The soft limit.
     pub soft: i64,
 }
 
 impl ContainerSpec {
-    /// As Docker writes it.
+    /// Converts from the cluster's type.
     pub fn from_cluster(spec: &ClusterContainer) -> Self {
         let documents = |kind| spec.documents.iter().filter(move |file| file.kind == kind);
         Self {
@@ -203,7 +203,7 @@ impl ContainerSpec {
         }
     }
 
-    /// As the cluster knows it; `field` is where it stands in the request.
+    /// Converts to the cluster's type. `field` is its path in the request.
     pub fn into_cluster(self, field: &str) -> Result<ClusterContainer, InvalidField> {
         let at = |name: &str| format!("{field}.{name}");
         let image =
@@ -216,7 +216,7 @@ impl ContainerSpec {
         let secrets = self.secrets.into_iter().map(|it| it.into_cluster(&at("Secrets")));
         let configs = self.configs.into_iter().map(|it| it.into_cluster(&at("Configs")));
         let mut documents = secrets.chain(configs).collect::<Result<Vec<_>, _>>()?;
-        // Clients write them in any order: the same ones are no change of the service.
+        // Clients send them in any order, which must not count as a change.
         documents.sort_by(|one, other| (one.kind, &one.target).cmp(&(other.kind, &other.target)));
         Ok(ClusterContainer {
             image,
@@ -307,7 +307,7 @@ fn capability(name: &str) -> String {
     if name == "ALL" || name.starts_with("CAP_") { name } else { format!("CAP_{name}") }
 }
 
-/// `name:tag@digest`, the digest once it is known.
+/// Formats `name:tag`, followed by `@digest` once that is known.
 pub fn write_image(image: &ImageReference) -> String {
     match image.digest {
         Some(digest) => format!("{}@{digest}", image.name),
@@ -315,7 +315,7 @@ pub fn write_image(image: &ImageReference) -> String {
     }
 }
 
-/// Reads `name[:tag][@digest]`, and makes the name complete in the short form that people know.
+/// Parses `name[:tag][@digest]` and normalizes the name to its familiar form.
 pub fn read_image(text: &str) -> Result<ImageReference, ParseImageNameError> {
     let name: ImageName = text.parse()?;
     Ok(ImageReference { name: name.familiar(), digest: name.digest() })

@@ -20,7 +20,7 @@ pub struct LogLine {
     pub text: String,
 }
 
-/// What one node knows of itself and its cluster.
+/// One node's report on itself and its cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct NodeReport {
@@ -38,7 +38,7 @@ pub struct NodeReport {
     pub time_ms: i64,
     /// Whether Bramble is its operating system.
     pub is_appliance: bool,
-    /// Its place in a cluster.
+    /// Its cluster membership.
     pub membership: MembershipReport,
     /// The nodes in its network map, which survives the loss of the quorum.
     pub peers: Vec<Peer>,
@@ -71,7 +71,7 @@ pub struct NodeReport {
 pub struct MembershipReport {
     /// Whether it is a member of a cluster.
     pub is_member: bool,
-    /// Whether it is looking for one.
+    /// Whether it is discovering one.
     pub is_discovering: bool,
     /// Whether it waits for the unlock key.
     pub is_locked: bool,

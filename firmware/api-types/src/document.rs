@@ -1,4 +1,4 @@
-//! Secrets and configs as Docker writes them.
+//! Secrets and configs.
 
 use std::collections::BTreeMap;
 
@@ -10,27 +10,27 @@ use serde::{Deserialize, Serialize};
 
 use crate::json::{Driver, InvalidField, Version, nullable, rfc3339};
 
-/// The template driver that there is: `{{.Node.Hostname}}` and the like.
+/// The only template driver. It expands placeholders such as `{{.Node.Hostname}}`.
 const TEMPLATES: &str = "golang";
 
 /// A secret or a config as `docker secret inspect` shows it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Document {
-    /// Its id.
+    /// Its ID.
     #[serde(rename = "ID")]
     pub id: String,
-    /// The change it is at.
+    /// Its version.
     pub version: Version,
     /// When it was created.
     pub created_at: String,
     /// When it was last changed.
     pub updated_at: String,
-    /// What is wanted.
+    /// Its specification.
     pub spec: DocumentSpec,
 }
 
-/// What a person wants of a secret or a config.
+/// The specification of a secret or config.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DocumentSpec {
@@ -39,36 +39,36 @@ pub struct DocumentSpec {
     /// Labels.
     #[serde(deserialize_with = "nullable")]
     pub labels: BTreeMap<String, String>,
-    /// What is in it, in base64. Of a secret this is never answered.
+    /// The content in base64. Responses omit it for a secret.
     #[serde(skip_serializing_if = "String::is_empty", deserialize_with = "nullable")]
     pub data: String,
-    /// Who else keeps it: nobody can.
+    /// An external secret store, which is not supported.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub driver: Option<Driver>,
-    /// Who fills in templates in it.
+    /// The template driver.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub templating: Option<Driver>,
 }
 
-/// What creating one answers.
+/// The response of `POST /secrets/create` and `POST /configs/create`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct DocumentCreated {
-    /// Its id.
+    /// Its ID.
     #[serde(rename = "ID")]
     pub id: String,
 }
 
-/// Whether a secret has in it what was asked about.
+/// The response of `POST /bramble/secrets/{name}/compare`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Comparison {
-    /// It has.
+    /// Whether the stored content equals that of the request.
     pub is_same: bool,
 }
 
 impl Document {
-    /// As Docker writes it; what is in a secret stays out.
+    /// Converts from the cluster's type, without a secret's content.
     pub fn from_cluster(document: &ClusterDocument) -> Self {
         let ClusterDocumentSpec { kind, name, labels, content, has_templates } = &document.spec;
         let data = match kind {
@@ -93,18 +93,18 @@ impl Document {
 }
 
 impl DocumentSpec {
-    /// With something in it.
+    /// Sets the content.
     pub fn with_content(self, content: &[u8]) -> Self {
         Self { data: BASE64_STANDARD.encode(content), ..self }
     }
 
-    /// With templates in it that are filled in by a driver.
+    /// Sets the template driver.
     pub fn with_templating(self, driver: Option<String>) -> Self {
         let templating = driver.map(|name| Driver { name, ..Driver::default() });
         Self { templating, ..self }
     }
 
-    /// As the cluster knows it. `previous` is what it changes: what is not said stays.
+    /// Converts to the cluster's type. An update without content keeps that of `previous`.
     pub fn into_cluster(
         self,
         kind: DocumentKind,

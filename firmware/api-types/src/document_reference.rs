@@ -1,35 +1,35 @@
-//! The secrets and configs that a container gets.
+//! The secrets and configs that a container mounts.
 
 use bramble_cluster::{DocumentFile, DocumentKind, Version};
 use serde::{Deserialize, Serialize};
 
 use crate::json::{InvalidField, nullable};
 
-/// Permission bits if nobody says otherwise: what is in it is its owner's alone.
+/// The default mode: readable by the owner only.
 const MODE: u32 = 0o400;
 
-/// A secret that a container gets.
+/// A secret that a container mounts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SecretReference {
-    /// As which file.
+    /// The file in the container.
     #[serde(deserialize_with = "nullable")]
     pub file: FileTarget,
-    /// Which; without one, by the name.
+    /// Its ID. If empty, the name is used.
     #[serde(rename = "SecretID")]
     pub secret_id: String,
     /// Its name.
     pub secret_name: String,
 }
 
-/// A config that a container gets.
+/// A config that a container mounts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ConfigReference {
-    /// As which file.
+    /// The file in the container.
     #[serde(deserialize_with = "nullable")]
     pub file: FileTarget,
-    /// Which; without one, by the name.
+    /// Its ID. If empty, the name is used.
     #[serde(rename = "ConfigID")]
     pub config_id: String,
     /// Its name.
@@ -40,12 +40,12 @@ pub struct ConfigReference {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct FileTarget {
-    /// Its path: absolute, or below where those of its kind are.
+    /// Its path: absolute, or relative to the default directory for its kind.
     pub name: String,
-    /// The number of whose it is.
+    /// The numeric user ID.
     #[serde(rename = "UID")]
     pub uid: String,
-    /// The number of its group.
+    /// The numeric group ID.
     #[serde(rename = "GID")]
     pub gid: String,
     /// Its permission bits.
@@ -93,7 +93,7 @@ impl FileTarget {
         }
     }
 
-    /// Which content it is, is settled when the cluster is asked.
+    /// The revision is set later, from the cluster state.
     fn into_cluster(
         self,
         kind: DocumentKind,

@@ -1,4 +1,4 @@
-//! How services are reached.
+//! Service endpoints and published ports.
 
 use bramble_cluster::{ClusterState, EndpointSpec as ClusterEndpointSpec, PortConfig, Service};
 use serde::{Deserialize, Serialize};
@@ -9,28 +9,28 @@ use crate::{
     words::{parse_word, word},
 };
 
-/// How a service is reached.
+/// The specification of a service's endpoint.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct EndpointSpec {
     /// `vip` or `dnsrr`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub mode: String,
-    /// The ports it is reached at from outside.
+    /// The published ports.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "nullable")]
     pub ports: Vec<Port>,
 }
 
-/// How a service is reached now.
+/// The current endpoint of a service.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Endpoint {
-    /// As wanted.
+    /// Its specification.
     pub spec: EndpointSpec,
-    /// The ports, with the numbers that the cluster chose.
+    /// The ports, with the numbers that the cluster allocated.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "nullable")]
     pub ports: Vec<Port>,
-    /// Its addresses, one on each of its networks.
+    /// Its virtual IPs, one on each of its networks.
     #[serde(
         rename = "VirtualIPs",
         skip_serializing_if = "Vec::is_empty",
@@ -43,16 +43,16 @@ pub struct Endpoint {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Port {
-    /// A name for people.
+    /// An optional name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
     /// `tcp`, `udp` or `sctp`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub protocol: String,
-    /// In the container.
+    /// The port in the container.
     #[serde(skip_serializing_if = "is_default")]
     pub target_port: u64,
-    /// On the boards.
+    /// The port on the nodes.
     #[serde(skip_serializing_if = "is_default")]
     pub published_port: u64,
     /// `ingress` or `host`.
@@ -61,12 +61,12 @@ pub struct Port {
 }
 
 impl Endpoint {
-    /// As Docker writes it.
+    /// Converts from the cluster's type.
     pub fn from_cluster(state: &ClusterState, service: &Service) -> Self {
         let spec = &service.spec.endpoint;
-        // What the leader has not arranged yet has the numbers that were asked for.
-        let arranged = &service.endpoint.ports;
-        let ports = if arranged.is_empty() { &spec.ports } else { arranged };
+        // Until the leader has allocated the ports, show the requested ones.
+        let allocated = &service.endpoint.ports;
+        let ports = if allocated.is_empty() { &spec.ports } else { allocated };
         let addresses = service.endpoint.addresses.iter();
         Self {
             spec: EndpointSpec::from_cluster(spec),
@@ -98,7 +98,7 @@ impl EndpointSpec {
 }
 
 impl Port {
-    /// As Docker writes it.
+    /// Converts from the cluster's type.
     pub fn from_cluster(port: &PortConfig) -> Self {
         Self {
             name: port.name.clone(),

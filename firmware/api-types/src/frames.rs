@@ -1,30 +1,30 @@
-//! The framing of Docker's log streams: each line behind a header that names its stream.
+//! The framing of Docker's multiplexed streams: each chunk follows a header that names its stream.
 
-/// Where a frame belongs: the numbers are Docker's.
+/// The stream of a frame, with Docker's numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Channel {
     /// The container's standard output.
     Stdout = 1,
     /// The container's standard error.
     Stderr = 2,
-    /// The engine's own error; a client stops there.
+    /// An error of the engine, which ends the stream for a client.
     Engine = 3,
 }
 
 /// Bytes in a header: the channel, three zeros, the length in big-endian order.
 pub const HEADER_BYTES: usize = 8;
 
-/// A header of a frame.
+/// A frame header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header {
-    /// Where the frame belongs.
+    /// The frame's stream.
     pub channel: Channel,
-    /// How many bytes follow.
+    /// The length of its content.
     pub length: u32,
 }
 
 impl Header {
-    /// Reads a header; `None` if it is none.
+    /// Parses a header; `None` if it is invalid.
     pub fn parse(bytes: [u8; HEADER_BYTES]) -> Option<Self> {
         let channel = match bytes[0] {
             1 => Channel::Stdout,
@@ -37,13 +37,13 @@ impl Header {
     }
 }
 
-/// The header of a frame with so many bytes, which are far below 4 GiB wherever they are read.
+/// Encodes a header. All callers pass lengths far below 4 GiB.
 pub fn header(channel: Channel, length: usize) -> [u8; HEADER_BYTES] {
     let [a, b, c, d] = u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes();
     [channel as u8, 0, 0, 0, a, b, c, d]
 }
 
-/// A frame: header and content.
+/// Encodes a frame.
 pub fn frame(channel: Channel, content: &[u8]) -> Vec<u8> {
     [&header(channel, content.len()), content].concat()
 }

@@ -1,4 +1,4 @@
-//! Images as Docker writes them.
+//! Images.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,25 +13,25 @@ use crate::json::{integer, null_if_empty, nullable};
 pub struct ImageSummary {
     /// Its digest.
     pub id: String,
-    /// The image it was built on; unknown.
+    /// The parent image; always empty.
     pub parent_id: String,
-    /// `name:tag` each, short.
+    /// Its tags, as `name:tag` in familiar form.
     pub repo_tags: Vec<String>,
-    /// `name@digest` each, short.
+    /// Its digests, as `name@digest` in familiar form.
     pub repo_digests: Vec<String>,
-    /// When it was built, seconds since 1970.
+    /// The build time, in seconds since the Unix epoch.
     pub created: i64,
-    /// Its blobs, in bytes.
+    /// The size of its blobs in bytes.
     pub size: i64,
-    /// The same, as older clients call it.
+    /// The same size, for older clients.
     pub virtual_size: i64,
-    /// What it shares with others; -1 is unknown.
+    /// The bytes that it shares with other images; -1 if unknown.
     pub shared_size: i64,
-    /// How many containers use it; -1 is unknown.
+    /// The number of containers that use it; -1 if unknown.
     pub containers: i64,
     /// Labels from its configuration.
     pub labels: BTreeMap<String, String>,
-    /// The boards that hold it (Bramble's own).
+    /// The nodes that hold it. An extension of Docker's API.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub holders: Vec<String>,
 }
@@ -89,7 +89,7 @@ pub struct ImagePlatform {
 }
 
 impl ImageSummary {
-    /// One that the cluster knows, with the boards that hold it; when it was built is not known.
+    /// Converts from the cluster's type, which has the holders but no build time.
     pub fn from_cluster(image: &ClusterImage) -> Self {
         let names: Vec<String> = image.names.iter().cloned().collect();
         let (repo_tags, repo_digests) = references(&image.digest.to_string(), &names);
@@ -107,8 +107,8 @@ impl ImageSummary {
     }
 }
 
-/// The short names with their tags, and with the digest; names are in full, those without a tag say of
-/// which repository the image is.
+/// The familiar tags and digest references of an image. `names` are fully qualified; one without a
+/// tag names only a repository.
 pub fn references(digest: &str, names: &[String]) -> (Vec<String>, Vec<String>) {
     let is_tagged = |name: &&String| name.rsplit('/').next().is_some_and(|it| it.contains(':'));
     let parse = |name: &String| name.parse::<ImageName>().ok();

@@ -1,18 +1,17 @@
-//! What the JSON of all nouns has in common: instants, durations, versions, and the error that names
-//! a field.
+//! Types and conversions that all resources share.
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 use bramble_cluster::Timestamp;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// A field of a request does not say what it should.
+/// A request field with an invalid value.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid {field}: {reason}")]
 pub struct InvalidField {
-    /// Which, in the words of the request (`EndpointSpec.Ports[0].PublishedPort`).
+    /// Its path in the request, such as `EndpointSpec.Ports[0].PublishedPort`.
     pub field: String,
-    /// What is wrong, and what would be right.
+    /// What is wrong, and what is expected.
     pub reason: String,
 }
 
@@ -23,11 +22,11 @@ impl InvalidField {
     }
 }
 
-/// The number of the change that an object is at.
+/// The version of an object.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Version {
-    /// Sent back with an update, so that nobody overwrites what they have not seen.
+    /// An update must send it back, which prevents lost updates.
     pub index: u64,
 }
 
@@ -49,7 +48,7 @@ pub struct Driver {
     pub options: BTreeMap<String, String>,
 }
 
-/// An instant as Docker writes it: RFC 3339, with as many digits of a second as there are.
+/// Formats a time as RFC 3339, without trailing zeros in the fraction.
 pub fn rfc3339(at: Timestamp) -> String {
     i64::try_from(at.as_millis())
         .ok()
@@ -57,19 +56,19 @@ pub fn rfc3339(at: Timestamp) -> String {
         .map_or_else(|| "0001-01-01T00:00:00Z".to_owned(), |instant| instant.to_string())
 }
 
-/// Nanoseconds, as Docker writes durations.
+/// Converts a duration to nanoseconds, Docker's unit.
 pub fn nanoseconds(duration: Duration) -> i64 {
     i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)
 }
 
-/// The duration of so many nanoseconds; a negative one names its field.
+/// Converts nanoseconds to a duration. Fails for a negative value.
 pub fn duration(field: &str, nanoseconds: i64) -> Result<Duration, InvalidField> {
     u64::try_from(nanoseconds)
         .map(Duration::from_nanos)
         .map_err(|_| InvalidField::new(field, "a duration cannot be negative"))
 }
 
-/// The same for one that may be absent.
+/// [`duration`] for an optional field.
 pub(crate) fn optional_duration(
     field: &str,
     nanoseconds: Option<i64>,
@@ -77,17 +76,17 @@ pub(crate) fn optional_duration(
     nanoseconds.map(|nanoseconds| duration(field, nanoseconds)).transpose()
 }
 
-/// An amount that JSON may give as any integer, and that cannot be negative.
+/// Converts a signed amount. Fails for a negative value.
 pub fn amount(field: &str, value: i64) -> Result<u64, InvalidField> {
     u64::try_from(value).map_err(|_| InvalidField::new(field, "must not be negative"))
 }
 
-/// An amount as JSON carries it; JSON's integers end at 2⁶³ - 1.
+/// Converts an amount to Docker's signed integer, saturating.
 pub fn integer(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }
 
-/// Whether a value is what its type starts with; such fields are left out of the JSON.
+/// Whether a value is the default, which the JSON omits.
 pub fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
@@ -101,7 +100,7 @@ where
     Ok(Option::deserialize(deserializer)?.unwrap_or_default())
 }
 
-/// Writes a list without anything as `null`, where Docker does.
+/// Serializes an empty list as `null`, where Docker does.
 pub(crate) fn null_if_empty<S, T>(items: &[T], serializer: S) -> Result<S::Ok, S::Error>
 where
     S: Serializer,

@@ -1,19 +1,20 @@
-//! What the live stream says of boards, services and tasks: what a person looks at, as short as it can be said.
+//! The live stream: compact views of nodes, services and tasks.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// A line: what became different since the one before. The first one tells everything.
+/// One line: the changes since the previous one. The first line has the whole state.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
 pub struct Change {
-    /// The cluster's time, in milliseconds; so are all times below.
+    /// The cluster time. All times in this module are in milliseconds.
     pub at: u64,
-    /// What is new or different, by its kind and id: `board 1x…`, `readings 1x…`, `service …`, `task …`.
+    /// New and changed objects, by kind and ID. The kinds are `cluster`, `board`, `readings`,
+    /// `service` and `task`.
     pub put: BTreeMap<String, Value>,
-    /// What is there no longer.
+    /// The keys of removed objects.
     pub gone: Vec<String>,
 }
 
@@ -21,31 +22,31 @@ pub struct Change {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Cluster {
-    /// Whether anybody leads.
+    /// Whether it has a leader.
     pub has_quorum: bool,
 }
 
-/// A board that wants to join.
+/// A node that waits for approval to join.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Applicant {
+pub struct PendingNode {
     /// The digest of its key.
     pub id: String,
-    /// What it calls itself.
+    /// Its hostname.
     pub name: String,
-    /// From where it asks.
+    /// The address that it connects from.
     pub address: String,
-    /// Whether it was let in, and has yet to hear of it.
+    /// Whether it is approved but has not joined yet.
     pub is_admitted: bool,
 }
 
-/// A board.
+/// A node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Board {
-    /// Its id.
+pub struct Node {
+    /// Its ID.
     pub id: String,
-    /// Its host name.
+    /// Its hostname.
     pub name: String,
     /// `leader`, `manager` or `worker`.
     pub role: String,
@@ -53,39 +54,39 @@ pub struct Board {
     pub availability: String,
     /// `ready`, `down` or `unknown`.
     pub state: String,
-    /// Since when.
+    /// When it entered its state.
     pub since: u64,
-    /// Why.
+    /// The reason for that state.
     pub message: String,
-    /// Whether it went by itself.
+    /// Whether it left the cluster.
     pub has_left: bool,
-    /// Where it is.
+    /// Its addresses.
     pub addresses: Vec<String>,
     /// `arm64`, `amd64`.
     pub architecture: String,
-    /// Its firmware's.
+    /// The version of Bramble that it runs.
     pub version: String,
-    /// What it needs a person for.
+    /// Its health warnings.
     pub problems: Option<String>,
 }
 
-/// What a board's sensors say.
+/// A node's sensor readings.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Readings {
-    /// How busy its processors are, all together.
+    /// The utilization of all CPUs.
     pub cpu_percent: f64,
-    /// Memory in use that could not be given to somebody else.
+    /// Memory in use that cannot be reclaimed.
     pub memory_used_bytes: u64,
-    /// Memory there is.
+    /// Total memory.
     pub memory_total_bytes: u64,
-    /// Its processor's temperature, if it has a sensor.
+    /// The CPU temperature, if there is a sensor.
     pub temperature_celsius: Option<f64>,
-    /// Bytes in use on the file system that holds its data.
+    /// Bytes in use on the data file system.
     pub disk_used_bytes: u64,
-    /// Bytes that file system has.
+    /// The size of that file system.
     pub disk_total_bytes: u64,
-    /// How long it has been on.
+    /// The time since boot.
     pub uptime_seconds: u64,
 }
 
@@ -93,27 +94,27 @@ pub struct Readings {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Service {
-    /// Its id.
+    /// Its ID.
     pub id: String,
     /// Its name.
     pub name: String,
-    /// The application that it is a part of.
+    /// The stack that it belongs to.
     pub stack: Option<String>,
-    /// What it runs.
+    /// Its image.
     pub image: String,
     /// `replicated`, `global`, `replicated-job` or `global-job`.
     pub mode: String,
-    /// How many of its tasks run.
+    /// The number of running tasks.
     pub running: usize,
-    /// How many should.
+    /// The number of desired tasks.
     pub desired: usize,
-    /// How many of a job's have ended well.
+    /// The number of a job's completed tasks.
     pub completed: usize,
-    /// What it publishes.
+    /// Its published ports.
     pub ports: Vec<Port>,
     /// Its last update.
     pub update: Option<Update>,
-    /// Whether there is anything to go back to.
+    /// Whether it has a previous specification.
     pub can_roll_back: bool,
 }
 
@@ -121,9 +122,9 @@ pub struct Service {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Port {
-    /// On the boards.
+    /// The port on the nodes.
     pub published: u16,
-    /// In the containers.
+    /// The port in the container.
     pub target: u16,
     /// `tcp`, `udp` or `sctp`.
     pub protocol: String,
@@ -133,9 +134,9 @@ pub struct Port {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Update {
-    /// `updating`, `paused`, `completed` …
+    /// Its state, such as `updating`, `paused` or `completed`.
     pub state: String,
-    /// Why.
+    /// The reason for that state.
     pub message: String,
 }
 
@@ -143,32 +144,32 @@ pub struct Update {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Task {
-    /// Its id.
+    /// Its ID.
     pub id: String,
-    /// The id of its service.
+    /// The ID of its service.
     pub service: String,
     /// The name of its service.
     pub name: String,
-    /// Its number, or the id of its board if its service is global.
+    /// Its replica slot, or its node's ID in a global service.
     pub slot: String,
-    /// The id of its board, once it has one.
+    /// The ID of its node, once it is assigned.
     pub board: Option<String>,
-    /// Where it is on its way.
+    /// Its state.
     pub state: String,
-    /// Where it should end up.
+    /// Its desired state.
     pub desired: String,
-    /// Since when it is in its state.
+    /// When it entered its state.
     pub since: u64,
-    /// What is going on.
+    /// The status message.
     pub message: String,
-    /// What went wrong.
+    /// The reason for a failure.
     pub error: String,
-    /// Its container's, once that ended.
+    /// Its container's exit code.
     pub exit_code: Option<i32>,
-    /// The change that made it.
+    /// The state version that created it.
     pub created: u64,
-    /// When that was.
+    /// When it was created.
     pub created_at: u64,
-    /// Why there is it: `created`, `restarted`, `updated`, `moved` or `balanced`.
+    /// The reason for its creation: `created`, `restarted`, `updated`, `moved` or `balanced`.
     pub cause: String,
 }

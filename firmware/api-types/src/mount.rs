@@ -10,33 +10,33 @@ use crate::{
     words::{parse_word, word},
 };
 
-/// Something mounted into a container.
+/// A mount in a container.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Mount {
     /// `bind`, `volume` or `tmpfs`.
     #[serde(rename = "Type")]
     pub kind: String,
-    /// A path of the board, or a volume's name.
+    /// A path on the node, or a volume name.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub source: String,
-    /// Where in the container.
+    /// The path in the container.
     pub target: String,
     /// Whether it is read-only.
     #[serde(skip_serializing_if = "is_default")]
     pub read_only: bool,
-    /// What only paths of the board have.
+    /// The options of a bind mount.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bind_options: Option<BindOptions>,
-    /// What only volumes have.
+    /// The options of a volume mount.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub volume_options: Option<VolumeOptions>,
-    /// What only memory has.
+    /// The options of a tmpfs mount.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tmpfs_options: Option<TmpfsOptions>,
 }
 
-/// What only paths of the board have.
+/// The options of a bind mount.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct BindOptions {
@@ -45,26 +45,26 @@ pub struct BindOptions {
     pub propagation: String,
 }
 
-/// What only volumes have.
+/// The options of a volume mount.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct VolumeOptions {
-    /// Whether a new volume stays without the image's files.
+    /// Whether a new volume starts without the image's files.
     #[serde(skip_serializing_if = "is_default")]
     pub no_copy: bool,
     /// Labels on a new volume.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "nullable")]
     pub labels: BTreeMap<String, String>,
-    /// Who makes it, always `local`, and of what it is a mount.
+    /// The driver, which must be `local`, and its options.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub driver_config: Option<Driver>,
 }
 
-/// What only memory has.
+/// The options of a tmpfs mount.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TmpfsOptions {
-    /// At most this many bytes.
+    /// The size limit in bytes.
     #[serde(skip_serializing_if = "is_default")]
     pub size_bytes: i64,
     /// Permission bits.
@@ -73,18 +73,18 @@ pub struct TmpfsOptions {
 }
 
 impl Mount {
-    /// As Docker writes it.
+    /// Converts from the cluster's type.
     pub fn from_cluster(mount: &ClusterMount) -> Self {
         let base =
             Self { target: mount.target.clone(), read_only: mount.is_read_only, ..Self::default() };
         match &mount.kind {
             MountKind::Bind { source, propagation } => {
                 let options = BindOptions { propagation: word(*propagation).to_owned() };
-                let is_said = *propagation != Propagation::default();
+                let is_set = *propagation != Propagation::default();
                 Self {
                     kind: "bind".to_owned(),
                     source: source.clone(),
-                    bind_options: is_said.then_some(options),
+                    bind_options: is_set.then_some(options),
                     ..base
                 }
             }
@@ -111,7 +111,7 @@ impl Mount {
         }
     }
 
-    /// As the cluster knows it; `field` is where it stands in the request.
+    /// Converts to the cluster's type. `field` is its path in the request.
     pub fn into_cluster(self, field: &str) -> Result<ClusterMount, InvalidField> {
         if !self.target.starts_with('/') {
             let reason = format!("`{}` is not an absolute path", self.target);
@@ -123,14 +123,14 @@ impl Mount {
         }
         let kind = match self.kind.as_str() {
             "bind" if self.source.starts_with('/') => {
-                let asked = self.bind_options.unwrap_or_default().propagation;
-                // What is mounted already comes along in any case: each word has an `r` in front.
-                let asked = match asked.as_str() {
-                    "private" | "slave" | "shared" => format!("r{asked}"),
-                    _ => asked,
+                let requested = self.bind_options.unwrap_or_default().propagation;
+                // Bind mounts are always recursive, so use the recursive form.
+                let requested = match requested.as_str() {
+                    "private" | "slave" | "shared" => format!("r{requested}"),
+                    _ => requested,
                 };
                 let field = format!("{field}.BindOptions.Propagation");
-                let propagation = parse_word(&field, &asked)?;
+                let propagation = parse_word(&field, &requested)?;
                 MountKind::Bind { source: self.source, propagation }
             }
             "bind" => {

@@ -1,7 +1,7 @@
-//! Networks as Docker writes them.
+//! Networks.
 //!
-//! Docker's clients read addresses strictly: `Subnet` and whatever an attachment has must end with the
-//! length of their prefix, a gateway must not. One that is written otherwise fails a whole list.
+//! Docker's clients parse addresses strictly: subnets and attachment addresses need a prefix
+//! length, and a gateway must not have one. One invalid address fails a whole list.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::{
     words::word,
 };
 
-/// What Docker calls what makes a network over all boards.
+/// The driver of cluster-wide networks.
 pub const OVERLAY: &str = "overlay";
 
 /// A network as `docker network inspect` shows it.
@@ -22,13 +22,13 @@ pub const OVERLAY: &str = "overlay";
 pub struct Network {
     /// Its name.
     pub name: String,
-    /// Its id.
+    /// Its ID.
     pub id: String,
     /// When it was created.
     pub created: String,
-    /// `swarm`, or `local` if each board has its own.
+    /// `swarm`, or `local` for a network on one node.
     pub scope: String,
-    /// What makes it.
+    /// Its driver.
     pub driver: String,
     /// Whether it has IPv4 addresses.
     #[serde(rename = "EnableIPv4")]
@@ -36,20 +36,20 @@ pub struct Network {
     /// Whether it has IPv6 addresses.
     #[serde(rename = "EnableIPv6")]
     pub enable_ipv6: bool,
-    /// Its addresses.
+    /// Its IPAM configuration.
     #[serde(rename = "IPAM", deserialize_with = "nullable")]
     pub ipam: Ipam,
-    /// Whether there is no way out of the cluster by it.
+    /// Whether traffic to destinations outside the cluster is blocked.
     pub internal: bool,
-    /// Whether containers of no service may be attached.
+    /// Whether standalone containers may attach.
     pub attachable: bool,
-    /// Whether published ports lead through it.
+    /// Whether it is the ingress network for published ports.
     pub ingress: bool,
-    /// The network that it takes its settings from; there is never one.
+    /// The network that provides its configuration; always empty.
     pub config_from: ConfigFrom,
-    /// Whether it is nothing but settings; it never is.
+    /// Whether it only holds configuration; always false.
     pub config_only: bool,
-    /// The containers on it, if it was asked for alone.
+    /// The attached containers. Lists omit them.
     #[serde(deserialize_with = "nullable")]
     pub containers: BTreeMap<String, Container>,
     /// The driver's options.
@@ -58,12 +58,12 @@ pub struct Network {
     /// Labels.
     #[serde(deserialize_with = "nullable")]
     pub labels: BTreeMap<String, String>,
-    /// The services on it, if they were asked for.
+    /// The attached services, in a verbose response.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "nullable")]
     pub services: BTreeMap<String, Service>,
 }
 
-/// Where a network gets its addresses from.
+/// A network's IP address management.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Ipam {
@@ -84,7 +84,7 @@ pub struct IpamConfig {
     /// `10.0.1.0/24`
     #[serde(skip_serializing_if = "String::is_empty", deserialize_with = "nullable")]
     pub subnet: String,
-    /// The part of it that containers get addresses from.
+    /// The range from which containers get addresses.
     #[serde(
         rename = "IPRange",
         skip_serializing_if = "String::is_empty",
@@ -94,12 +94,12 @@ pub struct IpamConfig {
     /// `10.0.1.1`
     #[serde(skip_serializing_if = "String::is_empty", deserialize_with = "nullable")]
     pub gateway: String,
-    /// Addresses that are left free, by name.
+    /// Reserved addresses, by name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "nullable")]
     pub auxiliary_addresses: BTreeMap<String, String>,
 }
 
-/// The network that another takes its settings from.
+/// The network that provides the configuration.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ConfigFrom {
@@ -114,15 +114,15 @@ pub struct ConfigFrom {
 pub struct Container {
     /// Its name.
     pub name: String,
-    /// Docker's id of its place there: its own.
+    /// The endpoint's ID, which equals its own.
     #[serde(rename = "EndpointID")]
     pub endpoint_id: String,
-    /// Empty: networks have addresses of the third layer alone.
+    /// Always empty: networks are routed at layer 3.
     pub mac_address: String,
     /// `10.0.1.7/24`
     #[serde(rename = "IPv4Address")]
     pub ipv4_address: String,
-    /// The same of the other family.
+    /// Its IPv6 address in CIDR notation.
     #[serde(rename = "IPv6Address")]
     pub ipv6_address: String,
 }
@@ -131,15 +131,15 @@ pub struct Container {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Service {
-    /// Its virtual address there, `10.0.1.5`.
+    /// Its virtual IP on the network, such as `10.0.1.5`.
     #[serde(rename = "VIP")]
     pub vip: String,
-    /// `Target: 80, Publish: 8080` each.
+    /// Its ports, such as `Target: 80, Publish: 8080`.
     pub ports: Vec<String>,
-    /// A number of Docker's own balancer.
+    /// An index of Docker's load balancer, which Bramble does not use.
     #[serde(rename = "LocalLBIndex")]
     pub local_lb_index: u32,
-    /// Its tasks there.
+    /// Its tasks on the network.
     pub tasks: Vec<Task>,
 }
 
@@ -149,54 +149,54 @@ pub struct Service {
 pub struct Task {
     /// The name of its container.
     pub name: String,
-    /// Docker's id of its place there: its own.
+    /// The endpoint's ID, which equals its own.
     #[serde(rename = "EndpointID")]
     pub endpoint_id: String,
     /// `10.0.1.7`
     #[serde(rename = "EndpointIP")]
     pub endpoint_ip: String,
-    /// `Host IP`: where its board is.
+    /// `Host IP`: the address of its node.
     pub info: BTreeMap<String, String>,
 }
 
-/// What a network is created from.
+/// The body of `POST /networks/create`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NewNetwork {
     /// Its name.
     #[serde(deserialize_with = "nullable")]
     pub name: String,
-    /// Names are unique whether this asks for it or not.
+    /// Ignored: names are always unique.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub check_duplicate: Option<bool>,
-    /// What makes it.
+    /// Its driver.
     #[serde(deserialize_with = "nullable")]
     pub driver: String,
-    /// `swarm`, `local`, or nothing.
+    /// `swarm`, `local`, or empty.
     #[serde(deserialize_with = "nullable")]
     pub scope: String,
-    /// Whether it has IPv4 addresses; it has unless this says no.
+    /// Whether it has IPv4 addresses; true by default.
     #[serde(rename = "EnableIPv4", skip_serializing_if = "Option::is_none")]
     pub enable_ipv4: Option<bool>,
     /// Whether it has IPv6 addresses.
     #[serde(rename = "EnableIPv6", skip_serializing_if = "Option::is_none")]
     pub enable_ipv6: Option<bool>,
-    /// Its addresses.
+    /// Its IPAM configuration.
     #[serde(rename = "IPAM", deserialize_with = "nullable")]
     pub ipam: Ipam,
-    /// Whether there is no way out of the cluster by it.
+    /// Whether traffic to destinations outside the cluster is blocked.
     #[serde(deserialize_with = "nullable")]
     pub internal: bool,
-    /// Whether containers of no service may be attached.
+    /// Whether standalone containers may attach.
     #[serde(deserialize_with = "nullable")]
     pub attachable: bool,
-    /// Whether published ports lead through it.
+    /// Whether it is the ingress network for published ports.
     #[serde(deserialize_with = "nullable")]
     pub ingress: bool,
-    /// Whether it is nothing but settings for others.
+    /// Whether it only holds configuration for other networks.
     #[serde(deserialize_with = "nullable")]
     pub config_only: bool,
-    /// The network that it takes its settings from.
+    /// The network that provides the configuration.
     #[serde(deserialize_with = "nullable")]
     pub config_from: ConfigFrom,
     /// The driver's options.
@@ -207,27 +207,27 @@ pub struct NewNetwork {
     pub labels: BTreeMap<String, String>,
 }
 
-/// What creating a network answers.
+/// The response of `POST /networks/create`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NetworkCreated {
-    /// The new network's id.
+    /// The new network's ID.
     pub id: String,
-    /// What the person should know.
+    /// A warning for the user.
     pub warning: String,
 }
 
-/// What removing all unused networks answers.
+/// The response of `POST /networks/prune`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NetworksPruned {
-    /// The names of those that are gone.
+    /// The names of the removed networks.
     #[serde(deserialize_with = "nullable", serialize_with = "null_if_empty")]
     pub networks_deleted: Vec<String>,
 }
 
 impl Network {
-    /// As Docker writes it in a list: without who is on it.
+    /// Converts from the cluster's type, without containers and services.
     pub fn from_cluster(network: &ClusterNetwork) -> Self {
         let spec = &network.spec;
         Self {
@@ -257,7 +257,7 @@ impl IpamConfig {
     /// The subnets that a network has.
     pub fn of(network: &ClusterNetwork) -> Vec<Self> {
         let subnets = network.subnets.iter().map(|subnet| {
-            let range = network.asked(*subnet).and_then(|asked| asked.range);
+            let range = network.asked(*subnet).and_then(|requested| requested.range);
             let gateway = network.gateway(*subnet);
             Self {
                 subnet: subnet.to_string(),

@@ -18,55 +18,55 @@ use crate::{
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Node {
-    /// Its id.
+    /// Its ID.
     #[serde(rename = "ID")]
     pub id: String,
-    /// The change it is at.
+    /// Its version.
     pub version: Version,
     /// When it joined.
     pub created_at: String,
     /// When it was last changed.
     pub updated_at: String,
-    /// What people want of it.
+    /// Its specification.
     pub spec: NodeSpec,
-    /// What it says of itself.
+    /// The properties that it reports.
     pub description: NodeDescription,
-    /// Whether it is there.
+    /// Its status.
     pub status: NodeStatus,
-    /// What it is in the consensus, if it is a manager.
+    /// Its Raft status, if it is a manager.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub manager_status: Option<ManagerStatus>,
 }
 
-/// What people want of a node.
+/// The specification of a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeSpec {
-    /// What people call it; nodes go by their host name.
+    /// An optional name. Nodes are normally identified by hostname.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub name: String,
     /// Labels for placement.
     #[serde(deserialize_with = "nullable")]
     pub labels: BTreeMap<String, String>,
-    /// `worker` or `manager`: what a person pinned, else what the node is.
+    /// `worker` or `manager`: the pinned role, or else the current one.
     pub role: String,
     /// `active`, `pause` or `drain`.
     pub availability: String,
 }
 
-/// What a node says of itself.
+/// The properties that a node reports.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeDescription {
-    /// Its host name.
+    /// Its hostname.
     pub hostname: String,
-    /// What it runs binaries for.
+    /// Its platform.
     pub platform: Platform,
-    /// What it has.
+    /// Its CPUs and memory.
     pub resources: NodeResources,
-    /// What runs it.
+    /// Its engine.
     pub engine: Engine,
-    /// Who signed its certificate.
+    /// The issuer of its certificate.
     #[serde(rename = "TLSInfo", skip_serializing_if = "is_default")]
     pub tls_info: TlsInfo,
 }
@@ -75,39 +75,40 @@ pub struct NodeDescription {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Platform {
-    /// A node's as its kernel names it (`aarch64`, `x86_64`), an image's as Go does (`arm64`, `amd64`).
+    /// The kernel's name for a node (`aarch64`, `x86_64`), and Go's for an image (`arm64`,
+    /// `amd64`).
     pub architecture: String,
     /// `linux`.
     #[serde(rename = "OS")]
     pub os: String,
 }
 
-/// What a node has.
+/// The CPUs and memory of a node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeResources {
-    /// Processor time, in billionths of a core.
+    /// CPU time, in billionths of a core.
     #[serde(rename = "NanoCPUs")]
     pub nano_cpus: i64,
     /// Memory.
     pub memory_bytes: i64,
 }
 
-/// What runs a node.
+/// The container engine of a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Engine {
-    /// The firmware's version.
+    /// The version of Bramble that it runs.
     pub engine_version: String,
     /// Labels from its configuration file.
     #[serde(skip_serializing_if = "BTreeMap::is_empty", deserialize_with = "nullable")]
     pub labels: BTreeMap<String, String>,
-    /// Its drivers: `Type` and `Name` of each.
+    /// Its drivers, each with `Type` and `Name`.
     #[serde(deserialize_with = "nullable")]
     pub plugins: Vec<BTreeMap<String, String>>,
 }
 
-/// What networks can be made by.
+/// The supported network drivers.
 pub const NETWORK_DRIVERS: [&str; 6] = ["bridge", "host", "ipvlan", "macvlan", "null", "overlay"];
 
 fn plugins() -> Vec<BTreeMap<String, String>> {
@@ -116,34 +117,35 @@ fn plugins() -> Vec<BTreeMap<String, String>> {
         .collect()
 }
 
-/// Whether a node is there.
+/// The status of a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeStatus {
     /// `unknown`, `ready` or `down`.
     pub state: String,
-    /// Why.
+    /// The reason for that state.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
     /// Its address.
     pub addr: String,
 }
 
-/// What a manager is in the consensus.
+/// The Raft status of a manager.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ManagerStatus {
-    /// Whether it leads.
+    /// Whether it is the leader.
     #[serde(skip_serializing_if = "is_default")]
     pub leader: bool,
     /// `reachable` or `unreachable`.
     pub reachability: String,
-    /// Where it listens.
+    /// Its cluster address.
     pub addr: String,
 }
 
 impl Node {
-    /// As Docker writes it. Who leads and which managers answer is not a part of the state.
+    /// Converts from the cluster's type. The leader and the reachable managers are not part of the
+    /// cluster state.
     pub fn from_cluster(
         node: &ClusterNode,
         leader: Option<NodeId>,
@@ -152,7 +154,7 @@ impl Node {
         let ClusterNode { description, spec, status, .. } = node;
         let is_leader = leader == Some(node.id) && !node.has_left;
         let votes = node.role == Role::Manager;
-        // One that a person made a manager is one, whether or not it needs to vote.
+        // A pinned manager is shown as a manager even if it is not a voter.
         let is_reachable = if votes {
             reachable.contains(&node.id)
         } else {
@@ -202,22 +204,22 @@ impl Node {
 }
 
 impl Platform {
-    /// As Docker writes it.
+    /// Converts from the cluster's type.
     pub fn from_cluster(platform: &bramble_cluster::Platform) -> Self {
         Self { architecture: platform.architecture.clone(), os: platform.os.clone() }
     }
 
-    /// As the cluster knows it.
+    /// Converts to the cluster's type.
     pub fn into_cluster(self) -> bramble_cluster::Platform {
         bramble_cluster::Platform { os: self.os, architecture: self.architecture }
     }
 }
 
 impl NodeSpec {
-    /// What is wanted of `node` now.
+    /// Converts to the new specification of `node`.
     ///
-    /// Docker's clients send a role with every change. The one they were shown pins nothing; another
-    /// one does.
+    /// Docker's clients send a role with every update. Only a role that differs from the shown one
+    /// is pinned.
     pub fn into_cluster(self, node: &ClusterNode) -> Result<ClusterNodeSpec, InvalidField> {
         let shown = shown_role(node);
         let role = if self.role.is_empty() { shown } else { parse_word("Role", &self.role)? };
@@ -239,7 +241,7 @@ fn machine(architecture: &str) -> &str {
     }
 }
 
-/// Whether a node manages, as clients see it.
+/// Whether clients see a node as a manager.
 pub fn is_manager(node: &ClusterNode) -> bool {
     shown_role(node) == Role::Manager && !node.has_left
 }

@@ -1,78 +1,78 @@
-//! What a board's operating system tells.
+//! OS status, uploads and rollouts.
 
 use bramble_cluster::{OsRollout, OsRolloutState};
 use serde::{Deserialize, Serialize};
 
-/// What a board runs, tries, and holds ready.
+/// A node's active, trial and staged OS versions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct OsStatus {
-    /// Whether the board is an appliance: only those have slots. Others say why not.
+    /// Whether the node is an appliance. Only appliances have A/B slots.
     pub is_appliance: bool,
-    /// Why it has none, or what is wrong with it.
+    /// Why it has no slots, or what is wrong with them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
-    /// The boards that an update must be for: `rpi`, `qemu-arm64`, `qemu-x86_64`.
+    /// The board type that an update must match: `rpi`, `qemu-arm64` or `qemu-x86_64`.
     pub board: String,
-    /// The version that runs.
+    /// The running version.
     pub version: String,
-    /// The highest counter of an update that was kept.
+    /// The highest counter of a committed update.
     pub counter: u64,
-    /// The slot that runs, `a` or `b`.
+    /// The running slot: `a` or `b`.
     pub slot: String,
-    /// The slot that boots when nobody asks for another.
+    /// The slot that boots by default.
     pub default_slot: String,
-    /// Whether what runs is on trial.
+    /// Whether this is a trial boot.
     pub is_trial: bool,
-    /// How a slot is tried: `kernel`, `firmware` or `counted`.
+    /// The trial boot method: `kernel`, `firmware` or `counted`.
     pub backend: String,
-    /// The version that lies in the other slot, whole and checked.
+    /// The complete and verified version in the inactive slot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub staged: Option<String>,
-    /// Its counter, which tells it from others of its version.
+    /// Its counter, which distinguishes updates with the same version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub staged_counter: Option<u64>,
-    /// How the last update that failed did so.
+    /// The last failed update.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<OsFailure>,
 }
 
-/// An update that was not kept.
+/// An update that was not committed.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct OsFailure {
     /// Its version.
     pub version: String,
-    /// Why.
+    /// The reason for the failure.
     pub reason: String,
-    /// When that was known, milliseconds since 1970.
+    /// When it was detected, in milliseconds since the Unix epoch.
     pub at: u64,
 }
 
-/// A line of the answer to an upload.
+/// A line of the response to an upload.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum OsProgress {
-    /// How far the slot is written.
+    /// The progress of writing the slot.
     Written {
-        /// Bytes that are done.
+        /// The bytes done.
         bytes: u64,
-        /// Of how many.
+        /// The total bytes.
         total: u64,
     },
-    /// How far it is read back.
+    /// The progress of verifying the slot.
     Checked {
-        /// Bytes that are done.
+        /// The bytes done.
         bytes: u64,
-        /// Of how many.
+        /// The total bytes.
         total: u64,
     },
-    /// It lies in the slot.
+    /// The update is staged.
     Staged {
         /// Its version.
         version: String,
     },
-    /// It does not, and why.
+    /// The upload failed for this reason.
     Failed(String),
 }
 

@@ -1,4 +1,4 @@
-//! What Swarm's specification says of a container's privileges. Labels say the rest, see
+//! The privileges that Swarm's API has fields for. Labels carry the others: see
 //! [`TaskPrivileges::read_labels`].
 
 use bramble_cluster::TaskPrivileges;
@@ -6,19 +6,19 @@ use serde::{Deserialize, Serialize};
 
 use crate::json::{InvalidField, is_default, nullable};
 
-/// What keeps a container's programs from what others may do.
+/// The security options of a container.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Privileges {
-    /// Whether no program gives it more than it began with.
+    /// Whether its processes are barred from gaining privileges.
     #[serde(skip_serializing_if = "is_default")]
     pub no_new_privileges: bool,
-    /// The filter of system calls.
+    /// The seccomp filter.
     #[serde(skip_serializing_if = "is_default", deserialize_with = "nullable")]
     pub seccomp: Seccomp,
 }
 
-/// The filter of system calls.
+/// The seccomp filter.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Seccomp {

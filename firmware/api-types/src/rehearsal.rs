@@ -1,74 +1,74 @@
-//! What would become of the cluster without some of its boards, as the leader tells it.
+//! The response of `GET /bramble/rehearsal`.
 
 use serde::{Deserialize, Serialize};
 
-/// What would become of the cluster without some of its boards.
+/// The simulated effect of losing nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Rehearsal {
-    /// The host names of the boards that are taken for lost.
+    /// The hostnames of the lost nodes.
     pub lost: Vec<String>,
-    /// What it comes to, in a sentence or two.
+    /// A summary in one or two sentences.
     pub answer: String,
-    /// Whether everything would run on, with all of its data.
+    /// Whether all tasks would keep running with their data.
     pub is_fine: bool,
-    /// How many managers there are.
+    /// The number of managers.
     pub managers: usize,
-    /// How many of them would be left.
+    /// The number of remaining managers.
     pub managers_left: usize,
-    /// Whether those could decide anything.
+    /// Whether they would have a quorum.
     pub has_quorum: bool,
-    /// How many more could be lost after that, one after the other.
+    /// How many more could then be lost, one at a time.
     pub spare_managers: usize,
-    /// Tasks that would run on another board.
+    /// Tasks that would move to another node.
     pub moves: Vec<Move>,
-    /// Tasks that would run nowhere.
+    /// Tasks that could not be scheduled.
     pub waits: Vec<Wait>,
-    /// Tasks that would end with their board: each board has its own.
+    /// Global tasks that would end with their node.
     pub ends: Vec<String>,
-    /// Volumes that would be out of reach.
+    /// Volumes that would be unreachable.
     pub volumes: Vec<Volume>,
-    /// Images of tasks that would move, which no other board has. It would have to pull them.
+    /// Images that moved tasks would have to pull, because no other node has them.
     pub images: Vec<String>,
 }
 
-/// A task that would run on another board.
+/// A task that would move to another node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Move {
     /// `web.2`
     pub task: String,
-    /// The host name of the board that it is on.
+    /// The hostname of its current node.
     pub from: String,
-    /// That of the one that it would run on.
+    /// The hostname of its new node.
     pub to: String,
-    /// The volume whose data it would have to do without.
+    /// The volume whose data it would lose access to.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub without: Option<String>,
 }
 
-/// A task that would run nowhere.
+/// A task that could not be scheduled.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Wait {
     /// `web.2`
     pub task: String,
-    /// Why.
+    /// The reason.
     pub reason: String,
 }
 
-/// A volume that would be out of reach.
+/// A volume that would be unreachable.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Volume {
     /// Its name.
     pub name: String,
-    /// The host name of the board that has it.
+    /// The hostname of its node.
     pub board: String,
     /// The services that use it.
     pub services: Vec<String>,
-    /// The bytes of its files, if its board could tell.
+    /// Its size in bytes, if its node reported it.
     pub size: Option<u64>,
-    /// When its last backup was made; empty is never, as far as is known.
+    /// The time of its last backup; empty if none is known.
     pub backup: String,
 }

@@ -1,4 +1,4 @@
-//! Services as Docker writes them.
+//! Services.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -17,11 +17,11 @@ use crate::{
     words::{parse_word, word},
 };
 
-/// The label that says what a node does with a task when it is cut off from the quorum (`keep` or
-/// `stop`). A label, because clients of the Docker API pass labels on and drop unknown fields.
+/// The label that sets what a node without a quorum does with a task: `keep` or `stop`. It is a
+/// label because Docker's clients preserve labels and drop unknown fields.
 pub const ON_PARTITION_LABEL: &str = "bramble.on-partition";
 
-/// The label that names the signal by which tasks hear of new secrets and configs, and run on.
+/// The label that names the signal on which tasks reload changed secrets and configs.
 const RELOAD_LABEL: &str = "bramble.reload";
 
 /// The label that `docker stack deploy` puts on every service.
@@ -31,40 +31,40 @@ pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Service {
-    /// Its id.
+    /// Its ID.
     #[serde(rename = "ID")]
     pub id: String,
-    /// The change it is at.
+    /// Its version.
     pub version: Version,
     /// When it was created.
     pub created_at: String,
     /// When it was last changed.
     pub updated_at: String,
-    /// What is wanted now.
+    /// Its current specification.
     pub spec: ServiceSpec,
-    /// What was wanted before.
+    /// Its previous specification.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub previous_spec: Option<ServiceSpec>,
-    /// How it is reached.
+    /// Its endpoint.
     pub endpoint: Endpoint,
-    /// How the last roll-out goes.
+    /// The status of its last update.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub update_status: Option<UpdateStatus>,
-    /// How many tasks run; only if asked for with `status=true`.
+    /// Its task counts, if the request has `status=true`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub service_status: Option<ServiceStatus>,
-    /// Which run a job is at.
+    /// The current run of a job.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job_status: Option<JobStatus>,
 }
 
-/// Which run a job is at.
+/// The current run of a job.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JobStatus {
-    /// Grows with each run.
+    /// Increases with each run.
     pub job_iteration: Version,
-    /// When it began.
+    /// When it started.
     pub last_execution: String,
 }
 
@@ -84,15 +84,15 @@ impl JobStatus {
         }
         let tasks = state.tasks_of(service.id);
         let of_run = tasks.filter(|task| task.spec_version == service.spec_version);
-        let began = of_run.map(|task| task.created_at).min();
+        let started = of_run.map(|task| task.created_at).min();
         Some(Self {
             job_iteration: service.spec_version.into(),
-            last_execution: rfc3339(began.unwrap_or(service.updated_at)),
+            last_execution: rfc3339(started.unwrap_or(service.updated_at)),
         })
     }
 }
 
-/// What a person wants of a service.
+/// The specification of a service.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceSpec {
@@ -101,133 +101,134 @@ pub struct ServiceSpec {
     /// Labels on the service.
     #[serde(deserialize_with = "nullable")]
     pub labels: BTreeMap<String, String>,
-    /// What each task runs.
+    /// The specification of each task.
     #[serde(deserialize_with = "nullable")]
     pub task_template: TaskSpec,
-    /// How many tasks.
+    /// Its mode and number of tasks.
     #[serde(deserialize_with = "nullable")]
     pub mode: ServiceMode,
-    /// How a change reaches the tasks.
+    /// The settings for rolling updates.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub update_config: Option<UpdateConfig>,
-    /// How a change is taken back.
+    /// The settings for rollbacks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollback_config: Option<UpdateConfig>,
-    /// Its networks, where old clients write them.
+    /// Its networks, in the field that old clients use.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "nullable")]
     pub networks: Vec<NetworkAttachment>,
-    /// How it is reached.
+    /// Its endpoint.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub endpoint_spec: Option<EndpointSpec>,
 }
 
-/// How many tasks a service has; at most one field is set. The Python SDK writes the first two small.
+/// The mode of a service; at most one field is set. Docker's Python SDK sends the first two in
+/// lowercase.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceMode {
-    /// So many.
+    /// A fixed number of tasks.
     #[serde(alias = "replicated", skip_serializing_if = "Option::is_none")]
     pub replicated: Option<Replicated>,
-    /// One a node.
+    /// One task on every node.
     #[serde(alias = "global", skip_serializing_if = "Option::is_none")]
     pub global: Option<Global>,
-    /// So many that run to their end.
+    /// A fixed number of tasks that run to completion.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicated_job: Option<ReplicatedJob>,
-    /// One a node that runs to its end.
+    /// One task on every node that runs to completion.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub global_job: Option<Global>,
 }
 
-/// So many tasks.
+/// A fixed number of tasks.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Replicated {
-    /// How many; 1 if it is not said.
+    /// The number of tasks; 1 by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replicas: Option<u64>,
 }
 
-/// So many tasks that run to their end.
+/// A fixed number of tasks that run to completion.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ReplicatedJob {
-    /// How many at a time; 1 if it is not said.
+    /// The number of concurrent tasks; 1 by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_concurrent: Option<u64>,
-    /// How many in all; as many as at a time if it is not said.
+    /// The total number of tasks; `max_concurrent` by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub total_completions: Option<u64>,
 }
 
-/// One task a node.
+/// One task on every node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Global {}
 
-/// How a change reaches the tasks; durations in nanoseconds.
+/// The settings of a rolling update or rollback. Durations are in nanoseconds.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UpdateConfig {
-    /// How many at a time; 0 is all.
+    /// The number of tasks to update at once; 0 for all.
     pub parallelism: u64,
-    /// Between two batches.
+    /// The delay between batches.
     #[serde(skip_serializing_if = "is_default")]
     pub delay: i64,
     /// `pause`, `continue` or `rollback`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub failure_action: String,
-    /// How long a failure counts. Go clients leave 0 out, so absent may be 0.
+    /// The time to monitor a new task for failure. Go clients omit 0, so absent may mean 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub monitor: Option<i64>,
-    /// Which part may fail.
+    /// The fraction of tasks that may fail.
     pub max_failure_ratio: f64,
-    /// `stop-first` or `start-first`. Those who use Docker's Python SDK write it small.
+    /// `stop-first` or `start-first`. Users of Docker's Python SDK send the key in lowercase.
     #[serde(skip_serializing_if = "String::is_empty", alias = "order")]
     pub order: String,
 }
 
-/// How a roll-out goes.
+/// The status of a rolling update.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct UpdateStatus {
-    /// How far it is.
+    /// Its state.
     pub state: String,
-    /// When it began.
+    /// When it started.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub started_at: Option<String>,
     /// When it ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub completed_at: Option<String>,
-    /// Why it is where it is.
+    /// The reason for that state.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
 }
 
-/// How many tasks run.
+/// The task counts of a service.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceStatus {
-    /// Running now.
+    /// The number of running tasks.
     pub running_tasks: u64,
-    /// Wanted.
+    /// The number of desired tasks.
     pub desired_tasks: u64,
-    /// Ended as they should; only jobs have those.
+    /// The number of a job's completed tasks.
     pub completed_tasks: u64,
 }
 
-/// What creating a service answers.
+/// The response of `POST /services/create`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceCreated {
-    /// The new service's id.
+    /// The new service's ID.
     #[serde(rename = "ID")]
     pub id: String,
-    /// What the person should know.
+    /// Warnings for the user.
     #[serde(rename = "Warnings", skip_serializing_if = "Vec::is_empty", default)]
     pub warnings: Vec<String>,
 }
 
 impl Service {
-    /// As Docker writes it.
+    /// Converts from the cluster's type.
     pub fn from_cluster(state: &ClusterState, service: &ClusterService) -> Self {
         let previous = service.previous_spec.as_deref();
         Self {
@@ -251,7 +252,7 @@ impl Service {
 }
 
 impl ServiceStatus {
-    /// As the cluster counts it.
+    /// Counts the tasks of a service.
     pub fn of(state: &ClusterState, service: &ClusterService) -> Self {
         let replicas = state.replicas(service);
         let count = |tasks| u64::try_from(tasks).unwrap_or(u64::MAX);
@@ -264,7 +265,7 @@ impl ServiceStatus {
 }
 
 impl ServiceSpec {
-    /// As Docker writes it.
+    /// Converts from the cluster's type.
     pub fn from_cluster(spec: &ClusterServiceSpec) -> Self {
         let mut labels = spec.labels.clone();
         if spec.task.on_partition == OnPartition::Stop {
@@ -282,8 +283,8 @@ impl ServiceSpec {
         }
     }
 
-    /// As the cluster knows it. `previous` is what an update changes: it decides where the request
-    /// cannot say (a monitoring time of zero, see [`UpdateConfig::monitor`]).
+    /// Converts to the cluster's type. For an update, `previous` resolves what the request cannot
+    /// express: a monitoring time of zero, see [`UpdateConfig::monitor`].
     pub fn into_cluster(
         self,
         previous: Option<&ClusterServiceSpec>,
@@ -294,15 +295,16 @@ impl ServiceSpec {
         }
         let mode = self.mode.into_cluster()?;
         if mode.is_job() {
-            // Docker's default for jobs: one that has ended well is not to run again.
+            // Docker's default for jobs: a completed task is not restarted.
             let policy = template.restart_policy.get_or_insert_default();
             if policy.condition.is_empty() {
                 word(RestartCondition::OnFailure).clone_into(&mut policy.condition);
             }
         }
         let mut task = template.into_cluster("TaskTemplate")?;
-        task.on_partition = read_on_partition(&self.labels)?;
-        task.reload_signal = self.labels.get(RELOAD_LABEL).map(|it| read_signal(it)).transpose()?;
+        task.on_partition = parse_on_partition(&self.labels)?;
+        task.reload_signal =
+            self.labels.get(RELOAD_LABEL).map(|it| parse_signal(it)).transpose()?;
         task.container.privileges.read_labels(&self.labels).map_err(
             |rejection| match rejection {
                 Rejection::Invalid { field, reason } => {
@@ -312,9 +314,10 @@ impl ServiceSpec {
             },
         )?;
         let is_of_stack = self.labels.contains_key(STACK_LABEL);
-        let update = completed(self.update_config, previous.map(|spec| &spec.update), is_of_stack);
+        let update =
+            with_defaults(self.update_config, previous.map(|spec| &spec.update), is_of_stack);
         let rollback =
-            completed(self.rollback_config, previous.map(|spec| &spec.rollback), is_of_stack);
+            with_defaults(self.rollback_config, previous.map(|spec| &spec.rollback), is_of_stack);
         Ok(ClusterServiceSpec {
             name: self.name,
             labels: self.labels,
@@ -323,35 +326,35 @@ impl ServiceSpec {
             update: update.into_cluster("UpdateConfig")?,
             rollback: rollback.into_cluster("RollbackConfig")?,
             endpoint: self.endpoint_spec.unwrap_or_default().into_cluster()?,
-            // It comes with the request, and not in what is shown.
+            // The credentials come in a request header, not in the specification.
             registry_login: Content::default(),
         })
     }
 }
 
-/// What a request means that leaves (parts of) a roll-out's settings out.
+/// Fills in the update settings that a request omits.
 ///
-/// Docker's Go clients cannot write a monitoring time of zero: they leave it out. `docker service`
-/// writes every other setting, and 5 s unless it was told otherwise; so a monitor that alone is
-/// missing was asked to be zero. What `docker stack` leaves out was not said, and is Docker's default.
-fn completed(
+/// Docker's Go clients omit a monitoring time of zero. `docker service` sends every other setting,
+/// and 5 s by default, so if only the monitor is missing, it is zero. A setting that `docker stack`
+/// omits takes Docker's default.
+fn with_defaults(
     config: Option<UpdateConfig>,
     previous: Option<&ClusterUpdateConfig>,
     is_of_stack: bool,
 ) -> UpdateConfig {
     let defaults = ClusterUpdateConfig::default();
     let Some(mut config) = config else { return UpdateConfig::from_cluster(&defaults) };
-    let is_alone_missing =
+    let lacks_only_monitor =
         !is_of_stack && !config.failure_action.is_empty() && !config.order.is_empty();
     let was_zero = previous.is_some_and(|previous| previous.monitor == Duration::ZERO);
-    let is_zero = is_alone_missing || was_zero;
+    let is_zero = lacks_only_monitor || was_zero;
     let monitor = if is_zero { Duration::ZERO } else { defaults.monitor };
     config.monitor.get_or_insert_with(|| nanoseconds(monitor));
     config
 }
 
-/// The number that Linux has for a signal at which programs read their files anew.
-fn read_signal(name: &str) -> Result<u8, InvalidField> {
+/// Parses a reload signal into its Linux number.
+fn parse_signal(name: &str) -> Result<u8, InvalidField> {
     match name.to_ascii_uppercase().trim_start_matches("SIG") {
         "HUP" => Ok(1),
         "USR1" => Ok(10),
@@ -364,7 +367,7 @@ fn read_signal(name: &str) -> Result<u8, InvalidField> {
     }
 }
 
-fn read_on_partition(labels: &BTreeMap<String, String>) -> Result<OnPartition, InvalidField> {
+fn parse_on_partition(labels: &BTreeMap<String, String>) -> Result<OnPartition, InvalidField> {
     match labels.get(ON_PARTITION_LABEL).map(String::as_str) {
         None | Some("keep") => Ok(OnPartition::Keep),
         Some("stop") => Ok(OnPartition::Stop),
@@ -410,8 +413,8 @@ impl ServiceMode {
                 })
             }
             (replicated, None, None, None) => {
-                let asked = replicated.and_then(|mode| mode.replicas).unwrap_or(1);
-                let replicas = slots("Mode.Replicated.Replicas", asked)?;
+                let requested = replicated.and_then(|mode| mode.replicas).unwrap_or(1);
+                let replicas = slots("Mode.Replicated.Replicas", requested)?;
                 Ok(ClusterServiceMode::Replicated { replicas })
             }
             _ => Err(InvalidField::new("Mode", "only one service mode can be set")),
@@ -419,16 +422,16 @@ impl ServiceMode {
     }
 }
 
-/// How many slots a service asks for.
-fn slots(field: &str, asked: u64) -> Result<u32, InvalidField> {
-    u32::try_from(asked).ok().filter(|count| *count <= limits::REPLICAS).ok_or_else(|| {
-        let reason = format!("{asked} exceeds the per-service limit of {}", limits::REPLICAS);
+/// Checks a number of replica slots against the limit.
+fn slots(field: &str, requested: u64) -> Result<u32, InvalidField> {
+    u32::try_from(requested).ok().filter(|count| *count <= limits::REPLICAS).ok_or_else(|| {
+        let reason = format!("{requested} exceeds the per-service limit of {}", limits::REPLICAS);
         InvalidField::new(field, reason)
     })
 }
 
 impl UpdateConfig {
-    /// As Docker writes it.
+    /// Converts from the cluster's type.
     pub fn from_cluster(config: &ClusterUpdateConfig) -> Self {
         Self {
             parallelism: u64::from(config.parallelism),

@@ -43,22 +43,22 @@ impl<'de, T: DeserializeOwned> Deserialize<'de> for Submitted<T> {
     }
 }
 
-/// The paths of everything set in `asked` that is missing from `kept`.
+/// The paths of everything set in `requested` that is missing from `kept`.
 ///
-/// Values that differ are a translation's right (an image gets its tag); values that vanish are not.
-pub fn leftovers(asked: &Value, kept: &Value) -> Vec<String> {
+/// A conversion may change a value, such as by adding an image tag, but must not drop one.
+pub fn leftovers(requested: &Value, kept: &Value) -> Vec<String> {
     let mut paths = Vec::new();
-    compare(String::new(), asked, Some(kept), &mut paths);
+    compare(String::new(), requested, Some(kept), &mut paths);
     paths
 }
 
-fn compare(path: String, asked: &Value, kept: Option<&Value>, paths: &mut Vec<String>) {
-    if says_nothing(asked) {
+fn compare(path: String, requested: &Value, kept: Option<&Value>, paths: &mut Vec<String>) {
+    if is_zero_value(requested) {
         return;
     }
-    match (asked, kept) {
-        (Value::Object(asked), Some(Value::Object(kept))) => {
-            for (key, value) in asked {
+    match (requested, kept) {
+        (Value::Object(requested), Some(Value::Object(kept))) => {
+            for (key, value) in requested {
                 let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
                 // Docker matches field names case-insensitively.
                 let is_same = |(name, _): &(&String, &Value)| name.eq_ignore_ascii_case(key);
@@ -66,13 +66,13 @@ fn compare(path: String, asked: &Value, kept: Option<&Value>, paths: &mut Vec<St
                 compare(path, value, kept.get(key).or_else(other), paths);
             }
         }
-        (Value::Array(asked), Some(Value::Array(kept))) => {
-            for (index, value) in asked.iter().enumerate() {
+        (Value::Array(requested), Some(Value::Array(kept))) => {
+            for (index, value) in requested.iter().enumerate() {
                 compare(format!("{path}[{index}]"), value, kept.get(index), paths);
             }
         }
-        (Value::Object(asked), None) => {
-            for (key, value) in asked {
+        (Value::Object(requested), None) => {
+            for (key, value) in requested {
                 compare(format!("{path}.{key}"), value, None, paths);
             }
         }
@@ -82,13 +82,13 @@ fn compare(path: String, asked: &Value, kept: Option<&Value>, paths: &mut Vec<St
 }
 
 /// Whether a value is Go's zero value.
-pub fn says_nothing(value: &Value) -> bool {
+pub fn is_zero_value(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => true,
         Value::Number(number) => number.as_f64() == Some(0.0),
         Value::String(text) => text.is_empty(),
         Value::Array(items) => items.is_empty(),
-        Value::Object(entries) => entries.values().all(says_nothing),
+        Value::Object(entries) => entries.values().all(is_zero_value),
         Value::Bool(true) => false,
     }
 }
@@ -100,8 +100,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_vanishes_is_named_with_its_path() {
-        let asked = json!({
+    fn a_dropped_field_is_named_with_its_path() {
+        let requested = json!({
             "Name": "web",
             "TaskTemplate": {"ContainerSpec": {
                 "Secrets": [{"SecretName": "key"}],
@@ -113,7 +113,7 @@ mod tests {
             "TaskTemplate": {"ContainerSpec": {"Mounts": [{"Target": "/a"}]}},
         });
         assert_eq!(
-            leftovers(&asked, &kept),
+            leftovers(&requested, &kept),
             [
                 "TaskTemplate.ContainerSpec.Mounts[0].BindOptions.Propagation",
                 "TaskTemplate.ContainerSpec.Secrets",
@@ -122,15 +122,15 @@ mod tests {
     }
 
     #[test]
-    fn names_in_small_letters_are_the_same() {
-        let asked = json!({"Mode": {"replicated": {"Replicas": 2}}});
+    fn field_names_match_in_any_case() {
+        let requested = json!({"Mode": {"replicated": {"Replicas": 2}}});
         let kept = json!({"Mode": {"Replicated": {"Replicas": 2}}});
-        assert_eq!(leftovers(&asked, &kept), Vec::<String>::new());
+        assert_eq!(leftovers(&requested, &kept), Vec::<String>::new());
     }
 
     #[test]
-    fn what_says_nothing_is_not_missed() {
-        let asked = json!({"A": null, "B": 0, "C": "", "D": [], "E": {"F": false}, "G": 1});
-        assert_eq!(leftovers(&asked, &json!({"G": 2})), Vec::<String>::new());
+    fn zero_values_are_not_reported() {
+        let requested = json!({"A": null, "B": 0, "C": "", "D": [], "E": {"F": false}, "G": 1});
+        assert_eq!(leftovers(&requested, &json!({"G": 2})), Vec::<String>::new());
     }
 }

@@ -1,4 +1,4 @@
-//! The swarm object: the cluster as Docker sees it.
+//! The swarm object: the cluster in Docker's format.
 
 mod settings;
 
@@ -10,73 +10,73 @@ use serde_json::{Value, json};
 
 use crate::json::{InvalidField, Version, nullable, rfc3339};
 
-/// The name that Docker's clients expect of the one swarm there is.
+/// The swarm name that Docker's clients expect.
 const NAME: &str = "default";
 
-/// Where networks get their subnets from if the cluster's owner does not say.
+/// The default address pool for new networks.
 const DEFAULT_POOL: &str = "10.0.0.0/8";
-/// How many bits the addresses of such a subnet share.
+/// The default prefix length of their subnets.
 const DEFAULT_SUBNET_SIZE: u32 = 24;
-/// Where boards pass on what containers on different ones say to each other.
+/// The port for container traffic between nodes.
 const DATA_PATH_PORT: u32 = 7420;
 
 /// The cluster as `docker swarm inspect` would show it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Swarm {
-    /// Its id.
+    /// Its ID.
     #[serde(rename = "ID")]
     pub id: String,
-    /// The change it is at.
+    /// Its version.
     pub version: Version,
-    /// When it was founded.
+    /// When it was bootstrapped.
     pub created_at: String,
     /// When it was last changed.
     pub updated_at: String,
-    /// What people want of it.
+    /// Its specification.
     pub spec: SwarmSpec,
-    /// Who signs its nodes' certificates.
+    /// The issuer of its node certificates.
     #[serde(rename = "TLSInfo")]
     pub tls_info: TlsInfo,
-    /// Whether its certificate authority is being replaced.
+    /// Whether its CA is being rotated.
     pub root_rotation_in_progress: bool,
-    /// Where networks get their subnets from unless somebody names one.
+    /// The address pools for networks without an explicit subnet.
     pub default_addr_pool: Vec<String>,
-    /// How large those are.
+    /// The prefix length of subnets from those pools.
     pub subnet_size: u32,
-    /// Where their packets go.
+    /// The port for overlay traffic.
     pub data_path_port: u32,
-    /// What a machine shows to join; absent in `/info`.
+    /// The join tokens; absent in `/info`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub join_tokens: Option<JoinTokens>,
 }
 
-/// Who signs the certificates of a swarm's nodes.
+/// The issuer of a swarm's node certificates.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TlsInfo {
-    /// The authority's certificate, PEM; `docker swarm ca` prints it.
+    /// The CA certificate in PEM, which `docker swarm ca` prints.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub trust_root: String,
-    /// Its name, DER in base64.
+    /// Its subject, as DER in base64.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub cert_issuer_subject: String,
-    /// Its public key, in the same way.
+    /// Its public key, as DER in base64.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub cert_issuer_public_key: String,
 }
 
-/// What a machine shows to join.
+/// The tokens for joining the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct JoinTokens {
-    /// For boards that only run tasks.
+    /// The token for workers.
     pub worker: String,
-    /// For boards that may manage.
+    /// The token for managers.
     pub manager: String,
 }
 
-/// What people want of the cluster.
+/// The specification of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct SwarmSpec {
@@ -86,21 +86,21 @@ pub struct SwarmSpec {
     /// Labels; the cluster has none.
     #[serde(deserialize_with = "nullable")]
     pub labels: BTreeMap<String, String>,
-    /// How tasks are kept.
+    /// The task history settings.
     #[serde(deserialize_with = "nullable")]
     pub orchestration: Orchestration,
-    /// Where networks get their subnets from; Docker says it when a swarm is made, and this when it is
-    /// changed. Nothing leaves it as it is.
+    /// The address pools for new networks. Docker sets them only at `swarm init`; Bramble accepts
+    /// updates. `None` keeps them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub default_addr_pool: Option<Vec<String>>,
-    /// How many bits the addresses of such a subnet share.
+    /// The prefix length of subnets from those pools.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subnet_size: Option<u8>,
-    /// The address that always one board has. Docker knows none, and leaves it as it is by not saying it;
-    /// an empty text removes it.
+    /// The floating IP, an extension of Swarm's API. `None` keeps it, and an empty string removes
+    /// it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub shared_address: Option<String>,
-    /// Whether updates wait. Docker does not know of it either.
+    /// Whether updates are on hold. An extension of Swarm's API.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hold_updates: Option<bool>,
     /// `Raft`, `Dispatcher`, `CAConfig` and the like.
@@ -108,11 +108,11 @@ pub struct SwarmSpec {
     pub settings: BTreeMap<String, Value>,
 }
 
-/// How tasks are kept.
+/// The task history settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Orchestration {
-    /// How many ended tasks of a slot.
+    /// The number of stopped tasks to keep per replica slot.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub task_history_retention_limit: Option<i64>,
 }
@@ -127,7 +127,7 @@ pub struct NewKey {
 }
 
 impl Swarm {
-    /// As Docker writes it, without the join tokens.
+    /// Converts from the cluster's type, without the join tokens.
     pub fn from_cluster(cluster: &Cluster) -> Self {
         let mut spec = SwarmSpec::from_cluster(&cluster.spec);
         let locks = json!({"AutoLockManagers": cluster.unlock_key.is_some()});
@@ -155,7 +155,7 @@ impl Swarm {
 }
 
 impl SwarmSpec {
-    /// As Docker writes it.
+    /// Converts from the cluster's type.
     pub fn from_cluster(spec: &ClusterSpec) -> Self {
         let limit = Some(i64::from(spec.task_history_limit));
         Self {
@@ -170,26 +170,26 @@ impl SwarmSpec {
         }
     }
 
-    /// Whether managers should ask for a key when they start; `None` if that is not said.
+    /// The autolock setting, if the request has one.
     pub fn locks_managers(&self) -> Option<bool> {
         self.settings.get("EncryptionConfig")?.get("AutoLockManagers")?.as_bool()
     }
 
-    /// A number that `docker swarm ca --rotate` raises, if it is said.
+    /// The counter that `docker swarm ca --rotate` increments, if the request has one.
     pub fn rotation(&self) -> Option<u64> {
         self.settings.get("CAConfig")?.get("ForceRotate")?.as_u64()
     }
 
-    /// As the cluster knows it; `previous` is what it changes.
+    /// Converts to the cluster's type, as an update of `previous`.
     pub fn into_cluster(self, previous: &ClusterSpec) -> Result<ClusterSpec, InvalidField> {
         if !matches!(self.name.as_str(), "" | NAME) {
             return Err(InvalidField::new("Name", "the swarm must be named `default`"));
         }
-        let asked = self.orchestration.task_history_retention_limit;
-        let asked = asked.unwrap_or_else(|| i64::from(limits::TASK_HISTORY_DEFAULT));
-        let limit = u32::try_from(asked).ok().filter(|limit| *limit <= limits::TASK_HISTORY);
+        let requested = self.orchestration.task_history_retention_limit;
+        let requested = requested.unwrap_or_else(|| i64::from(limits::TASK_HISTORY_DEFAULT));
+        let limit = u32::try_from(requested).ok().filter(|limit| *limit <= limits::TASK_HISTORY);
         let task_history_limit = limit.ok_or_else(|| {
-            let reason = format!("{asked} is not between 0 and {}", limits::TASK_HISTORY);
+            let reason = format!("{requested} is not between 0 and {}", limits::TASK_HISTORY);
             InvalidField::new("Orchestration.TaskHistoryRetentionLimit", reason)
         })?;
         let pools = self.default_addr_pool.map(|pools| {
@@ -214,7 +214,7 @@ impl SwarmSpec {
             holds_updates: self.hold_updates.unwrap_or(previous.holds_updates),
             ..previous.clone()
         };
-        settings::take_over(&self.settings, &mut spec)?;
+        settings::apply(&self.settings, &mut spec)?;
         Ok(spec)
     }
 }

@@ -17,10 +17,10 @@ use crate::{
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Task {
-    /// Its id.
+    /// Its ID.
     #[serde(rename = "ID")]
     pub id: String,
-    /// The change it is at.
+    /// Its version.
     pub version: Version,
     /// When it was created.
     pub created_at: String,
@@ -31,54 +31,54 @@ pub struct Task {
     /// Labels; tasks have none of their own.
     #[serde(deserialize_with = "nullable")]
     pub labels: BTreeMap<String, String>,
-    /// What it runs.
+    /// Its specification.
     pub spec: TaskSpec,
-    /// The service it is a part of.
+    /// The ID of its service.
     #[serde(rename = "ServiceID")]
     pub service_id: String,
-    /// Its place in a replicated service.
+    /// Its replica slot in a replicated service.
     #[serde(skip_serializing_if = "is_default")]
     pub slot: u32,
-    /// Where it runs.
+    /// The ID of its node.
     #[serde(rename = "NodeID", skip_serializing_if = "String::is_empty")]
     pub node_id: String,
-    /// Where it is on its way.
+    /// Its status.
     pub status: TaskStatus,
-    /// Where it should end up.
+    /// Its desired state.
     pub desired_state: String,
-    /// The run that it is a part of, if its service is a job: clients that wait for one look at this.
+    /// Its run, if its service is a job. Clients that wait for a job compare it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub job_iteration: Option<Version>,
-    /// Its places on networks.
+    /// Its network attachments.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "nullable")]
     pub networks_attachments: Vec<TaskAttachment>,
 }
 
-/// Where a task is on its way.
+/// The status of a task.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TaskStatus {
-    /// Since when.
+    /// When it entered its state.
     pub timestamp: String,
     /// The state.
     pub state: String,
-    /// What is going on.
+    /// The status message.
     pub message: String,
-    /// What went wrong, or why it waits.
+    /// Why it failed or is pending.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub err: String,
     /// Its container, once there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub container_status: Option<ContainerStatus>,
-    /// The ports it holds on its board.
+    /// The ports published in host mode.
     pub port_status: PortStatus,
 }
 
-/// The ports that a task holds on its board alone.
+/// The ports published in host mode.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PortStatus {
-    /// Which.
+    /// The ports.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "nullable")]
     pub ports: Vec<Port>,
 }
@@ -87,18 +87,18 @@ pub struct PortStatus {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ContainerStatus {
-    /// Its id: the task's.
+    /// Its ID, which equals the task's.
     #[serde(rename = "ContainerID")]
     pub container_id: String,
-    /// Its first process, while it runs.
+    /// The PID of its main process, while it runs.
     #[serde(rename = "PID")]
     pub pid: u32,
-    /// How it ended.
+    /// Its exit code.
     pub exit_code: i32,
 }
 
 impl Task {
-    /// As Docker writes it.
+    /// Converts from the cluster's type.
     pub fn from_cluster(state: &ClusterState, task: &ClusterTask) -> Self {
         let status = &task.status;
         let has_container = status.state == TaskState::Running
@@ -141,7 +141,7 @@ impl Task {
 }
 
 impl PortStatus {
-    /// What the service publishes on the boards of its tasks, while the task runs on one.
+    /// The service's host-mode ports, while the task runs.
     fn of(state: &ClusterState, task: &ClusterTask) -> Self {
         let service =
             state.service(task.service).filter(|_| task.status.state == TaskState::Running);
@@ -156,7 +156,7 @@ pub fn container_name(task: &ClusterTask) -> String {
     format!("{}.{}", name_in_service(&task.service_name, task.slot), task.id)
 }
 
-/// `web.2`, or for a global service its name and the node.
+/// `web.2`, or the service name and node ID for a global service.
 pub fn name_in_service(service: &str, slot: Slot) -> String {
     match slot {
         Slot::Replica(number) => format!("{service}.{number}"),

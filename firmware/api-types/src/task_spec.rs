@@ -1,4 +1,4 @@
-//! What each task of a service runs: the container, its limits, where it may go.
+//! The task specification: container, resources and placement.
 
 use bramble_cluster::{
     Constraint, ConstraintOperator, LogDriver, Placement as ClusterPlacement, ResourceLimits,
@@ -16,52 +16,52 @@ use crate::{
     words::{parse_word, word},
 };
 
-/// What each task runs.
+/// The specification of each task.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct TaskSpec {
     /// The container.
     #[serde(deserialize_with = "nullable")]
     pub container_spec: ContainerSpec,
-    /// What it may use.
+    /// Its resource limits and reservations.
     #[serde(deserialize_with = "nullable")]
     pub resources: Resources,
-    /// What happens when it ends.
+    /// Its restart policy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restart_policy: Option<RestartPolicy>,
-    /// Where it may go.
+    /// Its placement rules.
     #[serde(deserialize_with = "nullable")]
     pub placement: Placement,
     /// Its networks.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "nullable")]
     pub networks: Vec<NetworkAttachment>,
-    /// Where its log goes.
+    /// Its logging driver.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub log_driver: Option<Driver>,
-    /// Raised to roll an equal specification out again.
+    /// A counter that forces an update of an unchanged specification.
     pub force_update: u64,
     /// Always `container`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub runtime: String,
 }
 
-/// What a task may use at most, and what is kept free for it.
+/// The resource limits and reservations of a task.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Resources {
-    /// At most.
+    /// The limits.
     #[serde(deserialize_with = "nullable")]
     pub limits: Limits,
-    /// Kept free.
+    /// The reservations.
     #[serde(deserialize_with = "nullable")]
     pub reservations: Reservations,
 }
 
-/// What a task may use at most.
+/// The resource limits of a task.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Limits {
-    /// Processor time, in billionths of a core.
+    /// CPU time, in billionths of a core.
     #[serde(rename = "NanoCPUs", skip_serializing_if = "is_default")]
     pub nano_cpus: i64,
     /// Memory.
@@ -72,11 +72,11 @@ pub struct Limits {
     pub pids: i64,
 }
 
-/// What a node must have free.
+/// The resources that a node must have free for a task.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Reservations {
-    /// Processor time, in billionths of a core.
+    /// CPU time, in billionths of a core.
     #[serde(rename = "NanoCPUs", skip_serializing_if = "is_default")]
     pub nano_cpus: i64,
     /// Memory.
@@ -84,43 +84,43 @@ pub struct Reservations {
     pub memory_bytes: i64,
 }
 
-/// What happens when a task ends; durations in nanoseconds.
+/// A restart policy. Durations are in nanoseconds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct RestartPolicy {
     /// `any`, `on-failure` or `none`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub condition: String,
-    /// How long to wait before.
+    /// The delay before a restart.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delay: Option<i64>,
-    /// How many times; 0 is without limit.
+    /// The maximum number of attempts; 0 is unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_attempts: Option<u64>,
-    /// Endings longer ago than this do not count.
+    /// The time window for counting attempts.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub window: Option<i64>,
 }
 
-/// Where a task may go.
+/// The placement rules of a task.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Placement {
-    /// `node.labels.room==kitchen` each.
+    /// Constraints, such as `node.labels.room==kitchen`.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "nullable")]
     pub constraints: Vec<String>,
-    /// Spread over these.
+    /// Placement preferences.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "nullable")]
     pub preferences: Vec<Preference>,
-    /// At most so many on a node.
+    /// The maximum number of tasks per node.
     #[serde(skip_serializing_if = "is_default")]
     pub max_replicas: u64,
-    /// The node must be one of these.
+    /// The platforms that a node may have.
     #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "nullable")]
     pub platforms: Vec<Platform>,
 }
 
-/// A preference; spreading is the only kind there is.
+/// A placement preference. Spreading is the only kind.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Preference {
@@ -138,7 +138,7 @@ pub struct Spread {
 }
 
 impl TaskSpec {
-    /// As Docker writes it.
+    /// Converts from the cluster's type.
     pub fn from_cluster(spec: &ClusterTaskSpec) -> Self {
         let attachments = spec.networks.iter();
         Self {
@@ -156,7 +156,7 @@ impl TaskSpec {
         }
     }
 
-    /// As the cluster knows it; what a cut-off node does with it is a label of the service.
+    /// Converts to the cluster's type. The partition policy comes from a service label.
     pub fn into_cluster(self, field: &str) -> Result<ClusterTaskSpec, InvalidField> {
         if !matches!(self.runtime.as_str(), "" | "container") {
             let reason = format!("`{}` is not supported: use `container`", self.runtime);
@@ -203,7 +203,7 @@ impl Resources {
         Ok(ResourceLimits {
             limit_nano_cpus: at("Limits.NanoCPUs", limits.nano_cpus)?,
             limit_memory_bytes: at("Limits.MemoryBytes", limits.memory_bytes)?,
-            // Docker writes "without limit" as 0 and as -1.
+            // Docker accepts both 0 and -1 for unlimited.
             limit_pids: at("Limits.Pids", limits.pids.max(0))?,
             reserved_nano_cpus: at("Reservations.NanoCPUs", reservations.nano_cpus)?,
             reserved_memory_bytes: at("Reservations.MemoryBytes", reservations.memory_bytes)?,
@@ -237,7 +237,7 @@ impl Placement {
             spread: Spread { spread_descriptor: preference.attribute.clone() },
         };
         Self {
-            constraints: placement.constraints.iter().map(write_constraint).collect(),
+            constraints: placement.constraints.iter().map(format_constraint).collect(),
             preferences: placement.preferences.iter().map(spread).collect(),
             max_replicas: u64::from(placement.max_replicas_per_node),
             platforms: placement.platforms.iter().map(Platform::from_cluster).collect(),
@@ -250,7 +250,7 @@ impl Placement {
         Ok(ClusterPlacement {
             constraints: constraints
                 .map(|(index, text)| {
-                    read_constraint(text).ok_or_else(|| {
+                    parse_constraint(text).ok_or_else(|| {
                         let reason = format!(
                             "`{text}` is not a constraint: expected `<attribute>==<value>` or \
                              `<attribute>!=<value>`"
@@ -273,7 +273,7 @@ impl Placement {
 }
 
 /// `node.role==manager`.
-fn write_constraint(constraint: &Constraint) -> String {
+fn format_constraint(constraint: &Constraint) -> String {
     let operator = match constraint.operator {
         ConstraintOperator::Equal => "==",
         ConstraintOperator::NotEqual => "!=",
@@ -281,8 +281,8 @@ fn write_constraint(constraint: &Constraint) -> String {
     format!("{}{operator}{}", constraint.attribute, constraint.value)
 }
 
-/// Reads `node.role == manager`; blanks around the parts do not count.
-fn read_constraint(text: &str) -> Option<Constraint> {
+/// Parses `node.role == manager`, ignoring spaces around the parts.
+fn parse_constraint(text: &str) -> Option<Constraint> {
     let equal = text.find("==").map(|at| (at, ConstraintOperator::Equal));
     let unequal = text.find("!=").map(|at| (at, ConstraintOperator::NotEqual));
     let (at, operator) = [equal, unequal].into_iter().flatten().min_by_key(|(at, _)| *at)?;

@@ -1,28 +1,28 @@
-//! The way of a request to a service, as a board tells it.
+//! The response of `GET /bramble/network/trace`.
 
 use serde::{Deserialize, Serialize};
 
-/// The way of a request to a service, up to where it stops.
+/// The path of a request to a service, up to where it fails.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Trace {
-    /// The host name of the board that looked.
+    /// The hostname of the node that traced it.
     pub board: String,
-    /// What it looked at, in the order of the way.
+    /// The checks, in the order of the path.
     pub steps: Vec<Step>,
     /// Whether no step is broken.
     pub is_working: bool,
-    /// What it comes to.
+    /// The conclusion.
     pub verdict: String,
 }
 
-/// One thing that was looked at.
+/// One check.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Step {
     /// `service`, `name`, `task` or `port`.
     pub part: String,
-    /// What became of it.
+    /// Its result.
     pub finding: Finding,
     /// What was found, and what to do about it.
     pub text: String,
@@ -31,15 +31,15 @@ pub struct Step {
     pub microseconds: Option<u64>,
 }
 
-/// What became of a step.
+/// The result of a check.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Finding {
     /// Requests pass.
     #[default]
     Fine,
-    /// Requests pass, and there is something to know.
+    /// Requests pass, with a remark.
     Noted,
-    /// Requests stop here, or some of them.
+    /// Some or all requests fail here.
     Broken,
 }

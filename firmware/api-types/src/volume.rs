@@ -6,35 +6,35 @@ use serde::{Deserialize, Serialize};
 
 use crate::json::nullable;
 
-/// A volume, and where it is.
+/// A volume and its node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ListedVolume {
-    /// Its name. Other boards may have others by the same one.
+    /// Its name, which is unique only on its node.
     pub name: String,
-    /// The id of its board.
+    /// The ID of its node.
     #[serde(rename = "NodeID")]
     pub node: String,
-    /// What that is called.
+    /// The hostname of its node.
     pub hostname: String,
-    /// When it was made.
+    /// When it was created.
     pub created_at: String,
-    /// Labels on it.
+    /// Its labels.
     pub labels: BTreeMap<String, String>,
-    /// What it is a mount of; without any, it is a folder of the board.
+    /// The driver options; empty for a plain directory on the node.
     pub options: BTreeMap<String, String>,
-    /// Where its files are on the board.
+    /// Its directory on the node.
     pub mountpoint: String,
-    /// The bytes of its files; nothing if it is a mount, or has so many files that counting takes long.
+    /// Its size in bytes; `None` for a mount, or if it has too many files to count.
     pub size: Option<u64>,
-    /// The containers that have it, whether they run or not.
+    /// The running and stopped containers that use it.
     pub users: Vec<String>,
-    /// How its backups go, if labels say that there are any.
+    /// Its backup status, if its labels configure backups.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backup: Option<ListedBackup>,
-    /// Whether it is a copy from another board that nothing has used yet.
+    /// Whether it is a copy from another node that has not been used yet.
     pub is_unused_copy: bool,
-    /// Its id in the cluster; empty if the cluster does not track it.
+    /// Its ID in the cluster; empty if the cluster does not track it.
     #[serde(rename = "ID")]
     pub id: String,
     /// `ready`, `creating`, `moving`, `superseded`, `unreachable`, `lost` or `missing`.
@@ -43,61 +43,62 @@ pub struct ListedVolume {
     pub services: Vec<String>,
 }
 
-/// How the backups of a volume go.
+/// The backup status of a volume.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ListedBackup {
-    /// When the last one was made; empty is never.
+    /// The time of the last backup; empty if there is none.
     pub made_at: String,
-    /// Where it is.
+    /// Its location.
     pub file: String,
-    /// Its bytes.
+    /// Its size in bytes.
     pub bytes: u64,
-    /// Why there is no younger one, if there should be.
+    /// Why the last attempt failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
 }
 
-/// A file or a folder in a volume.
+/// A file or directory in a volume.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct FileInVolume {
-    /// Its name, without the folder that it is in.
+    /// Its base name.
     pub name: String,
-    /// Its bytes.
+    /// Its size in bytes.
     pub size: u64,
-    /// Whether it is a folder.
-    pub is_folder: bool,
+    /// Whether it is a directory.
+    #[serde(rename = "IsFolder")]
+    pub is_directory: bool,
 }
 
-/// A line of the answer to a volume that moves.
+/// A line of the response to a volume migration.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum MoveProgress {
-    /// What uses it is stopped.
+    /// The volume's users are being stopped.
     Stopping {
-        /// Which volume.
+        /// The volume's name.
         volume: String,
     },
-    /// Its files are on their way.
+    /// Its files are being copied.
     Copying {
-        /// Which volume.
+        /// The volume's name.
         volume: String,
-        /// Bytes that are there.
+        /// The bytes copied.
         bytes: u64,
-        /// Of about how many.
+        /// The estimated total.
         total: u64,
     },
-    /// It is there, and so is what uses it.
+    /// The volume and its users have moved.
     Moved {
-        /// The board.
+        /// The destination's hostname.
         hostname: String,
     },
-    /// It is where it was, and why.
+    /// The migration failed for this reason, and the volume did not move.
     Failed(String),
 }
 
-/// The response header of a restore with `replaces`: the id of the new volume.
+/// The response header of a restore with `replaces`: the ID of the new volume.
 pub const VOLUME_ID_HEADER: &str = "bramble-volume-id";
 
 /// The stored backups that the nodes can reach.
@@ -116,10 +117,10 @@ pub struct BackupList {
 pub struct BackupFile {
     /// Its file name.
     pub file: String,
-    /// The volume that it was made of; empty for files from before volumes had ids.
+    /// The ID of its volume; empty for backups that predate volume IDs.
     #[serde(rename = "VolumeID")]
     pub volume_id: String,
-    /// When it was made.
+    /// When it was created.
     pub created_at: String,
     /// Its size.
     pub bytes: u64,
@@ -128,7 +129,7 @@ pub struct BackupFile {
     /// A node that can read it.
     #[serde(rename = "NodeID")]
     pub node: String,
-    /// That node's host name.
+    /// The hostname of its node.
     pub hostname: String,
 }
 
@@ -136,7 +137,7 @@ pub struct BackupFile {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct FinishedBackup {
-    /// Where it is.
+    /// Its location.
     pub file: String,
     /// Its size.
     pub bytes: u64,

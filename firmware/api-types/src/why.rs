@@ -1,43 +1,43 @@
-//! Why something is as it is, as the leader tells it.
+//! The response of `GET /bramble/why`.
 
 use serde::{Deserialize, Serialize};
 
-/// Why something is as it is.
+/// The explanation of an object's state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Why {
     /// `service`, `task` or `board`.
     pub kind: String,
-    /// Its id.
+    /// Its ID.
     pub id: String,
-    /// What people call it.
+    /// Its name.
     pub name: String,
     /// The answer, in one sentence.
     pub answer: String,
-    /// Whether it is as people want it.
+    /// Whether it is in its desired state.
     pub is_fine: bool,
-    /// What the answer follows from, the most telling first.
+    /// The supporting facts, most relevant first.
     pub facts: Vec<Fact>,
-    /// What the leader decided about it lately, the oldest first.
+    /// The leader's recent decisions about it, oldest first.
     pub decisions: Vec<Decision>,
 }
 
-/// Something that an answer follows from.
+/// A fact that supports an explanation.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Fact {
-    /// The task or the board that it is about.
+    /// The task or node that it concerns.
     pub about: String,
-    /// What is so, without its subject: `is drained`.
+    /// The statement without its subject, such as `is drained`.
     pub text: String,
 }
 
-/// What the leader decided.
+/// A decision of the leader.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Decision {
-    /// When.
+    /// Its time.
     pub at: String,
-    /// What, and why.
+    /// The decision and its reason.
     pub text: String,
 }

@@ -1,4 +1,4 @@
-//! The words that Docker writes for choices (`active`, `stop-first`).
+//! Docker's names for enum values, such as `active` and `stop-first`.
 
 use bramble_cluster::{
     Availability, DesiredState, EndpointMode, FailureAction, NetworkDriver, NodeState,
@@ -8,18 +8,18 @@ use bramble_cluster::{
 
 use crate::json::InvalidField;
 
-/// A choice that Docker writes as a word.
+/// An enum that Docker serializes as a word.
 pub trait Word: Copy + PartialEq + 'static {
-    /// Every choice and its word.
+    /// Every value and its word.
     const WORDS: &'static [(Self, &'static str)];
 }
 
-/// The word of a choice.
+/// The word for a value.
 pub fn word<T: Word>(choice: T) -> &'static str {
     T::WORDS.iter().find(|(candidate, _)| *candidate == choice).map_or("", |(_, word)| *word)
 }
 
-/// The choice of a word; the empty word is the default choice.
+/// Parses a word. An empty string gives the default.
 pub fn parse_word<T: Word + Default>(field: &str, text: &str) -> Result<T, InvalidField> {
     if text.is_empty() {
         return Ok(T::default());

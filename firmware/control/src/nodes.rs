@@ -1,7 +1,7 @@
 //! The nodes of the cluster, and those that wait for approval.
 
 use bramble_api_types::{
-    live::{Applicant as PendingNode, Readings},
+    live::{PendingNode, Readings},
     node::{ManagerStatus, Node, NodeSpec, is_manager, shown_role},
     words::word,
 };

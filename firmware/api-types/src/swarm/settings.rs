@@ -1,5 +1,5 @@
-//! The settings of Docker's own machinery in a swarm's specification. Bramble's machinery is another and
-//! chooses by itself. But for the certificates' lifetime they are kept to be shown as they were set.
+//! Swarm's Raft, dispatcher and CA settings. Only the certificate lifetime has an effect; the
+//! others are stored so that responses show them.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -8,28 +8,28 @@ use serde_json::{Value, json};
 
 use crate::json::{InvalidField, nanoseconds};
 
-/// Where the lifetime of certificates stands.
+/// The path of the certificate lifetime.
 const LIFETIME: &str = "CAConfig.NodeCertExpiry";
-/// How long certificates hold if nobody says.
+/// The default certificate lifetime.
 const LIFETIME_DEFAULT: Duration = Duration::from_secs(30 * 24 * 3_600);
-/// Docker's own limit: boards need time to get the next one.
+/// Docker's minimum, which leaves nodes time to renew.
 const LIFETIME_MIN: Duration = Duration::from_secs(3_600);
 
-/// Why nobody can bring one.
-const OWN_AUTHORITY: &str =
+/// The error for a custom CA.
+const CUSTOM_CA: &str =
     "a custom CA is not supported: use `docker swarm ca --rotate` to generate a new one";
 
-/// What Docker keeps elsewhere, and Bramble has no place for.
+/// The rejected settings, each with its error.
 const UNSUPPORTED: [(&str, &str); 3] = [
     (
         "CAConfig.ExternalCAs",
         "external CAs are not supported: the cluster signs its own node certificates",
     ),
-    ("CAConfig.SigningCACert", OWN_AUTHORITY),
-    ("CAConfig.SigningCAKey", OWN_AUTHORITY),
+    ("CAConfig.SigningCACert", CUSTOM_CA),
+    ("CAConfig.SigningCAKey", CUSTOM_CA),
 ];
 
-/// What is so unless somebody says otherwise.
+/// The default settings.
 fn defaults() -> Value {
     json!({
         "Raft": {
@@ -43,7 +43,7 @@ fn defaults() -> Value {
     })
 }
 
-/// As Docker shows them.
+/// The settings in Docker's format.
 pub(super) fn shown(spec: &ClusterSpec) -> BTreeMap<String, Value> {
     let mut shown = defaults();
     let kept = spec.docker_settings.iter().filter_map(|(path, text)| {
@@ -62,17 +62,17 @@ pub(super) fn shown(spec: &ClusterSpec) -> BTreeMap<String, Value> {
     }
 }
 
-/// Takes over what is asked; what is not named stays as it is.
-pub(super) fn take_over(
-    asked: &BTreeMap<String, Value>,
+/// Applies the requested settings, and keeps the others.
+pub(super) fn apply(
+    requested: &BTreeMap<String, Value>,
     spec: &mut ClusterSpec,
 ) -> Result<(), InvalidField> {
     let defaults = defaults();
     for section in ["Raft", "Dispatcher", "CAConfig", "TaskDefaults"] {
-        let asked = asked.get(section).and_then(Value::as_object);
-        for (name, value) in asked.into_iter().flatten() {
+        let requested = requested.get(section).and_then(Value::as_object);
+        for (name, value) in requested.into_iter().flatten() {
             let path = format!("{section}.{name}");
-            let is_default = says_nothing(value) || defaults[section].get(name) == Some(value);
+            let is_default = is_zero_value(value) || defaults[section].get(name) == Some(value);
             let unsupported = UNSUPPORTED.iter().find(|(unsupported, _)| *unsupported == path);
             if path == LIFETIME {
                 spec.certificate_lifetime = if is_default { None } else { Some(lifetime(value)?) };
@@ -95,7 +95,7 @@ fn lifetime(value: &Value) -> Result<Duration, InvalidField> {
     })
 }
 
-fn says_nothing(value: &Value) -> bool {
+fn is_zero_value(value: &Value) -> bool {
     match value {
         Value::Null => true,
         Value::Number(number) => number.as_u64() == Some(0),
@@ -110,21 +110,21 @@ fn says_nothing(value: &Value) -> bool {
 mod tests {
     use super::*;
 
-    fn asked(value: Value) -> BTreeMap<String, Value> {
+    fn requested(value: Value) -> BTreeMap<String, Value> {
         serde_json::from_value(value).expect("an object")
     }
 
     #[test]
-    fn what_was_set_is_shown_again_and_what_was_not_stays() {
+    fn requested_settings_are_shown_and_others_are_kept() {
         let mut spec = ClusterSpec::default();
         let first = json!({
             "Raft": {"SnapshotInterval": 5_000, "HeartbeatTick": 1},
             "Dispatcher": {"HeartbeatPeriod": 10_000_000_000_u64},
             "CAConfig": {"NodeCertExpiry": 7_200_000_000_000_u64, "ExternalCAs": null},
         });
-        take_over(&asked(first), &mut spec).expect("all of it is known");
+        apply(&requested(first), &mut spec).expect("all of it is known");
         assert_eq!(spec.certificate_lifetime, Some(Duration::from_secs(7_200)));
-        take_over(&asked(json!({"Dispatcher": {"HeartbeatPeriod": 0}})), &mut spec).expect("known");
+        apply(&requested(json!({"Dispatcher": {"HeartbeatPeriod": 0}})), &mut spec).expect("known");
         let shown = shown(&spec);
         assert_eq!(shown["Raft"]["SnapshotInterval"], 5_000);
         assert_eq!(shown["CAConfig"]["NodeCertExpiry"], 7_200_000_000_000_u64);
@@ -133,13 +133,13 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_named() {
+    fn invalid_settings_are_named() {
         let mut spec = ClusterSpec::default();
         let external = json!({"CAConfig": {"ExternalCAs": [{"Protocol": "cfssl", "URL": "u"}]}});
-        let error = take_over(&asked(external), &mut spec).expect_err("there is none");
+        let error = apply(&requested(external), &mut spec).expect_err("there is none");
         assert!(error.to_string().contains("CAConfig.ExternalCAs"), "{error}");
         let brief = json!({"CAConfig": {"NodeCertExpiry": 1_000_000_000}});
-        let error = take_over(&asked(brief), &mut spec).expect_err("a second is too short");
+        let error = apply(&requested(brief), &mut spec).expect_err("a second is too short");
         assert!(error.to_string().contains("at least one hour"), "{error}");
         assert_eq!(spec, ClusterSpec::default());
     }

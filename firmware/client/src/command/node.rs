@@ -239,7 +239,7 @@ async fn admit(client: &Client, boards: &[String], format: &ListFormat) -> Resul
         print(&format!("{board}\n"))?;
     }
     if boards.is_empty() {
-        let waiting: Vec<types::live::Applicant> =
+        let waiting: Vec<types::live::PendingNode> =
             client.get("/bramble/applicants", &Query::new()).await?;
         let mut table = Table::new(&[("HOSTNAME", "Hostname"), ("ADDRESS", "Address")]);
         for it in waiting {

@@ -6,7 +6,7 @@ mod options;
 mod update;
 
 use anyhow::{Context, Result, anyhow};
-use bramble_api_types::{self as types};
+use bramble_api_types as types;
 use clap::Subcommand;
 
 pub(super) use self::convergence::{Stuck, WaitOptions, wait_for_all};

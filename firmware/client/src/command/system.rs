@@ -60,7 +60,7 @@ pub(super) async fn version(client: &Client, format: &InspectFormat) -> Result<(
             read(server)?;
         print(&format!(
             "Server: Bramble {version}\n API version: {api_version} (minimum \
-                 {min_api_version})\n OS/Arch: {os}/{arch}\n Kernel: {kernel_version}\n"
+             {min_api_version})\n OS/Arch: {os}/{arch}\n Kernel: {kernel_version}\n"
         ))
     })?;
     server.map(drop)

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bramble_api_types::{
-    live::{self as json, Board, Port, Update},
+    live::{self as json, Port, Update},
     service::STACK_LABEL,
     words::word,
 };
@@ -49,9 +49,9 @@ fn text(object: &impl Serialize) -> String {
     serde_json::json!(object).to_string()
 }
 
-fn board(node: &Node, leader: Option<NodeId>) -> Board {
+fn board(node: &Node, leader: Option<NodeId>) -> json::Node {
     let description = &node.description;
-    Board {
+    json::Node {
         id: node.id.to_string(),
         name: description.hostname.clone(),
         role: if leader == Some(node.id) { "leader" } else { word(node.role) }.to_owned(),

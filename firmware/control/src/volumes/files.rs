@@ -25,7 +25,11 @@ pub async fn stat(
     let mount = mount(control, name).await?;
     let info = on_thread(move || Files::of_volume(&mount.path())?.look(&path)).await?;
     let info = info.map_err(|error| files_error(name, &error))?;
-    Ok(FileInVolume { name: info.name, size: info.size, is_folder: info.mode & S_IFMT == S_IFDIR })
+    Ok(FileInVolume {
+        name: info.name,
+        size: info.size,
+        is_directory: info.mode & S_IFMT == S_IFDIR,
+    })
 }
 
 /// Archives one file or directory, optionally under a new name. Containers are not paused.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use bramble_api_types::live::{self, Board, Change, Readings, Service, Task};
+use bramble_api_types::live::{self, Change, Node, Readings, Service, Task};
 use bramble_cluster::counted;
 
 use crate::api::read;
@@ -16,7 +16,7 @@ pub(super) struct Cluster {
     /// Whether anybody leads.
     pub(super) has_quorum: bool,
     /// The boards by their ids; so are all others.
-    pub(super) boards: BTreeMap<String, Board>,
+    pub(super) boards: BTreeMap<String, Node>,
     /// What the boards' sensors say.
     pub(super) readings: BTreeMap<String, Readings>,
     /// The services.

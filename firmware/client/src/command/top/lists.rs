@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use bramble_api_types::live::{Board, Readings, Service, Task};
+use bramble_api_types::live::{Node, Readings, Service, Task};
 
 use super::{
     cluster::{Cluster, lacks},
@@ -98,7 +98,7 @@ fn number(number: usize) -> Cell {
 }
 
 /// How a board is, in words.
-fn state(board: &Board, now: u64) -> Cell {
+fn state(board: &Node, now: u64) -> Cell {
     if board.state != "ready" {
         let silence = short_duration(since(board.since, now));
         return Cell::new(format!("down {silence}")).toned(Tone::Bad);

@@ -133,12 +133,12 @@ async fn into_volume(
     }
     let query = place.query().with("path", format!("{}/.", path.trim_end_matches('/')));
     let found = client.get::<FileInVolume>(&place.path("/file"), &query).await;
-    let is_folder = match found {
-        Ok(found) => found.is_folder,
+    let is_directory = match found {
+        Ok(found) => found.is_directory,
         Err(error) if is_not_found(&error) => false,
         Err(error) => return Err(error),
     };
-    if is_folder || is_content || path.ends_with('/') {
+    if is_directory || is_content || path.ends_with('/') {
         return Ok((path.to_owned(), None));
     }
     let (folder, name) = path.rsplit_once('/').context("the path must be absolute")?;
