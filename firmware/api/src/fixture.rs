@@ -10,7 +10,7 @@ use std::{
     io,
     path::PathBuf,
     sync::{
-        Arc, Mutex,
+        Arc, LazyLock, Mutex,
         atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
@@ -28,7 +28,7 @@ use bramble_cluster::{
 use bramble_containers::{Keeper, Layout};
 use bramble_control::{
     Control, cluster::Cluster, credentials::token_digest, exec::record::Execs,
-    live_view::viewers::Live, password::PasswordVerifier,
+    live_view::viewers::Live, password::PasswordVerifier, random::random,
 };
 use bramble_engine::{Engine, LookAround, Networks, Options, Surroundings};
 use bramble_images::{ImageStore, ImageStoreOptions};
@@ -57,6 +57,15 @@ const PIPE_BYTES: usize = 64 * 1_024;
 /// The digest of the image that the first board holds.
 pub fn whoami() -> Digest {
     Digest::from_bytes([0xaa; 32])
+}
+
+/// Gives the stack `shop` and the directories `laptop` and `desktop` a random suffix. Nodes look for bind
+/// sources such as `/stacks/shop/data` on the host, where a test must not find any.
+pub fn unique(text: &str) -> &'static str {
+    static SUFFIX: LazyLock<String> =
+        LazyLock::new(|| hex::encode(random::<4>().expect("random bytes")));
+    let rename = |text: String, name: &str| text.replace(name, &format!("{name}{}", *SUFFIX));
+    ["shop", "laptop", "desktop"].into_iter().fold(text.to_owned(), rename).leak()
 }
 
 /// What all boards agree on, and who leads.

@@ -78,6 +78,7 @@ async fn images_are_listed_inspected_tagged_and_removed() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 async fn an_image_on_another_node_is_inspected_saved_tagged_and_pruned() {
     let (world, _disks) = World::with_disks(3);
     let (holder, other) = (world.board(2), world.board(3));

@@ -2,7 +2,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::fixture::{Answer, World, create};
+use crate::fixture::{Answer, World, create, unique};
 
 const MOUNTS: &str = "/Spec/TaskTemplate/ContainerSpec/Mounts";
 
@@ -13,7 +13,7 @@ fn web(volumes: &str) -> String {
 async fn send(world: &World, query: &str, compose: &str, files: &[&str]) -> Answer {
     let files: Value = files.iter().map(|path| (*path, "eA==")).collect();
     let body = json!({"Compose": compose, "Files": files});
-    world.board(1).post(&format!("/bramble/stacks/shop{query}"), &body).await
+    world.board(1).post(unique(&format!("/bramble/stacks/shop{query}")), &body).await
 }
 
 async fn accepted(world: &World, query: &str, compose: &str, files: &[&str]) -> Value {
@@ -31,7 +31,7 @@ async fn assert_plan(world: &World, compose: &str, status: u16, expected: &str) 
 
 /// `VOLUME:SUBPATH` for each mount of `shop_web`.
 async fn mounts(world: &World) -> Vec<String> {
-    let service = world.board(1).get("/services/shop_web").await.json();
+    let service = world.board(1).get(unique("/services/shop_web")).await.json();
     let describe = |mount: &Value| {
         let parts = [&mount["Source"], &mount["VolumeOptions"]["Labels"]["bramble.subpath"]];
         parts.map(|part| part.as_str().unwrap_or_default()).join(":")
@@ -43,14 +43,15 @@ async fn mounts(world: &World) -> Vec<String> {
 fn from_docker(kind: &str, source: &str) -> Value {
     let mounts = json!([{"Type": kind, "Source": source, "Target": "/data"}]);
     json!({
-        "Name": "shop_web", "Labels": {"com.docker.stack.namespace": "shop"},
+        "Name": unique("shop_web"), "Labels": {"com.docker.stack.namespace": unique("shop")},
         "TaskTemplate": {"ContainerSpec": {"Image": "whoami", "Mounts": mounts}},
     })
 }
 
 async fn update(world: &World, spec: &Value) -> Answer {
-    let service = world.board(1).get("/services/shop_web").await.json();
-    let path = format!("/services/shop_web/update?version={}", service["Version"]["Index"]);
+    let service = world.board(1).get(unique("/services/shop_web")).await.json();
+    let path =
+        format!("/services/{}/update?version={}", unique("shop_web"), service["Version"]["Index"]);
     world.board(1).post(&path, spec).await
 }
 
@@ -65,9 +66,12 @@ async fn nested_paths_share_a_volume_across_deployments() {
     let world = World::new(1);
     let compose = web("./data/sub:/a, ./data:/b, data:/c") + "volumes: {data: {}}";
     accepted(&world, "", &compose, &[]).await;
-    assert_eq!(mounts(&world).await, ["shop.data:sub", "shop.data:", "shop_data:"]);
+    assert_eq!(
+        mounts(&world).await,
+        [unique("shop.data:sub"), unique("shop.data:"), unique("shop_data:")]
+    );
     accepted(&world, "", &web("./data/x/y:/a"), &[]).await;
-    assert_eq!(mounts(&world).await, ["shop.data:x/y"]);
+    assert_eq!(mounts(&world).await, [unique("shop.data:x/y")]);
     assert_plan(&world, &web("./:/all"), 400, "contains ./data, whose data is in volume").await;
     assert_plan(&world, &web("../:/all, ./new:/a"), 400, "would be separate volumes").await;
 }
@@ -81,7 +85,7 @@ async fn only_writable_content_gets_a_volume() {
     let plan = accepted(&world, "?dry-run=1", &compose, &files).await;
     assert!(world.control(1).images.list().is_empty(), "a dry run uploads nothing");
     assert_eq!(accepted(&world, "", &compose, &files).await, plan);
-    assert_eq!(mounts(&world).await, [":", "shop.state:state"]);
+    assert_eq!(mounts(&world).await, [":", unique("shop.state:state")]);
     for files in [&files[..], &["../shared.conf"]] {
         assert_eq!(accepted(&world, "", &compose, files).await["Changes"], json!([]));
     }
@@ -95,21 +99,33 @@ async fn the_directory_of_a_removed_stack_is_adopted_only_if_it_is_certain() {
     let (world, compose) = (World::new(2), web("./data:/data"));
     leave_data(&world, 1, "stacks/other/data");
     assert_plan(&world, &compose, 200, "starts as an empty directory").await;
-    leave_data(&world, 2, "laptop/project/data");
-    assert_plan(&world, &compose, 400, "/laptop/project/data on ").await;
-    leave_data(&world, 2, "stacks/shop/data");
-    assert_plan(&world, &compose, 200, "volume shop.data adopts the data in").await;
-    leave_data(&world, 1, "stacks/shop/data");
-    assert_plan(&world, &compose, 400, "bramble volume create shop.data --node NODE").await;
+    leave_data(&world, 2, unique("laptop/project/data"));
+    assert_plan(&world, &compose, 400, unique("/laptop/project/data on ")).await;
+    leave_data(&world, 2, unique("stacks/shop/data"));
+    assert_plan(&world, &compose, 200, unique("volume shop.data adopts the data in")).await;
+    leave_data(&world, 1, unique("stacks/shop/data"));
+    assert_plan(&world, &compose, 400, unique("bramble volume create shop.data --node NODE")).await;
 }
 
 #[tokio::test]
 async fn a_stack_does_not_start_empty_while_a_node_cannot_be_searched() {
     let (world, compose) = (World::new(2), web("./data:/data"));
-    leave_data(&world, 2, "stacks/shop/data");
+    leave_data(&world, 2, unique("stacks/shop/data"));
     world.cut(2);
-    assert_plan(&world, &compose, 400, "start empty with `bramble volume create shop.data`").await;
-    world.control(1).engine.volumes().create("shop.data", [].into(), [].into()).await.unwrap();
+    assert_plan(
+        &world,
+        &compose,
+        400,
+        unique("start empty with `bramble volume create shop.data`"),
+    )
+    .await;
+    world
+        .control(1)
+        .engine
+        .volumes()
+        .create(unique("shop.data"), [].into(), [].into())
+        .await
+        .unwrap();
     accepted(&world, "", &compose, &[]).await;
     assert_plan(&world, &web("./data:/data, ./cache:/cache"), 200, "was not searched").await;
 }
@@ -117,12 +133,12 @@ async fn a_stack_does_not_start_empty_while_a_node_cannot_be_searched() {
 #[tokio::test]
 async fn the_directory_that_a_task_runs_on_is_adopted() {
     let (world, compose) = (World::new(2), web("./data:/data"));
-    let service = create(&world.board(1), &from_docker("bind", "/laptop/data")).await;
-    leave_data(&world, 1, "laptop/data");
-    leave_data(&world, 2, "laptop/data");
+    let service = create(&world.board(1), &from_docker("bind", unique("/laptop/data"))).await;
+    leave_data(&world, 1, unique("laptop/data"));
+    leave_data(&world, 2, unique("laptop/data"));
     assert_plan(&world, &compose, 400, "may have data from an earlier deployment").await;
     world.run_task(service, 1, 2);
-    let location = world.control(2).engine.keeper().layout().paths().join("laptop/data");
+    let location = world.control(2).engine.keeper().layout().paths().join(unique("laptop/data"));
     assert_plan(&world, &compose, 200, &format!("adopts the data in {}", location.display())).await;
     world.cut(2);
     assert_plan(&world, &compose, 400, "that is unavailable").await;
@@ -133,14 +149,14 @@ async fn another_client_cannot_separate_a_service_from_its_data() {
     let world = World::new(1);
     accepted(&world, "", &web("./data:/data, /cache"), &[]).await;
     let anonymous = mounts(&world).await.remove(1);
-    assert!(anonymous.starts_with("shop_web.cache--"), "{anonymous}");
-    let mut spec = from_docker("bind", "/laptop/data");
-    assert!(update(&world, &spec).await.message().contains("is in shop.data"));
-    spec["Labels"]["bramble.new-bind"] = "/laptop/data".into();
+    assert!(anonymous.starts_with(unique("shop_web.cache--")), "{anonymous}");
+    let mut spec = from_docker("bind", unique("/laptop/data"));
+    assert!(update(&world, &spec).await.message().contains(unique("is in shop.data")));
+    spec["Labels"]["bramble.new-bind"] = unique("/laptop/data").into();
     assert_eq!(update(&world, &spec).await.status, 200);
-    assert_eq!(mounts(&world).await, ["/laptop/data:", &anonymous]);
-    let moved = update(&world, &from_docker("bind", "/desktop/data")).await;
-    assert!(moved.message().contains("is in /laptop/data"));
+    assert_eq!(mounts(&world).await, [unique("/laptop/data:"), &anonymous]);
+    let moved = update(&world, &from_docker("bind", unique("/desktop/data"))).await;
+    assert!(moved.message().contains(unique("is in /laptop/data")));
 }
 
 #[tokio::test]
@@ -163,7 +179,7 @@ async fn external_volumes_and_driver_options_are_checked_on_all_nodes() {
     spec["TaskTemplate"]["ContainerSpec"]["Mounts"][0]["VolumeOptions"] =
         json!({"DriverConfig": {"Options": options("size=8m")}});
     assert_eq!(update(&world, &spec).await.status, 409);
-    world.board(1).delete("/bramble/stacks/shop").await;
+    world.board(1).delete(unique("/bramble/stacks/shop")).await;
     accepted(&world, "", &larger, &[]).await;
 }
 
@@ -179,8 +195,19 @@ volumes: {slot: {name: 'db-{{.Task.Slot}}'}}
 ";
     let plan = accepted(&World::new(1), "", compose, &[]).await;
     let names: Vec<_> = plan["Changes"].as_array().unwrap().iter().map(|it| &it["Name"]).collect();
-    assert_eq!(names, ["shop_default", "shop_c", "shop_b", "shop_a", "shop_d"]);
+    assert_eq!(
+        names,
+        [
+            unique("shop_default"),
+            unique("shop_c"),
+            unique("shop_b"),
+            unique("shop_a"),
+            unique("shop_d")
+        ]
+    );
     let warnings = plan["Warnings"].to_string();
-    assert!(warnings.contains("shop_d: the service gets one copy per node of shop.own:"));
-    assert!(warnings.contains("shop_a: label `bramble.backup` has no effect on a container"));
+    assert!(warnings.contains(unique("shop_d: the service gets one copy per node of shop.own:")));
+    assert!(
+        warnings.contains(unique("shop_a: label `bramble.backup` has no effect on a container"))
+    );
 }
