@@ -36,16 +36,16 @@ pub enum DashboardCertificateError {
 
 /// A certificate with its key, as stored on disk.
 #[derive(Serialize, Deserialize)]
-struct Kept {
-    /// The year that it was made in.
+struct Stored {
+    /// The year in which it was issued.
     year: i16,
     certificate: String,
     key: String,
 }
 
-impl Kept {
+impl Stored {
     /// Generates a key and signs a certificate for `bramble.local` and the hostname.
-    fn draw(hostname: &str, year: i16) -> Result<Self, rcgen::Error> {
+    fn generate(hostname: &str, year: i16) -> Result<Self, rcgen::Error> {
         // Browsers do not support Ed25519 certificates.
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let mut names = vec!["bramble.local".to_owned()];
@@ -78,18 +78,18 @@ impl DashboardCertificate {
     /// If there is no randomness, or the name is invalid.
     pub fn kept_in(path: &Path, hostname: &str) -> Result<Self, DashboardCertificateError> {
         let year = Timestamp::now().to_zoned(TimeZone::UTC).year();
-        Self::kept_until(path, hostname, year)
+        Self::open_in_year(path, hostname, year)
     }
 
-    fn kept_until(
+    fn open_in_year(
         path: &Path,
         hostname: &str,
         year: i16,
     ) -> Result<Self, DashboardCertificateError> {
         let read = private_file::read(path);
         let bytes = read.as_ref().ok().and_then(Option::as_deref).unwrap_or_default();
-        let kept = serde_json::from_slice::<Kept>(bytes).ok();
-        match kept.and_then(|kept| Some((Self::load(&kept).ok()?, kept.year))) {
+        let stored = serde_json::from_slice::<Stored>(bytes).ok();
+        match stored.and_then(|stored| Some((Self::load(&stored).ok()?, stored.year))) {
             Some((certificate, issued)) if year < issued.saturating_add(2) => {
                 return Ok(certificate);
             }
@@ -99,8 +99,8 @@ impl DashboardCertificate {
             }
             _ => {}
         }
-        let kept = Kept::draw(hostname, year)?;
-        let text = serde_json::to_vec(&kept).unwrap_or_default();
+        let stored = Stored::generate(hostname, year)?;
+        let text = serde_json::to_vec(&stored).unwrap_or_default();
         // An unreadable file may be intact, so it is not overwritten.
         if let Err(error) = read.and_then(|_| private_file::write(path, &text)) {
             tracing::warn!(
@@ -108,12 +108,12 @@ impl DashboardCertificate {
                  {error}"
             );
         }
-        Self::load(&kept)
+        Self::load(&stored)
     }
 
-    fn load(kept: &Kept) -> Result<Self, DashboardCertificateError> {
-        let certificate = CertificateDer::from_pem_slice(kept.certificate.as_bytes())?;
-        let key = PrivateKeyDer::from_pem_slice(kept.key.as_bytes())?;
+    fn load(stored: &Stored) -> Result<Self, DashboardCertificateError> {
+        let certificate = CertificateDer::from_pem_slice(stored.certificate.as_bytes())?;
+        let key = PrivateKeyDer::from_pem_slice(stored.key.as_bytes())?;
         let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
@@ -157,7 +157,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("page");
         let shown =
-            |year| DashboardCertificate::kept_until(&path, "pi-1", year).unwrap().fingerprint();
+            |year| DashboardCertificate::open_in_year(&path, "pi-1", year).unwrap().fingerprint();
         let first = shown(2026);
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
         assert_eq!((shown(2026), shown(2027)), (first.clone(), first.clone()));

@@ -22,7 +22,7 @@ pub(super) fn paths() -> impl Iterator<Item = &'static str> {
 }
 
 /// The asset at a path, or 304 if the browser's copy is current.
-pub(super) fn answer(path: &str, headers: &HeaderMap) -> Response {
+pub(super) fn respond(path: &str, headers: &HeaderMap) -> Response {
     let Some(file) = FILES.iter().find(|file| file.path == path) else {
         return StatusCode::NOT_FOUND.into_response();
     };
@@ -54,17 +54,17 @@ mod tests {
             [("gzip, deflate, br, zstd", "br"), ("gzip", "gzip"), ("br;q=0, gzip", "gzip")]
         {
             let headers = HeaderMap::from_iter([(header::ACCEPT_ENCODING, asked.parse().unwrap())]);
-            assert_eq!(answer("/main.js", &headers).headers()[header::CONTENT_ENCODING], sent);
+            assert_eq!(respond("/main.js", &headers).headers()[header::CONTENT_ENCODING], sent);
         }
     }
 
     #[test]
     fn a_browser_that_has_a_file_is_not_sent_it_again() {
-        let first = answer("/main.js", &HeaderMap::new());
+        let first = respond("/main.js", &HeaderMap::new());
         assert_eq!(first.status(), StatusCode::OK);
         let tag = first.headers()[header::ETAG].clone();
-        let second = answer("/main.js", &HeaderMap::from_iter([(header::IF_NONE_MATCH, tag)]));
+        let second = respond("/main.js", &HeaderMap::from_iter([(header::IF_NONE_MATCH, tag)]));
         assert_eq!(second.status(), StatusCode::NOT_MODIFIED);
-        assert_eq!(answer("/../Cargo.toml", &HeaderMap::new()).status(), StatusCode::NOT_FOUND);
+        assert_eq!(respond("/../Cargo.toml", &HeaderMap::new()).status(), StatusCode::NOT_FOUND);
     }
 }

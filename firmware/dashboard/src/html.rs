@@ -33,7 +33,7 @@ pub(super) struct View<'a> {
 /// The whole page.
 pub(super) fn page(view: &View<'_>) -> String {
     let error = view.error.as_deref().map(|error| notice("The request failed", error));
-    let has_owner = view.password.as_ref().is_ok_and(|it| it.has_password);
+    let can_sign_in = view.password.as_ref().is_ok_and(|it| it.has_password);
     let form = match &view.password {
         Ok(PasswordStatus { has_password: true, .. }) => DOWNLOAD.to_owned() + &commands(view),
         Ok(PasswordStatus { is_first_visit: true, .. }) => CHOOSE.to_owned(),
@@ -54,14 +54,14 @@ If they differ, the connection may be intercepted: do not enter your password.</
 </html>
 "#,
         error = error.unwrap_or_default(),
-        sign_in = if has_owner { SIGN_IN } else { "" },
+        sign_in = if can_sign_in { SIGN_IN } else { "" },
         fingerprint = escaped(view.fingerprint),
     )
 }
 
 /// Tables of nodes and services.
 pub(super) fn tables(nodes: &[Node], services: &[Service]) -> String {
-    let boards = nodes.iter().map(|node| {
+    let nodes = nodes.iter().map(|node| {
         let warnings = node.description.engine.labels.get(bramble_cluster::PROBLEMS_LABEL);
         let hostname = node.description.hostname.clone();
         [
@@ -71,7 +71,7 @@ pub(super) fn tables(nodes: &[Node], services: &[Service]) -> String {
             warnings.cloned().unwrap_or_default(),
         ]
     });
-    let boards = table(["Node", "State", "Role", "Problems"], boards);
+    let nodes = table(["Node", "State", "Role", "Problems"], nodes);
     let services = services.iter().map(|service| {
         let counts =
             service.service_status.iter().flat_map(|it| [it.running_tasks, it.desired_tasks]);
@@ -82,7 +82,7 @@ pub(super) fn tables(nodes: &[Node], services: &[Service]) -> String {
     });
     let services = table(["Service", "Running", "Wanted", "Update"], services);
     format!(
-        "{HEAD}<h1>Bramble</h1>\n<h2>Boards</h2>\n{boards}<h2>Services</h2>\n{services}</main>\n</body>\n</html>\n"
+        "{HEAD}<h1>Bramble</h1>\n<h2>Boards</h2>\n{nodes}<h2>Services</h2>\n{services}</main>\n</body>\n</html>\n"
     )
 }
 

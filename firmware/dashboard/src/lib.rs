@@ -70,7 +70,7 @@ pub fn router(control: Arc<Control>, api: Router, fingerprint: String, port: u16
         // Not a route, whose path parameters would be mistaken for the API's.
         .fallback(proxy::pass);
     for path in files::paths() {
-        let file = move |headers: HeaderMap| async move { files::answer(path, &headers) };
+        let file = move |headers: HeaderMap| async move { files::respond(path, &headers) };
         router = router.route(path, get(file));
     }
     let dashboard = Dashboard { control, api, fingerprint, port, attempts: Arc::default() };

@@ -66,22 +66,22 @@ pub(super) async fn pass(State(dashboard): State<Dashboard>, mut request: Reques
         request = restrict(request).await;
     }
     let end = request.extensions().get::<Hold>().map(Hold::end);
-    let answered = dashboard.api.clone().oneshot(request).await;
-    let answer = answered.unwrap_or_else(|never: Infallible| match never {});
+    let result = dashboard.api.clone().oneshot(request).await;
+    let response = result.unwrap_or_else(|never: Infallible| match never {});
     let revoked = async move {
         tokio::time::sleep(REVOCATION_INTERVAL).await;
         while dashboard.is_read_only(&token).is_some() {
             tokio::time::sleep(REVOCATION_INTERVAL).await;
         }
     };
-    if let (StatusCode::SWITCHING_PROTOCOLS, Some(end)) = (answer.status(), end) {
+    if let (StatusCode::SWITCHING_PROTOCOLS, Some(end)) = (response.status(), end) {
         bramble_threads::spawn(async move {
             end.run_until_cancelled(revoked).await;
             end.cancel();
         });
-        return answer;
+        return response;
     }
-    answer.map(|body| match body.size_hint().exact() {
+    response.map(|body| match body.size_hint().exact() {
         Some(_) => body,
         None => Body::from_stream(body.into_data_stream().take_until(revoked)),
     })
