@@ -20,11 +20,11 @@ use bramble_control::{Control, credentials};
 use crate::{
     body::JsonBody,
     error::ApiError,
-    routes::{Answerer, Routes},
+    routes::{Routes, Target},
 };
 
 pub(crate) fn routes() -> Routes {
-    Routes::answered_by(Answerer::Leader)
+    Routes::on(Target::Leader)
         .read("/bramble/accesses", get(list))
         .change("/bramble/accesses", post(add))
         .change("/bramble/accesses/{name}", delete(withdraw))

@@ -1,4 +1,4 @@
-//! What every request passes on its way to a noun: who may ask, and who answers.
+//! Authorizes and routes every request.
 
 use std::sync::Arc;
 
@@ -12,53 +12,57 @@ use axum::{
 use bramble_control::{Control, ControlError, membership::MembershipState, peer::READ_ONLY};
 
 use crate::{
-    containers::elsewhere,
     error::ApiError,
-    exec, forward, leader,
-    routes::{Answerer, Right, Route, Routes},
+    forward, leader,
+    routes::{Permission, Route, Routes, Target},
     websocket,
 };
 
-/// The routes of nouns, each behind all that a request has to pass.
-pub(crate) fn admitted(control: &Arc<Control>, nouns: &[fn() -> Routes]) -> Router<Arc<Control>> {
+/// The routes of all resources, each behind [`admit`].
+pub(crate) fn admitted(
+    control: &Arc<Control>,
+    resources: &[fn() -> Routes],
+) -> Router<Arc<Control>> {
     let mut router = Router::new();
-    for Route { path, answerer, right, methods } in nouns.iter().flat_map(|routes| routes()) {
-        let passage = (Arc::clone(control), answerer, right);
-        let methods = methods.route_layer(middleware::from_fn_with_state(passage, admit));
+    for Route { path, target, permission, methods } in
+        resources.iter().flat_map(|declare| declare().routes)
+    {
+        let state = (Arc::clone(control), target, permission);
+        let methods = methods.route_layer(middleware::from_fn_with_state(state, admit));
         router = router.route(path, methods);
     }
     router
 }
 
-/// Brings a request to whom it is for, if the client has the right to it. Every request to every route
-/// passes here. Those of web sites end here: a browser may have been given an access, and shows it to
-/// whoever asks; it says for whom. `http://localhost` is what programs write there that must write
-/// something for a WebSocket; no web site can.
+/// Authorizes a request and routes it to its target node. Every request to every route passes here.
+///
+/// Requests from web sites are refused, because a browser presents its client certificate for any of
+/// them. Programs that must set an origin for a WebSocket use `http://localhost`, which no site can.
 async fn admit(
-    State((control, answerer, right)): State<(Arc<Control>, Answerer, Right)>,
+    State((control, target, permission)): State<(Arc<Control>, Target, Permission)>,
     request: Request,
     next: Next,
 ) -> Result<Response, ApiError> {
     let headers = request.headers();
-    let is_no_site =
+    let is_program =
         |origin: &HeaderValue| origin == "http://localhost" && websocket::is_asked_for(headers);
-    if headers.get(header::ORIGIN).is_some_and(|origin| !is_no_site(origin)) {
+    if headers.get(header::ORIGIN).is_some_and(|origin| !is_program(origin)) {
         let message = "cross-origin browser requests to this API are not allowed".to_owned();
         return Err(ControlError::Refused { status: StatusCode::FORBIDDEN, message }.into());
     }
-    if right == Right::Change && request.headers().contains_key(READ_ONLY) {
+    if permission == Permission::Change && request.headers().contains_key(READ_ONLY) {
         return Err(ControlError::ReadOnly.into());
     }
-    Ok(match answerer {
-        Answerer::ThisBoard => next.run(request).await,
-        Answerer::NamedBoard => forward::answer(&control, request, next).await?,
-        Answerer::Container => elsewhere::answer(&control, request, next).await,
-        Answerer::Exec => exec::answer(&control, request, next).await,
-        Answerer::LeaderIfAny if control.membership.state() == MembershipState::Standalone => {
+    Ok(match target {
+        Target::Local => next.run(request).await,
+        Target::NamedNode | Target::Container | Target::Exec => {
+            forward::answer(&control, target, request, next).await?
+        }
+        Target::LeaderIfAny if control.membership.state() == MembershipState::Standalone => {
             next.run(request).await
         }
-        Answerer::Leader | Answerer::LeaderIfAny => {
-            leader::answer(&control, right, request, next).await?
+        Target::Leader | Target::LeaderIfAny => {
+            leader::answer(&control, permission, request, next).await?
         }
     })
 }

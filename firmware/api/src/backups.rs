@@ -27,22 +27,22 @@ use bramble_storage::backup::{Deposit, ServiceRules, StoredBackup};
 
 use crate::{
     error::ApiError,
-    parameters::{Parameters, flag, parameter},
-    routes::{Answerer, Routes},
+    parameters::Parameters,
+    routes::{Routes, Target},
 };
 
 /// A dump command may write nothing for a long time.
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(1_800);
 
 pub(crate) fn routes() -> Routes {
-    Routes::answered_by(Answerer::NamedBoard)
+    Routes::on(Target::NamedNode)
         .change("/bramble/volumes/{name}/restore", post(restore))
         .change("/bramble/volumes/{name}/backups", put(receive_legacy).post(back_up_now))
         .read("/bramble/backups/local", get(list_local))
         .change("/bramble/backups/files/{file}", get(download).put(receive))
-        .and_by(Answerer::ThisBoard)
+        .and_on(Target::Local)
         .read("/bramble/backups/files", get(list))
-        .and_by(Answerer::Leader)
+        .and_on(Target::Leader)
         .read("/bramble/backups", get(rules))
         .read("/bramble/backups/targets", get(targets))
 }
@@ -63,15 +63,15 @@ async fn restore(
     body: Body,
 ) -> Result<Response, ApiError> {
     let replaces = id(&parameters, "replaces")?;
-    let source = match parameter(&parameters, "backup") {
+    let source = match parameters.get("backup") {
         Some(backup) => Source::Stored {
             backup: file_name(backup)?,
             location: required(&parameters, "location")?.to_owned(),
             holder: id(&parameters, "holder")?,
         },
-        None => Source::Upload { data: reader(body), is_dump: flag(&parameters, "dump") },
+        None => Source::Upload { data: reader(body), is_dump: parameters.flag("dump") },
     };
-    let (may_stop, is_pending) = (flag(&parameters, "stop"), flag(&parameters, "pending"));
+    let (may_stop, is_pending) = (parameters.flag("stop"), parameters.flag("pending"));
     let id = restore::restore(control, Restore { name, source, may_stop, replaces, is_pending });
     let header = id.await?.map(|id| [(VOLUME_ID_HEADER, id.to_string())]);
     Ok((StatusCode::NO_CONTENT, header, ()).into_response())
@@ -82,12 +82,12 @@ async fn rules(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<ServiceRules>, ApiError> {
-    let node = parameter(&parameters, "of").unwrap_or_default();
+    let node = parameters.text("of");
     Ok(Json(backups::rules(&control.cluster.state(), node)?))
 }
 
 async fn targets(State(control): State<Arc<Control>>) -> Json<BTreeSet<String>> {
-    Json(backups::targets(&control.cluster.state()))
+    Json(bramble_storage::backup::targets(&control.cluster.state()))
 }
 
 /// `GET /bramble/backups/files[?location=]`
@@ -95,7 +95,7 @@ async fn list(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<BackupList>, ApiError> {
-    let only = parameter(&parameters, "location").map(location).transpose()?;
+    let only = parameters.get("location").map(location).transpose()?;
     Ok(Json(stored::list(&control, only).await))
 }
 
@@ -104,7 +104,7 @@ async fn list_local(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<BackupList>, ApiError> {
-    let wanted = serde_json::from_str(parameter(&parameters, "targets").unwrap_or("[]"));
+    let wanted = serde_json::from_str(parameters.get("targets").unwrap_or("[]"));
     let wanted =
         wanted.map_err(|error| ControlError::BadRequest(format!("invalid targets: {error}")))?;
     Ok(Json(stored::list_local(&control, &wanted).await))
@@ -141,7 +141,7 @@ async fn receive_legacy(
     parameters: Parameters,
     body: Body,
 ) -> Result<Json<u64>, ApiError> {
-    let target = format!("{name}:{}", parameter(&parameters, "folder").unwrap_or_default());
+    let target = format!("{name}:{}", parameters.text("folder"));
     let stored =
         store(&control, &target, required(&parameters, "file")?, &parameters, body).await?;
     Ok(Json(stored.bytes))
@@ -149,7 +149,7 @@ async fn receive_legacy(
 
 fn required<'a>(parameters: &'a Parameters, name: &str) -> Result<&'a str, ControlError> {
     let missing = || ControlError::BadRequest(format!("missing required parameter: {name}"));
-    parameter(parameters, name).ok_or_else(missing)
+    parameters.get(name).ok_or_else(missing)
 }
 
 async fn store(
@@ -170,7 +170,7 @@ fn id<T: FromStr<Err = ParseIdError>>(
     parameters: &Parameters,
     name: &str,
 ) -> Result<Option<T>, ControlError> {
-    let parsed = parameter(parameters, name).map(str::parse).transpose();
+    let parsed = parameters.get(name).map(str::parse).transpose();
     parsed.map_err(|error| ControlError::BadRequest(format!("{name}: {error}")))
 }
 

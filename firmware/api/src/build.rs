@@ -3,8 +3,6 @@
 mod request;
 
 use std::{
-    convert::Infallible,
-    io,
     sync::Arc,
     time::{Duration, SystemTime},
 };
@@ -13,29 +11,25 @@ use axum::{
     Json,
     body::Body,
     extract::{RawQuery, State},
-    http::{HeaderMap, header},
-    response::{IntoResponse, Response},
+    http::HeaderMap,
+    response::Response,
     routing::post,
 };
 use bramble_build::{Build, BuildError, FindImage, Output, Told};
 use bramble_cluster::{ImageName, chain};
 use bramble_containers::now;
-use bramble_control::{
-    Control, ControlError,
-    filters::{Filters, moment},
-    images,
-};
-use futures_util::{TryStreamExt, stream};
+use bramble_control::{Control, ControlError, images, transfers::async_reader};
+use futures_util::stream;
 use serde_json::{Value, json};
 use tokio::{sync::mpsc, time::timeout};
-use tokio_util::io::StreamReader;
 
 use self::request::Asked;
 use crate::{
     error::ApiError,
     images::credentials,
-    parameters::{Parameters, parameter},
-    routes::{Answerer, Routes},
+    parameters::Parameters,
+    routes::{Routes, Target},
+    streams::{self, JSON},
 };
 
 /// What a quiet client is told if a build fails: the last that was said.
@@ -46,7 +40,7 @@ const UNREAD_BYTES: usize = 256 << 10;
 const SILENCE: Duration = Duration::from_secs(1);
 
 pub(crate) fn routes() -> Routes {
-    Routes::answered_by(Answerer::ThisBoard)
+    Routes::on(Target::Local)
         .change("/build", post(build))
         .change("/build/prune", post(prune))
         .change("/grpc", post(no_buildkit))
@@ -82,17 +76,18 @@ async fn build(
     };
     let Asked { request, is_quiet } = asked;
     let names: Vec<ImageName> = request.names.iter().cloned().collect();
-    let archive = StreamReader::new(Box::pin(body.into_data_stream().map_err(io::Error::other)));
+    let archive = async_reader(body);
     let prepared = control.builder.prepare(request, archive).await;
-    let build = prepared.map_err(|error| ControlError::BadRequest(chain(&error)))?;
+    let build = prepared.map_err(|error| ControlError::invalid(&error))?;
     let (output, told) = Output::new();
     bramble_threads::spawn(run(control, build, find, names, output));
     let listener = Listener { told, is_quiet, said: String::new() };
-    let lines = stream::unfold(listener, |mut listener| async move {
-        let line = listener.next().await?;
-        Some((Ok::<_, Infallible>(line), listener))
-    });
-    Ok(([(header::CONTENT_TYPE, "application/json")], Body::from_stream(lines)).into_response())
+    let lines =
+        stream::unfold(
+            listener,
+            |mut listener| async move { Some((listener.next().await?, listener)) },
+        );
+    Ok(streams::respond(JSON, lines))
 }
 
 /// A client that listens to a build.
@@ -185,16 +180,13 @@ async fn prune(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<Value>, ApiError> {
-    let filters = Filters::parse(parameter(&parameters, "filters"), &["until", "id"])?;
+    let filters = parameters.filters(&["until", "id"])?;
     if filters.values("id").next().is_some() {
         // No list shows what is kept, and so nothing of it has an id that anybody could name.
         return Ok(Json(json!({"CachesDeleted": null, "SpaceReclaimed": 0})));
     }
-    let now = now();
-    let mut before = now + Duration::from_secs(1);
-    for until in filters.values("until") {
-        before = before.min(moment("until", until, now)?);
-    }
+    let (now, soon) = (now(), Duration::from_secs(1));
+    let before = filters.until(now)?.map_or(now + soon, |until| until.min(now + soon));
     let before = SystemTime::UNIX_EPOCH + Duration::from_millis(before.as_millis());
     let forgotten = control.images.forget_steps(before).await;
     let steps: Vec<String> = forgotten.steps.iter().map(|step| step.hex()).collect();

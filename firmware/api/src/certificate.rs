@@ -11,11 +11,11 @@ use bramble_control::{
 use crate::{
     body::JsonBody,
     error::ApiError,
-    routes::{Answerer, Routes},
+    routes::{Routes, Target},
 };
 
 pub(crate) fn routes() -> Routes {
-    Routes::answered_by(Answerer::Leader).change(certificate::ROUTE, post(issue))
+    Routes::on(Target::Leader).change(certificate::ROUTE, post(issue))
 }
 
 async fn issue(

@@ -45,11 +45,7 @@ use self::{
     register::{Doing, Full, Number, Register},
     tracked::Tracked,
 };
-use crate::{
-    error::ApiError,
-    parameters::{Parameters, flag},
-    prefix,
-};
+use crate::{error::ApiError, parameters::Parameters, prefix};
 
 pub(crate) use self::hold::Held;
 pub use self::hold::Hold;
@@ -342,9 +338,9 @@ fn full(what: &str) -> ApiError {
 /// Whether the answer has no end of its own.
 fn is_stream(request: &Request) -> bool {
     let path = request.uri().path();
-    let parameters = Parameters::try_from_uri(request.uri()).unwrap_or_default();
-    let is_followed = || flag(&parameters, "follow");
-    let is_watched = || parameters.get("stream").is_none() || flag(&parameters, "stream");
+    let parameters = Parameters::of(request.uri());
+    let is_followed = || parameters.flag("follow");
+    let is_watched = || parameters.get("stream").is_none() || parameters.flag("stream");
     path.ends_with("/events")
         || path.ends_with("/live")
         || path.ends_with("/attach")

@@ -3,8 +3,7 @@
 mod attach;
 mod change;
 mod commit;
-pub(crate) mod create;
-pub(crate) mod elsewhere;
+mod create;
 mod files;
 mod health;
 mod inspect;
@@ -14,7 +13,6 @@ pub(crate) mod metrics;
 mod mounts;
 mod networking;
 mod stats;
-pub(crate) mod subject;
 mod top;
 
 use std::sync::Arc;
@@ -26,25 +24,25 @@ use axum::{
 };
 use bramble_cluster::{Labels, TaskId};
 use bramble_containers::now;
-use bramble_control::{Control, ControlError, filters::Filters};
+use bramble_control::{
+    Control, ControlError,
+    containers::{Subject, task_state},
+};
 use serde_json::Value;
 
-use self::{
-    listed::{FILTERS, Listed},
-    subject::Subject,
-};
+use self::listed::{FILTERS, Listed};
 use crate::{
     error::ApiError,
-    parameters::{Parameters, flag, parameter},
-    routes::{Answerer, Routes},
+    parameters::Parameters,
+    routes::{Routes, Target},
 };
 
 pub(crate) fn routes() -> Routes {
-    Routes::answered_by(Answerer::ThisBoard)
+    Routes::on(Target::Local)
         .read("/containers/json", get(list))
         .change("/containers/create", post(create::create))
         .change("/containers/prune", post(change::prune))
-        .and_by(Answerer::Container)
+        .and_on(Target::Container)
         .read("/containers/{id}/json", get(inspect::inspect))
         .read("/containers/{id}/logs", get(logs::logs))
         .read("/containers/{id}/wait", post(change::wait))
@@ -62,8 +60,8 @@ pub(crate) fn routes() -> Routes {
         .change("/containers/{id}/stop", post(change::stop))
         .change("/containers/{id}/restart", post(change::restart))
         .change("/containers/{id}/kill", post(change::kill))
-        .change("/containers/{id}/pause", post(change::pause))
-        .change("/containers/{id}/unpause", post(change::unpause))
+        .change("/containers/{id}/pause", post(change::set_paused::<true>))
+        .change("/containers/{id}/unpause", post(change::set_paused::<false>))
         .change("/containers/{id}/rename", post(change::rename))
         .change("/containers/{id}/update", post(change::update))
         .change("/containers/{id}/resize", post(attach::resize))
@@ -75,14 +73,14 @@ async fn list(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<Vec<Value>>, ApiError> {
-    let filters = Filters::parse(parameter(&parameters, "filters"), &FILTERS)?;
+    let filters = parameters.filters(&FILTERS)?;
     listed::check(&filters)?;
     let is_narrow = ["status", "exited"].iter().any(|key| filters.values(key).next().is_some());
-    let limit = parameter(&parameters, "limit").and_then(|limit| limit.parse().ok());
+    let limit = parameters.get("limit").and_then(|limit| limit.parse().ok());
     let limit = limit.filter(|limit| *limit > 0);
-    let is_all = flag(&parameters, "all") || is_narrow || limit.is_some();
+    let is_all = parameters.flag("all") || is_narrow || limit.is_some();
     let mut containers = all(&control);
-    if flag(&parameters, "size") {
+    if parameters.flag("size") {
         measure(&control, &mut containers).await;
     }
     containers.sort_by_key(|container| std::cmp::Reverse(container.created));
@@ -146,7 +144,7 @@ pub(crate) fn attributes(control: &Control, task: TaskId) -> Labels {
 /// How many containers of this board run, are paused, and do neither.
 pub(crate) fn count(control: &Control) -> (usize, usize, usize) {
     let mut all: Vec<_> = control.engine.list().iter().map(|it| it.state.status()).collect();
-    all.extend(control.containers.list().iter().map(|it| subject::task_state(it).status()));
+    all.extend(control.containers.list().iter().map(|it| task_state(it).status()));
     let in_state = |states: &[&str]| all.iter().filter(|it| states.contains(it)).count();
     let (running, paused) = (in_state(&["running", "restarting"]), in_state(&["paused"]));
     (running, paused, all.len() - running - paused)

@@ -1,7 +1,10 @@
 //! The keys by which somebody at a terminal leaves a program and lets it run.
 
 use bramble_control::ControlError;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
+/// The size of one read from a client.
+const READ_BYTES: usize = 32 * 1_024;
 /// Control and `p`, then control and `q`: what goes without saying.
 const USUAL: [u8; 2] = [0x10, 0x11];
 
@@ -54,6 +57,25 @@ impl Detaching {
         }
         Some(passed)
     }
+}
+
+/// Copies a client's input to a process, and returns whether the client detached. Errors end the input:
+/// either side may close it.
+pub(crate) async fn copy_input(
+    mut client: impl AsyncRead + Unpin,
+    mut input: impl AsyncWrite + Unpin,
+    mut keys: Option<Detaching>,
+) -> bool {
+    let mut buffer = vec![0; READ_BYTES];
+    while let Ok(length @ 1..) = client.read(&mut buffer).await {
+        let typed = &buffer[..length];
+        let typed = keys.as_mut().map_or_else(|| Some(typed.to_vec()), |keys| keys.pass(typed));
+        let Some(typed) = typed else { return true };
+        if input.write_all(&typed).await.is_err() || input.flush().await.is_err() {
+            break;
+        }
+    }
+    false
 }
 
 #[cfg(test)]

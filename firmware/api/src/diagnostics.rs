@@ -2,16 +2,9 @@
 //!
 //! The named node responds from what it has, so neither route needs a leader or a cluster.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use axum::{
-    Json,
-    body::Body,
-    extract::State,
-    http::header,
-    response::{IntoResponse, Response},
-    routing::get,
-};
+use axum::{Json, extract::State, response::Response, routing::get};
 use bramble_api_types::{diagnostics::NodeReport, json::InvalidField};
 use bramble_control::{
     Control, ControlError,
@@ -22,14 +15,15 @@ use futures_util::StreamExt;
 use crate::{
     error::ApiError,
     metrics,
-    parameters::{Parameters, flag, instant, parameter},
-    routes::{Answerer, Routes},
+    parameters::Parameters,
+    routes::{Routes, Target},
+    streams::{self, NDJSON},
 };
 
 /// Read-only credentials are refused: logs name clients and Wi-Fi networks, and the kernel's log
 /// covers the whole host.
 pub(crate) fn routes() -> Routes {
-    Routes::answered_by(Answerer::NamedBoard)
+    Routes::on(Target::NamedNode)
         .change("/bramble/node/logs", get(logs))
         .change("/bramble/node/diagnostics", get(report))
 }
@@ -41,10 +35,9 @@ async fn logs(
 ) -> Result<Response, ApiError> {
     let batches = control.node.node_log(query(&parameters)?).await?.map(|batch| {
         let lines = batch.iter().map(|line| serde_json::to_string(line).unwrap_or_default());
-        Ok::<_, Infallible>(Vec::from_iter(lines).join("\n") + "\n")
+        Vec::from_iter(lines).join("\n") + "\n"
     });
-    let content_type = [(header::CONTENT_TYPE, "application/x-ndjson")];
-    Ok((content_type, Body::from_stream(batches)).into_response())
+    Ok(streams::respond(NDJSON, batches))
 }
 
 /// `GET /bramble/node/diagnostics`
@@ -61,7 +54,7 @@ async fn report(State(control): State<Arc<Control>>) -> Json<NodeReport> {
 }
 
 fn query(parameters: &Parameters) -> Result<NodeLogQuery, ControlError> {
-    let source = match parameter(parameters, "source") {
+    let source = match parameters.get("source") {
         None | Some("daemon") => NodeLogSource::Daemon,
         Some("kernel") => NodeLogSource::Kernel,
         Some("panic") => NodeLogSource::Panic,
@@ -69,11 +62,11 @@ fn query(parameters: &Parameters) -> Result<NodeLogQuery, ControlError> {
             return Err(InvalidField::new("source", "expected daemon, kernel or panic").into());
         }
     };
-    let tail = parameter(parameters, "tail").filter(|tail| *tail != "all").map(str::parse);
+    let tail = parameters.get("tail").filter(|tail| *tail != "all").map(str::parse);
     let tail =
         tail.transpose().map_err(|_| InvalidField::new("tail", "expected a number or all"))?;
-    let since = Duration::from_nanos(instant(parameters, "since")?.unwrap_or(0));
-    Ok(NodeLogQuery { source, follow: flag(parameters, "follow"), tail, since })
+    let since = Duration::from_nanos(parameters.instant("since")?.unwrap_or(0));
+    Ok(NodeLogQuery { source, follow: parameters.flag("follow"), tail, since })
 }
 
 #[cfg(test)]

@@ -10,20 +10,20 @@ use axum::{
 };
 use bramble_api_types::document::{Comparison, Document, DocumentCreated, DocumentSpec};
 use bramble_cluster::DocumentKind;
-use bramble_control::{Control, documents, filters::Filters, lookup};
+use bramble_control::{Control, documents, lookup};
 
 use crate::{
     body::JsonBody,
     error::ApiError,
-    parameters::{Parameters, parameter, version},
-    routes::{Answerer, Routes},
+    parameters::Parameters,
+    routes::{Routes, Target},
 };
 
 const FILTERS: [&str; 4] = ["id", "label", "name", "names"];
 
 pub(crate) fn routes() -> Routes {
     use DocumentKind::{Config, Secret};
-    Routes::answered_by(Answerer::Leader)
+    Routes::on(Target::Leader)
         .read("/secrets", get(|state, query| list(Secret, state, query)))
         .change("/secrets/create", post(|state, body| create(Secret, state, body)))
         .read("/secrets/{id}", get(|state, id| inspect(Secret, state, id)))
@@ -48,7 +48,7 @@ async fn list(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<Vec<Document>>, ApiError> {
-    let filters = Filters::parse(parameter(&parameters, "filters"), &FILTERS)?;
+    let filters = parameters.filters(&FILTERS)?;
     Ok(Json(documents::list(&control, kind, &filters)))
 }
 
@@ -75,7 +75,7 @@ async fn update(
     parameters: Parameters,
     JsonBody(spec): JsonBody<DocumentSpec>,
 ) -> Result<(), ApiError> {
-    Ok(documents::update(&control, kind, &id, version(&parameters)?, spec).await?)
+    Ok(documents::update(&control, kind, &id, parameters.version()?, spec).await?)
 }
 
 async fn compare(

@@ -1,37 +1,33 @@
-//! `/events`: what happens to services and nodes, and to what is the asked board's own, in Docker's
-//! words.
+//! `/events`: the events of the cluster and of this node, in Docker's format.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
-
-use axum::{
-    body::Body,
-    extract::{Request, State},
-    http::header,
-    response::{IntoResponse, Response},
-    routing::get,
+use std::{
+    future::ready,
+    sync::{Arc, OnceLock},
+    time::Duration,
 };
+
+use axum::{body::Bytes, extract::State, response::Response, routing::get};
 use bramble_containers::KeeperEvent;
 use bramble_control::{
     Control,
-    events::event::{Event, Written, now},
-    filters::Filters,
+    events::event::{Event, now},
+    peer::{self, Call},
+    transfers::async_reader,
 };
 use futures_util::{
-    StreamExt, TryStreamExt,
+    Stream, StreamExt,
     stream::{self, BoxStream},
 };
-use tokio::sync::broadcast::error::RecvError;
-use tokio_util::{
-    codec::{FramedRead, LinesCodec},
-    io::StreamReader,
-};
+use serde_json::{Value, json};
+use tokio::sync::broadcast::{self, error::RecvError};
+use tokio_util::codec::{FramedRead, LinesCodec};
 
 use crate::{
     containers,
     error::ApiError,
-    forward,
-    parameters::{Parameters, instant, parameter},
-    routes::{Answerer, Routes},
+    parameters::Parameters,
+    routes::{Routes, Target},
+    streams::{self, JSON},
 };
 
 const FILTERS: [&str; 14] = [
@@ -50,27 +46,28 @@ const FILTERS: [&str; 14] = [
     "config",
     "secret",
 ];
-/// Bytes of an event that another board tells.
+/// The size limit of an event from another node.
 const LINE_BYTES: usize = 1 << 20;
-/// The leader's part of the events, for boards that have no state of the cluster.
+/// The cluster's events, for workers, which have no copy of the state.
 const OF_CLUSTER: &str = "/bramble/cluster-events";
 
 pub(crate) fn routes() -> Routes {
-    Routes::answered_by(Answerer::ThisBoard)
+    Routes::on(Target::Local)
         .read("/events", get(events))
-        .and_by(Answerer::Leader)
+        .and_on(Target::Leader)
         .read(OF_CLUSTER, get(of_cluster))
 }
 
-/// What happens from now on, until the time that the request gives. Of the past, the last things that
-/// happened on this board are known.
+/// Streams events until the requested time. Only this node's recent events are available from the past.
 async fn events(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let filters = Filters::parse(parameter(&parameters, "filters"), &FILTERS)?;
-    let until = instant(&parameters, "until")?;
-    let (past, own) = own_events(&control, instant(&parameters, "since")?);
+    let filters = parameters.filters(&FILTERS)?;
+    let (until, since) = (parameters.instant("until")?, parameters.instant("since")?);
+    let (mut past, standalone) = control.engine.events();
+    past.retain(|event| since.is_some_and(|since| event.at_nanoseconds >= since));
+    let local = stream::select(received(standalone).map(Event::of_engine), task_events(&control));
     let cluster = cluster_events(&control).await;
     let left = until.map(|until| Duration::from_nanos(until.saturating_sub(now())));
     let over = async move {
@@ -79,93 +76,95 @@ async fn events(
             None => std::future::pending().await,
         }
     };
-    // What has happened is told even if that time is over.
-    let news = stream::select(own.map(Event::written), cluster).take_until(over);
-    let events = stream::iter(past).map(Event::written).chain(news);
-    Ok(answer(events.filter(move |written| {
-        let event = &written.event;
-        let passes = event.passes(&filters) && until.is_none_or(|until| event.at < until);
-        std::future::ready(passes)
-    })))
+    // Past events are sent even if `until` has passed.
+    let live = stream::select(local.map(Arc::new), cluster).take_until(over);
+    let events = stream::iter(past).map(Event::of_engine).map(Arc::new).chain(live);
+    let selected = events.filter(move |event| {
+        ready(event.passes(&filters) && until.is_none_or(|until| event.at < until))
+    });
+    Ok(streams::respond(JSON, selected.map(encode)))
 }
 
-/// `GET /bramble/cluster-events`: what happens to what all boards share.
 async fn of_cluster(State(control): State<Arc<Control>>) -> Response {
-    answer(state_events(&control))
+    streams::respond(JSON, control.cluster.feed.listen(&control.cluster.states).map(encode))
 }
 
-fn answer(events: impl stream::Stream<Item = Arc<Written>> + Send + 'static) -> Response {
-    let lines = events.map(|event| Ok::<_, Infallible>(event.line.clone()));
-    ([(header::CONTENT_TYPE, "application/json")], Body::from_stream(lines)).into_response()
-}
-
-/// What happened on this board since a time, and what happens from now on.
-fn own_events(
-    control: &Arc<Control>,
-    since: Option<u64>,
-) -> (Vec<Event>, BoxStream<'static, Event>) {
-    let (past, receiver) = control.engine.events();
-    let past = past.into_iter().filter(move |it| since.is_some_and(|at| it.at_nanoseconds >= at));
-    let past = past.map(Event::of_engine).collect();
-    let news = stream::unfold(receiver, |mut receiver| async move {
+/// The items of a channel. A slow client misses some.
+fn received<T: Clone>(receiver: broadcast::Receiver<T>) -> impl Stream<Item = T> {
+    stream::unfold(receiver, |mut receiver| async move {
         loop {
             match receiver.recv().await {
-                Ok(event) => return Some((Event::of_engine(event), receiver)),
-                // A client that reads slowly misses some.
+                Ok(item) => return Some((item, receiver)),
                 Err(RecvError::Lagged(_)) => {}
                 Err(RecvError::Closed) => return None,
             }
         }
-    });
-    (past, stream::select(news, task_events(control)).boxed())
+    })
 }
 
-/// What happens to the containers of this board's tasks.
-fn task_events(control: &Arc<Control>) -> BoxStream<'static, Event> {
-    let runs = control.engine.keeper().events();
-    let events = stream::unfold((Arc::clone(control), runs), |(control, mut runs)| async move {
-        loop {
-            match runs.recv().await {
-                Ok(KeeperEvent::Container(status)) => {
-                    if let Some(event) =
-                        Event::of_task(&status, |task| containers::attributes(&control, task))
-                    {
-                        return Some((event, (control, runs)));
-                    }
-                }
-                Ok(_) | Err(RecvError::Lagged(_)) => {}
-                Err(RecvError::Closed) => return None,
-            }
-        }
-    });
-    events.boxed()
+/// The starts and exits of this node's tasks.
+fn task_events(control: &Arc<Control>) -> impl Stream<Item = Event> + use<> {
+    let control = Arc::clone(control);
+    received(control.engine.keeper().events()).filter_map(move |event| {
+        let KeeperEvent::Container(status) = event else { return ready(None) };
+        ready(Event::of_task(&status, |task| containers::attributes(&control, task)))
+    })
 }
 
-/// What happens in the cluster: by this board's own state if it has one, or else as the leader says.
-async fn cluster_events(control: &Arc<Control>) -> BoxStream<'static, Arc<Written>> {
+/// The cluster's events, from this node's state if it has one, and otherwise from the leader.
+async fn cluster_events(control: &Control) -> BoxStream<'static, Arc<Event>> {
     if !control.cluster.state().nodes().is_empty() {
-        return state_events(control);
+        return control.cluster.feed.listen(&control.cluster.states).boxed();
     }
     let Some(leader) = (control.cluster.leader)() else { return stream::pending().boxed() };
-    let request = Request::builder().uri(OF_CLUSTER).body(Body::empty()).unwrap_or_default();
-    match forward::to(control, leader, request).await {
+    match peer::open(control, leader, &Call::get(OF_CLUSTER)).await {
         Ok(response) if response.status().is_success() => {
-            let body = response.into_body().into_data_stream().map_err(std::io::Error::other);
             let codec = LinesCodec::new_with_max_length(LINE_BYTES);
-            let lines = FramedRead::new(StreamReader::new(body), codec);
-            let events = lines.filter_map(|line| {
-                let told = line.ok().and_then(|line| serde_json::from_str(&line).ok());
-                std::future::ready(told.map(Event::from_json).map(Event::written))
-            });
-            // This board's own go on when the leader's end.
+            let lines = FramedRead::new(async_reader(response.into_body()), codec);
+            let events = lines.filter_map(|line| ready(line.ok().as_deref().and_then(decode)));
+            // This node's events continue after the leader's have ended.
             events.chain(stream::pending()).boxed()
         }
         _ => stream::pending().boxed(),
     }
 }
 
-fn state_events(control: &Control) -> BoxStream<'static, Arc<Written>> {
-    control.cluster.feed.listen(&control.cluster.states).boxed()
+fn encode(event: Arc<Event>) -> Bytes {
+    event.encoded.get_or_init(|| streams::line(&to_json(&event)).into()).clone()
+}
+
+fn to_json(event: &Event) -> Value {
+    let mut json = json!({
+        "Type": event.kind,
+        "Action": event.action,
+        "Actor": {"ID": event.id, "Attributes": event.attributes},
+        "scope": event.scope,
+        "time": event.at / 1_000_000_000,
+        "timeNano": event.at,
+    });
+    if event.kind == "container" {
+        // For older clients.
+        json["status"] = json!(event.action);
+        json["id"] = json!(event.id);
+        json["from"] = json!(event.attributes.get("image"));
+    }
+    json
+}
+
+/// Parses an event that the leader sent.
+fn decode(line: &str) -> Option<Arc<Event>> {
+    let event: Value = serde_json::from_str(line).ok()?;
+    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+    Some(Arc::new(Event {
+        at: event["timeNano"].as_u64().unwrap_or_else(now),
+        scope: text(&event["scope"]),
+        kind: text(&event["Type"]),
+        action: text(&event["Action"]),
+        id: text(&event["Actor"]["ID"]),
+        attributes: serde_json::from_value(event["Actor"]["Attributes"].clone())
+            .unwrap_or_default(),
+        encoded: OnceLock::new(),
+    }))
 }
 
 #[cfg(test)]

@@ -9,15 +9,15 @@ use std::future::pending;
 use axum::{
     body::Body,
     extract::Request,
-    http::{HeaderName, HeaderValue, StatusCode, header},
+    http::{HeaderName, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use bramble_control::ControlError;
-use futures_util::TryStreamExt;
+use bramble_api_types::frames::{Channel, frame};
+use bramble_control::{ControlError, transfers::async_reader};
 use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy, split};
-use tokio_util::io::{ReaderStream, StreamReader};
+use tokio_util::io::ReaderStream;
 
 use crate::{
     connections::{Held, Hold},
@@ -54,11 +54,16 @@ impl Shape {
         if has_terminal { Self::Raw } else { Self::Framed }
     }
 
-    fn content_type(self) -> HeaderValue {
-        HeaderValue::from_static(match self {
+    pub(crate) fn content_type(self) -> &'static str {
+        match self {
             Self::Raw => "application/vnd.docker.raw-stream",
             Self::Framed => "application/vnd.docker.multiplexed-stream",
-        })
+        }
+    }
+
+    /// Output in this format.
+    pub(crate) fn encode(self, channel: Channel, output: Vec<u8>) -> Vec<u8> {
+        if self == Self::Raw { output } else { frame(channel, &output) }
     }
 }
 
@@ -66,7 +71,7 @@ impl Shape {
 /// says goes there, and back.
 pub(crate) async fn pass_on(request: Request, mut answer: Response<Incoming>) -> Response {
     let content_type = answer.headers().get(header::CONTENT_TYPE);
-    let shape = Shape::of(content_type == Some(&Shape::Raw.content_type()));
+    let shape = Shape::of(content_type.is_some_and(|it| it == Shape::Raw.content_type()));
     match hyper::upgrade::on(&mut answer).await {
         Ok(board) => {
             let mut response = hijack(request, shape, |line| join(line, TokioIo::new(board)));
@@ -132,10 +137,10 @@ where
             }
         });
         let (said, mut typed) = split(far);
-        let body = request.into_body().into_data_stream().map_err(std::io::Error::other);
+        let mut body = async_reader(request.into_body());
         bramble_threads::spawn(async move {
             // A client that sends nothing more may still listen.
-            let copied = copy(&mut StreamReader::new(body), &mut typed).await;
+            let copied = copy(&mut body, &mut typed).await;
             drop(copied.and(typed.shutdown().await));
         });
         let body = Body::from_stream(ReaderStream::new(said));
@@ -160,8 +165,8 @@ where
     });
     let headers = [
         (header::CONTENT_TYPE, shape.content_type()),
-        (header::CONNECTION, HeaderValue::from_static("Upgrade")),
-        (header::UPGRADE, HeaderValue::from_static("tcp")),
+        (header::CONNECTION, "Upgrade"),
+        (header::UPGRADE, "tcp"),
     ];
     (StatusCode::SWITCHING_PROTOCOLS, headers).into_response()
 }

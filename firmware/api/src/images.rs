@@ -16,8 +16,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use axum::{
     Json,
-    body::Body,
-    extract::{Path, RawQuery, State},
+    extract::{Path, State},
     http::{HeaderMap, StatusCode, header},
     response::{IntoResponse, Response},
     routing::{delete, get, post},
@@ -26,18 +25,15 @@ use bramble_api_types::{
     image::{DeletedImage, Distribution, ImageSummary, ImagesPruned},
     system::DiskUsage,
 };
-use bramble_cluster::{ImageName, chain};
 use bramble_control::{
     Control, ControlError,
-    filters::Filters,
     images::{
         NODE_ROUTE,
         catalog::{self, CatalogImage, Scope},
         edit::{self, Edit},
         inventory::{self, LocalImage},
         removal::{self, NEEDED_ROUTE},
-        resolve::{self},
-        save::{self, Archive},
+        resolve, save,
         selection::{self, FILTERS},
     },
 };
@@ -47,12 +43,13 @@ use crate::{
     body::JsonBody,
     containers,
     error::ApiError,
-    parameters::{Parameters, every, flag, parameter, without_suffix},
-    routes::{Answerer, Routes},
+    parameters::Parameters,
+    routes::{Routes, Target},
+    streams::tar,
 };
 
 pub(crate) fn routes() -> Routes {
-    Routes::answered_by(Answerer::NamedBoard)
+    Routes::on(Target::NamedNode)
         .read("/images/json", get(list))
         .change("/auth", post(credentials::log_in))
         .change("/images/create", post(import::create))
@@ -69,30 +66,28 @@ pub(crate) fn routes() -> Routes {
         .change(NODE_ROUTE, post(edit_local))
         .read("/bramble/images/archive", get(save_local))
         .read("/bramble/images/{digest}/config", get(local_config))
-        .and_by(Answerer::Leader)
+        .and_on(Target::Leader)
         .read(NEEDED_ROUTE, get(needed))
-        .and_by(Answerer::LeaderIfAny)
+        .and_on(Target::LeaderIfAny)
         .read("/distribution/{*path}", get(distribution))
 }
 
 /// A request with `?node=` has already been routed to that node.
 fn scope(parameters: &Parameters) -> Scope {
-    if parameter(parameters, "node").is_some() { Scope::Node } else { Scope::Cluster }
+    if parameters.get("node").is_some() { Scope::Node } else { Scope::Cluster }
 }
 
-fn filters(parameters: &Parameters) -> Result<Filters, ControlError> {
-    Filters::parse(parameter(parameters, "filters"), &FILTERS)
-}
-
-fn tar(archive: Archive) -> Response {
-    ([(header::CONTENT_TYPE, "application/x-tar")], Body::from_stream(archive)).into_response()
+/// Strips the action from a path. Image names contain slashes.
+fn without_suffix<'a>(path: &'a str, suffix: &str) -> Option<&'a str> {
+    path.strip_suffix(suffix).filter(|name| !name.is_empty())
 }
 
 async fn list(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<Vec<ImageSummary>>, ApiError> {
-    let (filters, has_shared_size) = (filters(&parameters)?, flag(&parameters, "shared-size"));
+    let (filters, has_shared_size) =
+        (parameters.filters(&FILTERS)?, parameters.flag("shared-size"));
     Ok(Json(selection::list(&control, scope(&parameters), filters, has_shared_size).await?))
 }
 
@@ -100,8 +95,8 @@ async fn search(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<Vec<Value>>, ApiError> {
-    let term = parameter(&parameters, "term").unwrap_or_default();
-    let limit = parameter(&parameters, "limit").and_then(|limit| limit.parse().ok());
+    let term = parameters.text("term");
+    let limit = parameters.get("limit").and_then(|limit| limit.parse().ok());
     let repositories = catalog::search(&control, scope(&parameters), term).await?;
     let found = |name: &String| {
         json!({
@@ -153,14 +148,7 @@ async fn change(
         let message = format!("POST /images/{path} is not supported: {advice}");
         return Err(ControlError::Unsupported(message).into());
     };
-    let repository = parameter(&parameters, "repo").unwrap_or_default();
-    // Without a `tag` parameter, `repo` may include the tag: `redis:7`.
-    let new: Result<ImageName, _> = match parameter(&parameters, "tag") {
-        None | Some("") => repository.parse(),
-        Some(tag) => format!("{repository}:{tag}").parse(),
-    };
-    let new = new.map_err(|error| ControlError::BadRequest(chain(&error)))?;
-    edit::tag(&control, scope(&parameters), name, &new).await?;
+    edit::tag(&control, scope(&parameters), name, &parameters.image_name()?).await?;
     Ok(StatusCode::CREATED.into_response())
 }
 
@@ -170,7 +158,7 @@ async fn remove(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Json<Vec<DeletedImage>>, ApiError> {
-    let is_forced = flag(&parameters, "force");
+    let is_forced = parameters.flag("force");
     Ok(Json(removal::remove(&control, scope(&parameters), &name, is_forced).await?))
 }
 
@@ -178,16 +166,15 @@ async fn prune(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<ImagesPruned>, ApiError> {
-    Ok(Json(removal::prune(&control, scope(&parameters), filters(&parameters)?).await?))
+    Ok(Json(removal::prune(&control, scope(&parameters), parameters.filters(&FILTERS)?).await?))
 }
 
 /// `GET /images/get?names=a&names=b`
 async fn save_several(
     State(control): State<Arc<Control>>,
-    RawQuery(query): RawQuery,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let names = every(&query.unwrap_or_default(), "names");
+    let names = parameters.all("names");
     Ok(tar(save::save(&control, scope(&parameters), &names).await?))
 }
 
@@ -206,8 +193,8 @@ async fn save_local(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let contents = serde_json::from_str(parameter(&parameters, "images").unwrap_or_default());
-    let contents = contents.map_err(|error| ControlError::BadRequest(chain(&error)))?;
+    let contents = serde_json::from_str(parameters.text("images"));
+    let contents = contents.map_err(|error| ControlError::invalid(&error))?;
     Ok(tar(save::save_local(&control, contents)?))
 }
 
@@ -215,7 +202,7 @@ async fn local_config(
     State(control): State<Arc<Control>>,
     Path(digest): Path<String>,
 ) -> Result<Response, ApiError> {
-    let digest = digest.parse().map_err(|error| ControlError::BadRequest(chain(&error)))?;
+    let digest = digest.parse().map_err(|error| ControlError::invalid(&error))?;
     let config = catalog::local_config(&control, digest).await?;
     Ok(([(header::CONTENT_TYPE, "application/json")], config).into_response())
 }
@@ -227,9 +214,9 @@ async fn needed(State(control): State<Arc<Control>>) -> Json<BTreeSet<String>> {
 /// `GET /system/df`. `?type=` selects parts of it.
 async fn disk_usage(
     State(control): State<Arc<Control>>,
-    RawQuery(query): RawQuery,
+    parameters: Parameters,
 ) -> Result<Json<Value>, ApiError> {
-    let kinds = every(&query.unwrap_or_default(), "type");
+    let kinds = parameters.all("type");
     let known = ["container", "image", "volume", "build-cache"];
     if let Some(kind) = kinds.iter().find(|kind| !known.contains(&kind.as_str())) {
         let message = format!("unknown object type: {kind}: expected one of {}", known.join(", "));

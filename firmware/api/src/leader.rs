@@ -6,7 +6,7 @@ use bramble_control::{
     peer::{Call, FORWARDED, JSON_BYTES},
 };
 
-use crate::{body, routes::Right};
+use crate::{body, routes::Permission};
 
 /// The age in seconds of the state that a follower answered from.
 const STATE_AGE: HeaderName = HeaderName::from_static("bramble-state-age");
@@ -14,7 +14,7 @@ const STATE_AGE: HeaderName = HeaderName::from_static("bramble-state-age");
 /// Has the leader answer a request, or this node if there is no leader and it can.
 pub(crate) async fn answer(
     control: &Control,
-    right: Right,
+    permission: Permission,
     request: Request,
     next: Next,
 ) -> Result<Response, ControlError> {
@@ -25,14 +25,10 @@ pub(crate) async fn answer(
     if control.cluster.leadership.borrow().is_leader_here {
         return Ok(next.run(request).await);
     }
+    leader::require_forwardable(control, request.headers())?;
     let (parts, body) = request.into_parts();
-    let call = Call {
-        method: parts.method.clone(),
-        path: parts.uri.to_string(),
-        headers: parts.headers.clone(),
-        body: body::bytes(body, JSON_BYTES).await?,
-        is_read: right == Right::Read,
-    };
+    let (body, is_read) = (body::bytes(body, JSON_BYTES).await?, permission == Permission::Read);
+    let call = Call { body, is_read, ..Call::from_parts(&parts) };
     if let Some(response) = leader::forward(control, &call).await? {
         return Ok(response.map(Body::new));
     }

@@ -13,7 +13,7 @@
 
 #![forbid(unsafe_code)]
 
-// What all nouns share.
+// What all resources share.
 mod admission;
 mod body;
 mod detach;
@@ -22,14 +22,13 @@ mod forward;
 mod hijack;
 mod leader;
 mod messages;
-pub mod parameters;
+mod parameters;
 mod prefix;
-mod progress;
 mod routes;
-mod transfers;
+mod streams;
 mod websocket;
 
-// The nouns. Each has a line in `router`, too.
+// The resources. Each also has a line in `router`.
 mod absent;
 mod access;
 mod backups;
@@ -63,7 +62,7 @@ mod why;
 #[expect(missing_debug_implementations, reason = "test support")]
 pub mod fixture;
 
-// Who asks, and how.
+// Listeners and connections.
 mod connections;
 pub mod listener;
 mod remote;
@@ -76,8 +75,9 @@ pub use axum::Router;
 pub use connections::{Client, Connections, Hold, Limits, Opened};
 pub use error::ApiError;
 pub use metrics::Prefix;
+pub use parameters::Parameters;
 pub use remote::{Remote, client_credentials, restrict};
 pub use router::router;
-pub use routes::{Answerer, Routes};
+pub use routes::{Routes, Target};
 pub use server::{ServeError, Socket};
 pub use tls::{accept, serve_tls};

@@ -1,20 +1,21 @@
 //! `/bramble/live`: the live view, as lines of JSON.
 
-use std::{convert::Infallible, sync::Arc};
+use std::sync::Arc;
 
-use axum::{body::Body, extract::State, http::header, response::IntoResponse, routing::get};
+use axum::{extract::State, response::IntoResponse, routing::get};
 use bramble_control::{Control, live};
-use futures_util::StreamExt;
 
-use crate::routes::{Answerer, Routes};
+use crate::{
+    routes::{Routes, Target},
+    streams::{self, NDJSON},
+};
 
 pub(crate) fn routes() -> Routes {
-    Routes::answered_by(Answerer::Leader).read("/bramble/live", get(follow))
+    Routes::on(Target::Leader).read("/bramble/live", get(follow))
 }
 
 async fn follow(State(control): State<Arc<Control>>) -> impl IntoResponse {
-    let lines = live::follow(&control).map(Ok::<_, Infallible>);
-    ([(header::CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(lines))
+    streams::respond(NDJSON, live::follow(&control))
 }
 
 #[cfg(test)]

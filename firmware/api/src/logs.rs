@@ -7,7 +7,6 @@ use std::{convert::Infallible, sync::Arc};
 use axum::{
     body::{Body, Bytes},
     extract::{Path, State},
-    http::header,
     response::{IntoResponse, Response},
     routing::get,
 };
@@ -23,17 +22,18 @@ use futures_util::StreamExt;
 
 use crate::{
     error::ApiError,
-    parameters::{Parameters, flag, instant, parameter},
-    routes::{Answerer, Routes},
+    parameters::Parameters,
+    routes::{Routes, Target},
+    streams,
 };
 
 pub(crate) use self::line::Style;
 
 pub(crate) fn routes() -> Routes {
-    Routes::answered_by(Answerer::Leader)
+    Routes::on(Target::Leader)
         .read("/services/{id}/logs", get(of_service))
         .read("/tasks/{id}/logs", get(of_task))
-        .and_by(Answerer::ThisBoard)
+        .and_on(Target::Local)
         .read("/bramble/log", get(of_this_node))
 }
 
@@ -68,8 +68,7 @@ fn answer(control: &Arc<Control>, subject: Subject, style: Style, query: LogQuer
             Item::Incomplete(message) => Some(style.complain(&message)),
         })
     });
-    let body = Body::from_stream(frames.map(Ok::<_, Infallible>));
-    ([(header::CONTENT_TYPE, style.content_type())], body).into_response()
+    streams::respond(style.shape.content_type(), frames)
 }
 
 /// `GET /bramble/log?tasks=…`: the logs of this node's tasks, in the [`relay`] format.
@@ -77,7 +76,7 @@ async fn of_this_node(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let tasks = parameter(&parameters, "tasks").unwrap_or_default();
+    let tasks = parameters.text("tasks");
     let tasks: Result<Vec<TaskId>, _> = tasks.split(',').map(str::parse).collect();
     let tasks = tasks.map_err(|error| ControlError::BadRequest(error.to_string()))?;
     let entries = logs::local(&control, &tasks, query(&parameters)?)?;
@@ -93,17 +92,17 @@ async fn of_this_node(
 
 /// Which part of a log a request wants.
 pub(crate) fn query(parameters: &Parameters) -> Result<LogQuery, ControlError> {
-    let tail = parameter(parameters, "tail").filter(|tail| !matches!(*tail, "" | "all"));
+    let tail = parameters.get("tail").filter(|tail| !matches!(*tail, "" | "all"));
     let tail = tail.map(|tail| {
         tail.parse().map_err(|_| {
             ControlError::BadRequest(format!("invalid tail `{tail}`: expected a number or `all`"))
         })
     });
     Ok(LogQuery {
-        follow: flag(parameters, "follow"),
+        follow: parameters.flag("follow"),
         tail: tail.transpose()?,
-        since_nanoseconds: instant(parameters, "since")?,
-        until_nanoseconds: instant(parameters, "until")?,
+        since_nanoseconds: parameters.instant("since")?,
+        until_nanoseconds: parameters.instant("until")?,
     })
 }
 

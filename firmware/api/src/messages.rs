@@ -1,17 +1,13 @@
 //! Answers that tell how something goes on, as lines of JSON.
 
-use std::convert::Infallible;
-
-use axum::{
-    body::Body,
-    http::header,
-    response::{IntoResponse, Response},
-};
+use axum::response::Response;
 use bramble_api_types::system::StreamMessage;
 use bramble_control::ControlError;
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
+
+use crate::streams::{self, JSON};
 
 /// Messages that may wait for the client to read them.
 const MESSAGES: usize = 256;
@@ -58,10 +54,9 @@ where
         None => Vec::new(),
     };
     let rest = stream::poll_fn(move |context| received.poll_recv(context));
-    let lines = stream::iter([Ok(first)]).chain(rest).map(|told| {
-        let messages = told.unwrap_or_else(|error: ControlError| vec![failure(&error.to_string())]);
-        let lines: String = messages.iter().map(|message| message.to_string() + "\n").collect();
-        Ok::<_, Infallible>(lines)
+    let lines = stream::iter([Ok(first)]).chain(rest).map(|batch| {
+        let messages = batch.unwrap_or_else(|error| vec![failure(&error.to_string())]);
+        messages.iter().map(streams::line).collect::<String>()
     });
-    Ok(([(header::CONTENT_TYPE, "application/json")], Body::from_stream(lines)).into_response())
+    Ok(streams::respond(JSON, lines))
 }

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 
 use crate::{
     containers,
-    routes::{Answerer, Routes},
+    routes::{Routes, Target},
 };
 
 /// The port at which computers with an access find a board, if the request does not tell another.
@@ -29,10 +29,10 @@ const PORT: u16 = 2376;
 pub struct Prefix(pub &'static str);
 
 pub(crate) fn routes() -> Routes {
-    Routes::answered_by(Answerer::NamedBoard)
+    Routes::on(Target::NamedNode)
         .read("/metrics", get(of_node))
         .read(metrics::ROUTE, get(for_peers))
-        .and_by(Answerer::ThisBoard)
+        .and_on(Target::Local)
         .read("/metrics/cluster", get(of_cluster))
         .read("/metrics/targets", get(targets))
 }

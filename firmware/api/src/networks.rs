@@ -13,17 +13,15 @@ use bramble_api_types::{
     submitted::Submitted,
 };
 use bramble_control::{
-    Control,
-    filters::Filters,
-    lookup,
+    Control, lookup,
     networks::{self, Connection, cluster},
 };
 
 use crate::{
     body::JsonBody,
     error::ApiError,
-    parameters::{Parameters, flag, parameter},
-    routes::{Answerer, Routes},
+    parameters::Parameters,
+    routes::{Routes, Target},
 };
 
 const FILTERS: [&str; 7] = ["id", "name", "driver", "scope", "type", "label", "dangling"];
@@ -38,7 +36,7 @@ enum Scope {
 
 pub(crate) fn routes() -> Routes {
     use Scope::{All, Cluster};
-    Routes::answered_by(Answerer::ThisBoard)
+    Routes::on(Target::Local)
         .read("/networks", get(|state, query| list(All, state, query)))
         .read("/networks/{id}", get(|state, id, query| inspect(All, state, id, query)))
         .change("/networks/create", post(|state, body| create(All, state, body)))
@@ -46,7 +44,7 @@ pub(crate) fn routes() -> Routes {
         .change("/networks/{id}", delete(|state, id| remove(All, state, id)))
         .change("/networks/{id}/connect", post(connect))
         .change("/networks/{id}/disconnect", post(disconnect))
-        .and_by(Answerer::Leader)
+        .and_on(Target::Leader)
         .read("/bramble/networks", get(|state, query| list(Cluster, state, query)))
         .read("/bramble/networks/{id}", get(|state, id, query| inspect(Cluster, state, id, query)))
         .change("/bramble/networks/create", post(|state, body| create(Cluster, state, body)))
@@ -61,7 +59,7 @@ async fn list(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<Vec<Network>>, ApiError> {
-    let filters = Filters::parse(parameter(&parameters, "filters"), &FILTERS)?;
+    let filters = parameters.filters(&FILTERS)?;
     Ok(Json(match scope {
         Scope::All => networks::list(&control, &filters).await?,
         Scope::Cluster => cluster::list(&control, &filters)?,
@@ -74,8 +72,8 @@ async fn inspect(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Json<Network>, ApiError> {
-    let wanted = parameter(&parameters, "scope").unwrap_or_default();
-    let is_verbose = flag(&parameters, "verbose");
+    let wanted = parameters.text("scope");
+    let is_verbose = parameters.flag("verbose");
     Ok(Json(match scope {
         Scope::All => networks::inspect(&control, &name, wanted, is_verbose).await?,
         Scope::Cluster => cluster::inspect(&control, &name, wanted, is_verbose)?,
@@ -111,7 +109,7 @@ async fn prune(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<NetworksPruned>, ApiError> {
-    let filters = Filters::parse(parameter(&parameters, "filters"), &PRUNE_FILTERS)?;
+    let filters = parameters.filters(&PRUNE_FILTERS)?;
     Ok(Json(match scope {
         Scope::All => networks::prune(&control, &filters).await?,
         Scope::Cluster => cluster::prune(&control, &filters).await?,

@@ -9,20 +9,20 @@ use axum::{
     routing::{delete, get, post},
 };
 use bramble_api_types::node::{Node, NodeSpec};
-use bramble_control::{Control, filters::Filters, nodes, peer::FORWARDED};
+use bramble_control::{Control, nodes, peer::FORWARDED};
 
 use crate::{
     body::JsonBody,
     error::ApiError,
-    parameters::{Parameters, flag, parameter, version},
-    routes::{Answerer, Routes},
+    parameters::Parameters,
+    routes::{Routes, Target},
 };
 
 const FILTERS: [&str; 7] =
     ["id", "label", "node.label", "membership", "name", "role", "engine.label"];
 
 pub(crate) fn routes() -> Routes {
-    Routes::answered_by(Answerer::Leader)
+    Routes::on(Target::Leader)
         .read("/nodes", get(list))
         .read("/nodes/{id}", get(inspect))
         .change("/nodes/{id}", delete(remove))
@@ -38,7 +38,7 @@ async fn list(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<Vec<Node>>, ApiError> {
-    let filters = Filters::parse(parameter(&parameters, "filters"), &FILTERS)?;
+    let filters = parameters.filters(&FILTERS)?;
     filters.check_words("role", &["worker", "manager"])?;
     filters.check_words("membership", &["accepted", "pending"])?;
     bramble_control::leader::require_quorum(&control)?;
@@ -60,7 +60,7 @@ async fn update(
     parameters: Parameters,
     JsonBody(spec): JsonBody<NodeSpec>,
 ) -> Result<(), ApiError> {
-    Ok(nodes::update(&control, &id, version(&parameters)?, spec).await?)
+    Ok(nodes::update(&control, &id, parameters.version()?, spec).await?)
 }
 
 async fn remove(
@@ -68,7 +68,7 @@ async fn remove(
     Path(id): Path<String>,
     parameters: Parameters,
 ) -> Result<(), ApiError> {
-    Ok(nodes::remove(&control, &id, flag(&parameters, "force")).await?)
+    Ok(nodes::remove(&control, &id, parameters.flag("force")).await?)
 }
 
 async fn approve(

@@ -7,32 +7,33 @@ use axum::{
     Json,
     body::Body,
     extract::State,
-    http::{HeaderMap, StatusCode},
+    http::StatusCode,
     response::Response,
     routing::{get, post},
 };
-use bramble_api_types::os::{OsProgress, OsStatus, RolloutRequest, RolloutStatus};
+use bramble_api_types::os::{OsStatus, RolloutRequest, RolloutStatus};
 use bramble_cluster::OsRolloutCommand;
-use bramble_control::{Control, ControlError, operating_system::Power, os_rollout::OsRollouts};
-use futures_util::TryStreamExt;
-use tokio::sync::mpsc;
-use tokio_util::io::StreamReader;
+use bramble_control::{
+    Control, ControlError, operating_system::Power, os, os_rollout::OsRollouts,
+    transfers::async_reader,
+};
 
 use crate::{
+    body::JsonBody,
     error::ApiError,
-    progress,
-    routes::{Answerer, Routes},
+    routes::{Routes, Target},
+    streams,
 };
 
 pub(crate) fn routes() -> Routes {
-    Routes::answered_by(Answerer::NamedBoard)
+    Routes::on(Target::NamedNode)
         .read("/bramble/os", get(status))
         .change("/bramble/os", post(install))
         .change("/bramble/os/try", post(try_once))
         .change("/bramble/os/commit", post(commit))
         .change("/bramble/power/reboot", post(reboot))
         .change("/bramble/power/off", post(power_off))
-        .and_by(Answerer::Leader)
+        .and_on(Target::Leader)
         .read("/bramble/os/rollout", get(rollout))
         .change("/bramble/os/rollout", post(start_rollout))
         .change("/bramble/os/rollout/cancel", post(cancel_rollout))
@@ -43,26 +44,9 @@ async fn status(State(control): State<Arc<Control>>) -> Json<OsStatus> {
     Json(control.system.status().await)
 }
 
-/// `POST /bramble/os`: an update file on its way into the slot that does not run. The answer begins
-/// at once and tells how it goes, a line of JSON each; the last one says how it ended.
+/// `POST /bramble/os`: writes an update to the inactive slot, and streams the progress.
 async fn install(State(control): State<Arc<Control>>, body: Body) -> Result<Response, ApiError> {
-    let status = control.system.status().await;
-    if !status.is_appliance {
-        return Err(ControlError::Unsupported(status.problem.unwrap_or_default()).into());
-    }
-    let (tell, told) = mpsc::channel(progress::LINES);
-    let file = body.into_data_stream().map_err(std::io::Error::other);
-    let file = Box::new(StreamReader::new(Box::pin(file)));
-    bramble_threads::spawn(async move {
-        let installed = control.system.install(file, tell.clone()).await;
-        let last = match installed {
-            Ok(version) => OsProgress::Staged { version },
-            Err(error) => OsProgress::Failed(error.to_string()),
-        };
-        // A client that has gone away changes nothing for the slot.
-        let _ = tell.send(last).await;
-    });
-    Ok(progress::answer(told))
+    Ok(streams::progress(os::install(&control, Box::new(async_reader(body))).await?))
 }
 
 /// `POST /bramble/os/try`: reboots into the slot that an update was written to.
@@ -88,11 +72,8 @@ async fn rollout(State(control): State<Arc<Control>>) -> Json<RolloutStatus> {
 /// `POST /bramble/os/rollout`
 async fn start_rollout(
     State(control): State<Arc<Control>>,
-    headers: HeaderMap,
-    body: Body,
+    JsonBody(RolloutRequest { version: target, nodes }): JsonBody<RolloutRequest>,
 ) -> Result<Json<RolloutStatus>, ApiError> {
-    let RolloutRequest { version: target, nodes } =
-        crate::body::read(crate::body::json(&headers, body).await?)?;
     let state = control.cluster.state();
     let member = |id: &String| {
         let node = id.parse().ok().filter(|id| state.member(*id).is_some());

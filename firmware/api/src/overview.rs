@@ -2,16 +2,13 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    convert::Infallible,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use axum::{
     Json,
-    body::Body,
     extract::State,
-    http::header,
     response::{IntoResponse, Response},
     routing::get,
 };
@@ -32,7 +29,8 @@ use serde_json::{Value, json};
 
 use crate::{
     containers,
-    routes::{Answerer, Routes},
+    routes::{Routes, Target},
+    streams::{self, NDJSON},
 };
 
 /// Between two messages of the live stream: a person sees no more.
@@ -41,9 +39,9 @@ const LIVE_EVERY: Duration = Duration::from_millis(100);
 const LIVE_AT_LEAST: Duration = Duration::from_secs(1);
 
 pub(crate) fn routes() -> Routes {
-    Routes::answered_by(Answerer::ThisBoard)
+    Routes::on(Target::Local)
         .read("/bramble/board", get(board))
-        .and_by(Answerer::Leader)
+        .and_on(Target::Leader)
         .read("/bramble/cluster", get(cluster))
         .read("/bramble/events", get(events))
         .read("/bramble/state", get(state))
@@ -173,10 +171,10 @@ async fn events(State(control): State<Arc<Control>>) -> Response {
             tokio::time::sleep(LIVE_EVERY.saturating_sub(Instant::elapsed(&last))).await;
         }
         states.borrow_and_update();
-        let line = json!(overview(&control)).to_string() + "\n";
-        Some((Ok::<_, Infallible>(line), (control, states, Some(Instant::now()))))
+        let line = streams::line(&json!(overview(&control)));
+        Some((line, (control, states, Some(Instant::now()))))
     });
-    ([(header::CONTENT_TYPE, "application/x-ndjson")], Body::from_stream(lines)).into_response()
+    streams::respond(NDJSON, lines)
 }
 
 #[cfg(test)]

@@ -17,11 +17,11 @@ use bramble_control::{
 use crate::{
     body::JsonBody,
     error::ApiError,
-    routes::{Answerer, Routes},
+    routes::{Routes, Target},
 };
 
 pub(crate) fn routes() -> Routes {
-    Routes::answered_by(Answerer::Leader)
+    Routes::on(Target::Leader)
         .read("/bramble/owner", get(status))
         .change("/bramble/owner/password", post(choose).put(set))
         .change("/bramble/owner/check", post(check))
@@ -29,14 +29,14 @@ pub(crate) fn routes() -> Routes {
 }
 
 async fn status(State(control): State<Arc<Control>>) -> Result<Json<PasswordStatus>, ApiError> {
-    Ok(Json(admin::status(&control).await?))
+    Ok(Json(admin::status_on_leader(&control)?))
 }
 
 async fn choose(
     State(control): State<Arc<Control>>,
     JsonBody(attempt): JsonBody<Attempt>,
 ) -> Result<StatusCode, ApiError> {
-    admin::choose_password(&control, attempt).await?;
+    admin::choose_on_leader(&control, attempt).await?;
     Ok(StatusCode::CREATED)
 }
 
@@ -44,21 +44,21 @@ async fn set(
     State(control): State<Arc<Control>>,
     JsonBody(text): JsonBody<String>,
 ) -> Result<Json<String>, ApiError> {
-    Ok(Json(admin::set_password(&control, &text).await?))
+    Ok(Json(admin::set_on_leader(&control, text).await?))
 }
 
 async fn check(
     State(control): State<Arc<Control>>,
     JsonBody(attempt): JsonBody<Attempt>,
 ) -> Result<(), ApiError> {
-    Ok(admin::check_password(&control, &attempt).await?)
+    Ok(admin::check_on_leader(&control, &attempt).await?)
 }
 
 async fn issue(
     State(control): State<Arc<Control>>,
     JsonBody(attempt): JsonBody<Attempt>,
 ) -> Result<Json<Bundle>, ApiError> {
-    Ok(Json(admin::issue_credentials(&control, &attempt).await?))
+    Ok(Json(admin::issue_on_leader(&control, &attempt).await?))
 }
 
 #[cfg(test)]

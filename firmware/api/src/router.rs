@@ -1,4 +1,4 @@
-//! All routes of a board, and what every request passes.
+//! The router of a node.
 
 use std::sync::Arc;
 
@@ -18,8 +18,8 @@ use crate::{
     volumes, why,
 };
 
-/// Every noun that has routes.
-const NOUNS: &[fn() -> Routes] = &[
+/// Every resource that has routes.
+const RESOURCES: &[fn() -> Routes] = &[
     access::routes,
     build::routes,
     certificate::routes,
@@ -51,15 +51,15 @@ const NOUNS: &[fn() -> Routes] = &[
 
 /// The whole API of a node. `extra` adds the routes of other crates.
 pub fn router(control: Arc<Control>, extra: &[fn() -> Routes]) -> Router {
-    admission::admitted(&control, &[NOUNS, extra].concat())
+    admission::admitted(&control, &[RESOURCES, extra].concat())
         .fallback(absent::unknown)
         .method_not_allowed_fallback(absent::unknown)
-        .layer(middleware::from_fn(sign))
+        .layer(middleware::from_fn(add_headers))
         .with_state(control)
 }
 
-/// Puts Docker's headers on every answer.
-async fn sign(request: Request, next: Next) -> Response {
+/// Adds Docker's headers to every response.
+async fn add_headers(request: Request, next: Next) -> Response {
     let mut response = next.run(request).await;
     let headers = response.headers_mut();
     headers.insert("Api-Version", HeaderValue::from_static(API_VERSION));

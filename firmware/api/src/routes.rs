@@ -1,94 +1,84 @@
-//! How a noun declares its routes: which path means what, who answers it, and what it does to the
-//! cluster or the board.
+//! How a resource declares its routes: the path, the node that serves it, and the required permission.
 
 use std::sync::Arc;
 
 use axum::routing::MethodRouter;
 use bramble_control::Control;
 
-/// What a client does by using a route, and so what it must have the right to.
+/// The permission that a route requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Right {
-    /// It looks.
+pub(crate) enum Permission {
+    /// Read-only credentials may use it.
     Read,
-    /// It changes something, or runs something.
+    /// It changes or runs something, or returns sensitive data.
     Change,
 }
 
-/// Who answers a route, whichever board was asked.
+/// The node that serves a route, whichever node received the request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Answerer {
-    /// The board that was asked: it is about this board.
-    ThisBoard,
-    /// The board that `?node=` names, or else the one that was asked.
-    NamedBoard,
-    /// The board that has the container which the path names, or that `?node=` names.
+pub enum Target {
+    /// The receiving node.
+    Local,
+    /// The node that `?node=` names, or else the receiving node.
+    NamedNode,
+    /// The node that has the container in the path, or that `?node=` names.
     Container,
-    /// The board that has the exec which the path names.
+    /// The node that has the exec in the path.
     Exec,
-    /// The leader: it is about what all boards share.
+    /// The leader.
     Leader,
-    /// The leader; this board if it is in no cluster, and can tell as well.
+    /// The leader, or the receiving node if it is standalone.
     LeaderIfAny,
 }
 
 /// One route.
 #[derive(Debug)]
-pub struct Route {
-    /// Its path, as axum writes it.
+pub(crate) struct Route {
+    /// Its path, in axum's syntax.
     pub(crate) path: &'static str,
-    /// Who answers.
-    pub(crate) answerer: Answerer,
-    /// What it takes to use it.
-    pub(crate) right: Right,
-    /// What answers, by method.
+    /// The node that serves it.
+    pub(crate) target: Target,
+    /// The permission that it requires.
+    pub(crate) permission: Permission,
+    /// Its handlers, by method.
     pub(crate) methods: MethodRouter<Arc<Control>>,
 }
 
-/// The routes of a noun.
+/// The routes of a resource.
 #[derive(Debug)]
 pub struct Routes {
-    answerer: Answerer,
-    routes: Vec<Route>,
+    target: Target,
+    pub(crate) routes: Vec<Route>,
 }
 
 impl Routes {
-    /// Routes that are answered by `answerer`.
-    pub fn answered_by(answerer: Answerer) -> Self {
-        Self { answerer, routes: Vec::new() }
+    /// Starts a list of routes that `target` serves.
+    pub fn on(target: Target) -> Self {
+        Self { target, routes: Vec::new() }
     }
 
-    /// The routes from here on are answered by `answerer`.
-    pub fn and_by(self, answerer: Answerer) -> Self {
-        Self { answerer, ..self }
+    /// Changes the target for the routes that follow.
+    pub fn and_on(self, target: Target) -> Self {
+        Self { target, ..self }
     }
 
     /// A route that changes nothing.
     pub fn read(self, path: &'static str, methods: MethodRouter<Arc<Control>>) -> Self {
-        self.route(path, Right::Read, methods)
+        self.route(path, Permission::Read, methods)
     }
 
     /// A route that changes something, or that read-only credentials must not use.
     pub fn change(self, path: &'static str, methods: MethodRouter<Arc<Control>>) -> Self {
-        self.route(path, Right::Change, methods)
+        self.route(path, Permission::Change, methods)
     }
 
     fn route(
         mut self,
         path: &'static str,
-        right: Right,
+        permission: Permission,
         methods: MethodRouter<Arc<Control>>,
     ) -> Self {
-        self.routes.push(Route { path, answerer: self.answerer, right, methods });
+        self.routes.push(Route { path, target: self.target, permission, methods });
         self
-    }
-}
-
-impl IntoIterator for Routes {
-    type Item = Route;
-    type IntoIter = std::vec::IntoIter<Route>;
-
-    fn into_iter(self) -> Self::IntoIter {
-        self.routes.into_iter()
     }
 }

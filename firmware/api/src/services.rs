@@ -16,9 +16,7 @@ use bramble_api_types::{
 };
 use bramble_cluster::ClusterState;
 use bramble_control::{
-    Control, ControlError,
-    filters::Filters,
-    lookup,
+    Control, ControlError, lookup,
     services::{self, RegistryAuth, data},
 };
 use serde_json::Value;
@@ -27,14 +25,14 @@ use crate::{
     body::{self, JsonBody},
     error::ApiError,
     images::credentials,
-    parameters::{Parameters, flag, parameter, version},
-    routes::{Answerer, Routes},
+    parameters::Parameters,
+    routes::{Routes, Target},
 };
 
 const FILTERS: [&str; 5] = ["id", "label", "mode", "name", "runtime"];
 
 pub(crate) fn routes() -> Routes {
-    Routes::answered_by(Answerer::Leader)
+    Routes::on(Target::Leader)
         .read("/services", get(list))
         .change("/services/create", post(create))
         .read("/services/{id}", get(inspect))
@@ -47,10 +45,10 @@ async fn list(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<impl IntoResponse, ApiError> {
-    let filters = Filters::parse(parameter(&parameters, "filters"), &FILTERS)?;
+    let filters = parameters.filters(&FILTERS)?;
     filters.check_words("mode", &["replicated", "global", "replicated-job", "global-job"])?;
     bramble_control::leader::require_quorum(&control)?;
-    let has_status = flag(&parameters, "status");
+    let has_status = parameters.flag("status");
     let state = control.cluster.state();
     let mut list = vec![b'['];
     for service in state.services().values().filter(|service| services::matches(&filters, service))
@@ -126,14 +124,14 @@ async fn update(
     headers: HeaderMap,
     JsonBody(request): JsonBody<Value>,
 ) -> Result<Json<ServiceUpdated>, ApiError> {
-    let version = version(&parameters)?;
-    let warnings = match parameter(&parameters, "rollback") {
+    let version = parameters.version()?;
+    let warnings = match parameters.get("rollback") {
         Some("previous") => {
             services::roll_back(&control, &id, version).await.map(|()| Vec::new())?
         }
         // Docker client 29 sends `none` with every ordinary update.
         None | Some("" | "none") => {
-            let source = parameter(&parameters, "registryAuthFrom");
+            let source = parameters.get("registryAuthFrom");
             let auth = match credentials::of_request(&headers) {
                 Some(credentials) => RegistryAuth::New(credentials),
                 None if source == Some("previous-spec") => RegistryAuth::Previous,

@@ -1,6 +1,6 @@
 //! `/bramble/stacks`: applications from Compose files.
 
-use std::{io, sync::Arc};
+use std::sync::Arc;
 
 use axum::{
     Json,
@@ -10,34 +10,32 @@ use axum::{
     routing::{get, post},
 };
 use bramble_api_types::stack::{Layout, LayoutRequest, ListedStack, StackPlan};
-use bramble_cluster::chain;
 use bramble_control::{
     Control, ControlError,
     images::bring,
     stacks::{self, DeployOptions, layout, upload},
+    transfers::async_reader,
     volume_survey,
 };
-use futures_util::TryStreamExt;
-use tokio_util::io::StreamReader;
 
 use crate::{
     body::{self, JsonBody},
     error::ApiError,
     images::credentials,
-    parameters::{Parameters, flag},
-    routes::{Answerer, Routes},
+    parameters::Parameters,
+    routes::{Routes, Target},
 };
 
 /// The size limit of a Compose file and the files that come with it.
 const BYTES: usize = 8 * 1_024 * 1_024;
 
 pub(crate) fn routes() -> Routes {
-    Routes::answered_by(Answerer::ThisBoard)
+    Routes::on(Target::Local)
         .read("/bramble/stacks", get(list))
         .change("/bramble/stacks/{name}", post(deploy).delete(remove))
         .change("/bramble/stack-files/{digest}", post(fetch_files).put(receive_files))
         .change(volume_survey::ROUTE, post(survey))
-        .and_by(Answerer::Leader)
+        .and_on(Target::Leader)
         .read("/bramble/stacks/{name}/layout", post(plan_layout))
         .read("/bramble/stacks/{name}/skipped-files", get(skipped_files))
 }
@@ -55,8 +53,8 @@ async fn deploy(
 ) -> Result<Json<StackPlan>, ApiError> {
     let sources = body::read(body::json_within(BYTES, &headers, body).await?)?;
     let options = DeployOptions {
-        prunes: flag(&parameters, "prune"),
-        is_dry_run: flag(&parameters, "dry-run"),
+        prunes: parameters.flag("prune"),
+        is_dry_run: parameters.flag("dry-run"),
         credentials: credentials::of_request(&headers),
     };
     Ok(Json(stacks::deploy(&control, name, sources, options).await?))
@@ -67,7 +65,7 @@ async fn remove(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Json<StackPlan>, ApiError> {
-    Ok(Json(stacks::remove(&control, name, flag(&parameters, "dry-run")).await?))
+    Ok(Json(stacks::remove(&control, name, parameters.flag("dry-run")).await?))
 }
 
 /// Fetches a content image from another node. Responds with whether this node has it now.
@@ -84,8 +82,8 @@ async fn receive_files(
     Path(digest): Path<String>,
     body: Body,
 ) -> Result<(), ApiError> {
-    let digest = digest.parse().map_err(|error| ControlError::BadRequest(chain(&error)))?;
-    let archive = StreamReader::new(Box::pin(body.into_data_stream().map_err(io::Error::other)));
+    let digest = digest.parse().map_err(|error| ControlError::invalid(&error))?;
+    let archive = async_reader(body);
     Ok(upload::store(&control, digest, archive).await?)
 }
 

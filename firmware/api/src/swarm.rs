@@ -20,15 +20,15 @@ use bramble_control::{
 use crate::{
     body::JsonBody,
     error::ApiError,
-    parameters::{Parameters, flag, version},
-    routes::{Answerer, Routes},
+    parameters::Parameters,
+    routes::{Routes, Target},
 };
 
 /// Sent when the daemon is about to restart.
 const CLOSE: [(HeaderName, &str); 1] = [(header::CONNECTION, "close")];
 
 pub(crate) fn routes() -> Routes {
-    Routes::answered_by(Answerer::Leader)
+    Routes::on(Target::Leader)
         .read("/swarm", get(inspect))
         .change("/swarm/update", post(update))
         // Read-only clients must not get it.
@@ -36,7 +36,7 @@ pub(crate) fn routes() -> Routes {
         .change("/bramble/keys", post(rotate_keys))
         .change("/bramble/swarm/claims/{id}", post(claim))
         .change("/bramble/swarm/tokens/{id}", post(check_token))
-        .and_by(Answerer::ThisBoard)
+        .and_on(Target::Local)
         .change("/swarm/init", post(initialize))
         .change("/swarm/join", post(join))
         .change("/swarm/leave", post(leave))
@@ -60,11 +60,11 @@ async fn update(
     JsonBody(spec): JsonBody<SwarmSpec>,
 ) -> Result<(), ApiError> {
     let rotation = Rotation {
-        worker_token: flag(&parameters, "rotateWorkerToken"),
-        manager_token: flag(&parameters, "rotateManagerToken"),
-        unlock_key: flag(&parameters, "rotateManagerUnlockKey"),
+        worker_token: parameters.flag("rotateWorkerToken"),
+        manager_token: parameters.flag("rotateManagerToken"),
+        unlock_key: parameters.flag("rotateManagerUnlockKey"),
     };
-    Ok(swarm::update(&control, version(&parameters)?, spec, rotation).await?)
+    Ok(swarm::update(&control, parameters.version()?, spec, rotation).await?)
 }
 
 async fn unlock_key(State(control): State<Arc<Control>>) -> Result<Json<lock::Key>, ApiError> {
@@ -123,7 +123,7 @@ async fn leave(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<impl IntoResponse, ApiError> {
-    leave::leave(&control, flag(&parameters, "force")).await?;
+    leave::leave(&control, parameters.flag("force")).await?;
     Ok(CLOSE)
 }
 

@@ -18,16 +18,16 @@ use serde_json::Value;
 use crate::{
     containers,
     error::ApiError,
-    routes::{Answerer, Routes},
+    routes::{Routes, Target},
 };
 
 pub(crate) fn routes() -> Routes {
-    Routes::answered_by(Answerer::ThisBoard)
+    Routes::on(Target::Local)
         .read("/_ping", get(ping))
         .read("/version", get(version))
         .read("/info", get(info))
         .read("/plugins", get(plugins))
-        .and_by(Answerer::Leader)
+        .and_on(Target::Leader)
         .read("/bramble/swarm-info/{id}", get(swarm_info))
 }
 

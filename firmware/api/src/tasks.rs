@@ -17,24 +17,22 @@ use bramble_control::{Control, filters::Filters, lookup};
 
 use crate::{
     error::ApiError,
-    parameters::{Parameters, parameter},
-    routes::{Answerer, Routes},
+    parameters::Parameters,
+    routes::{Routes, Target},
 };
 
 const FILTERS: [&str; 8] =
     ["id", "label", "name", "node", "service", "desired-state", "_up-to-date", "runtime"];
 
 pub(crate) fn routes() -> Routes {
-    Routes::answered_by(Answerer::Leader)
-        .read("/tasks", get(list))
-        .read("/tasks/{id}", get(inspect))
+    Routes::on(Target::Leader).read("/tasks", get(list)).read("/tasks/{id}", get(inspect))
 }
 
 async fn list(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let filters = Filters::parse(parameter(&parameters, "filters"), &FILTERS)?;
+    let filters = parameters.filters(&FILTERS)?;
     filters.check_words("desired-state", &["running", "shutdown", "accepted", "remove"])?;
     let state = control.cluster.state();
     // Ten thousand take a second.

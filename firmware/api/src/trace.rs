@@ -8,14 +8,14 @@ use bramble_control::{Control, ControlError, trace::Route};
 
 use crate::{
     error::ApiError,
-    parameters::{Parameters, parameter},
-    routes::{Answerer, Routes},
+    parameters::Parameters,
+    routes::{Routes, Target},
 };
 
 pub(crate) fn routes() -> Routes {
-    Routes::answered_by(Answerer::Leader)
+    Routes::on(Target::Leader)
         .read("/bramble/network/way", get(route))
-        .and_by(Answerer::NamedBoard)
+        .and_on(Target::NamedNode)
         .read("/bramble/network/trace", get(trace))
 }
 
@@ -36,7 +36,7 @@ async fn trace(
 }
 
 fn target(parameters: &Parameters) -> Result<&str, ControlError> {
-    parameter(parameters, "to").filter(|target| !target.is_empty()).ok_or_else(|| {
+    parameters.non_empty("to").ok_or_else(|| {
         ControlError::BadRequest("`to` is missing: specify a service name or a port".to_owned())
     })
 }

@@ -17,7 +17,6 @@ use bramble_api_types::{
 use bramble_cluster::{BackupKind, NodeId};
 use bramble_control::{
     Control, ControlError, backups,
-    filters::Filters,
     peer::FORWARDED,
     transfers::{reader, streamed},
     volumes::{
@@ -28,14 +27,13 @@ use bramble_control::{
     },
 };
 use bramble_images::Compression;
-use tokio::sync::mpsc;
 
 use crate::{
     body::JsonBody,
     error::ApiError,
-    parameters::{Parameters, flag, parameter},
-    progress,
-    routes::{Answerer, Routes},
+    parameters::Parameters,
+    routes::{Routes, Target},
+    streams,
 };
 
 const FILTERS: [&str; 4] = ["dangling", "driver", "label", "name"];
@@ -44,13 +42,13 @@ const TAR: &str = "application/x-tar";
 const DUMP: &str = "application/octet-stream";
 
 pub(crate) fn routes() -> Routes {
-    Routes::answered_by(Answerer::ThisBoard)
+    Routes::on(Target::Local)
         .read("/volumes", get(list))
         .change("/volumes/create", post(create))
         .change("/volumes/prune", post(prune))
         .read("/volumes/{name}", get(inspect))
         .change("/volumes/{name}", delete(remove))
-        .and_by(Answerer::NamedBoard)
+        .and_on(Target::NamedNode)
         .read("/bramble/volumes", get(list_with_records))
         .change("/bramble/volumes", post(create))
         .change("/bramble/volumes/{name}", delete(remove))
@@ -59,7 +57,7 @@ pub(crate) fn routes() -> Routes {
         // Reading files needs write access, because volumes hold keys and databases.
         .change("/bramble/volumes/{name}/archive", get(copy_out).put(copy_in))
         .change("/bramble/volumes/{name}/file", get(stat))
-        .and_by(Answerer::Leader)
+        .and_on(Target::Leader)
         .read("/bramble/volumes/{name}/together", get(plan_migration))
         .read("/bramble/volumes/{name}/places", get(nodes_of))
         .read("/bramble/volumes/{name}/destination", get(destination))
@@ -72,7 +70,7 @@ async fn list(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<VolumeList>, ApiError> {
-    let filters = Filters::parse(parameter(&parameters, "filters"), &FILTERS)?;
+    let filters = parameters.filters(&FILTERS)?;
     Ok(Json(VolumeList { volumes: volumes::list(&control, &filters).await, warnings: None }))
 }
 
@@ -82,8 +80,8 @@ async fn list_with_records(
     parameters: Parameters,
     headers: HeaderMap,
 ) -> Json<Vec<ListedVolume>> {
-    let is_local = headers.contains_key(FORWARDED) || parameter(&parameters, "node").is_some();
-    Json(listing::list(&control, Scope { is_local, has_unlisted: flag(&parameters, "all") }).await)
+    let is_local = headers.contains_key(FORWARDED) || parameters.get("node").is_some();
+    Json(listing::list(&control, Scope { is_local, has_unlisted: parameters.flag("all") }).await)
 }
 
 async fn inspect(
@@ -105,7 +103,7 @@ async fn remove(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
-    volumes::remove(&control, &name, flag(&parameters, "force")).await?;
+    volumes::remove(&control, &name, parameters.flag("force")).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -113,7 +111,7 @@ async fn prune(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<VolumesPruned>, ApiError> {
-    let filters = Filters::parse(parameter(&parameters, "filters"), &PRUNE_FILTERS)?;
+    let filters = parameters.filters(&PRUNE_FILTERS)?;
     Ok(Json(volumes::prune(&control, &filters).await?))
 }
 
@@ -123,10 +121,7 @@ async fn migrate(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let (lines, stream) = mpsc::channel(progress::LINES);
-    migration::start(control, &name, parameter(&parameters, "to").unwrap_or_default(), lines)
-        .await?;
-    Ok(progress::answer(stream))
+    Ok(streams::progress(migration::start(control, &name, parameters.text("to")).await?))
 }
 
 /// `GET /bramble/volumes/{name}/together?from=NODE&to=NODE`
@@ -135,7 +130,7 @@ async fn plan_migration(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Json<MigrationPlan>, ApiError> {
-    let node = |key| parameter(&parameters, key).unwrap_or_default();
+    let node = |key| parameters.text(key);
     Ok(Json(migration::plan(&control.cluster.state(), &name, node("from"), node("to"))?))
 }
 
@@ -161,7 +156,7 @@ async fn stat(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Json<FileInVolume>, ApiError> {
-    let path = parameter(&parameters, "path").unwrap_or("/").to_owned();
+    let path = parameters.get("path").unwrap_or("/").to_owned();
     Ok(Json(files::stat(&control, &name, path).await?))
 }
 
@@ -172,16 +167,16 @@ async fn copy_out(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let compression = parameter(&parameters, "compression").unwrap_or_default();
+    let compression = parameters.text("compression");
     let compression = compression.parse::<Compression>();
     let compression = compression.map_err(|error| ControlError::BadRequest(error.to_string()))?;
-    let owned = |key| parameter(&parameters, key).map(str::to_owned);
+    let owned = |key| parameters.get(key).map(str::to_owned);
     let (content_type, chunks) = match owned("path") {
         Some(path) => {
             (TAR, files::copy_out(&control, &name, path, owned("name"), compression).await?)
         }
         None => {
-            let files_only = flag(&parameters, "files");
+            let files_only = parameters.flag("files");
             let capture = backups::local(&control).export(&name, files_only, compression).await?;
             (if capture.kind == BackupKind::Dump { DUMP } else { TAR }, streamed(capture.data))
         }
@@ -196,7 +191,7 @@ async fn copy_in(
     parameters: Parameters,
     body: Body,
 ) -> Result<StatusCode, ApiError> {
-    let path = parameter(&parameters, "path").unwrap_or("/").to_owned();
+    let path = parameters.get("path").unwrap_or("/").to_owned();
     files::copy_in(&control, &name, path, reader(body)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -207,7 +202,7 @@ async fn choose(
     Path(id): Path<String>,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
-    catalog::choose(&control, &id, parameter(&parameters, "replaces")).await?;
+    catalog::choose(&control, &id, parameters.get("replaces")).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -234,7 +229,7 @@ async fn nodes_of(
 }
 
 async fn needed(State(control): State<Arc<Control>>) -> Json<BTreeSet<String>> {
-    Json(catalog::needed(&control.cluster.state()))
+    Json(catalog::needed_names(&control.cluster.state()))
 }
 
 #[cfg(test)]

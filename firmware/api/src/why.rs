@@ -8,12 +8,12 @@ use bramble_control::{Control, ControlError, why};
 
 use crate::{
     error::ApiError,
-    parameters::{Parameters, parameter},
-    routes::{Answerer, Routes},
+    parameters::Parameters,
+    routes::{Routes, Target},
 };
 
 pub(crate) fn routes() -> Routes {
-    Routes::answered_by(Answerer::Leader).read("/bramble/why", get(explain))
+    Routes::on(Target::Leader).read("/bramble/why", get(explain))
 }
 
 /// `GET /bramble/why?of=SERVICE|TASK|NODE`
@@ -21,7 +21,7 @@ async fn explain(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<Why>, ApiError> {
-    let name = parameter(&parameters, "of").filter(|name| !name.is_empty()).ok_or_else(|| {
+    let name = parameters.non_empty("of").ok_or_else(|| {
         ControlError::BadRequest("`of` is missing: specify a service, task or node".to_owned())
     })?;
     Ok(Json(why::explain(&control, name)?))

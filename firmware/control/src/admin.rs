@@ -1,6 +1,7 @@
-//! The admin password, and client credentials in exchange for it. All operations work from any node.
+//! The admin password, and client credentials in exchange for it.
 //!
-//! The leader checks the password, so failed login attempts are counted in one place.
+//! The leader checks the password, so failed login attempts are counted in one place. Each operation
+//! works from any node, and its `_on_leader` half serves the route that it is forwarded to.
 
 use bramble_api_types::access::{Bundle, NewAccess};
 use bramble_cluster::Command;
@@ -39,40 +40,44 @@ pub struct Attempt {
 
 /// Whether the password is set, or can be set.
 pub async fn status(control: &Control) -> Result<PasswordStatus, ControlError> {
-    leader::run_unlocked(control, Call::get("/bramble/owner"), async {
-        let state = control.cluster.state();
-        state.cluster().ok_or(ControlError::Discovering)?;
-        let is_first_visit = state.is_first_visit((control.cluster.now)());
-        Ok(PasswordStatus { has_password: state.owner_password().is_some(), is_first_visit })
-    })
-    .await
+    let local = async { status_on_leader(control) };
+    leader::run_unlocked(control, Call::get("/bramble/owner"), local).await
+}
+
+pub fn status_on_leader(control: &Control) -> Result<PasswordStatus, ControlError> {
+    let state = control.cluster.state();
+    state.cluster().ok_or(ControlError::Discovering)?;
+    let is_first_visit = state.is_first_visit((control.cluster.now)());
+    Ok(PasswordStatus { has_password: state.owner_password().is_some(), is_first_visit })
 }
 
 /// Sets the password that the first visitor chose.
 pub async fn choose_password(control: &Control, attempt: Attempt) -> Result<(), ControlError> {
-    leader::run_unlocked(control, Call::post("/bramble/owner/password", &attempt), async {
-        hash::check(&attempt.password)?;
-        if !control.cluster.state().is_first_visit((control.cluster.now)()) {
-            let message = "the password can no longer be set on this page";
-            return Err(ControlError::Conflict(message.to_owned()));
-        }
-        let password = control.passwords.hash(attempt.password).await?;
-        // The log decides between concurrent visitors.
-        control.cluster.change(Command::SetOwnerPassword { password, is_visitors: true }).await?;
-        tracing::warn!(client = %attempt.client, "the admin password was set from the dashboard");
-        Ok(())
-    })
-    .await
+    let call = Call::post("/bramble/owner/password", &attempt);
+    leader::run_unlocked(control, call, choose_on_leader(control, attempt)).await
+}
+
+pub async fn choose_on_leader(control: &Control, attempt: Attempt) -> Result<(), ControlError> {
+    hash::check(&attempt.password)?;
+    if !control.cluster.state().is_first_visit((control.cluster.now)()) {
+        let message = "the password can no longer be set on this page";
+        return Err(ControlError::Conflict(message.to_owned()));
+    }
+    let password = control.passwords.hash(attempt.password).await?;
+    // The log decides between concurrent visitors.
+    control.cluster.change(Command::SetOwnerPassword { password, is_visitors: true }).await?;
+    tracing::warn!(client = %attempt.client, "the admin password was set from the dashboard");
+    Ok(())
 }
 
 /// Sets the password from `bramble.toml`, which holds it as text or as a hash. Returns the hash to
 /// store there.
 pub async fn set_password(control: &Control, text: &str) -> Result<String, ControlError> {
     let call = Call { method: Method::PUT, ..Call::post("/bramble/owner/password", &text) };
-    leader::run_unlocked(control, call, store_password(control, text.to_owned())).await
+    leader::run_unlocked(control, call, set_on_leader(control, text.to_owned())).await
 }
 
-async fn store_password(control: &Control, text: String) -> Result<String, ControlError> {
+pub async fn set_on_leader(control: &Control, text: String) -> Result<String, ControlError> {
     let state = control.cluster.state();
     let known = state.owner_password();
     let password = match (hash::from_text(&text), known) {
@@ -82,7 +87,7 @@ async fn store_password(control: &Control, text: String) -> Result<String, Contr
         (None, _) => {
             hash::check(&text)?;
             if let Some(known) = known
-                && control.passwords.is_right(known, text.clone()).await?
+                && control.passwords.is_correct(known, text.clone()).await?
             {
                 return Ok(hash::to_text(known));
             }
@@ -97,12 +102,16 @@ async fn store_password(control: &Control, text: String) -> Result<String, Contr
 
 /// Checks the password.
 pub async fn check_password(control: &Control, attempt: &Attempt) -> Result<(), ControlError> {
-    leader::run_unlocked(
-        control,
-        Call::post("/bramble/owner/check", attempt),
-        verify(control, attempt),
-    )
-    .await
+    let call = Call::post("/bramble/owner/check", attempt);
+    leader::run_unlocked(control, call, check_on_leader(control, attempt)).await
+}
+
+pub async fn check_on_leader(control: &Control, attempt: &Attempt) -> Result<(), ControlError> {
+    let state = control.cluster.state();
+    let expected = state
+        .owner_password()
+        .ok_or_else(|| ControlError::Conflict("no admin password is set yet".to_owned()))?;
+    control.passwords.verify(expected, attempt.password.clone(), &attempt.client).await
 }
 
 /// Issues client credentials if the password is correct.
@@ -110,27 +119,21 @@ pub async fn issue_credentials(
     control: &Control,
     attempt: &Attempt,
 ) -> Result<Bundle, ControlError> {
-    leader::run_unlocked(control, Call::post("/bramble/owner/access", attempt), async {
-        verify(control, attempt).await?;
-        let Attempt { client, name, days, .. } = attempt;
-        if control.cluster.state().access_by_name(name).is_some() {
-            let message =
-                format!("a client credential named {name} already exists: choose another name");
-            return Err(ControlError::Conflict(message));
-        }
-        let days = days.unwrap_or(VALIDITY_DAYS);
-        let request = NewAccess { name: name.clone(), is_read_only: false, days };
-        let bundle = credentials::issue(control, request).await?;
-        tracing::info!(%client, %name, "issued a client credential from the dashboard");
-        Ok(bundle)
-    })
-    .await
+    let call = Call::post("/bramble/owner/access", attempt);
+    leader::run_unlocked(control, call, issue_on_leader(control, attempt)).await
 }
 
-async fn verify(control: &Control, attempt: &Attempt) -> Result<(), ControlError> {
-    let state = control.cluster.state();
-    let expected = state
-        .owner_password()
-        .ok_or_else(|| ControlError::Conflict("no admin password is set yet".to_owned()))?;
-    control.passwords.verify(expected, attempt.password.clone(), &attempt.client).await
+pub async fn issue_on_leader(control: &Control, attempt: &Attempt) -> Result<Bundle, ControlError> {
+    check_on_leader(control, attempt).await?;
+    let Attempt { client, name, days, .. } = attempt;
+    if control.cluster.state().access_by_name(name).is_some() {
+        let message =
+            format!("a client credential named {name} already exists: choose another name");
+        return Err(ControlError::Conflict(message));
+    }
+    let days = days.unwrap_or(VALIDITY_DAYS);
+    let request = NewAccess { name: name.clone(), is_read_only: false, days };
+    let bundle = credentials::issue(control, request).await?;
+    tracing::info!(%client, %name, "issued a client credential from the dashboard");
+    Ok(bundle)
 }

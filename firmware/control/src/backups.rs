@@ -4,7 +4,7 @@ mod cluster_access;
 pub mod restore;
 pub mod stored;
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use bramble_api_types::volume::FinishedBackup;
 use bramble_cluster::{BackupName, BackupTarget, ClusterState};
@@ -35,11 +35,6 @@ pub async fn back_up_now(
 /// The backup rules that services set for a node's volumes.
 pub fn rules(state: &ClusterState, node: &str) -> Result<ServiceRules, ControlError> {
     Ok(backup::service_rules(state, lookup::node(state, node)?.id))
-}
-
-/// The backup locations that labels name.
-pub fn targets(state: &ClusterState) -> BTreeSet<String> {
-    backup::targets(state)
 }
 
 /// Parses the file name of a backup.

@@ -1,12 +1,16 @@
 //! A buffered request to another node, which can be retried.
 
+use std::io;
+
+use bramble_http::{Body, full_body};
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt};
-use http_body_util::{BodyExt, Full, StreamBody, combinators::UnsyncBoxBody};
+use http_body_util::{BodyExt, StreamBody};
 use hyper::{
     HeaderMap, Method, Request,
     body::Frame,
     header::{self, HeaderName, HeaderValue},
+    http::request::Parts,
 };
 use serde::Serialize;
 
@@ -15,19 +19,11 @@ use crate::ControlError;
 /// The error of a request body.
 pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
 
-/// The body of a request to another node.
-pub type Body = UnsyncBoxBody<Bytes, BodyError>;
-
-/// A body of known length.
-pub fn full_body(bytes: impl Into<Bytes>) -> Body {
-    Full::new(bytes.into()).map_err(|never| match never {}).boxed_unsync()
-}
-
 /// A body that is sent as it is produced.
 pub fn stream_body<E: Into<BodyError> + 'static>(
     chunks: impl Stream<Item = Result<Bytes, E>> + Send + 'static,
 ) -> Body {
-    StreamBody::new(chunks.map_ok(Frame::data).map_err(Into::into)).boxed_unsync()
+    StreamBody::new(chunks.map_ok(Frame::data).map_err(io::Error::other)).boxed_unsync()
 }
 
 /// A buffered request.
@@ -52,6 +48,12 @@ impl Call {
         Self { method, path: path.into(), headers: HeaderMap::new(), body: Bytes::new(), is_read }
     }
 
+    /// A client's request, without its body.
+    pub fn from_parts(parts: &Parts) -> Self {
+        let call = Self::new(parts.method.clone(), parts.uri.to_string());
+        Self { headers: parts.headers.clone(), ..call }
+    }
+
     /// A `GET` request.
     pub fn get(path: impl Into<String>) -> Self {
         Self::new(Method::GET, path)
@@ -72,7 +74,8 @@ impl Call {
         self
     }
 
-    pub(crate) fn to_request(&self) -> Result<Request<Body>, ControlError> {
+    /// The request for one attempt.
+    pub fn to_request(&self) -> Result<Request<Body>, ControlError> {
         let request = Request::builder().method(&self.method).uri(&self.path);
         let request = request.body(full_body(self.body.clone()));
         let mut request = request.map_err(|error| ControlError::internal(&error))?;

@@ -84,14 +84,14 @@ impl Cluster {
         vitals: ReadVitals,
         tokens: WriteTokens,
     ) -> Self {
-        let (leading, telling, proposing) = (manager.clone(), manager.clone(), manager.clone());
+        let (leading, clock, proposing) = (manager.clone(), manager.clone(), manager.clone());
         let deciding = manager.clone();
         Self {
             node: manager.node_id(),
             states: manager.state(),
             leadership: manager.leadership(),
             leader: Arc::new(move || leading.leader()),
-            now: Arc::new(move || telling.now()),
+            now: Arc::new(move || clock.now()),
             propose: Arc::new(move |commands| {
                 let manager = proposing.clone();
                 Box::pin(async move { manager.propose(commands).await })

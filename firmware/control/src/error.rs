@@ -122,6 +122,11 @@ impl ControlError {
         }
     }
 
+    /// An invalid request, with the chain of causes.
+    pub fn invalid(error: &(dyn std::error::Error + 'static)) -> Self {
+        Self::BadRequest(chain(error))
+    }
+
     /// An internal error with its chain of causes.
     pub fn internal(error: &(dyn std::error::Error + 'static)) -> Self {
         Self::Internal(chain(error))

@@ -1,4 +1,4 @@
-//! The execs created on this node.
+//! The records of execs. [`crate::containers::exec`] creates and starts them.
 
 pub mod record;
 pub mod request;

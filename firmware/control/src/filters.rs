@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_api_types::escape;
 use bramble_cluster::{Labels, Timestamp};
+use bramble_units::{DurationSyntax, parse_duration};
 use serde::{Deserialize, Serialize};
 
 use crate::ControlError;
@@ -21,7 +22,7 @@ enum Values {
 }
 
 impl Filters {
-    /// Reads the request's `filters`, and refuses keys that this list does not know.
+    /// Parses the `filters` parameter. Keys other than the `known` ones are an error.
     pub fn parse(text: Option<&str>, known: &[&str]) -> Result<Self, ControlError> {
         let Some(text) = text.filter(|text| !text.is_empty()) else { return Ok(Self::default()) };
         let read: BTreeMap<String, Values> = serde_json::from_str(text).map_err(|error| {
@@ -63,24 +64,25 @@ impl Filters {
         Ok(times.collect::<Result<Vec<_>, _>>()?.into_iter().min())
     }
 
-    /// The values of a key; none if it does not narrow the list.
+    /// The values of a key; none if the key is absent.
     pub fn values(&self, key: &str) -> impl Iterator<Item = &str> {
         self.0.get(key).into_iter().flatten().map(String::as_str)
     }
 
-    /// Whether the key is not there, or one of its values passes.
+    /// Whether the key is absent, or one of its values matches.
     pub fn admits(&self, key: &str, mut passes: impl FnMut(&str) -> bool) -> bool {
         self.0.get(key).is_none_or(|values| values.iter().any(|value| passes(value)))
     }
 
-    /// The same for labels: every `name` or `name=value` given must be there.
+    /// Whether every `name` or `name=value` of a key is among the labels.
     pub fn admits_labels(&self, key: &str, labels: &Labels) -> bool {
         self.values(key).all(|wanted| has_label(labels, wanted))
     }
 
-    /// The opposite: none that is given may be there.
-    pub fn admits_no_label(&self, key: &str, labels: &Labels) -> bool {
-        !self.values(key).any(|unwanted| has_label(labels, unwanted))
+    /// Whether the labels match every `label` filter and no `label!` filter.
+    pub fn selects_labels(&self, labels: &Labels) -> bool {
+        self.admits_labels("label", labels)
+            && !self.values("label!").any(|it| has_label(labels, it))
     }
 
     /// Refuses values other than `words`.
@@ -96,7 +98,7 @@ impl Filters {
     }
 }
 
-/// Whether there is a label `name`, or one with that value if `name=value` is asked for.
+/// Whether a label matches `name` or `name=value`.
 fn has_label(labels: &Labels, wanted: &str) -> bool {
     match wanted.split_once('=') {
         Some((name, value)) => labels.get(name).is_some_and(|found| found == value),
@@ -109,7 +111,7 @@ pub fn moment(name: &str, text: &str, now: Timestamp) -> Result<Timestamp, Contr
     if let Some(instant) = nanoseconds(text) {
         return Ok(Timestamp::from_millis(instant / 1_000_000));
     }
-    let ago = text.parse::<jiff::SignedDuration>().ok();
+    let ago = parse_duration(text, DurationSyntax::Lenient);
     let ago = ago.and_then(|ago| u64::try_from(ago.as_millis()).ok());
     ago.map(|ago| Timestamp::from_millis(now.as_millis().saturating_sub(ago))).ok_or_else(|| {
         let message =

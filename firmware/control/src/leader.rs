@@ -10,7 +10,7 @@ use bramble_manager::{
     Leadership,
     consensus::{LEADER_TIMEOUT, ProposeError},
 };
-use hyper::{Response, StatusCode, body::Incoming};
+use hyper::{HeaderMap, Response, StatusCode, body::Incoming};
 use serde::de::DeserializeOwned;
 
 use crate::{
@@ -62,12 +62,7 @@ pub async fn forward(
     if cluster.leadership.borrow().is_leader_here {
         return Ok(None);
     }
-    if call.headers.contains_key(FORWARDED) {
-        return Err(ControlError::Misdirected);
-    }
-    if control.membership.state() == MembershipState::Standalone {
-        return Err(ControlError::Standalone);
-    }
+    require_forwardable(control, &call.headers)?;
     let started = Instant::now();
     loop {
         match (cluster.leader)() {
@@ -101,6 +96,15 @@ pub async fn forward(
             });
         }
         tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Fails if a request with these headers was already forwarded, or this node is in no cluster.
+pub fn require_forwardable(control: &Control, headers: &HeaderMap) -> Result<(), ControlError> {
+    match control.membership.state() {
+        _ if headers.contains_key(FORWARDED) => Err(ControlError::Misdirected),
+        MembershipState::Standalone => Err(ControlError::Standalone),
+        MembershipState::Discovering | MembershipState::Member => Ok(()),
     }
 }
 

@@ -15,10 +15,11 @@ pub struct View {
 }
 
 impl View {
-    /// What is new, different or gone since an earlier picture, as a line; `None` if nothing is.
+    /// The changes since an earlier snapshot, as a line of JSON; `None` if there are none.
     pub fn since(&self, before: &Self) -> Option<String> {
-        let news = self.objects.iter().filter(|(key, text)| before.objects.get(*key) != Some(text));
-        let put: Vec<_> = news.map(|(key, text)| format!("{}:{text}", json!(key))).collect();
+        let changed =
+            self.objects.iter().filter(|(key, text)| before.objects.get(*key) != Some(text));
+        let put: Vec<_> = changed.map(|(key, text)| format!("{}:{text}", json!(key))).collect();
         let gone = before.objects.keys().filter(|key| !self.objects.contains_key(*key));
         let gone: Vec<_> = gone.collect();
         let is_same = put.is_empty() && gone.is_empty();

@@ -15,7 +15,11 @@ use serde::de::DeserializeOwned;
 
 use self::{local::NetworkRef, request::NetworkRequest};
 use crate::{
-    Control, ControlError, filters::Filters, leader, membership::MembershipState, peer::Call,
+    Control, ControlError,
+    filters::Filters,
+    leader,
+    membership::MembershipState,
+    peer::{Call, escape},
 };
 
 pub use self::local::Connection;
@@ -34,8 +38,7 @@ async fn in_cluster<T: DeserializeOwned>(
 }
 
 fn path(name: &str) -> String {
-    let name: String = form_urlencoded::byte_serialize(name.as_bytes()).collect();
-    format!("/bramble/networks/{name}")
+    format!("/bramble/networks/{}", escape(name))
 }
 
 /// Lists local and cluster networks.
@@ -85,7 +88,7 @@ async fn inspect_in_cluster(
     scope: &str,
     is_verbose: bool,
 ) -> Result<Network, ControlError> {
-    let query = format!("scope={}&verbose={is_verbose}", bramble_api_types::escape(scope));
+    let query = format!("scope={}&verbose={is_verbose}", escape(scope));
     let call = Call::get(format!("{}?{query}", path(name)));
     in_cluster(control, call, async { cluster::inspect(control, name, scope, is_verbose) }).await
 }
@@ -109,17 +112,10 @@ pub async fn create(
 
 /// Removes a network.
 pub async fn remove(control: &Control, name: &str) -> Result<(), ControlError> {
-    match local::find(control, name) {
-        Some(network) => local::remove(control, &network),
-        None => {
-            in_cluster(
-                control,
-                Call::new(Method::DELETE, path(name)),
-                cluster::remove(control, name),
-            )
-            .await
-        }
+    if let Some(network) = local::find(control, name) {
+        return local::remove(control, &network);
     }
+    in_cluster(control, Call::new(Method::DELETE, path(name)), cluster::remove(control, name)).await
 }
 
 /// Removes unused local and cluster networks.

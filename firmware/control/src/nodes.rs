@@ -100,10 +100,10 @@ pub fn pending(control: &Control) -> Vec<PendingNode> {
 
 /// Approves the pending node with this hostname, address or key digest.
 pub fn approve(control: &Control, name: &str) -> Result<(), ControlError> {
-    let is_meant = |it: &Applicant| {
+    let is_match = |it: &Applicant| {
         [it.hostname.as_str(), &it.address.to_string(), &it.key.hex()].contains(&name)
     };
-    match waiting(control).filter(is_meant).collect::<Vec<_>>().as_slice() {
+    match waiting(control).filter(is_match).collect::<Vec<_>>().as_slice() {
         [one] if control.membership.consent(one.key) => {
             tracing::info!(name = one.hostname, address = %one.address, "the administrator approved a pending node");
             Ok(())

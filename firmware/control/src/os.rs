@@ -12,6 +12,7 @@ use crate::{
     Control, ControlError,
     operating_system::Archive,
     peer::{self, Call},
+    transfers::PROGRESS_LINES,
 };
 
 /// The active, trial and staged versions of a node.
@@ -22,19 +23,42 @@ pub async fn status(control: &Control, node: NodeId) -> Result<OsStatus, Control
     }
 }
 
+/// Starts to write an update to this node's inactive slot. The last item of the progress is the outcome.
+/// The write finishes even if the receiver is dropped.
+pub async fn install(
+    control: &Control,
+    file: Archive,
+) -> Result<mpsc::Receiver<OsProgress>, ControlError> {
+    let status = control.system.status().await;
+    if !status.is_appliance {
+        return Err(ControlError::Unsupported(status.problem.unwrap_or_default()));
+    }
+    let (system, (sender, progress)) = (Arc::clone(&control.system), mpsc::channel(PROGRESS_LINES));
+    bramble_threads::spawn(async move {
+        let outcome = match system.install(file, sender.clone()).await {
+            Ok(version) => OsProgress::Staged { version },
+            Err(error) => OsProgress::Failed(error.to_string()),
+        };
+        let _ = sender.send(outcome).await;
+    });
+    Ok(progress)
+}
+
 /// Writes an update to a node's inactive slot, and returns its version.
 pub async fn stage(control: &Control, node: NodeId, file: Archive) -> Result<String, ControlError> {
-    if node == control.cluster.node {
-        let (system, (progress, mut lines)) = (Arc::clone(&control.system), mpsc::channel(1));
-        // The write finishes even if the caller is canceled.
-        let install = bramble_threads::spawn(async move { system.install(file, progress).await });
-        while lines.recv().await.is_some() {}
-        return Ok(install.await.map_err(|error| ControlError::internal(&error))??);
-    }
-    let request = Request::post("/bramble/os").body(peer::stream_body(ReaderStream::new(file)));
-    let request = request.map_err(|error| ControlError::internal(&error))?;
-    let lines = peer::success(peer::send(control, node, request).await?).await?;
-    match serde_json::Deserializer::from_slice(&lines).into_iter().map_while(Result::ok).last() {
+    let outcome = if node == control.cluster.node {
+        let (mut progress, mut last) = (install(control, file).await?, None);
+        while let Some(line) = progress.recv().await {
+            last = Some(line);
+        }
+        last
+    } else {
+        let request = Request::post("/bramble/os").body(peer::stream_body(ReaderStream::new(file)));
+        let request = request.map_err(|error| ControlError::internal(&error))?;
+        let lines = peer::success(peer::send(control, node, request).await?).await?;
+        serde_json::Deserializer::from_slice(&lines).into_iter().map_while(Result::ok).last()
+    };
+    match outcome {
         Some(OsProgress::Staged { version }) => Ok(version),
         Some(OsProgress::Failed(reason)) => Err(ControlError::BadRequest(reason)),
         _ => Err(ControlError::Unavailable("the node aborted the update".to_owned())),

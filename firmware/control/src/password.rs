@@ -25,13 +25,13 @@ impl PasswordVerifier {
     }
 
     /// Compares a password with a hash, without a rate limit.
-    pub async fn is_right(
+    pub async fn is_correct(
         &self,
         expected: &PasswordHash,
         password: String,
     ) -> Result<bool, ControlError> {
         let _turn = self.hashing.lock().await;
-        hash::is_right(expected, password).await
+        hash::is_correct(expected, password).await
     }
 
     /// Checks a login attempt.
@@ -45,7 +45,7 @@ impl PasswordVerifier {
         client: &str,
     ) -> Result<(), ControlError> {
         self.attempts.begin(client)?;
-        if self.is_right(expected, password).await? {
+        if self.is_correct(expected, password).await? {
             self.attempts.forget(client);
             return Ok(());
         }

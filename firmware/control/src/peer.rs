@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, pin::pin, time::Duration};
 
 use bramble_api_types::system::ErrorResponse;
 use bramble_cluster::NodeId;
+use bramble_http::Body;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use http_body_util::{BodyExt, Limited};
@@ -17,7 +18,7 @@ use tokio::time::timeout;
 
 use crate::{Control, ControlError, lookup};
 
-pub use crate::call::{Body, BodyError, Call, full_body, stream_body};
+pub use crate::call::{BodyError, Call, stream_body};
 
 /// Names the node that forwarded a request. Such a request is not forwarded again.
 pub const FORWARDED: HeaderName = HeaderName::from_static("bramble-forwarded-by");
@@ -114,11 +115,14 @@ pub async fn send(
             }
         }
     };
-    try_send(control, node, request, down).await.map_err(|_| {
-        let hostname = control.cluster.state().node(node).map(|it| it.description.hostname.clone());
-        let name = hostname.unwrap_or_else(|| node.to_string());
-        ControlError::Unavailable(format!("node {name} is not available"))
-    })
+    try_send(control, node, request, down).await.map_err(|_| unavailable(control, node))
+}
+
+/// The error for a node that is down or does not respond.
+pub(crate) fn unavailable(control: &Control, node: NodeId) -> ControlError {
+    let hostname = control.cluster.state().node(node).map(|it| it.description.hostname.clone());
+    let name = hostname.unwrap_or_else(|| node.to_string());
+    ControlError::Unavailable(format!("node {name} is not available"))
 }
 
 /// [`send`] for a buffered request.
@@ -151,8 +155,18 @@ pub async fn query_one<T: DeserializeOwned>(
     node: NodeId,
     path: &str,
 ) -> Option<T> {
-    let response = timeout(QUERY_TIMEOUT, call(control, node, &Call::get(path))).await;
-    let response = response.ok().and_then(Result::ok);
+    query_with(control, node, path, |body| serde_json::from_slice(body).ok()).await
+}
+
+/// [`query_one`] with another parser.
+pub async fn query_with<T>(
+    control: &Control,
+    node: NodeId,
+    path: &str,
+    parse: fn(&[u8]) -> Option<T>,
+) -> Option<T> {
+    let query = async { success(open(control, node, &Call::get(path)).await?).await };
+    let response = timeout(QUERY_TIMEOUT, query).await.ok().and_then(|body| parse(&body.ok()?));
     if response.is_none() {
         tracing::info!(%node, path, "a node did not respond");
     }
@@ -161,10 +175,7 @@ pub async fn query_one<T: DeserializeOwned>(
 
 /// The unread body of a successful response. An error response becomes an error with its status and
 /// message.
-pub async fn check<B>(response: Response<B>) -> Result<B, ControlError>
-where
-    B: hyper::body::Body<Error: Into<BodyError>>,
-{
+pub async fn check(response: Response<Incoming>) -> Result<Incoming, ControlError> {
     let status = response.status();
     if status.is_success() {
         return Ok(response.into_body());
@@ -175,17 +186,11 @@ where
 }
 
 /// [`check`], with the body buffered.
-pub async fn success<B>(response: Response<B>) -> Result<Bytes, ControlError>
-where
-    B: hyper::body::Body<Error: Into<BodyError>>,
-{
+pub async fn success(response: Response<Incoming>) -> Result<Bytes, ControlError> {
     buffer(check(response).await?).await
 }
 
-async fn buffer<B>(body: B) -> Result<Bytes, ControlError>
-where
-    B: hyper::body::Body<Error: Into<BodyError>>,
-{
+async fn buffer(body: Incoming) -> Result<Bytes, ControlError> {
     let body = Limited::new(body, RESPONSE_BYTES).collect().await;
     Ok(body.map_err(|error| ControlError::internal(&*error))?.to_bytes())
 }
@@ -197,7 +202,7 @@ pub async fn json<T: DeserializeOwned>(response: Response<Incoming>) -> Result<T
     serde_json::from_slice(body).map_err(|error| ControlError::internal(&error))
 }
 
-/// Percent-encodes the value of a query parameter.
+/// Percent-encodes a path segment or the value of a query parameter.
 pub(crate) fn escape(value: &str) -> String {
     form_urlencoded::byte_serialize(value.as_bytes()).collect()
 }

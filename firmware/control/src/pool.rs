@@ -8,6 +8,7 @@ use std::{
 };
 
 use bramble_cluster::{NodeId, Peer};
+use bramble_http::Body;
 use bramble_manager::Dial;
 use hyper::{
     Request,
@@ -16,8 +17,6 @@ use hyper::{
 };
 use hyper_util::rt::TokioIo;
 use tokio::time::timeout;
-
-use crate::call::{Body, full_body};
 
 /// The maximum number of idle connections. The peer closes them after some minutes.
 const IDLE: usize = 4;
@@ -34,7 +33,7 @@ impl Pool {
     /// A connection that is known to work. A change sent on a dead one could not be retried, because
     /// its outcome would be unknown.
     pub(crate) async fn take(&self, node: NodeId, dial: &Dial) -> io::Result<SendRequest<Body>> {
-        if let Ok(Some(sender)) = timeout(PING, self.kept(node)).await {
+        if let Ok(Some(sender)) = timeout(PING, self.reuse(node)).await {
             return Ok(sender);
         }
         let stream = dial(Peer { id: node, addresses: Vec::new() }).await?;
@@ -56,13 +55,13 @@ impl Pool {
         });
     }
 
-    async fn kept(&self, node: NodeId) -> Option<SendRequest<Body>> {
+    async fn reuse(&self, node: NodeId) -> Option<SendRequest<Body>> {
         let (_, mut sender) = {
             let mut idle = self.idle();
-            let place = idle.iter().position(|(to, _)| *to == node)?;
-            idle.remove(place)?
+            let index = idle.iter().position(|(to, _)| *to == node)?;
+            idle.remove(index)?
         };
-        let ping = Request::head("/_ping").header(header::HOST, "bramble").body(full_body(""));
+        let ping = Request::head("/_ping").header(header::HOST, "bramble").body(Body::default());
         sender.send_request(ping.ok()?).await.ok()?;
         sender.ready().await.ok().map(|()| sender)
     }
@@ -99,7 +98,7 @@ mod tests {
         let _silent = calls.try_recv().unwrap();
         use_one().await;
         let second = calls.try_recv().expect("the first did not answer");
-        let service = service_fn(async |_| Ok::<_, Infallible>(Response::new(full_body(""))));
+        let service = service_fn(async |_| Ok::<_, Infallible>(Response::new(Body::default())));
         tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(second), service));
         use_one().await;
         use_one().await;

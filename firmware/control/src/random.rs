@@ -1,8 +1,8 @@
-//! Random bytes, for ids and secrets.
+//! Random bytes, for IDs and secrets.
 
 use crate::ControlError;
 
-/// Random bytes of the operating system.
+/// Random bytes from the operating system.
 pub fn random<const N: usize>() -> Result<[u8; N], ControlError> {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).map_err(|error| {

@@ -23,6 +23,8 @@ use tokio_util::io::{StreamReader, SyncIoBridge};
 
 use crate::{ControlError, peer::BodyError};
 
+/// How many progress reports are buffered for a slow client.
+pub(crate) const PROGRESS_LINES: usize = 64;
 /// Limits the concurrent transfers, each of which has a thread.
 static TRANSFERS: Semaphore = Semaphore::const_new(16);
 /// How many chunks are buffered for a slow client.
@@ -113,6 +115,14 @@ impl Write for ChunkWriter {
     }
 }
 
+/// An asynchronous reader of a request or response body.
+pub fn async_reader<B>(body: B) -> StreamReader<Chunks, Bytes>
+where
+    B: Body<Data = Bytes, Error: Into<BodyError>> + Send + 'static,
+{
+    StreamReader::new(body.into_data_stream().map_err(io::Error::other).boxed())
+}
+
 /// A blocking reader of a request or response body.
 pub fn reader<B>(body: B) -> impl Read + Send + use<B>
 where
@@ -126,7 +136,7 @@ pub fn reader_with_timeout<B>(body: B, limit: Duration) -> impl Read + Send + us
 where
     B: Body<Data = Bytes, Error: Into<BodyError>> + Send + 'static,
 {
-    let chunks: Chunks = body.into_data_stream().map_err(io::Error::other).boxed();
+    let chunks = async_reader(body).into_inner();
     let chunks = stream::try_unfold(chunks, move |mut chunks| async move {
         match timeout(limit, chunks.try_next()).await {
             Ok(chunk) => Ok(chunk?.map(|chunk| (chunk, chunks))),

@@ -1,4 +1,4 @@
-//! Asks every node for its volumes, and for directories that bind mounts have left on it.
+//! Queries every node for its volumes, and for directories that bind mounts have left on it.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -20,7 +20,7 @@ use crate::{
     peer::{self, Call},
 };
 
-/// Only nodes ask this route. The response holds driver options, which can contain passwords.
+/// Only nodes use this route. The response holds driver options, which can contain passwords.
 pub const ROUTE: &str = "/bramble/volume-survey";
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How many directories a node searches for suffixes, shallowest first.
@@ -87,7 +87,8 @@ impl Survey {
         let nodes: Vec<_> = state.nodes().values().filter(|node| !node.has_left).collect();
         let mut requests = Vec::new();
         for node in &nodes {
-            requests.push(timeout(TIMEOUT, ask(control, node.id, node.status.state, query)));
+            requests
+                .push(timeout(TIMEOUT, survey_node(control, node.id, node.status.state, query)));
         }
         let mut survey = Self::default();
         for (report, node) in join_all(requests).await.into_iter().zip(nodes) {
@@ -104,7 +105,12 @@ impl Survey {
     }
 }
 
-async fn ask(control: &Control, node: NodeId, state: NodeState, query: &Query) -> Option<Report> {
+async fn survey_node(
+    control: &Control,
+    node: NodeId,
+    state: NodeState,
+    query: &Query,
+) -> Option<Report> {
     if node == control.cluster.node {
         return Some(report(control, query.clone()).await);
     }

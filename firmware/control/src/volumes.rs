@@ -101,8 +101,7 @@ pub async fn prune(control: &Control, filters: &Filters) -> Result<VolumesPruned
         let is_selected = !users.contains_key(&volume.name)
             && !is_needed(&needed, &volume.name)
             && (are_all || volume.labels.contains_key(ANONYMOUS_LABEL))
-            && filters.admits_labels("label", &volume.labels)
-            && filters.admits_no_label("label!", &volume.labels);
+            && filters.selects_labels(&volume.labels);
         if !is_selected {
             continue;
         }

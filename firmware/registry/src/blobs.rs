@@ -1,6 +1,4 @@
-//! Blobs on their way out.
-
-use std::sync::Arc;
+//! Serves blobs.
 
 use axum::{
     body::Body,
@@ -17,22 +15,22 @@ use crate::{
     refusal::{Code, Refusal},
 };
 
-/// Bytes that are read and sent at a time.
-const PIECE_BYTES: usize = 128 * 1_024;
+/// The size of one read.
+const CHUNK_BYTES: usize = 128 * 1_024;
 
-/// The part of a blob that is wanted.
+/// The requested part of a blob.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Range {
     Whole,
-    /// From the first to the last byte, both included.
+    /// The first and last byte, inclusive.
     Part(u64, u64),
-    /// There is nothing there.
+    /// The range is not satisfiable.
     Outside,
 }
 
-/// `GET …/blobs/<digest>`, of this board alone.
-pub(super) async fn give(
-    control: &Arc<Control>,
+/// `GET …/blobs/<digest>`, from this node.
+pub(super) async fn get(
+    control: &Control,
     digest: &ContentDigest,
     headers: &HeaderMap,
 ) -> Result<Response, Refusal> {
@@ -55,22 +53,19 @@ pub(super) async fn give(
         }
     };
     let (file, _) = control.images.open_blob(digest, begin).await?;
-    let pieces = tokio::fs::File::from_std(file).take(length);
-    let body = Body::from_stream(ReaderStream::with_capacity(pieces, PIECE_BYTES));
+    let content = tokio::fs::File::from_std(file).take(length);
+    let body = Body::from_stream(ReaderStream::with_capacity(content, CHUNK_BYTES));
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
         (header::CONTENT_LENGTH, length.to_string()),
         (header::ACCEPT_RANGES, "bytes".to_owned()),
         (CONTENT_DIGEST, digest.to_string()),
     ];
-    let mut response = (status, headers, body).into_response();
-    if let Some(range) = range.and_then(|range| range.parse().ok()) {
-        response.headers_mut().insert(header::CONTENT_RANGE, range);
-    }
-    Ok(response)
+    let range = range.map(|range| [(header::CONTENT_RANGE, range)]);
+    Ok((status, headers, range, body).into_response())
 }
 
-/// Reads a `Range` header. One with several parts, or in other units, is none.
+/// Parses a `Range` header. One with several ranges or another unit is ignored.
 fn range(wanted: Option<&str>, size: u64) -> Range {
     let parts = wanted.and_then(|wanted| wanted.strip_prefix("bytes=")?.split_once('-'));
     let Some((first, last)) = parts else { return Range::Whole };

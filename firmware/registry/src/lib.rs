@@ -11,10 +11,10 @@
 #![forbid(unsafe_code)]
 
 mod blobs;
-mod elsewhere;
 mod lists;
 mod manifests;
 mod mirroring;
+mod peers;
 mod receiving;
 mod refusal;
 mod server;
@@ -29,50 +29,50 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{delete, get, patch, post, put},
 };
-use bramble_api::{Answerer, Routes, parameters::Parameters};
-use bramble_control::Control;
+use bramble_api::{Parameters, Routes, Target as RouteTarget};
+use bramble_control::{Control, peer::Call};
 use bramble_images::ContentDigest;
 
 pub use self::server::{IsTrusted, RegistryServer};
 use crate::{
     refusal::{Code, Refusal},
     target::Target,
+    uploads::Uploads,
 };
 
-/// Names what an answer holds.
+/// The digest of a response's content.
 const CONTENT_DIGEST: HeaderName = HeaderName::from_static("docker-content-digest");
-/// Says when a tag was given, in milliseconds: of several boards the last counts.
+/// When a tag was set, in milliseconds. The latest among all nodes wins.
 const NAMED_AT: HeaderName = HeaderName::from_static("bramble-named-at");
 
 /// The registry's routes, for [`bramble_api::router`].
 pub fn routes() -> Routes {
     let path = "/v2/{*path}";
-    let uploads = Arc::<uploads::Uploads>::default();
-    let answer = move |state, path, request| answer(state, path, Arc::clone(&uploads), request);
-    Routes::answered_by(Answerer::ThisBoard)
-        .read("/v2/", get(greet))
-        .read("/v2", get(greet))
-        .read(path, get(answer.clone()))
-        .change(path, post(answer.clone()))
-        .change(path, put(answer.clone()))
-        .change(path, patch(answer.clone()))
-        .change(path, delete(answer))
+    let uploads = Uploads::default();
+    let serve = move |state, path, request| serve(state, path, uploads.clone(), request);
+    Routes::on(RouteTarget::Local)
+        .read("/v2/", get(check_version))
+        .read("/v2", get(check_version))
+        .read(path, get(serve.clone()))
+        .change(path, post(serve.clone()))
+        .change(path, put(serve.clone()))
+        .change(path, patch(serve.clone()))
+        .change(path, delete(serve))
 }
 
-/// Says that this is a registry.
-async fn greet() -> impl IntoResponse {
+/// `GET /v2/`: the API version check.
+async fn check_version() -> impl IntoResponse {
     let version = HeaderName::from_static("docker-distribution-api-version");
     ([(version, "registry/2.0"), (header::CONTENT_TYPE, "application/json")], "{}")
 }
 
-async fn answer(
+async fn serve(
     State(control): State<Arc<Control>>,
     Path(path): Path<String>,
-    uploads: Arc<uploads::Uploads>,
+    uploads: Uploads,
     request: Request,
 ) -> Result<Response, Refusal> {
     let (parts, body) = request.into_parts();
-    let parameters = Parameters::try_from_uri(&parts.uri).unwrap_or_default();
     let method = parts.method.clone();
     let is_read = method == Method::GET || method == Method::HEAD;
     match (Target::parse(&path)?, &method) {
@@ -84,24 +84,24 @@ async fn answer(
             lists::referrers(&control, repository, subject, &parts).await
         }
         (Target::Manifest { repository, reference }, _) if is_read => {
-            let here = manifests::give(&control, repository, reference, &parts).await;
-            mirroring::manifest(&control, repository, reference, &parts, here).await
+            let local = manifests::get(&control, repository, reference, &parts).await;
+            mirroring::manifest(&control, repository, reference, &parts, local).await
         }
         (Target::Manifest { repository, reference }, &Method::PUT) => {
-            manifests::take(&control, repository, reference, &parts, body).await
+            manifests::put(&control, repository, reference, &parts, body).await
         }
         (Target::Manifest { repository, reference }, &Method::DELETE) => {
-            manifests::take_out(&control, repository, reference, &parts).await
+            manifests::delete(&control, repository, reference, &parts).await
         }
         (Target::Blob { repository, digest }, _) => {
             blob(&control, repository, digest, &parts).await
         }
         (Target::Uploads { repository }, &Method::POST) => {
-            receiving::begin(&control, &uploads, repository, &parameters, body).await
+            receiving::begin(&control, &uploads, repository, &Parameters::of(&parts.uri), body)
+                .await
         }
         (Target::Upload { repository, id }, _) => {
-            let (place, headers) = ((repository, id), &parts.headers);
-            receiving::go_on(&control, &uploads, place, &method, &parameters, headers, body).await
+            receiving::resume(&control, &uploads, repository, id, &parts, body).await
         }
         _ => {
             Err(Refusal::new(Code::Unsupported, format!("{method} is not allowed for /v2/{path}")))
@@ -109,9 +109,9 @@ async fn answer(
     }
 }
 
-/// A blob is given from wherever it is, and deleted on all boards.
+/// A blob is served from any node that has it, and deleted on all nodes.
 async fn blob(
-    control: &Arc<Control>,
+    control: &Control,
     repository: &str,
     digest: &str,
     parts: &Parts,
@@ -119,23 +119,23 @@ async fn blob(
     let digest: ContentDigest =
         digest.parse().map_err(|error| Refusal::new(Code::DigestInvalid, error))?;
     match parts.method {
-        Method::GET | Method::HEAD => match blobs::give(control, &digest, &parts.headers).await {
+        Method::GET | Method::HEAD => match blobs::get(control, &digest, &parts.headers).await {
             Err(refusal) if refusal.code == Code::BlobUnknown => {
-                match elsewhere::from_another(control, parts).await {
-                    Some(answer) => Ok(answer),
+                match peers::from_any(control, &Call::from_parts(parts)).await {
+                    Some(response) => Ok(response),
                     None => mirroring::blob(control, repository, &digest, parts)
                         .await
                         .unwrap_or(Err(refusal)),
                 }
             }
-            answer => answer,
+            response => response,
         },
         Method::DELETE => {
-            let mut was_there = control.images.forget_blob(&digest).await?;
-            let others = elsewhere::from_all(control, parts).await;
-            was_there |= others.iter().any(|(_, answer)| answer.status().is_success());
+            let mut existed = control.images.forget_blob(&digest).await?;
+            let others = peers::from_all(control, &Call::from_parts(parts)).await;
+            existed |= others.iter().any(|(_, response)| response.status().is_success());
             let unknown = || Refusal::new(Code::BlobUnknown, format!("{digest} not found"));
-            if was_there { Ok(StatusCode::ACCEPTED.into_response()) } else { Err(unknown()) }
+            if existed { Ok(StatusCode::ACCEPTED.into_response()) } else { Err(unknown()) }
         }
         _ => Err(Refusal::new(Code::Unsupported, "blobs support only GET and DELETE")),
     }

@@ -1,24 +1,27 @@
-//! What there is: repositories, tags, and manifests that say something of another one. Of all boards.
+//! Lists the repositories, tags and referrers of all nodes.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::collections::BTreeSet;
 
 use axum::{
     Json,
     http::{HeaderName, HeaderValue, header, request::Parts},
     response::{IntoResponse, Response},
 };
-use bramble_api::parameters::{Parameters, parameter};
-use bramble_control::{Control, peer::JSON_BYTES};
+use bramble_api::Parameters;
+use bramble_control::{
+    Control,
+    peer::{Call, JSON_BYTES},
+};
 use bramble_images::{ContentDigest, Referrer};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
-    elsewhere::from_all,
+    peers::from_all,
     refusal::{Code, Refusal},
 };
 
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";
-/// Names the filters that a list was narrowed by.
+/// Names the filters that were applied to a list.
 const FILTERS: HeaderName = HeaderName::from_static("oci-filters-applied");
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -42,7 +45,7 @@ struct Referrers {
 
 /// `GET …/tags/list`
 pub(super) async fn tags(
-    control: &Arc<Control>,
+    control: &Control,
     repository: &str,
     parts: &Parts,
 ) -> Result<Response, Refusal> {
@@ -52,23 +55,23 @@ pub(super) async fn tags(
     }
     let (tags, next) = page(all, parts)?;
     let next = next.map(|last| format!("/v2/{repository}/tags/list?{last}"));
-    Ok(linked(Json(Tags { name: repository.to_owned(), tags }).into_response(), next))
+    Ok((link(next), Json(Tags { name: repository.to_owned(), tags })).into_response())
 }
 
 /// `GET /v2/_catalog`
-pub(super) async fn catalog(control: &Arc<Control>, parts: &Parts) -> Result<Response, Refusal> {
+pub(super) async fn catalog(control: &Control, parts: &Parts) -> Result<Response, Refusal> {
     let mut all = control.images.repositories();
     for Catalog { repositories } in others::<Catalog>(control, parts).await {
         all.extend(repositories);
     }
     let (repositories, next) = page(all, parts)?;
     let next = next.map(|last| format!("/v2/_catalog?{last}"));
-    Ok(linked(Json(Catalog { repositories }).into_response(), next))
+    Ok((link(next), Json(Catalog { repositories })).into_response())
 }
 
 /// `GET …/referrers/<digest>`
 pub(super) async fn referrers(
-    control: &Arc<Control>,
+    control: &Control,
     repository: &str,
     subject: &str,
     parts: &Parts,
@@ -81,44 +84,40 @@ pub(super) async fn referrers(
     }
     manifests.sort_by(|one, other| one.digest.cmp(&other.digest));
     manifests.dedup_by(|one, other| one.digest == other.digest);
-    let parameters = Parameters::try_from_uri(&parts.uri).unwrap_or_default();
-    let wanted = parameter(&parameters, "artifactType").filter(|wanted| !wanted.is_empty());
+    let parameters = Parameters::of(&parts.uri);
+    let wanted = parameters.non_empty("artifactType");
     if let Some(wanted) = wanted {
         manifests.retain(|it| it.artifact_type.as_deref() == Some(wanted));
     }
     let list = Referrers { schema_version: 2, media_type: INDEX.to_owned(), manifests };
     let mut response = ([(header::CONTENT_TYPE, INDEX)], Json(list)).into_response();
-    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(INDEX));
     if wanted.is_some() {
         response.headers_mut().insert(FILTERS, HeaderValue::from_static("artifactType"));
     }
     Ok(response)
 }
 
-/// The same list of the other boards.
+/// The same list from each other node.
 async fn others<T: DeserializeOwned>(control: &Control, parts: &Parts) -> Vec<T> {
     let mut lists = Vec::new();
-    let mut whole = parts.clone();
-    // All of each: what is a page of one is none of all.
-    if let Ok(path) = parts.uri.path().parse() {
-        whole.uri = path;
-    }
-    for (_, answer) in from_all(control, &whole).await {
-        let answer = axum::body::to_bytes(answer.into_body(), 2 * JSON_BYTES).await;
-        lists.extend(answer.ok().and_then(|answer| serde_json::from_slice(&answer).ok()));
+    // Pages are cut from the merged list, so the query is not forwarded.
+    let call = Call { path: parts.uri.path().to_owned(), ..Call::from_parts(parts) };
+    for (_, response) in from_all(control, &call).await {
+        let response = axum::body::to_bytes(response.into_body(), 2 * JSON_BYTES).await;
+        lists.extend(response.ok().and_then(|response| serde_json::from_slice(&response).ok()));
     }
     lists
 }
 
-/// The part of a list that is asked for by `n` and `last`, and the query for the next.
+/// The page that `n` and `last` select, and the query for the next page.
 fn page(
     all: BTreeSet<String>,
     parts: &Parts,
 ) -> Result<(BTreeSet<String>, Option<String>), Refusal> {
-    let parameters = Parameters::try_from_uri(&parts.uri).unwrap_or_default();
-    let last = parameter(&parameters, "last").unwrap_or_default();
+    let parameters = Parameters::of(&parts.uri);
+    let last = parameters.text("last");
     let rest = all.into_iter().filter(|it| it.as_str() > last);
-    let Some(count) = parameter(&parameters, "n") else { return Ok((rest.collect(), None)) };
+    let Some(count) = parameters.get("n") else { return Ok((rest.collect(), None)) };
     let count: usize = count.parse().map_err(|_| {
         Refusal::new(Code::NameInvalid, format!("invalid n={count}: expected a number of entries"))
     })?;
@@ -131,10 +130,7 @@ fn page(
     Ok((page, next))
 }
 
-fn linked(mut response: Response, next: Option<String>) -> Response {
-    let link = next.and_then(|next| format!("<{next}>; rel=\"next\"").parse().ok());
-    if let Some(link) = link {
-        response.headers_mut().insert(header::LINK, link);
-    }
-    response
+/// The header that links to the next page.
+fn link(next: Option<String>) -> Option<[(HeaderName, String); 1]> {
+    next.map(|next| [(header::LINK, format!("<{next}>; rel=\"next\""))])
 }

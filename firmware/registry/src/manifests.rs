@@ -1,55 +1,55 @@
-//! Manifests: given, taken, and taken out.
-
-use std::sync::Arc;
+//! Serves, stores and deletes manifests.
 
 use axum::{
     body::Body,
     http::{HeaderName, HeaderValue, StatusCode, header, request::Parts},
     response::{IntoResponse, Response},
 };
-use bramble_control::Control;
+use bramble_api::Parameters;
+use bramble_control::{Control, peer::Call};
 use bramble_images::{ContentDigest, FoundManifest, PushManifestError, PushedManifest};
 
 use crate::{
     CONTENT_DIGEST, NAMED_AT,
-    elsewhere::{bring, from, from_all, from_another, newest},
+    peers::{fetch_blob, from, from_all, from_any, newest},
     refusal::{Code, Refusal},
 };
 
-/// Bytes of a manifest, at most: what every registry takes.
+/// The size limit of a manifest: the minimum that the specification requires.
 const MANIFEST_BYTES: usize = 4 << 20;
-/// Names the manifest that the pushed one says something of: so the client knows that it was noted.
+/// Confirms to the client that a pushed manifest's subject was recorded.
 const SUBJECT: HeaderName = HeaderName::from_static("oci-subject");
-/// Names the tags that a manifest pushed by its digest got.
+/// The tags of a manifest that was pushed by digest.
 const TAG: HeaderName = HeaderName::from_static("oci-tag");
 
-/// `GET …/manifests/<tag or digest>`, from the board where the tag was given last.
-pub(super) async fn give(
-    control: &Arc<Control>,
+/// `GET …/manifests/<tag or digest>`, from the node that set the tag last.
+pub(super) async fn get(
+    control: &Control,
     repository: &str,
     reference: &str,
     parts: &Parts,
 ) -> Result<Response, Refusal> {
-    let found = control.images.manifest(repository, reference).await?;
+    let (found, call) =
+        (control.images.manifest(repository, reference).await?, Call::from_parts(parts));
     if reference.parse::<ContentDigest>().is_err() {
-        let here = found.as_ref().map(|found| found.named_at.as_millis());
+        let local = found.as_ref().map(|found| found.named_at.as_millis());
         let newest =
-            newest(control, parts).await.filter(|(at, _)| here.is_none_or(|here| *at > here));
+            newest(control, &call).await.filter(|(at, _)| local.is_none_or(|local| *at > local));
         if let Some((_, node)) = newest
-            && let Some(answer) = from(control, node, parts).await
+            && let Some(response) = from(control, node, &call).await
         {
-            return Ok(answer);
+            return Ok(response);
         }
     }
     if let Some(found) = found {
-        return Ok(answer(found));
+        return Ok(respond(found));
     }
     let unknown =
         || Refusal::new(Code::ManifestUnknown, format!("{repository}:{reference} not found"));
-    from_another(control, parts).await.ok_or_else(unknown)
+    from_any(control, &call).await.ok_or_else(unknown)
 }
 
-pub(super) fn answer(found: FoundManifest) -> Response {
+pub(super) fn respond(found: FoundManifest) -> Response {
     let FoundManifest { digest, media_type, bytes, named_at } = found;
     let headers = [
         (header::CONTENT_TYPE, media_type),
@@ -60,8 +60,8 @@ pub(super) fn answer(found: FoundManifest) -> Response {
 }
 
 /// `PUT …/manifests/<tag or digest>`
-pub(super) async fn take(
-    control: &Arc<Control>,
+pub(super) async fn put(
+    control: &Control,
     repository: &str,
     reference: &str,
     parts: &Parts,
@@ -77,22 +77,18 @@ pub(super) async fn take(
         None
     };
     let tags: Vec<String> = match &digest {
-        Some(_) => {
-            let query = parts.uri.query().unwrap_or_default().as_bytes();
-            let tags = form_urlencoded::parse(query).filter(|(key, _)| key == "tag");
-            tags.map(|(_, tag)| tag.into_owned()).collect()
-        }
+        Some(_) => Parameters::of(&parts.uri).all("tag"),
         None => vec![reference.to_owned()],
     };
     let push = || control.images.push_manifest(repository, &tags, digest.clone(), bytes.to_vec());
     let mut pushed = push().await;
     if let Err(PushManifestError::Missing { blobs }) = &pushed {
-        // The client did not send them because another board has them.
-        let mut is_all_here = true;
+        // The client did not send them because another node has them.
+        let mut has_all = true;
         for blob in blobs {
-            is_all_here = is_all_here && bring(control, repository, blob).await;
+            has_all = has_all && fetch_blob(control, repository, blob).await.is_some();
         }
-        if is_all_here {
+        if has_all {
             pushed = push().await;
         }
     }
@@ -119,21 +115,21 @@ pub(super) async fn take(
     Ok(response)
 }
 
-/// `DELETE …/manifests/<tag or digest>`, on all boards.
-pub(super) async fn take_out(
-    control: &Arc<Control>,
+/// `DELETE …/manifests/<tag or digest>`, on all nodes.
+pub(super) async fn delete(
+    control: &Control,
     repository: &str,
     reference: &str,
     parts: &Parts,
 ) -> Result<Response, Refusal> {
-    let mut was_there = control.images.unlist(repository, reference).await?;
-    for (node, answer) in from_all(control, parts).await {
-        was_there |= answer.status().is_success();
-        if !answer.status().is_success() && answer.status() != StatusCode::NOT_FOUND {
+    let mut existed = control.images.unlist(repository, reference).await?;
+    for (node, response) in from_all(control, &Call::from_parts(parts)).await {
+        existed |= response.status().is_success();
+        if !response.status().is_success() && response.status() != StatusCode::NOT_FOUND {
             tracing::warn!(%node, repository, reference, "failed to delete a manifest on a node");
         }
     }
-    if !was_there {
+    if !existed {
         let message = format!("{repository}:{reference} not found");
         return Err(Refusal::new(Code::ManifestUnknown, message));
     }

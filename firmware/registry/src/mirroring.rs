@@ -1,7 +1,7 @@
-//! The board as a mirror, for other machines of the home: what no board has comes from its own registry.
+//! The pull-through mirror for other machines on the LAN. It fetches what no node has from upstream.
 //!
-//! Only port 7500 does so, and never for a name whose first part the cluster's own registry has: whoever
-//! asks for `team/web` after it was deleted must not get what a stranger calls so at Docker Hub.
+//! Only port 7500 mirrors, and never a name whose first component exists in the cluster registry. A
+//! pull of a deleted `team/web` must not get an unrelated image of that name from Docker Hub.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use axum::{
     http::{Method, header, request::Parts},
     response::{IntoResponse, Response},
 };
-use bramble_api::parameters::{Parameters, parameter};
+use bramble_api::Parameters;
 use bramble_cluster::{ImageName, chain};
 use bramble_control::Control;
 use bramble_images::ContentDigest;
@@ -22,43 +22,43 @@ use crate::{
     refusal::{Code, Refusal},
 };
 
-/// The registry that clients mean who name none.
+/// The default upstream registry.
 const DOCKER_HUB: &str = "docker.io";
-/// How long a registry may take to say what a name means; what is here serves then.
-const PATIENCE: Duration = Duration::from_secs(15);
+/// How long the upstream registry may take to resolve a name before the cluster's copy is served.
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Among a request's extensions: it came to the port where the board is a mirror.
+/// Marks a request that arrived on the mirror port.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct AsMirror;
 
-/// A manifest, which is as new as its registry has it, if that answers.
+/// The upstream registry's manifest, or the cluster's (`local`) if that registry fails.
 pub(super) async fn manifest(
     control: &Control,
     repository: &str,
     reference: &str,
     parts: &Parts,
-    here: Result<Response, Refusal>,
+    local: Result<Response, Refusal>,
 ) -> Result<Response, Refusal> {
-    let is_fixed = reference.parse::<ContentDigest>().is_ok();
-    if is_fixed && here.is_ok() {
-        return here;
+    let is_digest = reference.parse::<ContentDigest>().is_ok();
+    if is_digest && local.is_ok() {
+        return local;
     }
-    let separator = if is_fixed { '@' } else { ':' };
-    let Some(name) = far_name(control, repository, &format!("{separator}{reference}"), parts)
+    let separator = if is_digest { '@' } else { ':' };
+    let Some(name) = upstream_name(control, repository, &format!("{separator}{reference}"), parts)
     else {
-        return here;
+        return local;
     };
-    match timeout(PATIENCE, control.images.mirror_manifest(&name)).await {
-        Ok(Ok(found)) => Ok(manifests::answer(found)),
+    match timeout(RESOLVE_TIMEOUT, control.images.mirror_manifest(&name)).await {
+        Ok(Ok(found)) => Ok(manifests::respond(found)),
         Ok(Err(error)) => {
             tracing::info!(%name, error = chain(&error), "the mirror failed to fetch a manifest");
-            here.map_err(|refusal| Refusal::new(refusal.code, chain(&error)))
+            local.map_err(|refusal| Refusal::new(refusal.code, chain(&error)))
         }
-        Err(_) => here,
+        Err(_) => local,
     }
 }
 
-/// A blob that no board has.
+/// A blob that no node has.
 pub(super) async fn blob(
     control: &Control,
     repository: &str,
@@ -66,27 +66,27 @@ pub(super) async fn blob(
     parts: &Parts,
 ) -> Option<Result<Response, Refusal>> {
     let ContentDigest::Short(blob) = digest else { return None };
-    let name = far_name(control, repository, "", parts)?;
+    let name = upstream_name(control, repository, "", parts)?;
     if parts.method != Method::GET {
         return None;
     }
-    let given = control.images.mirror_blob(&name, *blob).await;
-    Some(match given {
-        Ok(mut given) => {
+    let mirrored = control.images.mirror_blob(&name, *blob).await;
+    Some(match mirrored {
+        Ok(mut mirrored) => {
             let headers = [
                 (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
-                (header::CONTENT_LENGTH, given.size.to_string()),
+                (header::CONTENT_LENGTH, mirrored.size.to_string()),
                 (CONTENT_DIGEST, digest.to_string()),
             ];
-            let pieces = stream::poll_fn(move |context| given.pieces.poll_recv(context));
-            Ok((headers, Body::from_stream(pieces)).into_response())
+            let chunks = stream::poll_fn(move |context| mirrored.pieces.poll_recv(context));
+            Ok((headers, Body::from_stream(chunks)).into_response())
         }
         Err(error) => Err(Refusal::new(Code::BlobUnknown, chain(&error))),
     })
 }
 
-/// What a repository is called at its own registry, if this board is a mirror for it.
-fn far_name(
+/// A repository's upstream name, if this node mirrors it.
+fn upstream_name(
     control: &Control,
     repository: &str,
     reference: &str,
@@ -100,14 +100,14 @@ fn far_name(
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with([':', '/']))
     };
     let state = control.cluster.state();
-    let here = control.images.list();
+    let local = control.images.list();
     let mut names = state.images().values().flat_map(|image| &image.names);
-    if names.any(is_ours) || here.iter().flat_map(|image| &image.names).any(is_ours) {
+    if names.any(is_ours) || local.iter().flat_map(|image| &image.names).any(is_ours) {
         return None;
     }
-    // containerd says whose mirror it takes the board for.
-    let parameters = Parameters::try_from_uri(&parts.uri).unwrap_or_default();
-    let registry = parameter(&parameters, "ns").unwrap_or(DOCKER_HUB);
+    // containerd names the upstream registry in `ns`.
+    let parameters = Parameters::of(&parts.uri);
+    let registry = parameters.get("ns").unwrap_or(DOCKER_HUB);
     format!("{registry}/{repository}{reference}").parse().ok()
 }
 

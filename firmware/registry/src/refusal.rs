@@ -1,4 +1,4 @@
-//! What a client is refused with, by the codes of the distribution specification.
+//! Errors, with the codes of the distribution specification.
 
 use axum::{
     Json,
@@ -8,11 +8,11 @@ use axum::{
 use bramble_images::{BlobError, PushManifestError, UnlistError, UploadError};
 use serde_json::json;
 
-/// What kind of refusal.
+/// An error code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Code {
     BlobUnknown,
-    /// A piece of an upload that is not the next one.
+    /// A chunk is out of order.
     BlobUploadInvalid,
     BlobUploadUnknown,
     DigestInvalid,
@@ -25,11 +25,11 @@ pub(super) enum Code {
     Denied,
     Unsupported,
     TooManyRequests,
-    /// Not the client's fault.
+    /// An internal error.
     Unknown,
 }
 
-/// A refusal.
+/// An error response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Refusal {
     pub(super) code: Code,
@@ -43,7 +43,7 @@ impl Refusal {
 }
 
 impl Code {
-    const fn words(self) -> (StatusCode, &'static str) {
+    const fn status_and_name(self) -> (StatusCode, &'static str) {
         match self {
             Self::BlobUnknown => (StatusCode::NOT_FOUND, "BLOB_UNKNOWN"),
             Self::BlobUploadInvalid => (StatusCode::RANGE_NOT_SATISFIABLE, "BLOB_UPLOAD_INVALID"),
@@ -65,7 +65,7 @@ impl Code {
 
 impl IntoResponse for Refusal {
     fn into_response(self) -> Response {
-        let (status, code) = self.code.words();
+        let (status, code) = self.code.status_and_name();
         (status, Json(json!({"errors": [{"code": code, "message": self.message}]}))).into_response()
     }
 }

@@ -1,15 +1,15 @@
-//! Where programs outside of the cluster reach the registry, and who may do what there.
+//! The registry's listener, and its access rules.
 //!
-//! | who | by what | may |
+//! | client | transport and authentication | permissions |
 //! | --- | --- | --- |
-//! | a computer with an access | TLS and the access's certificate, or its token as a password | what the access may |
-//! | root's programs on the board itself, in no container | plain HTTP, as `localhost:5000` is known | everything, as with the API's socket |
-//! | other programs of the board | plain HTTP or TLS, and a token | what its access may |
-//! | everybody else, containers included | - | nothing |
+//! | a computer with client credentials | TLS, with the certificate or the token as a password | those of the credentials |
+//! | root's processes on this node, outside containers | plain HTTP to `localhost:5000` | all, as on the API socket |
+//! | other processes on this node | plain HTTP or TLS, with a token | those of the credentials |
+//! | all others, including containers | - | none |
 //!
-//! A container has a loopback of its own. One on its board's network reaches this one, but is told apart by
-//! the process that holds the other end: see [`IsTrusted`]. What a container asks for at the board's
-//! address comes as from anybody else.
+//! A container has its own loopback interface. One on the host network reaches the node's, and is
+//! recognized by the process at the other end: see [`IsTrusted`]. A container that connects to the
+//! node's address counts as a remote client.
 
 use std::{
     convert::Infallible,
@@ -52,11 +52,11 @@ const BIND_INTERVAL: Duration = Duration::from_secs(10);
 /// The first byte of every TLS connection.
 const HANDSHAKE: u8 = 0x16;
 
-/// Whether the program at the other end of a connection on this machine may do all: given its address and
-/// ours. Blocks.
+/// Whether the process at the other end of a local connection has full access, given the peer and local
+/// addresses. Blocks.
 pub type IsTrusted = Arc<dyn Fn(SocketAddr, SocketAddr) -> bool + Send + Sync>;
 
-/// What serves the registry. Clones share their limits.
+/// The registry's server. Clones share its connection limits.
 #[derive(Clone)]
 pub struct RegistryServer {
     acceptor: TlsAcceptor,
@@ -64,9 +64,9 @@ pub struct RegistryServer {
     clock: Clock,
     is_trusted: IsTrusted,
     connections: Connections,
-    /// The registry alone, of all that the API has.
+    /// The API, restricted to the registry's routes.
     registry: Router,
-    /// The same for whoever has to say a password.
+    /// The same, for clients that must send a token.
     by_password: Router,
 }
 
@@ -77,19 +77,19 @@ impl std::fmt::Debug for RegistryServer {
 }
 
 impl RegistryServer {
-    /// Serves the API's registry by a configuration from
+    /// Serves the registry routes of `api`, with a TLS configuration from
     /// [`bramble_peering::access::optional_server_config`].
     pub fn new(
         config: Arc<ServerConfig>,
         maps: watch::Receiver<Arc<NetworkMap>>,
         clock: Clock,
-        control: Router,
+        api: Router,
         is_trusted: IsTrusted,
     ) -> Self {
-        let registry = control.layer(middleware::from_fn(narrow));
-        let doorkeeper = (maps.clone(), clock.clone());
+        let registry = api.layer(middleware::from_fn(restrict_to_registry));
+        let state = (maps.clone(), clock.clone());
         let by_password = registry.clone();
-        let by_password = by_password.layer(middleware::from_fn_with_state(doorkeeper, log_in));
+        let by_password = by_password.layer(middleware::from_fn_with_state(state, authenticate));
         let (acceptor, connections) = (TlsAcceptor::from(config), Connections::default());
         Self { acceptor, maps, clock, is_trusted, connections, registry, by_password }
     }
@@ -129,7 +129,7 @@ impl RegistryServer {
         }
     }
 
-    /// The same, which also gives what other registries have.
+    /// A copy that also mirrors other registries.
     fn as_mirror(&self) -> Self {
         let mark = |router: &Router| router.clone().layer(Extension(AsMirror));
         let (registry, by_password) = (mark(&self.registry), mark(&self.by_password));
@@ -157,14 +157,14 @@ impl RegistryServer {
         Ok(Opened { stream: Box::new(stream), client: Client::Access(access.id), router, end })
     }
 
-    /// What answers somebody who does not speak TLS: nothing but the board itself may.
+    /// The router for a connection without TLS, which only local processes may use.
     async fn for_plain(&self, stream: &TcpStream, address: SocketAddr) -> io::Result<Router> {
         if !address.ip().to_canonical().is_loopback() {
             return Ok(Router::new().fallback(needs_tls));
         }
         let (is_trusted, own) = (Arc::clone(&self.is_trusted), stream.local_addr()?);
-        let looked = bramble_threads::spawn_blocking(move || is_trusted(address, own)).await;
-        let is_trusted = looked.map_err(io::Error::other)?;
+        let checked = bramble_threads::spawn_blocking(move || is_trusted(address, own)).await;
+        let is_trusted = checked.map_err(io::Error::other)?;
         Ok(if is_trusted { self.registry.clone() } else { self.by_password.clone() })
     }
 }
@@ -175,8 +175,8 @@ async fn needs_tls() -> Refusal {
     Refusal::new(Code::Denied, message)
 }
 
-/// Lets nothing through but the registry, and no change by somebody who may only read.
-async fn narrow(request: Request, next: Next) -> Response {
+/// Refuses paths outside the registry, and changes with read-only credentials.
+async fn restrict_to_registry(request: Request, next: Next) -> Response {
     let path = request.uri().path();
     if path != "/v2" && !path.starts_with("/v2/") {
         let message = "not found: registry paths begin with /v2/";
@@ -190,8 +190,8 @@ async fn narrow(request: Request, next: Next) -> Response {
     next.run(request).await
 }
 
-/// Lets in who says the token of an access, as a password or by itself.
-async fn log_in(
+/// Authenticates a client by its token, sent as a password or a bearer token.
+async fn authenticate(
     State((maps, clock)): State<(watch::Receiver<Arc<NetworkMap>>, Clock)>,
     mut request: Request,
     next: Next,

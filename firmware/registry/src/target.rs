@@ -1,10 +1,10 @@
-//! What a path below `/v2/` names. Repositories hold slashes, so paths are read from their end.
+//! Parses paths below `/v2/`. Repository names contain slashes, so a path is parsed from its end.
 
 use bramble_cluster::ImageName;
 
 use crate::refusal::{Code, Refusal};
 
-/// What a request is about.
+/// The resource of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Target<'a> {
     /// All repositories.
@@ -25,11 +25,11 @@ pub(super) enum Target<'a> {
         repository: &'a str,
         digest: &'a str,
     },
-    /// Where uploads begin.
+    /// The endpoint that starts uploads.
     Uploads {
         repository: &'a str,
     },
-    /// One that was begun.
+    /// An upload in progress.
     Upload {
         repository: &'a str,
         id: &'a str,
@@ -37,7 +37,7 @@ pub(super) enum Target<'a> {
 }
 
 impl<'a> Target<'a> {
-    /// Reads a path.
+    /// Parses a path.
     pub(super) fn parse(path: &'a str) -> Result<Self, Refusal> {
         let unknown = || Refusal::new(Code::NameInvalid, format!("/v2/{path} not found"));
         if path == "_catalog" {

@@ -1,4 +1,4 @@
-//! Uploads under way: few, bounded, and gone when nobody goes on with them.
+//! Uploads in progress. Their number is limited, and abandoned ones expire.
 
 use std::{
     collections::BTreeMap,
@@ -12,36 +12,36 @@ use tokio::time::sleep;
 
 use crate::refusal::{Code, Refusal};
 
-/// Uploads at the same time. Docker's client has five.
-const UPLOADS: usize = 64;
-/// How long an upload waits for its next piece.
-const IDLE: Duration = Duration::from_secs(15 * 60);
+/// The maximum number of concurrent uploads. Docker's client uses five.
+const UPLOADS_MAX: usize = 64;
+/// How long an upload waits for its next chunk.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// After the last upload, how long blobs wait for the manifest that names them.
-const UNNAMED: Duration = Duration::from_secs(60 * 60);
-/// Between two looks at what was given up.
-const LOOK: Duration = Duration::from_secs(60);
+const MANIFEST_TIMEOUT: Duration = Duration::from_secs(60 * 60);
+/// How often abandoned uploads are checked for.
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Uploads to this board. Clones share them.
+/// The uploads to this node. Clones share them.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Uploads(Arc<Mutex<Open>>);
 
 #[derive(Debug, Default)]
 struct Open {
     uploads: BTreeMap<String, Waiting>,
-    /// When somebody last sent something; `None` while nothing is left of any upload.
+    /// The time of the last activity; `None` once everything has been cleaned up.
     last: Option<Instant>,
 }
 
 #[derive(Debug)]
 struct Waiting {
     repository: String,
-    /// `None` while a piece of it comes.
+    /// `None` while a chunk is being received.
     upload: Option<Upload>,
     since: Instant,
 }
 
 impl Uploads {
-    /// Begins one and says what it is called.
+    /// Starts an upload, and returns its ID.
     pub(super) async fn begin(
         &self,
         images: &ImageStore,
@@ -52,9 +52,9 @@ impl Uploads {
         let id = hex::encode(number);
         self.watch(images);
         let mut open = self.lock();
-        if open.uploads.len() >= UPLOADS {
+        if open.uploads.len() >= UPLOADS_MAX {
             let message =
-                format!("{UPLOADS} uploads are in progress: try again when one has finished");
+                format!("{UPLOADS_MAX} uploads are in progress: try again when one has finished");
             return Err(Refusal::new(Code::TooManyRequests, message));
         }
         let (repository, since) = (repository.to_owned(), Instant::now());
@@ -62,7 +62,7 @@ impl Uploads {
         Ok(id)
     }
 
-    /// Takes one to go on with it. It has to be given back, or ended.
+    /// Takes an upload to continue it. The caller must give it back or end it.
     pub(super) fn take(&self, repository: &str, id: &str) -> Result<Upload, Refusal> {
         let mut open = self.lock();
         let waiting = open.uploads.get_mut(id).filter(|it| it.repository == repository);
@@ -74,7 +74,7 @@ impl Uploads {
         waiting.ok_or_else(unknown)?.upload.take().ok_or_else(busy)
     }
 
-    /// Gives one back to wait for its next piece, unless it was cancelled.
+    /// Returns an upload to wait for its next chunk, unless it was cancelled.
     pub(super) fn give_back(&self, id: &str, upload: Upload) {
         let mut open = self.lock();
         let now = Instant::now();
@@ -84,19 +84,19 @@ impl Uploads {
         }
     }
 
-    /// Forgets one; whether there was one.
+    /// Removes an upload, and returns whether it existed.
     pub(super) fn end(&self, repository: &str, id: &str) -> bool {
         let mut open = self.lock();
         open.last = Some(Instant::now());
-        let is_there = open.uploads.get(id).is_some_and(|it| it.repository == repository);
-        is_there && open.uploads.remove(id).is_some()
+        let exists = open.uploads.get(id).is_some_and(|it| it.repository == repository);
+        exists && open.uploads.remove(id).is_some()
     }
 
     fn lock(&self) -> MutexGuard<'_, Open> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Sees to it that nothing is left of uploads that nobody goes on with.
+    /// Starts the cleanup task, unless it is running.
     fn watch(&self, images: &ImageStore) {
         if self.lock().last.replace(Instant::now()).is_some() {
             return;
@@ -104,7 +104,7 @@ impl Uploads {
         let (uploads, images) = (self.clone(), images.clone());
         bramble_threads::spawn(async move {
             loop {
-                sleep(LOOK).await;
+                sleep(POLL_INTERVAL).await;
                 if uploads.expire(Instant::now()) {
                     images.forget_loose_blobs().await;
                     return;
@@ -113,11 +113,12 @@ impl Uploads {
         });
     }
 
-    /// Forgets what has waited too long; whether nothing is left, blobs without a manifest included.
+    /// Removes idle uploads. Returns whether none is left and unreferenced blobs may be deleted.
     fn expire(&self, now: Instant) -> bool {
         let mut open = self.lock();
-        open.uploads.retain(|_, it| it.upload.is_none() || now.duration_since(it.since) < IDLE);
-        let is_quiet = open.last.is_none_or(|last| now.duration_since(last) >= UNNAMED);
+        open.uploads
+            .retain(|_, it| it.upload.is_none() || now.duration_since(it.since) < IDLE_TIMEOUT);
+        let is_quiet = open.last.is_none_or(|last| now.duration_since(last) >= MANIFEST_TIMEOUT);
         let is_over = open.uploads.is_empty() && is_quiet;
         if is_over {
             open.last = None;
@@ -141,12 +142,12 @@ mod tests {
         assert!(uploads.take("b", &id).is_err(), "it is another repository's");
         let upload = uploads.take("a", &id).expect("it waits");
         assert_eq!(uploads.take("a", &id).expect_err("busy").code, Code::TooManyRequests);
-        let later = Instant::now() + IDLE;
+        let later = Instant::now() + IDLE_TIMEOUT;
         assert!(!uploads.expire(later), "a piece comes");
         uploads.give_back(&id, upload);
         assert!(!uploads.expire(later + Duration::from_secs(1)), "its blobs wait for a manifest");
         assert_eq!(uploads.take("a", &id).expect_err("gone").code, Code::BlobUploadUnknown);
-        assert!(uploads.expire(later + UNNAMED));
+        assert!(uploads.expire(later + MANIFEST_TIMEOUT));
         assert_eq!(std::fs::read_dir(folder.path().join("incoming")).expect("a folder").count(), 0);
     }
 
@@ -155,7 +156,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let images = ImageStore::open(ImageStoreOptions::new(folder.path())).expect("a store");
         let uploads = Uploads::default();
-        for _ in 0..UPLOADS {
+        for _ in 0..UPLOADS_MAX {
             uploads.begin(&images, "a").await.expect("there is room");
         }
         let refused = uploads.begin(&images, "a").await.expect_err("there is none");

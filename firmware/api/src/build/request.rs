@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_api_types::json::InvalidField;
 use bramble_build::{BuildRequest, RunNetwork, Surroundings, parse_platform};
-use bramble_cluster::{ResourceLimits, Ulimit, chain};
+use bramble_cluster::{ResourceLimits, Ulimit};
 use bramble_control::ControlError;
 use serde::{Deserialize, de::DeserializeOwned};
+
+use crate::parameters::is_true;
 
 /// What says nothing here: how the client shows it, and what is always so.
 const IGNORED: [&str; 6] = ["version", "rm", "forcerm", "buildid", "session", "isolation"];
@@ -50,7 +52,7 @@ pub(super) fn read(query: &str) -> Result<Asked, ControlError> {
                 let message = "this node has no BuildKit: set DOCKER_BUILDKIT=0";
                 return Err(ControlError::Unsupported(message.to_owned()));
             }
-            "q" => asked.is_quiet = is_on(&value),
+            "q" => asked.is_quiet = is_true(&value),
             "cpuquota" => quota = number(&name, &value)?,
             "cpuperiod" if value != "0" => period = number(&name, &value)?,
             "cpuperiod" => {}
@@ -73,7 +75,7 @@ fn read_one(request: &mut BuildRequest, name: &str, value: &str) -> Result<(), C
         "remote" if value == "client-session" => {}
         "remote" => value.clone_into(&mut request.remote),
         "t" => {
-            let name = value.parse().map_err(|error| ControlError::BadRequest(chain(&error)))?;
+            let name = value.parse().map_err(|error| ControlError::invalid(&error))?;
             request.names.insert(name);
         }
         "target" => value.clone_into(&mut request.target),
@@ -84,8 +86,8 @@ fn read_one(request: &mut BuildRequest, name: &str, value: &str) -> Result<(), C
         "cachefrom" => {
             request.cache_from = json::<Option<Vec<_>>>(name, value)?.unwrap_or_default()
         }
-        "nocache" => request.has_no_cache = is_on(value),
-        "pull" => request.is_pulled = is_on(value),
+        "nocache" => request.has_no_cache = is_true(value),
+        "pull" => request.is_pulled = is_true(value),
         "memory" => *limit_memory_bytes = number(name, value)?,
         "shmsize" => *shared_memory_bytes = number(name, value)?,
         "extrahosts" => hosts.push(host(value)?),
@@ -96,7 +98,7 @@ fn read_one(request: &mut BuildRequest, name: &str, value: &str) -> Result<(), C
         }
         "platform" => {
             let platform = parse_platform(value);
-            let platform = platform.map_err(|error| ControlError::BadRequest(chain(&error)))?;
+            let platform = platform.map_err(|error| ControlError::invalid(&error))?;
             request.platform = Some(platform);
         }
         "networkmode" => {
@@ -115,10 +117,6 @@ fn read_one(request: &mut BuildRequest, name: &str, value: &str) -> Result<(), C
 
 fn not_supported(name: &str, value: &str) -> ControlError {
     ControlError::Unsupported(format!("a build with {name}={value} is not supported"))
-}
-
-fn is_on(value: &str) -> bool {
-    !matches!(value.to_ascii_lowercase().as_str(), "0" | "no" | "false" | "none")
 }
 
 fn number(name: &str, value: &str) -> Result<u64, ControlError> {

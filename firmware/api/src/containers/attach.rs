@@ -8,23 +8,22 @@ use axum::{
     http::StatusCode,
     response::Response,
 };
-use bramble_api_types::frames::{Channel, frame};
-use bramble_containers::{Attached, Input, LogQuery, LogReader, LogStream};
-use bramble_control::{Control, ControlError};
+use bramble_containers::{Attached, LogQuery, LogReader, LogStream};
+use bramble_control::{
+    Control, ControlError,
+    containers::{Kind, Subject},
+    logs::relay,
+};
 use bramble_engine::Conversation;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf, WriteHalf, split};
+use tokio::io::{AsyncWriteExt, ReadHalf, WriteHalf, split};
 
-use super::subject::{Kind, Subject};
 use crate::{
-    detach::Detaching,
+    detach::{Detaching, copy_input},
     error::ApiError,
     hijack::{Line, Shape, hijack},
-    parameters::{Parameters, flag, parameter},
+    parameters::Parameters,
     websocket,
 };
-
-/// Bytes that are read from a client at once.
-const READ_BYTES: usize = 32 * 1024;
 
 /// What of a container a client wants.
 #[derive(Debug, Clone, Copy)]
@@ -90,7 +89,7 @@ impl View {
             let reason = format!("container {name} is paused, unpause the container before attach");
             return Err(ControlError::Conflict(reason));
         }
-        let wants = |name: &str| flag(parameters, name);
+        let wants = |name: &str| parameters.flag(name);
         let before = if wants("logs") {
             let log = control.engine.logs(container.id, LogQuery::default());
             Some(log.map_err(|error| ControlError::internal(&error))?)
@@ -107,7 +106,7 @@ impl View {
             input: wants("stdin") && container.config.open_stdin,
             shape: Shape::of(container.config.tty),
         };
-        let keys = Detaching::parse(parameter(parameters, "detachKeys").unwrap_or_default())?;
+        let keys = Detaching::parse(parameters.text("detachKeys"))?;
         let detaching = container.config.tty.then_some(keys);
         Ok(Self { wanted, before, conversation, detaching })
     }
@@ -118,9 +117,7 @@ impl View {
         if let Some(mut log) = before {
             tokio::time::sleep(HEAD_START).await;
             while let Ok(Some(entry)) = log.next_now() {
-                let end: &[u8] = if entry.is_partial { b"" } else { b"\n" };
-                let bytes = [entry.line.as_slice(), end].concat();
-                if wanted.show(&mut shown, entry.stream, &bytes).await.is_err() {
+                if wanted.show(&mut shown, entry.stream, relay::text(&entry)).await.is_err() {
                     return;
                 }
             }
@@ -138,17 +135,13 @@ impl Wanted {
         &self,
         shown: &mut WriteHalf<Line>,
         stream: LogStream,
-        bytes: &[u8],
+        bytes: Vec<u8>,
     ) -> std::io::Result<()> {
-        let (is_wanted, channel) = match stream {
-            LogStream::Output => (self.output, Channel::Stdout),
-            LogStream::Error => (self.errors, Channel::Stderr),
-        };
-        match (is_wanted, self.shape) {
-            (false, _) => Ok(()),
-            (true, Shape::Raw) => shown.write_all(bytes).await,
-            (true, Shape::Framed) => shown.write_all(&frame(channel, bytes)).await,
+        let is_wanted = if stream == LogStream::Output { self.output } else { self.errors };
+        if !is_wanted {
+            return Ok(());
         }
+        shown.write_all(&self.shape.encode(relay::channel(stream), bytes)).await
     }
 }
 
@@ -166,8 +159,8 @@ async fn converse(
             None => conversation.attachment.next().await,
             Some(task) => tokio::select! {
                 next = conversation.attachment.next() => next,
-                typed = task => {
-                    if typed == Typed::Detached {
+                has_detached = task => {
+                    if has_detached {
                         return;
                     }
                     typing = None;
@@ -178,13 +171,13 @@ async fn converse(
         };
         match next {
             Ok(Some(Attached::Output(stream, bytes))) => {
-                if wanted.show(shown, stream, &bytes).await.is_err() {
+                if wanted.show(shown, stream, bytes).await.is_err() {
                     break;
                 }
             }
             Ok(Some(Attached::Input(input))) if wanted.input => {
                 let typed = typed.take();
-                typing = typed.map(|(typed, keys)| Box::pin(type_into(typed, keys, input)));
+                typing = typed.map(|(typed, keys)| Box::pin(copy_input(typed, input, keys)));
             }
             Ok(Some(Attached::Input(_))) => {}
             Ok(None) => break,
@@ -196,35 +189,6 @@ async fn converse(
     }
 }
 
-/// Why nothing more is typed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Typed {
-    /// That was all, or nobody reads it.
-    All,
-    /// The client leaves the container to itself.
-    Detached,
-}
-
-/// Passes on what a client types, until it does no more or nobody reads it.
-async fn type_into(
-    mut typed: ReadHalf<Line>,
-    mut detaching: Option<Detaching>,
-    mut input: Input,
-) -> Typed {
-    let mut buffer = vec![0; READ_BYTES];
-    while let Ok(length @ 1..) = typed.read(&mut buffer).await {
-        let bytes = match &mut detaching {
-            None => Some(buffer[..length].to_vec()),
-            Some(detaching) => detaching.pass(&buffer[..length]),
-        };
-        let Some(bytes) = bytes else { return Typed::Detached };
-        if input.write_all(&bytes).await.is_err() {
-            break;
-        }
-    }
-    Typed::All
-}
-
 /// `POST /containers/{id}/resize?h=…&w=…`
 pub(super) async fn resize(
     State(control): State<Arc<Control>>,
@@ -232,13 +196,8 @@ pub(super) async fn resize(
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
     let run = Subject::find(&control, &name)?.running()?;
-    let size = |name: &str| {
-        let text = parameter(&parameters, name).unwrap_or_default();
-        text.parse().map_err(|_| {
-            ControlError::BadRequest(format!("invalid {name} `{text}`: expected a number"))
-        })
-    };
-    let resized = control.engine.keeper().resize(run, size("h")?, size("w")?).await;
+    let [rows, columns] = parameters.terminal_size()?;
+    let resized = control.engine.keeper().resize(run, rows, columns).await;
     resized.map_err(|error| {
         ControlError::Conflict(format!("cannot resize container {name}: {error}"))
     })?;

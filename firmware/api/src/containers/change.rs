@@ -1,42 +1,31 @@
 //! What changes a container: start, stop, kill, … A task's container may be stopped and killed; the
 //! cluster puts another in its place.
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use axum::{
     Json,
     body::Body,
     extract::{Path, State},
-    http::{HeaderMap, StatusCode, header},
-    response::{IntoResponse, Response},
+    http::{HeaderMap, StatusCode},
+    response::Response,
 };
-use bramble_cluster::ContainerId;
-use bramble_containers::{ContainerState, now, signal_number};
+use bramble_containers::{now, signal_number};
 use bramble_control::{
     Control, ControlError,
-    filters::{Filters, moment},
+    containers::{Kind, Subject},
 };
 use bramble_engine::{Change, Condition, Container};
 use bramble_workload::{HostConfig, RestartPolicy};
-use futures_util::stream;
+use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
 
-use super::{
-    listed::has_labels,
-    subject::{Kind, Subject},
-};
 use crate::{
     body,
     error::ApiError,
-    parameters::{Parameters, flag, parameter},
+    parameters::Parameters,
+    streams::{self, JSON},
 };
-
-/// How long a task's container has to end if nobody says otherwise.
-const GRACE: Duration = Duration::from_secs(10);
-/// How long this board may take to notice that a task's container has ended.
-const REPORTING: Duration = Duration::from_millis(200);
-const KILL: i32 = 9;
-const TERMINATE: i32 = 15;
 
 /// 204 if something was done, 304 if all was so already.
 fn status(change: Change) -> StatusCode {
@@ -48,7 +37,7 @@ fn status(change: Change) -> StatusCode {
 
 /// The signal that a request names; none is the container's own.
 fn signal(parameters: &Parameters) -> Result<Option<i32>, ControlError> {
-    let text = parameter(parameters, "signal").filter(|text| !text.is_empty());
+    let text = parameters.non_empty("signal");
     let number = |text| {
         let invalid = || ControlError::BadRequest(format!("invalid signal: {text}"));
         signal_number(text).ok_or_else(invalid)
@@ -57,14 +46,14 @@ fn signal(parameters: &Parameters) -> Result<Option<i32>, ControlError> {
 }
 
 fn seconds(parameters: &Parameters) -> Option<i64> {
-    parameter(parameters, "t").and_then(|text| text.parse().ok())
+    parameters.get("t").and_then(|text| text.parse().ok())
 }
 
 pub(super) async fn start(
     State(control): State<Arc<Control>>,
     Path(name): Path<String>,
 ) -> Result<StatusCode, ApiError> {
-    let container = Subject::own(&control, &name, "scale")?;
+    let container = Subject::find_standalone(&control, &name, "scale")?;
     Ok(status(control.engine.start(container.id).await?))
 }
 
@@ -74,47 +63,7 @@ pub(super) async fn stop(
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
     let (signal, seconds) = (signal(&parameters)?, seconds(&parameters));
-    match Subject::find(&control, &name)?.kind {
-        Kind::Standalone(container) => {
-            Ok(status(control.engine.stop(container.id, signal, seconds).await?))
-        }
-        Kind::Task(task) => {
-            end_task(&control, task.id.into(), signal, seconds).await.map_err(ApiError)
-        }
-    }
-}
-
-/// Ends what a task runs, and returns when it has ended.
-async fn end_task(
-    control: &Control,
-    id: ContainerId,
-    signal: Option<i32>,
-    seconds: Option<i64>,
-) -> Result<StatusCode, ControlError> {
-    let keeper = control.engine.keeper();
-    let grace = seconds.map(|it| u64::try_from(it).map_or(Duration::MAX, Duration::from_secs));
-    let failed = |error: bramble_containers::CallError| ControlError::internal(&error);
-    if let Some(signal) = signal {
-        keeper.signal(id, signal).await.map_err(failed)?;
-        let ended = tokio::time::timeout(grace.unwrap_or(GRACE), has_ended(control, id)).await;
-        if ended.is_ok() {
-            return Ok(StatusCode::NO_CONTENT);
-        }
-        keeper.signal(id, KILL).await.map_err(failed)?;
-    } else {
-        keeper.stop(id, grace).await.map_err(failed)?;
-    }
-    has_ended(control, id).await;
-    Ok(StatusCode::NO_CONTENT)
-}
-
-/// Returns when a run has ended, with its exit code.
-async fn has_ended(control: &Control, id: ContainerId) -> i32 {
-    match control.engine.keeper().wait(id).await {
-        Some(ContainerState::Exited(exit)) => exit.code,
-        Some(_) => 127,
-        None => 0,
-    }
+    Ok(status(Subject::find(&control, &name)?.stop(&control, signal, seconds).await?))
 }
 
 pub(super) async fn restart(
@@ -123,12 +72,11 @@ pub(super) async fn restart(
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
     let (signal, seconds) = (signal(&parameters)?, seconds(&parameters));
-    match Subject::find(&control, &name)?.kind {
-        Kind::Standalone(container) => {
-            control.engine.restart(container.id, signal, seconds).await?
-        }
-        // Another starts in its place.
-        Kind::Task(task) => drop(end_task(&control, task.id.into(), signal, seconds).await?),
+    let subject = Subject::find(&control, &name)?;
+    match &subject.kind {
+        Kind::Standalone(it) => control.engine.restart(it.id, signal, seconds).await?,
+        // The cluster replaces it.
+        Kind::Task(_) => drop(subject.stop(&control, signal, seconds).await?),
     }
     Ok(StatusCode::NO_CONTENT)
 }
@@ -138,44 +86,17 @@ pub(super) async fn kill(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
-    let signal = signal(&parameters)?.unwrap_or(KILL);
-    match Subject::find(&control, &name)?.kind {
-        Kind::Standalone(container) => control.engine.kill(container.id, signal).await?,
-        Kind::Task(task) => {
-            let killed = control.engine.keeper().signal(task.id, signal).await;
-            killed.map_err(|_| {
-                ControlError::Conflict(format!("cannot kill container: {name}: it is not running"))
-            })?;
-            if [KILL, TERMINATE].contains(&signal) {
-                // Who lists containers next sees that it is gone.
-                drop(tokio::time::timeout(GRACE, has_ended(&control, task.id.into())).await);
-            }
-        }
-    }
+    let signal = signal(&parameters)?;
+    Subject::find(&control, &name)?.kill(&control, signal).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-pub(super) async fn pause(
+pub(super) async fn set_paused<const IS_PAUSED: bool>(
     State(control): State<Arc<Control>>,
     Path(name): Path<String>,
 ) -> Result<StatusCode, ApiError> {
-    set_paused(&control, &name, true).await.map_err(ApiError)
-}
-
-pub(super) async fn unpause(
-    State(control): State<Arc<Control>>,
-    Path(name): Path<String>,
-) -> Result<StatusCode, ApiError> {
-    set_paused(&control, &name, false).await.map_err(ApiError)
-}
-
-async fn set_paused(
-    control: &Control,
-    name: &str,
-    is_paused: bool,
-) -> Result<StatusCode, ControlError> {
-    let container = Subject::own(control, name, "scale")?;
-    control.engine.pause(container.id, is_paused).await?;
+    let container = Subject::find_standalone(&control, &name, "scale")?;
+    control.engine.pause(container.id, IS_PAUSED).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -184,8 +105,8 @@ pub(super) async fn rename(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
-    let container = Subject::own(&control, &name, "rename")?;
-    let new = parameter(&parameters, "name").unwrap_or_default();
+    let container = Subject::find_standalone(&control, &name, "rename")?;
+    let new = parameters.text("name");
     control.engine.rename(container.id, new).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -196,7 +117,7 @@ pub(super) async fn update(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Json<Value>, ApiError> {
-    let container = Subject::own(&control, &name, "update")?;
+    let container = Subject::find_standalone(&control, &name, "update")?;
     let asked = body::json(&headers, body).await?;
     let policy = asked.get("RestartPolicy").cloned();
     let policy: Option<RestartPolicy> = policy.map(body::read).transpose()?;
@@ -212,7 +133,7 @@ pub(super) async fn wait(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
-    let condition = match parameter(&parameters, "condition").unwrap_or_default() {
+    let condition = match parameters.text("condition") {
         "" | "not-running" => Condition::NotRunning,
         "next-exit" => Condition::NextExit,
         "removed" => Condition::Removed,
@@ -220,21 +141,10 @@ pub(super) async fn wait(
             return Err(ControlError::BadRequest(format!("invalid condition: \"{other}\"")).into());
         }
     };
-    // Why one did not start is told to who started it.
-    let answer = |code: i32| {
-        let text = json!({ "Error": null, "StatusCode": code }).to_string() + "\n";
-        Ok::<_, std::convert::Infallible>(text)
-    };
-    let body = match Subject::find(&control, &name)?.kind {
-        Kind::Standalone(container) => {
-            let ended = control.engine.wait(container.id, condition)?;
-            Body::from_stream(stream::once(async move { answer(ended.await.code) }))
-        }
-        Kind::Task(task) => Body::from_stream(stream::once(async move {
-            answer(has_ended(&control, task.id.into()).await)
-        })),
-    };
-    Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
+    let exit = stream::once(Subject::find(&control, &name)?.wait(&control, condition)?);
+    // A failure to start is reported to the client that started the container.
+    let line = |code| streams::line(&json!({ "Error": null, "StatusCode": code }));
+    Ok(streams::respond(JSON, exit.map(line)))
 }
 
 pub(super) async fn remove(
@@ -242,33 +152,12 @@ pub(super) async fn remove(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
-    let (is_forced, with_volumes) = (flag(&parameters, "force"), flag(&parameters, "v"));
-    if flag(&parameters, "link") {
+    let (is_forced, with_volumes) = (parameters.flag("force"), parameters.flag("v"));
+    if parameters.flag("link") {
         let reason = "links cannot be removed from a container";
         return Err(ControlError::Unsupported(reason.to_owned()).into());
     }
-    match Subject::find(&control, &name)?.kind {
-        Kind::Standalone(container) => {
-            control.engine.remove(container.id, is_forced, with_volumes).await?;
-        }
-        Kind::Task(task) => {
-            let is_running = matches!(task.status.state, ContainerState::Running { .. });
-            if is_running && !is_forced {
-                return Err(ControlError::Conflict(format!(
-                    "cannot remove container \"{name}\": container is running: stop the container \
-                     before removing or force remove"
-                ))
-                .into());
-            }
-            if is_running {
-                end_task(&control, task.id.into(), Some(KILL), None).await?;
-                // Before it is gone, the cluster is to hear how it ended.
-                tokio::time::sleep(REPORTING).await;
-            }
-            let removed = control.engine.keeper().remove(task.id).await;
-            removed.map_err(|error| ControlError::internal(&error))?;
-        }
-    }
+    Subject::find(&control, &name)?.remove(&control, is_forced, with_volumes).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -277,13 +166,11 @@ pub(super) async fn prune(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<Value>, ApiError> {
-    let filters = parameter(&parameters, "filters");
-    let filters = Filters::parse(filters, &["until", "label", "label!"])?;
-    let until = filters.values("until").next();
-    let until = until.map(|text| moment("until", text, now())).transpose()?;
+    let filters = parameters.filters(&["until", "label", "label!"])?;
+    let until = filters.until(now())?;
     let is_meant = |container: &Container| {
         until.is_none_or(|until| container.created_at < until)
-            && has_labels(&filters, &container.config.labels)
+            && filters.selects_labels(&container.config.labels)
     };
     let (gone, bytes) = control.engine.prune(is_meant).await;
     let gone: Vec<_> = gone.iter().map(ToString::to_string).collect();

@@ -1,6 +1,6 @@
 //! `POST /commit`: an image of what a container stands on and what it has written.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use axum::{
     Json,
@@ -8,17 +8,15 @@ use axum::{
     http::StatusCode,
 };
 use bramble_build::RunConfig;
-use bramble_cluster::{ImageName, chain};
-use bramble_control::{Control, ControlError};
+use bramble_control::{Control, ControlError, containers::Subject};
 use bramble_images::{Change, ConfigJson};
 use bramble_workload::Config;
 use serde_json::{Value, json};
 
-use super::subject::Subject;
 use crate::{
     body,
     error::ApiError,
-    parameters::{Parameters, every, flag, parameter},
+    parameters::{Parameters, is_true},
 };
 
 pub(super) async fn commit(
@@ -26,9 +24,8 @@ pub(super) async fn commit(
     parameters: Parameters,
     request: Request,
 ) -> Result<(StatusCode, Json<Value>), ApiError> {
-    let text = |name| parameter(&parameters, name).unwrap_or_default().to_owned();
-    let names = names(&text("repo"), &text("tag"))?;
-    let container = Subject::find(&control, &text("container"))?;
+    let names = parameters.image_names()?;
+    let container = Subject::find(&control, parameters.text("container"))?;
     let (parts, body) = request.into_parts();
     let requested =
         body::read(body::json(&parts.headers, body).await.unwrap_or_else(|_| json!({})))?;
@@ -37,40 +34,15 @@ pub(super) async fn commit(
         return Err(ControlError::Conflict(reason).into());
     }
     let config = container.config.clone();
-    let changes = every(parts.uri.query().unwrap_or_default(), "changes");
     let change = Change {
         created_by: config.cmd.clone().unwrap_or_default().join(" "),
-        run: ConfigJson::of(&image_config(config, requested, &changes)?),
-        author: text("author"),
-        comment: text("comment"),
+        run: ConfigJson::of(&image_config(config, requested, &parameters.all("changes"))?),
+        author: parameters.text("author").to_owned(),
+        comment: parameters.text("comment").to_owned(),
     };
-    let rootfs = container.rootfs_name(&control).await?;
-    let is_paused = parameter(&parameters, "pause").is_none() || flag(&parameters, "pause");
-    // Who was paused by hand stays so.
-    let run = container.running().ok().filter(|_| is_paused);
-    let keeper = control.engine.keeper();
-    if let Some(run) = run {
-        keeper.pause(run, true).await.map_err(|error| ControlError::internal(&error))?;
-    }
-    let image = control.images.commit(&rootfs, change, names).await;
-    if let Some(run) = run
-        && let Err(error) = keeper.pause(run, false).await
-    {
-        tracing::warn!(%run, %error, "failed to unpause a container after a commit");
-    }
-    let image = image.map_err(|error| ControlError::internal(&error))?;
-    control.node.images_listed().await;
-    Ok((StatusCode::CREATED, Json(json!({"Id": image.digest.to_string()}))))
-}
-
-fn names(repository: &str, tag: &str) -> Result<BTreeSet<ImageName>, ControlError> {
-    if repository.is_empty() {
-        return Ok(BTreeSet::new());
-    }
-    let name = if tag.is_empty() { repository.to_owned() } else { format!("{repository}:{tag}") };
-    let name: ImageName =
-        name.parse().map_err(|error| ControlError::BadRequest(format!("{error}")))?;
-    Ok(BTreeSet::from([name]))
+    let pauses = parameters.get("pause").is_none_or(is_true);
+    let digest = container.commit(&control, change, names, pauses).await?;
+    Ok((StatusCode::CREATED, Json(json!({"Id": digest.to_string()}))))
 }
 
 /// The new image's configuration: the container's, overridden by the request and then by `--change`.
@@ -81,12 +53,14 @@ fn image_config(
 ) -> Result<RunConfig, ControlError> {
     requested.merge(container);
     let mut config = RunConfig::from(requested);
-    config.change(changes).map_err(|error| ControlError::BadRequest(chain(&error)))?;
+    config.change(changes).map_err(|error| ControlError::invalid(&error))?;
     Ok(config)
 }
 
 #[cfg(test)]
 mod tests {
+    use bramble_cluster::ImageName;
+
     use super::*;
 
     fn committed(container: Value, requested: Value, changes: &[String]) -> Value {
@@ -124,8 +98,9 @@ mod tests {
 
     #[test]
     fn names_are_what_was_asked_for() {
-        let shown = |repository, tag| {
-            names(repository, tag)
+        let shown = |repository: &str, tag: &str| {
+            Parameters::parse(&format!("repo={repository}&tag={tag}"))
+                .image_names()
                 .map(|names| names.iter().map(ImageName::full).collect::<Vec<_>>())
         };
         assert_eq!(shown("", "v1"), Ok(vec![]));

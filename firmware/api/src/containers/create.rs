@@ -10,7 +10,7 @@ use axum::{
 };
 use bramble_api_types::{LabelTarget, label_warnings, submitted::leftovers};
 use bramble_build::parse_platform;
-use bramble_cluster::{Platform, chain};
+use bramble_cluster::Platform;
 use bramble_control::{Control, ControlError, images::bring};
 use bramble_engine::Asked;
 use bramble_workload::{Config, HostConfig, Passthrough};
@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use crate::{
     body::{self, read},
     error::ApiError,
-    parameters::{Parameters, parameter},
+    parameters::Parameters,
 };
 
 /// What changes nothing here, and what is so anyway: no warning is worth it.
@@ -50,13 +50,13 @@ pub(super) async fn create(
     let endpoints = networking.as_object_mut().and_then(|it| it.remove("EndpointsConfig"));
     let config: Config = read(Value::Object(body))?;
     let asked = Asked {
-        name: parameter(&parameters, "name").unwrap_or_default().to_owned(),
+        name: parameters.text("name").to_owned(),
         image: bring(&control, &config.image).await,
         config,
         endpoints: read(endpoints.unwrap_or_else(|| json!({})))?,
         host,
     };
-    if let Some(platform) = parameter(&parameters, "platform").filter(|it| !it.is_empty()) {
+    if let Some(platform) = parameters.non_empty("platform") {
         is_for(&control, &asked.config.image, platform).await?;
     }
     let mut warnings = unused("", &asked.config.rest);
@@ -80,7 +80,7 @@ async fn is_for(control: &Control, image: &str, platform: &str) -> Result<(), Co
 }
 
 fn check_platform(image: &str, has: &Platform, wanted: &str) -> Result<(), ControlError> {
-    let asked = parse_platform(wanted).map_err(|error| ControlError::BadRequest(chain(&error)))?;
+    let asked = parse_platform(wanted).map_err(|error| ControlError::invalid(&error))?;
     if *has == asked {
         return Ok(());
     }

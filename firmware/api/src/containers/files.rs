@@ -13,21 +13,17 @@ use axum::{
 };
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bramble_api_types::json::rfc3339;
-use bramble_cluster::{Timestamp, chain};
+use bramble_cluster::Timestamp;
 use bramble_containers::ContainerRoot;
 use bramble_control::{
     Control, ControlError,
-    transfers::{on_thread, reader},
+    containers::Subject,
+    transfers::{on_thread, reader, written},
 };
 use bramble_images::{DifferenceKind, FileInfo, Files, FilesError, Unpacking};
 use serde_json::{Value, json};
 
-use super::subject::Subject;
-use crate::{
-    error::ApiError,
-    parameters::{Parameters, flag, parameter},
-    transfers::archive,
-};
+use crate::{error::ApiError, parameters::Parameters, streams};
 
 /// Says what a file is, in JSON behind base64.
 const STAT: &str = "X-Docker-Container-Path-Stat";
@@ -60,7 +56,7 @@ pub(super) async fn copy_out(
     })
     .await?;
     let info = info.map_err(|error| refused(&id, &error))?;
-    let mut response = archive(move |archive| files(&root)?.pack(&path, archive));
+    let mut response = streams::tar(written(move |output| files(&root)?.pack(&path, output)));
     response.headers_mut().insert(STAT, stat(&info));
     Ok(response)
 }
@@ -74,11 +70,11 @@ pub(super) async fn copy_in(
 ) -> Result<StatusCode, ApiError> {
     let path = path(&parameters)?;
     let container = Subject::find(&control, &id)?;
-    let owner = match flag(&parameters, "copyUIDGID") {
+    let owner = match parameters.flag("copyUIDGID") {
         true => Some(container.user(&control).await?),
         false => None,
     };
-    let keeps_kinds = flag(&parameters, "noOverwriteDirNonDir");
+    let keeps_kinds = parameters.flag("noOverwriteDirNonDir");
     let options = Unpacking { keeps_kinds, owner, ..Unpacking::default() };
     let root = container.root(&control).await?;
     let archive = reader(body);
@@ -92,7 +88,7 @@ pub(super) async fn export(
     Path(id): Path<String>,
 ) -> Result<Response, ApiError> {
     let folder = Subject::find(&control, &id)?.rootfs(&control).await?;
-    Ok(archive(move |archive| Files::below(&folder)?.pack_all(archive)))
+    Ok(streams::tar(written(move |output| Files::below(&folder)?.pack_all(output))))
 }
 
 /// `GET /containers/{id}/changes`
@@ -115,7 +111,7 @@ pub(super) async fn changes(
 }
 
 fn path(parameters: &Parameters) -> Result<String, ControlError> {
-    let path = parameter(parameters, "path").filter(|path| !path.is_empty());
+    let path = parameters.non_empty("path");
     let missing = || ControlError::BadRequest("missing required parameter: path".to_owned());
     path.map(str::to_owned).ok_or_else(missing)
 }
@@ -162,10 +158,10 @@ fn refused(container: &str, error: &FilesError) -> ControlError {
             "Could not find the file {path} in container {container}"
         )),
         FilesError::Io { source, .. } if is_the_archives_fault(source) => {
-            ControlError::BadRequest(chain(error))
+            ControlError::invalid(error)
         }
         FilesError::Io { .. } | FilesError::Write(_) => ControlError::internal(error),
-        _ => ControlError::BadRequest(chain(error)),
+        _ => ControlError::invalid(error),
     }
 }
 

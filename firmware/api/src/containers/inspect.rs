@@ -8,17 +8,15 @@ use axum::{
 };
 use bramble_api_types::{json::rfc3339, mount::Mount};
 use bramble_cluster::{AssignedTask, Timestamp};
-use bramble_control::Control;
+use bramble_control::{
+    Control,
+    containers::{Kind, Subject},
+};
 use bramble_engine::Phase;
 use bramble_workload::HostConfig;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
-use super::{
-    health,
-    listed::Listed,
-    networking,
-    subject::{Kind, Subject},
-};
+use super::{health, listed::Listed, networking};
 use crate::error::ApiError;
 
 /// What Docker says where nothing was asked for.
@@ -110,11 +108,13 @@ fn describe(subject: &Subject, listed: &Listed) -> Value {
 /// What was asked for, completed by what Docker writes where nothing was.
 fn host_config(host: &HostConfig) -> Value {
     let mut all = defaults();
-    if let Ok(Value::Object(asked)) = serde_json::to_value(host) {
-        all.extend(asked);
+    if let (Some(all), Ok(Value::Object(requested))) =
+        (all.as_object_mut(), serde_json::to_value(host))
+    {
+        all.extend(requested);
     }
     if host.shm_size == 0 {
-        all.insert("ShmSize".to_owned(), json!(64 << 20));
+        all["ShmSize"] = json!(64 << 20);
     }
     if all["RestartPolicy"]["Name"] == "" {
         all["RestartPolicy"]["Name"] = json!("no");
@@ -122,11 +122,11 @@ fn host_config(host: &HostConfig) -> Value {
     if all["LogConfig"]["Type"] == "" {
         all["LogConfig"]["Type"] = json!("json-file");
     }
-    Value::Object(all)
+    all
 }
 
-fn defaults() -> Map<String, Value> {
-    let empty = json!({
+fn defaults() -> Value {
+    json!({
         "ContainerIDFile": "",
         "VolumeDriver": "",
         "CgroupnsMode": "private",
@@ -154,9 +154,5 @@ fn defaults() -> Map<String, Value> {
         "CpuPercent": 0,
         "IOMaximumIOps": 0,
         "IOMaximumBandwidth": 0,
-    });
-    match empty {
-        Value::Object(entries) => entries,
-        _ => Map::new(),
-    }
+    })
 }

@@ -12,14 +12,15 @@ use bramble_cluster::{
     Timestamp,
 };
 use bramble_containers::Health;
-use bramble_control::{Control, ControlError, filters::Filters};
+use bramble_control::{
+    Control, ControlError,
+    containers::{Kind, Subject},
+    filters::Filters,
+};
 use bramble_engine::Phase;
 use serde_json::{Value, json};
 
-use super::{
-    health, mounts, networking,
-    subject::{Kind, Subject},
-};
+use super::{health, mounts, networking};
 
 /// What a list can be narrowed to.
 pub(super) const FILTERS: [&str; 16] = [
@@ -174,7 +175,7 @@ impl Listed {
             && filters.admits("expose", |value| has_port("PrivatePort", value))
             && filters.admits("is-task", |value| (value == "true" || value == "1") == self.is_task)
             && filters.admits("health", |value| value == health::word(self.health))
-            && has_labels(filters, &self.labels)
+            && filters.selects_labels(&self.labels)
     }
 
     pub(super) fn to_json(&self, now: Timestamp) -> Value {
@@ -209,11 +210,6 @@ impl Listed {
         }
         shown
     }
-}
-
-/// Whether a container has the labels that are asked for, and none of those that are not.
-pub(super) fn has_labels(filters: &Filters, labels: &Labels) -> bool {
-    filters.admits_labels("label", labels) && filters.admits_no_label("label!", labels)
 }
 
 /// Refuses what no container can be.

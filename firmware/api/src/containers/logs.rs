@@ -1,21 +1,22 @@
 //! `GET /containers/{id}/logs`
 
-use std::{convert::Infallible, sync::Arc};
+use std::sync::Arc;
 
 use axum::{
-    body::{Body, Bytes},
     extract::{Path, State},
-    http::header,
-    response::{IntoResponse, Response},
+    response::Response,
 };
-use bramble_control::{Control, ControlError};
+use bramble_control::{
+    Control, ControlError,
+    containers::{Kind, Subject},
+};
 use futures_util::{StreamExt, stream};
 
-use super::subject::{Kind, Subject};
 use crate::{
     error::ApiError,
     logs::{Style, query},
     parameters::Parameters,
+    streams,
 };
 
 pub(super) async fn logs(
@@ -42,12 +43,10 @@ pub(super) async fn logs(
     };
     let style = Style::parse(&parameters, subject.config.tty)?;
     let frames = entries.filter_map(move |entry| {
-        let frame = match entry {
+        std::future::ready(match entry {
             Ok(entry) => style.write(None, &entry),
             Err(error) => Some(style.complain(&format!("{error}\n"))),
-        };
-        std::future::ready(frame.map(|frame| Ok::<_, Infallible>(Bytes::from(frame))))
+        })
     });
-    let content_type = [(header::CONTENT_TYPE, style.content_type())];
-    Ok((content_type, Body::from_stream(frames)).into_response())
+    Ok(streams::respond(style.shape.content_type(), frames))
 }

@@ -3,9 +3,9 @@
 use bramble_api_types::service::STACK_LABEL;
 use bramble_cluster::{Metric, whole};
 use bramble_containers::{Process, Usage, now};
-use bramble_control::Control;
+use bramble_control::{Control, containers::Subject};
 
-use super::{listed::Listed, subject::Subject};
+use super::listed::Listed;
 
 /// Containers that are told of; each has some thirty numbers.
 const CONTAINERS: usize = 500;

@@ -3,41 +3,8 @@
 use std::path::Path;
 
 use bramble_api_types::words::word;
-use bramble_cluster::{ContainerId, Mount, MountKind};
-use bramble_containers::anonymous_name;
-use bramble_engine::{Container, MountPoint, MountType};
+use bramble_engine::{MountPoint, MountType};
 use serde_json::{Value, json};
-
-/// The mounts of a standalone container. As in Docker, `--tmpfs` mounts are left out.
-pub(super) fn of_standalone(container: &Container) -> Vec<MountPoint> {
-    container.mounts.iter().filter(|mount| !is_short_memory(container, mount)).cloned().collect()
-}
-
-/// The mounts of a task, with the names that the supervisor gave to its anonymous volumes.
-pub(super) fn of_task(id: ContainerId, mounts: &[Mount]) -> Vec<MountPoint> {
-    let mut volumes = 0;
-    let point = |mount: &Mount| {
-        let (target, is_read_only) = (mount.target.clone(), mount.is_read_only);
-        let base = MountPoint { target, is_read_only, ..MountPoint::default() };
-        match mount.kind.clone() {
-            MountKind::Bind { source, propagation } => {
-                MountPoint { kind: MountType::Bind, source, propagation, ..base }
-            }
-            MountKind::Volume { name, .. } => {
-                let source = if name.is_empty() { anonymous_name(id, volumes) } else { name };
-                volumes += 1;
-                MountPoint { source, ..base }
-            }
-            MountKind::Tmpfs { .. } => MountPoint { kind: MountType::Tmpfs, ..base },
-        }
-    };
-    mounts.iter().map(point).collect()
-}
-
-fn is_short_memory(container: &Container, mount: &MountPoint) -> bool {
-    mount.kind == MountType::Tmpfs
-        && !container.host.mounts.iter().any(|asked| asked.target == mount.target)
-}
 
 pub(super) fn to_json(volumes: &Path, mount: &MountPoint) -> Value {
     let MountPoint { source, target, mode, is_read_only, .. } = mount;

@@ -1,25 +1,23 @@
 //! `/containers/{id}/stats`: what a container uses, in the shape from which Docker's client computes
 //! percentages.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use axum::{
-    body::Body,
     extract::{Path, State},
-    http::header,
     response::{IntoResponse, Response},
 };
 use bramble_api_types::json::{nanoseconds, rfc3339};
 use bramble_cluster::Timestamp;
 use bramble_containers::{Traffic, Usage, now};
-use bramble_control::Control;
+use bramble_control::{Control, containers::Subject};
 use futures_util::stream;
 use serde_json::{Map, Value, json};
 
-use super::subject::Subject;
 use crate::{
     error::ApiError,
-    parameters::{Parameters, flag, parameter},
+    parameters::{Parameters, is_true},
+    streams::{self, JSON},
 };
 
 /// Between two looks for somebody who watches.
@@ -42,11 +40,11 @@ pub(super) async fn stats(
     parameters: Parameters,
 ) -> Result<Response, ApiError> {
     let Subject { id, name, .. } = Subject::find(&control, &id)?;
-    let is_followed = parameter(&parameters, "stream").is_none() || flag(&parameters, "stream");
+    let is_followed = parameters.get("stream").is_none_or(is_true);
     let first = look(&control, &id).await;
     if !is_followed {
         let mut looks = [Look::default(), first];
-        if !flag(&parameters, "one-shot") && looks[1].at.is_some() {
+        if !parameters.flag("one-shot") && looks[1].at.is_some() {
             tokio::time::sleep(ONCE).await;
             looks = [std::mem::take(&mut looks[1]), look(&control, &id).await];
         }
@@ -66,11 +64,11 @@ pub(super) async fn stats(
                     look(&control, &id).await
                 }
             };
-            let line = to_json(&id, &name, &before, &now).to_string() + "\n";
-            Some((Ok::<_, Infallible>(line), (now, None)))
+            let line = streams::line(&to_json(&id, &name, &before, &now));
+            Some((line, (now, None)))
         }
     });
-    Ok(([(header::CONTENT_TYPE, "application/json")], Body::from_stream(lines)).into_response())
+    Ok(streams::respond(JSON, lines))
 }
 
 /// What a container uses now; one that does not run uses nothing.

@@ -3,11 +3,12 @@ use std::collections::BTreeSet;
 use bramble_agent::LocalContainer;
 use bramble_cluster::{NetworkId, TaskId, Timestamp};
 use bramble_containers::anonymous_name;
+use bramble_control::containers::Subject;
 use bramble_images::ImageConfig;
 use bramble_workload::EffectiveSpec;
 use serde_json::json;
 
-use super::{listed::Listed, subject::Subject};
+use super::listed::Listed;
 use crate::fixture::{
     FakeBoard, World,
     containers::{ended, running},

@@ -11,14 +11,10 @@ use axum::{
 };
 use bramble_cluster::Timestamp;
 use bramble_containers::{Process, now};
-use bramble_control::{Control, ControlError};
+use bramble_control::{Control, ControlError, containers::Subject};
 use serde_json::{Value, json};
 
-use super::subject::Subject;
-use crate::{
-    error::ApiError,
-    parameters::{Parameters, parameter},
-};
+use crate::{error::ApiError, parameters::Parameters};
 
 /// What is shown without `ps_args`.
 const USUAL: &str = "-ef";
@@ -46,7 +42,7 @@ pub(super) async fn top(
     Path(id): Path<String>,
     parameters: Parameters,
 ) -> Result<Json<Value>, ApiError> {
-    let columns = columns(parameter(&parameters, "ps_args").unwrap_or(USUAL))?;
+    let columns = columns(parameters.get("ps_args").unwrap_or(USUAL))?;
     let run = Subject::find(&control, &id)?.running()?;
     let board =
         Board { now: now(), memory_bytes: control.node.facts().description.resources.memory_bytes };

@@ -7,11 +7,14 @@ use bramble_containers::{ExecIo, Terminal, TerminalStream};
 use bramble_control::exec::{record::Exec, request::Create};
 use futures_util::future::select_all;
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, copy, split},
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, split},
     time::timeout,
 };
 
-use crate::{detach::Detaching, hijack::Line};
+use crate::{
+    detach::{Detaching, copy_input},
+    hijack::Line,
+};
 
 /// Bytes that are read at once.
 const PIECE: usize = 32 * 1_024;
@@ -113,11 +116,10 @@ pub(super) async fn converse(streams: Streams, client: Option<Line>, is_framed: 
     let (listening, speaking) = client.map(split).unzip();
     let Streams { input, mut sources, terminal } = streams;
     // The keys were looked at when the exec was created.
-    let keys = terminal.as_ref().and_then(|_| Detaching::parse(&exec.asked.detach_keys).ok());
+    let keys = terminal.as_ref().and_then(|_| Detaching::parse(&exec.request.detach_keys).ok());
     let typing = async {
         if let (Some(client), Some(mut input)) = (listening, input) {
-            // A program that does not read its input any more is its own affair.
-            if type_into(client, &mut input, keys).await.is_ok_and(|is_detached| is_detached) {
+            if copy_input(client, &mut input, keys).await {
                 return;
             }
             let _ = input.shutdown().await;
@@ -145,25 +147,6 @@ pub(super) async fn converse(streams: Streams, client: Option<Line>, is_framed: 
     }
     // The client has left it to itself.
     show(&mut sources, None::<Line>, is_framed, exec).await;
-}
-
-/// Passes on what a client types. Returns whether it left.
-async fn type_into(
-    mut client: impl AsyncRead + Unpin,
-    input: &mut Writer,
-    keys: Option<Detaching>,
-) -> io::Result<bool> {
-    let Some(mut keys) = keys else { return copy(&mut client, input).await.map(|_| false) };
-    let mut piece = vec![0; PIECE];
-    loop {
-        let length = client.read(&mut piece).await?;
-        if length == 0 {
-            return Ok(false);
-        }
-        let Some(typed) = keys.pass(&piece[..length]) else { return Ok(true) };
-        input.write_all(&typed).await?;
-        input.flush().await?;
-    }
 }
 
 /// Passes on what the program writes, to its end.

@@ -2,7 +2,7 @@
 
 use bramble_api_types::{image::references, json::rfc3339};
 use bramble_control::images::catalog::CatalogImage;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 /// What a container's configuration says where an image does not.
 fn unsaid() -> Value {
@@ -56,11 +56,8 @@ pub(super) fn inspect(entry: &CatalogImage, config: &Value) -> Value {
         "RootFS": {"Type": "layers", "Layers": layers},
         "Metadata": {"LastTagTime": rfc3339(entry.image.named_at)},
     });
-    let variant = text("variant");
-    if !variant.is_empty()
-        && let Some(inspected) = inspected.as_object_mut()
-    {
-        inspected.extend(Map::from_iter([("Variant".to_owned(), variant.into())]));
+    if !text("variant").is_empty() {
+        inspected["Variant"] = text("variant").into();
     }
     inspected
 }

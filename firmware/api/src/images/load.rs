@@ -1,21 +1,15 @@
 //! `POST /images/load`: an archive of images on its way in.
 
-use std::{io, sync::Arc};
+use std::sync::Arc;
 
 use axum::{body::Body, extract::State, response::Response};
 use bramble_api_types::system::StreamMessage;
 use bramble_cluster::ImageName;
-use bramble_control::{Control, images::load};
+use bramble_control::{Control, images::load, transfers::async_reader};
 use bramble_images::{Progress, StoredImage};
-use futures_util::TryStreamExt;
 use serde_json::{Value, json};
-use tokio_util::io::StreamReader;
 
-use crate::{
-    error::ApiError,
-    messages,
-    parameters::{Parameters, flag},
-};
+use crate::{error::ApiError, messages, parameters::Parameters};
 
 /// Loads images and streams what happens, as lines of JSON.
 pub(super) async fn load(
@@ -23,8 +17,8 @@ pub(super) async fn load(
     parameters: Parameters,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let is_quiet = flag(&parameters, "quiet");
-    let archive = StreamReader::new(Box::pin(body.into_data_stream().map_err(io::Error::other)));
+    let is_quiet = parameters.flag("quiet");
+    let archive = async_reader(body);
     messages::answer(move |told| async move {
         let tell = move |step| {
             if !is_quiet && let Some(status) = describe(step) {

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::{credentials, layer_progress::LayerProgress};
 use crate::{
     messages::{self, Messages},
-    parameters::{Parameters, parameter},
+    parameters::Parameters,
 };
 
 /// Pulls an image, or a whole repository if no tag is given.
@@ -20,18 +20,18 @@ pub(super) async fn pull(
     parameters: &Parameters,
     headers: &HeaderMap,
 ) -> Result<Response, ControlError> {
-    let image = parameter(parameters, "fromImage").unwrap_or_default();
+    let image = parameters.text("fromImage");
     if image.is_empty() {
         let message = "POST /images/create without fromImage is not supported";
         return Err(ControlError::Unsupported(message.to_owned()));
     }
-    let tag = parameter(parameters, "tag").unwrap_or_default();
+    let tag = parameters.text("tag");
     let reference = match tag {
         "" => image.to_owned(),
         digest if digest.contains(':') => format!("{image}@{digest}"),
         tag => format!("{image}:{tag}"),
     };
-    let platform = parameter(parameters, "platform").unwrap_or_default();
+    let platform = parameters.text("platform");
     let credentials = credentials::of_request(headers);
     let names = pull::names(&control, &reference, platform, credentials.clone()).await?;
     messages::answer(move |messages| async move {

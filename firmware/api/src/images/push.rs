@@ -17,10 +17,7 @@ use bramble_images::{Published, PushStep, TellPush};
 use serde_json::{Value, json};
 
 use super::{credentials, layer_progress::LayerProgress};
-use crate::{
-    messages,
-    parameters::{Parameters, parameter},
-};
+use crate::{messages, parameters::Parameters};
 
 /// Pushes one tag, or a whole repository if no tag is given.
 pub(super) async fn push(
@@ -30,7 +27,7 @@ pub(super) async fn push(
     parameters: &Parameters,
     headers: HeaderMap,
 ) -> Result<Response, ControlError> {
-    let plan = push::plan(&control, scope, name, parameter(parameters, "tag")).await?;
+    let plan = push::plan(&control, scope, name, parameters.get("tag")).await?;
     if let Some(holder) = plan.holder {
         let tag = plan.tag.map(|tag| format!("&tag={tag}")).unwrap_or_default();
         let path = format!("/images/{name}/push?node={holder}{tag}");

@@ -1,6 +1,6 @@
 //! Formats log lines for Docker's clients.
 
-use bramble_api_types::frames::{Channel, frame};
+use bramble_api_types::frames::Channel;
 use bramble_containers::{LogEntry, LogStream};
 use bramble_control::{
     ControlError,
@@ -10,7 +10,7 @@ use bramble_control::{
     },
 };
 
-use crate::parameters::{Parameters, flag};
+use crate::{hijack::Shape, parameters::Parameters};
 
 /// How a client wants its lines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,33 +23,24 @@ pub(crate) struct Style {
     has_times: bool,
     /// Behind where they are from.
     has_details: bool,
-    /// Without frames, because a terminal mixes both anyway.
-    pub(crate) is_raw: bool,
+    pub(crate) shape: Shape,
 }
 
 impl Style {
     /// Reads a request's parameters.
     pub(crate) fn parse(parameters: &Parameters, is_raw: bool) -> Result<Self, ControlError> {
         let style = Self {
-            has_output: flag(parameters, "stdout"),
-            has_errors: flag(parameters, "stderr"),
-            has_times: flag(parameters, "timestamps"),
-            has_details: flag(parameters, "details"),
-            is_raw,
+            has_output: parameters.flag("stdout"),
+            has_errors: parameters.flag("stderr"),
+            has_times: parameters.flag("timestamps"),
+            has_details: parameters.flag("details"),
+            shape: Shape::of(is_raw),
         };
         if !style.has_output && !style.has_errors {
             let message = "Bad parameters: you must choose at least one stream (stdout, stderr)";
             return Err(ControlError::BadRequest(message.to_owned()));
         }
         Ok(style)
-    }
-
-    /// What the client is told of the whole.
-    pub(crate) fn content_type(&self) -> &'static str {
-        match self.is_raw {
-            true => "application/vnd.docker.raw-stream",
-            false => "application/vnd.docker.multiplexed-stream",
-        }
     }
 
     /// A line as the client wants it; `None` if it does not want it. What is of no task has no source.
@@ -76,16 +67,12 @@ impl Style {
         }
         let mut content = content.into_bytes();
         content.extend_from_slice(&text(entry));
-        Some(if self.is_raw { content } else { frame(channel(entry.stream), &content) })
+        Some(self.shape.encode(channel(entry.stream), content))
     }
 
     /// Something that the engine has to say; a client stops reading there.
     pub(crate) fn complain(&self, message: &str) -> Vec<u8> {
-        if self.is_raw {
-            message.as_bytes().to_vec()
-        } else {
-            frame(Channel::Engine, message.as_bytes())
-        }
+        self.shape.encode(Channel::Engine, message.into())
     }
 }
 
@@ -97,16 +84,14 @@ fn fixed(at: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
-    use axum::extract::Query;
+    use bramble_api_types::frames::frame;
     use bramble_cluster::{NodeId, ServiceId, TaskId};
 
     use super::*;
 
     fn style(names: &[&str], is_raw: bool) -> Result<Style, ControlError> {
-        let pair = |name: &&str| ((*name).to_owned(), "1".to_owned());
-        Style::parse(&Query(names.iter().map(pair).collect::<BTreeMap<_, _>>()), is_raw)
+        Style::parse(&Parameters::parse(&(names.join("=1&") + "=1")), is_raw)
     }
 
     fn source() -> Source {

@@ -58,3 +58,13 @@ async fn a_board_that_is_no_appliance_says_so() {
         (501, "this board is not an appliance".to_owned())
     );
 }
+
+#[tokio::test]
+async fn staging_on_a_linux_host_is_refused_from_any_node() {
+    let world = World::new(3);
+    for number in [1, 3] {
+        let file = Box::new(&b"an update"[..]);
+        let staged = bramble_control::os::stage(&world.control(number), node_id(3), file).await;
+        assert_eq!(staged.expect_err("not an appliance").status(), 501, "from node {number}");
+    }
+}

@@ -18,6 +18,11 @@ async fn any_board_answers_and_the_leader_decides() {
         .body(axum::body::Body::empty())
         .expect("a request");
     assert_eq!(world.board(3).request(request).await.status, 421, "nothing is passed on twice");
+    let request = axum::http::Request::post("/services/create")
+        .header("Bramble-Forwarded-By", "x")
+        .body(axum::body::Body::from(vec![b' '; JSON_BYTES + 1]))
+        .expect("a request");
+    assert_eq!(world.board(3).request(request).await.status, 421, "the body is not read");
 }
 
 #[tokio::test]

@@ -3,8 +3,8 @@
 use serde_json::{Value, json};
 
 use crate::{
-    fixture::{Answer, Client, World},
-    routes::Right,
+    fixture::{Answer, Client, World, unique},
+    routes::Permission,
 };
 
 const COMPOSE: &str = "
@@ -43,46 +43,52 @@ async fn services(board: &Client) -> usize {
 async fn a_stack_is_planned_deployed_changed_and_removed_by_any_board() {
     let world = World::new(2);
     let board = world.board(2);
-    let all = ["create network shop_default", "create secret shop_key", "create service shop_web"];
-    let planned = board.post("/bramble/stacks/shop?dry-run=1", &request(COMPOSE)).await;
+    let all = [
+        unique("create network shop_default"),
+        unique("create secret shop_key"),
+        unique("create service shop_web"),
+    ];
+    let planned = board.post(unique("/bramble/stacks/shop?dry-run=1"), &request(COMPOSE)).await;
     assert_eq!(changes(&planned), all);
     assert_eq!(services(&board).await, 0, "a plan changes nothing");
 
-    let deployed = board.post("/v1.47/bramble/stacks/shop", &request(COMPOSE)).await;
+    let deployed = board.post(unique("/v1.47/bramble/stacks/shop"), &request(COMPOSE)).await;
     assert_eq!(changes(&deployed), all);
-    let web = board.get("/services/shop_web").await.json();
+    let web = board.get(unique("/services/shop_web")).await.json();
     let container = &web["Spec"]["TaskTemplate"]["ContainerSpec"];
     assert_eq!(container["Env"], json!(["SIZE=small"]));
-    assert_eq!(container["Mounts"][0]["Source"], "shop.data");
+    assert_eq!(container["Mounts"][0]["Source"], unique("shop.data"));
     let listed = board.get("/bramble/stacks").await.json();
-    assert_eq!(listed, json!([{"Name": "shop", "Services": 1}]));
+    assert_eq!(listed, json!([{"Name": unique("shop"), "Services": 1}]));
 
     let mut next = request(&COMPOSE.replace("replicas: 2", "replicas: 3"));
     next["Environment"] = json!({"SIZE": "large"});
-    let changed = board.post("/bramble/stacks/shop", &next).await;
-    assert_eq!(changes(&changed), ["change service shop_web"]);
+    let changed = board.post(unique("/bramble/stacks/shop"), &next).await;
+    assert_eq!(changes(&changed), [unique("change service shop_web")]);
     let differences = json!([
         {"Field": "deploy.replicas", "Old": "2", "New": "3"},
         {"Field": "environment.SIZE", "Old": "small", "New": "large"},
     ]);
     assert_eq!(changed.json()["Changes"][0]["Differences"], differences);
-    let version = || async { board.get("/services/shop_web").await.json()["Version"].clone() };
+    let version =
+        || async { board.get(unique("/services/shop_web")).await.json()["Version"].clone() };
     let before = version().await;
-    assert!(changes(&board.post("/bramble/stacks/shop", &next).await).is_empty());
+    assert!(changes(&board.post(unique("/bramble/stacks/shop"), &next).await).is_empty());
     assert_eq!(version().await, before, "what did not change is not touched");
 
     next["Profiles"] = json!(["more"]);
-    let more = board.post("/bramble/stacks/shop", &next).await;
-    assert_eq!(changes(&more), ["create service shop_extra"]);
+    let more = board.post(unique("/bramble/stacks/shop"), &next).await;
+    assert_eq!(changes(&more), [unique("create service shop_extra")]);
     next["Profiles"] = json!([]);
-    let fewer = board.post("/bramble/stacks/shop?prune=1", &next).await;
-    assert_eq!(changes(&fewer), ["remove service shop_extra"]);
+    let fewer = board.post(unique("/bramble/stacks/shop?prune=1"), &next).await;
+    assert_eq!(changes(&fewer), [unique("remove service shop_extra")]);
 
-    let gone = board.delete("/bramble/stacks/shop").await;
-    let parts = ["service shop_web", "secret shop_key", "network shop_default"];
+    let gone = board.delete(unique("/bramble/stacks/shop")).await;
+    let parts =
+        [unique("service shop_web"), unique("secret shop_key"), unique("network shop_default")];
     assert_eq!(changes(&gone), parts.map(|part| format!("remove {part}")));
     assert_eq!(services(&board).await, 0);
-    assert_eq!(board.delete("/bramble/stacks/shop").await.status, 404);
+    assert_eq!(board.delete(unique("/bramble/stacks/shop")).await.status, 404);
 }
 
 #[tokio::test]
@@ -103,14 +109,15 @@ async fn what_is_wrong_with_a_sent_stack_is_named_and_nothing_is_made() {
         (json!({}), "missing field `Compose`"),
     ];
     for (request, words) in cases {
-        let answer = board.post("/bramble/stacks/shop", &request).await;
+        let answer = board.post(unique("/bramble/stacks/shop"), &request).await;
         let message = answer.message();
         assert_eq!(answer.status, 400, "{message}");
         assert!(message.contains(words), "`{message}` should say `{words}`");
     }
     let answer = board.post("/bramble/stacks/My%20Shop", &request(COMPOSE)).await;
     assert!(answer.message().contains("such as `myshop`"), "{}", answer.message());
-    let large = board.send("POST", "/bramble/stacks/shop", vec![b' '; super::BYTES + 1]).await;
+    let large =
+        board.send("POST", unique("/bramble/stacks/shop"), vec![b' '; super::BYTES + 1]).await;
     assert!(large.message().contains("longer than"), "{}", large.message());
     assert_eq!(services(&board).await, 0);
     let nothing = json!([]);
@@ -119,14 +126,15 @@ async fn what_is_wrong_with_a_sent_stack_is_named_and_nothing_is_made() {
 
 #[test]
 fn an_access_that_may_only_read_sees_stacks_and_changes_none() {
-    let rights: Vec<_> = super::routes().into_iter().map(|it| (it.path, it.right)).collect();
+    let rights: Vec<_> =
+        super::routes().routes.into_iter().map(|it| (it.path, it.permission)).collect();
     let expected = [
-        ("/bramble/stacks", Right::Read),
-        ("/bramble/stacks/{name}", Right::Change),
-        ("/bramble/stack-files/{digest}", Right::Change),
-        ("/bramble/volume-survey", Right::Change),
-        ("/bramble/stacks/{name}/layout", Right::Read),
-        ("/bramble/stacks/{name}/skipped-files", Right::Read),
+        ("/bramble/stacks", Permission::Read),
+        ("/bramble/stacks/{name}", Permission::Change),
+        ("/bramble/stack-files/{digest}", Permission::Change),
+        ("/bramble/volume-survey", Permission::Change),
+        ("/bramble/stacks/{name}/layout", Permission::Read),
+        ("/bramble/stacks/{name}/skipped-files", Permission::Read),
     ];
     assert_eq!(rights, expected);
 }

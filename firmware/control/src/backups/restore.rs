@@ -102,8 +102,5 @@ async fn open(
         return Ok(local(control).open(&super::location(location)?, backup.clone()).await?);
     };
     let response = peer::open(control, holder, &Call::get(file_path(backup, location))).await?;
-    if response.status().is_success() {
-        return Ok(Box::new(reader(response.into_body())));
-    }
-    Err(peer::success(response).await.expect_err("the status is an error"))
+    Ok(Box::new(reader(peer::check(response).await?)))
 }

@@ -11,11 +11,11 @@ use bramble_api_types::{
     volume::{BackupFile, BackupList},
 };
 use bramble_cluster::{BackupTarget, NodeId};
-use bramble_storage::backup::{StoredBackup, series_of};
+use bramble_storage::backup::{StoredBackup, series_of, targets};
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-use super::{cluster_access::read_or_default, local, location, targets};
+use super::{cluster_access::read_or_default, local, location};
 use crate::{
     Control,
     peer::{self, Call, escape, others},

@@ -1,13 +1,12 @@
 //! A Docker event.
 
-use std::{collections::BTreeMap, fmt::Display, sync::Arc};
+use std::{collections::BTreeMap, fmt::Display, sync::OnceLock};
 
 use bramble_api_types::words::word;
 use bramble_cluster::{Change, Changes, Document, DocumentKind, Node, Service, TaskId};
 use bramble_containers::{ContainerState, ContainerStatus};
 use bramble_engine::Event as EngineEvent;
 use bytes::Bytes;
-use serde_json::{Value, json};
 
 use crate::filters::Filters;
 
@@ -26,28 +25,20 @@ pub struct Event {
     /// The Unix time in nanoseconds.
     pub at: u64,
     /// `swarm` for cluster objects, otherwise `local`.
-    scope: String,
+    pub scope: String,
     /// `service`, `node`, `container`, …
-    kind: String,
+    pub kind: String,
     /// `create`, `update`, `remove`, …
-    action: String,
-    id: String,
+    pub action: String,
+    /// The object's ID.
+    pub id: String,
     /// `name`, `state.old`, `state.new`, …
-    attributes: BTreeMap<String, String>,
-}
-
-/// An event with its JSON, which is encoded once for all subscribers.
-#[derive(Debug)]
-pub struct Written {
-    pub event: Event,
-    pub line: Bytes,
+    pub attributes: BTreeMap<String, String>,
+    /// Lets a front end encode the event once for all subscribers.
+    pub encoded: OnceLock<Bytes>,
 }
 
 impl Event {
-    pub fn written(self) -> Arc<Written> {
-        Arc::new(Written { line: (self.to_json().to_string() + "\n").into(), event: self })
-    }
-
     pub fn all(changes: &Changes<'_>) -> Vec<Self> {
         let services = changes.services.iter().map(Self::of_service);
         let nodes = changes.nodes.iter().map(Self::of_node);
@@ -82,7 +73,8 @@ impl Event {
 
     pub fn of_engine(event: EngineEvent) -> Self {
         let EngineEvent { at_nanoseconds: at, kind, action, id, attributes } = event;
-        Self { at, scope: "local".to_owned(), kind: kind.to_owned(), action, id, attributes }
+        let (scope, kind) = ("local".to_owned(), kind.to_owned());
+        Self { at, scope, kind, action, id, attributes, encoded: OnceLock::new() }
     }
 
     /// The start or exit of a task's container.
@@ -98,28 +90,7 @@ impl Event {
         };
         let mut attributes = attributes(task);
         attributes.extend(code.map(|code| ("exitCode".to_owned(), code.to_string())));
-        Some(Self {
-            at: now(),
-            scope: "local".to_owned(),
-            kind: "container".to_owned(),
-            action: action.to_owned(),
-            id: task.to_string(),
-            attributes,
-        })
-    }
-
-    /// Reads an event that another node sent.
-    pub fn from_json(event: Value) -> Self {
-        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let attributes = event["Actor"]["Attributes"].clone();
-        Self {
-            at: event["timeNano"].as_u64().unwrap_or_else(now),
-            scope: text(&event["scope"]),
-            kind: text(&event["Type"]),
-            action: text(&event["Action"]),
-            id: text(&event["Actor"]["ID"]),
-            attributes: serde_json::from_value(attributes).unwrap_or_default(),
-        }
+        Some(Self::of_engine(EngineEvent::new("container", action, task, attributes)))
     }
 
     fn new<T>(kind: &str, change: &Change<'_, T>, id: impl Display, name: &str) -> Self {
@@ -135,6 +106,7 @@ impl Event {
             action: action.to_owned(),
             id: id.to_string(),
             attributes: BTreeMap::from([("name".to_owned(), name.to_owned())]),
+            encoded: OnceLock::new(),
         }
     }
 
@@ -172,24 +144,5 @@ impl Event {
                 .iter()
                 .all(|subject| filters.admits(subject, |value| is_about(subject, value)))
             && filters.admits_labels("label", &self.attributes)
-    }
-
-    /// Docker's JSON form.
-    fn to_json(&self) -> Value {
-        let mut event = json!({
-            "Type": self.kind,
-            "Action": self.action,
-            "Actor": {"ID": self.id, "Attributes": self.attributes},
-            "scope": self.scope,
-            "time": self.at / 1_000_000_000,
-            "timeNano": self.at,
-        });
-        if self.kind == "container" {
-            // For older clients.
-            event["status"] = json!(self.action);
-            event["id"] = json!(self.id);
-            event["from"] = json!(self.attributes.get("image"));
-        }
-        event
     }
 }

@@ -15,7 +15,7 @@ use tokio::{
     time::sleep,
 };
 
-use super::event::{Event, Written};
+use super::event::Event;
 
 /// How many changes a subscriber may lag before it misses some.
 const LAG_MAX: usize = 1_024;
@@ -23,7 +23,7 @@ const LAG_MAX: usize = 1_024;
 const BATCH_WINDOW: Duration = Duration::from_millis(20);
 
 type States = watch::Receiver<Arc<ClusterState>>;
-type Sender = broadcast::Sender<Vec<Arc<Written>>>;
+type Sender = broadcast::Sender<Vec<Arc<Event>>>;
 
 /// The source of cluster events. Clones share it.
 #[derive(Debug, Clone, Default)]
@@ -31,7 +31,7 @@ pub struct Feed(Arc<Mutex<Option<Sender>>>);
 
 impl Feed {
     /// Subscribes to future events.
-    pub fn listen(&self, states: &States) -> impl Stream<Item = Arc<Written>> + use<> {
+    pub fn listen(&self, states: &States) -> impl Stream<Item = Arc<Event>> + use<> {
         let mut sender = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let sender = sender.get_or_insert_with(|| {
             bramble_threads::spawn(
@@ -57,7 +57,7 @@ impl Feed {
             let is_over = states.changed().await.is_err();
             let after = Arc::clone(&states.borrow_and_update());
             let events = Event::all(&Changes::between(&before, &after));
-            let events = events.into_iter().map(Event::written).collect();
+            let events = events.into_iter().map(Arc::new).collect();
             before = after;
             let mut sender = self.0.lock().unwrap_or_else(PoisonError::into_inner);
             if sender.take_if(|sender| sender.send(events).is_err() || is_over).is_some() {

@@ -1,4 +1,4 @@
-//! What clients ask of execs, as Docker writes it.
+//! Exec requests, in Docker's format.
 
 use bramble_api_types::json::nullable;
 use serde::Deserialize;
@@ -20,10 +20,10 @@ pub struct Create {
     pub attach_stdin: bool,
     pub attach_stdout: bool,
     pub attach_stderr: bool,
-    /// Docker's Python SDK writes it as Go would read it, too.
+    /// Docker's Python SDK sends `detachKeys`, which Go matches case-insensitively.
     #[serde(alias = "detachKeys", deserialize_with = "nullable")]
     pub detach_keys: String,
-    /// Lines and columns.
+    /// Rows and columns.
     pub console_size: Option<[u16; 2]>,
 }
 
@@ -33,6 +33,6 @@ pub struct Create {
 pub struct Start {
     pub detach: bool,
     pub tty: bool,
-    /// Lines and columns.
+    /// Rows and columns.
     pub console_size: Option<[u16; 2]>,
 }

@@ -4,7 +4,6 @@ use std::{collections::BTreeSet, time::Duration};
 
 use bramble_cluster::{Image, Timestamp};
 use bramble_images::{Credentials, ImageConfig};
-use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::{Control, lookup, peer};
@@ -37,11 +36,12 @@ async fn stored_config(control: &Control, image: &Image) -> Option<ImageConfig> 
         return Some(config);
     }
     let path = format!("/bramble/images/{}/config", image.digest);
+    let parse = |document: &[u8]| ImageConfig::parse(document).ok();
     for node in peer::others(control) {
         if image.holders.contains(&node)
-            && let Some(config) = peer::query_one::<Value>(control, node, &path).await
+            && let Some(config) = peer::query_with(control, node, &path, parse).await
         {
-            return ImageConfig::parse(config.to_string().as_bytes()).ok();
+            return Some(config);
         }
     }
     None

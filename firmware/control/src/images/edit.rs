@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bramble_cluster::{Digest, ImageName, chain};
+use bramble_cluster::{Digest, ImageName};
 use bramble_engine::Event;
 use serde::{Deserialize, Serialize};
 
@@ -74,7 +74,7 @@ pub(super) async fn apply(
 pub async fn apply_locally(control: &Control, edit: &Edit) -> Result<u64, ControlError> {
     let digest: Digest = edit.digest.parse().map_err(|error| ControlError::internal(&error))?;
     if let Some(tag) = &edit.tag {
-        let name = tag.parse().map_err(|error| ControlError::BadRequest(chain(&error)))?;
+        let name = tag.parse().map_err(|error| ControlError::invalid(&error))?;
         let tagged = control.images.tag(digest, name).await;
         tagged.map_err(|error| ControlError::internal(&error))?;
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use bramble_cluster::{Digest, ImageName, Platform, chain};
+use bramble_cluster::{Digest, ImageName, Platform};
 use bramble_images::{Change, Progress, StoredImage, native_platform};
 use tokio::io::AsyncRead;
 
@@ -24,7 +24,7 @@ pub async fn load(
     progress: impl FnMut(Progress) + Send + 'static,
 ) -> Result<Loaded, ControlError> {
     let images = control.images.load(archive, None, progress).await;
-    let images = images.map_err(|error| ControlError::BadRequest(chain(&error)))?;
+    let images = images.map_err(|error| ControlError::invalid(&error))?;
     control.node.images_listed().await;
     let state = control.cluster.state();
     let platforms = state.nodes().values().map(|node| node.description.platform.clone());
@@ -45,7 +45,7 @@ pub async fn import(
     names: BTreeSet<ImageName>,
 ) -> Result<Digest, ControlError> {
     let imported = control.images.import_files(archive, platform, change, names).await;
-    let imported = imported.map_err(|error| ControlError::BadRequest(chain(&error)))?;
+    let imported = imported.map_err(|error| ControlError::invalid(&error))?;
     control.node.images_listed().await;
     Ok(imported.digest)
 }

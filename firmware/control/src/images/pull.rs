@@ -29,8 +29,7 @@ pub async fn names(
     platform: &str,
     credentials: Option<Credentials>,
 ) -> Result<Vec<ImageName>, ControlError> {
-    let name: ImageName =
-        reference.parse().map_err(|error| ControlError::BadRequest(chain(&error)))?;
+    let name: ImageName = reference.parse().map_err(|error| ControlError::invalid(&error))?;
     // Every node's address names the same cluster registry.
     let name = control.node.network_map().own_image_name(&name).unwrap_or(name);
     check_platform(&name, platform)?;
@@ -67,8 +66,7 @@ fn check_platform(name: &ImageName, wanted: &str) -> Result<(), ControlError> {
     if wanted.is_empty() {
         return Ok(());
     }
-    let requested =
-        parse_platform(wanted).map_err(|error| ControlError::BadRequest(chain(&error)))?;
+    let requested = parse_platform(wanted).map_err(|error| ControlError::invalid(&error))?;
     let own = native_platform();
     if requested == own {
         return Ok(());

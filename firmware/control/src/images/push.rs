@@ -42,7 +42,7 @@ pub async fn plan(
 ) -> Result<Plan, ControlError> {
     let images = catalog::list(control, scope).await;
     let named = |text: &str| -> Result<ImageName, ControlError> {
-        text.parse().map_err(|error| ControlError::BadRequest(chain(&error)))
+        text.parse().map_err(|error| ControlError::invalid(&error))
     };
     let mut wanted = named(name)?;
     let own_tag = wanted.tag().filter(|tag| name.ends_with(&format!(":{tag}")));

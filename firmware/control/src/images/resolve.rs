@@ -3,10 +3,8 @@
 use std::{sync::Arc, time::Duration};
 
 use bramble_api_types::image::{Descriptor, Distribution, ImagePlatform};
-use bramble_cluster::{
-    Digest, Image, ImageName, ImageReference, Platform, ServiceSpec, Timestamp, chain,
-};
-use bramble_images::{Credentials, RegistryError};
+use bramble_cluster::{Digest, Image, ImageName, ImageReference, ServiceSpec, Timestamp, chain};
+use bramble_images::{Credentials, RegistryError, Resolved};
 use hyper::StatusCode;
 use tokio::time::timeout;
 
@@ -15,30 +13,15 @@ use crate::{Control, ControlError, lookup};
 /// How long a registry may take to resolve a name.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The image that a name currently refers to.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Resolved {
-    /// The digest of its manifest or index.
-    pub digest: Digest,
-    /// Its size in bytes.
-    pub size: u64,
-    /// The media type of its manifest or index.
-    pub media_type: String,
-    /// The platforms that it supports; empty if unknown.
-    pub platforms: Vec<Platform>,
-}
-
-impl Resolved {
-    /// An image in the cluster. Its platform is known only if it is local and has a single one.
-    fn in_cluster(control: &Control, image: &Image) -> Self {
-        let own = control.images.find(image.digest).filter(|own| own.manifest == own.digest);
-        let platforms = own.map(|own| own.platform).into_iter();
-        Self {
-            digest: image.digest,
-            size: image.size,
-            media_type: "application/vnd.oci.image.manifest.v1+json".to_owned(),
-            platforms: platforms.filter(|it| !it.architecture.is_empty()).collect(),
-        }
+/// An image in the cluster. Its platform is known only if it is local and has a single one.
+fn in_cluster(control: &Control, image: &Image) -> Resolved {
+    let own = control.images.find(image.digest).filter(|own| own.manifest == own.digest);
+    let platforms = own.map(|own| own.platform).into_iter();
+    Resolved {
+        digest: image.digest,
+        size: image.size,
+        media_type: "application/vnd.oci.image.manifest.v1+json".to_owned(),
+        platforms: platforms.filter(|it| !it.architecture.is_empty()).collect(),
     }
 }
 
@@ -58,21 +41,17 @@ pub async fn of(
     let known = lookup::image(&state, name).ok();
     let parsed: Result<ImageName, _> = name.parse();
     let is_pinned = parsed.as_ref().map_or(true, |name| name.digest().is_some());
-    let own = known.map(|image| Resolved::in_cluster(control, image));
+    let own = known.map(|image| in_cluster(control, image));
     if let Some(own) = &own
         && (is_pinned || known.is_some_and(|image| image.named_at != Timestamp::default()))
     {
         return Ok(own.clone());
     }
-    let parsed = parsed.map_err(|error| ControlError::BadRequest(chain(&error)))?;
+    let parsed = parsed.map_err(|error| ControlError::invalid(&error))?;
     let response =
         timeout(REGISTRY_TIMEOUT, control.images.registries().resolve(&parsed, credentials)).await;
     match (response, own) {
-        (Ok(Ok(it)), _) => {
-            let (digest, size, media_type) = (it.digest, it.size, it.media_type);
-            Ok(Resolved { digest, size, media_type, platforms: it.platforms })
-        }
-        (_, Some(own)) => Ok(own),
+        (Ok(Ok(resolved)), _) | (_, Some(resolved)) => Ok(resolved),
         (Ok(Err(error)), None) => {
             let status = status(error.refusal());
             let message = format!("no such image: {}: {}", parsed.familiar(), chain(&error));

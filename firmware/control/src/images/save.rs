@@ -7,10 +7,7 @@ use std::{
 
 use bramble_cluster::{Digest, ImageName, NetworkMap};
 use bytes::Bytes;
-use futures_util::{
-    StreamExt, TryStreamExt,
-    stream::{self, BoxStream},
-};
+use futures_util::{StreamExt, TryStreamExt, stream};
 use http_body_util::BodyExt;
 use hyper::Uri;
 use tokio_util::io::{ReaderStream, SyncIoBridge};
@@ -22,6 +19,7 @@ use super::{
 use crate::{
     Control, ControlError,
     peer::{self, Call},
+    transfers::Chunks,
 };
 
 /// How far the writer may run ahead of the reader.
@@ -31,15 +29,12 @@ const CHUNK_BYTES: usize = 64 * 1_024;
 /// The tags to save, by image digest.
 pub type Contents = BTreeMap<String, BTreeSet<String>>;
 
-/// A tar archive. The stream ends with an error if the archive is incomplete.
-pub type Archive = BoxStream<'static, io::Result<Bytes>>;
-
 /// Saves the named images.
 pub async fn save(
     control: &Control,
     scope: Scope,
     names: &[String],
-) -> Result<Archive, ControlError> {
+) -> Result<Chunks, ControlError> {
     if names.is_empty() {
         return Err(ControlError::BadRequest("missing required parameter: names".to_owned()));
     }
@@ -64,16 +59,14 @@ pub async fn save(
     };
     let contents =
         serde_json::to_string(&contents).map_err(|error| ControlError::internal(&error))?;
-    let query: String =
-        form_urlencoded::Serializer::new(String::new()).append_pair("images", &contents).finish();
-    let path = format!("{NODE_ROUTE}/archive?{query}");
+    let path = format!("{NODE_ROUTE}/archive?images={}", peer::escape(&contents));
     path.parse::<Uri>().map_err(|_| ControlError::BadRequest("too many image names".to_owned()))?;
     let response = peer::open(control, *holder, &Call::get(path)).await?;
     Ok(peer::check(response).await?.into_data_stream().map_err(io::Error::other).boxed())
 }
 
 /// Saves images that are on this node. The archive is written as it is read.
-pub fn save_local(control: &Control, contents: Contents) -> Result<Archive, ControlError> {
+pub fn save_local(control: &Control, contents: Contents) -> Result<Chunks, ControlError> {
     let mut images = BTreeMap::new();
     for (digest, names) in contents {
         let digest: Digest = digest.parse().map_err(|error| ControlError::internal(&error))?;

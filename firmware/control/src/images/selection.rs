@@ -9,10 +9,7 @@ use bramble_api_types::{
 use bramble_cluster::{ImageName, Timestamp};
 
 use super::catalog::{self, CatalogImage, Scope, find};
-use crate::{
-    Control, ControlError,
-    filters::{Filters, moment},
-};
+use crate::{Control, ControlError, filters::Filters};
 
 /// The supported filters.
 pub const FILTERS: [&str; 7] =
@@ -79,8 +76,7 @@ impl Selection {
                 .map(|name| find(images, &map, name).map(CatalogImage::built_at));
             named.collect::<Result<Vec<_>, _>>()
         };
-        let until = filters.values("until").map(|text| moment("until", text, now));
-        let until = until.collect::<Result<Vec<_>, _>>()?;
+        let until = filters.until(now)?;
         let before = built("before")?.into_iter().chain(until).min();
         let since = built("since")?.into_iter().max();
         Ok(Self { filters, before, since })
@@ -102,8 +98,7 @@ impl Selection {
         let at = entry.built_at();
         self.before.is_none_or(|before| at < before)
             && self.since.is_none_or(|since| at > since)
-            && self.filters.admits_labels("label", &entry.image.labels)
-            && self.filters.admits_no_label("label!", &entry.image.labels)
+            && self.filters.selects_labels(&entry.image.labels)
             && self.filters.admits("reference", |pattern| {
                 entry.image.names.iter().any(|name| matches_name(pattern, name))
             })

@@ -28,10 +28,10 @@ pub(super) fn render(before: &View, control: &Control) -> View {
     };
     put("cluster ".to_owned(), text(&json::Cluster { has_quorum: leader.is_some() }));
     for node in state.nodes().values() {
-        put(format!("board {}", node.id), text(&board(node, leader)));
+        put(format!("board {}", node.id), text(&of_node(node, leader)));
     }
-    for applicant in nodes::pending(control) {
-        put(format!("applicant {}", applicant.id), text(&applicant));
+    for pending in nodes::pending(control) {
+        put(format!("applicant {}", pending.id), text(&pending));
     }
     for (node, vitals) in (control.cluster.vitals)() {
         put(format!("readings {node}"), text(&readings(&vitals)));
@@ -49,7 +49,7 @@ fn text(object: &impl Serialize) -> String {
     serde_json::json!(object).to_string()
 }
 
-fn board(node: &Node, leader: Option<NodeId>) -> json::Node {
+fn of_node(node: &Node, leader: Option<NodeId>) -> json::Node {
     let description = &node.description;
     json::Node {
         id: node.id.to_string(),

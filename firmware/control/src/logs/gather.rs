@@ -21,6 +21,7 @@ use super::{
 use crate::{
     Control, ControlError,
     peer::{self, Call},
+    transfers::async_reader,
 };
 
 /// How many entries are buffered between the readers and the merge.
@@ -220,16 +221,13 @@ async fn open(
     if batch.node == control.cluster.node {
         return local(control, &batch.tasks, query);
     }
-    let state = control.cluster.state();
-    let node = state.node(batch.node);
-    if node.is_none_or(|node| node.status.state == NodeState::Down) {
-        let hostname = node.map(|node| node.description.hostname.clone());
-        let name = hostname.unwrap_or_else(|| batch.node.to_string());
-        return Err(ControlError::Unavailable(format!("node {name} is not available")));
+    if control.cluster.state().node(batch.node).is_none_or(|it| it.status.state == NodeState::Down)
+    {
+        return Err(peer::unavailable(control, batch.node));
     }
     let response = peer::open(control, batch.node, &Call::get(path(batch, query))).await?;
     match response.status() {
-        StatusCode::OK => Ok(relay::entries(response.into_body())),
+        StatusCode::OK => Ok(relay::entries(async_reader(response.into_body()))),
         status => Err(ControlError::Unavailable(format!("node {} returned {status}", batch.node))),
     }
 }

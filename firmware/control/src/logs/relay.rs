@@ -1,12 +1,12 @@
 //! The format in which nodes send logs to each other.
 
+use std::io;
+
 use bramble_api_types::frames::{Channel, HEADER_BYTES, Header, frame};
 use bramble_cluster::TaskId;
 use bramble_containers::{LogEntry, LogStream};
-use bytes::Bytes;
-use futures_util::{StreamExt, TryStreamExt, stream, stream::BoxStream};
-use http_body_util::BodyExt;
-use hyper::body::Body;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt};
 
 use super::merge::{Entries, Entry};
 use crate::ControlError;
@@ -54,73 +54,48 @@ fn decode(channel: Channel, content: &[u8]) -> Option<(TaskId, LogEntry)> {
 }
 
 /// The entries of a response. Invalid or interrupted input ends them with an error.
-pub(super) fn entries(body: impl Body<Data = Bytes, Error: ToString> + Send + 'static) -> Entries {
-    let chunks = body.into_data_stream().map_err(|error| error.to_string()).boxed();
-    let relay = Relay { chunks, buffer: Vec::new(), used: 0 };
-    stream::unfold(Some(relay), |relay| async move {
-        let mut relay = relay?;
-        match relay.next().await {
-            Ok(None) => None,
-            Ok(Some(entry)) => Some((Ok(entry), Some(relay))),
-            Err(reason) => {
-                let message = format!("log stream interrupted: {reason}");
-                Some((Err(ControlError::Unavailable(message)), None))
-            }
-        }
-    })
-    .boxed()
-}
-
-struct Relay {
-    chunks: BoxStream<'static, Result<Bytes, String>>,
-    buffer: Vec<u8>,
-    /// How much of the buffer was read.
-    used: usize,
-}
-
-impl Relay {
-    async fn next(&mut self) -> Result<Option<Entry>, String> {
-        loop {
-            if let Some(entry) = self.whole_frame()? {
-                return Ok(Some(entry));
-            }
-            self.buffer.drain(..self.used);
-            self.used = 0;
-            match self.chunks.next().await {
-                Some(Ok(chunk)) => self.buffer.extend_from_slice(&chunk),
-                Some(Err(error)) => return Err(error),
-                None if self.buffer.is_empty() => return Ok(None),
-                None => return Err("the stream ended in the middle of a line".to_owned()),
-            }
-        }
-    }
-
-    fn whole_frame(&mut self) -> Result<Option<Entry>, String> {
-        let unread = &self.buffer[self.used..];
-        let Some(head) = unread.first_chunk::<HEADER_BYTES>() else { return Ok(None) };
-        let header = Header::parse(*head).ok_or("invalid frame header")?;
-        let length = usize::try_from(header.length).unwrap_or(usize::MAX);
-        if length > FRAME_BYTES {
-            return Err(format!("a line of {length} bytes exceeds the limit"));
-        }
-        let Some(content) = unread.get(HEADER_BYTES..HEADER_BYTES + length) else {
-            return Ok(None);
+pub(super) fn entries(reader: impl AsyncBufRead + Send + Unpin + 'static) -> Entries {
+    let entries = stream::try_unfold(reader, |mut reader| async move {
+        io::Result::Ok(read_entry(&mut reader).await?.map(|entry| (entry, reader)))
+    });
+    let interrupted = |error: io::Error| {
+        let reason = match error.kind() {
+            io::ErrorKind::UnexpectedEof => "the stream ended in the middle of a line".to_owned(),
+            _ => error.to_string(),
         };
-        if header.channel == Channel::Engine {
-            return Err(String::from_utf8_lossy(content).into_owned());
-        }
-        let entry = decode(header.channel, content).ok_or("a line has no task ID or timestamp")?;
-        self.used += HEADER_BYTES + length;
-        Ok(Some(entry))
+        ControlError::Unavailable(format!("log stream interrupted: {reason}"))
+    };
+    entries.map_err(interrupted).boxed()
+}
+
+async fn read_entry(reader: &mut (impl AsyncBufRead + Unpin)) -> io::Result<Option<Entry>> {
+    if reader.fill_buf().await?.is_empty() {
+        return Ok(None);
     }
+    let mut head = [0; HEADER_BYTES];
+    reader.read_exact(&mut head).await?;
+    let header = Header::parse(head).ok_or_else(|| io::Error::other("invalid frame header"))?;
+    let length = usize::try_from(header.length).unwrap_or(usize::MAX);
+    if length > FRAME_BYTES {
+        return Err(io::Error::other(format!("a line of {length} bytes exceeds the limit")));
+    }
+    let mut content = vec![0; length];
+    reader.read_exact(&mut content).await?;
+    if header.channel == Channel::Engine {
+        return Err(io::Error::other(String::from_utf8_lossy(&content).into_owned()));
+    }
+    let entry = decode(header.channel, &content);
+    entry.map(Some).ok_or_else(|| io::Error::other("a line has no task ID or timestamp"))
 }
 
 #[cfg(test)]
 mod tests {
     use std::convert::Infallible;
 
+    use bytes::Bytes;
+
     use super::*;
-    use crate::peer::stream_body;
+    use crate::{peer::stream_body, transfers::async_reader};
 
     fn line(at_nanoseconds: u64) -> LogEntry {
         let (stream, line) = (LogStream::Output, format!("line {at_nanoseconds}").into());
@@ -132,7 +107,7 @@ mod tests {
             .chunks(chunk)
             .map(|chunk| Ok::<_, Infallible>(Bytes::copy_from_slice(chunk)))
             .collect();
-        entries(stream_body(stream::iter(chunks))).collect().await
+        entries(async_reader(stream_body(stream::iter(chunks)))).collect().await
     }
 
     #[tokio::test]

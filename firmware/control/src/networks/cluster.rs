@@ -136,8 +136,7 @@ pub async fn prune(control: &Control, filters: &Filters) -> Result<NetworksPrune
         !network.spec.is_ingress
             && !usage::is_used(&state, network.id)
             && until.is_none_or(|until| network.created_at < until)
-            && filters.admits_labels("label", &network.spec.labels)
-            && filters.admits_no_label("label!", &network.spec.labels)
+            && filters.selects_labels(&network.spec.labels)
     });
     let mut pruned = NetworksPruned::default();
     for network in unused {

@@ -143,14 +143,12 @@ pub(super) fn prune(control: &Control, filters: &Filters) -> Result<NetworksPrun
     let networks = control.engine.networks();
     let mut pruned = NetworksPruned::default();
     for network in networks.list() {
-        let is_meant = network.spec.name != BRIDGE
+        let is_selected = network.spec.name != BRIDGE
             && networks.users(network.id).is_empty()
             && until.is_none_or(|until| network.created_at < until)
-            && filters.admits_labels("label", &network.spec.labels)
-            && filters.admits_no_label("label!", &network.spec.labels);
-        if is_meant {
-            networks.remove(network.id)?;
-            emit(control, "destroy", &NetworkRef::from(&network), None);
+            && filters.selects_labels(&network.spec.labels);
+        if is_selected {
+            remove(control, &network)?;
             pruned.networks_deleted.push(network.spec.name);
         }
     }

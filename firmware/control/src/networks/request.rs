@@ -141,7 +141,7 @@ fn check_supported(request: &NewNetwork) -> Result<(), ControlError> {
             "configuration networks (`--config-only`, `--config-from`) are not supported",
         ),
     ];
-    match missing.iter().find(|(is_asked_for, _)| *is_asked_for) {
+    match missing.iter().find(|(is_requested, _)| *is_requested) {
         Some((_, message)) => Err(ControlError::Unsupported((*message).to_owned())),
         None => Ok(()),
     }

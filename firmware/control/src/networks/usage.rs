@@ -11,7 +11,7 @@ use bramble_cluster::{
     Address, ClusterState, Guest, Network, NetworkId, NodeId, NodeState, Task, TaskState,
 };
 
-/// Whether anybody needs the network.
+/// Whether a service or container uses the network.
 pub(super) fn is_used(state: &ClusterState, id: NetworkId) -> bool {
     is_named(state, id) || is_occupied(state, id)
 }
@@ -24,23 +24,23 @@ pub(super) fn is_named(state: &ClusterState, id: NetworkId) -> bool {
     })
 }
 
-/// Whether a task that has not ended has an address there, or a container of a board's own.
+/// Whether an unfinished task or a standalone container is attached to the network.
 pub(super) fn is_occupied(state: &ClusterState, id: NetworkId) -> bool {
     let mut tasks = state.tasks().values().filter(|task| !task.status.state.is_terminal());
     tasks.any(|task| task.addresses.iter().any(|address| address.network == id))
-        || guests(state, id).next().is_some()
+        || standalone(state, id).next().is_some()
 }
 
-/// The containers of boards' own on a network.
-fn guests(state: &ClusterState, id: NetworkId) -> impl Iterator<Item = &Guest> {
+/// The standalone containers on a network.
+fn standalone(state: &ClusterState, id: NetworkId) -> impl Iterator<Item = &Guest> {
     let guests = state.guests().values().map(AsRef::as_ref);
     guests.filter(move |guest: &&Guest| {
-        is_there(state, guest.node) && guest.places.iter().any(|place| place.network == id)
+        is_up(state, guest.node) && guest.places.iter().any(|place| place.network == id)
     })
 }
 
-/// What a lost board says of its containers is no longer so.
-fn is_there(state: &ClusterState, node: NodeId) -> bool {
+/// The containers of a node that is down do not count.
+fn is_up(state: &ClusterState, node: NodeId) -> bool {
     state.node(node).is_some_and(|node| node.status.state != NodeState::Down)
 }
 
@@ -51,19 +51,19 @@ fn tasks<'a>(
 ) -> impl Iterator<Item = (&'a Task, &'a Address)> {
     let tasks = state.tasks().values().filter(|task| task.status.state == TaskState::Running);
     tasks.filter_map(|task| {
-        task.node.filter(|node| is_there(state, *node))?;
+        task.node.filter(|node| is_up(state, *node))?;
         let address = task.addresses.iter().find(|address| address.network == network.id)?;
         Some((task.as_ref(), address))
     })
 }
 
-/// The containers on a network, on whichever boards, by id.
+/// The containers on a network, on all nodes, by ID.
 pub(super) fn containers(state: &ClusterState, network: &Network) -> BTreeMap<String, Container> {
     let tasks = tasks(state, network).map(|(task, _)| {
         let id = task.id.to_string();
         (id.clone(), container(network, id, container_name(task), &task.addresses))
     });
-    let guests = guests(state, network.id).map(|guest| {
+    let guests = standalone(state, network.id).map(|guest| {
         let (id, name) = (guest.container.clone(), guest.name().to_owned());
         (id.clone(), container(network, id, name, &guest.addresses))
     });
@@ -72,8 +72,8 @@ pub(super) fn containers(state: &ClusterState, network: &Network) -> BTreeMap<St
 
 fn container(network: &Network, id: String, name: String, addresses: &[Address]) -> Container {
     let of_family = |is_ipv4: bool| {
-        let mut its = addresses.iter().filter(|it| it.network == network.id);
-        let address = its.find(|address| address.ip.is_ipv4() == is_ipv4);
+        let mut attached = addresses.iter().filter(|it| it.network == network.id);
+        let address = attached.find(|address| address.ip.is_ipv4() == is_ipv4);
         address.and_then(|address| with_prefix(network, address)).unwrap_or_default()
     };
     Container {

@@ -14,15 +14,15 @@ use hyper::StatusCode;
 use crate::ControlError;
 
 /// How long a failed attempt counts.
-const COUNTS_FOR: Duration = Duration::from_secs(10 * 60);
+const WINDOW: Duration = Duration::from_secs(10 * 60);
 /// Failed attempts per client within that time.
 const PER_CLIENT: usize = 5;
 /// Failed attempts of all clients: about 4,000 a day.
-const IN_ALL: usize = 30;
+const TOTAL: usize = 30;
 
 /// Counts failed login attempts.
 #[derive(Debug, Default)]
-pub struct AttemptCounter(Mutex<Guesses>);
+pub struct AttemptCounter(Mutex<Failures>);
 
 impl AttemptCounter {
     /// Counts an attempt as failed until it succeeds, so concurrent attempts cannot evade the limit.
@@ -30,8 +30,8 @@ impl AttemptCounter {
     /// # Errors
     /// If this client, or all clients together, have failed too often.
     pub fn begin(&self, client: &str) -> Result<(), ControlError> {
-        let mut guesses = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        guesses.begin(client, Instant::now()).map_err(|wait| ControlError::Refused {
+        let mut failures = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        failures.begin(client, Instant::now()).map_err(|wait| ControlError::Refused {
             status: StatusCode::TOO_MANY_REQUESTS,
             message: format!(
                 "too many failed login attempts: try again in {} minutes",
@@ -46,23 +46,23 @@ impl AttemptCounter {
     }
 }
 
-/// The wrong passwords that count, the oldest first.
+/// The recent failed attempts, oldest first.
 #[derive(Debug, Default)]
-struct Guesses(VecDeque<(Instant, String)>);
+struct Failures(VecDeque<(Instant, String)>);
 
-impl Guesses {
-    /// Takes up a guess as a wrong one, or says how long this client has to wait.
+impl Failures {
+    /// Records an attempt as failed, or returns how long the client must wait.
     fn begin(&mut self, client: &str, now: Instant) -> Result<(), Duration> {
         let age = |at: Instant| now.saturating_duration_since(at);
-        self.0.retain(|(at, _)| age(*at) < COUNTS_FOR);
+        self.0.retain(|(at, _)| age(*at) < WINDOW);
         let own = || self.0.iter().filter(|(_, other)| other == client);
-        let oldest = match (own().count() >= PER_CLIENT, self.0.len() >= IN_ALL) {
+        let oldest = match (own().count() >= PER_CLIENT, self.0.len() >= TOTAL) {
             (true, _) => own().next(),
             (false, true) => self.0.front(),
             (false, false) => None,
         };
         if let Some((at, _)) = oldest {
-            return Err(COUNTS_FOR.saturating_sub(age(*at)));
+            return Err(WINDOW.saturating_sub(age(*at)));
         }
         self.0.push_back((now, client.to_owned()));
         Ok(())
@@ -79,28 +79,28 @@ mod tests {
 
     #[test]
     fn a_client_may_be_wrong_five_times_in_ten_minutes() {
-        let (mut guesses, start) = (Guesses::default(), Instant::now());
+        let (mut failures, start) = (Failures::default(), Instant::now());
         let at = |second| start + Duration::from_secs(second);
         for second in 0..5 {
-            assert_eq!(guesses.begin("a", at(second)), Ok(()));
+            assert_eq!(failures.begin("a", at(second)), Ok(()));
         }
-        assert_eq!(guesses.begin("a", at(60)), Err(Duration::from_secs(540)));
-        assert_eq!(guesses.begin("b", at(60)), Ok(()), "others are not hindered");
-        assert_eq!(guesses.begin("a", at(600)), Ok(()));
-        assert_eq!(guesses.begin("a", at(600)), Err(Duration::from_secs(1)));
-        guesses.forget("a");
-        assert_eq!(guesses.begin("a", at(600)), Ok(()));
+        assert_eq!(failures.begin("a", at(60)), Err(Duration::from_secs(540)));
+        assert_eq!(failures.begin("b", at(60)), Ok(()), "others are not hindered");
+        assert_eq!(failures.begin("a", at(600)), Ok(()));
+        assert_eq!(failures.begin("a", at(600)), Err(Duration::from_secs(1)));
+        failures.forget("a");
+        assert_eq!(failures.begin("a", at(600)), Ok(()));
     }
 
     #[test]
     fn many_clients_together_may_be_wrong_thirty_times() {
-        let (mut guesses, start) = (Guesses::default(), Instant::now());
-        for client in 0..IN_ALL {
-            assert_eq!(guesses.begin(&client.to_string(), start), Ok(()));
+        let (mut failures, start) = (Failures::default(), Instant::now());
+        for client in 0..TOTAL {
+            assert_eq!(failures.begin(&client.to_string(), start), Ok(()));
         }
-        assert_eq!(guesses.begin("another", start), Err(COUNTS_FOR));
-        assert_eq!(guesses.0.len(), IN_ALL);
-        assert_eq!(guesses.begin("another", start + COUNTS_FOR), Ok(()));
-        assert_eq!(guesses.0.len(), 1);
+        assert_eq!(failures.begin("another", start), Err(WINDOW));
+        assert_eq!(failures.0.len(), TOTAL);
+        assert_eq!(failures.begin("another", start + WINDOW), Ok(()));
+        assert_eq!(failures.0.len(), 1);
     }
 }

@@ -8,16 +8,16 @@ use ring::pbkdf2;
 
 use crate::{ControlError, random::random};
 
-/// How often a password is hashed: about a second on a Raspberry Pi 3.
+/// PBKDF2 iterations: about a second on a Raspberry Pi 3.
 const ROUNDS: u32 = 600_000;
-/// Characters that a password has at least: guesses are counted, so it need not be long.
+/// The minimum length in characters. Login attempts are rate-limited, so it can be low.
 const LENGTH_MIN: usize = 8;
-/// Bytes that it has at most.
+/// The maximum length in bytes.
 const LENGTH_MAX: usize = 256;
-/// Marks a hash as such where a password may stand.
+/// Distinguishes a hash from a password in `bramble.toml`.
 const PREFIX: &str = "pbkdf2-sha256";
 
-/// Whether a text may be a password.
+/// Checks the length of a password.
 pub(crate) fn check(password: &str) -> Result<(), InvalidField> {
     let invalid = |reason: String| Err(InvalidField::new("password", reason));
     if password.len() > LENGTH_MAX {
@@ -29,15 +29,15 @@ pub(crate) fn check(password: &str) -> Result<(), InvalidField> {
     Ok(())
 }
 
-/// Hashes a password, on a thread for work that takes long.
+/// Hashes a password, on a blocking thread.
 pub(crate) async fn hash(password: String) -> Result<PasswordHash, ControlError> {
     let salt = random()?;
     let hashed = bramble_threads::spawn_blocking(move || hash_with(&password, salt, ROUNDS)).await;
     hashed.map_err(|error| ControlError::internal(&error))
 }
 
-/// Whether a password is the one that was hashed; takes as long.
-pub(crate) async fn is_right(
+/// Whether a password matches a hash. It takes as long as hashing.
+pub(crate) async fn is_correct(
     expected: &PasswordHash,
     password: String,
 ) -> Result<bool, ControlError> {
@@ -64,13 +64,13 @@ fn at_least_one(rounds: u32) -> NonZeroU32 {
     NonZeroU32::new(rounds).unwrap_or(NonZeroU32::MIN)
 }
 
-/// A hash as it stands in a card's settings.
+/// Formats a hash for `bramble.toml`.
 pub(crate) fn to_text(password: &PasswordHash) -> String {
     let PasswordHash { rounds, salt, hash } = password;
     format!("{PREFIX}:{rounds}:{}:{}", hex::encode(salt), hex::encode(hash))
 }
 
-/// The hash in a card's settings, if it is one and no password.
+/// Parses a hash from `bramble.toml`; `None` for a plain password.
 pub(crate) fn from_text(text: &str) -> Option<PasswordHash> {
     let (rounds, rest) = text.strip_prefix(PREFIX)?.strip_prefix(':')?.split_once(':')?;
     let (salt, hash) = rest.split_once(':')?;
@@ -102,12 +102,12 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_the_same_password_is_right() {
+    async fn only_the_same_password_is_correct() {
         let password = hash("open sesame".to_owned()).await.unwrap();
         assert_ne!(password, hash("open sesame".to_owned()).await.unwrap(), "it has a salt");
-        assert!(is_right(&password, "open sesame".to_owned()).await.unwrap());
-        assert!(!is_right(&password, "open sesam".to_owned()).await.unwrap());
-        assert!(!is_right(&password, String::new()).await.unwrap());
+        assert!(is_correct(&password, "open sesame".to_owned()).await.unwrap());
+        assert!(!is_correct(&password, "open sesam".to_owned()).await.unwrap());
+        assert!(!is_correct(&password, String::new()).await.unwrap());
     }
 
     #[test]

@@ -3,7 +3,8 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bramble_cluster::{ClusterState, Command, NodeId, Version, Volume, VolumeCommand, VolumeId};
-use bramble_planner::volumes::{best_node_for, needed_names};
+use bramble_planner::volumes::best_node_for;
+pub use bramble_planner::volumes::needed_names;
 use serde::de::DeserializeOwned;
 use tokio::time::{sleep, timeout};
 
@@ -52,12 +53,7 @@ pub fn nodes_of(state: &ClusterState, name: &str) -> BTreeSet<NodeId> {
     tracked.map(|volume| volume.node).chain(untracked).collect()
 }
 
-/// The names of the volumes that a prune keeps.
-pub fn needed(state: &ClusterState) -> BTreeSet<String> {
-    needed_names(state)
-}
-
-/// [`needed`] from any node. A member that cannot reach the leader must not prune.
+/// [`needed_names`] from any node. A member that cannot reach the leader must not prune.
 pub(super) async fn fetch_needed(control: &Control) -> Result<BTreeSet<String>, ControlError> {
     if control.membership.state() != MembershipState::Member {
         return Ok(BTreeSet::new());

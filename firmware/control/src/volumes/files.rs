@@ -3,7 +3,7 @@
 use std::io::Read;
 
 use bramble_api_types::volume::FileInVolume;
-use bramble_cluster::{Labels, chain};
+use bramble_cluster::Labels;
 use bramble_containers::VisitedVolume;
 use bramble_images::{Compression, Compressor, Files, FilesError, Unpacking};
 
@@ -84,6 +84,6 @@ fn files_error(volume: &str, error: &FilesError) -> ControlError {
             ControlError::Missing(format!("no such file in volume {volume}: {path}"))
         }
         FilesError::Io { .. } | FilesError::Write(_) => ControlError::internal(error),
-        _ => ControlError::BadRequest(chain(error)),
+        _ => ControlError::invalid(error),
     }
 }

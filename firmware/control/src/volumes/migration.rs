@@ -16,7 +16,7 @@ use super::{
     catalog::{self, POLL_INTERVAL},
     find, missing,
 };
-use crate::{Control, ControlError, lookup, peer::escape};
+use crate::{Control, ControlError, lookup, peer::escape, transfers::PROGRESS_LINES};
 
 /// How long the last progress line waits for the source's copies to be deleted.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -36,13 +36,12 @@ pub struct MigrationPlan {
     epoch: u64,
 }
 
-/// Starts to move a volume of this node to the node `to`, and sends progress to `lines` until it ends.
+/// Starts to move a volume of this node to the node `to`, and returns its progress.
 pub async fn start(
     control: Arc<Control>,
     name: &str,
     to: &str,
-    lines: mpsc::Sender<MoveProgress>,
-) -> Result<(), ControlError> {
+) -> Result<mpsc::Receiver<MoveProgress>, ControlError> {
     find(&control, name).await?;
     let id = catalog::register(&control, name).await?;
     let from = control.cluster.node.to_string();
@@ -57,6 +56,7 @@ pub async fn start(
     }
     let command = VolumeCommand::StartMigration { ids: plan.ids.clone(), to: plan.to };
     control.cluster.change(Command::Volume(command)).await?;
+    let (lines, progress) = mpsc::channel(PROGRESS_LINES);
     bramble_threads::spawn(async move {
         let last = tokio::select! {
             last = follow(&control, id, &plan, &lines) => last,
@@ -64,7 +64,7 @@ pub async fn start(
         };
         drop(lines.send(last).await);
     });
-    Ok(())
+    Ok(progress)
 }
 
 /// Checks a migration and finds the volumes that must move with `name`.

@@ -74,7 +74,7 @@ pub async fn receive(
     on_thread(move || transfer::receive(arriving, stream)).await?.map_err(|error| match error {
         ReceiveError::Taken => ControlError::Conflict(error.to_string()),
         ReceiveError::Volume(_) => ControlError::internal(&error),
-        _ => ControlError::BadRequest(chain(&error)),
+        _ => ControlError::invalid(&error),
     })?;
     emit(control, "create", name);
     let volume = find(control, name).await?;

@@ -7,40 +7,39 @@ use std::{
 
 use bramble_agent::LocalContainer;
 use bramble_api_types::task::name_in_service;
-use bramble_cluster::{ContainerId, Digest, Timestamp};
-use bramble_containers::{ContainerRoot, ContainerState, Layout, identity, now};
-use bramble_control::{Control, ControlError};
-use bramble_engine::{Container, EngineError, MountPoint, Phase, State};
+use bramble_cluster::{ContainerId, Digest, Mount, MountKind, Timestamp};
+use bramble_containers::{ContainerRoot, ContainerState, Layout, anonymous_name, identity, now};
+use bramble_engine::{Container, EngineError, MountPoint, MountType, Phase, State};
 use bramble_workload::{Config, EffectiveSpec, HostConfig};
 
-use super::mounts;
+use crate::{Control, ControlError};
 
 /// A container on this node.
 #[derive(Debug)]
-pub(crate) struct Subject {
-    pub(crate) id: String,
-    pub(crate) name: String,
-    pub(super) created: Timestamp,
-    pub(super) image: Option<Digest>,
-    pub(super) config: Config,
-    pub(super) host: HostConfig,
-    pub(super) mounts: Vec<MountPoint>,
-    pub(super) state: State,
+pub struct Subject {
+    pub id: String,
+    pub name: String,
+    pub created: Timestamp,
+    pub image: Option<Digest>,
+    pub config: Config,
+    pub host: HostConfig,
+    pub mounts: Vec<MountPoint>,
+    pub state: State,
     /// Whether `config` includes the image's defaults. False only for a task without an effective spec.
-    pub(super) is_merged: bool,
-    pub(super) kind: Kind,
+    pub is_merged: bool,
+    pub kind: Kind,
 }
 
 /// The owner of a container, which decides its lifecycle and its networks.
 #[derive(Debug)]
-pub(super) enum Kind {
+pub enum Kind {
     Standalone(Arc<Container>),
     Task(Box<LocalContainer>),
 }
 
 impl Subject {
     /// Finds a container by its ID, its name or a unique prefix of its ID.
-    pub(crate) fn find(control: &Control, name: &str) -> Result<Self, ControlError> {
+    pub fn find(control: &Control, name: &str) -> Result<Self, ControlError> {
         match control.engine.find(name) {
             Err(EngineError::NotFound { .. }) => {}
             found => return Ok(Self::standalone(found?)),
@@ -66,7 +65,7 @@ impl Subject {
     }
 
     /// Finds a standalone container. For a task, the error recommends `action` on the service.
-    pub(super) fn own(
+    pub fn find_standalone(
         control: &Control,
         name: &str,
         action: &str,
@@ -80,7 +79,7 @@ impl Subject {
     }
 
     /// All containers on this node.
-    pub(super) fn all(control: &Control) -> Vec<Self> {
+    pub fn all(control: &Control) -> Vec<Self> {
         let layout = control.engine.keeper().layout();
         let tasks = control.containers.list().into_iter().map(|it| Self::task(layout, it));
         control.engine.list().into_iter().map(Self::standalone).chain(tasks).collect()
@@ -94,14 +93,14 @@ impl Subject {
             image: Some(container.image),
             config: container.config.clone(),
             host: container.host.clone(),
-            mounts: mounts::of_standalone(&container),
+            mounts: standalone_mounts(&container),
             state: container.state.clone(),
             is_merged: true,
             kind: Kind::Standalone(container),
         }
     }
 
-    pub(super) fn task(layout: &Layout, container: LocalContainer) -> Self {
+    pub fn task(layout: &Layout, container: LocalContainer) -> Self {
         let (id, state) = (container.id.to_string(), task_state(&container));
         let stored = EffectiveSpec::load(layout, state.run);
         let is_merged = stored.is_some();
@@ -125,7 +124,7 @@ impl Subject {
             image: container.task.as_ref().and_then(|task| task.image),
             config,
             host,
-            mounts: mounts::of_task(state.run, &mounts),
+            mounts: task_mounts(state.run, &mounts),
             state,
             is_merged,
             kind: Kind::Task(Box::new(container)),
@@ -133,7 +132,7 @@ impl Subject {
     }
 
     /// The supervisor's ID of the container, if it runs and is not paused.
-    pub(crate) fn running(&self) -> Result<ContainerId, ControlError> {
+    pub fn running(&self) -> Result<ContainerId, ControlError> {
         let id = &self.id;
         if self.state.is_paused {
             let reason = format!("Container {id} is paused, unpause the container before exec");
@@ -143,43 +142,37 @@ impl Subject {
     }
 
     /// The supervisor's ID of the container, if it has a process.
-    pub(super) fn run(&self) -> Option<ContainerId> {
+    pub fn run(&self) -> Option<ContainerId> {
         (self.state.phase == Phase::Running && self.state.pid != 0).then_some(self.state.run)
     }
 
     /// The container's `/`, with its volumes.
-    pub(super) async fn root(&self, control: &Control) -> Result<ContainerRoot, ControlError> {
+    pub async fn root(&self, control: &Control) -> Result<ContainerRoot, ControlError> {
         if let Kind::Standalone(container) = &self.kind {
             return Ok(control.engine.root(container.id).await?);
         }
-        control
-            .containers
-            .root(self.state.run)
-            .await
-            .map_err(|error| ControlError::internal(&error))
+        let root = control.containers.root(self.state.run).await;
+        root.map_err(|error| ControlError::internal(&error))
     }
 
     /// The mount point of its root file system, without its volumes.
-    pub(super) async fn rootfs(&self, control: &Control) -> Result<PathBuf, ControlError> {
+    pub async fn rootfs(&self, control: &Control) -> Result<PathBuf, ControlError> {
         if let Kind::Standalone(container) = &self.kind {
             return Ok(control.engine.rootfs(container.id).await?);
         }
-        control
-            .containers
-            .rootfs(self.state.run)
-            .await
-            .map_err(|error| ControlError::internal(&error))
+        let rootfs = control.containers.rootfs(self.state.run).await;
+        rootfs.map_err(|error| ControlError::internal(&error))
     }
 
     /// The name of its root file system in the image store.
-    pub(super) async fn rootfs_name(&self, control: &Control) -> Result<String, ControlError> {
+    pub async fn rootfs_name(&self, control: &Control) -> Result<String, ControlError> {
         let rootfs = self.rootfs(control).await?;
         let directory = rootfs.parent().and_then(Path::file_name).unwrap_or_default();
         Ok(directory.to_string_lossy().into_owned())
     }
 
     /// The user and group that its process starts as.
-    pub(super) async fn user(&self, control: &Control) -> Result<(u32, u32), ControlError> {
+    pub async fn user(&self, control: &Control) -> Result<(u32, u32), ControlError> {
         let user = identity(&self.rootfs(control).await?, &self.config.user);
         user.map_err(|error| ControlError::BadRequest(error.to_string()))
     }
@@ -191,7 +184,7 @@ fn task_name(container: &LocalContainer) -> String {
     })
 }
 
-pub(super) fn task_state(container: &LocalContainer) -> State {
+pub fn task_state(container: &LocalContainer) -> State {
     let mut state = State::default();
     (state.run, state.phase) = (container.id.into(), Phase::Running);
     match &container.status.state {
@@ -210,4 +203,34 @@ pub(super) fn task_state(container: &LocalContainer) -> State {
         }
     }
     state
+}
+
+/// The mounts of a standalone container. As in Docker, `--tmpfs` mounts are left out.
+fn standalone_mounts(container: &Container) -> Vec<MountPoint> {
+    let is_shown = |mount: &&MountPoint| {
+        mount.kind != MountType::Tmpfs
+            || container.host.mounts.iter().any(|it| it.target == mount.target)
+    };
+    container.mounts.iter().filter(is_shown).cloned().collect()
+}
+
+/// The mounts of a task, with the names that the supervisor gave to its anonymous volumes.
+fn task_mounts(id: ContainerId, mounts: &[Mount]) -> Vec<MountPoint> {
+    let mut volumes = 0;
+    let point = |mount: &Mount| {
+        let (target, is_read_only) = (mount.target.clone(), mount.is_read_only);
+        let base = MountPoint { target, is_read_only, ..MountPoint::default() };
+        match mount.kind.clone() {
+            MountKind::Bind { source, propagation } => {
+                MountPoint { kind: MountType::Bind, source, propagation, ..base }
+            }
+            MountKind::Volume { name, .. } => {
+                let source = if name.is_empty() { anonymous_name(id, volumes) } else { name };
+                volumes += 1;
+                MountPoint { source, ..base }
+            }
+            MountKind::Tmpfs { .. } => MountPoint { kind: MountType::Tmpfs, ..base },
+        }
+    };
+    mounts.iter().map(point).collect()
 }

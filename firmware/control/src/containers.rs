@@ -1,0 +1,11 @@
+//! Containers, whether they are standalone or run a task.
+
+pub mod exec;
+mod lifecycle;
+mod locate;
+mod subject;
+
+pub use self::{
+    locate::locate,
+    subject::{Kind, Subject, task_state},
+};
