@@ -5,6 +5,8 @@
 //!
 //! The temporary name is fixed, so that the next write removes whatever a crash left behind.
 //! Callers must therefore serialize writes to the same path. All functions block.
+//!
+//! [`write_unsynced`] is the exception: it is atomic, but makes no promise about a power cut.
 
 #![forbid(unsafe_code)]
 
@@ -40,10 +42,9 @@ impl PendingFile {
 
     /// Starts a file that has `mode`, less the umask, from its first byte on.
     pub fn create_with_mode(path: &Path, mode: u32) -> io::Result<Self> {
-        let mut temporary = path.to_owned();
-        temporary.as_mut_os_string().push(TEMPORARY_SUFFIX);
+        let temporary = temporary_path(path);
         // A leftover may have a wider mode, or be a symbolic link.
-        unlink(&temporary)?;
+        if_exists(fs::remove_file(&temporary))?;
         let file =
             File::options().read(true).write(true).create_new(true).mode(mode).open(&temporary)?;
         Ok(Self { file, temporary, target: path.to_owned(), is_renamed: false })
@@ -95,6 +96,13 @@ pub fn write_with_mode(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
     file.commit()
 }
 
+/// Replaces a file atomically but syncs nothing, for state that need not survive a power cut.
+pub fn write_unsynced(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let temporary = temporary_path(path);
+    fs::write(&temporary, bytes)?;
+    fs::rename(&temporary, path)
+}
+
 /// Renames a file or directory whose content is already synced.
 pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     fs::rename(from, to)?;
@@ -107,7 +115,7 @@ pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
 
 /// Removes a file. A missing file is not an error.
 pub fn remove_file(path: &Path) -> io::Result<()> {
-    if unlink(path)? {
+    if if_exists(fs::remove_file(path))?.is_some() {
         sync_directory(parent(path))?;
     }
     Ok(())
@@ -126,12 +134,18 @@ pub fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
-/// Returns whether the file existed.
-fn unlink(path: &Path) -> io::Result<bool> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
-        result => result.map(|()| true),
+/// Turns the "not found" error of a file operation into `None`.
+pub fn if_exists<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
     }
+}
+
+fn temporary_path(path: &Path) -> PathBuf {
+    let mut temporary = path.to_owned();
+    temporary.as_mut_os_string().push(TEMPORARY_SUFFIX);
+    temporary
 }
 
 fn parent(path: &Path) -> &Path {
@@ -143,6 +157,17 @@ mod tests {
     use std::os::unix::fs::{PermissionsExt, symlink};
 
     use super::*;
+
+    #[test]
+    fn only_a_missing_file_becomes_none() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("state");
+        assert_eq!(if_exists(fs::read(&path)).unwrap(), None);
+        write_unsynced(&path, b"one").unwrap();
+        assert_eq!(if_exists(fs::read(&path)).unwrap(), Some(b"one".to_vec()));
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
+        assert!(if_exists(fs::read(directory.path())).is_err());
+    }
 
     #[test]
     fn the_target_changes_only_on_commit() {
