@@ -48,9 +48,6 @@ pub enum CreateError {
         #[source]
         source: io::Error,
     },
-    /// This process is ending.
-    #[error("the daemon is shutting down")]
-    Interrupted,
 }
 
 /// Writes a bundle, anew if there is one.
@@ -145,14 +142,6 @@ pub(crate) fn renew_files(folder: &Path, files: &[ContainerFile]) -> io::Result<
         }
     }
     Ok(mark.exists().then_some(mark))
-}
-
-/// Forgets what was put into a container that has ended.
-pub(crate) fn forget_files(layout: &Layout, id: ContainerId) -> io::Result<()> {
-    match fs::remove_dir_all(layout.files(id)) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
 }
 
 /// All bundles, unfinished ones too, and whose their containers are.

@@ -20,12 +20,13 @@ use nix::{
 };
 
 pub(crate) use self::entrance::Entrance;
+use crate::mount_table::MountTable;
 
 /// Where the hierarchies are mounted.
 const ROOT: &str = "/sys/fs/cgroup";
 /// Where processes go that must leave a root.
 const LEAF: &str = "init";
-/// Hierarchies that are looked for in `mountinfo` at most.
+/// Hierarchies that are looked for in the mount table at most.
 const HIERARCHIES: usize = 32;
 /// Cgroups inside each other that a container may have made, at most this deep.
 const DEPTH: usize = 64;
@@ -79,15 +80,10 @@ pub(crate) struct Hierarchies {
 impl Hierarchies {
     /// Finds what is mounted.
     pub(crate) fn find() -> io::Result<Self> {
-        let text = fs::read_to_string("/proc/self/mountinfo")?;
-        let mounts = text.lines().filter_map(|line| {
-            let (before, after) = line.split_once(" - ")?;
-            let kind = after.split(' ').next()?;
-            let path = before.split(' ').nth(4)?;
-            let is_cgroup = matches!(kind, "cgroup" | "cgroup2") && path.starts_with(ROOT);
-            is_cgroup.then(|| PathBuf::from(path))
-        });
-        Ok(Self { mounts: mounts.take(HIERARCHIES).collect() })
+        let mounts = MountTable::read()?.mount_points(&["cgroup", "cgroup2"]);
+        Ok(Self {
+            mounts: mounts.filter(|mount| mount.starts_with(ROOT)).take(HIERARCHIES).collect(),
+        })
     }
 
     /// How many processes of a cgroup the kernel killed for want of memory.
@@ -97,9 +93,8 @@ impl Hierarchies {
             let line = text.lines().find_map(|line| line.strip_prefix("oom_kill "))?;
             line.trim().parse::<u64>().ok()
         };
-        self.mounts
+        self.folders(cgroup)
             .iter()
-            .map(|mount| below(mount, cgroup))
             .find_map(|path| {
                 count(path.join("memory.events")).or_else(|| count(path.join("memory.oom_control")))
             })
@@ -109,12 +104,7 @@ impl Hierarchies {
     /// The processes in a cgroup and below, by their numbers; some may be named several times.
     pub(crate) fn processes(&self, cgroup: &Path) -> Vec<i32> {
         let mut found = Vec::new();
-        for folder in self.folders(cgroup) {
-            visit(&folder, DEPTH, &mut |path| {
-                let text = fs::read_to_string(path.join("cgroup.procs")).unwrap_or_default();
-                found.extend(text.lines().filter_map(|line| line.parse::<i32>().ok()));
-            });
-        }
+        self.visit_processes(cgroup, |pid| found.push(pid));
         found
     }
 
@@ -126,19 +116,24 @@ impl Hierarchies {
     /// Kills every process in a cgroup and below; says whether there were any.
     pub(crate) fn kill_all(&self, cgroup: &Path) -> bool {
         let mut found = false;
-        for mount in &self.mounts {
-            visit(&below(mount, cgroup), DEPTH, &mut |path| {
+        self.visit_processes(cgroup, |pid| {
+            // 0 is a process of another pid namespace: signalling it would hit us.
+            if pid > 0 {
+                found = true;
+                let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
+            }
+        });
+        found
+    }
+
+    /// Calls `action` with each PID in a cgroup and its descendants, in every hierarchy.
+    fn visit_processes(&self, cgroup: &Path, mut action: impl FnMut(i32)) {
+        for directory in self.folders(cgroup) {
+            visit(&directory, DEPTH, &mut |path| {
                 let text = fs::read_to_string(path.join("cgroup.procs")).unwrap_or_default();
-                for pid in text.lines().filter_map(|line| line.parse::<i32>().ok()) {
-                    // 0 is a process of another pid namespace: signalling it would hit us.
-                    if pid > 0 {
-                        found = true;
-                        let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
-                    }
-                }
+                text.lines().filter_map(|line| line.parse().ok()).for_each(&mut action);
             });
         }
-        found
     }
 
     /// Removes a cgroup and what is below it from every hierarchy; says whether all are gone. A

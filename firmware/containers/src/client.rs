@@ -16,14 +16,15 @@ use std::{
     os::fd::OwnedFd,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, Weak,
+        Arc, Mutex, MutexGuard, PoisonError, Weak,
         atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
 
 use bramble_cluster::{ContainerId, ResourceLimits, TaskId};
-use bramble_threads::spawn_blocking;
+use bramble_durable::if_exists;
+use bramble_threads::blocking;
 use tokio::{
     sync::{broadcast, mpsc, oneshot, watch},
     task::AbortHandle,
@@ -245,11 +246,8 @@ impl Keeper {
         if self.shared.containers.borrow().contains_key(&request.id) {
             return Err(CreateError::Exists { id: request.id });
         }
-        let layout = self.layout().clone();
         let _pass = self.shared.holds.pass(|| mounted::Mounted::requested(&request)).await?;
-        spawn_blocking(move || bundle::create(&layout, &request))
-            .await
-            .unwrap_or(Err(CreateError::Interrupted))
+        self.blocking(move |layout| bundle::create(layout, &request)).await
     }
 
     /// Starts a created container; returns when it runs, with its first process.
@@ -346,10 +344,8 @@ impl Keeper {
         change: impl FnOnce(&Hierarchies, &Path) -> io::Result<()> + Send + 'static,
     ) -> Result<(), CallError> {
         let path = cgroup.clone();
-        let changed =
-            spawn_blocking(move || Hierarchies::find().and_then(|all| change(&all, &cgroup)));
-        let changed = changed.await.unwrap_or_else(|error| Err(io::Error::other(error)));
-        changed.map_err(|source| CallError::File { path, source })
+        let changed = blocking(move || change(&Hierarchies::find()?, &cgroup));
+        changed.await.map_err(|source| CallError::File { path, source })
     }
 
     /// Runs a further process in a container.
@@ -375,18 +371,17 @@ impl Keeper {
             Ok(_) | Err(CallError::Refused(Refusal::NotFound { .. })) => {}
             Err(error) => return Err(error),
         }
-        let layout = self.layout().clone();
-        let remove = move || {
-            volumes::release(&layout, id)?;
-            volumes::remove_anonymous(&layout, id)
+        let remove = move |layout: &Layout| {
+            volumes::release(layout, id)?;
+            volumes::remove_anonymous(layout, id)
         };
-        Ok(spawn_blocking(remove).await.unwrap_or(Ok(()))?)
+        Ok(self.blocking(remove).await?)
     }
 
     /// Gives back what is mounted for the volumes of a container that has ended, unless others need it.
     pub async fn release_volumes(&self, id: impl Into<ContainerId>) -> Result<(), VolumeError> {
-        let (layout, id) = (self.layout().clone(), id.into());
-        spawn_blocking(move || volumes::release(&layout, id)).await.unwrap_or(Ok(()))
+        let id = id.into();
+        self.blocking(move |layout| volumes::release(layout, id)).await
     }
 
     /// Gives the files that were put into a container these contents, and sends it a signal if any is new.
@@ -409,12 +404,12 @@ impl Keeper {
 
     /// Forgets the files that were put into a container that has ended; its log stays.
     pub async fn forget_files(&self, id: impl Into<ContainerId>) -> Result<(), CallError> {
-        let (id, layout) = (id.into(), self.layout().clone());
-        let path = layout.files(id);
-        spawn_blocking(move || bundle::forget_files(&layout, id))
-            .await
-            .unwrap_or(Ok(()))
-            .map_err(|source| CallError::File { path, source })
+        let path = self.layout().files(id.into());
+        blocking(move || {
+            let removed = if_exists(std::fs::remove_dir_all(&path));
+            removed.map(drop).map_err(|source| CallError::File { path, source })
+        })
+        .await
     }
 
     /// Reads what a container wrote.
@@ -439,25 +434,23 @@ impl Shared {
     async fn call(&self, request: Request, files: Vec<OwnedFd>) -> Result<Answer, CallError> {
         let number = self.number.fetch_add(1, Ordering::Relaxed);
         let (answer, answered) = oneshot::channel();
-        let mut is_closed = false;
-        self.wait(|waiting| {
-            is_closed = waiting.is_closed();
+        let is_closed = {
+            let mut waiting = self.waiting();
             waiting.answers.insert(number, answer);
-        });
+            waiting.is_closed
+        };
         if is_closed {
             return Err(CallError::Gone);
         }
         let outgoing = Outgoing { number, request, files };
         if self.calls.send(outgoing).await.is_err() {
-            self.wait(|waiting| {
-                waiting.answers.remove(&number);
-            });
+            self.waiting().answers.remove(&number);
             return Err(CallError::Gone);
         }
         answered.await.map_err(|_| CallError::Gone)?.map_err(CallError::Refused)
     }
 
-    fn wait(&self, change: impl FnOnce(&mut Waiting)) {
-        change(&mut self.waiting.lock().unwrap_or_else(std::sync::PoisonError::into_inner));
+    fn waiting(&self) -> MutexGuard<'_, Waiting> {
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -151,16 +151,3 @@ pub fn run(options: KeeperOptions) -> Result<KeeperEnd, KeeperError> {
         }
     }
 }
-
-/// Receives one packet with its files, without waiting. Zero bytes are the end.
-pub(crate) fn receive(
-    stream: &std::os::fd::OwnedFd,
-    packet: &mut [u8],
-) -> nix::Result<(usize, Vec<std::os::fd::OwnedFd>)> {
-    sessions::receive(stream, packet)
-}
-
-/// The one file that a message carries.
-pub(crate) fn receive_file(stream: &std::os::fd::OwnedFd) -> Option<std::os::fd::OwnedFd> {
-    sessions::receive(stream, &mut [0; 64]).ok()?.1.pop()
-}

@@ -57,6 +57,7 @@ mod layout;
 pub mod logs;
 mod mount_table;
 pub mod oci;
+mod packet;
 mod processes;
 mod protocol;
 mod quota;

@@ -36,6 +36,14 @@ impl MountTable {
         above.max_by_key(|(point, _)| point.as_os_str().len()).map(|(_, kind)| kind.as_str())
     }
 
+    /// The mount points of the given file system types, in mount order.
+    pub(crate) fn mount_points(self, kinds: &[&str]) -> impl Iterator<Item = PathBuf> {
+        self.0
+            .into_iter()
+            .filter(|(_, kind)| kinds.contains(&kind.as_str()))
+            .map(|(point, _)| point)
+    }
+
     pub(crate) fn is_on_network(&self, path: &Path) -> bool {
         self.file_system(path).is_some_and(is_network_file_system)
     }

@@ -17,25 +17,21 @@ use std::{
     ffi::OsString,
     io,
     io::IoSlice,
-    os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd},
+    os::fd::{FromRawFd, OwnedFd, RawFd},
     path::PathBuf,
     process::ExitCode,
 };
 
 use bramble_cluster::ContainerId;
 use libcontainer::{container::builder::ContainerBuilder, syscall::syscall::SyscallType};
-use nix::{
-    libc,
-    sys::{
-        socket::{ControlMessage, MsgFlags, sendmsg},
-        stat::{Mode, umask},
-    },
-    unistd::Pid,
+use nix::sys::{
+    socket::MsgFlags,
+    stat::{Mode, umask},
 };
 
 use self::{executor::ProgramExecutor, program::Guards, terminal::Console};
 use crate::{
-    Layout, cgroups,
+    Layout, cgroups, packet,
     protocol::{HelperReport, cut_reason},
     runtime_spec::RuntimeSpec,
     spec::{UNCONFINED, WITH_INIT},
@@ -139,7 +135,7 @@ fn start(arguments: &Arguments) -> Result<HelperReport, String> {
         .as_sibling(true)
         .build()
         .map_err(|error| start_failure(&chain(error)).to_owned())?;
-    let pid = container.pid().map_or(0, nix_pid);
+    let pid = container.pid().map_or(0, |pid| pid.as_raw());
     let master = console.map(Console::receive).transpose()?;
     report_created(arguments, pid, master)?;
     if cgroups::is_unified() {
@@ -159,11 +155,10 @@ fn start_failure(message: &str) -> &str {
 }
 
 fn report_created(arguments: &Arguments, pid: i32, master: Option<OwnedFd>) -> Result<(), String> {
-    let files: Vec<RawFd> = master.iter().map(AsRawFd::as_raw_fd).collect();
-    send(&arguments.control, &HelperReport::Created { pid }, &files).map_err(chain)
+    send(&arguments.control, &HelperReport::Created { pid }, master.as_slice()).map_err(chain)
 }
 
-fn send(control: &OwnedFd, report: &HelperReport, files: &[RawFd]) -> io::Result<()> {
+fn send(control: &OwnedFd, report: &HelperReport, files: &[OwnedFd]) -> io::Result<()> {
     let report = match report {
         HelperReport::Failed { reason } => {
             &HelperReport::Failed { reason: cut_reason(reason.clone()) }
@@ -171,20 +166,7 @@ fn send(control: &OwnedFd, report: &HelperReport, files: &[RawFd]) -> io::Result
         report => report,
     };
     let packet = postcard::to_stdvec(report).map_err(io::Error::other)?;
-    send_files(control, &packet, files)
-}
-
-fn send_files(socket: &OwnedFd, packet: &[u8], files: &[RawFd]) -> io::Result<()> {
-    let rights = [ControlMessage::ScmRights(files)];
-    let control = if files.is_empty() { &[][..] } else { &rights[..] };
-    let slices = [IoSlice::new(packet)];
-    sendmsg::<()>(socket.as_raw_fd(), &slices, control, MsgFlags::MSG_NOSIGNAL, None)?;
-    Ok(())
-}
-
-/// libcontainer's own version of `nix` names process ids by another type.
-fn nix_pid(pid: impl Into<libc::pid_t>) -> i32 {
-    Pid::from_raw(pid.into()).as_raw()
+    Ok(packet::send(control, &[IoSlice::new(&packet)], files, MsgFlags::empty())?)
 }
 
 /// An error and what caused it, in one line.

@@ -179,10 +179,7 @@ pub(crate) enum StatusFile {
 
 /// Cuts a reason to what fits into a message.
 pub(crate) fn cut_reason(mut reason: String) -> String {
-    if reason.len() > REASON_BYTES {
-        let end = (0..=REASON_BYTES).rev().find(|end| reason.is_char_boundary(*end)).unwrap_or(0);
-        reason.truncate(end);
-    }
+    reason.truncate(reason.floor_char_boundary(REASON_BYTES));
     reason
 }
 

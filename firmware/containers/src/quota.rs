@@ -44,8 +44,7 @@ pub struct QuotaError(#[from] io::Error);
 /// If their file system has no project quotas, or only counts.
 pub async fn limit_size(folders: Vec<PathBuf>, bytes: u64) -> Result<(), QuotaError> {
     if bytes > 0 {
-        let limiting = bramble_threads::spawn_blocking(move || limit(&folders, bytes.max(LEAST)));
-        limiting.await.map_err(io::Error::other)??;
+        bramble_threads::blocking(move || limit(&folders, bytes.max(LEAST))).await?;
     }
     Ok(())
 }

@@ -11,7 +11,7 @@ mod user;
 
 use std::{collections::HashMap, path::PathBuf};
 
-use bramble_cluster::{ContainerId, ContainerSpec, Healthcheck, LogDriver};
+use bramble_cluster::{ContainerSpec, Healthcheck, LogDriver};
 use oci_spec::{
     OciSpecError,
     runtime::{RootBuilder, SpecBuilder},
@@ -20,6 +20,7 @@ use oci_spec::{
 use self::mounts::Mounts;
 pub use self::{
     linux::LEAST_MEMORY,
+    signal::signal_number,
     user::{file_owner, identity},
 };
 pub(crate) use self::{
@@ -142,7 +143,7 @@ fn order(request: &ContainerRequest) -> Result<OrderV1, SpecError> {
     let spec = &request.spec;
     let stop_signal = match spec.stop_signal.as_str() {
         "" => nix::libc::SIGTERM,
-        text => signal::parse(text).ok_or_else(|| {
+        text => signal_number(text).ok_or_else(|| {
             SpecError::new(
                 "stop_signal",
                 format!(
@@ -193,16 +194,6 @@ fn ring(driver: Option<&LogDriver>) -> Result<(u64, u32), SpecError> {
     // None larger than a mebibyte: what is being written cannot give way to other logs.
     let segments = u32::try_from(total.div_ceil(1 << 20)).unwrap_or_default().max(SEGMENTS);
     Ok((total.div_ceil(segments.into()), segments))
-}
-
-/// The number of a signal: of `SIGTERM`, `TERM`, `15` or `SIGRTMIN+3`, in any case.
-pub fn signal_number(text: &str) -> Option<i32> {
-    signal::parse(text)
-}
-
-/// A path of a bundle's file, for the specification.
-pub(crate) fn bundle_file(layout: &Layout, id: ContainerId, name: &str) -> PathBuf {
-    layout.bundle(id).join(name)
 }
 
 #[cfg(test)]

@@ -41,6 +41,13 @@ pub enum ContainerState {
     },
 }
 
+impl ContainerState {
+    /// Whether the container is starting or running.
+    pub const fn is_live(&self) -> bool {
+        matches!(self, Self::Starting | Self::Running { .. })
+    }
+}
+
 /// How a container ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerExit {

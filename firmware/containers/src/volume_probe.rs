@@ -3,6 +3,7 @@
 use std::{fs, io, os::unix::fs::MetadataExt, path::Path, time::UNIX_EPOCH};
 
 use bramble_cluster::{NodeId, VolumeCopy, VolumeId, has_shared_options, limits, path_on_node};
+use bramble_durable::if_exists;
 
 use crate::{
     Layout,
@@ -30,10 +31,7 @@ pub fn probe_volume(
     } else {
         probe_named(layout, named)
     };
-    match probed {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        probed => probed.map(Some),
-    }
+    if_exists(probed)
 }
 
 fn probe_named(layout: &Layout, copy: VolumeCopy) -> io::Result<VolumeCopy> {

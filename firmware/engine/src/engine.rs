@@ -327,9 +327,9 @@ impl Engine {
     }
 
     /// Tells who waits how a container has ended.
-    pub(crate) fn has_ended(&self, id: Id, how: impl FnOnce(&mut Ended)) {
+    pub(crate) fn has_ended(&self, id: Id, code: i32) {
         if let Some(member) = self.read().get(&id) {
-            member.ended.send_modify(how);
+            member.ended.send_modify(|ended| (ended.count, ended.code) = (ended.count + 1, code));
         }
     }
 

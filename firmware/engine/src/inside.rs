@@ -1,13 +1,10 @@
 //! Looking into a container from outside.
 
-use std::{
-    io,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use bramble_cluster::chain;
 use bramble_containers::{Bind, ContainerRoot, host_path};
-use bramble_threads::spawn_blocking;
+use bramble_threads::blocking;
 
 use crate::{
     container::{Container, MountType},
@@ -31,8 +28,7 @@ impl Engine {
         let rootfs = self.rootfs(id).await?;
         let binds = self.binds(&container, &rootfs).await?;
         let path = rootfs.clone();
-        let root = spawn_blocking(move || ContainerRoot::at_rest(rootfs, binds)).await;
-        let root = root.unwrap_or_else(|error| Err(io::Error::other(error)));
+        let root = blocking(move || ContainerRoot::at_rest(rootfs, binds)).await;
         root.map_err(|source| EngineError::File { path, source })
     }
 

@@ -1,6 +1,6 @@
 //! Taking a container away, with all that was its own.
 
-use std::{io, path::PathBuf};
+use std::path::PathBuf;
 
 use bramble_cluster::chain;
 
@@ -101,10 +101,6 @@ impl Engine {
 }
 
 async fn remove_folder(folder: PathBuf) -> Result<(), EngineError> {
-    match tokio::fs::remove_dir_all(&folder).await {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => {
-            Err(EngineError::File { path: folder, source: error })
-        }
-        _ => Ok(()),
-    }
+    let removed = bramble_durable::if_exists(tokio::fs::remove_dir_all(&folder).await);
+    removed.map(drop).map_err(|source| EngineError::File { path: folder, source })
 }

@@ -6,7 +6,7 @@ use bramble_cluster::{ContainerId, chain};
 use bramble_containers::{
     CallError, Layout, NetworkMode, Owner, Refusal, create_host_path, now, signal_number,
 };
-use bramble_threads::spawn_blocking;
+use bramble_threads::blocking;
 use bramble_workload::{EffectiveSpec, HostConfig, RestartPolicy, Workload, own_network};
 use tokio::time::timeout;
 
@@ -98,10 +98,7 @@ impl Engine {
                     };
                 })
                 .await?;
-                self.has_ended(id, |ended| {
-                    ended.count += 1;
-                    ended.code = code;
-                });
+                self.has_ended(id, code);
                 Err(error)
             }
         }
@@ -383,7 +380,7 @@ fn gone_is_fine(result: Result<(), CallError>) -> Result<(), EngineError> {
 async fn make_folders(layout: Layout, container: &Container) -> Result<(), EngineError> {
     let binds = container.mounts.iter().filter(|it| it.kind == MountType::Bind && it.is_made);
     let paths: Vec<String> = binds.map(|mount| mount.source.clone()).collect();
-    let made = spawn_blocking(move || {
+    blocking(move || {
         for path in paths {
             let path = std::path::PathBuf::from(path);
             let created = match create_host_path(&layout, &path) {
@@ -395,11 +392,8 @@ async fn make_folders(layout: Layout, container: &Container) -> Result<(), Engin
             created.map_err(|source| EngineError::File { path, source })?;
         }
         Ok(())
-    });
-    made.await.unwrap_or_else(|error| {
-        let path = "mounts".into();
-        Err(EngineError::File { path, source: io::Error::other(error) })
     })
+    .await
 }
 
 /// The exit code of what could not be started.

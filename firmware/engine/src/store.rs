@@ -7,7 +7,7 @@ use std::{
 };
 
 use bramble_durable::corruption;
-use bramble_threads::spawn_blocking;
+use bramble_threads::blocking;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
@@ -87,8 +87,11 @@ impl Writer<'_> {
     /// is replaced without a sync.
     pub(crate) async fn save(&self, container: &Container) -> Result<(), EngineError> {
         let text = serde_json::to_vec(&Record { version: VERSION, container });
-        let write =
-            if container.host.auto_remove { write_unsynced } else { bramble_durable::write };
+        let write = if container.host.auto_remove {
+            bramble_durable::write_unsynced
+        } else {
+            bramble_durable::write
+        };
         self.run(container.id, move |path| write(path, &text?)).await
     }
 
@@ -104,19 +107,12 @@ impl Writer<'_> {
     ) -> Result<(), EngineError> {
         let path = self.folder.join(format!("{id}.json"));
         let (target, guard) = (path.clone(), Arc::clone(&self.guard));
-        let result = spawn_blocking(move || {
+        let result = blocking(move || {
             let _guard = guard;
             operation(&target)
         });
-        let result = result.await.unwrap_or_else(|error| Err(io::Error::other(error)));
-        result.map_err(|source| EngineError::File { path, source })
+        result.await.map_err(|source| EngineError::File { path, source })
     }
-}
-
-fn write_unsynced(path: &Path, text: &[u8]) -> io::Result<()> {
-    let temporary = path.with_extension("new");
-    fs::write(&temporary, text)?;
-    fs::rename(&temporary, path)
 }
 
 fn read(path: &Path) -> io::Result<Container> {

@@ -132,13 +132,7 @@ impl Engine {
         let begun = async {
             let turn = self.turn(id).await?;
             if ran {
-                let exit = ContainerExit {
-                    code: UNSEEN,
-                    is_out_of_memory: false,
-                    started_at: container.state.started_at.unwrap_or_default(),
-                    at: now(),
-                };
-                self.end(container, exit, None).await?;
+                self.end(container, unobserved_exit(container), None).await?;
             }
             let run = EndedRun {
                 code: container.state.exit_code,
@@ -177,10 +171,7 @@ impl Engine {
     /// Whether the keeper knows something of a container that its record does not.
     fn has_news(&self, container: &Container) -> bool {
         let status = self.status(container.state.run);
-        let runs = status.is_some_and(|it| {
-            matches!(it.state, ContainerState::Starting | ContainerState::Running { .. })
-        });
-        container.is_running() && !runs
+        container.is_running() && !status.is_some_and(|it| it.state.is_live())
     }
 
     async fn look_at(&self, id: Id) {
@@ -193,12 +184,7 @@ impl Engine {
             let run = container.state.run;
             let exit = match self.status(run).map(|status| status.state) {
                 Some(ContainerState::Exited(exit)) => exit,
-                _ => ContainerExit {
-                    code: UNSEEN,
-                    is_out_of_memory: false,
-                    started_at: container.state.started_at.unwrap_or_default(),
-                    at: now(),
-                },
+                _ => unobserved_exit(&container),
             };
             let state = &container.state;
             let ended = EndedRun {
@@ -253,10 +239,7 @@ impl Engine {
         let length = exit.at.since(exit.started_at).as_secs();
         let died = Event::of(container, "die").with("exitCode", exit.code);
         self.tell(died.with("execDuration", length));
-        self.has_ended(id, |ended| {
-            ended.count += 1;
-            ended.code = exit.code;
-        });
+        self.has_ended(id, exit.code);
         self.release(container.state.run).await;
         noted.map(drop)
     }
@@ -284,4 +267,10 @@ impl Engine {
             }
         });
     }
+}
+
+/// The exit of a container that the supervisor has no record of.
+fn unobserved_exit(container: &Container) -> ContainerExit {
+    let started_at = container.state.started_at.unwrap_or_default();
+    ContainerExit { code: UNSEEN, is_out_of_memory: false, started_at, at: now() }
 }

@@ -19,21 +19,14 @@ impl Hierarchies {
 
     /// Whether the processes of a cgroup are stopped where they are.
     pub(crate) fn is_frozen(&self, cgroup: &Path) -> bool {
-        let says = |file: &str, word: &str| {
-            let mut folders = self.mounts.iter().map(|mount| below(mount, cgroup));
-            folders.any(|it| fs::read_to_string(it.join(file)).is_ok_and(|it| it.trim() == word))
-        };
-        says("cgroup.freeze", "1") || says("freezer.state", "FROZEN")
+        self.any_file(cgroup, "cgroup.freeze", |text| text.trim() == "1")
+            || self.any_file(cgroup, "freezer.state", |text| text.trim() == "FROZEN")
     }
 
     /// Whether the last of the processes of a frozen cgroup has stopped: each does so when it next could run.
     pub(crate) fn stands_still(&self, cgroup: &Path) -> bool {
-        let reads = |file: &str, is_so: fn(&str) -> bool| {
-            let mut folders = self.mounts.iter().map(|mount| below(mount, cgroup));
-            folders.any(|it| fs::read_to_string(it.join(file)).is_ok_and(|text| is_so(&text)))
-        };
-        reads("cgroup.events", |text| text.lines().any(|line| line == "frozen 1"))
-            || reads("freezer.state", |text| text.trim() == "FROZEN")
+        self.any_file(cgroup, "cgroup.events", |text| text.lines().any(|line| line == "frozen 1"))
+            || self.any_file(cgroup, "freezer.state", |text| text.trim() == "FROZEN")
     }
 
     /// Sets what a cgroup may use from now on. Zero leaves a limit as it is.
@@ -73,6 +66,13 @@ impl Hierarchies {
             self.write(cgroup, &files)?;
         }
         Ok(())
+    }
+
+    /// Whether a control file satisfies `test` in any hierarchy.
+    fn any_file(&self, cgroup: &Path, name: &str, test: fn(&str) -> bool) -> bool {
+        self.folders(cgroup)
+            .iter()
+            .any(|it| fs::read_to_string(it.join(name)).is_ok_and(|text| test(&text)))
     }
 
     /// Writes the first of the files that a cgroup has: they are called otherwise in the two worlds.

@@ -8,7 +8,7 @@ use tokio::{
     net::unix::pipe,
 };
 
-use crate::{LogStream, keeper::receive, protocol::attached};
+use crate::{LogStream, packet::receive, protocol::attached};
 
 /// Bytes of a packet at most: what the keeper reads at once, and its kind.
 const PACKET_BYTES: usize = 64 * 1024 + 1;

@@ -8,7 +8,7 @@ use std::{
 };
 
 use bramble_cluster::ContainerId;
-use bramble_threads::spawn_blocking;
+use bramble_threads::blocking;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, socketpair};
 use tokio::{net::unix::pipe, sync::oneshot};
 
@@ -88,15 +88,13 @@ pub(super) async fn start(
     let exec = ExecId::from_random(bits);
     let has_terminal = request.has_terminal;
     let layout = shared.layout.clone();
-    spawn_blocking(move || write_description(&layout, id, exec, &request))
-        .await
-        .unwrap_or(Err(CallError::Gone))?;
+    blocking(move || write_description(&layout, id, exec, &request)).await?;
     let (exited, exit) = oneshot::channel();
-    let mut is_closed = false;
-    shared.wait(|waiting| {
-        is_closed = waiting.is_closed();
+    let is_closed = {
+        let mut waiting = shared.waiting();
         waiting.execs.insert(exec, exited);
-    });
+        waiting.is_closed
+    };
     let files = vec![io.stdin, io.stdout, io.stderr];
     let answer = match is_closed {
         true => Err(CallError::Gone),
@@ -105,11 +103,9 @@ pub(super) async fn start(
     if let Ok(Answer::Started { pid }) = answer {
         return Ok(RunningExec { id: exec, pid, exit });
     }
-    shared.wait(|waiting| {
-        waiting.execs.remove(&exec);
-    });
+    shared.waiting().execs.remove(&exec);
     let layout = shared.layout.clone();
-    drop(spawn_blocking(move || fs::remove_file(layout.exec(id, exec))).await);
+    drop(blocking(move || fs::remove_file(layout.exec(id, exec))).await);
     answer.and(Err(CallError::Gone))
 }
 

@@ -14,7 +14,7 @@ use std::{
 };
 
 use bramble_cluster::{ContainerId, Labels};
-use bramble_threads::{blocking, spawn_blocking};
+use bramble_threads::blocking;
 use rustix::fs::OFlags;
 use tokio::{
     sync::{RwLock, RwLockReadGuard, watch},
@@ -23,7 +23,7 @@ use tokio::{
 
 use super::{CallError, Keeper, Shared, mounted::Mounted};
 use crate::{
-    ContainerState, Layout, VolumeError,
+    Layout, VolumeError,
     cgroups::Hierarchies,
     in_root,
     mount_table::MountTable,
@@ -193,12 +193,9 @@ impl Keeper {
 
     /// The running containers that mount a volume, or overlap the host directory behind it.
     pub async fn volume_users(&self, name: &str, directory: Option<PathBuf>) -> Vec<ContainerId> {
-        let runs = |state: &ContainerState| {
-            matches!(state, ContainerState::Starting | ContainerState::Running { .. })
-        };
         let mut running: Vec<ContainerId> = {
             let all = self.shared.containers.borrow();
-            all.values().filter(|it| runs(&it.state)).map(|it| it.id).collect()
+            all.values().filter(|it| it.state.is_live()).map(|it| it.id).collect()
         };
         let (layout, name) = (self.layout().clone(), name.to_owned());
         let using = move || {
@@ -209,7 +206,7 @@ impl Keeper {
             running.retain(|id| Mounted::of(&layout, *id).iter().any(is_user));
             running
         };
-        spawn_blocking(using).await.unwrap_or_default()
+        blocking(using).await
     }
 
     /// Goes into a volume that is there, whoever uses it.
@@ -223,14 +220,8 @@ impl Keeper {
             name: name.to_owned(),
             visitor: ContainerId::from_random(bits() << 64 | bits()),
         };
-        let visiting = spawn_blocking(move || {
-            volumes::visit(&visit.layout, visit.visitor, &visit.name).map(|()| visit)
-        });
-        match visiting.await {
-            Ok(visited) => visited,
-            // The daemon ends.
-            Err(_) => std::future::pending().await,
-        }
+        blocking(move || volumes::visit(&visit.layout, visit.visitor, &visit.name).map(|()| visit))
+            .await
     }
 
     pub(super) async fn take_volume(&self, name: &str) -> Result<(), HoldError> {

@@ -3,11 +3,10 @@
 use std::{io, path::PathBuf};
 
 use bramble_cluster::ContainerId;
-use bramble_threads::spawn_blocking;
 
 use super::Keeper;
 use crate::{
-    ContainerRoot, ContainerState, ContainerStatus, Layout, Process, Usage, processes, root,
+    ContainerRoot, ContainerState, Layout, Process, Usage, processes, root,
     runtime_spec::RuntimeSpec, usage,
 };
 
@@ -21,34 +20,35 @@ impl Keeper {
             // It has ended meanwhile.
             Some(Err(_)) | None => root::of_ended(layout, id),
         })
-        .await?
+        .await
     }
 
     /// Where a container's root file system is mounted on the board, without its volumes.
     pub async fn rootfs(&self, id: impl Into<ContainerId>) -> io::Result<PathBuf> {
-        Ok(self.spec(id.into()).await?.rootfs().to_owned())
+        let id = id.into();
+        self.blocking(move |layout| Ok(RuntimeSpec::load(layout, id)?.rootfs().to_owned())).await
     }
 
     /// The processes of a container.
     pub async fn processes(&self, id: impl Into<ContainerId>) -> Vec<Process> {
         let id = id.into();
-        self.blocking(move |layout| processes::list(layout, id)).await.unwrap_or_default()
+        self.blocking(move |layout| processes::list(layout, id)).await
     }
 
     /// What a container uses; nothing if it does not run.
     pub async fn usage(&self, id: impl Into<ContainerId>) -> Usage {
         let id = id.into();
         let Some(pid) = self.pid(id) else { return Usage::default() };
-        self.blocking(move |layout| usage::look(layout, id, pid)).await.unwrap_or_default()
+        self.blocking(move |layout| usage::look(layout, id, pid)).await
     }
 
     /// Waits until a container exits or fails to start; `None` if it or the supervisor is gone.
     pub async fn wait(&self, id: ContainerId) -> Option<ContainerState> {
-        let is_live = |it: &ContainerStatus| {
-            matches!(it.state, ContainerState::Starting | ContainerState::Running { .. })
-        };
         let mut containers = self.containers();
-        let all = containers.wait_for(|all| !all.get(&id).is_some_and(is_live)).await.ok()?;
+        let all = containers
+            .wait_for(|all| !all.get(&id).is_some_and(|it| it.state.is_live()))
+            .await
+            .ok()?;
         all.get(&id).map(|container| container.state.clone())
     }
 
@@ -59,15 +59,12 @@ impl Keeper {
         }
     }
 
-    async fn spec(&self, id: ContainerId) -> io::Result<RuntimeSpec> {
-        self.blocking(move |layout| RuntimeSpec::load(layout, id)).await?
-    }
-
-    async fn blocking<T: Send + 'static>(
+    /// Runs blocking work that needs the layout.
+    pub(super) async fn blocking<T: Send + 'static>(
         &self,
         act: impl FnOnce(&Layout) -> T + Send + 'static,
-    ) -> io::Result<T> {
+    ) -> T {
         let layout = self.layout().clone();
-        spawn_blocking(move || act(&layout)).await.map_err(io::Error::other)
+        bramble_threads::blocking(move || act(&layout)).await
     }
 }

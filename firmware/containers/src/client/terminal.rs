@@ -14,7 +14,7 @@ use nix::{
 };
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf, unix::AsyncFd};
 
-use crate::{TerminalSize, keeper::receive_file};
+use crate::{TerminalSize, packet::receive_file};
 
 /// Where the terminal of an exec arrives.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ pub struct TerminalStream {
 impl TerminalStream {
     /// Tells the program how large its terminal is.
     pub fn resize(&self, size: TerminalSize) -> io::Result<()> {
-        size.apply(self.master.get_ref().as_fd())
+        Ok(size.apply(self.master.get_ref().as_fd())?)
     }
 }
 

@@ -3,15 +3,14 @@
 use std::{
     collections::BTreeMap,
     io::{self, IoSlice},
-    os::fd::{AsRawFd, OwnedFd, RawFd},
+    os::fd::{AsRawFd, OwnedFd},
     path::Path,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
 use bramble_cluster::ContainerId;
 use nix::sys::socket::{
-    AddressFamily, ControlMessage, MsgFlags, SockFlag, SockType, UnixAddr,
-    connect as connect_socket, recv, sendmsg, socket,
+    AddressFamily, MsgFlags, SockFlag, SockType, UnixAddr, connect as connect_socket, recv, socket,
 };
 use tokio::{
     io::{Interest, unix::AsyncFd},
@@ -21,6 +20,7 @@ use tokio::{
 use super::Containers;
 use crate::{
     ContainerStatus, ExecId, KeeperEvent, Refusal,
+    packet::send,
     protocol::{Answer, Call, MESSAGE_BYTES, Message, Request},
 };
 
@@ -39,14 +39,8 @@ pub(super) struct Outgoing {
 pub(super) struct Waiting {
     pub(super) answers: BTreeMap<u64, oneshot::Sender<Result<Answer, Refusal>>>,
     pub(super) execs: BTreeMap<ExecId, oneshot::Sender<i32>>,
-    is_closed: bool,
-}
-
-impl Waiting {
-    /// Whether nobody will ever answer.
-    pub(super) fn is_closed(&self) -> bool {
-        self.is_closed
-    }
+    /// Whether the connection is lost, so that no response will arrive.
+    pub(super) is_closed: bool,
 }
 
 pub(super) fn connect(path: &Path) -> io::Result<Stream> {
@@ -64,13 +58,7 @@ pub(super) async fn write(stream: Stream, mut outgoing: mpsc::Receiver<Outgoing>
         let Ok(packet) = postcard::to_stdvec(&Call { number, request }) else { continue };
         let sent = stream
             .async_io(Interest::WRITABLE, |stream| {
-                let raw: Vec<RawFd> = files.iter().map(AsRawFd::as_raw_fd).collect();
-                let rights = [ControlMessage::ScmRights(&raw)];
-                let control = if raw.is_empty() { &[][..] } else { &rights[..] };
-                let slices = [IoSlice::new(&packet)];
-                let flags = MsgFlags::MSG_NOSIGNAL;
-                sendmsg::<()>(stream.as_raw_fd(), &slices, control, flags, None)
-                    .map_err(io::Error::from)
+                Ok(send(stream, &[IoSlice::new(&packet)], &files, MsgFlags::empty())?)
             })
             .await;
         if sent.is_err() {

@@ -13,14 +13,14 @@ use std::{
 use bramble_cluster::ContainerId;
 use nix::{
     errno::Errno,
-    libc,
-    sys::socket::{ControlMessage, MsgFlags, recv, sendmsg},
+    sys::socket::{MsgFlags, recv},
 };
 
 use super::turn::State;
 use crate::{
-    ContainerState, Refusal,
+    ContainerState, Refusal, TerminalSize,
     logs::LogStream,
+    packet,
     protocol::{Answer, attached},
 };
 
@@ -171,12 +171,8 @@ impl State {
 
 impl Packet {
     fn send(&self, socket: &OwnedFd) -> nix::Result<()> {
-        let files: Vec<i32> = self.file.iter().map(AsRawFd::as_raw_fd).collect();
-        let rights = [ControlMessage::ScmRights(&files)];
-        let control = if files.is_empty() { &[][..] } else { &rights[..] };
         let slices = [IoSlice::new(std::slice::from_ref(&self.kind)), IoSlice::new(&self.bytes)];
-        let flags = MsgFlags::MSG_NOSIGNAL | MsgFlags::MSG_DONTWAIT;
-        sendmsg::<()>(socket.as_raw_fd(), &slices, control, flags, None).map(drop)
+        packet::send(socket, &slices, self.file.as_slice(), MsgFlags::MSG_DONTWAIT)
     }
 }
 
@@ -203,13 +199,9 @@ impl State {
             return Ok(Answer::Done);
         }
         let terminal = container.stdin.as_ref().ok_or(Refusal::NotRunning { id })?;
-        let size = libc::winsize { ws_row: rows, ws_col: columns, ws_xpixel: 0, ws_ypixel: 0 };
-        // SAFETY: the terminal is open, and the size lives through the call.
-        match unsafe { libc::ioctl(terminal.as_raw_fd(), libc::TIOCSWINSZ, &raw const size) } {
-            0 => Ok(Answer::Done),
-            _ => Err(Refusal::Malformed {
-                reason: format!("failed to resize the terminal: {}", Errno::last().desc()),
-            }),
-        }
+        let resized = TerminalSize { rows, columns }.apply(terminal.as_fd());
+        resized.map(|()| Answer::Done).map_err(|errno| Refusal::Malformed {
+            reason: format!("failed to resize the terminal: {}", errno.desc()),
+        })
     }
 }

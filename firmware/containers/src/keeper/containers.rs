@@ -89,9 +89,7 @@ impl Container {
         let file = StatusFile::V1 { state: self.state.clone(), started_at: self.started_at };
         let bytes = postcard::to_stdvec(&file).unwrap_or_default();
         let path = layout.status(id);
-        let unfinished = path.with_extension("new");
-        let saved = fs::write(&unfinished, bytes).and_then(|()| fs::rename(&unfinished, &path));
-        if let Err(error) = saved {
+        if let Err(error) = bramble_durable::write_unsynced(&path, &bytes) {
             tracing::warn!(path = %path.display(), %error, "failed to write the container status");
         }
     }

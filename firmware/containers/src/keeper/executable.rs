@@ -5,16 +5,17 @@
 //! can see or change.
 
 use std::{
-    ffi::{CString, OsString},
+    ffi::OsString,
     io,
-    os::{
-        fd::{AsRawFd, FromRawFd, OwnedFd},
-        unix::ffi::OsStrExt,
-    },
+    os::fd::{AsRawFd, OwnedFd},
     path::PathBuf,
 };
 
-use nix::libc;
+use nix::{errno::Errno, libc};
+use rustix::{
+    fs::CWD,
+    mount::{OpenTreeFlags, open_tree},
+};
 
 /// What to execute, and the first arguments.
 #[derive(Debug)]
@@ -55,18 +56,8 @@ impl Executable {
 
 /// A detached read-only mount of one file.
 fn read_only(path: &std::path::Path) -> io::Result<OwnedFd> {
-    let target = std::fs::canonicalize(path)?;
-    let target = CString::new(target.as_os_str().as_bytes())?;
-    let flags = libc::OPEN_TREE_CLONE | libc::OPEN_TREE_CLOEXEC;
-    // SAFETY: the path is a string that lives through the call; the result is checked.
-    let file =
-        unsafe { libc::syscall(libc::SYS_open_tree, libc::AT_FDCWD, target.as_ptr(), flags) };
-    let file = i32::try_from(file).unwrap_or(-1);
-    if file < 0 {
-        return Err(io::Error::last_os_error());
-    }
-    // SAFETY: the kernel has just opened it for us.
-    let file = unsafe { OwnedFd::from_raw_fd(file) };
+    let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
+    let file = open_tree(CWD, std::fs::canonicalize(path)?, flags)?;
     // SAFETY: an all-zero value of this plain structure is valid, and asks for nothing.
     let mut attributes: libc::mount_attr = unsafe { std::mem::zeroed() };
     attributes.attr_set = libc::MOUNT_ATTR_RDONLY;
@@ -81,9 +72,7 @@ fn read_only(path: &std::path::Path) -> io::Result<OwnedFd> {
             size_of::<libc::mount_attr>(),
         )
     };
-    if result != 0 {
-        return Err(io::Error::last_os_error());
-    }
+    Errno::result(result)?;
     Ok(file)
 }
 

@@ -4,7 +4,7 @@ use std::{
     fs::File,
     io,
     os::{
-        fd::{AsFd, AsRawFd, FromRawFd, OwnedFd, RawFd},
+        fd::{AsFd, AsRawFd, OwnedFd, RawFd},
         unix::process::CommandExt,
     },
     process::{Command, Stdio},
@@ -19,11 +19,13 @@ use nix::{
     sys::socket::{AddressFamily, SockFlag, SockType, socketpair},
     unistd::{Pid, pipe2},
 };
+use rustix::process::{PidfdFlags, pidfd_open};
 
-use super::{sessions::receive, turn::State};
+use super::turn::State;
 use crate::{
     ExecId,
     logs::LogStream,
+    packet::receive,
     protocol::{HelperReport, MESSAGE_BYTES, cut_reason},
 };
 
@@ -141,11 +143,8 @@ impl State {
     fn first_process(&self, id: ContainerId) -> io::Result<OwnedFd> {
         let pid = self.containers.get(&id).and_then(|container| container.pid);
         let pid = pid.ok_or_else(|| io::Error::other("the container has exited"))?;
-        // SAFETY: takes numbers, and returns a descriptor.
-        let process = unsafe { libc::syscall(libc::SYS_pidfd_open, pid.as_raw(), 0) };
-        let process = i32::try_from(Errno::result(process)?).map_err(io::Error::other)?;
-        // SAFETY: the kernel has just opened it for us.
-        Ok(unsafe { OwnedFd::from_raw_fd(process) })
+        let pid = rustix::process::Pid::from_raw(pid.as_raw()).ok_or(Errno::EINVAL)?;
+        Ok(pidfd_open(pid, PidfdFlags::empty())?)
     }
 
     /// Makes the three streams of a new container; what it writes to is read from now on.
@@ -165,17 +164,13 @@ impl State {
         } else {
             File::open("/dev/null")?.into()
         };
-        let mut write_ends = Vec::with_capacity(2);
-        for stream in [LogStream::Output, LogStream::Error] {
+        let mut output = |stream| -> io::Result<OwnedFd> {
             let (read_end, write_end) = pipe2(OFlag::O_CLOEXEC)?;
             fcntl(&read_end, FcntlArg::F_SETFL(OFlag::O_NONBLOCK))?;
             self.add_output(id, stream, read_end)?;
-            write_ends.push(write_end);
-        }
-        match (write_ends.pop(), write_ends.pop()) {
-            (Some(error), Some(output)) => Ok([stdin, output, error]),
-            _ => Err(io::Error::other("standard streams are missing")),
-        }
+            Ok(write_end)
+        };
+        Ok([stdin, output(LogStream::Output)?, output(LogStream::Error)?])
     }
 
     /// Reads all that a helper has reported.

@@ -1,13 +1,14 @@
 //! What a keeper that was killed left behind: processes, cgroups, mounts, records.
 
-use std::{collections::BTreeMap, fs, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, fs, time::Duration};
 
 use bramble_cluster::ContainerId;
 use nix::mount::{MntFlags, umount2};
 
 use super::{clock::now, containers::Container};
 use crate::{
-    ContainerExit, ContainerState, Layout, bundle, cgroups::Hierarchies, protocol::StatusFile,
+    ContainerExit, ContainerState, Layout, bundle, cgroups::Hierarchies, mount_table::MountTable,
+    protocol::StatusFile,
 };
 
 /// Waiting for killed processes to vanish: so often, so long each time.
@@ -41,24 +42,11 @@ pub(super) fn clean(
 /// Unmounts the root file systems of containers. Whatever else is mounted below our folders is not
 /// ours: the board's owner may keep volumes on a disk of its own.
 fn unmount_roots(layout: &Layout) {
-    let text = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    for mount in text.lines().filter_map(overlay) {
+    for mount in MountTable::read().unwrap_or_default().mount_points(&["overlay"]) {
         if layout.is_rootfs(&mount) {
             let _ = umount2(&mount, MntFlags::MNT_DETACH);
         }
     }
-}
-
-/// Where a line of `mountinfo` has an overlay mounted, if it is about one.
-fn overlay(line: &str) -> Option<PathBuf> {
-    let (before, after) = line.split_once(" - ")?;
-    if !after.starts_with("overlay ") {
-        return None;
-    }
-    let escaped = before.split(' ').nth(4)?;
-    let plain = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
-    let path = plain.iter().fold(escaped.to_owned(), |path, (code, text)| path.replace(code, text));
-    Some(PathBuf::from(path))
 }
 
 fn adopt(layout: &Layout) -> BTreeMap<ContainerId, Container> {

@@ -3,19 +3,17 @@
 use std::{
     collections::VecDeque,
     fs,
-    io::{self, IoSlice, IoSliceMut},
+    io::{self, IoSlice},
     os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd},
     path::Path,
     time::{Duration, Instant},
 };
 
 use nix::{
-    cmsg_space,
     sys::{
         socket::{
-            AddressFamily, Backlog, ControlMessageOwned, MsgFlags, SockFlag, SockType, UnixAddr,
-            accept4, bind, getsockopt, listen as listen_on, recvmsg, sendmsg, socket,
-            sockopt::PeerCredentials,
+            AddressFamily, Backlog, MsgFlags, SockFlag, SockType, UnixAddr, accept4, bind,
+            getsockopt, listen as listen_on, sendmsg, socket, sockopt::PeerCredentials,
         },
         stat::{Mode, umask},
     },
@@ -25,7 +23,8 @@ use nix::{
 use super::turn::State;
 use crate::{
     ContainerStatus, KeeperEvent, Refusal,
-    protocol::{Answer, Call, MESSAGE_BYTES, MESSAGE_FILES, Message, Request, VERSION},
+    packet::receive,
+    protocol::{Answer, Call, MESSAGE_BYTES, Message, Request, VERSION},
 };
 
 /// Daemons at most.
@@ -231,20 +230,4 @@ impl State {
             self.poller.want_write(session.stream.as_fd(), token, false);
         }
     }
-}
-
-/// Receives one packet with its files. Zero bytes are the end.
-pub(super) fn receive(stream: &OwnedFd, packet: &mut [u8]) -> nix::Result<(usize, Vec<OwnedFd>)> {
-    let mut space = cmsg_space!([i32; MESSAGE_FILES]);
-    let mut slices = [IoSliceMut::new(packet)];
-    let flags = MsgFlags::MSG_CMSG_CLOEXEC | MsgFlags::MSG_DONTWAIT;
-    let message = recvmsg::<()>(stream.as_raw_fd(), &mut slices, Some(&mut space), flags)?;
-    let mut files = Vec::new();
-    for control in message.cmsgs().into_iter().flatten() {
-        if let ControlMessageOwned::ScmRights(raw) = control {
-            // SAFETY: the kernel has just opened them for us, and nobody else knows of them.
-            files.extend(raw.into_iter().map(|file| unsafe { OwnedFd::from_raw_fd(file) }));
-        }
-    }
-    Ok((message.bytes, files))
 }

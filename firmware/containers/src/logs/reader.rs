@@ -8,6 +8,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use bramble_durable::if_exists;
+
 use super::{
     LogEntry, LogError, LogQuery,
     follow::Watch,
@@ -146,10 +148,7 @@ impl LogReader {
 
     /// Goes on with the next segment; says whether there is one.
     fn open_next(&mut self) -> io::Result<bool> {
-        let numbers = match numbers(&self.folder) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-            result => result?,
-        };
+        let Some(numbers) = if_exists(numbers(&self.folder))? else { return Ok(false) };
         let current = self.number;
         for number in numbers.into_iter().filter(|number| *number > current) {
             // The writer finished this segment before it made the next: look once more.

@@ -74,10 +74,7 @@ pub(super) fn run(
     setns(first, CloneFlags::CLONE_NEWPID).map_err(entering)?;
     let (mut reasons, failure) = io::pipe().map_err(chain)?;
     let Some(pid) = clone(&order.entrance).map_err(entering)? else {
-        let reason = match order.carry_out(failure.as_raw_fd()) {
-            Ok(never) => match never {},
-            Err(reason) => reason,
-        };
+        let Err(reason) = order.carry_out(failure.as_raw_fd());
         drop((&failure).write_all(reason.as_bytes()));
         // SAFETY: ends this clone without running what its parent registered for an orderly exit.
         unsafe { libc::_exit(1) }

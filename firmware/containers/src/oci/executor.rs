@@ -16,10 +16,8 @@ pub(super) struct ProgramExecutor(pub(super) Guards);
 impl Executor for ProgramExecutor {
     fn exec(&self, spec: &Spec) -> Result<(), ExecutorError> {
         let process = spec.process().as_ref().ok_or(ExecutorError::InvalidArg)?;
-        match program::execute(process, self.0) {
-            Ok(never) => match never {},
-            Err(error) => Err(ExecutorError::Other(error.to_string())),
-        }
+        let Err(error) = program::execute(process, self.0);
+        Err(ExecutorError::Other(error.to_string()))
     }
 
     fn validate(&self, spec: &Spec) -> Result<(), ExecutorValidationError> {

@@ -2,7 +2,7 @@
 
 use std::{
     convert::Infallible,
-    ffi::{CStr, CString, NulError},
+    ffi::{CString, NulError},
     io::{self, Write},
     os::{
         fd::{AsFd, BorrowedFd},
@@ -91,7 +91,7 @@ pub(super) fn execute(process: &Process, guards: Guards) -> Result<Infallible, E
     if guards.has_init {
         init::split()?;
     }
-    let error = run(&program, &arguments, &environment);
+    let Err(error) = execve(&program, &arguments, &environment);
     let mut stderr = io::stderr();
     drop(writeln!(stderr, "exec {}: {}", program.to_string_lossy(), error.desc()));
     let code = if error == Errno::ENOENT { NOT_FOUND } else { NOT_EXECUTABLE };
@@ -184,11 +184,4 @@ fn reset_signals() {
 fn resize(size: ConsoleSize) {
     let [rows, columns] = [size.height(), size.width()].map(|it| u16::try_from(it).unwrap_or(0));
     let _ = TerminalSize { rows, columns }.apply(std::io::stdin().as_fd());
-}
-
-fn run(program: &CStr, arguments: &[CString], environment: &[CString]) -> Errno {
-    match execve(program, arguments, environment) {
-        Ok(never) => match never {},
-        Err(error) => error,
-    }
 }

@@ -3,7 +3,7 @@
 
 use std::{
     fs::{self, File},
-    io,
+    io::{self, IoSlice},
     os::{
         fd::{AsRawFd, FromRawFd, OwnedFd, RawFd},
         unix::net::UnixListener,
@@ -12,10 +12,17 @@ use std::{
 };
 
 use bramble_cluster::ContainerId;
-use nix::{errno::Errno, libc, sys::statfs::fstatfs};
+use nix::{
+    errno::Errno,
+    libc,
+    sys::{socket::MsgFlags, statfs::fstatfs},
+};
 
-use super::{chain, send_files};
-use crate::{Layout, keeper::receive_file};
+use super::chain;
+use crate::{
+    Layout,
+    packet::{self, receive_file},
+};
 
 /// A socket that waits for a terminal.
 #[derive(Debug)]
@@ -70,7 +77,8 @@ pub(super) fn open(socket: &OwnedFd) -> io::Result<()> {
     let slave = unsafe { libc::ioctl(master.as_raw_fd(), libc::TIOCGPTPEER, flags) };
     // SAFETY: the kernel has just opened it for us.
     let slave = unsafe { OwnedFd::from_raw_fd(Errno::result(slave)?) };
-    send_files(socket, b"t", &[master.as_raw_fd()])?;
+    let files = [OwnedFd::from(master)];
+    packet::send(socket, &[IoSlice::new(b"t")], &files, MsgFlags::empty())?;
     // SAFETY: takes a number.
     Errno::result(unsafe { libc::ioctl(slave.as_raw_fd(), libc::TIOCSCTTY, 0) })?;
     Ok(connect([slave.as_raw_fd(); 3])?)

@@ -8,7 +8,7 @@ use std::{
 use bramble_cluster::{ContainerId, ContainerSpec, Mount, MountKind, Propagation, SUBPATH_LABEL};
 use oci_spec::runtime::Mount as OciMount;
 
-use super::{SpecError, bundle_file};
+use super::SpecError;
 use crate::{
     ContainerRequest, Layout, Namespace,
     board_paths::{self, BoardPath},
@@ -44,22 +44,14 @@ pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Mount
     let mut targets = BTreeSet::new();
     for (index, mount) in request.spec.mounts.iter().enumerate() {
         let field = format!("mounts[{index}]");
-        let target = target(&field, &mount.target)?;
-        if !targets.insert(target.clone()) {
-            let reason = format!("`{}` is mounted twice", mount.target);
-            return Err(SpecError::new(format!("{field}.target"), reason));
-        }
+        let target = target(&field, &mount.target, &mut targets)?;
         // What is asked for replaces what every container has there.
         system.retain(|entry| *entry.destination() != target);
         mounts.add(layout, request.id, &field, mount, target)?;
     }
     for (index, file) in request.files.iter().enumerate() {
         let field = format!("files[{index}]");
-        let target = target(&field, &file.target)?;
-        if !targets.insert(target.clone()) {
-            let reason = format!("`{}` is mounted twice", file.target);
-            return Err(SpecError::new(format!("{field}.target"), reason));
-        }
+        let target = target(&field, &file.target, &mut targets)?;
         let source = layout.files(request.id).join(index.to_string());
         // A config may be the script that a container begins with.
         let options = ["rbind", "rprivate", "nosuid", "nodev", "ro"];
@@ -71,7 +63,7 @@ pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Mount
         ("resolv.conf", "/etc/resolv.conf"),
     ] {
         if !targets.contains(Path::new(path)) {
-            let source = bundle_file(layout, request.id, name);
+            let source = layout.bundle(request.id).join(name);
             mounts.entries.push(entry(path, "bind", &source, &["rbind", "rprivate"]));
         }
     }
@@ -234,7 +226,8 @@ fn entry(target: impl AsRef<Path>, kind: &str, source: &Path, options: &[&str]) 
     mount
 }
 
-fn target(field: &str, text: &str) -> Result<PathBuf, SpecError> {
+/// Validates a mount target and adds it to `taken`.
+fn target(field: &str, text: &str, taken: &mut BTreeSet<PathBuf>) -> Result<PathBuf, SpecError> {
     let path = Path::new(text);
     let is_plain =
         |component: Component<'_>| matches!(component, Component::RootDir | Component::Normal(_));
@@ -242,6 +235,12 @@ fn target(field: &str, text: &str) -> Result<PathBuf, SpecError> {
     if !path.is_absolute() || clean == Path::new("/") || !clean.components().all(is_plain) {
         let reason = format!("`{text}` is not an absolute path below /");
         return Err(SpecError::new(format!("{field}.target"), reason));
+    }
+    if !taken.insert(clean.clone()) {
+        return Err(SpecError::new(
+            format!("{field}.target"),
+            format!("`{text}` is mounted twice"),
+        ));
     }
     Ok(clean)
 }

@@ -10,7 +10,7 @@ const FIRST_REAL_TIME: i32 = 34;
 const LAST_REAL_TIME: i32 = 64;
 
 /// The number of `SIGTERM`, `TERM`, `15` or `SIGRTMIN+3`, in any case.
-pub(super) fn parse(text: &str) -> Option<i32> {
+pub fn signal_number(text: &str) -> Option<i32> {
     if let Ok(number) = text.parse::<i32>() {
         return (1..=LAST_REAL_TIME).contains(&number).then_some(number);
     }
@@ -36,11 +36,11 @@ mod tests {
     #[test]
     fn signals_are_known_by_name_and_number() {
         for text in ["SIGTERM", "TERM", "term", "15"] {
-            assert_eq!(parse(text), Some(15), "{text}");
+            assert_eq!(signal_number(text), Some(15), "{text}");
         }
-        assert_eq!(parse("SIGRTMIN+3"), Some(37));
+        assert_eq!(signal_number("SIGRTMIN+3"), Some(37));
         for text in ["", "SIG", "0", "-1", "99", "SIGNOTHING", "RTMIN+99", "RTMIN+-1"] {
-            assert_eq!(parse(text), None, "{text}");
+            assert_eq!(signal_number(text), None, "{text}");
         }
     }
 }

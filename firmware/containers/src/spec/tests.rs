@@ -1,6 +1,8 @@
 use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
-use bramble_cluster::{Healthcheck, Labels, Mount, MountKind, Propagation, ResourceLimits, Ulimit};
+use bramble_cluster::{
+    ContainerId, Healthcheck, Labels, Mount, MountKind, Propagation, ResourceLimits, Ulimit,
+};
 use serde_json::{Value, json};
 
 use super::*;

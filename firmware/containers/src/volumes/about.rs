@@ -3,6 +3,7 @@
 use std::{fs, io, path::Path};
 
 use bramble_cluster::{Labels, Timestamp};
+use bramble_durable::if_exists;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::keeper::clock::now;
@@ -84,10 +85,8 @@ impl About {
 
 /// Reads a file that may be missing, and reports it if it is corrupt.
 pub(super) fn load<T: DeserializeOwned>(path: &Path, consequence: &str) -> io::Result<Option<T>> {
-    let parsed = match fs::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        bytes => serde_json::from_slice(&bytes?),
-    };
+    let Some(bytes) = if_exists(fs::read(path))? else { return Ok(None) };
+    let parsed = serde_json::from_slice(&bytes);
     Ok(Some(parsed.inspect_err(|_| bramble_durable::corruption::report(path, consequence))?))
 }
 

@@ -3,6 +3,7 @@
 use std::{fs, io, path::Path};
 
 use bramble_cluster::VolumeId;
+use bramble_durable::if_exists;
 use serde::{Deserialize, Serialize};
 
 const FILE: &str = "identity.json";
@@ -50,9 +51,7 @@ impl VolumeIdentity {
     }
 
     fn read(home: &Path) -> io::Result<Option<Self>> {
-        match fs::read(home.join(FILE)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            bytes => Ok(serde_json::from_slice(&bytes?).ok()),
-        }
+        let bytes = if_exists(fs::read(home.join(FILE)))?;
+        Ok(bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
     }
 }

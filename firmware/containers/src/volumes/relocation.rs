@@ -43,7 +43,7 @@ pub(crate) fn finish_arrival(
             fs::remove_dir_all(old)?;
         }
         fs::rename(unfinished, &home)?;
-        File::open(volumes)?.sync_all()
+        bramble_durable::sync_directory(volumes)
     };
     finish().map_err(fail(name, &home))
 }

@@ -71,7 +71,7 @@ async fn waiting_counts_from_the_question_on() {
     let id = enter(&engine, "1", "web");
     let [next, removed] = [Condition::NextExit, Condition::Removed].map(|it| engine.wait(id, it));
     assert_eq!(engine.wait(id, Condition::NotRunning).unwrap().await.code, 0, "it does not run");
-    engine.has_ended(id, |ended| (ended.count, ended.code) = (1, 7));
+    engine.has_ended(id, 7);
     assert_eq!(next.unwrap().await.code, 7);
     let mut removed = Box::pin(removed.unwrap());
     assert!(timeout(Duration::from_millis(20), &mut removed).await.is_err());
