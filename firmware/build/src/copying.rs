@@ -8,6 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use bramble_images::directory::open_directory;
 use rustix::{
     fs::{
         AtFlags, FileType, Gid, Mode, OFlags, Stat, Timespec, Timestamps, Uid, XattrFlags, chownat,
@@ -17,7 +18,7 @@ use rustix::{
     io::Errno,
 };
 
-use crate::selection::{Origin, Selected, kind, names, open_folder, open_in, path_in, too_deep};
+use crate::selection::{Origin, Selected, kind, names, normalize, open_in, path_in, too_deep};
 
 /// Folders in folders that are copied.
 const DEPTH: usize = 256;
@@ -99,7 +100,7 @@ impl<'a> Copier<'a> {
             folder = match open_in(&self.root, &so_far, flags) {
                 Err(Errno::NOENT) => {
                     mkdirat(&folder, name, FOLDER_MODE)?;
-                    let new = open_folder(&folder, name.as_bytes())?;
+                    let new = open_directory(&folder, name.as_bytes())?;
                     let (user, group) = owner.unwrap_or_default();
                     fchown(&new, Some(Uid::from_raw(user)), Some(Gid::from_raw(group)))?;
                     fchmod(&new, FOLDER_MODE)?;
@@ -129,14 +130,14 @@ impl<'a> Copier<'a> {
         let stat = statat(from, name, AtFlags::SYMLINK_NOFOLLOW)?;
         let kind_of = kind(&stat);
         if kind_of == FileType::Directory {
-            let source = open_folder(from, name)?;
-            let copy = match open_folder(to, name) {
+            let source = open_directory(from, name)?;
+            let copy = match open_directory(to, name) {
                 // Folders become one; anything else makes way.
                 Ok(copy) => copy,
                 Err(_) => {
                     self.remove(to, name, depth)?;
                     mkdirat(to, name, FOLDER_MODE)?;
-                    open_folder(to, name)?
+                    open_directory(to, name)?
                 }
             };
             self.copy_all(&source, &copy, depth)?;
@@ -197,7 +198,7 @@ impl<'a> Copier<'a> {
         match statat(parent, name, AtFlags::SYMLINK_NOFOLLOW) {
             Err(Errno::NOENT) => Ok(()),
             Ok(stat) if kind(&stat) == FileType::Directory => {
-                let folder = open_folder(parent, name)?;
+                let folder = open_directory(parent, name)?;
                 for name in names(&folder)? {
                     self.remove(&folder, &name, depth)?;
                 }
@@ -214,17 +215,9 @@ impl<'a> Copier<'a> {
 /// A destination as Docker reads it: `..` takes back the name before it, whatever that is, and never leads
 /// out. What ends with a slash, `.` or `..` is a folder, and ends with a slash here.
 fn plain(destination: &str) -> String {
-    let mut names = Vec::new();
-    for name in destination.split('/') {
-        match name {
-            "" | "." => {}
-            ".." => drop(names.pop()),
-            name => names.push(name),
-        }
-    }
+    let path = normalize(destination);
     let is_folder = matches!(destination.rsplit('/').next(), Some("" | "." | ".."));
-    let end = if is_folder && !names.is_empty() { "/" } else { "" };
-    format!("/{}{end}", names.join("/"))
+    if is_folder && path != "/" { path + "/" } else { path }
 }
 
 /// Copies what programs may do (`setcap`) and what users noted.

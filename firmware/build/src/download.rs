@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    io::{self, Read},
+    io,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -14,7 +14,7 @@ use ring::digest::{Context, SHA256};
 use crate::{
     error::BuildError,
     repository::{self, is_repository},
-    selection::hex,
+    selection::{digest_content, hex},
 };
 
 /// What comes without a name.
@@ -52,12 +52,7 @@ pub(crate) async fn fetch(
 }
 
 fn digest_of(path: &Path) -> io::Result<String> {
-    let (mut file, mut hasher) = (File::open(path)?, Context::new(&SHA256));
-    let mut chunk = vec![0; 64 << 10];
-    loop {
-        match file.read(&mut chunk)? {
-            0 => return Ok(format!("sha256:{}", hex(hasher.finish().as_ref()))),
-            count => hasher.update(&chunk[..count]),
-        }
-    }
+    let mut hasher = Context::new(&SHA256);
+    digest_content(&mut hasher, File::open(path)?)?;
+    Ok(format!("sha256:{}", hex(hasher.finish().as_ref())))
 }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     dockerfile::{CommandLine, Healthcheck, Instruction, Step},
+    selection::normalize,
     substitution::{Substitution, SubstitutionError},
 };
 
@@ -169,16 +170,8 @@ impl RunConfig {
 
     /// Where a relative path leads.
     pub(crate) fn absolute(&self, path: &str) -> String {
-        let mut names: Vec<&str> = Vec::new();
         let start = if path.starts_with('/') { "" } else { &self.working_dir };
-        for name in start.split('/').chain(path.split('/')) {
-            match name {
-                "" | "." => {}
-                ".." => drop(names.pop()),
-                _ => names.push(name),
-            }
-        }
-        format!("/{}", names.join("/"))
+        normalize(&format!("{start}/{path}"))
     }
 
     /// Applies an instruction whose variables are in place, and says so in the words of the image's

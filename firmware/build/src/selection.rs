@@ -4,13 +4,14 @@
 use std::{
     fs::File,
     io::{self, Read},
-    os::fd::{AsRawFd, OwnedFd},
+    os::fd::OwnedFd,
     path::{Path, PathBuf},
 };
 
+use bramble_images::directory::{self, open_directory, path_of};
 use ring::digest::{Context, SHA256};
 use rustix::{
-    fs::{AtFlags, Dir, FileType, Mode, OFlags, ResolveFlags, Stat, openat2, readlinkat, statat},
+    fs::{AtFlags, Dir, FileType, Mode, OFlags, ResolveFlags, Stat, readlinkat, statat},
     io::Errno,
 };
 
@@ -137,7 +138,7 @@ impl Origin {
             }
             let stat = statat(folder, name.as_slice(), AtFlags::SYMLINK_NOFOLLOW)?;
             if depth > 0 && kind(&stat) == FileType::Directory {
-                self.walk(&open_folder(folder, &name)?, &path, depth - 1, pattern, found)?;
+                self.walk(&open_directory(folder, &name)?, &path, depth - 1, pattern, found)?;
             }
         }
         Ok(())
@@ -203,7 +204,7 @@ impl Origin {
             self.describe(hasher, &name, &stat);
             match kind(&stat) {
                 FileType::Directory => {
-                    self.digest_folder(hasher, &open_folder(folder, &name)?, depth)?;
+                    self.digest_folder(hasher, &open_directory(folder, &name)?, depth)?;
                 }
                 FileType::RegularFile => {
                     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -218,6 +219,19 @@ impl Origin {
         }
         Ok(())
     }
+}
+
+/// Makes a path absolute and resolves `.` and `..` lexically. `..` stops at the root.
+pub(crate) fn normalize(path: &str) -> String {
+    let mut names = Vec::new();
+    for name in path.split('/') {
+        match name {
+            "" | "." => {}
+            ".." => drop(names.pop()),
+            name => names.push(name),
+        }
+    }
+    format!("/{}", names.join("/"))
 }
 
 pub(crate) fn too_deep(depth: usize) -> io::Error {
@@ -237,7 +251,7 @@ fn has_pattern(path: &str) -> bool {
     false
 }
 
-fn digest_content(hasher: &mut Context, mut file: File) -> io::Result<()> {
+pub(crate) fn digest_content(hasher: &mut Context, mut file: File) -> io::Result<()> {
     let mut chunk = vec![0; 64 << 10];
     loop {
         match file.read(&mut chunk)? {
@@ -270,29 +284,11 @@ pub(crate) fn names(folder: &OwnedFd) -> io::Result<Vec<Vec<u8>>> {
     Ok(names)
 }
 
-/// Opens a folder in a folder; a link is none.
-pub(crate) fn open_folder(parent: &OwnedFd, name: &[u8]) -> rustix::io::Result<OwnedFd> {
-    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    rustix::fs::openat(parent, name, flags, Mode::empty())
-}
-
 /// Opens what is at a path below `root`, which is `/` to all links on the way.
 pub(crate) fn open_in(root: &OwnedFd, path: &str, flags: OFlags) -> rustix::io::Result<OwnedFd> {
     let path = path.trim_start_matches('/');
     let path = if path.is_empty() { "." } else { path };
-    let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
-    loop {
-        match openat2(root, path, flags | OFlags::CLOEXEC, Mode::empty(), resolve) {
-            // The kernel could not rule out a race with a rename elsewhere.
-            Err(Errno::AGAIN) => {}
-            result => return result,
-        }
-    }
-}
-
-/// Where an open file is on this board.
-fn path_of(file: &OwnedFd) -> io::Result<PathBuf> {
-    std::fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()))
+    directory::open_in(root, path.as_bytes(), flags, ResolveFlags::empty())
 }
 
 /// Where an open file is, from the root that is mounted at `root`.

@@ -1,13 +1,16 @@
 //! One stage: its steps, each of which makes another draft.
 
-use std::{io, path::PathBuf, sync::Arc};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use bramble_cluster::{ContainerSpec, Digest, Mount, MountKind as Mounted};
 use bramble_containers::file_owner;
-use bramble_images::{Change, ConfigJson, Draft, Limits, NewLayer, Workbench};
+use bramble_images::{Change, ConfigJson, Draft, Limits, NewLayer, Workbench, digest_of};
 use bramble_threads::blocking;
 use futures_util::FutureExt;
-use ring::digest::{SHA256, digest};
 
 use crate::{
     arguments::Arguments,
@@ -21,7 +24,7 @@ use crate::{
     error::BuildError,
     repository::is_repository,
     run_config::RunConfig,
-    selection::{Origin, Selected, hex},
+    selection::{Origin, Selected},
     substitution::Substitution,
 };
 
@@ -87,9 +90,7 @@ impl StageBuild<'_> {
         let run = ConfigJson::of(&self.run);
         let parts = [&*parent, created_by, content, &run.to_string(), &self.author];
         let text = parts.map(|part| format!("{}:{part}", part.len())).concat();
-        let mut key = [0; 32];
-        key.copy_from_slice(digest(&SHA256, text.as_bytes()).as_ref());
-        let key = Digest::from_bytes(key);
+        let key = digest_of(text.as_bytes());
         if self.building.request.has_no_cache {
             return Ok(Found::Nothing(key));
         }
@@ -245,11 +246,11 @@ impl StageBuild<'_> {
             return Ok(None);
         };
         let path = written(&self.building.bench, script, 0o755)?.join(&script.name);
-        let kind = Mounted::Bind {
-            source: path.to_string_lossy().into_owned(),
-            propagation: Default::default(),
-        };
-        Ok(Some(Mount { kind, target: format!("{SCRIPTS}/{}", script.name), is_read_only: true }))
+        Ok(Some(Mount {
+            kind: bind(&path),
+            target: format!("{SCRIPTS}/{}", script.name),
+            is_read_only: true,
+        }))
     }
 
     /// What is mounted, and the digest of its content if the image depends on that.
@@ -260,14 +261,10 @@ impl StageBuild<'_> {
     ) -> Result<(Mount, String), BuildError> {
         let bench = &self.building.bench;
         let target = self.run.absolute(&mount.target);
-        let path = |path: PathBuf| Mounted::Bind {
-            source: path.to_string_lossy().into_owned(),
-            propagation: Default::default(),
-        };
         let (kind, digest) = match &mount.kind {
             MountKind::Cache { id } => {
-                let name = hex(digest(&SHA256, id.as_bytes()).as_ref());
-                (path(bench.cache_folder(&name)?), String::new())
+                let name = digest_of(id.as_bytes()).hex();
+                (bind(&bench.cache_folder(&name)?), String::new())
             }
             MountKind::Tmpfs { size } => {
                 (Mounted::Tmpfs { size_bytes: *size, mode: 0 }, String::new())
@@ -283,7 +280,7 @@ impl StageBuild<'_> {
                     Ok::<_, BuildError>((place, selected.digest))
                 });
                 let (place, digest) = found.await?;
-                (path(place), digest)
+                (bind(&place), digest)
             }
         };
         let is_read_only =
@@ -336,7 +333,7 @@ impl StageBuild<'_> {
         let digests: Vec<&str> = files.iter().map(|file| file.digest.as_str()).collect();
         let digests = match digests.as_slice() {
             [one] => (*one).to_owned(),
-            many => format!("multi:{}", hex(digest(&SHA256, many.join(",").as_bytes()).as_ref())),
+            many => format!("multi:{}", digest_of(many.join(",").as_bytes()).hex()),
         };
         let mut options = String::new();
         for (name, value) in [("chown", &copy.owner), ("chmod", &copy.mode)] {
@@ -372,6 +369,10 @@ struct Batch {
     selected: Vec<Selected>,
     /// Whether their owners stay: those of archives and images.
     has_owners: bool,
+}
+
+fn bind(source: &Path) -> Mounted {
+    Mounted::Bind { source: source.to_string_lossy().into_owned(), propagation: Default::default() }
 }
 
 /// Writes what stands in the Dockerfile into a folder of its own.
@@ -425,7 +426,7 @@ fn batches(
 
 /// Copies files into a root file system. Blocks.
 fn place(
-    rootfs: &std::path::Path,
+    rootfs: &Path,
     batches: &[Batch],
     destination: &str,
     owner: &str,

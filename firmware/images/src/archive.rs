@@ -5,7 +5,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs::{self, File},
+    fs,
     io::{self, Read, Write},
     path::Path,
     sync::Arc,
@@ -64,19 +64,6 @@ impl ImageStore {
         self.collect_after(|pins| {
             let mut files = Files::new(&self.inner);
             files.read_archive(archive, total, &mut progress)?;
-            files.import(pins, &mut progress)
-        })
-    }
-
-    /// Loads all images of an OCI layout folder (one with `index.json` and `blobs/`). Blocks.
-    pub fn load_folder(
-        &self,
-        folder: &Path,
-        mut progress: impl FnMut(Progress),
-    ) -> Result<Vec<StoredImage>, LoadError> {
-        self.collect_after(|pins| {
-            let mut files = Files::new(&self.inner);
-            files.read_folder(folder, &mut progress)?;
             files.import(pins, &mut progress)
         })
     }
@@ -181,42 +168,6 @@ impl<'a> Files<'a> {
         let rest = limits.archive_bytes.saturating_sub(self.total);
         io::copy(&mut archive.into_inner().take(rest), &mut io::sink())
             .map_err(|error| unbomb(TarError::Read(error)))?;
-        Ok(())
-    }
-
-    fn read_folder(
-        &mut self,
-        folder: &Path,
-        progress: &mut dyn FnMut(Progress),
-    ) -> Result<(), LoadError> {
-        let mut names: Vec<String> =
-            ["index.json", "manifest.json"].map(str::to_owned).into_iter().collect();
-        for entry in fs::read_dir(folder.join("blobs/sha256")).map_err(TarError::Read)? {
-            let name = entry.map_err(TarError::Read)?.file_name();
-            names.push(format!("{BLOBS_FOLDER}{}", name.to_string_lossy()));
-            self.check_entries(names.len())?;
-        }
-        for name in names {
-            let file = match File::open(folder.join(&name)) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                result => result.map_err(TarError::Read)?,
-            };
-            let metadata = file.metadata().map_err(TarError::Read)?;
-            if !metadata.is_file() {
-                return Err(LoadError::NotAFile { path: name });
-            }
-            let size = metadata.len();
-            self.spool(name, size, &mut file.take(size))?;
-            progress(Progress::Reading { bytes: self.total, total: None });
-        }
-        Ok(())
-    }
-
-    fn check_entries(&self, count: usize) -> Result<(), OverLimit> {
-        let limit = self.store.limits.archive_entries;
-        if count as u64 > limit {
-            return Err(OverLimit { what: "number of entries in an archive", limit });
-        }
         Ok(())
     }
 
@@ -392,11 +343,12 @@ impl<'a> Files<'a> {
             )
             .map_err(invalid)?;
             let config = self.find(&image.config)?.1;
-            let config = descriptor(media::CONFIG, config);
+            let config = Descriptor::new(media::CONFIG, config.digest(), config.size());
             let mut descriptors = Vec::with_capacity(layers.len());
             for layer in layers {
                 let blob = self.find(layer)?.1;
-                descriptors.push(descriptor(layer_media_type(&blob.first_bytes(4)?), blob));
+                let media_type = layer_media_type(&blob.first_bytes(4)?);
+                descriptors.push(Descriptor::new(media_type, blob.digest(), blob.size()));
             }
             let manifest = serde_json::to_vec(&Manifest::of(config, descriptors))
                 .map_err(|error| invalid(error.into()))?;
@@ -405,16 +357,6 @@ impl<'a> Files<'a> {
             roots.entry(root).or_default().extend(parse_names(image)?);
         }
         Ok(roots)
-    }
-}
-
-fn descriptor(media_type: &str, blob: &SpooledBlob) -> Descriptor {
-    Descriptor {
-        media_type: media_type.to_owned(),
-        digest: blob.digest(),
-        size: blob.size(),
-        platform: None,
-        annotations: None,
     }
 }
 
@@ -468,12 +410,7 @@ fn plain(path: &[u8]) -> Option<String> {
 
 /// Says that a bomb is a bomb, rather than that the archive could not be read.
 fn unbomb(error: TarError) -> LoadError {
-    let over = match &error {
-        TarError::OverLimit(over) => Some(over),
-        TarError::Read(source) => source.get_ref().and_then(|inner| inner.downcast_ref()),
-        TarError::Malformed { .. } | TarError::Incomplete(_) => None,
-    };
-    over.cloned().map_or(LoadError::Archive(error), LoadError::OverLimit)
+    error.over_limit().map_or(LoadError::Archive(error), LoadError::OverLimit)
 }
 
 /// Tells how much of a stream was read.

@@ -105,7 +105,7 @@ impl Hasher {
 }
 
 /// The digest of bytes in memory.
-pub(super) fn digest_of(bytes: &[u8]) -> Digest {
+pub fn digest_of(bytes: &[u8]) -> Digest {
     let mut hasher = Hasher::new();
     hasher.update(bytes);
     hasher.finish()
@@ -235,12 +235,9 @@ impl BlobStore {
     /// Removes a blob; it is fine if it is gone already.
     pub(super) fn remove(&self, digest: Digest) -> Result<(), BlobError> {
         let path = self.path(digest);
-        match fs::remove_file(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(failed("remove", &path)(error))
-            }
-            _ => Ok(()),
-        }
+        bramble_durable::if_exists(fs::remove_file(&path))
+            .map(drop)
+            .map_err(failed("remove", &path))
     }
 }
 

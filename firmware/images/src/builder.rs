@@ -4,23 +4,18 @@
 //! same one.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     fs::File,
     io::{self, Read, Write},
     path::PathBuf,
-    sync::Arc,
-    time::SystemTime,
 };
 
 use bramble_cluster::{Digest, ImageName, Platform};
 use serde::Serialize;
 
 use super::{
-    BlobError, ImageStore, LoadError, StoredImage,
     blobs::{Hasher, digest_of},
-    import::Import,
     manifest::{Descriptor, Manifest, media, native_platform},
-    store::Pins,
 };
 
 /// What a file of a new image holds.
@@ -44,12 +39,6 @@ pub enum BuildError {
     /// Its documents could not be written.
     #[error("cannot encode the image metadata")]
     Describe(#[source] serde_json::Error),
-    /// A blob could not be written.
-    #[error(transparent)]
-    Blob(#[from] BlobError),
-    /// The store refused the image.
-    #[error("the image was rejected")]
-    Refused(#[source] Box<LoadError>),
 }
 
 /// An image to be: files in one layer, and how it runs.
@@ -205,7 +194,7 @@ impl ImageBuilder {
             ("org.opencontainers.image.ref.name", name.tag().unwrap_or(&full)),
         ];
         let annotations = annotations.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        let mut root = descriptor(media::MANIFEST, digest, manifest.len());
+        let mut root = Descriptor::of(media::MANIFEST, &manifest);
         root.annotations = Some(annotations.into());
         let index = Index { schema_version: 2, manifests: [root] };
         let index = serde_json::to_vec(&index).map_err(BuildError::Describe)?;
@@ -285,63 +274,10 @@ impl ImageBuilder {
             rootfs: RootFs { r#type: "layers", diff_ids: [layer.to_string()] },
         };
         let config = serde_json::to_vec(&config).map_err(BuildError::Describe)?;
-        let mut of_layer = descriptor(media::LAYER, layer, 0);
-        of_layer.size = size;
-        let of_config = descriptor(media::CONFIG, digest_of(&config), config.len());
-        let manifest = Manifest::of(of_config, vec![of_layer]);
+        let layers = vec![Descriptor::new(media::LAYER, layer, size)];
+        let manifest = Manifest::of(Descriptor::of(media::CONFIG, &config), layers);
         let manifest = serde_json::to_vec(&manifest).map_err(BuildError::Describe)?;
         Ok((config, manifest))
-    }
-}
-
-impl ImageStore {
-    /// Builds an image right into the store, by this name.
-    pub async fn build(
-        &self,
-        builder: ImageBuilder,
-        name: ImageName,
-    ) -> Result<StoredImage, BuildError> {
-        let store = self.clone();
-        super::blocking(move || {
-            store.collect_after(|pins| store.build_pinned(&builder, name, pins))
-        })
-        .await
-    }
-
-    fn build_pinned(
-        &self,
-        builder: &ImageBuilder,
-        name: ImageName,
-        pins: &mut Pins,
-    ) -> Result<StoredImage, BuildError> {
-        let blobs = &self.inner.blobs;
-        let mut writer = blobs.writer()?;
-        let (layer, size) = builder.hash_layer(&mut writer)?;
-        pins.add(layer);
-        writer.finish()?.keep()?;
-        let (config, manifest) = builder.documents(layer, size)?;
-        let root = digest_of(&manifest);
-        for document in [&config, &manifest] {
-            pins.add(digest_of(document));
-            blobs.write(document)?;
-        }
-        let store = Arc::clone(&self.inner);
-        // Building what is here already, as boards do at every start, names nothing anew.
-        let named_at =
-            store.image(root).map_or_else(|| SystemTime::now().into(), |image| image.named_at);
-        Import::new(&store, pins, &mut |_| Ok(()), &mut |_| {})
-            .run(root, &BTreeSet::from([name]), named_at)
-            .map_err(|error| BuildError::Refused(Box::new(error)))
-    }
-}
-
-fn descriptor(media_type: &str, digest: Digest, size: usize) -> Descriptor {
-    Descriptor {
-        media_type: media_type.to_owned(),
-        digest,
-        size: size as u64,
-        platform: None,
-        annotations: None,
     }
 }
 

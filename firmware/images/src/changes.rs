@@ -24,6 +24,8 @@ use tar::{EntryType, Header};
 use super::{
     Limits, OverLimit,
     attributes::{self, Attribute},
+    builder,
+    directory::is_whiteout,
     tar_writer::header,
 };
 
@@ -136,7 +138,7 @@ impl<W: Write> Changes<'_, W> {
         let stat = statat(parent, name, AtFlags::SYMLINK_NOFOLLOW);
         let stat = stat.map_err(|errno| self.failed(errno.into()))?;
         let kind = FileType::from_raw_mode(stat.st_mode);
-        if kind == FileType::CharacterDevice && stat.st_rdev == 0 {
+        if is_whiteout(&stat) {
             return self.marker(&[b".wh.", name].concat());
         }
         if self.is_mount_point(parent, name, &stat) {
@@ -209,12 +211,7 @@ impl<W: Write> Changes<'_, W> {
         let start = self.path.iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1);
         let last = self.path.split_off(start);
         self.path.extend_from_slice(name);
-        let mut header = Header::new_ustar();
-        header.set_entry_type(EntryType::Regular);
-        header.set_mode(0o600);
-        for set in [Header::set_size, Header::set_uid, Header::set_gid, Header::set_mtime] {
-            set(&mut header, 0);
-        }
+        let mut header = builder::header(EntryType::Regular, 0, 0o600);
         let written = self.append(&mut header, None, &[], None);
         self.path.truncate(start);
         self.path.extend_from_slice(&last);

@@ -3,11 +3,16 @@
 use std::{collections::BTreeSet, os::fd::OwnedFd, path::Path, sync::Arc};
 
 use rustix::{
-    fs::{AtFlags, Dir, FileType, Mode, OFlags, ResolveFlags, Stat, openat, statat},
+    fs::{AtFlags, Dir, Mode, OFlags, ResolveFlags, Stat, statat},
     io::Errno,
 };
 
-use super::{ImageStore, RootfsError, changes::MOUNT_POINTS, store::Inner, unpack::open_in};
+use super::{
+    ImageStore, RootfsError,
+    changes::MOUNT_POINTS,
+    directory::{is_directory, is_whiteout, open_directory, open_in},
+    store::Inner,
+};
 
 /// Differences that are told of at most.
 const DIFFERENCES: usize = 100_000;
@@ -117,19 +122,19 @@ impl Comparison {
                 result => result?,
             };
             self.judge(&path, &stat);
-            if is_folder(&stat) && depth < DEPTH && self.found.len() < DIFFERENCES {
-                let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-                if let Ok(below) = openat(folder, name, flags, Mode::empty()) {
-                    levels.push((Dir::new(below)?, path.len()));
-                }
+            if is_directory(&stat)
+                && depth < DEPTH
+                && self.found.len() < DIFFERENCES
+                && let Ok(below) = open_directory(folder, name)
+            {
+                levels.push((Dir::new(below)?, path.len()));
             }
         }
     }
 
     fn judge(&mut self, path: &[u8], stat: &Stat) {
         let former = self.former(path);
-        let is_gone =
-            FileType::from_raw_mode(stat.st_mode) == FileType::CharacterDevice && stat.st_rdev == 0;
+        let is_gone = is_whiteout(stat);
         let parent = path.iter().rposition(|byte| *byte == b'/').unwrap_or(0);
         let kind = match former {
             Some(_) if is_gone => DifferenceKind::Removed,
@@ -140,7 +145,7 @@ impl Comparison {
             }
             None => DifferenceKind::Added,
             // A folder is here because something in it is, unless it was changed itself.
-            Some(former) if is_folder(stat) && is_same_folder(&former, stat) => {
+            Some(former) if is_directory(stat) && is_same_folder(&former, stat) => {
                 if (former.st_mtime, former.st_mtime_nsec) != (stat.st_mtime, stat.st_mtime_nsec) {
                     self.touched.insert(path.to_owned());
                 }
@@ -172,10 +177,7 @@ impl Comparison {
             match open_in(layer, name, flags, ResolveFlags::NO_SYMLINKS) {
                 Ok(found) => {
                     let stat = rustix::fs::fstat(&found).ok()?;
-                    let is_hidden = FileType::from_raw_mode(stat.st_mode)
-                        == FileType::CharacterDevice
-                        && stat.st_rdev == 0;
-                    return (!is_hidden).then_some(stat);
+                    return (!is_whiteout(&stat)).then_some(stat);
                 }
                 // Something else than a folder is above it in this layer: it hides what is below.
                 Err(Errno::NOTDIR) => return None,
@@ -188,17 +190,13 @@ impl Comparison {
 
 /// Whether the runtime made this, which the image lacks, and nobody has written to it.
 fn is_the_runtimes(path: &[u8], stat: &Stat) -> bool {
-    let is_empty = is_folder(stat) || stat.st_size == 0;
+    let is_empty = is_directory(stat) || stat.st_size == 0;
     is_empty && MOUNT_POINTS.iter().any(|known| path.strip_prefix(b"/") == Some(known.as_bytes()))
-}
-
-fn is_folder(stat: &Stat) -> bool {
-    FileType::from_raw_mode(stat.st_mode) == FileType::Directory
 }
 
 /// Whether a folder was copied up, and nobody has changed whose it is.
 fn is_same_folder(former: &Stat, stat: &Stat) -> bool {
-    is_folder(former)
+    is_directory(former)
         && former.st_mode == stat.st_mode
         && (former.st_uid, former.st_gid) == (stat.st_uid, stat.st_gid)
 }
@@ -211,7 +209,7 @@ fn text(path: &[u8]) -> String {
 mod tests {
     use std::fs;
 
-    use rustix::fs::CWD;
+    use rustix::fs::{CWD, FileType};
 
     use super::*;
 

@@ -143,9 +143,7 @@ impl Draft {
         match layer {
             Some(NewLayer { digest, size }) => {
                 next.layers.push(digest);
-                let media_type = media::LAYER.to_owned();
-                let (platform, annotations) = (None, None);
-                next.blobs.push(Descriptor { media_type, digest, size, platform, annotations });
+                next.blobs.push(Descriptor::new(media::LAYER, digest, size));
                 check_count("number of layers in an image", next.layers.len(), limits.layers)?;
             }
             None => step["empty_layer"] = json!(true),
@@ -199,13 +197,7 @@ impl Draft {
     /// Its configuration and its manifest, as blobs.
     pub(super) fn documents(&self) -> Result<(Vec<u8>, Vec<u8>), DocumentError> {
         let config = self.document.clone().into_bytes();
-        let of_config = Descriptor {
-            media_type: media::CONFIG.to_owned(),
-            digest: digest_of(&config),
-            size: config.len() as u64,
-            platform: None,
-            annotations: None,
-        };
+        let of_config = Descriptor::of(media::CONFIG, &config);
         let manifest = serde_json::to_vec(&Manifest::of(of_config, self.blobs.clone()))?;
         Ok((config, manifest))
     }

@@ -18,12 +18,10 @@ use crate::{
     BlobError, BlobSource, DocumentError, ImageConfig, ImageStore, LayerStep, LoadError, Progress,
     StoredImage, Wanted,
     import::Import,
-    manifest::{self, Descriptor, Document, Manifest, PlatformOf},
+    manifest::{self, Descriptor, Document, INDEX_DEPTH, Manifest, PlatformOf},
     store::{Inner, Pins},
 };
 
-/// Indexes within indexes.
-const INDEX_DEPTH: usize = 3;
 /// Layers that come at the same time from sources that can.
 const TRANSFERS: usize = 3;
 

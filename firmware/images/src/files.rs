@@ -9,8 +9,8 @@ mod unpack;
 
 use std::{
     io::{self, Read, Write},
-    os::fd::{AsRawFd, OwnedFd},
-    path::{Path, PathBuf},
+    os::fd::OwnedFd,
+    path::Path,
 };
 
 use rustix::{
@@ -21,7 +21,8 @@ use rustix::{
 pub use self::unpack::Unpacking;
 use super::{
     Limits, TarError,
-    unpack::{Location, open_in, readable},
+    directory::{open_in, path_of},
+    unpack::{Location, readable},
 };
 
 /// The files below a root.
@@ -214,10 +215,6 @@ struct Found {
     /// The last name of the path.
     name: Vec<u8>,
     stat: Stat,
-}
-
-fn path_of(file: &OwnedFd) -> io::Result<PathBuf> {
-    std::fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()))
 }
 
 fn modified(stat: &Stat) -> (i64, u32) {

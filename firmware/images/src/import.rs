@@ -12,13 +12,10 @@ use bramble_cluster::{Digest, ImageName, ParseImageNameError, Timestamp};
 use super::{
     BlobError, DocumentError, ImageConfig, IndexError, OverLimit, Progress, StoredImage, TarError,
     UnpackError,
-    manifest::{self, Descriptor, Document, Manifest},
+    manifest::{self, Descriptor, Document, INDEX_DEPTH, Manifest},
     store::{Inner, Pins},
     unpack::Unpacker,
 };
-
-/// Indexes within indexes, at most.
-const INDEX_DEPTH: usize = 3;
 
 /// An image could not be loaded. Nothing of it stays.
 #[derive(Debug, thiserror::Error)]
@@ -284,7 +281,7 @@ impl Inner {
             .and_then(|unpacker| unpacker.unpack(file))
             .and_then(|budget| {
                 fs::rename(&tree, &path)
-                    .and_then(|()| fs::File::open(self.folder.join("layers"))?.sync_all())
+                    .and_then(|()| bramble_durable::sync_directory(&self.folder.join("layers")))
                     .map_err(failed(&path))?;
                 Ok(budget)
             });

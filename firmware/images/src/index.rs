@@ -7,7 +7,7 @@ use std::{
 };
 
 use bramble_cluster::{Digest, Platform, Timestamp};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::manifest::{self, PlatformOf};
 
@@ -82,32 +82,33 @@ enum IndexFile {
 
 /// Reads the index; there is none before the first image.
 pub(super) fn read(path: &Path) -> Result<BTreeMap<Digest, StoredImage>, IndexError> {
-    let bytes = match fs::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
-        result => result.map_err(failed("read", path))?,
-    };
-    let IndexFile::V1(images) = postcard::from_bytes(&bytes)
-        .map_err(|source| IndexError::Damaged { path: path.to_owned(), source })?;
+    let Some(IndexFile::V1(images)) = load(path)? else { return Ok(BTreeMap::new()) };
     Ok(images.into_iter().map(|image| (image.digest, image)).collect())
 }
 
 /// Replaces the index.
 pub(super) fn write(path: &Path, images: &BTreeMap<Digest, StoredImage>) -> Result<(), IndexError> {
-    let bytes =
-        encode(images).map_err(|source| IndexError::Damaged { path: path.to_owned(), source })?;
-    replace(path, &bytes)
+    replace(path, encode(images))
+}
+
+/// Reads and decodes a file of the store; `None` if it does not exist.
+pub(super) fn load<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, IndexError> {
+    let bytes = bramble_durable::if_exists(fs::read(path)).map_err(failed("read", path))?;
+    let decoded = bytes.map(|bytes| postcard::from_bytes(&bytes)).transpose();
+    decoded.map_err(|source| IndexError::Damaged { path: path.to_owned(), source })
 }
 
 /// Replaces a file of the store: whatever happens, there is the old one or the new one.
-pub(super) fn replace(path: &Path, bytes: &[u8]) -> Result<(), IndexError> {
-    bramble_durable::write(path, bytes).map_err(failed("write", path))
+pub(super) fn replace(path: &Path, encoded: postcard::Result<Vec<u8>>) -> Result<(), IndexError> {
+    let bytes = encoded.map_err(|source| IndexError::Damaged { path: path.to_owned(), source })?;
+    bramble_durable::write(path, &bytes).map_err(failed("write", path))
 }
 
 fn encode(images: &BTreeMap<Digest, StoredImage>) -> Result<Vec<u8>, postcard::Error> {
     postcard::to_stdvec(&IndexFile::V1(images.values().cloned().collect()))
 }
 
-pub(super) fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> IndexError {
+fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> IndexError {
     move |source| IndexError::Io { action, path: path.to_owned(), source }
 }
 

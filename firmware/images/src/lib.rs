@@ -51,6 +51,7 @@ mod config;
 mod containers;
 mod content_digest;
 mod differences;
+pub mod directory;
 mod draft;
 mod exchange;
 mod fetch;
@@ -84,7 +85,7 @@ mod usage;
 mod workbench;
 
 pub use archive::archive_folder;
-pub use blobs::BlobError;
+pub use blobs::{BlobError, digest_of};
 pub use builder::{BuildError, FileContent, ImageBuilder};
 pub use changes::ChangesError;
 pub use commit::CommitError;
@@ -118,7 +119,7 @@ pub use space::DiskFull;
 pub use steps::ForgottenSteps;
 pub use store::{
     ChangeImageError, ConfigError, FoundManifest, ImageStore, ImageStoreOptions, OpenStoreError,
-    PushManifestError, PushedManifest, Removal, ResolveError, UnlistError,
+    PushManifestError, PushedManifest, ResolveError, UnlistError,
 };
 pub use tar_stream::TarError;
 pub use unpack::UnpackError;

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt};
 use bramble_cluster::{Digest, Platform};
 use serde::{Deserialize, Serialize};
 
-use super::{Limits, limits::OverLimit};
+use super::{Limits, blobs::digest_of, limits::OverLimit};
 
 /// The media types that Bramble writes; it reads Docker's as well, by their shape.
 pub(super) mod media {
@@ -24,6 +24,9 @@ pub(super) mod media {
     ];
 }
 
+/// How deeply indexes may be nested.
+pub(super) const INDEX_DEPTH: usize = 3;
+
 /// What refers to a blob.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -37,6 +40,17 @@ pub(super) struct Descriptor {
     pub(super) platform: Option<PlatformOf>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) annotations: Option<BTreeMap<String, String>>,
+}
+
+impl Descriptor {
+    pub(super) fn new(media_type: &str, digest: Digest, size: u64) -> Self {
+        Self { media_type: media_type.to_owned(), digest, size, platform: None, annotations: None }
+    }
+
+    /// Describes a document that is in memory.
+    pub(super) fn of(media_type: &str, bytes: &[u8]) -> Self {
+        Self::new(media_type, digest_of(bytes), bytes.len() as u64)
+    }
 }
 
 /// What a manifest in an index is for.

@@ -14,14 +14,12 @@ use crate::{
     Access, BlobError, Call, Content, Credentials, DocumentError, ImageStore, Limits,
     RegistryError, Session, StoredImage,
     blobs::BlobStore,
-    manifest::{self, Document},
+    manifest::{self, Document, INDEX_DEPTH},
     outline::Outline,
 };
 
 /// Bytes that are read and sent at a time.
 const PIECE_BYTES: usize = 64 * 1_024;
-/// Indexes within indexes.
-const INDEX_DEPTH: usize = 3;
 
 /// How far a push is with one blob.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

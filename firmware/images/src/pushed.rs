@@ -3,7 +3,6 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fs, io,
     path::Path,
 };
 
@@ -40,20 +39,12 @@ enum PushedFile {
 impl Pushed {
     /// Reads the file; there is none before the first push.
     pub(crate) fn read(path: &Path) -> Result<Self, IndexError> {
-        let bytes = match fs::read(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::default()),
-            result => result.map_err(index::failed("read", path))?,
-        };
-        let PushedFile::V1(pushed) = postcard::from_bytes(&bytes)
-            .map_err(|source| IndexError::Damaged { path: path.to_owned(), source })?;
-        Ok(pushed)
+        Ok(index::load(path)?.map(|PushedFile::V1(pushed)| pushed).unwrap_or_default())
     }
 
     /// Replaces the file.
     pub(crate) fn write(&self, path: &Path) -> Result<(), IndexError> {
-        let bytes = postcard::to_stdvec(&PushedFile::V1(self.clone()))
-            .map_err(|source| IndexError::Damaged { path: path.to_owned(), source })?;
-        index::replace(path, &bytes)
+        index::replace(path, postcard::to_stdvec(&PushedFile::V1(self.clone())))
     }
 }
 

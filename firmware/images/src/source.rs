@@ -79,3 +79,7 @@ pub enum SourceError {
     #[error(transparent)]
     Connection(#[from] io::Error),
 }
+
+pub(crate) fn refused(reason: impl Into<String>) -> SourceError {
+    SourceError::Refused { reason: reason.into() }
+}

@@ -14,8 +14,7 @@ use tokio::sync::{Semaphore, watch};
 use super::{
     BlobError, ImageConfig, IndexError, Limits, Registries, StoredImage,
     blobs::BlobStore,
-    containers::{self, Containers},
-    index,
+    containers, index,
     manifest::{DocumentError, native_platform},
     pushed::Pushed,
     trash::Trash,
@@ -150,26 +149,12 @@ pub enum ConfigError {
     },
 }
 
-/// An image could not be removed, or given a name.
+/// An image could not be tagged.
 #[derive(Debug, thiserror::Error)]
 pub enum ChangeImageError {
     /// There is none of that name.
     #[error(transparent)]
     Resolve(#[from] ResolveError),
-    /// A container stands on it.
-    #[error("image {name} is used by container {container}")]
-    InUse {
-        /// The image, as it was given.
-        name: String,
-        /// A container that runs it.
-        container: String,
-    },
-    /// An id was given, and the image has several names.
-    #[error("image {id} has several tags: remove them by name, or use --force")]
-    SeveralNames {
-        /// The id, as it was given.
-        id: String,
-    },
     /// It has as many names as an image may have.
     #[error("image {digest} has reached the limit of {limit} tags")]
     TooManyNames {
@@ -181,15 +166,6 @@ pub enum ChangeImageError {
     /// The index could not be written.
     #[error(transparent)]
     Index(#[from] IndexError),
-}
-
-/// What a removal did, in Docker's words.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Removal {
-    /// A name went.
-    Untagged(String),
-    /// An image went; this was its id.
-    Deleted(Digest),
 }
 
 impl ImageStore {
@@ -333,25 +309,6 @@ impl ImageStore {
         })
         .await
     }
-
-    /// Takes a name from an image, and removes the image with its last. Blobs and layers that no
-    /// image and no container needs any more go. By id, the image goes with all of its names, if
-    /// it has one at most or it `is_forced`. An image that a container stands on stays unless it
-    /// `is_forced`; its layers stay as long as the container.
-    pub async fn remove(
-        &self,
-        name: &str,
-        is_forced: bool,
-    ) -> Result<Vec<Removal>, ChangeImageError> {
-        let inner = Arc::clone(&self.inner);
-        let name = name.to_owned();
-        super::blocking(move || {
-            inner.change_and_collect(|images, containers| {
-                remove(images, containers, &name, is_forced)
-            })
-        })
-        .await
-    }
 }
 
 fn tag(
@@ -369,38 +326,6 @@ fn tag(
         return Err(ChangeImageError::TooManyNames { digest, limit: LIMIT });
     }
     Ok(())
-}
-
-fn remove(
-    images: &mut BTreeMap<Digest, StoredImage>,
-    containers: &Containers,
-    name: &str,
-    is_forced: bool,
-) -> Result<Vec<Removal>, ChangeImageError> {
-    let mut image = resolve(images, name)?;
-    let tag = name
-        .parse::<ImageName>()
-        .ok()
-        .map(|name| name.full())
-        .filter(|full| image.names.contains(full));
-    if tag.is_none() && image.names.len() > 1 && !is_forced {
-        return Err(ChangeImageError::SeveralNames { id: name.to_owned() });
-    }
-    let gone = tag.map_or_else(|| image.names.clone(), |tag| BTreeSet::from([tag]));
-    image.names.retain(|name| !gone.contains(name));
-    let mut removals: Vec<_> = gone.into_iter().map(Removal::Untagged).collect();
-    if !image.names.is_empty() {
-        images.insert(image.digest, image);
-        return Ok(removals);
-    }
-    let user = containers.iter().find(|(_, (used, _))| *used == image.digest);
-    if let (Some((container, _)), false) = (user, is_forced) {
-        let (name, container) = (name.to_owned(), container.clone());
-        return Err(ChangeImageError::InUse { name, container });
-    }
-    images.remove(&image.digest);
-    removals.push(Removal::Deleted(image.id));
-    Ok(removals)
 }
 
 fn resolve(

@@ -62,6 +62,17 @@ pub enum TarError {
     Read(#[source] io::Error),
 }
 
+impl TarError {
+    /// The limit that the archive or its decompressor exceeded, if that is the cause.
+    pub(super) fn over_limit(&self) -> Option<OverLimit> {
+        match self {
+            Self::OverLimit(over) => Some(over.clone()),
+            Self::Read(source) => source.get_ref()?.downcast_ref().cloned(),
+            Self::Malformed { .. } | Self::Incomplete(_) => None,
+        }
+    }
+}
+
 /// Reads entries; between two of them, [`Read`] gives the data of the last.
 pub(super) struct TarReader<R> {
     source: R,

@@ -25,7 +25,7 @@ mod path;
 mod tree;
 
 pub(super) use path::{Location, PathError};
-pub(super) use tree::{Present, Tree, open_in};
+pub(super) use tree::{Present, Tree};
 
 /// What hides a name of the layers below.
 const WHITEOUT_PREFIX: &[u8] = b".wh.";
@@ -116,7 +116,7 @@ pub(super) struct Unpacker<'a> {
 }
 
 /// Bytes of folders' paths that are kept until the end of a layer.
-const FOLDER_PATHS_BYTES: usize = 16 << 20;
+pub(super) const FOLDER_PATHS_BYTES: usize = 16 << 20;
 
 impl<'a> Unpacker<'a> {
     /// Prepares to unpack `layer` (named by the digest of its uncompressed archive) into the empty
@@ -354,14 +354,7 @@ impl<'a> Unpacker<'a> {
 
     fn unreadable(&self, source: TarError) -> UnpackError {
         let layer = self.layer;
-        let over = match &source {
-            TarError::OverLimit(over) => Some(over.clone()),
-            TarError::Read(error) => {
-                error.get_ref().and_then(|inner| inner.downcast_ref::<OverLimit>()).cloned()
-            }
-            TarError::Malformed { .. } | TarError::Incomplete(_) => None,
-        };
-        match over {
+        match source.over_limit() {
             Some(source) => UnpackError::OverLimit { layer, source },
             None => UnpackError::Archive { layer, source },
         }

@@ -220,7 +220,7 @@ impl Inner {
                 result => result.map_err(failed)?,
             }
         }
-        fs::File::open(self.folder.join("layers")).and_then(|it| it.sync_all()).map_err(failed)
+        bramble_durable::sync_directory(&self.folder.join("layers")).map_err(failed)
     }
 }
 

@@ -272,8 +272,18 @@ pub(crate) async fn add_image(images: &ImageStore) -> Digest {
     for applet in ["sh", "sleep", "echo", "kill"] {
         builder = builder.symlink(&format!("bin/{applet}"), "busybox");
     }
-    let name: ImageName = IMAGE.parse().expect("a name");
-    images.build(builder, name).await.expect("these tests need the package busybox-static").digest
+    load_image(images, &builder, IMAGE).await
+}
+
+/// Builds an image and loads it into a store.
+pub(crate) async fn load_image(images: &ImageStore, builder: &ImageBuilder, name: &str) -> Digest {
+    let name: ImageName = name.parse().expect("a name");
+    let mut archive = Vec::new();
+    let digest = builder
+        .write_archive(&name, &mut archive)
+        .expect("these tests need the package busybox-static");
+    images.load(std::io::Cursor::new(archive), None, |_| {}).await.expect("loads");
+    digest
 }
 
 /// What a leader is told that plays on this board's side of the door.

@@ -17,7 +17,7 @@ use nix::{
 };
 
 use crate::{
-    board::{Board, IMAGE, TIMEOUT, add_image, pid, session, store},
+    board::{Board, IMAGE, TIMEOUT, add_image, load_image, pid, session, store},
     leader::Leader,
 };
 
@@ -268,8 +268,7 @@ async fn a_missing_image_is_fetched_from_a_board_that_holds_it() {
         .folder("dev", 0o755)
         .folder("sys", 0o755)
         .entrypoint(["/bin/busybox", "sleep", "1000"]);
-    let name = "docker.io/library/other:1".parse().expect("a name");
-    let other = holder.build(builder, name).await.expect("builds").digest;
+    let other = load_image(&holder, &builder, "docker.io/library/other:1").await;
     board.blobs = Arc::new(move |peer| {
         let holder = holder.clone();
         Box::pin(async move {
@@ -300,7 +299,8 @@ async fn whoever_loads_an_image_learns_when_the_cluster_knows_it() {
     let leader = session(&mut door).await;
     assert!(agent.images_listed().await);
     assert!(leader.images.borrow().iter().any(|image| image.names.contains(IMAGE)));
-    agent.images().remove(IMAGE, false).await.expect("removes");
+    let image = agent.images().resolve(IMAGE).expect("an image");
+    agent.images().give_up(image.digest, &image.names, true).await.expect("removes");
     assert!(agent.images_listed().await);
     assert!(leader.images.borrow().is_empty());
     add_image(agent.images()).await;

@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File, OpenOptions},
-    io::{self, Read, Write},
+    io::{Read, Write},
     os::unix::fs::OpenOptionsExt,
     path::PathBuf,
     time::SystemTime,
@@ -79,12 +79,9 @@ impl BlobStore {
     /// Forgets the beginning of a download.
     pub(crate) fn forget_partial(&self, digest: Digest) -> Result<(), BlobError> {
         let path = self.root.join("partial").join(digest.hex());
-        match fs::remove_file(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(failed("remove", &path)(error))
-            }
-            _ => Ok(()),
-        }
+        bramble_durable::if_exists(fs::remove_file(&path))
+            .map(drop)
+            .map_err(failed("remove", &path))
     }
 }
 

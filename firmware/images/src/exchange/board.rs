@@ -15,7 +15,7 @@ use tokio::{
 };
 
 use super::{FRAME_TIME, Reply, Request, receive, send};
-use crate::{BlobSource, OpenBlob, SourceError, Wanted};
+use crate::{BlobSource, OpenBlob, SourceError, Wanted, source::refused};
 
 /// How long it may take to reach a board.
 const CONNECT_TIME: Duration = Duration::from_secs(5);
@@ -117,8 +117,4 @@ fn parse_reply(frame: &[u8]) -> Result<Reply<'_>, SourceError> {
 
 fn out_of_turn() -> SourceError {
     refused("violated the protocol")
-}
-
-fn refused(reason: impl Into<String>) -> SourceError {
-    SourceError::Refused { reason: reason.into() }
 }

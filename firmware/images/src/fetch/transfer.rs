@@ -14,7 +14,8 @@ use super::{
     tally::{self, Tally},
 };
 use crate::{
-    BlobError, BlobSource, LayerStep, SourceError, Wanted, blobs::PartialBlob, store::Inner,
+    BlobError, BlobSource, LayerStep, SourceError, Wanted, blobs::PartialBlob, source::refused,
+    store::Inner,
 };
 
 /// After a round over all sources that brought nothing; it doubles with each.
@@ -135,7 +136,6 @@ impl Transfer {
         limit: u64,
         mut partial: PartialBlob,
     ) -> Result<Came, BlobError> {
-        let refused = |reason: String| SourceError::Refused { reason };
         let opened = self.sources[self.last].open(wanted, partial.offset()).await;
         let mut open = match opened {
             Ok(open) => open,
@@ -185,7 +185,7 @@ impl Transfer {
                 tally::lock(&self.tally).take_back(total);
                 self.bytes = self.bytes.saturating_sub(total);
                 let nothing = resume(&self.store, wanted.digest(), size).await?;
-                let reason = refused("sent data that does not match the digest".to_owned());
+                let reason = refused("sent data that does not match the digest");
                 Ok(Came::Partial(Box::new(nothing), reason))
             }
             Err(error) => Err(error),

@@ -14,11 +14,8 @@ use crate::{
     compression::{CHUNK_BYTES, Decoded},
     space::SpaceWatch,
     tar_stream::{Entry, EntryKind, TarReader},
-    unpack::{Location, Present, Tree, fill, readable},
+    unpack::{FOLDER_PATHS_BYTES, Location, Present, Tree, fill, readable},
 };
-
-/// Bytes of folders' paths that are kept until the end of an archive.
-const FOLDER_PATHS_BYTES: usize = 16 << 20;
 
 /// How an archive is unpacked.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

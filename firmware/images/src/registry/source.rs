@@ -10,7 +10,7 @@ use hyper::{
 };
 
 use super::{Answer, Call, RegistryError, Session};
-use crate::{BlobSource, OpenBlob, SourceError, Wanted, manifest::media};
+use crate::{BlobSource, OpenBlob, SourceError, Wanted, manifest::media, source::refused};
 
 /// Bytes of a manifest, at most; what a store takes is less.
 pub(super) const MANIFEST_BYTES: usize = 8 << 20;
@@ -118,8 +118,4 @@ fn failed(error: RegistryError) -> SourceError {
 
 fn ends_before(offset: u64) -> SourceError {
     refused(format!("has fewer than {offset} bytes for that digest"))
-}
-
-fn refused(reason: impl Into<String>) -> SourceError {
-    SourceError::Refused { reason: reason.into() }
 }

@@ -14,11 +14,9 @@ use crate::{
     blobs::digest_of,
     content_digest::LongHasher,
     import::Import,
+    manifest::INDEX_DEPTH,
     outline::{Outline, Part},
 };
-
-/// Indexes within indexes.
-const INDEX_DEPTH: usize = 3;
 
 /// What became of a manifest that was pushed.
 #[derive(Debug, Clone, PartialEq, Eq)]

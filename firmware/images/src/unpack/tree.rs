@@ -12,19 +12,21 @@ use rustix::{
     fs::{
         AtFlags, FileType, Gid, Mode, OFlags, ResolveFlags, Stat, Timespec, Timestamps, Uid,
         XattrFlags, chmodat, chownat, fchmod, fchown, fsetxattr, futimens, linkat, makedev,
-        mkdirat, mknodat, openat, openat2, renameat, statat, symlinkat, syncfs, unlinkat,
-        utimensat,
+        mkdirat, mknodat, openat, renameat, statat, symlinkat, syncfs, unlinkat, utimensat,
     },
     io::Errno,
 };
 
 use super::{Entry, EntryKind, path::Location};
-use crate::{attributes, trash};
+use crate::{
+    attributes,
+    changes::OPAQUE,
+    directory::{is_directory, is_whiteout, open_directory, open_in, path_of},
+    trash,
+};
 
 /// Where replaced folders go until the layer is done; beside the layer's folder.
 const DISCARD: &str = "discard";
-/// The attribute by which overlayfs hides what is below a folder.
-const OPAQUE: &str = "trusted.overlay.opaque";
 /// The kernel's bounds of an attribute's name and value.
 const ATTRIBUTE_NAME_BYTES: usize = 255;
 const FOLDER_MODE: Mode = Mode::from_raw_mode(0o755);
@@ -106,7 +108,7 @@ impl Tree {
         if former != Former::Folder {
             mkdirat(&*parent, name, FOLDER_MODE)?;
         }
-        let folder = open_folder(&parent, name)?;
+        let folder = open_directory(&parent, name)?;
         if former == Former::Whiteout {
             hide_all(&folder)?;
         }
@@ -152,7 +154,7 @@ impl Tree {
         let target_parent = self.existing(&target.parent()).map_err(|_| missing())?;
         let found = statat(&*target_parent, target_name, AtFlags::SYMLINK_NOFOLLOW)
             .map_err(|_| missing())?;
-        if is_folder(&found) {
+        if is_directory(&found) {
             return Err(Present::Refused("is a hard link to a directory".to_owned()));
         }
         if location == target {
@@ -187,7 +189,7 @@ impl Tree {
         let parent = self.parent_of(location)?;
         let name = location.name().unwrap_or_default();
         match look(&parent, name)? {
-            Some(stat) if is_folder(&stat) => Ok(hide_all(&open_folder(&parent, name)?)?),
+            Some(stat) if is_directory(&stat) => Ok(hide_all(&open_directory(&parent, name)?)?),
             Some(_) => Ok(()),
             None => {
                 let kind = FileType::CharacterDevice;
@@ -199,7 +201,7 @@ impl Tree {
     /// Hides all that the layers below have in a folder.
     pub(super) fn hide_folder(&mut self, location: &Location) -> Result<(), Present> {
         let folder = self.folder_at(location)?;
-        Ok(hide_all(&open_folder(&folder, b".")?)?)
+        Ok(hide_all(&open_directory(&folder, b".")?)?)
     }
 
     /// Sets a folder's time, if it is still there.
@@ -238,7 +240,7 @@ impl Tree {
         is_for_folder: bool,
     ) -> Result<Former, Present> {
         let Some(stat) = look(parent, name)? else { return Ok(Former::Nothing) };
-        if is_folder(&stat) {
+        if is_directory(&stat) {
             if is_for_folder {
                 return Ok(Former::Folder);
             }
@@ -268,7 +270,7 @@ impl Tree {
     pub(crate) fn has_folder(&mut self, location: &Location) -> Result<Option<bool>, Present> {
         let Some(name) = location.name() else { return Ok(Some(true)) };
         let parent = self.parent_of(location)?;
-        Ok(look(&parent, name)?.map(|stat| is_folder(&stat)))
+        Ok(look(&parent, name)?.map(|stat| is_directory(&stat)))
     }
 
     /// The folder at `location`, made with all above it if it is missing.
@@ -335,7 +337,7 @@ impl Tree {
             Some(stat) if self.is_hidden(&stat) => {
                 unlinkat(parent, name, AtFlags::empty())?;
                 mkdirat(parent, name, FOLDER_MODE)?;
-                hide_all(&open_folder(parent, name)?)?;
+                hide_all(&open_directory(parent, name)?)?;
             }
             Some(_) => {
                 return Err(Present::Refused("has a parent that is not a directory".to_owned()));
@@ -349,41 +351,11 @@ fn is_missing(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
 
-/// Opens what is at `path` under `root`, and can reach nothing else.
-pub(crate) fn open_in(
-    root: impl AsFd,
-    path: &[u8],
-    flags: OFlags,
-    more: ResolveFlags,
-) -> rustix::io::Result<OwnedFd> {
-    let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS | more;
-    loop {
-        match openat2(&root, path, flags | OFlags::CLOEXEC, Mode::empty(), resolve) {
-            // The kernel could not rule out a race with a rename elsewhere.
-            Err(Errno::AGAIN) => {}
-            result => return result,
-        }
-    }
-}
-
-fn open_folder(parent: &OwnedFd, name: &[u8]) -> rustix::io::Result<OwnedFd> {
-    let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    openat(parent, name, flags, Mode::empty())
-}
-
 fn look(parent: &OwnedFd, name: &[u8]) -> Result<Option<Stat>, Present> {
     match statat(parent, name, AtFlags::SYMLINK_NOFOLLOW) {
         Err(Errno::NOENT) => Ok(None),
         result => Ok(Some(result?)),
     }
-}
-
-fn is_folder(stat: &Stat) -> bool {
-    FileType::from_raw_mode(stat.st_mode) == FileType::Directory
-}
-
-fn is_whiteout(stat: &Stat) -> bool {
-    FileType::from_raw_mode(stat.st_mode) == FileType::CharacterDevice && stat.st_rdev == 0
 }
 
 fn hide_all(folder: &OwnedFd) -> rustix::io::Result<()> {
@@ -392,9 +364,7 @@ fn hide_all(folder: &OwnedFd) -> rustix::io::Result<()> {
 
 /// How many folders are above an open one.
 fn depth_of(folder: &OwnedFd) -> io::Result<usize> {
-    use std::os::fd::AsRawFd;
-    let path = std::fs::read_link(format!("/proc/self/fd/{}", folder.as_raw_fd()))?;
-    Ok(path.components().count())
+    Ok(path_of(folder)?.components().count())
 }
 
 fn times(seconds: i64, nanoseconds: u32) -> Timestamps {

@@ -7,9 +7,7 @@ use std::{
 };
 
 use bramble_cluster::{Digest, chain};
-use bramble_images::{
-    ChangeImageError, FileContent, ImageBuilder, Progress, Removal, archive_folder,
-};
+use bramble_images::{FileContent, ImageBuilder, Progress, archive_folder};
 use serde_json::json;
 
 use crate::{
@@ -95,7 +93,7 @@ async fn a_stream_is_loaded_with_progress_and_its_configuration_read() {
 }
 
 #[test]
-fn a_folder_is_loaded_and_can_be_sent_as_an_archive() {
+fn a_folder_can_be_sent_as_an_archive() {
     let scene = Scene::new();
     let parts = image(&layers(), gzip);
     let folder = tempfile::tempdir().unwrap();
@@ -105,13 +103,14 @@ fn a_folder_is_loaded_and_can_be_sent_as_an_archive() {
     }
     let index = json!({"schemaVersion": 2, "manifests": [descriptor(&parts, Some(NAME))]});
     fs::write(folder.path().join("index.json"), index.to_string()).unwrap();
-    let images = scene.store.load_folder(folder.path(), |_| {}).unwrap();
-    assert_eq!(images[0].digest, digest(&parts.manifest));
-    let mut archive = Vec::new();
-    archive_folder(folder.path(), &mut archive).unwrap();
-    assert_eq!(Scene::new().load(&archive).unwrap()[0].digest, images[0].digest);
+    let load = || {
+        let mut archive = Vec::new();
+        archive_folder(folder.path(), &mut archive).unwrap();
+        scene.load(&archive)
+    };
+    assert_eq!(load().unwrap()[0].digest, digest(&parts.manifest));
     fs::remove_file(folder.path().join("index.json")).unwrap();
-    assert!(scene.store.load_folder(folder.path(), |_| {}).is_err());
+    assert!(load().is_err());
 }
 
 fn index_of(images: &[(&str, &Parts)]) -> (Vec<u8>, serde_json::Value) {
@@ -184,14 +183,10 @@ async fn several_images_share_what_they_have_in_common() {
     assert_eq!(scene.store.images().len(), 2);
     let shared = scene.layer(images[0].layers[0]);
     assert!(shared.exists());
-    let gone = scene.store.remove("one", false).await.unwrap();
-    assert_eq!(
-        gone,
-        [Removal::Untagged("docker.io/library/one:latest".into()), Removal::Deleted(images[0].id)]
-    );
+    scene.remove("one").await;
     assert!(shared.exists(), "the other image needs it");
     assert_eq!(fs::read_dir(scene.images().join("blobs/sha256")).unwrap().count(), two.blobs.len());
-    scene.store.remove("two:2", false).await.unwrap();
+    scene.remove("two:2").await;
     for folder in ["blobs/sha256", "layers", "incoming", "unpacking", "trash", "partial"] {
         let count = fs::read_dir(scene.images().join(folder)).unwrap().count();
         assert_eq!(count, 0, "{folder}");
@@ -223,29 +218,27 @@ async fn names_mean_the_image_that_got_them_last() {
         let error = scene.store.resolve(name).unwrap_err();
         assert!(error.to_string().contains("no such image"), "{error}");
     }
-    let by_id = scene.store.remove(&first.id.hex()[..12], false).await;
-    assert!(matches!(by_id, Err(ChangeImageError::SeveralNames { .. })));
-    assert_eq!(scene.store.remove("me/app:2", false).await.unwrap().len(), 1);
-    assert_eq!(scene.store.remove(&first.id.hex()[..12], false).await.unwrap().len(), 2);
+    let untagged = ["docker.io/me/app:2".to_owned()].into();
+    scene.store.give_up(first.digest, &untagged, false).await.unwrap();
+    assert!(scene.store.resolve("me/app:2").is_err());
+    scene.remove("me/app").await;
     assert!(scene.store.find(first.digest).is_none());
-    assert!(scene.store.remove("me/app", false).await.is_err());
+    assert!(scene.store.resolve("me/app").is_err());
 }
 
 #[tokio::test]
 async fn what_is_built_here_is_the_same_everywhere_and_loads_anywhere() {
-    let (here, there) = (Scene::new(), Scene::new());
+    let there = Scene::new();
     let builder = ImageBuilder::new()
         .file("/whoami", FileContent::Copy("/proc/self/exe".into()), 0o755)
         .entrypoint(["/whoami"])
         .expose("80/tcp");
     let name: bramble_cluster::ImageName = "whoami".parse().unwrap();
-    let built = here.store.build(builder.clone(), name.clone()).await.unwrap();
-    let again = here.store.build(builder.clone(), name.clone()).await.unwrap();
-    assert_eq!(built, again, "building again names nothing anew");
     let mut archive = Vec::new();
-    assert_eq!(builder.write_archive(&name, &mut archive).unwrap(), built.digest);
+    let built = builder.write_archive(&name, &mut archive).unwrap();
+    assert_eq!(builder.write_archive(&name, Vec::new()).unwrap(), built);
     let loaded = there.load(&archive).unwrap().remove(0);
-    assert_eq!((loaded.digest, &loaded.names), (built.digest, &built.names));
+    assert_eq!((loaded.digest, &loaded.names), (built, &[name.full()].into()));
     let binary = there.layer(loaded.layers[0]).join("whoami");
     assert_eq!(fs::read(binary).unwrap(), fs::read("/proc/self/exe").unwrap());
     let config = there.store.config(loaded.digest).await.unwrap();

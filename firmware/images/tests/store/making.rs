@@ -105,7 +105,7 @@ async fn a_container_becomes_an_image_that_every_board_has_alike() {
 
     let error = scene.store.commit("nobody", Change::default(), BTreeSet::new()).await;
     assert!(error.unwrap_err().to_string().contains("nobody"));
-    scene.store.remove("mine:1", true).await.unwrap();
+    scene.remove("mine:1").await;
     let error = scene.store.commit("two", Change::default(), BTreeSet::new()).await;
     assert!(error.unwrap_err().to_string().contains("was removed"));
 }
@@ -145,7 +145,7 @@ async fn what_a_step_wrote_is_the_layer_and_the_next_build_finds_it() {
     assert_eq!(bench.cached(key).await, Some(next), "another process finds it");
     assert_eq!(bench.cached(built.digest).await, None);
     drop(bench);
-    scene.store.remove("built", false).await.unwrap();
+    scene.remove("built").await;
     assert!(!scene.layer(built.layers[1]).exists(), "with its image go its steps");
     assert_eq!(scene.store.workbench().cached(key).await, None);
 }

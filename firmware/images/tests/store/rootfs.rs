@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use bramble_images::{ChangeImageError, RootfsError};
+use bramble_images::RootfsError;
 
 use crate::{
     archives::{Tar, gzip, image, oci, plain},
@@ -164,10 +164,9 @@ async fn containers_share_layers_and_nothing_else() {
     assert_eq!(scene.store.containers(), ["one", "two"]);
     assert_eq!(scene.store.mount("one", image.digest).await.unwrap(), one);
     assert_eq!(fs::read(one.join("file")).unwrap(), b"one");
-    // An image in use stays, or leaves its layers to the container.
-    let refused = scene.store.remove("app", false).await.unwrap_err();
-    assert!(matches!(refused, ChangeImageError::InUse { .. }), "{refused}");
-    scene.store.remove("app", true).await.unwrap();
+    // A removed image leaves its layers to the containers that use it.
+    assert_eq!(scene.store.users(image.digest), ["one", "two"]);
+    scene.remove("app").await;
     assert!(scene.store.list().is_empty());
     assert_eq!(fs::read(one.join("file")).unwrap(), b"one");
     scene.reopen();

@@ -58,6 +58,12 @@ impl Scene {
         self.store.load_from(archive, None, |_| {})
     }
 
+    /// Removes an image with all its names.
+    pub(crate) async fn remove(&self, name: &str) {
+        let image = self.store.resolve(name).expect("an image");
+        self.store.give_up(image.digest, &image.names, true).await.expect("removes");
+    }
+
     /// The folder of an unpacked layer.
     pub(crate) fn layer(&self, digest: Digest) -> PathBuf {
         self.images().join("layers").join(digest.hex())
