@@ -27,7 +27,7 @@ use self::places::Ends;
 use crate::{
     blocking::blocking,
     home_links::{self, Cable, HomeLinkError},
-    linked::{LinkedContainer, LinkedContainers, MTU, PREFIX, RESOLVER},
+    linked::{LinkedContainer, LinkedContainers, MTU, PREFIX, RESOLVER, ipv4},
     sysctl,
 };
 
@@ -267,11 +267,4 @@ async fn join_home(
     let cable = Cable { outside: &outside, inside: INTERFACE, gateway: RESOLVER.0, ips: &ips };
     let joined = home_links::join(path, cable, &container.home_places).await;
     joined.map_err(|source| LinkError::Home { id, source })
-}
-
-fn ipv4(ip: IpAddr) -> Option<Ipv4Addr> {
-    match ip {
-        IpAddr::V4(ip) => Some(ip),
-        IpAddr::V6(_) => None,
-    }
 }

@@ -13,13 +13,13 @@ use bramble_threads::JoinSet;
 use tokio::{sync::watch, time::sleep};
 
 use crate::{
+    KernelError,
     blocking::urgently,
     container_links::{ContainerLinks, LinkError},
     linked::{LinkMap, RESOLVER},
-    mesh::{self, MeshError, MeshInputs, TunnelKeys},
+    mesh::{self, MeshInputs, TunnelKeys},
     names::{Asker, Askers, NameServer, OwnNames},
     shared_address, silence,
-    uplink::KernelError,
 };
 
 /// Between two tries to listen for names: the address comes with the mesh.
@@ -33,12 +33,9 @@ pub enum CleanError {
     /// A link.
     #[error(transparent)]
     Link(#[from] LinkError),
-    /// The mesh.
+    /// The mesh or the floating IP could not be removed.
     #[error(transparent)]
-    Mesh(#[from] MeshError),
-    /// The address that boards share.
-    #[error(transparent)]
-    SharedAddress(#[from] KernelError),
+    Kernel(#[from] KernelError),
 }
 
 /// Joins the containers of this board with those of the others, answers their questions for names, and

@@ -26,7 +26,10 @@ use nlink::{
     },
 };
 
-use crate::segment::PREFIX_LENGTH;
+use crate::{
+    netlink::{KernelError, explain},
+    segment::PREFIX_LENGTH,
+};
 
 /// Where labs have their subnets: private, and not where home routers or Docker have theirs. The
 /// second is for those whose employer has all of 10.0.0.0/8.
@@ -46,15 +49,6 @@ pub struct Gateway {
     number: u16,
 }
 
-/// The machine could not be made a lab's gateway, or could not stop being one.
-#[derive(Debug, thiserror::Error)]
-#[error("cannot {action}")]
-pub struct GatewayError {
-    action: String,
-    #[source]
-    source: nlink::netlink::Error,
-}
-
 impl Gateway {
     /// The gateway of that number.
     pub fn new(number: u16) -> Self {
@@ -65,7 +59,7 @@ impl Gateway {
     ///
     /// # Errors
     /// If the kernel does not say what is there.
-    pub async fn free() -> Result<Vec<Self>, GatewayError> {
+    pub async fn free() -> Result<Vec<Self>, KernelError> {
         let machine =
             Connection::<Route>::new().map_err(explain("open the host's network namespace"))?;
         let addresses = machine.get_addresses().await.map_err(explain("list the addresses"))?;
@@ -101,7 +95,7 @@ impl Gateway {
     ///
     /// # Errors
     /// If the kernel refuses: it may lack nftables.
-    pub async fn open(self) -> Result<(), GatewayError> {
+    pub async fn open(self) -> Result<(), KernelError> {
         let rules =
             Connection::<Nftables>::new().map_err(explain("open the host's firewall rules"))?;
         let mut opened = opened_by(&rules, |_| true).await?;
@@ -119,7 +113,7 @@ impl Gateway {
     ///
     /// # Errors
     /// If the kernel refuses.
-    pub async fn close(self) -> Result<(), GatewayError> {
+    pub async fn close(self) -> Result<(), KernelError> {
         let own = self.interface();
         let rules =
             Connection::<Nftables>::new().map_err(explain("open the host's firewall rules"))?;
@@ -142,7 +136,7 @@ impl Gateway {
     ///
     /// # Errors
     /// If the kernel does not say what is there.
-    pub async fn closed_chains() -> Result<Vec<String>, GatewayError> {
+    pub async fn closed_chains() -> Result<Vec<String>, KernelError> {
         let rules =
             Connection::<Nftables>::new().map_err(explain("open the host's firewall rules"))?;
         let chains =
@@ -160,7 +154,7 @@ impl Gateway {
         self,
         rules: &Connection<Nftables>,
         opened: &BTreeSet<String>,
-    ) -> Result<(), GatewayError> {
+    ) -> Result<(), KernelError> {
         let own = self.interface();
         let (table, network) = (own.as_str(), self.network());
         let refused = explain(format!("write the rules of {own}"));
@@ -211,7 +205,7 @@ fn free_beside(taken: &[Subnet]) -> Vec<Gateway> {
 async fn opened_by(
     rules: &Connection<Nftables>,
     fits: impl Fn(&str) -> bool,
-) -> Result<BTreeSet<String>, GatewayError> {
+) -> Result<BTreeSet<String>, KernelError> {
     let tables = rules.list_tables_in(Family::Ip).await;
     let tables = tables.map_err(explain("list the host's firewall rules"))?;
     let mut opened = BTreeSet::new();
@@ -230,7 +224,7 @@ async fn opened_by(
 }
 
 /// The machine's interfaces that are up and do not forward, but for those of labs.
-async fn closed_interfaces() -> Result<Vec<String>, GatewayError> {
+async fn closed_interfaces() -> Result<Vec<String>, KernelError> {
     let machine =
         Connection::<Route>::new().map_err(explain("open the host's network namespace"))?;
     let links = machine.get_links().await.map_err(explain("list the network interfaces"))?;
@@ -248,12 +242,12 @@ async fn closed_interfaces() -> Result<Vec<String>, GatewayError> {
     Ok(closed)
 }
 
-fn forwards_everything() -> Result<bool, GatewayError> {
+fn forwards_everything() -> Result<bool, KernelError> {
     let value = sysctl::get(ALL_FORWARDING).map_err(explain("read the IP forwarding setting"))?;
     Ok(value != "0")
 }
 
-fn set_forwarding(interface: &str, is_on: bool) -> Result<(), GatewayError> {
+fn set_forwarding(interface: &str, is_on: bool) -> Result<(), KernelError> {
     match sysctl::set(&forwarding(interface), if is_on { "1" } else { "0" }) {
         Err(error) if !error.is_not_found() => {
             Err(explain(format!("set IP forwarding on {interface}"))(error))
@@ -264,11 +258,6 @@ fn set_forwarding(interface: &str, is_on: bool) -> Result<(), GatewayError> {
 
 fn forwarding(interface: &str) -> String {
     sysctl::ipv4_conf_key(interface, "forwarding")
-}
-
-fn explain(action: impl Into<String>) -> impl Fn(nlink::netlink::Error) -> GatewayError {
-    let action = action.into();
-    move |source| GatewayError { action: action.clone(), source }
 }
 
 #[cfg(test)]

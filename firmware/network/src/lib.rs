@@ -42,6 +42,8 @@ mod link_local;
 mod linked;
 pub mod mesh;
 mod names;
+mod netlink;
+mod publish;
 mod random;
 mod segment;
 mod shared_address;
@@ -53,12 +55,13 @@ mod wifi;
 
 pub use container_links::{ContainerLinks, LinkError};
 pub use containers::{CleanError, clean, serve_containers, serve_containers_alone};
-pub use gateway::{Gateway, GatewayError};
+pub use gateway::Gateway;
 pub use home_links::HomeLinkError;
 pub use linked::{
     BoardNetwork, BoardPort, LinkMap, LinkedContainer, LinkedContainers, PREFIX as LINK_PREFIX,
     RESOLVER_INSIDE,
 };
 pub use names::{Asker, Askers, NameServer, NamesError, OwnNames};
+pub use netlink::KernelError;
 pub use segment::{Segment, SegmentError};
 pub use shared_address::share_address;

@@ -53,10 +53,7 @@ impl LinkedContainer {
     /// Its hardware address: what was asked for, or one that follows from its first address, as Docker
     /// has it.
     pub fn hardware(&self) -> Option<[u8; 6]> {
-        let first = self.places.iter().find_map(|place| match place.ip {
-            IpAddr::V4(ip) => Some(ip.octets()),
-            IpAddr::V6(_) => None,
-        });
+        let first = self.places.iter().find_map(|place| ipv4(place.ip)).map(|ip| ip.octets());
         self.asked_hardware.or_else(|| first.map(|[a, b, c, d]| [0x02, 0x42, a, b, c, d]))
     }
 }
@@ -85,4 +82,11 @@ pub struct BoardPort {
     pub port: u16,
     /// Where it leads: an address of the container, and its port.
     pub target: (IpAddr, u16),
+}
+
+pub(crate) fn ipv4(ip: IpAddr) -> Option<Ipv4Addr> {
+    match ip {
+        IpAddr::V4(ip) => Some(ip),
+        IpAddr::V6(_) => None,
+    }
 }

@@ -35,7 +35,11 @@ use tokio::{sync::watch, time::sleep};
 
 pub use self::keys::TunnelKeys;
 use self::{flushes::Flushes, plan::Plan, rules::Rules, secure::SecureTunnel, tunnel::Tunnel};
-use crate::{blocking::blocking, linked::LinkedContainers};
+use crate::{
+    blocking::blocking,
+    linked::LinkedContainers,
+    netlink::{KernelError, explain},
+};
 
 /// The tunnel's interface.
 pub(crate) const TUNNEL: &str = "bramble0";
@@ -48,15 +52,6 @@ const SECURE_PORT: u16 = 7421;
 const RETRY: Duration = Duration::from_secs(2);
 /// Changes that come within this time are made together.
 const GATHER: Duration = Duration::from_millis(2);
-
-/// The kernel refused what the mesh needs.
-#[derive(Debug, thiserror::Error)]
-#[error("cannot {action}")]
-pub struct MeshError {
-    action: String,
-    #[source]
-    source: nlink::netlink::Error,
-}
 
 /// What the mesh is made from. Each part may change at any time.
 #[derive(Debug)]
@@ -123,7 +118,7 @@ pub async fn run(board: NodeId, mut inputs: MeshInputs) -> Infallible {
 ///
 /// # Errors
 /// If the kernel refuses.
-pub async fn remove() -> Result<(), MeshError> {
+pub async fn remove() -> Result<(), KernelError> {
     let (mut kernel, nothing) = (None, Plan::default());
     apply(&mut kernel, &nothing, &nothing, &TunnelKeys::default()).await.map(drop)
 }
@@ -133,7 +128,7 @@ async fn apply<'a>(
     plan: &Plan,
     before: &Plan,
     keys: &TunnelKeys,
-) -> Result<&'a mut Kernel, MeshError> {
+) -> Result<&'a mut Kernel, KernelError> {
     let kernel = match kernel {
         Some(kernel) => kernel,
         None => kernel.insert(Kernel::open(keys.clone()).await?),
@@ -150,7 +145,7 @@ async fn apply<'a>(
 }
 
 impl Kernel {
-    async fn open(keys: TunnelKeys) -> Result<Self, MeshError> {
+    async fn open(keys: TunnelKeys) -> Result<Self, KernelError> {
         let socket = || Connection::<Route>::new().map_err(explain("open a netlink socket"));
         let rules = Connection::<Nftables>::new().map_err(explain("open a netlink socket"))?;
         let flows = Connection::<Netfilter>::new().map_err(explain("open a netlink socket"))?;
@@ -162,7 +157,7 @@ impl Kernel {
 
 /// Waits until any input changes, or somebody else the kernel's rules. A part of the board that is gone
 /// takes the whole daemon with it.
-async fn changed(inputs: &mut MeshInputs, kernel: &mut Kernel) -> Result<(), MeshError> {
+async fn changed(inputs: &mut MeshInputs, kernel: &mut Kernel) -> Result<(), KernelError> {
     let changed = tokio::select! {
         flushed = kernel.flushes.next() => {
             kernel.rules.doubt();
@@ -176,11 +171,4 @@ async fn changed(inputs: &mut MeshInputs, kernel: &mut Kernel) -> Result<(), Mes
         std::future::pending::<()>().await;
     }
     Ok(())
-}
-
-pub(crate) fn explain(
-    action: impl Into<String>,
-) -> impl FnOnce(nlink::netlink::Error) -> MeshError {
-    let action = action.into();
-    move |source| MeshError { action, source }
 }

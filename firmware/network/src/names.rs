@@ -264,10 +264,8 @@ impl Sources {
 
 /// The same in an order left to chance, so that clients which take the first spread.
 fn shuffled(mut records: Vec<Record>) -> Vec<Record> {
-    let mut seed = [0; 8];
-    // Without chance, the order stays.
-    let _ = getrandom::fill(&mut seed);
-    let mut random = Random::new(u64::from_ne_bytes(seed));
+    // Without randomness, every response has the same order.
+    let mut random = Random::new(getrandom::u64().unwrap_or_default());
     records.sort_by_cached_key(|_| random.number());
     records
 }

@@ -23,10 +23,13 @@ use tokio::{
 
 use self::claim::{Claim, Company, Order};
 use crate::{
+    KernelError,
     arp::Arp,
+    linked::ipv4,
+    publish::publish,
     uplink::{
         Events, UplinkError,
-        kernel::{Kernel, KernelError, Link},
+        kernel::{Kernel, Link},
         socket::ArpSocket,
         subscribe,
     },
@@ -75,14 +78,14 @@ pub async fn share_address(
             None => remove().await.map_err(ShareError::from),
         };
         if let Err(error) = done {
-            tell(
+            publish(
                 &problem,
                 Some(format!("the floating IP is unavailable on this node: {}", chain(&error))),
             );
             sleep(RETRY).await;
             continue;
         }
-        tell(&problem, None);
+        publish(&problem, None);
         if map.wait_for(|map| wanted(map).is_some()).await.is_err() {
             std::future::pending::<()>().await;
         }
@@ -97,19 +100,8 @@ pub(crate) async fn remove() -> Result<(), KernelError> {
     Kernel::open()?.keep_shared(None).await
 }
 
-fn tell(problem: &watch::Sender<Option<String>>, text: Option<String>) {
-    problem.send_if_modified(|known| {
-        let is_news = *known != text;
-        *known = text;
-        is_news
-    });
-}
-
 fn wanted(map: &NetworkMap) -> Option<Ipv4Addr> {
-    match map.shared_address {
-        Some(IpAddr::V4(address)) => Some(address),
-        _ => None,
-    }
+    map.shared_address.and_then(ipv4)
 }
 
 fn current(map: &mut watch::Receiver<Arc<NetworkMap>>) -> Option<Ipv4Addr> {
@@ -132,7 +124,7 @@ async fn follow(
             Member { me, address, place, kernel: &kernel, problem }.run(map, &mut events).await?;
             continue;
         }
-        tell(problem, None);
+        publish(problem, None);
         tokio::select! {
             changed = map.changed() => if changed.is_err() {
                 std::future::pending::<()>().await;
@@ -163,11 +155,7 @@ async fn find(kernel: &Kernel, address: Ipv4Addr) -> Result<Option<Place>, Kerne
 fn company(map: &NetworkMap, me: NodeId, subnet: Subnet) -> Company {
     let addresses = |board: &MappedBoard| {
         let ips = board.addresses.iter().map(|address| address.ip());
-        let there = ips.filter_map(|ip| match ip {
-            IpAddr::V4(v4) if subnet.contains(ip) => Some(v4),
-            _ => None,
-        });
-        there.collect::<Vec<_>>()
+        ips.filter(|ip| subnet.contains(*ip)).filter_map(ipv4).collect::<Vec<_>>()
     };
     let place = |id: &NodeId| (map.boards.get(id).map_or(u16::MAX, |board| board.number), *id);
     let others = map.boards.iter().filter(|(id, _)| **id != me);
@@ -273,6 +261,6 @@ impl Member<'_> {
                 self.address
             )
         });
-        tell(self.problem, text);
+        publish(self.problem, text);
     }
 }

@@ -21,6 +21,8 @@ use tokio::{
     time::{MissedTickBehavior, interval, sleep},
 };
 
+use crate::publish::publish;
+
 /// Between two questions.
 const EVERY: Duration = Duration::from_millis(100);
 /// A board is silent that left so many unanswered. Questions are counted, not time: a busy board is late to read
@@ -106,12 +108,7 @@ async fn ask(
             }
             _ = ticks.tick() => {
                 let boards = serving(&map.borrow_and_update(), me);
-                silent.send_if_modified(|known| {
-                    let found = hearing.ask(&boards);
-                    let is_news = *known != found;
-                    *known = found;
-                    is_news
-                });
+                publish(silent, hearing.ask(&boards));
                 if boards.is_empty() {
                     return Ok(());
                 }

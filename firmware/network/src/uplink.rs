@@ -39,12 +39,11 @@ use tokio::{
     task::{Id, JoinError},
 };
 
-use crate::{blocking::blocking, wifi};
+use crate::{KernelError, blocking::blocking, publish::publish, wifi};
 use interfaces::{ChosenInterfaces, vlan_name};
 use kernel::{Kernel, Link, is_global};
 use port::{Port, PortError, Report};
 
-pub use kernel::KernelError;
 pub use settings::{Address, Method, Origin, Settings, Status, Wifi};
 
 /// How long a port that ended is left alone before another is opened.
@@ -269,11 +268,7 @@ impl Uplink {
             failure: None,
             tuning: sysctl::tune(&link.name).err().map(|error| chain(&error)),
         });
-        handle.link.send_if_modified(|known| {
-            let is_changed = known != link;
-            *known = link.clone();
-            is_changed
-        });
+        publish(&handle.link, link.clone());
         if handle.task.is_some() {
             return None;
         }
@@ -363,11 +358,7 @@ impl Uplink {
         let written = resolvers::write(&self.settings.resolv_conf, &status.dns, domain.as_deref());
         problems.extend(written.err().map(|error| chain(&error)));
         status.problems = problems;
-        self.status.send_if_modified(|known| {
-            let is_changed = *known != status;
-            *known = status;
-            is_changed
-        });
+        publish(&self.status, status);
         Ok(())
     }
 }

@@ -22,7 +22,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::{blocking::blocking, uplink::Wifi};
+use crate::{blocking::blocking, publish::publish, uplink::Wifi};
 use control::Control;
 use diagnosis::{Failure, diagnose};
 use key::KeyError;
@@ -125,11 +125,7 @@ impl Station {
     fn report(&self, problem: Option<String>) {
         // Quoted and escaped: an SSID may contain line breaks.
         let problem = problem.map(|problem| format!("Wi-Fi {:?}: {problem}", self.wifi.ssid));
-        self.problem.send_if_modified(|known| {
-            let is_changed = *known != problem;
-            *known = problem;
-            is_changed
-        });
+        publish(&self.problem, problem);
     }
 }
 

@@ -10,7 +10,7 @@ use nlink::netlink::{
 };
 
 use super::{
-    MeshError, explain,
+    KernelError, explain,
     rules::{LASTING_CHAIN, TABLE},
 };
 
@@ -19,14 +19,14 @@ pub(super) struct Flushes(OwnedEventStream<Nftables>);
 
 impl Flushes {
     /// Listens from now on.
-    pub(super) async fn listen() -> Result<Self, MeshError> {
+    pub(super) async fn listen() -> Result<Self, KernelError> {
         let connection = Connection::<Nftables>::new().map_err(explain("open a netlink socket"))?;
         connection.subscribe_all().map_err(explain("watch the firewall's rules"))?;
         Ok(Self(connection.into_events().await))
     }
 
     /// Waits until our rules may be gone.
-    pub(super) async fn next(&mut self) -> Result<(), MeshError> {
+    pub(super) async fn next(&mut self) -> Result<(), KernelError> {
         loop {
             match poll_fn(|context| Pin::new(&mut self.0).poll_next(context)).await {
                 Some(Ok(event)) if !is_flush(&event) => {}

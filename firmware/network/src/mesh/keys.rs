@@ -13,7 +13,7 @@ use nlink::{
 };
 use tokio::{sync::watch, time::sleep};
 
-use super::{MeshError, explain};
+use super::{KernelError, explain};
 
 /// The device that makes a public key of a private one. It is there for a moment.
 const DRAWING: &str = "bramble-key";
@@ -80,7 +80,7 @@ impl TunnelKeys {
     }
 }
 
-async fn draw() -> Result<KeyPair, MeshError> {
+async fn draw() -> Result<KeyPair, KernelError> {
     let mut private = [0; 32];
     getrandom::fill(&mut private).map_err(|error| {
         explain("generate a key")(std::io::Error::other(error.to_string()).into())
@@ -93,7 +93,7 @@ async fn draw() -> Result<KeyPair, MeshError> {
     Ok(KeyPair { public: public?, private })
 }
 
-async fn public_of(private: [u8; 32]) -> Result<TunnelKey, MeshError> {
+async fn public_of(private: [u8; 32]) -> Result<TunnelKey, KernelError> {
     let action = "generate a key for encrypted networks";
     let wireguard = Connection::<Wireguard>::new_async().await.map_err(explain(action))?;
     let set = wireguard.set_device_by_name(DRAWING, |device| device.private_key(private)).await;
@@ -103,7 +103,7 @@ async fn public_of(private: [u8; 32]) -> Result<TunnelKey, MeshError> {
     device.public_key.ok_or_else(nothing)
 }
 
-async fn remove(kernel: &Connection<Route>) -> Result<(), MeshError> {
+async fn remove(kernel: &Connection<Route>) -> Result<(), KernelError> {
     let removed = kernel.del_link_if_exists(DRAWING).await;
     removed.map(drop).map_err(explain("remove the temporary WireGuard interface"))
 }

@@ -14,7 +14,7 @@ use super::{
     SECURE_PORT,
     balance::{in_turn, share},
 };
-use crate::linked::{BoardPort, LinkMap, LinkedContainer, RESOLVER};
+use crate::linked::{BoardPort, LinkMap, LinkedContainer, RESOLVER, ipv4};
 
 /// Everything that the kernel should have. The default is nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -254,13 +254,6 @@ fn own_subnets(containers: &LinkMap) -> BTreeSet<Subnet> {
         container.places.iter().filter(is_own)
     });
     places.map(|place| place.subnet).collect()
-}
-
-fn ipv4(ip: IpAddr) -> Option<Ipv4Addr> {
-    match ip {
-        IpAddr::V4(ip) => Some(ip),
-        IpAddr::V6(_) => None,
-    }
 }
 
 fn homes(map: &NetworkMap, me: NodeId) -> BTreeSet<Ipv6Addr> {

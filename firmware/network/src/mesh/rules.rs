@@ -25,7 +25,7 @@ use nlink::netlink::{
 };
 
 use super::{
-    MeshError, PORT, TUNNEL,
+    KernelError, PORT, TUNNEL,
     balance::SLOTS,
     explain,
     plan::{Board, Entrance, Plan, Slots, Target},
@@ -64,7 +64,7 @@ impl Rules {
 
     /// Makes the table what the plan says. Only what is different is sent; if that is nothing but tasks,
     /// nothing is read either.
-    pub(super) async fn apply(&mut self, plan: &Plan) -> Result<(), MeshError> {
+    pub(super) async fn apply(&mut self, plan: &Plan) -> Result<(), KernelError> {
         match (plan.own, self.known.take()) {
             (None, _) => {
                 let nothing = NftablesConfig::new().absent_table(TABLE, Family::Inet);
@@ -88,14 +88,14 @@ impl Rules {
         Ok(())
     }
 
-    async fn change(&self, difference: Result<NftablesDiff, Error>) -> Result<(), MeshError> {
+    async fn change(&self, difference: Result<NftablesDiff, Error>) -> Result<(), KernelError> {
         let difference = difference.map_err(explain("read the firewall's rules"))?;
         difference.apply(&self.kernel).await.map_err(explain("change the firewall's rules"))?;
         Ok(())
     }
 
     /// Sends the slots that have another target now, all at once. Clients of a lost board wait for this.
-    async fn move_slots(&self, known: &Plan, plan: &Plan) -> Result<(), MeshError> {
+    async fn move_slots(&self, known: &Plan, plan: &Plan) -> Result<(), KernelError> {
         let mut change = None;
         for ((entrance, old), new) in known.entrances.iter().zip(plan.entrances.values()) {
             if old == new {
@@ -164,11 +164,15 @@ fn sets(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
         .set("kept-in", |set| set.elements(plan.kept_in.iter().filter_map(ipv4)))
 }
 
-fn ipv4(ip: &IpAddr) -> Option<SetElement> {
+fn address(ip: IpAddr) -> SetElement {
     match ip {
-        IpAddr::V4(ip) => Some(SetElement::ipv4(*ip)),
-        IpAddr::V6(_) => None,
+        IpAddr::V4(ip) => SetElement::ipv4(ip),
+        IpAddr::V6(ip) => SetElement::ipv6(ip),
     }
+}
+
+fn ipv4(ip: &IpAddr) -> Option<SetElement> {
+    ip.is_ipv4().then(|| address(*ip))
 }
 
 fn range(subnet: Subnet) -> Option<SetElement> {
@@ -301,10 +305,7 @@ fn value_of(entrance: &Entrance) -> SetDataType {
 }
 
 fn element(entrance: &Entrance, (slot, target): (u32, &Target)) -> SetElement {
-    let ip = match target.ip {
-        IpAddr::V4(ip) => SetElement::ipv4(ip),
-        IpAddr::V6(ip) => SetElement::ipv6(ip),
-    };
+    let ip = address(target.ip);
     SetElement::mark(slot).value(match entrance {
         Entrance::Virtual(..) => ip,
         _ => SetElement::concat([ip, SetElement::port(target.port)]),

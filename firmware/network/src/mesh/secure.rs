@@ -21,7 +21,7 @@ use nlink::{
 };
 
 use super::{
-    MeshError, SECURE_PORT, explain,
+    KernelError, SECURE_PORT, explain,
     keys::TunnelKeys,
     plan::{Peer, Plan, Secure},
     routes::{self, Way},
@@ -56,7 +56,7 @@ impl SecureTunnel {
     }
 
     /// Adds what the plan has and the kernel has not.
-    pub(super) async fn extend(&mut self, plan: &Plan) -> Result<(), MeshError> {
+    pub(super) async fn extend(&mut self, plan: &Plan) -> Result<(), KernelError> {
         let Some(wanted) = &plan.secure else { return Ok(()) };
         let device = match &mut self.device {
             Some(device) => device,
@@ -88,7 +88,7 @@ impl SecureTunnel {
     }
 
     /// Takes away what the plan has not.
-    pub(super) async fn trim(&mut self, plan: &Plan) -> Result<(), MeshError> {
+    pub(super) async fn trim(&mut self, plan: &Plan) -> Result<(), KernelError> {
         let Some(wanted) = &plan.secure else {
             if self.device.take().is_some() || self.is_unknown {
                 let removed = self.kernel.del_link_if_exists(SECURE).await;
@@ -127,7 +127,7 @@ impl SecureTunnel {
 
 impl Device {
     /// Makes the device, or takes over an earlier daemon's, with its connections.
-    async fn open(kernel: &Connection<Route>) -> Result<Self, MeshError> {
+    async fn open(kernel: &Connection<Route>) -> Result<Self, KernelError> {
         let action = || explain("create the encrypted tunnel to the other nodes");
         if kernel.get_link_by_name(SECURE).await.map_err(action())?.is_none() {
             let added = kernel.add_link(WireguardLink::new(SECURE).mtu(MTU)).await;
@@ -149,7 +149,7 @@ impl Device {
         peer: &Peer,
         is_known: bool,
         is_changed: bool,
-    ) -> Result<(), MeshError> {
+    ) -> Result<(), KernelError> {
         let action =
             || explain(format!("reach node {} through the encrypted tunnel", peer.endpoint));
         if is_known && is_changed {

@@ -17,7 +17,7 @@ use nlink::{
 };
 
 use super::{
-    MeshError, PORT, TUNNEL, explain,
+    KernelError, PORT, TUNNEL, explain,
     plan::{Board, Plan},
     routes::{MADE_BY, MAIN, Way},
 };
@@ -74,13 +74,13 @@ fn mark(number: u16) -> u32 {
 
 impl Tunnel {
     /// Looks at what an earlier daemon left.
-    pub(super) async fn open(kernel: Connection<Route>) -> Result<Self, MeshError> {
+    pub(super) async fn open(kernel: Connection<Route>) -> Result<Self, KernelError> {
         let mut tunnel = Self { kernel, known: Known::default() };
         tunnel.known = tunnel.read().await?;
         Ok(tunnel)
     }
 
-    async fn read(&self) -> Result<Known, MeshError> {
+    async fn read(&self) -> Result<Known, KernelError> {
         let mut known = Known::default();
         let routes = self.kernel.get_routes_for_table(MAIN).await;
         for route in routes.map_err(explain("list the routes"))? {
@@ -111,7 +111,7 @@ impl Tunnel {
     }
 
     /// Adds what the plan has and the kernel has not.
-    pub(super) async fn extend(&mut self, plan: &Plan) -> Result<(), MeshError> {
+    pub(super) async fn extend(&mut self, plan: &Plan) -> Result<(), KernelError> {
         let Some(own) = plan.own else { return Ok(()) };
         if self.known.own != Some(own) {
             self.make(own).await?;
@@ -175,7 +175,7 @@ impl Tunnel {
     }
 
     /// Takes away what the plan has not.
-    pub(super) async fn trim(&mut self, plan: &Plan) -> Result<(), MeshError> {
+    pub(super) async fn trim(&mut self, plan: &Plan) -> Result<(), KernelError> {
         let gone = self.known.routes.keys().filter(|ip| !plan.routes.contains_key(ip));
         for ip in gone.copied().collect::<Vec<_>>() {
             // By whichever board it led.
@@ -218,7 +218,7 @@ impl Tunnel {
         Ok(())
     }
 
-    async fn make(&self, own: Board) -> Result<(), MeshError> {
+    async fn make(&self, own: Board) -> Result<(), KernelError> {
         let link = self.kernel.get_link_by_name(TUNNEL).await;
         let link = link.map_err(explain("inspect the tunnel"))?;
         let is_ours = |address: &[u8]| address == hardware(own.number);
@@ -249,7 +249,7 @@ impl Tunnel {
     }
 
     /// Has the tunnel take no more than the uplink carries in one piece. The kernel tells those who send more.
-    async fn fit(&mut self) -> Result<(), MeshError> {
+    async fn fit(&mut self) -> Result<(), KernelError> {
         let Some(uplink) = self.known.uplink else { return Ok(()) };
         let link = self.kernel.get_link_by_index(uplink).await;
         let carried = link.map_err(explain("inspect the uplink"))?.and_then(|link| link.mtu());
@@ -262,7 +262,7 @@ impl Tunnel {
     }
 
     /// What the tunnel has of addresses besides its own: an earlier daemon gave them to it.
-    async fn gateways(&self, own: Board) -> Result<BTreeSet<IpAddr>, MeshError> {
+    async fn gateways(&self, own: Board) -> Result<BTreeSet<IpAddr>, KernelError> {
         let addresses = self.kernel.get_addresses_by_name(TUNNEL).await;
         let addresses = addresses.map_err(explain("inspect the tunnel's addresses"))?;
         let ips = addresses.iter().filter_map(|address| address.address().copied());
@@ -273,12 +273,12 @@ impl Tunnel {
         Ok(ips.filter(is_gateway).collect())
     }
 
-    async fn unmake(&self) -> Result<(), MeshError> {
+    async fn unmake(&self) -> Result<(), KernelError> {
         let removed = self.kernel.del_link_if_exists(TUNNEL).await;
         removed.map(drop).map_err(explain("remove the tunnel"))
     }
 
-    async fn add_board(&self, board: &Board) -> Result<(), MeshError> {
+    async fn add_board(&self, board: &Board) -> Result<(), KernelError> {
         let action = || format!("reach node {} through the tunnel", board.underlay);
         let hardware = hardware(board.number);
         let way =
@@ -294,7 +294,7 @@ impl Tunnel {
         self.add_rules(answers(RuleBuilder::v4(), board.number)).await
     }
 
-    async fn add_board_by_ipv6(&self, board: &Board) -> Result<(), MeshError> {
+    async fn add_board_by_ipv6(&self, board: &Board) -> Result<(), KernelError> {
         let action = || format!("reach node {} through the tunnel over IPv6", board.underlay);
         let neighbour = Neighbor::new_v6(TUNNEL, board.link_local());
         let neighbour = neighbour.lladdr(hardware(board.number)).permanent();
@@ -308,14 +308,14 @@ impl Tunnel {
         self.add_rules(answers(RuleBuilder::v6(), board.number)).await
     }
 
-    async fn remove_rules(&self, rules: [RuleBuilder; 2]) -> Result<(), MeshError> {
+    async fn remove_rules(&self, rules: [RuleBuilder; 2]) -> Result<(), KernelError> {
         for rule in rules.into_iter().rev() {
             self.kernel.del_rule_if_exists(rule).await.map_err(explain("remove a routing rule"))?;
         }
         Ok(())
     }
 
-    async fn add_rules(&self, rules: [RuleBuilder; 2]) -> Result<(), MeshError> {
+    async fn add_rules(&self, rules: [RuleBuilder; 2]) -> Result<(), KernelError> {
         for rule in rules {
             if let Err(error) = self.kernel.add_rule(rule).await
                 && !error.is_already_exists()

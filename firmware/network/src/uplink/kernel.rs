@@ -12,24 +12,16 @@ use nlink::{
 };
 
 use super::plan::{AddressPlan, KernelRoute, RoutePlan, Wanted};
-use crate::dhcp::message::HardwareAddress;
+use crate::{
+    dhcp::message::HardwareAddress,
+    netlink::{KernelError, explain},
+};
 
 /// The routing table that everything is routed by.
 const MAIN_TABLE: u32 = 254;
 /// The kernel's label of the address that boards share. Where other addresses have the name of their
 /// interface it has this one, which is no interface's: nobody takes it for an address of the board.
 const SHARED: &str = "bramble-shared";
-
-/// The kernel did not do what an uplink needs.
-#[derive(Debug, thiserror::Error)]
-#[error("cannot {action}")]
-pub struct KernelError {
-    /// What was tried.
-    action: String,
-    /// What the kernel said.
-    #[source]
-    source: nlink::netlink::Error,
-}
 
 /// One interface.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -87,7 +79,7 @@ impl Kernel {
     /// Switches an interface on.
     pub(crate) async fn bring_up(&self, link: &Link) -> Result<(), KernelError> {
         let up = self.0.set_link_up_by_index(link.index).await;
-        up.map_err(explain(&format!("bring up {}", link.name)))
+        up.map_err(explain(format!("bring up {}", link.name)))
     }
 
     /// Makes an interface of a VLAN on top of another.
@@ -98,7 +90,7 @@ impl Kernel {
         vlan: u16,
     ) -> Result<(), KernelError> {
         let link = VlanLink::with_parent_index(name, parent, vlan);
-        self.0.add_link(link).await.map_err(explain(&format!("create {name} for VLAN {vlan}")))
+        self.0.add_link(link).await.map_err(explain(format!("create {name} for VLAN {vlan}")))
     }
 
     /// The addresses of an interface that others may use, with how many bits name the network. Without
@@ -128,7 +120,7 @@ impl Kernel {
     ) -> Result<(), KernelError> {
         let config = Ipv4Address::with_index(index, address, 32).scope(Scope::Link).label(SHARED);
         let added = self.0.replace_address(config).await;
-        added.map_err(explain(&format!("acquire the floating IP {address}")))
+        added.map_err(explain(format!("acquire the floating IP {address}")))
     }
 
     /// Whether an interface has the address as the shared one.
@@ -149,7 +141,7 @@ impl Kernel {
             if kept != Some((index, address)) {
                 let removed = self.0.del_address_by_index(index, address.into(), 32).await;
                 let action = format!("release the floating IP {address}");
-                absent_is_fine(removed).map_err(explain(&action))?;
+                absent_is_fine(removed).map_err(explain(action))?;
             }
         }
         Ok(())
@@ -173,7 +165,7 @@ impl Kernel {
         for (address, prefix) in plan.remove {
             let action = format!("remove {address} from {name}");
             let removed = self.0.del_address_by_index(link.index, address.into(), prefix).await;
-            absent_is_fine(removed).map_err(explain(&action))?;
+            absent_is_fine(removed).map_err(explain(action))?;
         }
         if let Some((address, prefix)) = wanted.address {
             let broadcast = address | Ipv4Addr::from_bits(!crate::dhcp::message::mask(prefix));
@@ -185,19 +177,19 @@ impl Kernel {
                 config = config.valid_lifetime(seconds).preferred_lifetime(seconds);
             }
             let replaced = self.0.replace_address(config).await;
-            replaced.map_err(explain(&format!("assign {address} to {name}")))?;
+            replaced.map_err(explain(format!("assign {address} to {name}")))?;
         }
         let plan = RoutePlan::new(&self.routes(link.index).await?, wanted);
         for route in plan.remove {
             let config = route_config(link.index, &route, false);
             let removed = self.0.del_route(config).await;
             let action = format!("remove the route to {} on {name}", route.destination);
-            absent_is_fine(removed).map_err(explain(&action))?;
+            absent_is_fine(removed).map_err(explain(action))?;
         }
         for (route, is_on_link) in plan.add {
             let added = self.0.replace_route(route_config(link.index, &route, is_on_link)).await;
             let action = format!("route to {} via {} on {name}", route.destination, route.router);
-            added.map_err(explain(&action))?;
+            added.map_err(explain(action))?;
         }
         Ok(())
     }
@@ -252,9 +244,4 @@ fn absent_is_fine(result: Result<(), nlink::netlink::Error>) -> Result<(), nlink
         Err(error) if error.is_not_found() => Ok(()),
         result => result,
     }
-}
-
-fn explain(action: &str) -> impl FnOnce(nlink::netlink::Error) -> KernelError {
-    let action = action.to_owned();
-    move |source| KernelError { action, source }
 }

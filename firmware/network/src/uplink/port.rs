@@ -12,12 +12,13 @@ use std::{
 use tokio::sync::watch;
 
 use super::{
-    kernel::{Kernel, KernelError, Link},
+    kernel::{Kernel, Link},
     plan::Wanted,
     settings::{Method, Origin, Settings},
     socket::{ArpSocket, DhcpSocket},
 };
 use crate::{
+    KernelError,
     arp::Arp,
     dhcp::{
         client::{self, Client},
@@ -25,6 +26,7 @@ use crate::{
         message::HardwareAddress,
     },
     link_local::{self, Claim},
+    publish::publish,
 };
 
 /// How long servers have to answer before we look for an address of our own. Asking for one takes
@@ -319,7 +321,7 @@ impl Port {
 
     /// Tells the segment. What is lost is lost, as on the wire.
     fn tell_segment(&self, arp: &Arp) {
-        let _ = self.arp.send(&arp.encode());
+        let _ = self.arp.send_to(None, &arp.encode());
     }
 
     /// Makes the kernel agree, then tells what we have.
@@ -370,21 +372,13 @@ impl Port {
         } else if self.chosen.is_some() {
             report.origin = Some(Origin::LinkLocal);
         }
-        self.report.send_if_modified(|current| {
-            let is_changed = *current != report;
-            *current = report;
-            is_changed
-        });
+        publish(&self.report, report);
     }
 }
 
 /// Something that differs between boards and boots. It guards nothing.
 fn seed() -> u64 {
-    let mut bytes = [0; 8];
-    match getrandom::fill(&mut bytes) {
-        Ok(()) => u64::from_ne_bytes(bytes),
-        Err(_) => u64::from(std::process::id()),
-    }
+    getrandom::u64().unwrap_or_else(|_| u64::from(std::process::id()))
 }
 
 #[cfg(test)]

@@ -66,11 +66,6 @@ impl ArpSocket {
         Ok(Self { socket: register(socket)?, index })
     }
 
-    /// Tells everybody on the segment. What does not fit the queue is as good as lost on the wire.
-    pub(crate) fn send(&self, bytes: &[u8]) -> io::Result<()> {
-        self.send_to(None, bytes)
-    }
-
     /// Tells one machine, or everybody.
     pub(crate) fn send_to(&self, to: Option<HardwareAddress>, bytes: &[u8]) -> io::Result<()> {
         let to = address(self.index, to.unwrap_or(EVERYBODY))?;

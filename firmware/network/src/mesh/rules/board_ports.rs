@@ -1,15 +1,13 @@
 //! The ports of this board that lead to containers of its own. Each has one target: all are in a map or
 //! two, and no rule is added for one more.
 
-use std::net::IpAddr;
-
 use bramble_cluster::PortProtocol;
 use nlink::netlink::nftables::{
     Expr, LookupExpr, MetaKey, PayloadBase, Register, Rule, SetDataType, SetElement, SetKeyType,
     config::DeclaredTableBuilder,
 };
 
-use super::{SCTP, destination, ipv6};
+use super::{SCTP, address, destination, ipv6};
 use crate::{linked::BoardPort, mesh::plan::Plan};
 
 /// The first words of registers, from which a key is read.
@@ -73,17 +71,13 @@ impl Kind {
     }
 
     fn element(self, port: &BoardPort) -> SetElement {
-        let ip = |ip: IpAddr| match ip {
-            IpAddr::V4(ip) => SetElement::ipv4(ip),
-            IpAddr::V6(ip) => SetElement::ipv6(ip),
-        };
         let mut key =
             vec![SetElement::inet_proto(number(port.protocol)), SetElement::port(port.port)];
         if self.is_bound {
-            key.insert(0, ip(port.ip));
+            key.insert(0, address(port.ip));
         }
         let (target, to) = port.target;
-        SetElement::concat(key).value(SetElement::concat([ip(target), SetElement::port(to)]))
+        SetElement::concat(key).value(SetElement::concat([address(target), SetElement::port(to)]))
     }
 
     /// Looks up where a connection belongs; one to another port goes on to the next rule.

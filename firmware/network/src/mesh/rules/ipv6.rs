@@ -7,7 +7,7 @@ use nlink::netlink::{
     types::route::RouteType,
 };
 
-use super::{PORT, TUNNEL};
+use super::{PORT, TUNNEL, address};
 use crate::{
     linked::PREFIX,
     mesh::plan::{Board, Plan},
@@ -42,10 +42,7 @@ pub(super) fn sets(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBui
         IpAddr::V4(_) => None,
         IpAddr::V6(first) => SetElement::ipv6_prefix(first, subnet.prefix()).ok(),
     });
-    let ipv6 = |ip: &IpAddr| match ip {
-        IpAddr::V4(_) => None,
-        IpAddr::V6(ip) => Some(SetElement::ipv6(*ip)),
-    };
+    let ipv6 = |ip: &IpAddr| ip.is_ipv6().then(|| address(*ip));
     let pair = |ip: &IpAddr| Some(SetElement::concat([ipv6(ip)?, ipv6(ip)?]));
     let key = || SetKeyType::Ipv6Addr;
     let both = SetKeyType::Concat(vec![key(), key()]);
