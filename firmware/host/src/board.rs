@@ -132,11 +132,7 @@ pub fn resources(sources: &Sources) -> Result<Resources, ReadBoardError> {
 pub fn model(sources: &Sources) -> Option<String> {
     let places =
         [sources.proc.join("device-tree/model"), sources.sys.join("class/dmi/id/product_name")];
-    places.iter().find_map(|place| {
-        let text = fs::read_to_string(place).ok()?;
-        let text = text.trim_matches(|letter: char| letter == '\0' || letter.is_whitespace());
-        (!text.is_empty()).then(|| text.to_owned())
-    })
+    places.iter().find_map(|place| text(place))
 }
 
 /// The value of a line of `/proc/meminfo`, in bytes.
@@ -144,6 +140,12 @@ pub(crate) fn kibibytes(meminfo: &str, key: &str) -> Option<u64> {
     let value = meminfo.lines().find_map(|line| line.strip_prefix(key))?;
     let number: u64 = value.split_ascii_whitespace().next()?.parse().ok()?;
     number.checked_mul(1024)
+}
+
+pub(crate) fn text(path: &Path) -> Option<String> {
+    let text = fs::read_to_string(path).ok()?;
+    let text = text.trim_matches(|letter: char| letter == '\0' || letter.is_whitespace());
+    (!text.is_empty()).then(|| text.to_owned())
 }
 
 fn read(path: &Path) -> Result<String, ReadBoardError> {

@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use bramble_durable::if_exists;
 use rustix::fs::{FlockOperation, flock};
 
 const CURRENT: &str = "daemon.log";
@@ -49,9 +50,8 @@ impl Writer {
     /// # Errors
     /// If the run directory is missing or full.
     pub fn append(&mut self, time: Duration, message: &str) -> io::Result<()> {
-        let end = (0..=MESSAGE_BYTES.min(message.len())).rfind(|at| message.is_char_boundary(*at));
         let mut record = String::new();
-        for line in message[..end.unwrap_or(0)].lines() {
+        for line in message[..message.floor_char_boundary(MESSAGE_BYTES)].lines() {
             let indent = if record.is_empty() { "" } else { "    " };
             record += &format!("{} {indent}{line}\n", time.as_micros());
         }
@@ -104,10 +104,7 @@ impl Reader {
     }
 
     fn open(&self, name: &str) -> io::Result<Option<File>> {
-        match File::open(self.run_dir.join(name)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            opened => opened.map(Some),
-        }
+        if_exists(File::open(self.run_dir.join(name)))
     }
 }
 

@@ -11,8 +11,10 @@ use bramble_cluster::chain;
 
 use crate::{
     Places, Sensors,
+    board::text,
     boot::Report,
-    mailbox::{Mailbox, MailboxError, Throttled},
+    disk::number,
+    mailbox::{Mailbox, MailboxError, Throttled, is_raspberry_pi},
     profile,
 };
 
@@ -89,8 +91,7 @@ fn observe_with(
     boot: Option<&Report>,
     throttled: Option<Result<Throttled, MailboxError>>,
 ) -> Vec<Observation> {
-    let compatible = profile::compatible(&places.sources);
-    let is_pi = compatible.iter().any(|name| name.starts_with("raspberrypi,"));
+    let is_pi = is_raspberry_pi(&places.sources);
     let node = Node { places, boot, is_pi_appliance: is_pi && boot.is_some(), throttled };
     let observe = |&(name, probe): &(&'static str, Probe)| {
         let (status, detail) = probe(&node);
@@ -297,16 +298,6 @@ fn names(directory: &Path, prefix: &str) -> Vec<String> {
 
 fn name(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
-}
-
-fn text(path: &Path) -> Option<String> {
-    let text = fs::read_to_string(path).ok()?;
-    let text = text.trim_matches(|letter: char| letter == '\0' || letter.is_whitespace());
-    (!text.is_empty()).then(|| text.to_owned())
-}
-
-fn number(path: &Path) -> Option<u64> {
-    text(path)?.parse().ok()
 }
 
 #[cfg(test)]

@@ -109,12 +109,12 @@ pub(crate) fn watchdog_identity(watchdog: BorrowedFd<'_>) -> io::Result<String> 
     Ok(name.to_string_lossy().into_owned())
 }
 
-/// Makes a watchdog wait for so many seconds. Says how many it will.
-pub(crate) fn watchdog_timeout(watchdog: BorrowedFd<'_>, seconds: u32) -> io::Result<u32> {
+/// Makes a watchdog wait for so many seconds.
+pub(crate) fn watchdog_timeout(watchdog: BorrowedFd<'_>, seconds: u32) -> io::Result<()> {
     let mut seconds = c_int::try_from(seconds).unwrap_or(c_int::MAX);
     // SAFETY: the descriptor is open, and the kernel reads and writes the one number.
     unsafe { watchdog_set_timeout(watchdog.as_raw_fd(), &raw mut seconds) }?;
-    Ok(u32::try_from(seconds).unwrap_or(0))
+    Ok(())
 }
 
 /// Tells a watchdog that all is well.

@@ -6,6 +6,8 @@ use std::{
     time::Duration,
 };
 
+use bramble_durable::if_exists;
+
 use crate::{Places, daemon_log, kernel_log, panics};
 
 /// One line of a log.
@@ -84,10 +86,7 @@ fn reason(error: &io::Error) -> &'static str {
 
 /// The records of one panic are named `SECONDS-dmesg-BACKEND-ID`, with the same seconds.
 fn newest_panic(directory: &Path) -> io::Result<Vec<(Duration, String)>> {
-    let entries = match fs::read_dir(directory) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => entries?,
-    };
+    let Some(entries) = if_exists(fs::read_dir(directory))? else { return Ok(Vec::new()) };
     let saved_at = |path: PathBuf| {
         let seconds = path.file_name()?.to_str()?.split_once("-dmesg-")?.0.parse().ok()?;
         Some((Duration::from_secs(seconds), path))

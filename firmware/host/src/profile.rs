@@ -36,9 +36,6 @@ pub struct Profile {
     /// Its lights.
     #[serde(default)]
     pub leds: Leds,
-    /// The thermal zone that is the processor's.
-    #[serde(default)]
-    pub thermal: Option<String>,
 }
 
 /// Names of lights in `/sys/class/leds`.
@@ -117,7 +114,6 @@ mod tests {
             compatible: vec![compatible.to_owned()],
             soc: None,
             leds: Leds::default(),
-            thermal: None,
         };
         let profiles = [profile("any", "brcm,bcm2711"), profile("Pi 4", "raspberrypi,4-model-b")];
         let proc = tempfile::tempdir().unwrap();

@@ -4,6 +4,8 @@
 
 use std::{fs, io};
 
+use bramble_durable::if_exists;
+
 use crate::Places;
 
 /// Frees the memory of a program that is not needed until the next boot.
@@ -11,14 +13,8 @@ use crate::Places;
 /// # Errors
 /// If a listed file cannot be removed. An image without such a list keeps the program.
 pub fn discard(places: &Places, name: &str) -> io::Result<()> {
-    let list = match fs::read_to_string(places.image.join("programs").join(name)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        list => list?,
-    };
-    list.lines().try_for_each(|path| match fs::remove_file(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed,
-    })
+    let list = if_exists(fs::read_to_string(places.image.join("programs").join(name)))?;
+    list.unwrap_or_default().lines().try_for_each(|path| if_exists(fs::remove_file(path)).map(drop))
 }
 
 #[cfg(test)]

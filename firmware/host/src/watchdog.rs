@@ -25,7 +25,6 @@ const FAREWELL: &[u8] = b"V";
 pub struct Watchdog {
     file: File,
     identity: String,
-    timeout: Duration,
 }
 
 /// There is no watchdog, or it is another's.
@@ -48,7 +47,7 @@ impl Watchdog {
             .map_err(|source| OpenWatchdogError { path, source })?;
         let identity = ioctl::watchdog_identity(file.as_fd())
             .unwrap_or_else(|_| "unnamed watchdog".to_owned());
-        let mut watchdog = Self { file, identity, timeout: Duration::ZERO };
+        let mut watchdog = Self { file, identity };
         watchdog.set_timeout(timeout);
         watchdog.feed();
         Ok(watchdog)
@@ -67,17 +66,11 @@ impl Watchdog {
         &self.identity
     }
 
-    /// How long it waits; zero if it does not say.
-    pub fn timeout(&self) -> Duration {
-        self.timeout
-    }
-
     /// Asks it to wait for another time.
     pub fn set_timeout(&mut self, timeout: Duration) {
         let seconds = u32::try_from(timeout.as_secs()).unwrap_or(u32::MAX);
-        if let Ok(seconds) = ioctl::watchdog_timeout(self.file.as_fd(), seconds) {
-            self.timeout = Duration::from_secs(seconds.into());
-        }
+        // A watchdog that rejects the request keeps its current timeout.
+        let _ = ioctl::watchdog_timeout(self.file.as_fd(), seconds);
     }
 
     /// Gives it its time again. If that fails, it resets the board, which is what it is for.
@@ -106,7 +99,6 @@ mod tests {
         assert!(Watchdog::open(dev.path(), Duration::from_secs(15)).is_err());
         fs::write(dev.path().join(DEVICE), "").unwrap();
         let mut watchdog = Watchdog::open(dev.path(), Duration::from_secs(15)).unwrap();
-        assert_eq!(watchdog.timeout(), Duration::ZERO);
         watchdog.feed();
         watchdog.disarm();
         assert_eq!(fs::read(dev.path().join(DEVICE)).unwrap(), b"\0\0V");

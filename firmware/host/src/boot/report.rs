@@ -6,6 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use bramble_durable::if_exists;
 use serde::{Deserialize, Serialize};
 
 use crate::slot::Slot;
@@ -84,9 +85,7 @@ impl Report {
         let content = |source| ReportError::Content { path: path.clone(), source };
         fs::create_dir_all(run_dir).map_err(file)?;
         let text = serde_json::to_vec_pretty(self).map_err(content)?;
-        let draft = path.with_extension("new");
-        fs::write(&draft, text).map_err(file)?;
-        fs::rename(&draft, &path).map_err(file)
+        bramble_durable::write_unsynced(&path, &text).map_err(file)
     }
 
     /// The report in Bramble's run folder; `None` where there is none, because Bramble is not
@@ -98,11 +97,8 @@ impl Report {
         let path = run_dir.join(NAME);
         let file = |source| ReportError::File { path: path.clone(), source };
         let mut text = Vec::new();
-        match File::open(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(file(error)),
-            Ok(opened) => opened.take(BYTES_MAX + 1).read_to_end(&mut text).map_err(file)?,
-        };
+        let Some(opened) = if_exists(File::open(&path)).map_err(file)? else { return Ok(None) };
+        opened.take(BYTES_MAX + 1).read_to_end(&mut text).map_err(file)?;
         if text.len() as u64 > BYTES_MAX {
             return Err(file(io::ErrorKind::FileTooLarge.into()));
         }

@@ -74,17 +74,8 @@ pub fn format(
 
 /// The next mebibyte, or what is left.
 fn chunk(content: &mut impl Read) -> io::Result<Vec<u8>> {
-    let mut bytes = vec![0; CHUNK];
-    let mut length = 0;
-    while length < CHUNK {
-        match content.read(&mut bytes[length..]) {
-            Ok(0) => break,
-            Ok(read) => length += read,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
-    bytes.truncate(length);
+    let mut bytes = Vec::with_capacity(CHUNK);
+    content.take(CHUNK as u64).read_to_end(&mut bytes)?;
     Ok(bytes)
 }
 

@@ -11,6 +11,7 @@ use std::{
     path::Path,
 };
 
+use bramble_durable::if_exists;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -181,10 +182,8 @@ fn text(root: &Root<'_, '_, '_>, path: &str) -> io::Result<String> {
 /// Reads a compiled overlay; `None` if the file does not exist.
 fn read_overlay(path: &Path) -> io::Result<Option<Vec<u8>>> {
     let mut content = Vec::new();
-    match File::open(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        file => file?.take(OVERLAY_BYTES_MAX + 1).read_to_end(&mut content)?,
-    };
+    let Some(file) = if_exists(File::open(path))? else { return Ok(None) };
+    file.take(OVERLAY_BYTES_MAX + 1).read_to_end(&mut content)?;
     if content.len() as u64 > OVERLAY_BYTES_MAX {
         return Err(io::Error::other(format!("larger than {} KiB", OVERLAY_BYTES_MAX >> 10)));
     }

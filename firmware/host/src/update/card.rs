@@ -2,6 +2,8 @@
 
 use std::{io, path::Path};
 
+use bramble_cluster::chain;
+
 use super::{
     attempts::{ATTEMPTS_SECTOR, Attempts},
     autoboot::{AUTOBOOT_BYTES, Autoboot},
@@ -191,12 +193,8 @@ fn partitions(table: &[u8; 512], sectors: u64) -> Result<[Extent; 3], CardError>
     let mut end = ATTEMPTS_SECTOR + 2;
     for (index, partition) in found.iter_mut().enumerate() {
         let entry = &table[TABLE + ENTRY * index..][..ENTRY];
-        let number = |at: usize| {
-            u64::from(entry[at])
-                | u64::from(entry[at + 1]) << 8
-                | u64::from(entry[at + 2]) << 16
-                | u64::from(entry[at + 3]) << 24
-        };
+        let number =
+            |at: usize| u64::from(u32::from_le_bytes([0, 1, 2, 3].map(|byte| entry[at + byte])));
         let (start, length) = (number(8), number(12));
         if entry[4] != FAT32 {
             return Err(no("its first three partitions are not FAT32"));
@@ -241,8 +239,5 @@ pub fn at_boot(card: &mut Card, running: Slot) -> BootVerdict {
         card.set_attempts(None)?;
         Ok(if attempts.trial == running { BootVerdict::GiveUp } else { BootVerdict::FellBack })
     };
-    looked(card).unwrap_or_else(|error: CardError| {
-        let source = std::error::Error::source(&error).map(|source| format!(": {source}"));
-        BootVerdict::Unknown(format!("{error}{}", source.unwrap_or_default()))
-    })
+    looked(card).unwrap_or_else(|error: CardError| BootVerdict::Unknown(chain(&error)))
 }

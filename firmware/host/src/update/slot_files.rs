@@ -5,6 +5,7 @@ use std::{
     io::{self, Read, Seek, SeekFrom, Write},
 };
 
+use bramble_durable::if_exists;
 use fatfs::{Dir, FileSystem, FsOptions};
 
 use super::{
@@ -51,11 +52,8 @@ pub(super) fn change(
 /// Reads a file; `None` if it does not exist.
 pub(super) fn read(root: &Root<'_, '_, '_>, path: &str) -> io::Result<Option<Vec<u8>>> {
     let mut content = Vec::new();
-    match root.open_file(path) {
-        Ok(mut file) => file.read_to_end(&mut content).map(|_| Some(content)),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        Err(error) => Err(error),
-    }
+    let Some(mut file) = if_exists(root.open_file(path))? else { return Ok(None) };
+    file.read_to_end(&mut content).map(|_| Some(content))
 }
 
 /// Creates or replaces a file.
@@ -68,19 +66,13 @@ pub(super) fn write(root: &Root<'_, '_, '_>, path: &str, content: &[u8]) -> io::
 
 /// Removes a file if it exists.
 pub(super) fn remove(root: &Root<'_, '_, '_>, path: &str) -> io::Result<()> {
-    match root.remove(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
-    }
+    if_exists(root.remove(path)).map(drop)
 }
 
 /// The names in a directory; empty if it does not exist.
 pub(super) fn list(root: &Root<'_, '_, '_>, path: &str) -> io::Result<Vec<String>> {
-    match root.open_dir(path) {
-        Ok(directory) => directory.iter().map(|entry| Ok(entry?.file_name())).collect(),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        Err(error) => Err(error),
-    }
+    let Some(directory) = if_exists(root.open_dir(path))? else { return Ok(Vec::new()) };
+    directory.iter().map(|entry| Ok(entry?.file_name())).collect()
 }
 
 impl<'a> Pages<'a> {
