@@ -2,7 +2,7 @@
 
 use std::{
     fs::File,
-    io::{Seek, SeekFrom, Write},
+    io::{self, Read, Seek, SeekFrom, Write},
     path::Path,
 };
 
@@ -94,11 +94,11 @@ impl Card {
 
     /// Writes the image as a sparse file.
     pub(crate) fn write_sparse(&self, path: &Path) -> Result<()> {
-        let written = || -> std::io::Result<()> {
+        let written = || -> io::Result<()> {
             let (parts, end) = self.laid_out();
             let mut file = File::create(path)?;
             file.set_len(end * SECTOR as u64)?;
-            let table = table(&parts).map_err(std::io::Error::other)?;
+            let table = table(&parts).map_err(io::Error::other)?;
             file.write_all(&table)?;
             for part in parts {
                 for (number, piece) in part.content.chunks(HOLE).enumerate() {
@@ -114,13 +114,8 @@ impl Card {
     }
 }
 
-fn zeros(to: &mut impl Write, mut count: u64) -> Result<()> {
-    let nothing = vec![0; MEBIBYTE];
-    while count > 0 {
-        let piece = usize::try_from(count.min(MEBIBYTE as u64))?;
-        to.write_all(&nothing[..piece])?;
-        count -= piece as u64;
-    }
+fn zeros(to: &mut impl Write, count: u64) -> Result<()> {
+    io::copy(&mut io::repeat(0).take(count), to)?;
     Ok(())
 }
 

@@ -5,7 +5,7 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 
 use crate::{card::MEBIBYTE, tools};
 
@@ -52,17 +52,14 @@ pub(crate) fn empty() -> Result<Vec<u8>> {
     File::create(&path)?.set_len(SIZE as u64)?;
     let configuration = folder.path().join("mke2fs.conf");
     fs::write(&configuration, CONFIGURATION)?;
-    let made = Command::new(mke2fs)
-        .args(OPTIONS)
-        .arg(&path)
-        .env("E2FSPROGS_FAKE_TIME", MADE_AT)
-        .env("SOURCE_DATE_EPOCH", MADE_AT)
-        .env("MKE2FS_CONFIG", &configuration)
-        .output()
-        .context("cannot start mke2fs")?;
-    if !made.status.success() {
-        bail!("mke2fs: {}", String::from_utf8_lossy(&made.stderr).trim());
-    }
+    tools::run(
+        Command::new(mke2fs)
+            .args(OPTIONS)
+            .arg(&path)
+            .env("E2FSPROGS_FAKE_TIME", MADE_AT)
+            .env("SOURCE_DATE_EPOCH", MADE_AT)
+            .env("MKE2FS_CONFIG", &configuration),
+    )?;
     fs::read(&path).context("cannot read the output of mke2fs")
 }
 

@@ -6,9 +6,9 @@ mod overlays;
 mod slot;
 mod start;
 
-use std::{collections::BTreeSet, fs, io::Write, path::Path};
+use std::{collections::BTreeSet, io::Write, path::Path};
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use flate2::{Compression, GzBuilder};
 
 use self::overlays::{BoardTree, Overlays};
@@ -51,7 +51,7 @@ pub(crate) fn build(order: &Order) -> Result<()> {
         Some(path) => path.clone(),
         None => firmware::build(firmware::CARD, kind.arch(), &order.profile)?,
     };
-    let binary = fs::read(&binary).with_context(|| format!("cannot read {}", binary.display()))?;
+    let binary = output::read(&binary)?;
     let modules = Modules::new(&tree)?;
     let folder = crate::root().join("hardware");
     let boards = hardware::boards(&folder, kind.boards())?;
@@ -186,7 +186,7 @@ fn names_of(kind: Kind) -> &'static [&'static str] {
 
 fn trust(order: &Order) -> Result<Vec<(String, Vec<u8>)>> {
     let read = |path: &std::path::PathBuf| {
-        let key = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+        let key = output::read(path)?;
         let name = path.file_stem().unwrap_or_default().to_string_lossy();
         Ok((format!("{name}.pub"), key))
     };
@@ -194,7 +194,7 @@ fn trust(order: &Order) -> Result<Vec<(String, Vec<u8>)>> {
 }
 
 /// Compressed, with no time and no name in it.
-fn gzip(bytes: &[u8]) -> Result<Vec<u8>> {
+pub(crate) fn gzip(bytes: &[u8]) -> Result<Vec<u8>> {
     let mut encoder = GzBuilder::new().mtime(0).write(Vec::new(), Compression::best());
     encoder.write_all(bytes)?;
     Ok(encoder.finish()?)

@@ -1,9 +1,9 @@
 //! The first and only root file system of a board: the firmware as `/init`, the kernel modules it
 //! may need, firmware for radios, Debian programs, and what repairs and replaces the data partition.
 
-use std::{collections::BTreeSet, path::PathBuf};
+use std::collections::BTreeSet;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 
 use crate::{
     cpio::Archive,
@@ -11,6 +11,7 @@ use crate::{
     hardware::{Board, Feature},
     kind::Kind,
     modules::Modules,
+    output::read,
     programs::Programs,
 };
 
@@ -71,7 +72,7 @@ pub(crate) fn build(from: &Ingredients<'_>) -> Result<(Vec<u8>, Summary)> {
         archive.file(&format!("usr/share/licenses/{package}/copyright"), 0o644, text);
     }
     let own = crate::root().join("LICENSE");
-    archive.file("usr/share/licenses/bramble/copyright", 0o644, read(own)?);
+    archive.file("usr/share/licenses/bramble/copyright", 0o644, read(&own)?);
     Ok((archive.bytes()?, summary))
 }
 
@@ -150,8 +151,4 @@ fn add_programs(
         archive.file(&format!("etc/bramble/programs/{name}"), 0o644, programs.exclusive_to(path));
     }
     Ok(())
-}
-
-fn read(path: PathBuf) -> Result<Vec<u8>> {
-    std::fs::read(&path).with_context(|| format!("cannot read {}", path.display()))
 }

@@ -93,7 +93,7 @@ fn replace(path: &Path, write: impl FnOnce(&File) -> Result<()>) -> Result<()> {
 /// Writes `path` with `.sha256` after it, as `sha256sum -c` reads it, and with `.minisig`, as
 /// `minisign -V` reads it, and prints what it wrote.
 fn describe(path: &Path, key: Option<&SecretKey>) -> Result<()> {
-    let bytes = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let bytes = read(path)?;
     let sum = sha256(&bytes);
     write(&beside(path, ".sha256"), &format!("{sum}  {}\n", file_name(path)))?;
     let mut lines = format!("{}: {}\n  sha256 {sum}\n", path.display(), size(bytes.len() as u64));
@@ -127,7 +127,11 @@ fn beside(path: &Path, ending: &str) -> PathBuf {
     name.into()
 }
 
-fn write(path: &Path, text: &str) -> Result<()> {
+pub(crate) fn read(path: &Path) -> Result<Vec<u8>> {
+    fs::read(path).with_context(|| format!("cannot read {}", path.display()))
+}
+
+pub(crate) fn write(path: &Path, text: &str) -> Result<()> {
     fs::write(path, text).with_context(|| format!("cannot write {}", path.display()))
 }
 

@@ -74,7 +74,7 @@ impl Release {
             names.extend(self.card(&out, *board)?);
         }
         let mut add = |name: String, text: &str| -> Result<()> {
-            write(&out.join(&name), text.as_bytes())?;
+            output::write(&out.join(&name), text)?;
             names.push(name);
             Ok(())
         };
@@ -150,15 +150,13 @@ impl Release {
     fn sum(&self, out: &Path, mut names: Vec<String>) -> Result<()> {
         names.sort();
         let line = |name: &String| -> Result<String> {
-            let path = out.join(name);
-            let bytes =
-                fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
+            let bytes = output::read(&out.join(name))?;
             Ok(format!("{}  {name}\n", sha256(&bytes)))
         };
         let sums = names.iter().map(line).collect::<Result<String>>()?;
         let key = self.keys.as_ref().map(|keys| keys::read_secret(&keys.join("current.key")));
         let path = out.join("SHA256SUMS");
-        write(&path, sums.as_bytes())?;
+        output::write(&path, &sums)?;
         output::sign(&path, sums.as_bytes(), key.transpose()?.as_ref())?;
         print!("{}:\n{sums}", path.display());
         Ok(())
@@ -175,8 +173,4 @@ fn copy_symbols(binary: &Path, out: &Path, stem: &str) -> Result<Option<String>>
 
 fn copy(from: &Path, to: &Path) -> Result<()> {
     fs::copy(from, to).map(drop).with_context(|| format!("cannot write {}", to.display()))
-}
-
-fn write(path: &Path, bytes: &[u8]) -> Result<()> {
-    fs::write(path, bytes).with_context(|| format!("cannot write {}", path.display()))
 }

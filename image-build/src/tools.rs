@@ -5,7 +5,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 /// The path of `program`. Where it is missing, root gets Debian's `packages`, which blanks separate;
 /// others are told.
@@ -29,6 +29,16 @@ pub(crate) fn find(program: &str, packages: &str) -> Result<PathBuf> {
         }
     }
     bail!("{program} is missing: run `apt-get install {packages}` as root")
+}
+
+/// Runs a program and returns its standard output.
+pub(crate) fn run(command: &mut Command) -> Result<Vec<u8>> {
+    let program =
+        Path::new(command.get_program()).file_name().unwrap_or_default().display().to_string();
+    let output = command.output().with_context(|| format!("failed to start {program}"))?;
+    let error = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{program} failed: {}", error.trim());
+    Ok(output.stdout)
 }
 
 fn in_path(program: &str) -> Option<PathBuf> {

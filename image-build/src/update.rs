@@ -1,7 +1,7 @@
 //! Update files: `cargo update-file`.
 
 use std::{
-    fs::{self, File},
+    fs::File,
     io::{self, BufWriter, Write},
     path::{Path, PathBuf},
     time::{SystemTime, UNIX_EPOCH},
@@ -16,7 +16,7 @@ use minisign::SecretKey;
 use ring::digest::{SHA256, digest};
 use semver::Version;
 
-use crate::{keys, kind::Kind};
+use crate::{keys, kind::Kind, output};
 
 /// Bytes of a slot, at most: of the partition that it goes into.
 const SLOT_BYTES_MAX: usize = 128 << 20;
@@ -62,8 +62,7 @@ impl UpdateFile {
     /// Makes it, and says what is in it.
     pub(crate) fn run(self) -> Result<()> {
         let key = keys::read_secret(&self.key)?;
-        let read = || format!("cannot read {}", self.slot.display());
-        let slot = slot_of(fs::read(&self.slot).with_context(read)?)?;
+        let slot = slot_of(output::read(&self.slot)?)?;
         let counter = match self.counter {
             Some(counter) => counter,
             None => SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs(),
@@ -141,6 +140,8 @@ fn mebibytes(bytes: u64) -> f64 {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use bramble_host::update::{Trust, read_head};
     use minisign::KeyPair;
 

@@ -6,9 +6,9 @@ use std::{
     process::Command,
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 
-use crate::tools;
+use crate::tools::{self, run};
 
 const PACKAGE: &str = "device-tree-compiler";
 
@@ -75,15 +75,6 @@ impl Dtc {
         }
         Ok(())
     }
-}
-
-/// Runs a program and returns its standard output.
-pub(super) fn run(command: &mut Command) -> Result<Vec<u8>> {
-    let program = super::file_name(Path::new(command.get_program()));
-    let output = command.output().with_context(|| format!("failed to start {program}"))?;
-    let error = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.success(), "{program} failed: {}", error.trim());
-    Ok(output.stdout)
 }
 
 /// Reads the output of `dtc`, which has one property per line, before the node's children.

@@ -12,12 +12,11 @@ use liblzma::{
     stream::{Check, Stream},
 };
 
-use super::dtc::run;
 use crate::{
     deb::Tree,
     modules::Modules,
     packages::{self, Lock},
-    tools,
+    tools::{self, run},
 };
 
 const NAME: &str = "bramble_firmware";

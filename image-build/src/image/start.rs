@@ -1,18 +1,13 @@
 //! The first partition: what chooses the slot, and the file that owners edit.
 
 use anyhow::Result;
-use bramble_host::status_file;
+use bramble_host::{slot::Slot, status_file, update::Autoboot};
 
 use crate::{deb::Tree, fat::Volume, kind::Kind};
 
 const LABEL: &str = "BRAMBLE";
 const ID: u32 = 0xb4a4_b1e0;
 const MEBIBYTES: usize = 64;
-
-/// Which slot is started, and which when an update is tried. It is one sector, so that an update
-/// is committed by one write: the rest is filled with empty lines.
-const CHOICE: &str = "[all]\ntryboot_a_b=1\nboot_partition=2\n[tryboot]\nboot_partition=3\n";
-const CHOICE_BYTES: usize = 512;
 
 const CONFIG: &str =
     "# This file is not used. Set overlays and kernel_arguments in bramble.toml instead.\r\n";
@@ -30,9 +25,8 @@ pub(super) fn volume(kind: Kind, packages: &Tree) -> Result<Volume> {
         // The Pi 3 and the Zero 2 W look for it here alone.
         volume.file("bootcode.bin", packages.expect("usr/lib/raspi-firmware/bootcode.bin")?);
     }
-    let mut choice = CHOICE.as_bytes().to_vec();
-    choice.resize(CHOICE_BYTES, b'\n');
-    volume.file("autoboot.txt", choice);
+    // One sector, so that a single write commits an update.
+    volume.file("autoboot.txt", Autoboot { default: Slot::A }.to_bytes());
     // Its being there is what makes the partition one to boot from.
     volume.file("config.txt", CONFIG);
     let mut settings = SETTINGS.as_bytes().to_vec();

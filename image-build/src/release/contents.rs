@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeSet, fs, process::Command};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -12,6 +12,7 @@ use crate::{
     image,
     kind::Kind,
     packages::{Lock, Locked},
+    tools,
 };
 
 /// What the program is called in the list.
@@ -58,11 +59,8 @@ fn linked() -> Result<BTreeSet<Crate>> {
         tree.args(["tree", "--locked", "--package", PROGRAM, "--edges", "normal,no-proc-macro"]);
         tree.args(["--target", &format!("{arch}-unknown-linux-musl")]);
         tree.args(["--prefix", "none", "--no-dedupe", "--format", "{p}\t{l}"]);
-        let told = tree.current_dir(crate::root()).output().context("cannot start cargo")?;
-        if !told.status.success() {
-            bail!("cargo tree: {}", String::from_utf8_lossy(&told.stderr).trim());
-        }
-        linked.extend(String::from_utf8_lossy(&told.stdout).lines().filter_map(parse));
+        let printed = tools::run(tree.current_dir(crate::root()))?;
+        linked.extend(String::from_utf8_lossy(&printed).lines().filter_map(parse));
     }
     Ok(linked)
 }

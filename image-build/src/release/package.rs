@@ -6,17 +6,15 @@
 
 use std::{
     fs,
-    io::Write,
     os::unix::fs::PermissionsExt,
     path::Path,
     process::{Command, Stdio},
 };
 
 use anyhow::{Context, Result, bail};
-use flate2::{Compression, GzBuilder};
 use jiff::Timestamp;
 
-use crate::tools;
+use crate::{image::gzip, output::read, tools};
 
 const SERVICE: &str = include_str!("../../../firmware/bramble/bramble.service");
 const SETTINGS: &str = include_str!("package/bramble.toml");
@@ -158,17 +156,6 @@ impl Root<'_> {
 fn service() -> String {
     let lines = SERVICE.lines().skip_while(|line| line.starts_with('#') || line.is_empty());
     lines.map(|line| line.replace("/usr/local/bin/", "/usr/bin/") + "\n").collect()
-}
-
-fn read(path: &Path) -> Result<Vec<u8>> {
-    fs::read(path).with_context(|| format!("cannot read {}", path.display()))
-}
-
-/// Without a name and a time.
-fn gzip(bytes: &[u8]) -> Result<Vec<u8>> {
-    let mut encoder = GzBuilder::new().mtime(0).write(Vec::new(), Compression::best());
-    encoder.write_all(bytes)?;
-    Ok(encoder.finish()?)
 }
 
 #[cfg(test)]
