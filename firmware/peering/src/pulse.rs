@@ -55,13 +55,15 @@ mod tests {
 
     #[tokio::test]
     async fn beats_that_were_missed_are_not_made_up_for() {
-        let (period, began) = (Duration::from_millis(10), Instant::now());
+        let period = Duration::from_millis(10);
         let pulse = Pulse::every(period).unwrap();
-        tokio::time::sleep(period * 5).await;
+        tokio::time::sleep(period * 10).await;
+        let began = Instant::now();
         for _ in 0..5 {
             pulse.beat().await.unwrap();
         }
-        assert!(began.elapsed() >= period * 9, "{:?}", began.elapsed());
+        // The first beat is stored, and the second may be due at once.
+        assert!(began.elapsed() >= period * 3, "{:?}", began.elapsed());
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
