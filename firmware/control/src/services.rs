@@ -103,7 +103,8 @@ pub async fn update(
     warnings.extend(resolve::pin(control, &mut spec, Some(&service.spec)).await?);
     data::protect(control, &mut spec, Some(&service.spec)).await?;
     let spec = request::pin(&state, spec, Some(&service.spec))?;
-    control.cluster.change(Command::UpdateService { id: service.id, version, spec }).await?;
+    let command = |version| Command::UpdateService { id: service.id, version, spec: spec.clone() };
+    change(control, service.id, version, command).await?;
     Ok(warnings)
 }
 
@@ -121,12 +122,36 @@ pub async fn roll_back(
             service.spec.name
         )));
     }
-    let message = "manually requested rollback".to_owned();
-    control
-        .cluster
-        .change(Command::RollbackService { id: service.id, version, message })
-        .await
-        .map(drop)
+    let (id, message) = (service.id, "manually requested rollback");
+    let command = |version| Command::RollbackService { id, version, message: message.to_owned() };
+    change(control, id, version, command).await
+}
+
+/// Proposes a change to a service that a client read at version `read`. The status of a rolling
+/// update also advances the version, but that is not a conflict between clients.
+async fn change(
+    control: &Control,
+    id: ServiceId,
+    read: Version,
+    command: impl Fn(Version) -> Command,
+) -> Result<(), ControlError> {
+    let equivalent = || match control.cluster.state().service(id) {
+        Some(service) if has_same_spec_since(service, read) => service.version,
+        _ => read,
+    };
+    loop {
+        let version = equivalent();
+        match control.cluster.change(command(version)).await {
+            Err(ControlError::Conflict(_)) if equivalent() > version => {}
+            result => return result.map(drop),
+        }
+    }
+}
+
+/// Only a change that replaced the tasks records its version, so this is false after any other.
+fn has_same_spec_since(service: &bramble_cluster::Service, version: Version) -> bool {
+    service.previous_spec.as_ref().is_some_and(|previous| previous.task != service.spec.task)
+        && (service.spec_version..=service.version).contains(&version)
 }
 
 /// Removes a service.

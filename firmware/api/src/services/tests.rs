@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::{body::Body, http::Request};
-use bramble_cluster::{Command, ServiceId};
+use bramble_cluster::{Command, ServiceId, UpdateState, UpdateStatus, Version};
 use bramble_images::Credentials;
 use serde_json::{Value, json};
 
@@ -141,6 +141,46 @@ async fn a_service_is_updated_rolled_back_and_removed() {
     assert_eq!(board.delete("/services/web").await.status, 200);
     let gone = board.delete("/services/web").await;
     assert_eq!((gone.status, &*gone.message()), (404, "service web not found"));
+}
+
+#[tokio::test]
+async fn only_a_changed_specification_makes_a_version_stale() {
+    let world = World::new(1);
+    let node = world.board(1);
+    let id = create(&node, &web()).await;
+    let current = || world.state().service(id).unwrap().clone();
+    let complete = || {
+        let service = current();
+        let status = service.update_status.clone().unwrap();
+        let status = UpdateStatus { state: UpdateState::Completed, ..status };
+        world.apply(vec![Command::SetUpdateStatus { id, version: service.version, status }]);
+        assert!(current().version > service.version);
+    };
+    let update = async |version: Version, query: &str, spec: &Value| {
+        node.post(&format!("/services/web/update?version={}{query}", version.0), spec).await.status
+    };
+    let [first, second] =
+        ["A=1", "A=2"].map(|it| with("/TaskTemplate/ContainerSpec/Env", json!([it])));
+
+    let created = current().version;
+    assert_eq!(update(created, "", &first).await, 200);
+    let updating = current().version;
+    complete();
+    assert_eq!(update(created, "", &second).await, 409);
+    assert_eq!(update(Version(u64::MAX), "", &second).await, 409);
+    assert_eq!(update(updating, "", &second).await, 200);
+
+    let updating = current().version;
+    complete();
+    assert_eq!(update(updating, "&rollback=previous", &second).await, 200);
+    assert_eq!(update(updating, "&rollback=previous", &second).await, 409);
+
+    // Scaling does not replace the tasks, and must not be overwritten either.
+    let rolling_back = current().version;
+    let mut scaled = first.clone();
+    scaled["Mode"]["Replicated"]["Replicas"] = json!(7);
+    assert_eq!(update(rolling_back, "", &scaled).await, 200);
+    assert_eq!(update(rolling_back, "", &second).await, 409);
 }
 
 #[tokio::test]
