@@ -29,7 +29,7 @@ pub(super) fn container(
     Ok(ContainerSpec {
         image: text(&service["image"]),
         labels: labels(stack, &service["labels"]),
-        command: entrypoint(service)?,
+        command: entrypoint(service),
         args: texts(&service["command"]),
         hostname: text(&service["hostname"]),
         env: entries(&service["environment"]).map(variable).collect(),
@@ -63,15 +63,18 @@ pub(super) fn container(
 }
 
 /// A specification cannot tell an empty list from an unset one, so `[""]` clears the entrypoint.
-fn entrypoint(service: &Value) -> Result<Vec<String>, String> {
+/// That also clears the image's command, so a service without its own keeps both.
+fn entrypoint(service: &Value) -> Vec<String> {
+    match (has_empty_entrypoint(service), texts(&service["command"]).is_empty()) {
+        (false, _) => texts(&service["entrypoint"]),
+        (true, false) => vec![String::new()],
+        (true, true) => Vec::new(),
+    }
+}
+
+pub(super) fn has_empty_entrypoint(service: &Value) -> bool {
     let words = texts(&service["entrypoint"]);
-    if service["entrypoint"].is_null() || !(words.is_empty() || words == [""]) {
-        return Ok(words);
-    }
-    if texts(&service["command"]).is_empty() {
-        return Err("an empty `entrypoint` also clears the image's command: set `command`".into());
-    }
-    Ok(vec![String::new()])
+    !service["entrypoint"].is_null() && (words.is_empty() || words == [""])
 }
 
 fn ulimits(limits: &Value) -> Result<Vec<Ulimit>, String> {

@@ -170,7 +170,10 @@ fn unheard(service: &Value) -> impl Iterator<Item = String> {
     let subpaths = items(&service["volumes"]).filter_map(|it| it["volume"]["subpath"].as_str());
     let subpaths = subpaths
         .map(|path| format!("volume subpath `{path}` is ignored: the whole volume is mounted"));
-    ports.chain(fixed).chain(subpaths)
+    let has_no_command = items(&service["command"]).next().is_none();
+    let entrypoint = (super::container::has_empty_entrypoint(service) && has_no_command)
+        .then(|| "an empty `entrypoint` is ignored without a `command`".to_owned());
+    ports.chain(fixed).chain(subpaths).chain(entrypoint)
 }
 
 /// What a service waits for, as its label says it.

@@ -323,8 +323,13 @@ fn an_empty_entrypoint_clears_that_of_the_image() {
         assert_eq!(container.command, expected, "{text}");
         assert_eq!(container.args, ["run"], "{text}");
     }
-    let error = only_service("services: {a: {image: a, entrypoint: []}}").expect_err("no command");
-    assert!(error.reason.ends_with("set `command`"), "{error}");
+    let stack =
+        deploy(&[("/lab/compose.yml", "services: {a: {image: a, entrypoint: []}}")]).unwrap();
+    assert!(stack.services[0].task_template.container_spec.command.is_empty());
+    assert_eq!(
+        stack.warnings,
+        ["services.a: an empty `entrypoint` is ignored without a `command`"]
+    );
 }
 
 /// A difference would restart the tasks when an unchanged file is deployed after an update.
