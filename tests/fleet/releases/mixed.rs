@@ -1,10 +1,10 @@
 //! Nodes of the previous release and of this build in one cluster, with stateful services.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, fs};
 
 use super::{
     release::Release,
-    workload::{create, deploy_stack, docker, journal, load_image, update},
+    workload::{BUSYBOX, create, deploy_stack, docker, journal, load_image, update},
 };
 use crate::lab::Lab;
 
@@ -111,4 +111,67 @@ fn a_node_falls_back_after_it_led_the_cluster() {
     cluster.elect(1);
     cluster.add("reverted");
     cluster.switch(1, &Release::current());
+}
+
+#[test]
+fn the_previous_cli_drives_this_release() {
+    let (lab, previous) = (Release::current().cluster(3), Release::of_format(2));
+    let cli = |line: &str| previous.run(&lab, line);
+    let shows = |line: &str, expected: &str| {
+        let output = cli(line);
+        assert!(output.contains(expected), "bramble {line} lacks `{expected}`:\n{output}");
+    };
+    let file = |name: &str| lab.folder().join(name).display().to_string();
+    fs::write(file("text"), "content").unwrap();
+    load_image(&lab, "journal");
+
+    cli("network create back");
+    for kind in ["secret", "config"] {
+        cli(&format!("{kind} create setting {}", file("text")));
+        cli(&format!("{kind} update setting {}", file("image.tar")));
+        shows(&format!("{kind} ls"), "setting");
+    }
+    cli(&format!(
+        "service create --name one --network back --secret setting --config setting {BUSYBOX} \
+         --env TASK=first --mount src=one,dst=/data --update-monitor 0s journal"
+    ));
+    cli("service update --env-add TASK=second one");
+    cli("service rollback one");
+    assert_eq!(journal(&lab, "one"), "first\nsecond\nfirst\n");
+    deploy_stack(&lab, &previous);
+    cli("node update --label-add room=attic board2");
+
+    for (line, expected) in [
+        ("info", "board1"),
+        ("cluster info", "3"),
+        ("node ls", "board3"),
+        ("node inspect board2", "attic"),
+        ("service ls", "1/1"),
+        ("service ps one", "one.1"),
+        ("service inspect one", "TASK=first"),
+        ("stack ls", "notes"),
+        ("stack services notes", "notes_app"),
+        ("network ls", "back"),
+        ("volume ls", "one"),
+        ("image ls", "journal"),
+        ("why one", "one"),
+        ("rehearse --lose board2", "board2"),
+    ] {
+        shows(line, expected);
+    }
+    cli("service logs one");
+
+    let target = lab.running(1, "one")[0] % 3 + 1;
+    cli(&format!("volume move one board{target}"));
+    lab.wait("the service follows", || lab.running(1, "one") == [target]);
+    cli(&format!("volume cp one:/tasks {}", file("tasks")));
+    assert!(fs::read_to_string(file("tasks")).unwrap().starts_with("first\nsecond\nfirst\n"));
+    cli(&format!("volume backup --to {} one", file("one.tar.gz")));
+    cli(&format!("volume restore --node board1 copy {}", file("one.tar.gz")));
+    shows("volume ls", "copy");
+
+    for line in ["stack rm notes", "service rm one", "secret rm setting", "config rm setting"] {
+        cli(line);
+    }
+    assert_eq!(cli("service ls --quiet"), "");
 }
