@@ -92,7 +92,9 @@ impl Boards {
             dial: self.fabric.dial(node(number)),
             trusts: Arc::new(|_| true),
             managers: Arc::new(move || managers.clone()),
-            wall_clock: Arc::new(|| SystemTime::now().into()),
+            wall_clock: Arc::new(|| {
+                Timestamp::default() + SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
+            }),
             runtime: runtime.handle().clone(),
         }))?;
         self.fabric.plug(consensus.clone(), runtime.handle().clone());

@@ -3,7 +3,7 @@
 use std::{
     fmt,
     ops::{Add, Sub},
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
 use serde::{Deserialize, Serialize};
@@ -34,13 +34,6 @@ impl Timestamp {
     }
 }
 
-impl From<SystemTime> for Timestamp {
-    /// Truncates to milliseconds. A time before the Unix epoch becomes the epoch.
-    fn from(time: SystemTime) -> Self {
-        Self::default() + time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()
-    }
-}
-
 impl Add<Duration> for Timestamp {
     type Output = Self;
 
@@ -66,17 +59,5 @@ pub struct Version(pub u64);
 impl fmt::Display for Version {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(formatter)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_system_time_is_truncated_and_clamped_to_the_epoch() {
-        let offset = Duration::from_micros(2_999);
-        assert_eq!(Timestamp::from(SystemTime::UNIX_EPOCH + offset).as_millis(), 2);
-        assert_eq!(Timestamp::from(SystemTime::UNIX_EPOCH - offset).as_millis(), 0);
     }
 }

@@ -9,7 +9,6 @@ use std::{
     io::{self, Read, Write},
     path::Path,
     sync::Arc,
-    time::SystemTime,
 };
 
 use bramble_cluster::{Digest, ImageName};
@@ -20,6 +19,7 @@ use tokio_util::io::SyncIoBridge;
 use super::{
     BlobError, DocumentError, ImageStore, LoadError, OverLimit, Progress, StoredImage, TarError,
     blobs::SpooledBlob,
+    clock,
     compression::{CHUNK_BYTES, Decoded},
     import::Import,
     manifest::{self, Descriptor, Document, Manifest, media},
@@ -233,7 +233,7 @@ impl<'a> Files<'a> {
             let store = Arc::clone(self.store);
             let mut provide = |digest| self.provide(digest);
             let import = Import::new(&store, pins, &mut provide, progress);
-            let image = import.run(root, &names, SystemTime::now().into())?;
+            let image = import.run(root, &names, clock::now())?;
             // It may have had others before.
             let names = names.iter().map(ImageName::full).collect();
             images.push(StoredImage { names, ..image });

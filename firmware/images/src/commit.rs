@@ -1,6 +1,6 @@
 //! New images of containers: what one stands on, and what it wrote as a layer on top.
 
-use std::{collections::BTreeSet, io::BufWriter, path::Path, sync::Arc, time::SystemTime};
+use std::{collections::BTreeSet, io::BufWriter, path::Path, sync::Arc};
 
 use bramble_cluster::{Digest, ImageName};
 
@@ -9,6 +9,7 @@ use super::{
     RootfsError, StoredImage,
     blobs::{SpooledBlob, digest_of},
     changes::archive_changes,
+    clock,
     compression::CHUNK_BYTES,
     draft::NewLayer,
     import::Import,
@@ -133,7 +134,7 @@ impl Inner {
             self.blobs.write(document)?;
         }
         Import::new(self, pins, &mut |_| Ok(()), &mut |_| {})
-            .run(root, names, SystemTime::now().into())
+            .run(root, names, clock::now())
             .map_err(|error| CommitError::Refused(Box::new(error)))
     }
 }

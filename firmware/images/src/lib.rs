@@ -44,6 +44,7 @@ mod attributes;
 mod blobs;
 mod builder;
 mod changes;
+mod clock;
 mod commit;
 mod compression;
 mod compressor;

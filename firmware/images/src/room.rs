@@ -13,7 +13,9 @@ use std::{
 
 use bramble_cluster::{Digest, Timestamp};
 
-use super::{FetchError, ImageStore, LoadError, UnpackError, blobs::BlobError, store::Inner};
+use super::{
+    FetchError, ImageStore, LoadError, UnpackError, blobs::BlobError, clock, store::Inner,
+};
 
 /// An image that nothing used for so long goes, however much room there is.
 const OLD: Duration = Duration::from_secs(14 * 24 * 3_600);
@@ -70,7 +72,7 @@ impl Inner {
                 is_given: image.named_at != Timestamp::default(),
                 is_services: services.as_ref().is_none_or(|it| it.contains(&image.digest)),
             });
-            let gone = to_remove(candidates.collect(), SystemTime::now().into(), is_scarce);
+            let gone = to_remove(candidates.collect(), clock::now(), is_scarce);
             for digest in &gone {
                 tracing::info!(image = %digest, is_scarce, "removing an unused image");
                 images.remove(digest);
@@ -103,7 +105,7 @@ impl Inner {
                 is_given: artifact.named_at != Timestamp::default(),
                 is_services: services.contains(digest),
             });
-            let gone = to_remove(candidates.collect(), SystemTime::now().into(), is_scarce);
+            let gone = to_remove(candidates.collect(), clock::now(), is_scarce);
             gone.iter().for_each(|digest| drop(pushed.artifacts.remove(digest)));
             removed = gone.len();
             Ok::<_, crate::IndexError>(())
@@ -124,8 +126,7 @@ impl Inner {
         modified
             .ok()
             .filter(|at| *at >= SystemTime::UNIX_EPOCH)
-            .unwrap_or_else(SystemTime::now)
-            .into()
+            .map_or_else(clock::now, clock::timestamp)
     }
 
     /// Notes that an image was in use until now.

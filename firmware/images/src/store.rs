@@ -5,7 +5,6 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, RwLock, Weak},
-    time::SystemTime,
 };
 
 use bramble_cluster::{Digest, Image, ImageName, Platform};
@@ -14,7 +13,7 @@ use tokio::sync::{Semaphore, watch};
 use super::{
     BlobError, ImageConfig, IndexError, Limits, Registries, StoredImage,
     blobs::BlobStore,
-    containers, index,
+    clock, containers, index,
     manifest::{DocumentError, native_platform},
     pushed::Pushed,
     trash::Trash,
@@ -321,7 +320,7 @@ fn tag(
     let unknown = || ResolveError::Unknown { name: digest.to_string() };
     let image = images.get_mut(&digest).ok_or_else(unknown)?;
     image.names.insert(name.full());
-    image.named_at = SystemTime::now().into();
+    image.named_at = clock::now();
     if image.names.len() > LIMIT {
         return Err(ChangeImageError::TooManyNames { digest, limit: LIMIT });
     }

@@ -6,7 +6,7 @@ use bramble_cluster::Timestamp;
 
 /// The current time by the node's system clock.
 pub fn now() -> Timestamp {
-    SystemTime::now().into()
+    Timestamp::default() + SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
 }
 
 /// Now, as logs have it.

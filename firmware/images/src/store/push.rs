@@ -3,7 +3,6 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::SystemTime,
 };
 
 use bramble_cluster::{Digest, ImageName, ParseImageNameError, chain, limits};
@@ -12,6 +11,7 @@ use super::{Inner, Pins, is_tagged, take_names};
 use crate::{
     BlobError, ContentDigest, DocumentError, IndexError, LoadError, OverLimit,
     blobs::digest_of,
+    clock,
     content_digest::LongHasher,
     import::Import,
     manifest::INDEX_DEPTH,
@@ -197,7 +197,7 @@ impl Inner {
                 Some(_) => Ok(()),
                 None => Err(LoadError::Missing { path: digest.to_string() }),
             };
-            let now = SystemTime::now().into();
+            let now = clock::now();
             Import::new(self, pins, &mut provide, &mut |_| {}).run(root, &place.tags, now)?;
         }
         self.change(|images, _| {
@@ -234,7 +234,7 @@ impl Inner {
             let artifact = pushed.artifacts.entry(root).or_default();
             artifact.names.extend(tags.iter().cloned().chain([place.member.clone()]));
             artifact.blobs.clone_from(found);
-            artifact.named_at = SystemTime::now().into();
+            artifact.named_at = clock::now();
             if pushed.artifacts.len() > limits::IMAGES {
                 let what = "number of artifact manifests in the registry";
                 return Err(OverLimit { what, limit: limits::IMAGES as u64 }.into());

@@ -4,7 +4,7 @@ use std::{
     collections::BTreeMap,
     path::{Path, PathBuf},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::{Duration, Instant, SystemTime},
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
 use bramble_cluster::{NodeId, Timestamp, limits};
@@ -81,7 +81,7 @@ impl Clock {
 
     /// What time it is, as far as this board can know.
     pub fn now(&self) -> Timestamp {
-        Timestamp::from(SystemTime::now()).max(self.heard().now())
+        system_time().max(self.heard().now())
     }
 
     /// What this board's own clock shows: what it may tell others. What was kept counts until somebody else has
@@ -89,7 +89,7 @@ impl Clock {
     pub(crate) fn own(&self) -> Timestamp {
         let heard = self.heard();
         let kept = heard.members.is_empty().then(|| heard.kept.now());
-        Timestamp::from(SystemTime::now()).max(kept.unwrap_or_default())
+        system_time().max(kept.unwrap_or_default())
     }
 
     /// Takes in what a member's own clock shows.
@@ -145,6 +145,11 @@ pub(crate) fn unix_time(at: Timestamp) -> UnixTime {
     UnixTime::since_unix_epoch(Duration::from_millis(at.as_millis()))
 }
 
+fn system_time() -> Timestamp {
+    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    Timestamp::default() + elapsed
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -154,7 +159,7 @@ mod tests {
     #[test]
     fn time_never_lies_before_the_firmware_was_made() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
-        let built_at = Timestamp::from(SystemTime::now()) + HOUR;
+        let built_at = system_time() + HOUR;
         assert!(Clock::load(directory.path(), built_at)?.now() >= built_at);
         Ok(())
     }
@@ -169,7 +174,7 @@ mod tests {
     #[test]
     fn time_learnt_from_a_peer_survives_a_restart() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
-        let told = Timestamp::from(SystemTime::now()) + HOUR;
+        let told = system_time() + HOUR;
         let learning = clock(directory.path())?;
         learning.learn(PEER, told);
         assert!(learning.now() >= told);
@@ -182,10 +187,7 @@ mod tests {
     #[test]
     fn a_wrong_time_counts_until_it_is_corrected_and_no_longer() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
-        let (true_time, wrong) = (
-            Timestamp::from(SystemTime::now()),
-            Timestamp::from(SystemTime::now()) + HOUR * 24 * 365 * 9,
-        );
+        let (true_time, wrong) = (system_time(), system_time() + HOUR * 24 * 365 * 9);
         let learning = clock(directory.path())?;
         learning.learn(PEER, wrong);
         learning.save()?;
@@ -202,10 +204,7 @@ mod tests {
     #[test]
     fn one_member_alone_does_not_move_the_clock_of_many() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
-        let (true_time, wrong) = (
-            Timestamp::from(SystemTime::now()),
-            Timestamp::from(SystemTime::now()) + HOUR * 24 * 365 * 9,
-        );
+        let (true_time, wrong) = (system_time(), system_time() + HOUR * 24 * 365 * 9);
         let learning = clock(directory.path())?;
         for (member, told) in (1..).zip([true_time, wrong, true_time]) {
             learning.learn(NodeId::from_random(member), told);
@@ -217,7 +216,7 @@ mod tests {
     #[test]
     fn the_past_and_the_absurd_are_not_believed() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
-        let built_at = Timestamp::from(SystemTime::now());
+        let built_at = system_time();
         let clock = Clock::load(directory.path(), built_at)?;
         clock.learn(PEER, Timestamp::from_millis(1));
         clock.learn(PEER, built_at + FIRMWARE_LIFE + HOUR);
