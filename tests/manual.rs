@@ -67,7 +67,9 @@ fn every_route_is_documented() {
 
 #[test]
 fn every_metric_is_documented() {
-    assert_documented("docs/monitoring.md", &literals("firmware/api/src", "bramble_"));
+    let mut metrics = literals("firmware", "bramble_");
+    metrics.retain(|metric| is_name(metric));
+    assert_documented("docs/monitoring.md", &metrics);
 }
 
 #[test]

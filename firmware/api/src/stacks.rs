@@ -111,6 +111,4 @@ async fn survey(
 }
 
 #[cfg(test)]
-mod layout_tests;
-#[cfg(test)]
 mod tests;

@@ -1,5 +1,7 @@
 //! Stacks that a dashboard sends.
 
+mod layout;
+
 use serde_json::{Value, json};
 
 use crate::{
