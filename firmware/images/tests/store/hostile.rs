@@ -224,7 +224,8 @@ fn a_bomb_of_ten_gibibytes_of_zeros_ends_soon_and_takes_no_room() {
     let tar = Tar::new().lying_file("zeros", SIZE, b"");
     let mut layer = flate2::read::GzEncoder::new(
         io::Cursor::new(tar.0).chain(io::repeat(0).take(SIZE + 1024)),
-        flate2::Compression::fast(),
+        // Level 1 uses fixed Huffman codes, which compress too little to make a bomb.
+        flate2::Compression::new(2),
     );
     let mut bomb = Vec::new();
     // The whole of it would take minutes to make; the digest is never reached.
