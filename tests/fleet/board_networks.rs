@@ -170,3 +170,17 @@ fn compose_runs_an_application_on_one_board_and_leaves_nothing() {
     assert_eq!(lab.docker(1, &["volume", "ls", "--quiet"]), "");
     assert_eq!(lab.docker(1, &["network", "ls", "--quiet"]), before);
 }
+
+#[test]
+fn a_container_sees_its_subnet_and_link_local_address() {
+    let lab = with_busybox(1);
+    lab.docker(1, &["network", "create", "--subnet", "10.99.0.0/24", "back"]);
+    run(&lab, "web", &["--network", "back"], WEB);
+    let options = ["--network", "back", "--ip", "10.99.0.9", "--link-local-ip", "169.254.8.8"];
+    let seen = both(&ask(&lab, &options, "busybox ip address; busybox ip route"));
+    for expected in ["10.99.0.9/24", "10.99.0.0/24 dev eth0", "169.254.8.8/32"] {
+        assert!(seen.contains(expected), "{seen}");
+    }
+    let page = || both(&ask(&lab, &options, &get("web", 80)));
+    lab.wait("its neighbour answers by name", || page().lines().any(|line| line == "web"));
+}

@@ -44,6 +44,15 @@ impl MountTable {
             .map(|(point, _)| point)
     }
 
+    /// The mount points that a recursive bind of `path` copies: the innermost one at or above it,
+    /// then those below it.
+    pub(crate) fn bound_with(&self, path: &Path) -> Vec<&Path> {
+        let points = || self.0.iter().map(|(point, _)| point.as_path());
+        let above = points().filter(|point| path.starts_with(point));
+        let below = points().filter(|point| point.starts_with(path) && *point != path);
+        above.max_by_key(|point| point.as_os_str().len()).into_iter().chain(below).collect()
+    }
+
     pub(crate) fn is_on_network(&self, path: &Path) -> bool {
         self.file_system(path).is_some_and(is_network_file_system)
     }

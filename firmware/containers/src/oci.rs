@@ -10,6 +10,7 @@ mod exec;
 mod executor;
 mod init;
 mod program;
+mod propagation;
 mod rights;
 mod terminal;
 
@@ -128,6 +129,7 @@ fn start(arguments: &Arguments) -> Result<HelperReport, String> {
             builder.with_stdin(stdin).with_stdout(stdout).with_stderr(stderr)
         }
     };
+    let shared = propagation::prepare(&spec);
     let mut container = builder
         .as_init(arguments.layout.bundle(arguments.id))
         .with_systemd(false)
@@ -144,6 +146,8 @@ fn start(arguments: &Arguments) -> Result<HelperReport, String> {
             format!("failed to apply the container's device rules: {}", chain(error))
         })?;
     }
+    propagation::join(pid, &shared)
+        .map_err(|error| format!("failed to share a mount with the node: {error}"))?;
     container.start().map_err(chain)?;
     Ok(HelperReport::Started)
 }

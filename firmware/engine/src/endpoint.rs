@@ -39,4 +39,8 @@ pub struct IpamConfig {
     /// The IPv6 address; empty selects any.
     #[serde(rename = "IPv6Address", skip_serializing_if = "String::is_empty")]
     pub ipv6_address: String,
+    /// Additional link-local addresses.
+    #[serde(rename = "LinkLocalIPs", deserialize_with = "lenient")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub link_local_ips: Vec<String>,
 }

@@ -1,8 +1,12 @@
 //! What is mounted into a container: read from the several ways in which Docker lets people say it.
 
-use std::{collections::BTreeMap, path::Path};
+use std::{
+    collections::BTreeMap,
+    path::{Component, Path, PathBuf},
+};
 
-use bramble_cluster::Propagation;
+use bramble_cluster::{MountKind, Propagation, SUBPATH_LABEL};
+use bramble_containers::prepare_subpath;
 use bramble_workload::{Config, HostConfig, MountRequest, clean_target as clean};
 
 use crate::{
@@ -14,6 +18,22 @@ use crate::{
 /// Words behind a bind's second colon that mean nothing here: labels of SELinux, and caches of Docker's
 /// desktop.
 const IGNORED: [&str; 6] = ["rw", "z", "Z", "cached", "delegated", "consistent"];
+
+impl MountPoint {
+    /// The options of a tmpfs besides its size and permissions.
+    pub(crate) fn tmpfs_options(&self) -> Vec<String> {
+        match MountKind::tmpfs(&self.mode) {
+            Ok((MountKind::Tmpfs { options, .. }, _)) => options,
+            _ => Vec::new(),
+        }
+    }
+
+    /// The part of `source` that is mounted. A missing subpath is created.
+    pub(crate) fn mounted_part(&self, source: PathBuf) -> Result<PathBuf, EngineError> {
+        let Some(path) = self.labels.get(SUBPATH_LABEL) else { return Ok(source) };
+        prepare_subpath(&source, path).map_err(|error| EngineError::Invalid(error.to_string()))
+    }
+}
 
 /// All mounts of a container. `others` finds those of a container by its name.
 pub(crate) fn read(
@@ -115,10 +135,6 @@ fn at_length(asked: &MountRequest) -> Result<MountPoint, EngineError> {
         }
         "volume" => {
             let options = asked.volume_options.clone().unwrap_or_default();
-            if options.subpath.is_some_and(|path| !path.is_empty()) {
-                let reason = "volume-subpath is not supported: mount the whole volume";
-                return Err(EngineError::invalid(reason));
-            }
             if asked.source.is_empty() {
                 mount = MountPoint { is_read_only: asked.read_only, ..anonymous(mount.target) };
             } else {
@@ -126,12 +142,22 @@ fn at_length(asked: &MountRequest) -> Result<MountPoint, EngineError> {
             }
             (mount.is_not_filled, mount.labels) = (options.no_copy, options.labels);
             mount.options = options.driver_config.and_then(|it| it.options).unwrap_or_default();
+            if let Some(path) = options.subpath.filter(|path| !path.is_empty()) {
+                mount.labels.insert(SUBPATH_LABEL.to_owned(), subpath(path)?);
+                mount.is_not_filled = true;
+            }
         }
         "tmpfs" => {
             let options = asked.tmpfs_options.clone().unwrap_or_default();
-            mount.kind = MountType::Tmpfs;
-            mount.size_bytes = u64::try_from(options.size_bytes).unwrap_or(0);
-            mount.permissions = options.mode;
+            let words: Vec<String> = options.options.iter().map(|it| it.join("=")).collect();
+            mount = tmpfs(mount.target, &words.join(","))?;
+            mount.is_read_only |= asked.read_only;
+            if options.size_bytes > 0 {
+                mount.size_bytes = options.size_bytes.unsigned_abs();
+            }
+            if options.mode != 0 {
+                mount.permissions = options.mode;
+            }
         }
         kind => return Err(EngineError::invalid(format!("mount type unknown: \"{kind}\""))),
     }
@@ -150,27 +176,29 @@ fn propagation(word: &str) -> Option<Propagation> {
 
 /// `size=64m,mode=1777,ro`.
 fn tmpfs(target: String, options: &str) -> Result<MountPoint, EngineError> {
+    let (kind, is_read_only) = MountKind::tmpfs(options).map_err(EngineError::Invalid)?;
     let mut mount = MountPoint {
         kind: MountType::Tmpfs,
         target,
+        is_read_only,
         mode: options.to_owned(),
         ..MountPoint::default()
     };
-    let invalid = |word: &str| EngineError::invalid(format!("invalid tmpfs option [\"{word}\"]"));
-    for word in options.split(',').filter(|word| !word.is_empty()) {
-        match word.split_once('=') {
-            Some(("size", size)) => {
-                mount.size_bytes = bramble_units::parse_size(size).ok_or_else(|| invalid(word))?;
-            }
-            Some(("mode", mode)) => {
-                mount.permissions = u32::from_str_radix(mode, 8).map_err(|_| invalid(word))?;
-            }
-            None if word == "ro" => mount.is_read_only = true,
-            None if ["rw", "nosuid", "nodev", "noexec", "noatime", "relatime"].contains(&word) => {}
-            _ => return Err(invalid(word)),
-        }
+    if let MountKind::Tmpfs { size_bytes, mode, .. } = kind {
+        (mount.size_bytes, mount.permissions) = (size_bytes, mode);
     }
     Ok(mount)
+}
+
+/// Validates a volume subpath lexically. Symbolic links are rejected at each start.
+fn subpath(path: String) -> Result<String, EngineError> {
+    if Path::new(&path)
+        .components()
+        .all(|it| matches!(it, Component::Normal(_) | Component::CurDir))
+    {
+        return Ok(path);
+    }
+    Err(EngineError::invalid(format!("subpath `{path}` must be a relative path within the volume")))
 }
 
 fn anonymous(target: String) -> MountPoint {
@@ -258,5 +286,28 @@ mod tests {
         ] {
             assert!(matches!(of(host.clone()), Err(EngineError::Invalid(_))), "{host}");
         }
+    }
+
+    #[test]
+    fn tmpfs_options_are_read_in_both_forms() {
+        let options = json!({ "Options": [["exec"], ["uid", "7"]] });
+        for host in [
+            json!({ "Tmpfs": { "/data": "exec,uid=7" } }),
+            json!({ "Mounts": [{ "Type": "tmpfs", "Target": "/data", "TmpfsOptions": options }] }),
+        ] {
+            assert_eq!(of(host).unwrap()[0].tmpfs_options(), ["exec", "uid=7"]);
+        }
+    }
+
+    #[test]
+    fn a_subpath_stays_inside_its_volume() {
+        let with = |path: &str| {
+            of(json!({ "Mounts": [{
+                "Type": "volume", "Source": "films", "Target": "/data",
+                "VolumeOptions": { "Subpath": path },
+            }] }))
+        };
+        assert_eq!(with("a/b").unwrap()[0].labels[SUBPATH_LABEL], "a/b");
+        assert!(with("/a").is_err() && with("a/../..").is_err());
     }
 }

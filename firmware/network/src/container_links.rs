@@ -24,6 +24,7 @@ use tokio::{
 };
 
 use self::places::Ends;
+pub use self::places::is_assignable_link_local;
 use crate::{
     blocking::blocking,
     home_links::{self, Cable, HomeLinkError},
@@ -105,6 +106,12 @@ impl ContainerLinks {
         links.values().flat_map(|container| &container.places).any(|place| place.ip == ip)
     }
 
+    /// The network namespace of a linked container, for another container to join. After
+    /// [`Self::cut`], a process that remains in it has no link to the node or the LAN.
+    pub fn namespace(&self, id: ContainerId) -> Option<PathBuf> {
+        Some(self.folder.join(id.to_string())).filter(|path| path.exists())
+    }
+
     /// The containers that an earlier daemon has linked.
     pub fn left_over(&self) -> Vec<ContainerId> {
         let entries = std::fs::read_dir(&self.folder).into_iter().flatten().flatten();
@@ -152,9 +159,11 @@ impl ContainerLinks {
         id: ContainerId,
         container: LinkedContainer,
     ) -> Result<(), LinkError> {
-        let before = self.links.borrow().get(&id).map(|it| it.places.clone()).unwrap_or_default();
+        let before = self.links.borrow().get(&id).cloned().unwrap_or_default();
         let ends = Ends::open(id, &self.folder.join(id.to_string())).await?;
-        ends.settle(&before, &container.places).await?;
+        ends.remove_link_local(&before.link_local_ips).await?;
+        ends.settle(&before.places, &container.places).await?;
+        ends.add_link_local(&container.link_local_ips).await?;
         self.keep(id, container);
         Ok(())
     }
@@ -164,13 +173,15 @@ impl ContainerLinks {
     /// # Errors
     /// If the kernel refuses.
     pub async fn cut(&self, id: ContainerId) -> Result<(), LinkError> {
+        let may_be_on_lan =
+            self.links.borrow().get(&id).is_none_or(|it| !it.home_places.is_empty());
         if self.links.borrow().contains_key(&id) {
             self.links.send_modify(|links| {
                 Arc::make_mut(links).remove(&id);
             });
         }
         let _turn = REMOVING.acquire().await;
-        blocking(remove(id, &self.folder.join(id.to_string()))).await
+        blocking(remove(id, &self.folder.join(id.to_string()), may_be_on_lan)).await
     }
 }
 
@@ -183,11 +194,15 @@ async fn make(id: ContainerId, path: &Path, container: &LinkedContainer) -> Resu
     join_home(id, path, container).await
 }
 
-async fn remove(id: ContainerId, path: &Path) -> Result<(), LinkError> {
+async fn remove(id: ContainerId, path: &Path, may_be_on_lan: bool) -> Result<(), LinkError> {
     let board = Connection::<Route>::new().map_err(explain("open a netlink socket", id))?;
     let removed = board.del_link_if_exists(interface(id).as_str()).await;
     removed.map_err(explain("remove the link", id))?;
     if path.exists() {
+        // An interrupted start can leave a file that is not a namespace.
+        if may_be_on_lan && let Ok(inside) = Connection::<Route>::new_in(path) {
+            home_links::leave(&inside).await.map_err(explain("remove a LAN interface", id))?;
+        }
         namespace::delete_path(path).map_err(explain("remove the network namespace", id))?;
     }
     Ok(())
@@ -235,7 +250,8 @@ async fn connect(
     }
     let ends = Ends::new(id, board, enter(id, path)?).await?;
     ends.raise().await.map_err(explain("bring up the link"))?;
-    ends.settle(&[], &container.places).await
+    ends.settle(&[], &container.places).await?;
+    ends.add_link_local(&container.link_local_ips).await
 }
 
 /// Enters a container's network once, for all that has to be opened or set there. It takes a thread, and a

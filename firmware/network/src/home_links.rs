@@ -106,6 +106,16 @@ pub(crate) async fn join(
     Ok(())
 }
 
+/// Removes a namespace's LAN interfaces, which would otherwise last as long as any process in it.
+pub(crate) async fn leave(inside: &Connection<Route>) -> Result<(), nlink::netlink::Error> {
+    for link in inside.get_links().await? {
+        if matches!(link.kind(), Some("macvlan" | "ipvlan")) {
+            inside.del_link_by_index(link.ifindex()).await?;
+        }
+    }
+    Ok(())
+}
+
 /// Makes the interface in the namespace at once: nothing is left on the board if this is cut short.
 async fn make(
     board: &Connection<Route>,

@@ -53,7 +53,7 @@ mod sysctl;
 pub mod uplink;
 mod wifi;
 
-pub use container_links::{ContainerLinks, LinkError};
+pub use container_links::{ContainerLinks, LinkError, is_assignable_link_local};
 pub use containers::{CleanError, clean, serve_containers, serve_containers_alone};
 pub use gateway::Gateway;
 pub use home_links::HomeLinkError;

@@ -47,6 +47,9 @@ pub struct LinkedContainer {
     /// What the cluster knows of it, if it is a board's own and on networks of the cluster.
     #[serde(default)]
     pub guest: Option<Guest>,
+    /// Additional link-local addresses, which are not routed.
+    #[serde(default)]
+    pub link_local_ips: Vec<IpAddr>,
 }
 
 impl LinkedContainer {

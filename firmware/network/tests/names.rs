@@ -147,6 +147,7 @@ fn map(workers: u32) -> NetworkMap {
             node: NodeId::from_random(1),
             addresses: vec![at(u8::try_from(number).expect("few") + 10)],
             is_serving: true,
+            hostname: String::new(),
         };
         (TaskId::from_random(number.into()), task)
     };

@@ -225,7 +225,7 @@ pub struct VolumeOptions {
     pub no_copy: bool,
     /// Labels of a new volume.
     pub labels: BTreeMap<String, String>,
-    /// A directory in the volume. Only an empty one is accepted.
+    /// A directory in the volume. It is created if it is missing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subpath: Option<String>,
     /// The driver of a new volume.
@@ -256,6 +256,9 @@ pub struct TmpfsOptions {
     pub size_bytes: i64,
     /// Permission bits.
     pub mode: u32,
+    /// Mount options, each `[name]` or `[name, value]`.
+    #[serde(deserialize_with = "lenient", skip_serializing_if = "Vec::is_empty")]
+    pub options: Vec<Vec<String>>,
     /// All other fields.
     #[serde(flatten)]
     pub rest: Passthrough,

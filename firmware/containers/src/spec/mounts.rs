@@ -161,7 +161,7 @@ impl Mounts {
                 let options = device.clone();
                 self.volumes.push(NewVolume { name, labels, options, fill_from });
             }
-            MountKind::Tmpfs { size_bytes, mode } => {
+            MountKind::Tmpfs { size_bytes, mode, options: extra } => {
                 let mode = if *mode == 0 { 0o1777 } else { *mode };
                 if mode > 0o7777 {
                     let reason = format!("{mode:o} (octal) is not a valid mode");
@@ -172,7 +172,8 @@ impl Mounts {
                 if *size_bytes != 0 {
                     options.push(format!("size={size_bytes}"));
                 }
-                let options: Vec<&str> = options.iter().map(String::as_str).collect();
+                // Later options win, so `exec` overrides the default.
+                let options: Vec<&str> = options.iter().chain(extra).map(String::as_str).collect();
                 self.entries.push(entry(&target, "tmpfs", Path::new("tmpfs"), &options));
             }
         }

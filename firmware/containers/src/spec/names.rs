@@ -29,8 +29,8 @@ pub(super) fn hostname(spec: &ContainerSpec, id: ContainerId) -> Result<String, 
     if hostname.is_empty() {
         return Ok(id.to_string().chars().take(12).collect());
     }
-    let is_good = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'.';
-    if hostname.len() > HOSTNAME_BYTES || !hostname.bytes().all(is_good) {
+    // Docker checks only the length. A line break would add entries to `/etc/hosts`.
+    if hostname.len() > HOSTNAME_BYTES || hostname.contains(char::is_control) {
         return Err(SpecError::new("hostname", format!("invalid hostname `{hostname}`")));
     }
     Ok(hostname.clone())
@@ -95,8 +95,10 @@ fn resolv_conf(
         // A name without a dot is first of all one of the cluster's.
         let _ = writeln!(text, "nameserver {resolver}\noptions ndots:0");
         if spec.dns_search.is_empty() {
-            text.push_str(&board_search());
+            text.push_str(&lines(&board_resolv_conf(), &["search", "domain"]));
         }
+    } else if spec.dns_servers.is_empty() {
+        text = inherited(spec, &board_resolv_conf());
     }
     for (field, word, list) in
         [("dns_search", "search", &spec.dns_search), ("dns_options", "options", &spec.dns_options)]
@@ -120,10 +122,39 @@ pub(crate) fn board_resolv_conf() -> String {
     text
 }
 
-/// The domains in which the board looks for names.
-fn board_search() -> String {
-    let text = board_resolv_conf();
-    let lines =
-        text.lines().filter(|line| line.starts_with("search ") || line.starts_with("domain "));
-    lines.map(|line| format!("{line}\n")).collect()
+/// The node's name servers, and those of its other settings that `spec` does not override.
+fn inherited(spec: &ContainerSpec, node: &str) -> String {
+    let mut keywords = vec!["nameserver"];
+    if spec.dns_search.is_empty() {
+        keywords.extend(["search", "domain"]);
+    }
+    if spec.dns_options.is_empty() {
+        keywords.push("options");
+    }
+    lines(node, &keywords)
+}
+
+/// The lines of a `resolv.conf` that start with one of the keywords.
+fn lines(text: &str, keywords: &[&str]) -> String {
+    let is_kept =
+        |line: &&str| line.split_whitespace().next().is_some_and(|word| keywords.contains(&word));
+    text.lines().filter(is_kept).flat_map(|line| [line, "\n"]).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_search_domain_keeps_the_name_servers_of_the_node() {
+        let spec = ContainerSpec { dns_search: vec!["x".to_owned()], ..ContainerSpec::default() };
+        let node = "nameserver\t192.0.2.1\nsearch lan\noptions edns0";
+        assert_eq!(inherited(&spec, node), "nameserver\t192.0.2.1\noptions edns0\n");
+    }
+
+    #[test]
+    fn a_host_name_can_contain_an_underscore() {
+        let spec = ContainerSpec { hostname: "my_db".to_owned(), ..ContainerSpec::default() };
+        assert_eq!(hostname(&spec, ContainerId::default()).unwrap(), "my_db");
+    }
 }

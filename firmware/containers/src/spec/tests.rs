@@ -144,10 +144,10 @@ fn nonsense_is_refused_by_field() {
         target: target.to_owned(),
         is_read_only: false,
     };
-    let memory = MountKind::Tmpfs { size_bytes: 0, mode: 0 };
+    let memory = MountKind::Tmpfs { size_bytes: 0, mode: 0, options: Vec::new() };
     let changes: [(&str, Change); 12] = [
         ("arguments[0]", |spec| spec.arguments = texts(&["a\0b"])),
-        ("hostname", |spec| spec.hostname = "no spaces".to_owned()),
+        ("hostname", |spec| spec.hostname = "two\nlines".to_owned()),
         ("directory", |spec| spec.directory = "relative".to_owned()),
         ("user", |spec| spec.user = "ghost".to_owned()),
         ("groups[0]", |spec| spec.groups = texts(&["ghosts"])),
@@ -216,7 +216,7 @@ fn mounts_follow_the_system_mounts_in_order_of_depth() {
     let tmpfs = |target: &str| Mount {
         target: target.to_owned(),
         is_read_only: false,
-        kind: MountKind::Tmpfs { size_bytes: 0, mode: 0 },
+        kind: MountKind::Tmpfs { size_bytes: 0, mode: 0, options: Vec::new() },
     };
     let mounts = ["/a/b/c", "/a/b", "/dev", "//a/./", "/etc"].map(tmpfs);
     let config = written(|request| request.spec.mounts = mounts.into()).config;

@@ -200,7 +200,11 @@ async fn a_read_only_container_writes_only_where_it_may() {
     };
     let source = outside.to_str().unwrap().to_owned();
     let mounts = vec![
-        mount(MountKind::Tmpfs { size_bytes: 65_536, mode: 0o700 }, "/tmp", false),
+        mount(
+            MountKind::Tmpfs { size_bytes: 65_536, mode: 0o700, options: Vec::new() },
+            "/tmp",
+            false,
+        ),
         mount(volume, "/data", false),
         mount(MountKind::Bind { source, propagation: Propagation::Private }, "/outside", true),
     ];
@@ -376,4 +380,41 @@ async fn a_user_may_open_his_streams_by_their_names() {
     keeper.create(request).await.unwrap();
     keeper.start(id).await.unwrap();
     assert_eq!(exec(&keeper, id, "echo out > /dev/stdout").await, (0, "out\n".to_owned()));
+}
+
+#[tokio::test]
+async fn tmpfs_options_override_the_defaults() {
+    let board = Board::start();
+    let keeper = board.connect().await;
+    let kind = MountKind::Tmpfs { size_bytes: 0, mode: 0, options: text(&["exec", "uid=7"]) };
+    let request = with(board.shell(1, "grep ' /tmp ' /proc/mounts"), |spec| {
+        spec.mounts = vec![Mount { kind, target: "/tmp".to_owned(), is_read_only: false }];
+    });
+    let (_, log) = output(&keeper, request).await;
+    assert!(log.contains("uid=7") && log.contains("nosuid") && !log.contains("noexec"), "{log}");
+}
+
+#[tokio::test]
+async fn only_a_shared_bind_propagates_mounts_to_the_node() {
+    use nix::mount::{MntFlags, MsFlags, mount, umount2};
+
+    let board = Board::start();
+    let keeper = board.connect().await;
+    let outside = board.rootfs().with_file_name("outside");
+    fs::create_dir(&outside).unwrap();
+    mount(Some("tmpfs"), &outside, Some("tmpfs"), MsFlags::empty(), None::<&str>).unwrap();
+    let bind = |name: &str, propagation| {
+        fs::create_dir_all(outside.join(name).join("m")).unwrap();
+        let source = outside.join(name).to_str().unwrap().to_owned();
+        let kind = MountKind::Bind { source, propagation };
+        Mount { kind, target: format!("/{name}"), is_read_only: false }
+    };
+    let mut request =
+        board.shell(1, "for d in a b; do mount -t tmpfs x /$d/m && touch /$d/m/f; done");
+    request.spec.mounts = vec![bind("a", Propagation::Shared), bind("b", Propagation::Private)];
+    request.privileges.is_privileged = true;
+    let (_, log) = output(&keeper, request).await;
+    let visible = ["a/m/f", "b/m/f"].map(|file| outside.join(file).exists());
+    umount2(&outside, MntFlags::MNT_DETACH).unwrap();
+    assert_eq!(visible, [true, false], "{log}");
 }

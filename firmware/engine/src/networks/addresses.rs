@@ -93,7 +93,9 @@ pub(super) fn choose_address(
     taken: &BTreeSet<IpAddr>,
 ) -> Result<IpAddr, AddressError> {
     let gateway = network.gateway(subnet);
-    let is_free = |ip: &IpAddr| !taken.contains(ip) && Some(*ip) != gateway;
+    let asked = network.asked(subnet);
+    let is_reserved = |ip: &IpAddr| asked.is_some_and(|it| it.reserved.values().any(|it| it == ip));
+    let is_free = |ip: &IpAddr| !taken.contains(ip) && !is_reserved(ip) && Some(*ip) != gateway;
     if let Some(ip) = wanted {
         return match subnet.contains(ip) {
             false => Err(AddressError::Outside { ip }),
@@ -101,7 +103,6 @@ pub(super) fn choose_address(
             true => Ok(ip),
         };
     }
-    let asked = network.asked(subnet);
     let range = asked.and_then(|asked: &SubnetSpec| asked.range).unwrap_or(subnet);
     // The first and the last address of a subnet mean all of it.
     let last = subnet.address(subnet.size() - 1).filter(|_| subnet.is_ipv4());
@@ -131,7 +132,12 @@ mod tests {
         assert_eq!(choose(&[subnet("172.17.5.0/24")]).as_deref(), Ok("172.18.0.0/16"));
         assert_eq!(choose(&[subnet("172.16.0.0/12")]).as_deref(), Ok("192.168.0.0/20"));
         assert_eq!(choose(&[subnet("128.0.0.0/1")]), Err(SubnetError::Full));
-        let asked = SubnetSpec { subnet: subnet("10.9.0.0/24"), range: None, gateway: None };
+        let asked = SubnetSpec {
+            subnet: subnet("10.9.0.0/24"),
+            range: None,
+            gateway: None,
+            reserved: [].into(),
+        };
         let spec = NetworkSpec { subnets: vec![asked], has_ipv6: true, ..NetworkSpec::default() };
         let chosen = choose_subnets(&spec, &[], 7).expect("they are free");
         assert_eq!(chosen, [subnet("10.9.0.0/24"), subnet("fd00:0:0:7::/64")]);
@@ -146,7 +152,12 @@ mod tests {
             version: Version(0),
             created_at: Timestamp::default(),
             spec: NetworkSpec {
-                subnets: vec![SubnetSpec { subnet: all, range: range.map(subnet), gateway: None }],
+                subnets: vec![SubnetSpec {
+                    subnet: all,
+                    range: range.map(subnet),
+                    gateway: None,
+                    reserved: [("printer".to_owned(), IpAddr::from([172, 18, 0, 3]))].into(),
+                }],
                 ..NetworkSpec::default()
             },
             subnets: vec![all],
@@ -157,11 +168,11 @@ mod tests {
             choose_address(&network(range), all, wanted, &taken).map(|ip| ip.to_string())
         };
         assert_eq!(choose(None, None, &[]).as_deref(), Ok("172.18.0.2"));
-        assert_eq!(choose(None, None, &["172.18.0.2"]).as_deref(), Ok("172.18.0.3"));
+        assert_eq!(choose(None, None, &["172.18.0.2"]).as_deref(), Ok("172.18.0.4"));
         assert_eq!(choose(Some("172.18.0.4/31"), None, &[]).as_deref(), Ok("172.18.0.4"));
         assert!(choose(Some("172.18.0.6/31"), None, &["172.18.0.6"]).is_err(), "7 means all");
         assert_eq!(choose(None, Some("172.18.0.5"), &[]).as_deref(), Ok("172.18.0.5"));
-        for wanted in ["172.18.0.1", "172.18.0.4", "10.0.0.1"] {
+        for wanted in ["172.18.0.1", "172.18.0.3", "172.18.0.4", "10.0.0.1"] {
             assert!(choose(None, Some(wanted), &["172.18.0.4"]).is_err(), "{wanted}");
         }
     }

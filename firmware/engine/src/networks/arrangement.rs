@@ -101,6 +101,7 @@ impl Board<'_> {
         let taken = taken_addresses(self.others);
         for (network, place) in found {
             linked.links.extend(place.links.iter().cloned());
+            linked.link_local_ips.extend(&place.link_local_ips);
             let network = match network {
                 Found::Own(network) => network,
                 Found::Shared(id, _) => {

@@ -57,8 +57,9 @@ impl TakenPorts {
             let has_task = || map.tasks.values().any(|it| it.service == *id && it.node == board);
             for port in endpoint.ports.iter().filter(|port| port.published != 0) {
                 if port.mode == PublishMode::Ingress || has_task() {
-                    let all = Ipv4Addr::UNSPECIFIED.into();
-                    taken.insert((port.protocol, port.published, all));
+                    let all = port.host_ips.is_empty().then_some(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+                    let ips = port.host_ips.iter().copied().chain(all);
+                    taken.extend(ips.map(|ip| (port.protocol, port.published, ip)));
                 }
             }
         }
@@ -140,7 +141,14 @@ mod tests {
     fn a_port_is_had_once() {
         let (name, protocol) = (String::new(), PortProtocol::Tcp);
         let mode = PublishMode::Ingress;
-        let ports = vec![PortConfig { name, protocol, target: 80, published: 8000, mode }];
+        let ports = vec![PortConfig {
+            name,
+            protocol,
+            target: 80,
+            published: 8000,
+            mode,
+            host_ips: Vec::new(),
+        }];
         let endpoint = MappedEndpoint { ports, ..MappedEndpoint::default() };
         let endpoints = [(ServiceId::from_random(1), endpoint)].into();
         let map = NetworkMap { endpoints, ..NetworkMap::default() };

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use bramble_cluster::PortProtocol;
+use bramble_network::is_assignable_link_local;
 use bramble_workload::{Config, HostConfig, PortBinding};
 
 use super::BRIDGE;
@@ -36,6 +37,8 @@ pub(super) struct WantedPlace {
     pub(super) aliases: Vec<String>,
     /// The addresses that it wants there, one of each family at most.
     pub(super) ips: Vec<IpAddr>,
+    /// Additional link-local addresses.
+    pub(super) link_local_ips: Vec<IpAddr>,
     /// What it calls others: a name of its own, and theirs.
     pub(super) links: Vec<(String, String)>,
     /// Of several networks, the way out leads by the one with the highest.
@@ -129,10 +132,15 @@ fn place(network: &str, endpoint: &Endpoint) -> Result<WantedPlace, InvalidWish>
             theirs.trim_start_matches('/').to_owned(),
         )
     });
+    let link_local = endpoint.ipam_config.link_local_ips.iter().map(|text| {
+        let ip = text.parse::<IpAddr>().ok().filter(|ip| is_assignable_link_local(*ip));
+        ip.ok_or_else(|| invalid("link-local IP address", text))
+    });
     Ok(WantedPlace {
         network: network.to_owned(),
         aliases: endpoint.aliases.clone(),
         ips: ips.collect::<Result<_, _>>()?,
+        link_local_ips: link_local.collect::<Result<_, _>>()?,
         links: links.collect(),
         gateway_priority: endpoint.gw_priority,
     })
@@ -246,5 +254,15 @@ mod tests {
         assert_eq!(places("default", json!({"default": {}})), ["bridge"]);
         assert_eq!(places("front", json!({"back": {}})), ["back", "front"]);
         assert_eq!(places("host", json!({})), Vec::<String>::new());
+    }
+
+    #[test]
+    fn link_local_addresses_are_validated() {
+        let is_valid = |ip: &str| {
+            let endpoint = json!({ "IPAMConfig": { "LinkLocalIPs": [ip] } });
+            place("front", &serde_json::from_value(endpoint).unwrap()).is_ok()
+        };
+        assert!(["169.254.8.8", "fe80::8"].into_iter().all(is_valid));
+        assert!(!["10.0.0.1", "169.254.1.1", "fe80::1", "x"].into_iter().any(is_valid));
     }
 }

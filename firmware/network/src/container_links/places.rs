@@ -23,6 +23,9 @@ const LOCAL: u32 = 255;
 const LOOPBACK: u32 = 1;
 /// What a container takes for its router by IPv6: the board, which has no such address.
 const GATEWAY: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
+/// The metric of a subnet's on-link route, which exists only for programs that detect their local
+/// network. The route via the node has a lower one, so no proxy ARP or NDP is needed.
+const ON_LINK_METRIC: u32 = 2_048;
 
 /// Both ends of a container's link.
 pub(super) struct Ends {
@@ -82,10 +85,11 @@ impl Ends {
             led.map_err(explain("add a route to the resolver"))?;
         }
         for place in after.iter().filter(|place| !has(before, place.ip)) {
-            self.add(place.ip).await.map_err(explain("assign an address"))?;
+            self.add(place).await.map_err(explain("assign an address"))?;
         }
         let (old, new) = (ways(before), ways(after));
-        for way in new.iter().filter(|way| !old.contains(way)) {
+        // A container from an older release lacks the subnet route of its last network.
+        for way in new.iter().filter(|way| way.0.prefix() != 0 || !old.contains(way)) {
             self.lead(way).await.map_err(explain("add a route"))?;
         }
         for (to, _) in old.iter().filter(|(to, _)| !new.iter().any(|(kept, _)| kept == to)) {
@@ -102,15 +106,46 @@ impl Ends {
             removed.map_err(explain("add a route"))?;
         }
         for place in before.iter().filter(|place| !has(after, place.ip)) {
-            self.remove(place.ip).await.map_err(explain("remove an address"))?;
+            self.remove(place).await.map_err(explain("remove an address"))?;
         }
         Ok(())
     }
 
-    async fn add(&self, ip: IpAddr) -> Result<(), Error> {
-        match ip {
+    /// Assigns link-local addresses. They must come last: the kernel sends DNS queries from the
+    /// interface's first IPv4 address.
+    pub(super) async fn add_link_local(&self, ips: &[IpAddr]) -> Result<(), LinkError> {
+        for ip in ips {
+            let prefix = link_local_prefix(*ip);
+            let added = match *ip {
+                IpAddr::V4(ip) => {
+                    self.inside
+                        .replace_address(Ipv4Address::with_index(self.inner, ip, prefix))
+                        .await
+                }
+                IpAddr::V6(ip) => {
+                    let address = Ipv6Address::with_index(self.inner, ip, prefix).nodad();
+                    self.inside.replace_address(address).await
+                }
+            };
+            added.map_err(explain("assign a link-local address", self.id))?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn remove_link_local(&self, ips: &[IpAddr]) -> Result<(), LinkError> {
+        for ip in ips {
+            let removed = self.inside.del_address_if_exists(INTERFACE, *ip, link_local_prefix(*ip));
+            removed.await.map_err(explain("remove a link-local address", self.id))?;
+        }
+        Ok(())
+    }
+
+    async fn add(&self, place: &Attachment) -> Result<(), Error> {
+        let prefix = place.subnet.prefix();
+        match place.ip {
             IpAddr::V4(ip) => {
-                self.inside.add_address(Ipv4Address::with_index(self.inner, ip, 32)).await?;
+                let address = Ipv4Address::with_index(self.inner, ip, prefix);
+                self.inside.add_address(address.metric(ON_LINK_METRIC)).await?;
                 let route = Ipv4Route::new(ip, 32).dev_index(self.outer).scope(RouteScope::Link);
                 self.board.replace_route(route).await
             }
@@ -121,9 +156,8 @@ impl Ends {
                 let gateway =
                     Neighbor::with_index_v6(self.inner, GATEWAY).lladdr(BOARD).permanent();
                 self.inside.replace_neighbor(gateway).await?;
-                self.inside
-                    .add_address(Ipv6Address::with_index(self.inner, ip, 128).nodad())
-                    .await?;
+                let address = Ipv6Address::with_index(self.inner, ip, prefix).nodad();
+                self.inside.add_address(address.metric(ON_LINK_METRIC)).await?;
                 let container =
                     Neighbor::with_index_v6(self.outer, ip).lladdr(hardware).permanent();
                 self.board.replace_neighbor(container).await?;
@@ -132,9 +166,12 @@ impl Ends {
         }
     }
 
-    async fn remove(&self, ip: IpAddr) -> Result<(), Error> {
-        let prefix = if ip.is_ipv4() { 32 } else { 128 };
-        self.inside.del_address_if_exists(INTERFACE, ip, prefix).await?;
+    async fn remove(&self, place: &Attachment) -> Result<(), Error> {
+        let ip = place.ip;
+        // Older releases assigned addresses with a host prefix.
+        for prefix in [place.subnet.prefix(), if ip.is_ipv4() { 32 } else { 128 }] {
+            self.inside.del_address_if_exists(INTERFACE, ip, prefix).await?;
+        }
         let removed = match ip {
             IpAddr::V4(ip) => {
                 let route = Ipv4Route::new(ip, 32).dev_index(self.outer).scope(RouteScope::Nowhere);
@@ -164,6 +201,19 @@ impl Ends {
     }
 }
 
+/// Whether a container can have this as a link-local address. Its gateways' addresses are excluded.
+pub fn is_assignable_link_local(ip: IpAddr) -> bool {
+    match ip {
+        IpAddr::V4(ip) => ip.is_link_local() && ip != RESOLVER.0,
+        IpAddr::V6(ip) => ip.is_unicast_link_local() && ip != GATEWAY,
+    }
+}
+
+/// A /16 would contain the gateway, and make the address the source of DNS queries.
+const fn link_local_prefix(ip: IpAddr) -> u8 {
+    if ip.is_ipv4() { 32 } else { 64 }
+}
+
 /// Where the packets of a container go, and by which of its addresses. The last place leads to the world:
 /// answers to it, and what may go there, leave by it.
 fn ways(places: &[Attachment]) -> Vec<(Subnet, IpAddr)> {
@@ -171,11 +221,8 @@ fn ways(places: &[Attachment]) -> Vec<(Subnet, IpAddr)> {
     for is_ipv4 in [true, false] {
         let its: Vec<&Attachment> =
             places.iter().filter(|place| place.ip.is_ipv4() == is_ipv4).collect();
-        for (index, place) in its.iter().enumerate() {
-            let is_last = index + 1 == its.len();
-            let to = if is_last { Subnet::new(place.ip, 0) } else { place.subnet };
-            ways.push((to, place.ip));
-        }
+        ways.extend(its.iter().map(|place| (place.subnet, place.ip)));
+        ways.extend(its.last().map(|place| (Subnet::new(place.ip, 0), place.ip)));
     }
     ways
 }
@@ -200,6 +247,15 @@ mod tests {
             place("10.0.0.2", "10.0.0.0/24"),
         ]);
         let ways: Vec<_> = ways.iter().map(|(to, from)| format!("{to} {from}")).collect();
-        assert_eq!(ways, ["10.0.1.0/24 10.0.1.2", "0.0.0.0/0 10.0.0.2", "::/0 fd00::2"]);
+        assert_eq!(
+            ways,
+            [
+                "10.0.1.0/24 10.0.1.2",
+                "10.0.0.0/24 10.0.0.2",
+                "0.0.0.0/0 10.0.0.2",
+                "fd00::/64 fd00::2",
+                "::/0 fd00::2"
+            ]
+        );
     }
 }

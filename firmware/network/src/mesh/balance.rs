@@ -1,33 +1,49 @@
 //! Sharing an entrance's connections among its targets.
 
-/// Divided evenly by one to six, ten and twelve targets.
-pub(super) const SLOTS: usize = 60;
+use std::collections::BTreeMap;
 
-/// Gives each slot a target, each target as many as any other, give or take one. As many slots as
-/// possible stay what they were, and of more targets than slots `turn` says which come in: each board
-/// has another one, so that all are reached.
+/// Divided evenly by one to six, ten and twelve targets.
+const SLOTS: usize = 60;
+/// Above the replica limit, and small enough for the 64 KiB of a netlink attribute.
+const MAX_SLOTS: usize = 20 * SLOTS;
+
+/// The number of slots for this many targets. It grows in steps, because a change rewrites a rule.
+pub(super) fn slot_count(targets: usize) -> usize {
+    targets.next_multiple_of(SLOTS).clamp(SLOTS, MAX_SLOTS)
+}
+
+/// Divides the slots evenly among the targets, give or take one, and moves as few as possible.
+/// Beyond [`MAX_SLOTS`] targets, `turn` selects which ones are used.
 pub(super) fn share<T: Copy + Ord>(before: &[T], targets: &[T], turn: usize) -> Vec<T> {
     if targets.is_empty() {
         return Vec::new();
     }
-    let chosen = choose(targets, turn);
-    let held = |target: &T| before.iter().filter(|other| *other == target).count();
+    let (chosen, total) = (choose(targets, turn), slot_count(targets.len()));
+    // The kernel scales a client's hash to the slot count, so clients keep their relative position.
+    let before: Vec<T> =
+        (0..total).filter_map(|slot| before.get(slot * before.len() / total).copied()).collect();
+    let counts = counts(&before);
+    let held = |target: &T| counts.get(target).copied().unwrap_or(0);
     // Who has more may keep more.
     let mut quotas: Vec<(T, usize)> = chosen.iter().map(|target| (*target, held(target))).collect();
     quotas.sort_by_key(|(target, held)| (std::cmp::Reverse(*held), *target));
-    let (each, more) = (SLOTS / chosen.len(), SLOTS % chosen.len());
-    for (index, quota) in quotas.iter_mut().enumerate() {
-        quota.1 = each + usize::from(index < more);
+    let (each, more) = (total / chosen.len(), total % chosen.len());
+    let mut open = BTreeMap::new();
+    for (index, (target, _)) in quotas.iter().enumerate() {
+        *open.entry(*target).or_insert(0_usize) += each + usize::from(index < more);
     }
-    let mut slots: Vec<Option<T>> = vec![None; SLOTS];
-    for (slot, target) in slots.iter_mut().zip(before) {
-        if let Some(quota) = quotas.iter_mut().find(|quota| quota.0 == *target && quota.1 > 0) {
-            quota.1 -= 1;
+    let mut slots: Vec<Option<T>> = vec![None; total];
+    for (slot, target) in slots.iter_mut().zip(&before) {
+        if let Some(quota) = open.get_mut(target).filter(|quota| **quota > 0) {
+            *quota -= 1;
             *slot = Some(*target);
         }
     }
+    for (target, quota) in &mut quotas {
+        *quota = open.remove(&*target).unwrap_or(0);
+    }
     let round = |round| quotas.iter().filter(move |(_, count)| *count > round);
-    let mut left = (0..SLOTS).flat_map(round).map(|(target, _)| *target);
+    let mut left = (0..total).flat_map(round).map(|(target, _)| *target);
     slots.into_iter().filter_map(|slot| slot.or_else(|| left.next())).collect()
 }
 
@@ -35,7 +51,8 @@ pub(super) fn share<T: Copy + Ord>(before: &[T], targets: &[T], turn: usize) -> 
 /// gets that one's slots, and no other.
 pub(super) fn in_turn<T: Copy + Ord>(before: &[T], targets: &[T], turn: usize) -> Vec<T> {
     let mut free = choose(targets, turn);
-    if free.iter().all(|target| before.contains(target)) {
+    let (held, total) = (counts(before), slot_count(targets.len()));
+    if before.len() == total && free.iter().all(|target| held.contains_key(target)) {
         return share(before, targets, turn);
     }
     let count = free.len();
@@ -47,26 +64,26 @@ pub(super) fn in_turn<T: Copy + Ord>(before: &[T], targets: &[T], turn: usize) -
     };
     let kept: Vec<Option<T>> = (0..count).map(keeps).collect();
     let round: Vec<T> = kept.into_iter().filter_map(|kept| kept.or_else(|| free.pop())).collect();
-    round.into_iter().cycle().take(SLOTS).collect()
+    round.into_iter().cycle().take(total).collect()
+}
+
+fn counts<T: Copy + Ord>(slots: &[T]) -> BTreeMap<T, usize> {
+    let mut counts = BTreeMap::new();
+    for target in slots {
+        *counts.entry(*target).or_default() += 1;
+    }
+    counts
 }
 
 fn choose<T: Copy>(targets: &[T], turn: usize) -> Vec<T> {
-    (0..targets.len().min(SLOTS)).map(|index| targets[(turn + index) % targets.len()]).collect()
+    (0..targets.len().min(MAX_SLOTS)).map(|index| targets[(turn + index) % targets.len()]).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use proptest::prelude::{prop, prop_assert, prop_assert_eq, proptest};
 
-    use super::{SLOTS, in_turn, share};
-
-    fn counts(slots: &[u8]) -> BTreeMap<u8, usize> {
-        let mut counts = BTreeMap::new();
-        slots.iter().for_each(|target| *counts.entry(*target).or_default() += 1);
-        counts
-    }
+    use super::{SLOTS, counts, in_turn, share, slot_count};
 
     proptest! {
         #[test]
@@ -80,9 +97,9 @@ mod tests {
                 (before.into_iter().collect(), after.into_iter().collect());
             let old = share(&[], &before, 3);
             let new = share(&old, &after, 3);
-            prop_assert_eq!(new.len(), SLOTS);
+            prop_assert_eq!(new.len(), slot_count(after.len()));
             let counts = counts(&new);
-            prop_assert_eq!(counts.len(), after.len().min(SLOTS));
+            prop_assert_eq!(counts.len(), after.len());
             prop_assert!(counts.keys().all(|target| after.contains(target)));
             let (least, most) = (counts.values().min(), counts.values().max());
             prop_assert!(most.zip(least).is_some_and(|(most, least)| most - least <= 1));
@@ -108,5 +125,15 @@ mod tests {
         assert_eq!(moved.clone().count(), SLOTS / 3);
         assert!(moved.into_iter().all(|(old, new)| (*old, *new) == (3, 4)));
         assert_eq!(share::<u8>(&new, &[], 0), []);
+    }
+
+    #[test]
+    fn every_replica_gets_a_slot() {
+        let (mut sticky, mut rotating) = (Vec::new(), Vec::new());
+        for replicas in [60_usize, 61, 1_000, 100, 3, 0] {
+            let targets: Vec<usize> = (0..replicas).collect();
+            (sticky, rotating) = (share(&sticky, &targets, 2), in_turn(&rotating, &targets, 2));
+            assert_eq!([counts(&sticky).len(), counts(&rotating).len()], [replicas; 2]);
+        }
     }
 }

@@ -7,12 +7,12 @@ use std::{
 
 use bramble_cluster::{
     Address, Attachment, MappedBoard, MappedEndpoint, MappedTask, NetworkId, NetworkMap, NodeId,
-    PortProtocol, PublishMode, ServiceId, Subnet, TunnelKey,
+    PortConfig, PortProtocol, PublishMode, ServiceId, Subnet, TunnelKey,
 };
 
 use super::{
     SECURE_PORT,
-    balance::{in_turn, share},
+    balance::{in_turn, share, slot_count},
 };
 use crate::linked::{BoardPort, LinkMap, LinkedContainer, RESOLVER, ipv4};
 
@@ -82,6 +82,8 @@ pub(super) struct Board {
 /// What a client connects to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Entrance {
+    /// A port at one address. It sorts first, so its rule precedes those for all addresses.
+    Bound(PortProtocol, u16, IpAddr),
     /// A port of every board, or of this one, by IPv4.
     Port(PortProtocol, u16),
     /// The same by IPv6.
@@ -93,6 +95,8 @@ pub(super) enum Entrance {
 /// Where connections go.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Slots {
+    /// The number of slots that the rule chooses from.
+    pub(super) count: usize,
     /// What each slot means.
     pub(super) targets: Vec<Target>,
     /// Whether the client's address decides, and not whose turn it is.
@@ -131,7 +135,7 @@ impl Entrance {
         match self {
             Self::Port(..) => true,
             Self::Port6(..) => false,
-            Self::Virtual(ip, _) => ip.is_ipv4(),
+            Self::Bound(_, _, ip) | Self::Virtual(ip, _) => ip.is_ipv4(),
         }
     }
 }
@@ -216,9 +220,9 @@ impl Plan {
     pub(super) fn udp_ports(&self) -> BTreeSet<u16> {
         let served = self.entrances.iter().filter(|(_, slots)| !slots.targets.is_empty());
         let published = served.filter_map(|(entrance, _)| match *entrance {
-            Entrance::Port(protocol, port) | Entrance::Port6(protocol, port) => {
-                Some((protocol, port))
-            }
+            Entrance::Bound(protocol, port, _)
+            | Entrance::Port(protocol, port)
+            | Entrance::Port6(protocol, port) => Some((protocol, port)),
             Entrance::Virtual(..) => None,
         });
         let all = published.chain(self.ports.iter().map(|port| (port.protocol, port.port)));
@@ -329,7 +333,8 @@ fn entrances(
             let old = before.entrances.get(&entrance).map(|slots| slots.targets.as_slice());
             let spread = if endpoint.has_affinity { share } else { in_turn };
             let targets = spread(old.unwrap_or_default(), &targets, turn);
-            entrances.insert(entrance, Slots { targets, has_affinity: endpoint.has_affinity });
+            let (count, has_affinity) = (slot_count(targets.len()), endpoint.has_affinity);
+            entrances.insert(entrance, Slots { count, targets, has_affinity });
         }
     }
     entrances
@@ -355,12 +360,12 @@ fn of_service(
         let ipv4 = behind().filter_map(|task| task.addresses.iter().find(is_ingress).map(target));
         let ipv6 = behind().filter_map(|task| task.addresses.iter().find(is_open).map(target));
         let (ipv4, ipv6): (Vec<Target>, Vec<Target>) = (ipv4.collect(), ipv6.collect());
-        // A port of a board's own tasks is free on the boards that have none.
-        let by_ipv4 = !is_own || !ipv4.is_empty();
-        let by_ipv4 = by_ipv4.then_some((Entrance::Port(port.protocol, port.published), ipv4));
-        let by_ipv6 = !ipv6.is_empty();
-        let by_ipv6 = by_ipv6.then_some((Entrance::Port6(port.protocol, port.published), ipv6));
-        by_ipv4.into_iter().chain(by_ipv6)
+        of_port(port).into_iter().filter_map(move |entrance| {
+            let targets = if entrance.is_ipv4() { &ipv4 } else { &ipv6 };
+            // A host-mode port is free on nodes without a task.
+            let is_served = !targets.is_empty() || (entrance.is_ipv4() && !is_own);
+            is_served.then(|| (entrance, targets.clone()))
+        })
     });
     let virtual_ones = endpoint.addresses.iter().filter_map(|address| {
         let network = map.networks.get(&address.network)?;
@@ -371,6 +376,20 @@ fn of_service(
         Some((Entrance::Virtual(address.ip, *subnet), targets))
     });
     ports.chain(virtual_ones).collect()
+}
+
+/// The entrances of a published port. An unspecified host address means all of its family.
+fn of_port(port: &PortConfig) -> Vec<Entrance> {
+    let (protocol, number) = (port.protocol, port.published);
+    if port.host_ips.is_empty() {
+        return vec![Entrance::Port(protocol, number), Entrance::Port6(protocol, number)];
+    }
+    let entrance = |ip: &IpAddr| match (ip.is_unspecified(), ip.is_ipv4()) {
+        (true, true) => Entrance::Port(protocol, number),
+        (true, false) => Entrance::Port6(protocol, number),
+        (false, _) => Entrance::Bound(protocol, number, *ip),
+    };
+    port.host_ips.iter().map(entrance).collect()
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ mod ipv6;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use bramble_cluster::{PortProtocol, Subnet};
+use nix::sys::socket::{setsockopt, sockopt::SndBufForce};
 use nlink::netlink::{
     Connection, Error, Nftables,
     nftables::{
@@ -25,9 +26,7 @@ use nlink::netlink::{
 };
 
 use super::{
-    KernelError, PORT, TUNNEL,
-    balance::SLOTS,
-    explain,
+    KernelError, PORT, TUNNEL, explain,
     plan::{Board, Entrance, Plan, Slots, Target},
 };
 use crate::linked::{PREFIX, RESOLVER, RESOLVER_INSIDE};
@@ -44,6 +43,8 @@ const SCTP: u8 = 132;
 /// Before connections are tracked, and right after.
 const BEFORE_TRACKING: i32 = -300;
 const AFTER_TRACKING: i32 = -150;
+/// A transaction is one datagram, and the maps of a large service exceed the default limit.
+const SEND_BUFFER_BYTES: usize = 8 << 20;
 
 /// The table, and the kernel that has it.
 pub(super) struct Rules {
@@ -54,6 +55,9 @@ pub(super) struct Rules {
 
 impl Rules {
     pub(super) fn new(kernel: Connection<Nftables>) -> Self {
+        if let Err(error) = setsockopt(kernel.socket(), SndBufForce, &SEND_BUFFER_BYTES) {
+            tracing::debug!(%error, "failed to enlarge the nftables send buffer");
+        }
         Self { kernel, known: None }
     }
 
@@ -254,6 +258,11 @@ fn balance(
     }
     for chain in ["incoming", "own"] {
         table = table.try_rule(chain, |it| {
+            // A LAN host can address a packet to 127.0.0.1, and NAT precedes the kernel's check for that.
+            let it = match chain {
+                "incoming" => it.match_daddr_v4_not(Ipv4Addr::new(127, 0, 0, 0), 8),
+                _ => it,
+            };
             it.match_fib_type(FibFlags::DADDR, RouteType::Local)
                 .match_daddr_v4_not(resolver, 32)
                 .try_jump("ports")
@@ -272,8 +281,8 @@ fn balance(
             false => set_of(set, entrance, &slots.targets),
         });
         let chain = match entrance {
-            Entrance::Port(..) => "ports",
-            Entrance::Port6(..) => ipv6::PORTS,
+            Entrance::Port(..) | Entrance::Bound(_, _, IpAddr::V4(_)) => "ports",
+            Entrance::Port6(..) | Entrance::Bound(_, _, IpAddr::V6(_)) => ipv6::PORTS,
             Entrance::Virtual(..) => "incoming",
         };
         table = table.rule(chain, |rule| send(matched(rule, entrance), entrance, slots, &map));
@@ -285,6 +294,7 @@ fn map_name(entrance: &Entrance) -> String {
     match entrance {
         Entrance::Port(protocol, port) => format!("{protocol}-{port}"),
         Entrance::Port6(protocol, port) => format!("{protocol}-{port}-ipv6"),
+        Entrance::Bound(protocol, port, ip) => format!("{protocol}-{port}-{ip}").replace(':', "-"),
         // As people may write it in a rule of their own.
         Entrance::Virtual(ip, _) => format!("service-{ip}").replace(':', "-"),
     }
@@ -314,12 +324,15 @@ fn element(entrance: &Entrance, (slot, target): (u32, &Target)) -> SetElement {
 
 /// The connections that an entrance is for.
 fn matched(rule: Rule, entrance: &Entrance) -> Rule {
+    let whole = if entrance.is_ipv4() { 32 } else { 128 };
     match entrance {
+        Entrance::Bound(protocol, port, ip) => {
+            matched_port(rule.match_daddr(*ip, whole), *protocol, *port)
+        }
         Entrance::Port(protocol, port) | Entrance::Port6(protocol, port) => {
             matched_port(rule, *protocol, *port)
         }
         Entrance::Virtual(ip, subnet) => {
-            let whole = if ip.is_ipv4() { 32 } else { 128 };
             rule.match_saddr(subnet.first(), subnet.prefix()).match_daddr(*ip, whole)
         }
     }
@@ -341,7 +354,7 @@ fn matched_port(rule: Rule, protocol: PortProtocol, port: u16) -> Rule {
 
 /// Chooses a slot, and sends the connection to its target.
 fn send(rule: Rule, entrance: &Entrance, slots: &Slots, map: &str) -> Rule {
-    let modulus = u32::try_from(SLOTS).unwrap_or(u32::MAX);
+    let modulus = u32::try_from(slots.count).unwrap_or(u32::MAX);
     let drawn = rule.generate(match slots.has_affinity {
         true => {
             let ip = entrance.is_ipv4();

@@ -8,6 +8,7 @@
 //! | `tasks.web` | its tasks |
 //! | `web.2`, `web.2.ID` | the task in its second slot |
 //! | `shop`, or an alias of it | a container of a board's own |
+//! | a task's host name | that task, unless the name has one of the meanings above |
 //! | each with `.NETWORK` | the same, on that network alone |
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -65,17 +66,36 @@ pub(super) fn answer(question: &Question, networks: &[NetworkId], map: &NetworkM
     let whole = shared().map(|(id, _)| (id, name.as_str()));
     let qualified =
         shared().filter_map(|(id, network)| Some((id, without_network(&name, network)?)));
+    let candidates: Vec<(NetworkId, &str)> = whole.chain(qualified).collect();
+    let known = |found: Vec<IpAddr>| {
+        let wanted = found.into_iter().filter(|ip| is_wanted(question.kind, *ip));
+        Answer::Known(wanted.map(Record::Address).collect())
+    };
     let mut is_known = false;
     // The first network with somebody of that name: addresses of several would mix strangers.
-    for (network, name) in whole.chain(qualified) {
+    for &(network, name) in &candidates {
         let Some(found) = addresses(name, network, map) else { continue };
         if !found.is_empty() {
-            let wanted = found.into_iter().filter(|ip| is_wanted(question.kind, *ip));
-            return Answer::Known(wanted.map(Record::Address).collect());
+            return known(found);
         }
         is_known = true;
     }
-    if is_known { Answer::Known(Vec::new()) } else { foreign }
+    if is_known {
+        return Answer::Known(Vec::new());
+    }
+    candidates.iter().find_map(|&(network, name)| hosts(name, network, map)).map_or(foreign, known)
+}
+
+/// The addresses of the tasks with this host name on a network. Serving tasks hide the others.
+fn hosts(name: &str, network: NetworkId, map: &NetworkMap) -> Option<Vec<IpAddr>> {
+    let is_named =
+        |task: &&MappedTask| !name.is_empty() && task.hostname.eq_ignore_ascii_case(name);
+    [true, false].into_iter().find_map(|is_serving| {
+        let tasks = map.tasks.values().filter(is_named).filter(|it| it.is_serving == is_serving);
+        let all = tasks.flat_map(|task| &task.addresses);
+        let found: Vec<_> = all.filter(|it| it.network == network).map(|it| it.ip).collect();
+        (!found.is_empty()).then_some(found)
+    })
 }
 
 pub(super) fn is_wanted(kind: Rtype, ip: IpAddr) -> bool {
@@ -96,10 +116,14 @@ fn addresses(name: &str, network: NetworkId, map: &NetworkMap) -> Option<Vec<IpA
     }
     if let Some(service) = name.strip_prefix("tasks.") {
         let services = self::services(service, network, map);
-        let all = services.iter().flat_map(|id| serving(*id, network, map)).collect();
-        return (!services.is_empty()).then_some(all);
+        if !services.is_empty() {
+            return Some(services.iter().flat_map(|id| serving(*id, network, map)).collect());
+        }
     }
-    task_addresses(name, network, map).or_else(|| guests(name, network, map))
+    // A service name can contain dots, so the slot follows either of the last two.
+    let mut dots = name.rmatch_indices('.').take(2);
+    dots.find_map(|(dot, _)| task_addresses(&name[..dot], &name[dot + 1..], network, map))
+        .or_else(|| guests(name, network, map))
 }
 
 /// The containers of boards' own that have a name on a network. Several may share one.
@@ -159,8 +183,12 @@ fn tasks(
 
 /// The addresses of the task with a name such as `web.2` or `web.2.ID`. The name of one that does
 /// not run now is known all the same: it may be about to.
-fn task_addresses(name: &str, network: NetworkId, map: &NetworkMap) -> Option<Vec<IpAddr>> {
-    let (service, rest) = name.split_once('.')?;
+fn task_addresses(
+    service: &str,
+    rest: &str,
+    network: NetworkId,
+    map: &NetworkMap,
+) -> Option<Vec<IpAddr>> {
     let (slot, id) = rest.split_once('.').map_or((rest, None), |(slot, id)| (slot, Some(id)));
     let slot = slot.parse().map(Slot::Node).or_else(|_| slot.parse().map(Slot::Replica)).ok()?;
     let id = id.map(str::parse::<TaskId>).transpose().ok()?;

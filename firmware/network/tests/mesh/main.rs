@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use bramble_cluster::{PublishMode, TaskId};
 use world::{
     AT_HOME, BACK, CLIENT, INGRESS, OTHER, Placed, World, address, address6, ask, eventually,
     home6, is_refused, serve, virtual_address, virtual_address6,
@@ -273,4 +274,73 @@ async fn by_ipv6_everything_is_as_by_ipv4() {
         assert_eq!(seen(other, ip), None, "{ip} is of another network");
     }
     assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_port_answers_only_at_its_host_addresses() {
+    let world = World::new(2, &TASKS).await;
+    let (loopback, ingress) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([10, 0, 0, 1]));
+    let answers = |from, ip| ask(from, ip, 8080, false).is_some();
+    eventually("a task reaches ports at its node", || answers(world.task(&TASKS[2]), ingress));
+    // The client sends packets for 127.0.0.1 to the first node.
+    world.ip(CLIENT, &["address", "flush", "dev", "lo"]);
+    world.run(CLIENT, "sh", &["-c", "echo 1 > /proc/sys/net/ipv4/conf/eth0/route_localnet"]);
+    world.ip(CLIENT, &["route", "add", "127.0.0.1", "via", &world.home(1).to_string()]);
+    for (mode, tasks) in [(PublishMode::Ingress, 2), (PublishMode::Host, 1)] {
+        world.change_map(|map| {
+            for port in map.endpoints.values_mut().flat_map(|it| &mut it.ports) {
+                (port.mode, port.host_ips) = (mode, vec![loopback, world.home(2)]);
+            }
+        });
+        eventually("other addresses close", || !answers(world.board(CLIENT), world.home(1)));
+        for node in [1, 2] {
+            let local = || ask(world.board(node), loopback, 8080, false);
+            eventually("the loopback answers", || answering(local).len() == tasks);
+        }
+        assert!(answers(world.board(CLIENT), world.home(2)));
+        assert!(!answers(world.board(CLIENT), loopback));
+        for ip in [world.home(1), ingress] {
+            assert!(!answers(world.task(&TASKS[2]), ip), "{ip}");
+        }
+    }
+    assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_load_balancer_grows_to_a_thousand_replicas_and_shrinks() {
+    let world = World::new(2, &TASKS).await;
+    let ask = || ask(world.board(CLIENT), world.home(1), 8080, false);
+    eventually("both tasks answer", || answering(ask) == [1, 2].into());
+    world.change_map(|map| {
+        for number in 1_000_u16..1_998 {
+            let mut task = map.tasks[&TaskId::from_random(2)].clone();
+            let [high, low] = number.to_be_bytes();
+            task.addresses[1].ip = IpAddr::from([0xfd00, 1, 0, 0, 0, 0, 0, number]);
+            task.addresses[2].ip = IpAddr::from([10, 0, 100 + high, low]);
+            task.addresses.remove(0);
+            map.tasks.insert(TaskId::from_random(number.into()), task);
+        }
+    });
+    let list =
+        |kind: &str, name: &str| world.run(1, "nft", &["list", kind, "inet", "bramble", name]);
+    eventually("the rule grows", || list("chain", "ports").contains("mod 1020"));
+    let map = list("map", "tcp-8080");
+    let backends: BTreeSet<_> =
+        map.split_whitespace().filter(|it| it.starts_with("10.0.")).collect();
+    assert_eq!(backends.len(), 1_000);
+    world.set_tasks(2, &TASKS);
+    eventually("the rule shrinks", || !list("chain", "ports").contains("mod 1020"));
+    assert_eq!(answering(ask), [1, 2].into());
+    assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_namespace_that_outlives_its_link_has_no_interface() {
+    let task = Placed { number: 5, board: 1, service: 1, network: AT_HOME };
+    let world = World::new(1, &[task]).await;
+    let inside =
+        nlink::netlink::Connection::<nlink::Route>::new_in(world.task(&task).as_path()).unwrap();
+    assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
+    let links = inside.get_links().await.unwrap();
+    assert!(!links.iter().any(|link| matches!(link.kind(), Some("veth" | "macvlan"))));
 }

@@ -128,6 +128,10 @@ impl World {
         self.map.send_replace(Arc::new(map(&self.segment, boards, tasks)));
     }
 
+    pub(crate) fn change_map(&self, change: impl FnOnce(&mut NetworkMap)) {
+        self.map.send_modify(|map| change(Arc::make_mut(map)));
+    }
+
     /// From now on the boards share this address.
     pub(crate) fn share(&self, address: IpAddr) {
         self.map.send_modify(|map| Arc::make_mut(map).shared_address = Some(address));
@@ -309,6 +313,7 @@ fn map(segment: &Segment, boards: u8, tasks: &[Placed]) -> NetworkMap {
         target: 80,
         published: 8080,
         mode: PublishMode::Ingress,
+        host_ips: Vec::new(),
     };
     let service = ServiceId::from_random;
     let back = Address { network: BACK, ip: virtual_address(BACK) };
@@ -327,6 +332,7 @@ fn map(segment: &Segment, boards: u8, tasks: &[Placed]) -> NetworkMap {
             .chain(home_place(task).map(|it| Address { network: it.network, ip: it.ip }))
             .collect(),
         is_serving: true,
+        hostname: String::new(),
     };
     NetworkMap {
         generation: Generation { term: 1, version: Version(1) },

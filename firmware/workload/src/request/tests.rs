@@ -72,3 +72,10 @@ fn a_share_that_cannot_be_is_refused_in_dockers_words() {
         assert!(of(wrong.clone()).is_err(), "{wrong}");
     }
 }
+
+#[test]
+fn host_gateway_in_a_task_becomes_the_gateway() {
+    let spec = ContainerSpec { hosts: vec!["host-gateway node".to_owned()], ..Default::default() };
+    let spec = EffectiveSpec::new(spec, &bramble_cluster::ResourceLimits::default(), None);
+    assert_eq!(hosts(&spec.host, [10, 0, 0, 1].into()).unwrap(), ["10.0.0.1 node"]);
+}

@@ -130,7 +130,7 @@ fn user_directory_and_signal_replace_the_images() {
 #[test]
 fn a_mount_takes_the_place_of_the_images_volume() {
     let memory = Mount {
-        kind: MountKind::Tmpfs { size_bytes: 0, mode: 0 },
+        kind: MountKind::Tmpfs { size_bytes: 0, mode: 0, options: Vec::new() },
         target: "/data/".to_owned(),
         is_read_only: false,
     };

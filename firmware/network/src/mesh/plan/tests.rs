@@ -20,7 +20,7 @@ fn node(number: u8) -> NodeId {
 
 fn port(mode: PublishMode) -> PortConfig {
     let (protocol, name) = (PortProtocol::Tcp, String::new());
-    PortConfig { name, protocol, target: 80, published: 8080, mode }
+    PortConfig { name, protocol, target: 80, published: 8080, mode, host_ips: Vec::new() }
 }
 
 /// Three boards, with a task of the service on each of `tasks`.
@@ -39,6 +39,7 @@ fn map(tasks: &[u8], mode: PublishMode) -> NetworkMap {
         node: node(number),
         addresses: vec![Address { network: INGRESS, ip: [10, 0, 4, number].into() }],
         is_serving: true,
+        hostname: String::new(),
     };
     let network = MappedNetwork {
         name: "ingress".to_owned(),
@@ -120,4 +121,18 @@ fn containers_of_other_boards_own_have_routes_as_tasks_have() {
     let guest = MappedGuest { node: node(3), places, names, error: String::new(), is_there: true };
     map.guests.insert(ContainerId::from_random(9), guest);
     assert_eq!(plan(&map, &[]).routes.get(&[10, 0, 5, 1].into()), Some(&3));
+}
+
+#[test]
+fn host_addresses_limit_a_port_in_both_modes() {
+    let tcp = PortProtocol::Tcp;
+    for mode in [PublishMode::Ingress, PublishMode::Host] {
+        let entrances = |ip: [u8; 4]| {
+            let mut map = map(&[1, 2], mode);
+            map.endpoints.get_mut(&SERVICE).unwrap().ports[0].host_ips = vec![ip.into()];
+            plan(&map, &[]).entrances.into_keys().collect::<Vec<_>>()
+        };
+        assert_eq!(entrances([127, 0, 0, 1]), [Entrance::Bound(tcp, 8080, [127, 0, 0, 1].into())]);
+        assert_eq!(entrances([0; 4]), [Entrance::Port(tcp, 8080)]);
+    }
 }

@@ -40,7 +40,14 @@ fn endpoint(addresses: &[Address], names: &[(NetworkId, &[&str])]) -> MappedEndp
 
 fn task(service: ServiceId, slot: Slot, is_serving: bool, addresses: &[Address]) -> MappedTask {
     let node = NodeId::from_random(5);
-    MappedTask { service, slot, node, addresses: addresses.to_vec(), is_serving }
+    MappedTask {
+        service,
+        slot,
+        node,
+        addresses: addresses.to_vec(),
+        is_serving,
+        hostname: String::new(),
+    }
 }
 
 /// `web` has virtual addresses on both networks, `database` has none, and `agent` runs on every
@@ -298,4 +305,37 @@ fn containers_of_boards_own_are_found_by_their_names_while_their_board_is_there(
     assert_eq!(ask("shop", Rtype::A, &[FRONTEND]), FOREIGN);
     let name = Record::Name("shop-51.BackEnd".to_owned());
     assert_eq!(ask("51.1.0.10.in-addr.arpa", Rtype::PTR, &[BACKEND]), Answer::Known(vec![name]));
+}
+
+#[track_caller]
+fn assert_resolves(map: &NetworkMap, name: &str, ips: &[&str]) {
+    let question = Question { name: name.to_owned(), kind: Rtype::A };
+    let records = ips.iter().map(|ip| Record::Address(ip.parse().unwrap())).collect();
+    assert_eq!(answer(&question, BOTH, map), Answer::Known(records), "{name}");
+}
+
+#[test]
+fn host_names_resolve_after_service_names_and_aliases() {
+    let mut map = map();
+    for (id, name) in [(104, "My_Db"), (105, "My_Db"), (106, "stopping"), (107, "www")] {
+        name.clone_into(&mut map.tasks.get_mut(&TaskId::from_random(id)).unwrap().hostname);
+    }
+    assert_resolves(&map, "my_db", &["10.0.1.22"]);
+    assert_resolves(&map, "my_db.backend", &["10.0.1.22"]);
+    assert_resolves(&map, "stopping", &["10.0.1.24"]);
+    assert_resolves(&map, "www", &["10.0.1.2"]);
+    let question = Question { name: "my_db".to_owned(), kind: Rtype::A };
+    assert_eq!(answer(&question, &[FRONTEND], &map), FOREIGN);
+}
+
+#[test]
+fn names_can_contain_dots_and_upper_case() {
+    let mut map = map();
+    map.services.insert(DATABASE, "Wazuh.Indexer".to_owned());
+    map.networks.insert(BACKEND, network("Meet.Jitsi", &["10.0.1.0/24"]));
+    for name in ["wazuh.indexer", "tasks.wazuh.indexer", "tasks.WAZUH.indexer.meet.jitsi"] {
+        assert_resolves(&map, name, &["10.0.1.21", "10.0.1.22"]);
+    }
+    assert_resolves(&map, "wazuh.indexer.1.meet.jitsi", &["10.0.1.21"]);
+    assert_resolves(&map, &format!("wazuh.indexer.2.{}", TaskId::from_random(105)), &["10.0.1.23"]);
 }

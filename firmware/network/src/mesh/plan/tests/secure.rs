@@ -51,6 +51,7 @@ fn map(tasks: &[(u8, u8, &[NetworkId])]) -> NetworkMap {
             node: node(*board),
             addresses: networks.iter().map(|network| address(*network, *number)).collect(),
             is_serving: true,
+            hostname: String::new(),
         };
         (TaskId::from_random(u128::from(*number)), task)
     };
