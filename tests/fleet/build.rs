@@ -112,3 +112,33 @@ fn a_build_says_what_failed_and_ends_with_its_client() {
         !fs::read_to_string(&mounts).expect("the board has power").contains("/build-")
     });
 }
+
+/// Each file in `fixtures/dockerfiles` starts with `# Check:` and a script to run in its image.
+/// The builds share a cache, so stages that differ only in a flag also test the cache keys.
+#[test]
+fn buildkit_dockerfiles_produce_the_expected_files() {
+    let lab = with_busybox(1);
+    let files = [("a/b/file", "original"), ("a/notes.md", ""), ("README.md", "")];
+    let folder = context(&lab, "features", &files);
+    let fixtures = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/dockerfiles");
+    let mut failures = Vec::new();
+    for entry in fs::read_dir(fixtures).expect("the fixtures") {
+        let entry = entry.expect("a fixture");
+        let text = fs::read_to_string(entry.path()).expect("a Dockerfile");
+        let check = text.lines().find_map(|line| line.strip_prefix("# Check: ")).expect("a check");
+        let file = folder.join(entry.file_name()).display().to_string();
+        fs::write(&file, &text).expect("a copy");
+        let mut output = try_build(&lab, &["-t", "case", "-f", &file], &folder);
+        if output.status.success() {
+            output = lab.try_docker(1, &["run", "--rm", "case", "sh", "-exc", check]);
+        }
+        if !output.status.success() {
+            failures.push(format!("{file}: {}", both(&output)));
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+
+    let file = "FROM busybox\nRUN --mount=type=secret,id=token,required true\n";
+    let output = try_build(&lab, &[], &context(&lab, "secret", &[("Dockerfile", file)]));
+    assert!(both(&output).contains("required secret"), "{}", both(&output));
+}

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bramble_cluster::Platform;
+
 /// What everybody may give without an `ARG`, and what leaves no trace in the image.
 const PREDEFINED: [&str; 10] = [
     "ALL_PROXY",
@@ -33,12 +35,24 @@ pub(crate) struct Arguments {
 }
 
 impl Arguments {
-    /// What a client gives, for images of a platform.
-    pub(crate) fn new(given: Values, os: &str, architecture: &str) -> Self {
-        let platform = format!("{os}/{architecture}");
+    /// Combines the client's arguments with the automatic ones. `variant` belongs to `target`.
+    pub(crate) fn new(given: Values, native: &Platform, target: &Platform, variant: &str) -> Self {
         let mut global = Values::new();
-        for kind in ["TARGET", "BUILD"] {
-            for (name, value) in [("PLATFORM", &*platform), ("OS", os), ("ARCH", architecture)] {
+        for (kind, platform, variant) in [("TARGET", target, variant), ("BUILD", native, "")] {
+            let (os, architecture) = (platform.os.as_str(), platform.architecture.as_str());
+            let variant = match (architecture, variant) {
+                ("arm", "") => "v7",
+                ("arm64", "v8") | ("amd64", "v1") => "",
+                _ => variant,
+            };
+            let platform = format!("{os}/{architecture}/{variant}");
+            for (name, value) in [
+                ("PLATFORM", platform.trim_end_matches('/')),
+                ("OS", os),
+                ("OSVERSION", ""),
+                ("ARCH", architecture),
+                ("VARIANT", variant),
+            ] {
                 global.insert(format!("{kind}{name}"), Some(value.to_owned()));
             }
         }
@@ -50,8 +64,10 @@ impl Arguments {
         self.stage.clear();
     }
 
-    /// An `ARG` before the first stage.
+    /// An `ARG` before the first stage. Without a value it keeps an earlier or automatic one.
     pub(crate) fn add_global(&mut self, name: String, value: Option<String>) {
+        let value = value.or_else(|| self.global.get(&name).cloned().flatten());
+        self.used.insert(name.clone());
         self.global.insert(name, value);
     }
 
@@ -93,17 +109,30 @@ impl Arguments {
 
 #[cfg(test)]
 mod tests {
-    use super::Arguments;
+    use super::{Arguments, Platform, Values};
 
     fn some(text: &str) -> Option<String> {
         Some(text.to_owned())
+    }
+
+    fn linux(architecture: &str) -> Platform {
+        Platform { os: "linux".to_owned(), architecture: architecture.to_owned() }
+    }
+
+    #[test]
+    fn platform_arguments_describe_the_node_and_the_target() {
+        let mut arguments = Arguments::new(Values::new(), &linux("arm64"), &linux("arm"), "v6");
+        arguments.add_global("TARGETVARIANT".to_owned(), None);
+        let names = ["BUILDPLATFORM", "BUILDVARIANT", "TARGETPLATFORM", "TARGETVARIANT"];
+        let expected = ["linux/arm64", "", "linux/arm/v6", "v6"];
+        assert_eq!(names.map(|name| arguments.global_value(name)), expected.map(some));
     }
 
     #[test]
     fn who_asks_gets_what_was_given_or_else_the_default() {
         let given = [("A", some("given")), ("NOBODY", some("1")), ("HTTP_PROXY", some("p"))];
         let given = given.map(|(name, value)| (name.to_owned(), value)).into();
-        let mut arguments = Arguments::new(given, "linux", "arm64");
+        let mut arguments = Arguments::new(given, &linux("arm64"), &linux("arm64"), "");
         arguments.add_global("VERSION".to_owned(), some("1"));
         assert_eq!(arguments.global_value("VERSION"), some("1"));
         assert_eq!(arguments.global_value("TARGETARCH"), some("arm64"));

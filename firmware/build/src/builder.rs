@@ -4,8 +4,9 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
     io::{self, Read},
+    os::unix::fs::PermissionsExt,
     path::PathBuf,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{Arc, Mutex},
 };
 
 use bramble_cluster::{ImageName, Platform, chain};
@@ -13,16 +14,17 @@ use bramble_containers::Owner;
 use bramble_engine::Engine;
 use bramble_images::{DocumentError, Draft, ImageStore, StoredImage, Workbench, native_platform};
 use bramble_threads::blocking;
+use bramble_units::Ignore;
 use rustix::fs::OFlags;
 use tokio::io::AsyncRead;
 
 use crate::{
     arguments::Arguments,
     building::{Building, FindImage, ROOTFS, platform_of, short, shown},
+    dependencies::required,
     dockerfile::{DOCKERFILE_BYTES, Dockerfile, Instruction, Stage, Step},
     download::{fetch, is_address},
     error::BuildError,
-    ignore::Ignore,
     output::Output,
     repository::{self, is_repository},
     request::BuildRequest,
@@ -87,7 +89,11 @@ impl Builder {
         let mut request = request;
         let prepared = async {
             let context = if request.remote.is_empty() {
-                bench.unpack(archive).await.map_err(BuildError::Context)?
+                let context = bench.unpack(archive).await.map_err(BuildError::Context)?;
+                // Any user may read a bind mount of the context. Its parent stays private.
+                fs::set_permissions(&context, fs::Permissions::from_mode(0o755))
+                    .map_err(BuildError::Copy)?;
+                context
             } else {
                 remote_context(&bench, &mut request).await?
             };
@@ -127,6 +133,10 @@ impl Build {
                 others.push(draft);
             }
         }
+        let mut stages = file.stages_until(&request.target).unwrap_or_default().to_vec();
+        if let (Some(last), false) = (stages.last_mut(), request.labels.is_empty()) {
+            last.steps.push(labels(&request.labels, file.escape));
+        }
         let building = Building {
             others,
             bench: Arc::clone(&bench),
@@ -134,7 +144,8 @@ impl Build {
             find,
             output,
             context,
-            stages: Mutex::default(),
+            stages,
+            progress: Mutex::default(),
             made: Mutex::default(),
             request,
         };
@@ -173,35 +184,36 @@ async fn list(
 
 impl Building {
     async fn build(&self, file: &Dockerfile) -> Result<Draft, BuildError> {
-        let mut stages = file.stages_until(&self.request.target).unwrap_or_default().to_vec();
-        if let (Some(last), false) = (stages.last_mut(), self.request.labels.is_empty()) {
-            last.steps.push(labels(&self.request.labels, file.escape));
-        }
-        let steps: usize = stages.iter().map(|stage| stage.steps.len() + 1).sum();
-        let mut counter = Counter { step: 0, steps: steps + file.arguments.len() };
         let platform = self.request.platform.clone().unwrap_or_else(native_platform);
-        let given = self.request.arguments.clone();
-        let mut arguments = Arguments::new(given, &platform.os, &platform.architecture);
+        let globals = self.global_arguments(file, &platform)?;
+        let value = |name: &str| globals.global_value(name);
+        let with = Substitution { escape: file.escape, value: &value };
+        let mut pending = required(&self.stages, self.stages.len().saturating_sub(1), &with)?;
+        let mut counter = Counter { step: 0, steps: file.arguments.len() + self.steps(&pending) };
         for step in &file.arguments {
             self.output.say(counter.next(&step.text)).await?;
-            let mut instruction = step.instruction.clone();
-            let known = arguments.clone();
-            let value = |name: &str| known.global_value(name);
-            instruction.substitute(&Substitution { escape: file.escape, value: &value })?;
-            if let Instruction::Arg(names) = instruction {
-                names.into_iter().for_each(|(name, value)| arguments.add_global(name, value));
-            }
         }
-        let mut last = Draft::scratch(&platform);
-        for stage in &stages {
+        let (mut arguments, mut last) = (globals.clone(), Draft::scratch(&platform));
+        while let Some(index) = pending.pop_first() {
+            let stage = &self.stages[index];
+            self.progress().current = index;
             self.output.say(counter.next(&stage.text)).await?;
             arguments.begin_stage();
-            let draft;
-            (draft, arguments) =
-                self.build_stage(stage, arguments, file.escape, &platform, &mut counter).await?;
-            let mut done = self.stages.lock().unwrap_or_else(PoisonError::into_inner);
-            done.push((stage.name.clone(), draft.clone()));
-            last = draft;
+            let built =
+                self.build_stage(stage, arguments.clone(), file.escape, &platform, &mut counter);
+            match built.await {
+                // An ONBUILD trigger or a variable named an earlier stage. Build that one first.
+                Err(BuildError::SkippedStage(skipped)) => {
+                    pending.insert(index);
+                    pending.extend(required(&self.stages, skipped, &with)?);
+                    pending.retain(|index| !self.progress().built.contains_key(index));
+                    counter.steps = counter.step + self.steps(&pending);
+                }
+                result => {
+                    (last, arguments) = result?;
+                    self.progress().built.insert(index, last.clone());
+                }
+            }
         }
         let unused = arguments.unused();
         if !unused.is_empty() {
@@ -210,6 +222,34 @@ impl Building {
             self.output.say(text).await?;
         }
         Ok(last)
+    }
+
+    /// The number of instructions in these stages.
+    fn steps(&self, stages: &BTreeSet<usize>) -> usize {
+        stages.iter().map(|index| self.stages[*index].steps.len() + 1).sum()
+    }
+
+    /// Evaluates the automatic arguments and those before the first `FROM`.
+    fn global_arguments(
+        &self,
+        file: &Dockerfile,
+        platform: &Platform,
+    ) -> Result<Arguments, BuildError> {
+        let (given, variant) = (self.request.arguments.clone(), &self.request.variant);
+        let mut arguments = Arguments::new(given, &native_platform(), platform, variant);
+        let target = self.stages.last().map(|stage| stage.name.as_str());
+        let target = target.filter(|name| !name.is_empty()).unwrap_or("default");
+        arguments.add_global("TARGETSTAGE".to_owned(), Some(target.to_owned()));
+        for step in &file.arguments {
+            let mut instruction = step.instruction.clone();
+            let known = arguments.clone();
+            let value = |name: &str| known.global_value(name);
+            instruction.substitute(&Substitution { escape: file.escape, value: &value })?;
+            if let Instruction::Arg(names) = instruction {
+                names.into_iter().for_each(|(name, value)| arguments.add_global(name, value));
+            }
+        }
+        Ok(arguments)
     }
 
     async fn build_stage(
@@ -265,7 +305,7 @@ impl Building {
         if name.is_empty() {
             return Err(BuildError::NoImage("base name (${…}) should not be blank".to_owned()));
         }
-        if let Some(draft) = self.stage(name, false) {
+        if let Some(draft) = self.stage(name, false)? {
             return Ok(draft);
         }
         let draft = self.image(name).await?;

@@ -1,6 +1,7 @@
 //! A build that is under way: what all of its stages share.
 
 use std::{
+    collections::BTreeMap,
     io,
     path::PathBuf,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -11,7 +12,10 @@ use bramble_engine::Engine;
 use bramble_images::{DocumentError, Draft, ImageConfig, Workbench, native_platform};
 use futures_util::future::BoxFuture;
 
-use crate::{error::BuildError, output::Output, request::BuildRequest};
+use crate::{
+    dependencies::position, dockerfile::Stage, error::BuildError, output::Output,
+    request::BuildRequest,
+};
 
 /// The names of builds' root file systems begin with this.
 pub(crate) const ROOTFS: &str = "build-";
@@ -29,13 +33,30 @@ pub(crate) struct Building {
     pub(crate) others: Vec<Draft>,
     pub(crate) find: FindImage,
     pub(crate) context: PathBuf,
-    /// What the stages so far have become, by their names.
-    pub(crate) stages: Mutex<Vec<(String, Draft)>>,
+    /// The stages up to and including the target.
+    pub(crate) stages: Vec<Stage>,
+    pub(crate) progress: Mutex<Progress>,
     /// What steps have made.
     pub(crate) made: Mutex<Vec<(Digest, Draft)>>,
 }
 
+/// The current stage and the results of finished ones, by position in the Dockerfile.
+#[derive(Default)]
+pub(crate) struct Progress {
+    pub(crate) current: usize,
+    pub(crate) built: BTreeMap<usize, Draft>,
+}
+
 impl Building {
+    pub(crate) fn progress(&self) -> MutexGuard<'_, Progress> {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The result of a step that this build has already run.
+    pub(crate) fn result_of(&self, step: Digest) -> Option<Draft> {
+        self.made().iter().find(|(key, _)| *key == step).map(|(_, draft)| draft.clone())
+    }
+
     pub(crate) fn made(&self) -> MutexGuard<'_, Vec<(Digest, Draft)>> {
         self.made.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -52,12 +73,12 @@ impl Building {
     }
 
     /// What an earlier stage has become, by its name, or by its number where that is meant.
-    pub(crate) fn stage(&self, name: &str, has_numbers: bool) -> Option<Draft> {
-        let stages = self.stages.lock().unwrap_or_else(PoisonError::into_inner);
-        let named = stages.iter().find(|(stage, _)| stage.eq_ignore_ascii_case(name));
-        let numbered = || name.parse().ok().and_then(|number: usize| stages.get(number));
-        let found = named.or_else(|| numbered().filter(|_| has_numbers));
-        found.map(|(_, draft)| draft.clone())
+    pub(crate) fn stage(&self, name: &str, has_numbers: bool) -> Result<Option<Draft>, BuildError> {
+        let progress = self.progress();
+        let Some(index) = position(&self.stages[..progress.current], name, has_numbers) else {
+            return Ok(None);
+        };
+        progress.built.get(&index).cloned().map(Some).ok_or(BuildError::SkippedStage(index))
     }
 
     /// The folder that files come from: the context, or an image that is mounted for that. Its name
@@ -70,7 +91,7 @@ impl Building {
         if from.is_empty() {
             return Ok(self.context.clone());
         }
-        let draft = match self.stage(from, true) {
+        let draft = match self.stage(from, true)? {
             Some(draft) => draft,
             None => self.image(from).await?,
         };

@@ -18,7 +18,12 @@ use rustix::{
     io::Errno,
 };
 
-use crate::selection::{Origin, Selected, kind, names, normalize, open_in, path_in, too_deep};
+use crate::{
+    chmod,
+    selection::{
+        Origin, Selected, kept_parents, kind, names, normalize, open_in, path_in, too_deep,
+    },
+};
 
 /// Folders in folders that are copied.
 const DEPTH: usize = 256;
@@ -34,8 +39,8 @@ pub(crate) struct Copier<'a> {
     root: OwnedFd,
     /// Whose the copies are; `None` leaves them whose they are.
     pub(crate) owner: Option<(u32, u32)>,
-    /// What may be done with the copies; `None` leaves that, too.
-    pub(crate) mode: Option<u32>,
+    /// A valid `--chmod` value; empty keeps each file's mode.
+    pub(crate) mode: &'a str,
     /// Files with several names, by device and number, and the first copy's folder and name.
     links: BTreeMap<(u64, u64), (PathBuf, Vec<u8>)>,
 }
@@ -44,7 +49,7 @@ impl<'a> Copier<'a> {
     pub(crate) fn open(rootfs: &'a Path) -> io::Result<Self> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let root = rustix::fs::open(rootfs, flags, Mode::empty())?;
-        Ok(Self { rootfs, root, owner: None, mode: None, links: BTreeMap::new() })
+        Ok(Self { rootfs, root, owner: None, mode: "", links: BTreeMap::new() })
     }
 
     /// Copies what was selected. A folder's content goes into the destination; a file goes there,
@@ -55,8 +60,16 @@ impl<'a> Copier<'a> {
         selected: &Selected,
         destination: &str,
     ) -> io::Result<()> {
-        let destination = &plain(destination);
+        let mut destination = plain(destination);
         let source = fstat(origin.file(&selected.path, OFlags::PATH)?)?;
+        if !selected.kept_path.is_empty() {
+            let mut parents = kept_parents(&selected.path, &selected.kept_path);
+            if kind(&source) == FileType::Directory {
+                parents.push((selected.path.as_str(), selected.kept_path.as_str()));
+            }
+            destination = self.copy_parents(origin, &parents, &destination)?;
+        }
+        let destination = destination.as_str();
         if kind(&source) == FileType::Directory {
             let is_new = !self.is_folder(destination);
             let to = self.folder(destination, None)?;
@@ -64,12 +77,30 @@ impl<'a> Copier<'a> {
                 fchown(&to, Some(Uid::from_raw(user)), Some(Gid::from_raw(group)))?;
             }
             let from = origin.file(&selected.path, OFlags::RDONLY | OFlags::DIRECTORY)?;
-            return self.copy_all(&from, &to, DEPTH);
+            return self.copy_all(origin, &selected.kept_path, &from, &to, DEPTH);
         }
         let content = origin.file(&selected.path, OFlags::RDONLY | OFlags::NONBLOCK)?;
         let (folder, name) = self.place(destination, &selected.name)?;
         self.remove(&folder, name.as_bytes(), DEPTH)?;
         self.write(File::from(content), &source, &folder, name.as_bytes())
+    }
+
+    /// Recreates directories below `destination`, without their content. Returns the innermost.
+    fn copy_parents(
+        &self,
+        origin: &Origin,
+        parents: &[(&str, &str)],
+        destination: &str,
+    ) -> io::Result<String> {
+        let mut innermost = format!("{destination}/");
+        for (source, kept) in parents {
+            innermost = format!("{destination}/{kept}/");
+            if !self.is_folder(&innermost) {
+                let from = origin.file(source, OFlags::RDONLY | OFlags::DIRECTORY)?;
+                self.finish(&from, self.folder(&innermost, self.owner)?, &fstat(&from)?)?;
+            }
+        }
+        Ok(innermost)
     }
 
     /// The folder and the name that a file gets.
@@ -112,16 +143,26 @@ impl<'a> Copier<'a> {
         Ok(folder)
     }
 
-    fn copy_all(&mut self, from: &OwnedFd, to: &OwnedFd, depth: usize) -> io::Result<()> {
+    /// Copies a directory's content. `path` is the directory as `--exclude` patterns see it.
+    fn copy_all(
+        &mut self,
+        origin: &Origin,
+        path: &str,
+        from: &OwnedFd,
+        to: &OwnedFd,
+        depth: usize,
+    ) -> io::Result<()> {
         let depth = depth.checked_sub(1).ok_or_else(|| too_deep(DEPTH))?;
-        for name in names(from)? {
-            self.copy_entry(from, to, &name, depth)?;
+        for (name, path) in origin.entries(from, path, depth)? {
+            self.copy_entry(origin, &path, from, to, &name, depth)?;
         }
         Ok(())
     }
 
     fn copy_entry(
         &mut self,
+        origin: &Origin,
+        path: &str,
         from: &OwnedFd,
         to: &OwnedFd,
         name: &[u8],
@@ -140,7 +181,7 @@ impl<'a> Copier<'a> {
                     open_directory(to, name)?
                 }
             };
-            self.copy_all(&source, &copy, depth)?;
+            self.copy_all(origin, path, &source, &copy, depth)?;
             return self.finish(&source, &copy, &stat);
         }
         self.remove(to, name, depth)?;
@@ -183,7 +224,8 @@ impl<'a> Copier<'a> {
     fn finish(&self, from: impl AsFd, copy: impl AsFd, stat: &Stat) -> io::Result<()> {
         let (user, group) = self.owner.unwrap_or((stat.st_uid, stat.st_gid));
         fchown(&copy, Some(Uid::from_raw(user)), Some(Gid::from_raw(group)))?;
-        let mode = self.mode.unwrap_or(stat.st_mode & 0o7777);
+        let (mode, is_directory) = (stat.st_mode & 0o7777, kind(stat) == FileType::Directory);
+        let mode = chmod::apply(self.mode, mode, is_directory).unwrap_or(mode);
         fchmod(&copy, Mode::from_raw_mode(mode))?;
         copy_attributes(from, &copy)?;
         Ok(futimens(copy, &times(stat))?)

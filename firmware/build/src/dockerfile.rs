@@ -2,12 +2,14 @@
 
 mod instruction;
 mod lines;
+mod mount;
 mod words;
 
 pub use self::instruction::RunNetwork;
 pub(crate) use self::{
-    instruction::{CommandLine, Copy, Healthcheck, Instruction, MountKind, Run, RunMount},
+    instruction::{CommandLine, Copy, Healthcheck, Instruction, Run},
     lines::Heredoc,
+    mount::{MountKind, RunMount},
 };
 
 use self::lines::{Line, Lines};

@@ -30,6 +30,15 @@ pub enum BuildError {
     /// An instruction makes no sense there.
     #[error(transparent)]
     Instruction(#[from] ChangeConfigError),
+    /// A flag has an invalid value after variable expansion.
+    #[error("{0}")]
+    InvalidFlag(String),
+    /// The classic build API cannot supply secrets.
+    #[error("a required secret or ssh mount needs BuildKit: use `docker buildx build --load`")]
+    RequiredSecret,
+    /// A step refers to a stage that was skipped. The builder builds that stage and retries.
+    #[error("stage {0} has not been built")]
+    SkippedStage(usize),
     /// There is no such image.
     #[error("{0}")]
     NoImage(String),

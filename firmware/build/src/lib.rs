@@ -6,14 +6,14 @@
 //!
 //! # Terms
 //! - **context**: the files that a client sends with a build.
-//! - **stage**: what a `FROM` begins. The last one is the image.
+//! - **stage**: what a `FROM` begins. The last one is the image; stages it does not need are skipped.
 //! - **step**: an instruction. What it makes depends on the draft it is given and on its text, and for
 //!   copied files on their content: so the next build finds it ([`steps`](bramble_images::Workbench)).
 //!
 //! # Invariants
 //! - What a Dockerfile asks for and this cannot do is refused by its name.
 //! - No path leads out of the context or of an image.
-//! - What reads text (`dockerfile`, `substitution`, `pattern`, `ignore`, `arguments`, `run_config`)
+//! - What reads text (`dockerfile`, `substitution`, `chmod`, `dependencies`, `arguments`, `run_config`)
 //!   touches nothing, and ends soon whatever the text is.
 //! - A build that fails or whose client goes leaves no container and no mount; the steps that it has
 //!   made are kept.
@@ -22,9 +22,9 @@
 
 // What a Dockerfile says.
 mod arguments;
+mod chmod;
+mod dependencies;
 mod dockerfile;
-mod ignore;
-mod pattern;
 mod run_config;
 mod substitution;
 
@@ -35,6 +35,7 @@ mod command;
 mod copying;
 mod download;
 mod error;
+mod mounts;
 mod output;
 mod repository;
 mod request;

@@ -29,6 +29,8 @@ pub struct BuildRequest {
     pub cache_from: Vec<String>,
     /// What the image is for; `None` is this board.
     pub platform: Option<Platform>,
+    /// The variant of that platform, such as `v7`; empty is its default.
+    pub variant: String,
     /// The network of its commands.
     pub network: RunNetwork,
     /// What else is so for all commands.

@@ -9,24 +9,25 @@ use std::{
 };
 
 use bramble_images::directory::{self, open_directory, path_of};
+use bramble_units::{Ignore, Pattern};
 use ring::digest::{Context, SHA256};
 use rustix::{
     fs::{AtFlags, Dir, FileType, Mode, OFlags, ResolveFlags, Stat, readlinkat, statat},
     io::Errno,
 };
 
-use crate::pattern::Pattern;
-
 /// Folders in folders that are looked at.
 const DEPTH: usize = 256;
 
 /// Files to copy, below a root that no link leaves.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Selected {
     /// Where they are, from the root.
     pub(crate) path: String,
     /// What the file is called, as it was asked for.
     pub(crate) name: String,
+    /// The end of `path` that `--parents` recreates in the destination; otherwise empty.
+    pub(crate) kept_path: String,
     /// `file:` or `dir:`, and the digest of all that is copied.
     pub(crate) digest: String,
 }
@@ -46,6 +47,12 @@ pub enum SelectError {
     #[error("stat {path}: file does not exist")]
     NotInImage {
         /// What was asked for.
+        path: String,
+    },
+    /// The wildcard is malformed.
+    #[error("invalid pattern `{path}`")]
+    InvalidPattern {
+        /// The source as written.
         path: String,
     },
     /// It leads out.
@@ -71,13 +78,17 @@ pub(crate) struct Origin {
     root: OwnedFd,
     /// Whether they are the client's; an image's otherwise, with owners of their own.
     pub(crate) is_context: bool,
+    /// `--exclude`: relative to a selected directory, or to the start of its kept path.
+    pub(crate) excludes: Ignore,
+    /// `--parents`
+    pub(crate) has_parents: bool,
 }
 
 impl Origin {
     pub(crate) fn open(root: &Path, is_context: bool) -> io::Result<Self> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let root = rustix::fs::open(root, flags, Mode::empty())?;
-        Ok(Self { root, is_context })
+        Ok(Self { root, is_context, excludes: Ignore::default(), has_parents: false })
     }
 
     /// Opens what is at a path, and can reach nothing outside.
@@ -94,15 +105,84 @@ impl Origin {
     /// The files that a path or a pattern means. Blocks.
     pub(crate) fn select(&self, source: &str) -> Result<Vec<Selected>, SelectError> {
         let path = self.inside(source)?;
-        if !has_pattern(source) {
-            return Ok(vec![self.one(path)?]);
-        }
-        let Some(pattern) = Pattern::path(&path) else { return Ok(Vec::new()) };
+        // `--parents` drops the directories before `/./`.
+        let pivot = self.inside(source.split_once("/./").map_or("", |(pivot, _)| pivot))?;
+        let dropped = pivot.split_terminator('/').count();
+        let paths = if has_pattern(&path) { self.expand(&path)? } else { vec![path] };
         let mut found = Vec::new();
-        let depth = path.matches('/').count();
-        let failed = |source| SelectError::Io { path: path.clone(), source };
-        self.walk(&self.root, "", depth, &pattern, &mut found).map_err(failed)?;
-        found.into_iter().map(|path| self.one(path)).collect()
+        for path in paths {
+            let kept: Vec<&str> =
+                if self.has_parents { path.split('/').skip(dropped).collect() } else { Vec::new() };
+            let kept_path = kept.join("/");
+            let selected = self.one(path, kept_path)?;
+            if !self.is_excluded(&selected) {
+                found.push(selected);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Selects one path, in which wildcards have no meaning. Blocks.
+    pub(crate) fn select_literal(&self, source: &str) -> Result<Selected, SelectError> {
+        self.one(self.inside(source)?, String::new())
+    }
+
+    /// The entries of a directory that are not excluded: each name, and that name joined to `path`.
+    pub(crate) fn entries(
+        &self,
+        folder: &OwnedFd,
+        path: &str,
+        depth: usize,
+    ) -> io::Result<Vec<(Vec<u8>, String)>> {
+        let mut entries = Vec::new();
+        for name in names(folder)? {
+            let path = join(path, &String::from_utf8_lossy(&name));
+            let mut is_included = !self.excludes.is_ignored(&path);
+            if !is_included
+                && self.excludes.may_include_below(&path)
+                && kind(&statat(folder, &name[..], AtFlags::SYMLINK_NOFOLLOW)?)
+                    == FileType::Directory
+            {
+                let depth = depth.checked_sub(1).ok_or_else(|| too_deep(DEPTH))?;
+                let below = self.entries(&open_directory(folder, &name)?, &path, depth)?;
+                is_included = !below.is_empty();
+            }
+            if is_included {
+                entries.push((name, path));
+            }
+        }
+        Ok(entries)
+    }
+
+    fn is_excluded(&self, selected: &Selected) -> bool {
+        let is_file = selected.digest.starts_with("file:");
+        match selected.kept_path.as_str() {
+            "" => is_file && self.excludes.is_ignored(&selected.name),
+            path => {
+                self.excludes.is_ignored(path)
+                    && (is_file || !self.excludes.may_include_below(path))
+            }
+        }
+    }
+
+    /// The paths that match a pattern. `**` spans directories only with `--parents`.
+    fn expand(&self, path: &str) -> Result<Vec<String>, SelectError> {
+        let is_tree = self.has_parents && path.contains("**");
+        let pattern = if is_tree { Pattern::tree(path) } else { Pattern::path(path) };
+        let pattern =
+            pattern.ok_or_else(|| SelectError::InvalidPattern { path: path.to_owned() })?;
+        // Symbolic links are followed up to the first wildcard, as in `/lib/*.so`.
+        let is_literal = |name: &&str| !name.contains(['*', '?', '[', '\\']);
+        let start: Vec<&str> = path.split('/').take_while(is_literal).collect();
+        let depth = if is_tree { DEPTH } else { path.matches('/').count() - start.len() };
+        let (start, mut found) = (start.join("/"), Vec::new());
+        let walked = match self.file(&start, OFlags::RDONLY | OFlags::DIRECTORY) {
+            Ok(folder) => self.walk(&folder, &start, depth, &pattern, &mut found),
+            Err(Errno::NOENT | Errno::NOTDIR) => Ok(()),
+            Err(error) => Err(error.into()),
+        };
+        walked.map_err(|source| SelectError::Io { path: path.to_owned(), source })?;
+        Ok(found)
     }
 
     /// A path from the root, plain.
@@ -132,9 +212,10 @@ impl Origin {
         for name in names(folder)? {
             // A name that is no text is of no pattern.
             let Ok(text) = std::str::from_utf8(&name) else { continue };
-            let path = if path.is_empty() { text.to_owned() } else { format!("{path}/{text}") };
+            let path = join(path, text);
             if pattern.matches(&path) {
-                found.push(path.clone());
+                found.push(path);
+                continue;
             }
             let stat = statat(folder, name.as_slice(), AtFlags::SYMLINK_NOFOLLOW)?;
             if depth > 0 && kind(&stat) == FileType::Directory {
@@ -144,7 +225,7 @@ impl Origin {
         Ok(())
     }
 
-    fn one(&self, path: String) -> Result<Selected, SelectError> {
+    fn one(&self, path: String, kept_path: String) -> Result<Selected, SelectError> {
         let file = match self.file(&path, OFlags::PATH) {
             Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) if self.is_context => {
                 return Err(SelectError::NotInContext { path });
@@ -156,6 +237,11 @@ impl Origin {
         let digested = file.and_then(|file| {
             let stat = rustix::fs::fstat(&file)?;
             self.describe(&mut hasher, path.as_bytes(), &stat);
+            for (source, kept) in kept_parents(&path, &kept_path) {
+                let parent = rustix::fs::fstat(self.file(source, OFlags::PATH)?)?;
+                self.describe(&mut hasher, kept.as_bytes(), &parent);
+            }
+            hasher.update(kept_path.as_bytes());
             if !matches!(kind(&stat), FileType::Directory | FileType::RegularFile) {
                 return Err(io::Error::other("not a regular file or directory"));
             }
@@ -165,14 +251,14 @@ impl Origin {
                 return Ok("file");
             }
             let folder = self.file(&path, OFlags::RDONLY | OFlags::DIRECTORY)?;
-            self.digest_folder(&mut hasher, &folder, DEPTH)?;
+            self.digest_folder(&mut hasher, &folder, &kept_path, DEPTH)?;
             Ok("dir")
         });
         match digested {
             Ok(kind) => {
                 let name = path.rsplit('/').next().unwrap_or_default().to_owned();
                 let digest = format!("{kind}:{}", hex(hasher.finish().as_ref()));
-                Ok(Selected { path, name, digest })
+                Ok(Selected { path, name, kept_path, digest })
             }
             Err(source) => Err(SelectError::Io { path, source }),
         }
@@ -194,17 +280,18 @@ impl Origin {
         &self,
         hasher: &mut Context,
         folder: &OwnedFd,
+        path: &str,
         depth: usize,
     ) -> io::Result<()> {
         let depth = depth.checked_sub(1).ok_or_else(|| too_deep(DEPTH))?;
-        let names = names(folder)?;
-        hasher.update(&(names.len() as u64).to_le_bytes());
-        for name in names {
+        let entries = self.entries(folder, path, depth)?;
+        hasher.update(&(entries.len() as u64).to_le_bytes());
+        for (name, path) in entries {
             let stat = statat(folder, name.as_slice(), AtFlags::SYMLINK_NOFOLLOW)?;
             self.describe(hasher, &name, &stat);
             match kind(&stat) {
                 FileType::Directory => {
-                    self.digest_folder(hasher, &open_directory(folder, &name)?, depth)?;
+                    self.digest_folder(hasher, &open_directory(folder, &name)?, &path, depth)?;
                 }
                 FileType::RegularFile => {
                     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
@@ -219,6 +306,17 @@ impl Origin {
         }
         Ok(())
     }
+}
+
+/// The parent directories in `kept`, which is the end of `path`, outermost first. Each is returned
+/// as a prefix of both.
+pub(crate) fn kept_parents<'a>(path: &'a str, kept: &'a str) -> Vec<(&'a str, &'a str)> {
+    let start = path.len() - kept.len();
+    kept.match_indices('/').map(|(end, _)| (&path[..start + end], &kept[..end])).collect()
+}
+
+fn join(directory: &str, name: &str) -> String {
+    if directory.is_empty() { name.to_owned() } else { format!("{directory}/{name}") }
 }
 
 /// Makes a path absolute and resolves `.` and `..` lexically. `..` stops at the root.

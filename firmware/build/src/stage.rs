@@ -6,22 +6,23 @@ use std::{
     sync::Arc,
 };
 
-use bramble_cluster::{ContainerSpec, Digest, Mount, MountKind as Mounted};
-use bramble_containers::file_owner;
+use bramble_cluster::{ContainerSpec, Digest, Mount};
+use bramble_containers::{file_owner, identity};
 use bramble_images::{Change, ConfigJson, Draft, Limits, NewLayer, Workbench, digest_of};
 use bramble_threads::blocking;
+use bramble_units::Ignore;
 use futures_util::FutureExt;
 
 use crate::{
     arguments::Arguments,
     building::{Building, draw, rootfs_name},
+    chmod,
     command::Command,
     copying::Copier,
-    dockerfile::{
-        CommandLine, Copy, Heredoc, Instruction, MountKind, Run, RunMount, RunNetwork, Step,
-    },
+    dockerfile::{CommandLine, Copy, Heredoc, Instruction, Run, RunNetwork, Step},
     download::{fetch, is_address},
     error::BuildError,
+    mounts::{MountPoints, Mounts, bind},
     repository::is_repository,
     run_config::RunConfig,
     selection::{Origin, Selected},
@@ -30,6 +31,8 @@ use crate::{
 
 /// Where a script is that stands below its `RUN`.
 const SCRIPTS: &str = "/dev/pipes";
+/// Part of every cache key. Increment it when an instruction starts to produce different files.
+const CACHE_VERSION: &str = "2";
 
 /// A stage that is being built.
 pub(crate) struct StageBuild<'a> {
@@ -72,10 +75,8 @@ impl StageBuild<'_> {
         }
         let created_by = self.comment(&comment);
         let Found::Nothing(key) = self.find(&created_by, "").await? else { return Ok(()) };
-        let folder = self.run.working_dir.clone();
-        let layer =
-            self.write(move |rootfs| Copier::open(&rootfs)?.folder(&folder, None).map(drop));
-        let layer = layer.await?;
+        let (path, user) = (self.run.working_dir.clone(), self.run.user.clone());
+        let layer = self.write(move |rootfs| create_workdir(&rootfs, &path, &user)).await?;
         self.add(key, created_by, layer)
     }
 
@@ -88,9 +89,14 @@ impl StageBuild<'_> {
     async fn find(&mut self, created_by: &str, content: &str) -> Result<Found, BuildError> {
         let parent = self.draft.id().to_string();
         let run = ConfigJson::of(&self.run);
-        let parts = [&*parent, created_by, content, &run.to_string(), &self.author];
+        let parts = [CACHE_VERSION, &*parent, created_by, content, &run.to_string(), &self.author];
         let text = parts.map(|part| format!("{}:{part}", part.len())).concat();
         let key = digest_of(text.as_bytes());
+        if let Some(draft) = self.building.result_of(key) {
+            self.draft = draft;
+            self.building.output.say(" ---> Using cache\n").await?;
+            return Ok(Found::Step);
+        }
         if self.building.request.has_no_cache {
             return Ok(Found::Nothing(key));
         }
@@ -153,7 +159,9 @@ impl StageBuild<'_> {
             self.arguments.is_part_of_command(name).then(|| format!("{name}={value}"))
         };
         let shown: Vec<String> = environment.iter().filter_map(shown).collect();
-        let mut created_by = command.join(" ");
+        let mut words: Vec<String> = run.mounts.iter().map(ToString::to_string).collect();
+        words.extend_from_slice(&command);
+        let mut created_by = words.join(" ");
         if !shown.is_empty() {
             created_by = format!("|{} {} {created_by}", shown.len(), shown.join(" "));
         }
@@ -175,13 +183,12 @@ impl StageBuild<'_> {
         created_by: String,
         names: &mut Vec<String>,
     ) -> Result<(), BuildError> {
-        let (mut mounts, mut content) = (Vec::new(), String::new());
-        for mount in &run.mounts {
-            let (mount, digest) = self.mount(mount, names).await?;
-            mounts.push(mount);
-            content.push_str(&digest);
-        }
-        let Found::Nothing(key) = self.find(&created_by, &content).await? else { return Ok(()) };
+        let mut mounts = self.mounts(run, names).await?;
+        let found = self.find(&created_by, &mounts.content).await?;
+        let Found::Nothing(key) = found else { return Ok(()) };
+        let secrets = std::mem::take(&mut mounts.variables);
+        let mut mounts = mounts.finish(self.building).await?;
+        let targets: Vec<String> = mounts.iter().map(|mount| mount.target.clone()).collect();
         mounts.extend(self.script(run)?);
         let id = draw()?;
         let name = rootfs_name(id);
@@ -189,7 +196,7 @@ impl StageBuild<'_> {
         let variables = environment.into_iter().map(|(name, value)| format!("{name}={value}"));
         let spec = ContainerSpec {
             arguments: arguments.clone(),
-            environment: self.run.env.iter().cloned().chain(variables).collect(),
+            environment: self.run.env.iter().cloned().chain(variables).chain(secrets).collect(),
             directory: self.run.working_dir.clone(),
             user: self.run.user.clone(),
             mounts,
@@ -206,8 +213,7 @@ impl StageBuild<'_> {
             surroundings: self.building.request.surroundings.clone(),
         };
         let shown = id.to_string()[..12].to_owned();
-        self.building.output.say(format!(" ---> Running in {shown}\n")).await?;
-        let code = command.run(&self.building.engine, &self.building.output).boxed().await;
+        let code = self.execute(command, targets, &shown).await;
         if !matches!(code, Ok(0)) {
             bench.unmount(&name).await?;
             let (code, command) = (code?, arguments.join(" "));
@@ -216,6 +222,22 @@ impl StageBuild<'_> {
         let layer = bench.take_layer(&name).await?;
         self.building.output.say(format!("Removing intermediate container {shown}\n")).await?;
         self.add(key, created_by, layer)
+    }
+
+    /// Runs a command, removes the mount points created for `targets` and returns the exit code.
+    async fn execute(
+        &self,
+        command: Command,
+        targets: Vec<String>,
+        short_id: &str,
+    ) -> Result<i32, BuildError> {
+        self.building.output.say(format!(" ---> Running in {short_id}\n")).await?;
+        let rootfs = command.rootfs.clone();
+        let points = blocking(move || MountPoints::missing(rootfs, &targets));
+        let points = points.await.map_err(BuildError::Copy)?;
+        let code = command.run(&self.building.engine, &self.building.output).boxed().await?;
+        blocking(move || points.remove()).await.map_err(BuildError::Copy)?;
+        Ok(code)
     }
 
     /// What is run, with the texts that stand below it.
@@ -253,39 +275,18 @@ impl StageBuild<'_> {
         }))
     }
 
-    /// What is mounted, and the digest of its content if the image depends on that.
-    async fn mount(
-        &self,
-        mount: &RunMount,
-        names: &mut Vec<String>,
-    ) -> Result<(Mount, String), BuildError> {
-        let bench = &self.building.bench;
-        let target = self.run.absolute(&mount.target);
-        let (kind, digest) = match &mount.kind {
-            MountKind::Cache { id } => {
-                let name = digest_of(id.as_bytes()).hex();
-                (bind(&bench.cache_folder(&name)?), String::new())
-            }
-            MountKind::Tmpfs { size } => {
-                (Mounted::Tmpfs { size_bytes: *size, mode: 0 }, String::new())
-            }
-            MountKind::Bind { from, source } => {
-                let root = self.building.source(from, names).await?;
-                let (source, is_context) = (source.clone(), from.is_empty());
-                let found = blocking(move || {
-                    let origin = Origin::open(&root, is_context).map_err(BuildError::Copy)?;
-                    let selected = origin.select(&source)?.into_iter().next();
-                    let selected = selected.ok_or(BuildError::NoFiles { keyword: "RUN" })?;
-                    let place = origin.place(&selected).map_err(BuildError::Copy)?;
-                    Ok::<_, BuildError>((place, selected.digest))
-                });
-                let (place, digest) = found.await?;
-                (bind(&place), digest)
-            }
-        };
-        let is_read_only =
-            matches!(kind, Mounted::Bind { .. }) && matches!(mount.kind, MountKind::Bind { .. });
-        Ok((Mount { kind, target, is_read_only }, digest))
+    /// Resolves a command's mounts. `names` receives root file systems to unmount.
+    async fn mounts(&self, run: &Run, names: &mut Vec<String>) -> Result<Mounts, BuildError> {
+        let mut mounts = Mounts::default();
+        for options in &run.mounts {
+            let mount = options.resolve().map_err(BuildError::InvalidFlag)?;
+            mounts.add(self.building, &mount, self.run.absolute(&mount.target), names).await?;
+        }
+        // A script with an interpreter is mounted too, and its text is not in the command line.
+        if is_script(run) && run.heredocs[0].content.starts_with("#!") {
+            mounts.content.push_str(&run.heredocs[0].content);
+        }
+        Ok(mounts)
     }
 
     async fn copy(&mut self, keyword: &'static str, copy: &Copy) -> Result<(), BuildError> {
@@ -303,9 +304,14 @@ impl StageBuild<'_> {
         copy: &Copy,
         names: &mut Vec<String>,
     ) -> Result<(), BuildError> {
+        if !copy.mode.is_empty() && chmod::apply(&copy.mode, 0, false).is_none() {
+            let reason =
+                format!("invalid --chmod={}: expected a mode such as 644 or u+x", copy.mode);
+            return Err(BuildError::InvalidFlag(reason));
+        }
         let root = self.building.source(&copy.from, names).await?;
         let bench = Arc::clone(&self.building.bench);
-        let (is_context, is_add) = (copy.from.is_empty(), keyword == "ADD");
+        let is_add = keyword == "ADD";
         let is_remote = |source: &String| is_address(source) || (is_add && is_repository(source));
         let (addresses, sources): (Vec<_>, Vec<_>) =
             copy.sources.iter().cloned().partition(is_remote);
@@ -319,28 +325,21 @@ impl StageBuild<'_> {
         for heredoc in &copy.heredocs {
             files.push((written(&bench, heredoc, 0o644)?, heredoc.name.clone()));
         }
-        let batches = blocking(move || batches(&bench, root, is_context, is_add, &sources, files));
+        let local = Copy { sources, ..copy.clone() };
+        let batches = blocking(move || batches(&bench, &root, &local, is_add, files));
         let batches = batches.await.map_err(|error| error.in_copy(keyword))?;
-        let files: Vec<&Selected> = batches.iter().flat_map(|batch| &batch.selected).collect();
+        let files: Vec<&Selected> = batches.iter().map(|batch| &batch.selected).collect();
         let is_place_for_many =
             matches!(copy.destination.as_str(), "." | "..") || copy.destination.ends_with('/');
-        match files.len() {
-            0 => return Err(BuildError::NoFiles { keyword }),
-            1 => {}
-            _ if is_place_for_many => {}
-            _ => return Err(BuildError::ManyFiles { keyword }),
+        if files.len() > 1 && !is_place_for_many && !copy.has_parents {
+            return Err(BuildError::ManyFiles { keyword });
         }
         let digests: Vec<&str> = files.iter().map(|file| file.digest.as_str()).collect();
         let digests = match digests.as_slice() {
             [one] => (*one).to_owned(),
             many => format!("multi:{}", digest_of(many.join(",").as_bytes()).hex()),
         };
-        let mut options = String::new();
-        for (name, value) in [("chown", &copy.owner), ("chmod", &copy.mode)] {
-            if !value.is_empty() {
-                options.push_str(&format!("--{name}={value} "));
-            }
-        }
+        let options = copy.flags();
         let created_by =
             self.comment(&format!("{keyword} {options}{digests} in {} ", copy.destination));
         let Found::Nothing(key) = self.find(&created_by, "").await? else { return Ok(()) };
@@ -365,14 +364,19 @@ enum Found {
 
 /// Files of one origin.
 struct Batch {
-    origin: Origin,
-    selected: Vec<Selected>,
+    origin: Arc<Origin>,
+    selected: Selected,
     /// Whether their owners stay: those of archives and images.
     has_owners: bool,
 }
 
-fn bind(source: &Path) -> Mounted {
-    Mounted::Bind { source: source.to_string_lossy().into_owned(), propagation: Default::default() }
+/// Creates the missing directories of a `WORKDIR`, owned by `user` if that user exists. Blocks.
+fn create_workdir(rootfs: &Path, path: &str, user: &str) -> io::Result<()> {
+    // As in BuildKit, a bare number is also the group, and a name has its primary group.
+    let is_number = user.parse::<u32>().is_ok();
+    let owner = if is_number { file_owner(rootfs, user) } else { identity(rootfs, user) };
+    let owner = owner.ok().filter(|(user, group)| *user != u32::MAX && *group != u32::MAX);
+    Copier::open(rootfs)?.folder(path, owner).map(drop)
 }
 
 /// Writes what stands in the Dockerfile into a folder of its own.
@@ -389,36 +393,39 @@ fn written(bench: &Workbench, heredoc: &Heredoc, mode: u32) -> Result<PathBuf, B
 /// Finds all files to copy: of the origin, and others that have a folder each. Blocks.
 fn batches(
     bench: &Workbench,
-    root: PathBuf,
-    is_context: bool,
+    root: &Path,
+    copy: &Copy,
     is_add: bool,
-    sources: &[String],
     files: Vec<(PathBuf, String)>,
 ) -> Result<Vec<Batch>, BuildError> {
+    let is_context = copy.from.is_empty();
+    let open = |root: &Path, is_context: bool| {
+        let mut origin = Origin::open(root, is_context).map_err(BuildError::Copy)?;
+        origin.excludes = Ignore::new(copy.excludes.iter().map(String::as_str));
+        origin.has_parents = copy.has_parents;
+        Ok::<_, BuildError>(Arc::new(origin))
+    };
+    let origin = open(root, is_context)?;
     let mut batches = Vec::new();
-    for source in sources {
-        let origin = Origin::open(&root, is_context).map_err(BuildError::Copy)?;
-        let selected = origin.select(source)?;
-        for selected in selected {
+    for source in &copy.sources {
+        for selected in origin.select(source)? {
             let archive = if is_add && selected.digest.starts_with("file:") {
                 bench.unpack_file(&origin.place(&selected).map_err(BuildError::Copy)?)?
             } else {
                 None
             };
-            let (root, selected, has_owners) = match archive {
+            batches.push(match archive {
                 Some(folder) => {
-                    let whole = Selected { path: String::new(), name: String::new(), ..selected };
-                    (folder, whole, true)
+                    let selected = Selected { digest: selected.digest, ..Selected::default() };
+                    Batch { origin: open(&folder, is_context)?, selected, has_owners: true }
                 }
-                None => (root.clone(), selected, !is_context),
-            };
-            let origin = Origin::open(&root, is_context).map_err(BuildError::Copy)?;
-            batches.push(Batch { origin, selected: vec![selected], has_owners });
+                None => Batch { origin: Arc::clone(&origin), selected, has_owners: !is_context },
+            });
         }
     }
     for (folder, name) in files {
-        let origin = Origin::open(&folder, true).map_err(BuildError::Copy)?;
-        let selected = origin.select(&name)?;
+        let origin = open(&folder, true)?;
+        let selected = origin.select_literal(&name)?;
         batches.push(Batch { origin, selected, has_owners: false });
     }
     Ok(batches)
@@ -437,22 +444,11 @@ fn place(
         "" => None,
         owner => Some(file_owner(rootfs, owner).map_err(io::Error::other)?),
     };
-    copier.mode = match mode {
-        "" => None,
-        mode => Some(u32::from_str_radix(mode, 8).ok().filter(|mode| *mode <= 0o7777).ok_or_else(
-            || {
-                io::Error::other(format!(
-                    "--chmod={mode} is not supported: expected an octal mode such as 644 or 0755"
-                ))
-            },
-        )?),
-    };
+    copier.mode = mode;
     for batch in batches {
         let default = if batch.has_owners { None } else { Some((0, 0)) };
         copier.owner = owner.or(default);
-        for selected in &batch.selected {
-            copier.copy(&batch.origin, selected, destination)?;
-        }
+        copier.copy(&batch.origin, &batch.selected, destination)?;
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 
 use std::{iter::Peekable, str::Chars};
 
-use crate::pattern::Pattern;
+use bramble_units::Pattern;
 
 /// Bytes of what a text becomes: more is no program's argument. It ends texts that double themselves.
 const TEXT_BYTES: usize = 128 << 10;

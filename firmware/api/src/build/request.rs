@@ -100,6 +100,7 @@ fn read_one(request: &mut BuildRequest, name: &str, value: &str) -> Result<(), C
             let platform = parse_platform(value);
             let platform = platform.map_err(|error| ControlError::invalid(&error))?;
             request.platform = Some(platform);
+            value.split('/').nth(2).unwrap_or_default().clone_into(&mut request.variant);
         }
         "networkmode" => {
             request.network = match value {

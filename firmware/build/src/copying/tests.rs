@@ -4,6 +4,7 @@ use std::{
     path::Path,
 };
 
+use bramble_units::Ignore;
 use proptest::{
     collection::vec,
     prelude::prop_assert_eq,
@@ -191,4 +192,44 @@ fn no_copy_whatever_it_is_called_reaches_out() {
         .current_dir(scene.path())
         .output();
     assert_eq!(found.expect("grep runs").stdout, b"");
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn parents_and_excludes_decide_which_paths_are_created() {
+    for (source, has_parents, excludes, present, absent) in [
+        ("folder/sub/b", true, "", "folder/sub/b", "folder/a.txt"),
+        ("folder/./sub", true, "", "sub/b", "folder"),
+        ("**/b", true, "", "folder/sub/b", "file"),
+        ("folder/*", true, "folder/sub", "folder/a.txt", "folder/sub"),
+        ("folder", false, "*.txt", "second", "a.txt"),
+        ("folder/*", false, "*.txt", "second", "a.txt"),
+        ("folder", false, "*\n!sub/b", "sub/b", "second"),
+        ("alias/*.txt", false, "", "a.txt", "second"),
+    ] {
+        let scene = scene();
+        symlink("folder", scene.path().join("context/alias")).expect("a link");
+        let mut origin = Origin::open(&scene.path().join("context"), true).expect("a context");
+        (origin.has_parents, origin.excludes) = (has_parents, Ignore::parse(excludes));
+        let rootfs = scene.path().join("root");
+        let mut copier = Copier::open(&rootfs).expect("a root");
+        for selected in origin.select(source).expect(source) {
+            copier.copy(&origin, &selected, "/to/").expect(source);
+        }
+        let exists = [present, absent].map(|path| rootfs.join("to").join(path).exists());
+        assert_eq!(exists, [true, false], "{source} without {excludes}");
+    }
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn digests_cover_the_pivot_and_omit_excluded_files() {
+    let scene = scene();
+    let mut origin = Origin::open(&scene.path().join("context"), true).expect("a context");
+    (origin.has_parents, origin.excludes) = (true, Ignore::parse("**/*.md"));
+    let digest = |source: &str| origin.select(source).expect(source).remove(0).digest;
+    let before = digest("folder/sub");
+    fs::write(scene.path().join("context/folder/sub/new.md"), "").expect("a file");
+    assert_eq!(digest("folder/sub"), before);
+    assert_ne!(digest("folder/./sub"), before);
 }

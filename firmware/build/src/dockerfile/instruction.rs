@@ -7,6 +7,7 @@ use serde_json::Value;
 use super::{
     Stage,
     lines::{Heredoc, heredoc_name},
+    mount::{MountOptions, boolean},
     words::{options, quoted, split_keyword},
 };
 use crate::substitution::{Substitution, SubstitutionError};
@@ -76,6 +77,10 @@ pub(crate) struct Copy {
     pub mode: String,
     /// `--checksum`
     pub checksum: String,
+    /// `--exclude`
+    pub excludes: Vec<String>,
+    /// `--parents`
+    pub has_parents: bool,
 }
 
 /// A command to run.
@@ -86,7 +91,7 @@ pub(crate) struct Run {
     /// Texts that stand below it.
     pub heredocs: Vec<Heredoc>,
     /// `--mount`
-    pub mounts: Vec<RunMount>,
+    pub mounts: Vec<MountOptions>,
     /// `--network`
     pub network: RunNetwork,
 }
@@ -101,37 +106,6 @@ pub enum RunNetwork {
     Nothing,
     /// The board's.
     Board,
-}
-
-/// What is there while a command runs, and not in the image.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct RunMount {
-    /// What kind.
-    pub kind: MountKind,
-    /// Where.
-    pub target: String,
-}
-
-/// What kind of mount.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum MountKind {
-    /// A folder that the next build finds again.
-    Cache {
-        /// Its name.
-        id: String,
-    },
-    /// A folder in memory.
-    Tmpfs {
-        /// Its bytes; 0 is half the memory.
-        size: u64,
-    },
-    /// Files of the context, a stage or an image; read-only.
-    Bind {
-        /// The stage or image; empty is the context.
-        from: String,
-        /// Their path there.
-        source: String,
-    },
 }
 
 /// How to tell that a container works.
@@ -282,6 +256,11 @@ fn copy(
         match (keyword, name.as_str()) {
             (_, "chown") => copy.owner = value,
             (_, "chmod") => copy.mode = value,
+            (_, "exclude") => copy.excludes.push(value),
+            (_, "parents") => {
+                let invalid = || format!("--parents: expected true or false, got `{value}`");
+                copy.has_parents = value.is_empty() || boolean(&value).ok_or_else(invalid)?;
+            }
             ("COPY", "from") => copy.from = value,
             ("ADD", "checksum") => copy.checksum = value,
             // It says how layers are cached, and changes no file.
@@ -320,7 +299,7 @@ fn run(
     let (mut mounts, mut network) = (Vec::new(), RunNetwork::Default);
     for (name, value) in options {
         match (name.as_str(), value.as_str()) {
-            ("mount", _) => mounts.extend(mount(&value)?),
+            ("mount", _) => mounts.push(MountOptions::parse(&value)?),
             ("network", "default") => network = RunNetwork::Default,
             ("network", "none") => network = RunNetwork::Nothing,
             ("network", "host") => network = RunNetwork::Board,
@@ -333,53 +312,6 @@ fn run(
         return Err("RUN requires at least one argument".to_owned());
     }
     Ok(Run { command, heredocs, mounts, network })
-}
-
-/// Reads `--mount`. What the client would have to give while the build runs is not there, which is
-/// what `required` asks about.
-fn mount(text: &str) -> Result<Option<RunMount>, String> {
-    let (mut kind, mut target, mut source) = ("bind", "", "");
-    let (mut from, mut id, mut size) = ("", "", "0");
-    let mut is_required = false;
-    for field in text.split(',') {
-        let (name, value) = field.split_once('=').unwrap_or((field, "true"));
-        match name.trim().to_ascii_lowercase().as_str() {
-            "type" => kind = value,
-            "target" | "dst" | "destination" => target = value,
-            "source" | "src" => source = value,
-            "from" => from = value,
-            "id" => id = value,
-            "size" => size = value,
-            "required" => is_required = value == "true",
-            // Builds take turns at a cache here, and nobody else writes to one.
-            "sharing" | "readonly" | "ro" => {}
-            name => return Err(format!("RUN --mount: {name}={value} is not supported")),
-        }
-    }
-    let kind = match kind {
-        "secret" | "ssh" if !is_required => return Ok(None),
-        "secret" | "ssh" => {
-            let advice = "it requires BuildKit";
-            return Err(format!("RUN --mount=type={kind} is not supported: {advice}"));
-        }
-        "cache" if !from.is_empty() => {
-            return Err("RUN --mount=type=cache,from= is not supported".to_owned());
-        }
-        "cache" => {
-            let id = if id.is_empty() { target } else { id };
-            MountKind::Cache { id: id.to_owned() }
-        }
-        "tmpfs" => {
-            let size = size.parse().map_err(|_| format!("RUN --mount: invalid size `{size}`"))?;
-            MountKind::Tmpfs { size }
-        }
-        "bind" => MountKind::Bind { from: from.to_owned(), source: source.to_owned() },
-        _ => return Err(format!("RUN --mount=type={kind} is not supported")),
-    };
-    if target.is_empty() {
-        return Err("RUN --mount needs a target".to_owned());
-    }
-    Ok(Some(RunMount { kind, target: target.to_owned() }))
 }
 
 fn healthcheck(rest: &str, options: Vec<(String, String)>) -> Result<Healthcheck, String> {
@@ -437,15 +369,33 @@ impl Instruction {
             Self::Volume(paths) => paths.iter_mut().try_for_each(one),
             Self::StopSignal(text) | Self::User(text) | Self::Workdir(text) => one(text),
             Self::Add(copy) | Self::Copy(copy) => copy.substitute(with),
+            Self::Run(run) => run.mounts.iter_mut().try_for_each(|mount| mount.substitute(with)),
             _ => Ok(()),
         }
     }
 }
 
 impl Copy {
+    /// The flags that affect the result, each followed by a space, for the history and cache key.
+    pub(crate) fn flags(&self) -> String {
+        let mut flags = String::new();
+        for (name, value) in [("chown", &self.owner), ("chmod", &self.mode)] {
+            if !value.is_empty() {
+                flags.push_str(&format!("--{name}={value} "));
+            }
+        }
+        for pattern in &self.excludes {
+            flags.push_str(&format!("--exclude={pattern:?} "));
+        }
+        if self.has_parents {
+            flags.push_str("--parents ");
+        }
+        flags
+    }
+
     fn substitute(&mut self, with: &Substitution<'_>) -> Result<(), SubstitutionError> {
         let texts = [&mut self.destination, &mut self.owner, &mut self.mode, &mut self.checksum];
-        for text in texts.into_iter().chain(&mut self.sources) {
+        for text in texts.into_iter().chain(&mut self.sources).chain(&mut self.excludes) {
             *text = with.apply(text)?;
         }
         for heredoc in self.heredocs.iter_mut().filter(|heredoc| heredoc.is_expanded) {

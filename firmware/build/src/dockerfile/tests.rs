@@ -1,3 +1,4 @@
+use bramble_units::Ignore;
 use proptest::{
     collection::vec,
     prelude::{prop_assert, proptest},
@@ -5,7 +6,7 @@ use proptest::{
 };
 
 use super::{CommandLine, Copy, Dockerfile, Instruction, MountKind, RunNetwork, Step};
-use crate::{ignore::Ignore, substitution::Substitution};
+use crate::substitution::Substitution;
 
 fn parse(text: &str) -> Dockerfile {
     Dockerfile::parse(text).unwrap_or_else(|error| panic!("{text}: {error}"))
@@ -88,17 +89,11 @@ fn instructions_are_read_as_docker_reads_them() {
     else {
         panic!("no run");
     };
-    let kinds: Vec<_> = run.mounts.into_iter().map(|mount| mount.kind).collect();
-    let (from, source) = ("b".to_owned(), "/s".to_owned());
+    let mounts: Vec<_> = run.mounts.iter().map(|mount| mount.resolve().unwrap()).collect();
+    let kinds: Vec<_> = mounts.iter().map(|mount| mount.kind).collect();
     assert_eq!(run.network, RunNetwork::Nothing);
-    assert_eq!(
-        kinds,
-        [
-            MountKind::Cache { id: "/c".to_owned() },
-            MountKind::Tmpfs { size: 9 },
-            MountKind::Bind { from, source }
-        ]
-    );
+    assert_eq!(kinds, [MountKind::Cache, MountKind::Secret, MountKind::Tmpfs, MountKind::Bind]);
+    assert_eq!((mounts[2].size, &*mounts[3].from, &*mounts[3].source), (9, "b", "/s"));
 }
 
 #[test]
@@ -130,7 +125,7 @@ fn what_makes_no_sense_is_named_with_its_line() {
         ("FROM a AS 1b", 1, "invalid name"),
         ("FROM a AS b\nFROM a AS B", 2, "duplicate stage name"),
         ("FROM a\n\nCOPY a", 3, "two arguments"),
-        ("FROM a\nCOPY --parents a b", 2, "--parents is not supported"),
+        ("FROM a\nCOPY --parents=x a b", 2, "expected true or false"),
         ("FROM a\nENV A", 2, "two arguments"),
         ("FROM a\nENV A=b C", 2, "can't find ="),
         ("FROM a\nCMD [1]", 2, "strings only"),
@@ -138,7 +133,7 @@ fn what_makes_no_sense_is_named_with_its_line() {
         ("FROM a\nONBUILD ONBUILD RUN x", 2, "Chaining"),
         ("FROM a\nONBUILD FROM x", 2, "isn't allowed"),
         ("FROM a\nRUN <<EOF\nx", 2, "unterminated heredoc"),
-        ("FROM a\nRUN --mount=type=secret,required=true,target=/x y", 2, "type=secret"),
+        ("FROM a\nRUN --mount=type=cache,uid=me,target=/x y", 2, "invalid uid"),
         ("FROM a\nRUN --security=insecure y", 2, "--security"),
         ("FROM a\nHEALTHCHECK --interval=x CMD y", 2, "invalid duration"),
         ("FROM a\nHEALTHCHECK NONE y", 2, "no arguments"),

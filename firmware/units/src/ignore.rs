@@ -4,24 +4,34 @@ use crate::pattern::Pattern;
 
 /// What a `.dockerignore` says.
 #[derive(Debug, Default)]
-pub(crate) struct Ignore(Vec<(Pattern, bool)>);
+pub struct Ignore(Vec<(Pattern, bool)>);
 
 impl Ignore {
     /// Reads the file. Lines that make no sense say nothing.
-    pub(crate) fn parse(text: &str) -> Self {
+    pub fn parse(text: &str) -> Self {
         let text = text.strip_prefix('\u{feff}').unwrap_or(text);
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-        let lines = lines.filter(|line| !line.starts_with('#'));
+        Self::new(lines.filter(|line| !line.starts_with('#')))
+    }
+
+    /// Creates rules from patterns, in order. A leading `!` makes an exception.
+    pub fn new<'a>(patterns: impl Iterator<Item = &'a str>) -> Self {
         let rule = |line: &str| {
             let (line, is_kept) = line.strip_prefix('!').map_or((line, false), |line| (line, true));
             let names = line.trim().split('/').filter(|name| !matches!(*name, "" | "."));
             Some((Pattern::tree(&names.collect::<Vec<_>>().join("/"))?, is_kept))
         };
-        Self(lines.filter_map(rule).collect())
+        Self(patterns.filter_map(rule).collect())
+    }
+
+    /// Whether an exception may apply inside an ignored directory, so that it has to be searched.
+    pub fn may_include_below(&self, directory: &str) -> bool {
+        let prefix = format!("{directory}/");
+        self.0.iter().any(|(pattern, is_kept)| *is_kept && pattern.may_start_with(&prefix))
     }
 
     /// Whether a path is left out. What is in a folder that is, is too, unless a later line keeps it.
-    pub(crate) fn is_ignored(&self, path: &str) -> bool {
+    pub fn is_ignored(&self, path: &str) -> bool {
         let ends = path.match_indices('/').map(|(end, _)| end).chain([path.len()]);
         let folders: Vec<&str> = ends.map(|end| &path[..end]).collect();
         let is_about = |pattern: &Pattern| folders.iter().any(|folder| pattern.matches(folder));
@@ -49,5 +59,13 @@ mod tests {
             assert_eq!(ignore.is_ignored(path), is_ignored, "{path}");
         }
         assert!(!Ignore::default().is_ignored("a"));
+    }
+
+    #[test]
+    fn ignored_directories_are_searched_only_for_exceptions() {
+        let ignore = Ignore::parse("*\n!src/*/keep\n!*.md");
+        assert!(ignore.may_include_below("src") && ignore.may_include_below("src/a"));
+        assert!(!ignore.may_include_below("data"));
+        assert!(Ignore::parse("*\n!**/keep").may_include_below("data"));
     }
 }

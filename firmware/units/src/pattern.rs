@@ -5,7 +5,7 @@
 
 /// A pattern.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Pattern(Vec<Part>);
+pub struct Pattern(Vec<Part>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Part {
@@ -25,17 +25,17 @@ enum Part {
 
 impl Pattern {
     /// A pattern of paths, in which `*` ends at a slash. `None` if it makes no sense.
-    pub(crate) fn path(text: &str) -> Option<Self> {
+    pub fn path(text: &str) -> Option<Self> {
         Self::parse(text, false, false)
     }
 
     /// The same, in which `**` stands for folders too.
-    pub(crate) fn tree(text: &str) -> Option<Self> {
+    pub fn tree(text: &str) -> Option<Self> {
         Self::parse(text, true, false)
     }
 
     /// A pattern of a shell's texts, in which a slash is nothing special.
-    pub(crate) fn text(text: &str) -> Option<Self> {
+    pub fn text(text: &str) -> Option<Self> {
         Self::parse(text, false, true)
     }
 
@@ -60,8 +60,20 @@ impl Pattern {
         Some(Self(parts))
     }
 
+    /// Whether some path that starts with `prefix` may match. It errs towards `true`.
+    pub(crate) fn may_start_with(&self, prefix: &str) -> bool {
+        let literal = self.0.iter().map_while(|part| match part {
+            Part::One(character) => Some(*character),
+            _ => None,
+        });
+        let has_depth =
+            |part: &Part| matches!(part, Part::One('/') | Part::Some(true) | Part::Folders);
+        literal.zip(prefix.chars()).all(|(expected, found)| expected == found)
+            && (!prefix.contains('/') || self.0.iter().any(has_depth))
+    }
+
     /// Whether all of a text is of this pattern.
-    pub(crate) fn matches(&self, text: &str) -> bool {
+    pub fn matches(&self, text: &str) -> bool {
         let text: Vec<char> = text.chars().collect();
         // Which beginnings of the text the parts so far stand for.
         let mut reached = vec![false; text.len() + 1];
