@@ -50,8 +50,7 @@ pub(crate) fn routes() -> Routes {
 /// Whoever wants BuildKit asks for this first. It then starts BuildKit in a container by itself.
 async fn no_buildkit() -> ApiError {
     ControlError::Unsupported(
-        "this node has no built-in BuildKit: use buildx, which runs it in a container, or the \
-         classic `docker build`"
+        "this node has no built-in BuildKit: set DOCKER_BUILDKIT=0, or use buildx with --load"
             .to_owned(),
     )
     .into()

@@ -154,7 +154,11 @@ async fn dispatch(verb: Verb, directory: &LabDirectory) -> Result<()> {
         Verb::Down => down(directory).await,
         Verb::Env { node } => {
             let socket = directory.node(node)?.socket();
-            print_lines(&[format!("export DOCKER_HOST=unix://{}", socket.display())])
+            // Without the second variable, buildx leaves built images in its own cache.
+            print_lines(&[format!(
+                "export DOCKER_HOST=unix://{} DOCKER_BUILDKIT=0",
+                socket.display()
+            )])
         }
         Verb::Cut { node } => directory.node(node)?.set_cable(false).await,
         Verb::Heal { node } => directory.node(node)?.set_cable(true).await,

@@ -150,7 +150,9 @@ fn instructions(wanted: &NewAccess, folder: &Path, address: &str) -> String {
          docker context create {name} --docker \
          \"host=tcp://{host}:2376,ca={folder}/ca.pem,cert={folder}/cert.pem,key={folder}/key.pem\"\n    \
          docker context use {name}\n    docker node ls\n\nWithout a context:\n\n    export \
-         DOCKER_HOST=tcp://{host}:2376 DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH={folder}\n\nTo push \
+         DOCKER_HOST=tcp://{host}:2376 DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH={folder}\n\nIn \
+         both cases, to make `docker build` and `docker compose build` store images in the \
+         cluster:\n\n    export DOCKER_BUILDKIT=0\n\nTo push \
          and pull images as {host}:5000/NAME (7500 if a service uses port 5000) with this \
          computer's Docker daemon:\n\n    sudo cp -r {folder}/{REGISTRY} \
          /etc/docker/certs.d/{host}:5000\n\nskopeo takes --cert-dir {folder}/{REGISTRY}. Clients \
@@ -200,6 +202,13 @@ mod tests {
         assert_eq!(fs::read_to_string(folder.join("cert.pem"))?, "c");
         assert!(prepare(&folder).is_err() && write(&folder, &bundle).is_err());
         Ok(())
+    }
+
+    #[test]
+    fn instructions_select_the_built_in_builder() {
+        let access = NewAccess { name: "laptop".to_owned(), is_read_only: false, days: 1 };
+        let text = instructions(&access, Path::new("laptop"), "bramble.local");
+        assert!(text.contains("\n    export DOCKER_BUILDKIT=0\n"), "{text}");
     }
 
     #[test]
