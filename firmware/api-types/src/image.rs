@@ -56,6 +56,30 @@ pub enum DeletedImage {
     Deleted(String),
 }
 
+/// A line in the response of `POST /images/create`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct PullMessage {
+    /// The layer or tag that the status is about; empty for the whole image.
+    pub id: String,
+    /// The current step.
+    pub status: String,
+    /// The progress of a download.
+    pub progress_detail: ProgressDetail,
+    /// The reason for a failure.
+    pub error: Option<String>,
+}
+
+/// The progress of a layer's transfer.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+pub struct ProgressDetail {
+    /// The transferred bytes.
+    pub current: u64,
+    /// The size in bytes; 0 outside a transfer.
+    pub total: u64,
+}
+
 /// The response of `GET /distribution/{name}/json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]

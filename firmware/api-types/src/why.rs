@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Why {
-    /// `service`, `task` or `board`.
+    /// `stack`, `service`, `task` or `board`.
     pub kind: String,
     /// Its ID.
     pub id: String,

@@ -56,6 +56,7 @@ pub(crate) fn routes() -> Routes {
         )
         .change("/commit", post(commit::commit))
         .change("/containers/{id}", delete(change::remove))
+        .change("/containers/{id}/{alias}", delete(change::remove_link))
         .change("/containers/{id}/start", post(change::start))
         .change("/containers/{id}/stop", post(change::stop))
         .change("/containers/{id}/restart", post(change::restart))

@@ -14,15 +14,15 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post},
 };
-use bramble_api_types::frames::{Channel, frame};
+use bramble_api_types::{
+    exec::{Create, Created, Start},
+    frames::{Channel, frame},
+};
 use bramble_cluster::{ContainerId, chain};
 use bramble_control::{
     Control, ControlError,
     containers::exec,
-    exec::{
-        record::{Exec, Progress},
-        request::{Create, Start},
-    },
+    exec::record::{Exec, Progress},
 };
 use serde_json::{Value, json};
 use tokio::io::{AsyncWriteExt, duplex};
@@ -56,12 +56,15 @@ async fn create(
     State(control): State<Arc<Control>>,
     Path(id): Path<String>,
     JsonBody(request): JsonBody<Create>,
-) -> Result<(StatusCode, Json<Value>), ApiError> {
+) -> Result<(StatusCode, Json<Created>), ApiError> {
     if request.cmd.is_empty() {
         return Err(ControlError::BadRequest("No exec command specified".to_owned()).into());
     }
     Detaching::parse(&request.detach_keys)?;
-    Ok((StatusCode::CREATED, Json(json!({"Id": exec::create(&control, &id, request)?.id}))))
+    Ok((
+        StatusCode::CREATED,
+        Json(Created { id: exec::create(&control, &id, request)?.id.clone() }),
+    ))
 }
 
 /// `POST /exec/{id}/start`

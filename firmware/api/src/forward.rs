@@ -27,7 +27,8 @@ pub(crate) async fn answer(
     let (mut parts, body) = request.into_parts();
     let is_forwarded = parts.headers.contains_key(FORWARDED);
     let parameters = Parameters::of(&parts.uri);
-    let id = Path::<String>::from_request_parts(&mut parts, &()).await.ok().map(|Path(id)| id);
+    let segments = Path::<Vec<String>>::from_request_parts(&mut parts, &()).await.ok();
+    let id = segments.and_then(|Path(segments)| segments.into_iter().next());
     let node = match (target, parameters.get("node")) {
         (Target::Container | Target::Exec, _) if is_forwarded => None,
         (Target::Exec, _) => id.as_deref().and_then(record::node),

@@ -66,6 +66,7 @@ pub(crate) fn routes() -> Routes {
         .change(NODE_ROUTE, post(edit_local))
         .read("/bramble/images/archive", get(save_local))
         .read("/bramble/images/{digest}/config", get(local_config))
+        .read("/bramble/images/{digest}/pulled", get(pulled_tags))
         .and_on(Target::Leader)
         .read(NEEDED_ROUTE, get(needed))
         .and_on(Target::LeaderIfAny)
@@ -152,7 +153,7 @@ async fn change(
     Ok(StatusCode::CREATED.into_response())
 }
 
-/// Images have no parents, so `noprune` has no effect.
+/// Parent images are never removed, so `noprune` has no effect.
 async fn remove(
     State(control): State<Arc<Control>>,
     Path(name): Path<String>,
@@ -205,6 +206,14 @@ async fn local_config(
     let digest = digest.parse().map_err(|error| ControlError::invalid(&error))?;
     let config = catalog::local_config(&control, digest).await?;
     Ok(([(header::CONTENT_TYPE, "application/json")], config).into_response())
+}
+
+async fn pulled_tags(
+    State(control): State<Arc<Control>>,
+    Path(digest): Path<String>,
+) -> Result<Json<BTreeSet<String>>, ApiError> {
+    let digest = digest.parse().map_err(|error| ControlError::invalid(&error))?;
+    Ok(Json(control.images.pulled_tags(digest).await))
 }
 
 async fn needed(State(control): State<Arc<Control>>) -> Json<BTreeSet<String>> {

@@ -11,12 +11,15 @@ use axum::{
 };
 use bramble_api_types::service::ServiceUpdated;
 use bramble_api_types::{
+    json::nanoseconds,
     service::{Service, ServiceCreated, ServiceSpec, ServiceStatus},
     submitted::Submitted,
 };
 use bramble_cluster::ClusterState;
 use bramble_control::{
-    Control, ControlError, lookup,
+    Control, ControlError,
+    containers::GRACE_PERIOD_DEFAULT,
+    lookup,
     services::{self, RegistryAuth, data},
 };
 use serde_json::Value;
@@ -91,9 +94,16 @@ fn write(
 async fn inspect(
     State(control): State<Arc<Control>>,
     Path(id): Path<String>,
+    parameters: Parameters,
 ) -> Result<Json<Service>, ApiError> {
     let state = control.cluster.state();
-    Ok(Json(Service::from_cluster(&state, lookup::service(&state, &id)?)))
+    let mut service = Service::from_cluster(&state, lookup::service(&state, &id)?);
+    if parameters.flag("insertDefaults") {
+        // Other defaults are always shown, except the restart delay: it is an exponential backoff.
+        let period = &mut service.spec.task_template.container_spec.stop_grace_period;
+        period.get_or_insert_with(|| nanoseconds(GRACE_PERIOD_DEFAULT));
+    }
+    Ok(Json(service))
 }
 
 /// The volumes and paths in which a service keeps node-local data.

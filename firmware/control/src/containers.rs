@@ -5,6 +5,8 @@ mod lifecycle;
 mod locate;
 mod subject;
 
+pub use bramble_planner::node::GRACE_PERIOD_DEFAULT;
+
 pub use self::{
     locate::locate,
     subject::{Kind, Subject, task_state},

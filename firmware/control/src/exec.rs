@@ -1,4 +1,3 @@
 //! The records of execs. [`crate::containers::exec`] creates and starts them.
 
 pub mod record;
-pub mod request;

@@ -1,13 +1,16 @@
 //! Finds objects by ID, name or ID prefix.
 
+mod task_name;
+
 use std::sync::Arc;
 
 use bramble_api_types::builtin::{self, BUILTIN, Builtin};
 use bramble_cluster::{
-    ClusterState, Document, DocumentId, DocumentKind, Image, ImageName, Network, Node, NodeId,
-    Service, ServiceId, Task, TaskId,
+    ClusterState, DesiredState, Document, DocumentId, DocumentKind, Image, ImageName, Network,
+    Node, NodeId, Service, ServiceId, Slot, Task, TaskId,
 };
 
+pub(crate) use self::task_name::TaskName;
 use crate::ControlError;
 
 /// A network that a request names.
@@ -45,12 +48,30 @@ pub fn node<'a>(state: &'a ClusterState, name: &str) -> Result<&'a Arc<Node>, Co
     only("node", name, nodes().filter(|node| begins(node.id, name)).collect())
 }
 
-/// The task with this ID or unique ID prefix.
+/// The task with this ID, name or unique ID prefix. A slot (`web.2`) names its current task.
 pub fn task<'a>(state: &'a ClusterState, name: &str) -> Result<&'a Arc<Task>, ControlError> {
     if let Some(task) = name.parse().ok().and_then(|id: TaskId| state.tasks().get(&id)) {
         return Ok(task);
     }
+    let named = state.tasks().values().filter(|task| task_name(state, task).matches(name));
+    if let Some(task) = named.max_by_key(|it| (it.desired == DesiredState::Running, it.created)) {
+        return Ok(task);
+    }
     only("task", name, state.tasks().values().filter(|task| begins(task.id, name)).collect())
+}
+
+fn task_name<'a>(state: &'a ClusterState, task: &'a Task) -> TaskName<'a> {
+    let node = match task.slot {
+        Slot::Node(node) => state.node(node),
+        Slot::Replica(_) => None,
+    };
+    TaskName {
+        id: task.id,
+        service: task.service,
+        service_name: &task.service_name,
+        slot: task.slot,
+        hostname: node.map(|node| node.description.hostname.as_str()),
+    }
 }
 
 /// The network with this ID, name or unique ID prefix.

@@ -1,10 +1,11 @@
-//! Explains the state of a service, a task or a node.
+//! Explains the state of a stack, a service, a task or a node.
 
 use bramble_api_types::{
     json::rfc3339,
+    service::STACK_LABEL,
     why::{Decision, Fact, Why},
 };
-use bramble_cluster::{ClusterState, DesiredState, Node, Service, Slot, Task};
+use bramble_cluster::{ClusterState, Node, Service, Task};
 use bramble_planner::{
     Subject,
     why::{self, Explanation},
@@ -15,34 +16,36 @@ use crate::{Control, ControlError, leader, lookup};
 /// How many of the latest decisions are shown.
 const DECISIONS: usize = 12;
 
-/// Explains the service, task or node with this name.
+/// Explains the stack, service, task or node with this name.
 pub fn explain(control: &Control, name: &str) -> Result<Why, ControlError> {
     let (state, now) = (control.cluster.state(), (control.cluster.now)());
     let named = Named::find(&state, name)?;
-    let (kind, id, subject, explanation) = match named {
-        Named::Service(it) => (
-            "service",
-            it.id.to_string(),
-            Subject::Service(it.id),
-            why::why_service(&state, now, it),
+    let (subjects, mut why) = match named {
+        Named::Stack(services) => (
+            services.iter().map(|it| Subject::Service(it.id)).collect::<Vec<_>>(),
+            of_stack(name, services.iter().map(|it| why::why_service(&state, now, it)).collect()),
         ),
-        Named::Task(it) => {
-            ("task", it.id.to_string(), Subject::Task(it.id), why::why_task(&state, now, it))
-        }
-        Named::Node(it) => {
-            ("board", it.id.to_string(), Subject::Node(it.id), why::why_board(&state, now, it))
-        }
+        Named::Service(it) => (
+            vec![Subject::Service(it.id)],
+            of_object("service", it.id.to_string(), why::why_service(&state, now, it)),
+        ),
+        Named::Task(it) => (
+            vec![Subject::Task(it.id)],
+            of_object("task", it.id.to_string(), why::why_task(&state, now, it)),
+        ),
+        Named::Node(it) => (
+            vec![Subject::Node(it.id)],
+            of_object("board", it.id.to_string(), why::why_board(&state, now, it)),
+        ),
     };
     let decisions = (control.cluster.decisions)();
     let mut decisions: Vec<Decision> = decisions
         .into_iter()
-        .filter(|decision| decision.concerns(subject, &state))
+        .filter(|decision| subjects.iter().any(|subject| decision.concerns(*subject, &state)))
         .map(|it| Decision { at: rfc3339(it.at), text: it.reason.text })
         .collect();
     decisions.drain(..decisions.len().saturating_sub(DECISIONS));
-    let Explanation { name, answer, is_fine, facts } = explanation;
-    let facts = facts.into_iter().map(|it| Fact { about: it.about, text: it.text }).collect();
-    let mut why = Why { kind: kind.to_owned(), id, name, answer, is_fine, facts, decisions };
+    why.decisions = decisions;
     // A lost quorum overrides any other explanation.
     if let Err(lost) = leader::require_quorum(control) {
         why.is_fine = false;
@@ -54,6 +57,7 @@ pub fn explain(control: &Control, name: &str) -> Result<Why, ControlError> {
 
 /// The object to explain.
 enum Named<'a> {
+    Stack(Vec<&'a Service>),
     Service(&'a Service),
     Task(&'a Task),
     Node(&'a Node),
@@ -66,8 +70,15 @@ impl<'a> Named<'a> {
         if let Some(service) = state.service_by_name(name) {
             return Ok(Self::Service(service));
         }
-        if let Some(task) = task_in_slot(state, name) {
+        if name.contains('.')
+            && let Ok(task) = lookup::task(state, name)
+        {
             return Ok(Self::Task(task));
+        }
+        let services = stack_services(state, name);
+        let is_hostname = state.nodes().values().any(|node| node.description.hostname == name);
+        if !services.is_empty() && !is_hostname {
+            return Ok(Self::Stack(services));
         }
         match lookup::node(state, name) {
             Err(error) if is_unknown(&error) => {}
@@ -80,23 +91,48 @@ impl<'a> Named<'a> {
         // The name of a task's container ends with its id.
         let id = name.rsplit('.').next().unwrap_or(name);
         match lookup::task(state, id) {
-            Err(error) if is_unknown(&error) => {
-                Err(ControlError::NotFound { kind: "service, task or node", name: name.to_owned() })
-            }
+            Err(error) if is_unknown(&error) => Err(ControlError::NotFound {
+                kind: "stack, service, task or node",
+                name: name.to_owned(),
+            }),
             found => found.map(|task| Self::Task(task)),
         }
     }
 }
 
-/// A slot's current task, by name: `web.2`, or `web.pi-1` for a global service.
-fn task_in_slot<'a>(state: &'a ClusterState, name: &str) -> Option<&'a Task> {
-    let (service, slot) = name.rsplit_once('.')?;
-    let service = state.service_by_name(service)?;
-    let slot = match slot.parse() {
-        Ok(number) if !service.spec.mode.is_global() => Slot::Replica(number),
-        _ => Slot::Node(lookup::node(state, slot).ok()?.id),
-    };
-    let tasks = state.tasks_in(service.id, slot);
-    let latest = tasks.max_by_key(|task| (task.desired == DesiredState::Running, task.created));
-    latest.map(AsRef::as_ref)
+/// The services of a stack, sorted by name.
+fn stack_services<'a>(state: &'a ClusterState, stack: &str) -> Vec<&'a Service> {
+    let mut services: Vec<&Service> = state.services().values().map(AsRef::as_ref).collect();
+    services.retain(|service| service.spec.labels.get(STACK_LABEL).is_some_and(|it| it == stack));
+    services.sort_by(|one, other| one.spec.name.cmp(&other.spec.name));
+    services
+}
+
+fn of_object(kind: &str, id: String, explanation: Explanation) -> Why {
+    let Explanation { name, answer, is_fine, facts } = explanation;
+    let facts = facts.into_iter().map(|it| Fact { about: it.about, text: it.text }).collect();
+    Why { kind: kind.to_owned(), id, name, answer, is_fine, facts, decisions: Vec::new() }
+}
+
+/// Summarizes the services of a stack. Those that need attention come first, with their facts.
+fn of_stack(name: &str, mut services: Vec<Explanation>) -> Why {
+    services.sort_by_key(|service| service.is_fine);
+    let (fine, all) = (services.iter().filter(|it| it.is_fine).count(), services.len());
+    let mut facts = Vec::new();
+    for Explanation { name, answer, is_fine, facts: details } in services {
+        let text = answer.strip_prefix(&format!("{name} ")).unwrap_or(&answer).to_owned();
+        facts.push(Fact { about: name, text });
+        if !is_fine {
+            facts.extend(details.into_iter().map(|it| Fact { about: it.about, text: it.text }));
+        }
+    }
+    Why {
+        kind: "stack".to_owned(),
+        id: name.to_owned(),
+        name: name.to_owned(),
+        answer: format!("Stack {name} has {fine} of {all} services in the desired state."),
+        is_fine: fine == all,
+        facts,
+        decisions: Vec::new(),
+    }
 }

@@ -85,6 +85,29 @@ impl Engine {
         self.rearrange(&container, leave).await
     }
 
+    /// Removes the link that a container has under `alias`.
+    ///
+    /// # Errors
+    /// If it has no such link.
+    pub async fn remove_link(&self, id: Id, alias: &str) -> Result<(), EngineError> {
+        let _turn = self.turn(id).await?;
+        let container = self.get(id)?;
+        // A link is `name`, `name:alias` or `/name:/container/alias`.
+        let has_alias = |link: &String| link.rsplit([':', '/']).next() == Some(alias);
+        if !container.host.links.iter().any(has_alias)
+            && !container.endpoints.values().any(|it| it.links.iter().any(has_alias))
+        {
+            return Err(EngineError::not_found(format!("{}/{alias}", container.name)));
+        }
+        let unlink = |container: &mut Container| {
+            container.host.links.retain(|link| !has_alias(link));
+            for endpoint in container.endpoints.values_mut() {
+                endpoint.links.retain(|link| !has_alias(link));
+            }
+        };
+        self.rearrange(&container, unlink).await
+    }
+
     /// By which name or id a container's record has a network.
     fn place_on(&self, container: &Container, network: &str) -> Option<String> {
         let networks = self.networks();
@@ -109,7 +132,9 @@ impl Engine {
         if container.is_running() {
             self.networks().change(wanted).await?;
         }
-        let endpoints = changed.endpoints;
-        self.change(container.id, |container| container.endpoints = endpoints).await.map(drop)
+        let (endpoints, links) = (changed.endpoints, changed.host.links);
+        self.change(container.id, |it| (it.endpoints, it.host.links) = (endpoints, links))
+            .await
+            .map(drop)
     }
 }

@@ -416,6 +416,11 @@ fn check_free(members: &BTreeMap<Id, Member>, name: &str) -> Result<(), EngineEr
     }
 }
 
+/// Whether this is one of Docker's log forwarding drivers. They are accepted and have no effect.
+pub fn is_ignored_log_driver(name: &str) -> bool {
+    ["awslogs", "fluentd", "gcplogs", "gelf", "journald", "splunk", "syslog"].contains(&name)
+}
+
 /// Refuses what would only fail when the container starts.
 fn check(config: &Config, host: &HostConfig) -> Result<(), EngineError> {
     if config.command_line().is_empty() {
@@ -434,7 +439,7 @@ fn check(config: &Config, host: &HostConfig) -> Result<(), EngineError> {
         ));
     }
     let driver = host.log_config.kind.as_str();
-    if !["", "json-file", "local", "none"].contains(&driver) {
+    if !["", "json-file", "local", "none"].contains(&driver) && !is_ignored_log_driver(driver) {
         let reason = format!("logger: no log driver named '{driver}' is registered");
         return Err(EngineError::invalid(reason));
     }

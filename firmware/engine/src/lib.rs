@@ -52,7 +52,7 @@ mod waiting;
 pub use attach::Conversation;
 pub use container::{Container, MountPoint, MountType, Phase, State};
 pub use endpoint::{Endpoint, IpamConfig};
-pub use engine::{Asked, Ended, Engine, Options};
+pub use engine::{Asked, Ended, Engine, Options, is_ignored_log_driver};
 pub use error::EngineError;
 pub use event::Event;
 pub use id::Id;

@@ -95,7 +95,7 @@ impl Inner {
             }
             None => None,
         };
-        let draft = base.then(change, layer, &self.limits)?;
+        let draft = base.then(change, layer, &self.limits)?.with_parent(image)?;
         self.finish(&draft, names, pins)
     }
 

@@ -164,6 +164,13 @@ impl Draft {
         Ok(next)
     }
 
+    /// Records the image that a committed container was created from.
+    pub(super) fn with_parent(self, parent: Digest) -> Result<Self, DocumentError> {
+        let mut document: Map<String, Value> = serde_json::from_str(&self.document)?;
+        document.insert("parent".to_owned(), parent.to_string().into());
+        Ok(Self { document: Value::Object(document).to_string(), image: None, ..self })
+    }
+
     /// What a step made of `before`, if this image was made by the same step of the same image: its
     /// history says so. Containers of it run as `run` says.
     pub fn step_after(&self, before: &Self, created_by: &str, run: &ConfigJson) -> Option<Self> {

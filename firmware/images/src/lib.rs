@@ -20,6 +20,7 @@
 //! ```text
 //! index                       the images, their names and blobs (postcard, versioned, replaced whole)
 //! pushed                      the same for what was pushed and no board runs
+//! pulled                      the tags that came from a registry
 //! blobs/sha256/<hex>          every blob
 //! layers/<hex>                every unpacked layer, by the digest of its uncompressed archive
 //! containers/<id>/            one root file system each: image, upper, work, rootfs (mounted)

@@ -47,8 +47,11 @@ impl ImageStore {
         let mut sources = holders(digest);
         sources.extend(registries);
         self.fetch(digest, BTreeSet::new(), sources, progress).await?;
-        if name.tag().is_some() && name.digest().is_none() && former != Some(digest) {
-            self.tag(digest, name.clone()).await?;
+        if name.tag().is_some() && name.digest().is_none() {
+            if former != Some(digest) {
+                self.tag(digest, name.clone()).await?;
+            }
+            self.record_pull(name.full(), digest).await.map_err(ChangeImageError::Index)?;
         }
         let image = self.find(digest).ok_or(FetchError::NoSource { image: digest })?;
         Ok(Pulled { image, is_news: former != Some(digest) })

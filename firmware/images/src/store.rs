@@ -19,6 +19,7 @@ use super::{
     trash::Trash,
 };
 
+mod pulled;
 mod push;
 mod repositories;
 mod state;
@@ -277,7 +278,11 @@ impl ImageStore {
     /// Gives an image one more name; an image that had it loses it.
     pub async fn tag(&self, digest: Digest, name: ImageName) -> Result<(), ChangeImageError> {
         let inner = Arc::clone(&self.inner);
-        super::blocking(move || inner.change(|images, _| tag(images, digest, &name))).await
+        super::blocking(move || {
+            inner.change(|images, _| tag(images, digest, &name))?;
+            inner.forget_pulls(&BTreeSet::from([name.full()])).map_err(ChangeImageError::Index)
+        })
+        .await
     }
 
     /// The containers that stand on an image.

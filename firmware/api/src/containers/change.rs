@@ -154,10 +154,24 @@ pub(super) async fn remove(
 ) -> Result<StatusCode, ApiError> {
     let (is_forced, with_volumes) = (parameters.flag("force"), parameters.flag("v"));
     if parameters.flag("link") {
-        let reason = "links cannot be removed from a container";
-        return Err(ControlError::Unsupported(reason.to_owned()).into());
+        let reason = format!("invalid link `{name}`: expected CONTAINER/ALIAS");
+        return Err(ControlError::BadRequest(reason).into());
     }
     Subject::find(&control, &name)?.remove(&control, is_forced, with_volumes).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// `docker rm --link CONTAINER/ALIAS`
+pub(super) async fn remove_link(
+    State(control): State<Arc<Control>>,
+    Path((name, alias)): Path<(String, String)>,
+    parameters: Parameters,
+) -> Result<StatusCode, ApiError> {
+    if !parameters.flag("link") {
+        return Err(ControlError::NoSuchContainer { name: format!("{name}/{alias}") }.into());
+    }
+    let container = Subject::find_standalone(&control, &name, "update")?;
+    control.engine.remove_link(container.id, &alias).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -12,7 +12,7 @@ use bramble_api_types::{LabelTarget, label_warnings, submitted::leftovers};
 use bramble_build::parse_platform;
 use bramble_cluster::Platform;
 use bramble_control::{Control, ControlError, images::bring};
-use bramble_engine::Asked;
+use bramble_engine::{Asked, is_ignored_log_driver};
 use bramble_workload::{Config, HostConfig, Passthrough};
 use serde_json::{Value, json};
 
@@ -62,6 +62,13 @@ pub(super) async fn create(
     let mut warnings = unused("", &asked.config.rest);
     warnings.extend(unused("HostConfig.", &asked.host.rest));
     warnings.extend(label_warnings(&asked.config.labels, LabelTarget::Container));
+    let driver = &asked.host.log_config.kind;
+    if is_ignored_log_driver(driver) {
+        warnings.push(format!(
+            "log driver {driver} is not supported: logs stay on the node; read them with `docker \
+             logs`"
+        ));
+    }
     let container = control.engine.create(asked).await?;
     let answer = json!({ "Id": container.id.to_string(), "Warnings": warnings });
     Ok((StatusCode::CREATED, Json(answer)))

@@ -12,6 +12,7 @@ use super::listed::Listed;
 use crate::fixture::{
     FakeBoard, World,
     containers::{ended, running},
+    create, web,
 };
 
 #[tokio::test]
@@ -75,4 +76,17 @@ async fn a_task_shows_its_effective_spec() {
     assert_eq!(shown["Config"]["Env"], json!(["A=image"]));
     assert_eq!(shown["Config"]["Labels"]["com.docker.swarm.service.name"], "web");
     assert_eq!(shown["Mounts"][0]["Name"], anonymous_name(running().status.id, 0));
+}
+
+#[tokio::test]
+async fn a_slot_names_its_current_container_on_any_node() {
+    let world = World::new(2);
+    world.add_board(1, FakeBoard { containers: vec![ended()], ..FakeBoard::new(1) });
+    world.add_board(2, FakeBoard { containers: vec![running(), ended()], ..FakeBoard::new(2) });
+    world.run_task(create(&world.board(1), &web()).await, 1, 2);
+    for node in [1, 2] {
+        let shown = world.board(node).get("/containers/web.1/json").await.json();
+        assert_eq!(shown["Id"], running().id.to_string());
+        assert_eq!(world.board(node).get("/containers/web.2/json").await.status, 404);
+    }
 }

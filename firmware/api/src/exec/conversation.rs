@@ -2,9 +2,10 @@
 
 use std::{future::pending, io, time::Duration};
 
+use bramble_api_types::exec::Create;
 use bramble_api_types::frames::{Channel, HEADER_BYTES, header};
 use bramble_containers::{ExecIo, Terminal, TerminalStream};
-use bramble_control::exec::{record::Exec, request::Create};
+use bramble_control::exec::record::Exec;
 use futures_util::future::select_all;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, split},

@@ -37,11 +37,13 @@ pub(super) fn inspect(entry: &CatalogImage, config: &Value) -> Value {
         run.extend(said.clone());
     }
     let comment = config["history"].as_array().and_then(|steps| steps.last()?["comment"].as_str());
+    // Legacy images have a layer ID in this field.
+    let parent = if text("parent").starts_with("sha256:") { text("parent") } else { "" };
     let mut inspected = json!({
         "Id": entry.image.digest,
         "RepoTags": repo_tags,
         "RepoDigests": repo_digests,
-        "Parent": "",
+        "Parent": parent,
         "Comment": comment.unwrap_or_default(),
         "Created": entry.image.created,
         "DockerVersion": "",

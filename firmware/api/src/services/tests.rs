@@ -290,3 +290,15 @@ async fn who_pulls_a_services_image_is_remembered_and_shown_to_nobody() {
     assert_eq!(board.post(&path, &with("/Mode/Replicated/Replicas", json!(5))).await.status, 200);
     assert_eq!(kept().as_deref(), Some("hunter2"), "an update without one keeps it");
 }
+
+#[tokio::test]
+async fn defaults_are_inserted_on_request() {
+    let world = World::new(1);
+    let node = world.board(1);
+    create(&node, &web()).await;
+    let period = "/Spec/TaskTemplate/ContainerSpec/StopGracePeriod";
+    let plain = node.get("/services/web?insertDefaults=false").await.json();
+    assert_eq!(plain.pointer(period), None);
+    let filled = node.get("/services/web?insertDefaults=true").await.json();
+    assert_eq!(filled.pointer(period), Some(&json!(10_000_000_000_u64)));
+}

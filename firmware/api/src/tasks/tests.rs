@@ -76,3 +76,14 @@ async fn a_task_that_an_update_never_reached_is_up_to_date_when_it_is_taken_back
         assert_eq!(count().await, expected, "{query}");
     }
 }
+
+#[tokio::test]
+async fn a_task_is_inspected_by_name() {
+    let world = World::new(2);
+    let node = world.board(2);
+    let task = world.run_task(create(&node, &with("/Name", json!("web"))).await, 1, 1);
+    for name in ["web.1".to_owned(), format!("web.1.{task}")] {
+        assert_eq!(node.get(&format!("/tasks/{name}")).await.json()["ID"], task.to_string());
+    }
+    assert_eq!(node.get(&format!("/tasks/web.2.{task}")).await.status, 404);
+}

@@ -40,3 +40,12 @@ async fn a_cluster_that_cannot_decide_says_so_first() {
     let told = why(&world, "web").await;
     assert_eq!((&told["is_fine"], &told["facts"][0]["about"]), (&json!(false), &json!("cluster")));
 }
+
+#[tokio::test]
+async fn a_stack_is_explained_by_its_services() {
+    let world = World::new(2);
+    create(&world.board(1), &with("/Labels", json!({"com.docker.stack.namespace": "shop"}))).await;
+    let stack = why(&world, "shop").await;
+    assert_eq!(stack["answer"], "Stack shop has 0 of 1 services in the desired state.");
+    assert_eq!((&stack["kind"], &stack["facts"][0]["about"]), (&json!("stack"), &json!("web")));
+}

@@ -2,6 +2,7 @@
 
 use std::{error::Error, io, sync::Arc};
 
+use bramble_api_types::exec::Create;
 use bramble_cluster::{ContainerId, chain};
 use bramble_containers::{CallError, ExecIo, ExecRequest, Refusal};
 use bramble_engine::{Engine, Event};
@@ -9,10 +10,7 @@ use bramble_engine::{Engine, Event};
 use super::subject::Subject;
 use crate::{
     Control, ControlError,
-    exec::{
-        record::{Exec, Progress},
-        request::Create,
-    },
+    exec::record::{Exec, Progress},
 };
 
 /// The exit codes of a process that failed to start, as in a shell.

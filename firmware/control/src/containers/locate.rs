@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use bramble_api_types::task::name_in_service;
+use bramble_api_types::task::Task;
 use bramble_cluster::{NetworkMap, NodeId};
 use futures_util::future::join_all;
 use hyper::StatusCode;
 use tokio::time::timeout;
 
-use super::subject::Subject;
+use super::subject::{Kind, Subject};
 use crate::{
-    Control, ControlError, lookup,
+    Control, ControlError, leader,
+    lookup::{self, TaskName},
     peer::{self, Call},
 };
 
@@ -19,12 +20,24 @@ const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The other node that has a container; `None` if it is on this node, or does not exist.
 pub async fn locate(control: &Control, name: &str) -> Result<Option<NodeId>, ControlError> {
-    let Err(ControlError::NoSuchContainer { .. }) = Subject::find(control, name) else {
-        return Ok(None);
+    let plain = name.trim_start_matches('/');
+    let is_local = match Subject::find(control, name) {
+        Err(ControlError::NoSuchContainer { .. }) => false,
+        // The name is that of a slot, which may have moved to another node.
+        Ok(Subject { kind: Kind::Task(_), name: full, .. })
+            if plain.contains('.') && full != plain =>
+        {
+            true
+        }
+        _ => return Ok(None),
     };
     let map = control.node.network_map();
-    if let Some(node) = of_task(&map, name) {
-        return Ok(Some(node).filter(|node| *node != control.cluster.node));
+    let node = match of_task(&map, plain) {
+        None => of_task_at_leader(control, &map, plain).await,
+        found => found,
+    };
+    if node.is_some() || is_local {
+        return Ok(node.filter(|node| *node != control.cluster.node));
     }
     // The map has neither exited nor standalone containers.
     let query = |node| async move { has(control, node, name).await.then_some(node) };
@@ -52,16 +65,33 @@ fn of_task(map: &NetworkMap, name: &str) -> Option<NodeId> {
     if let Some(task) = exact {
         return Some(task.node);
     }
-    let plain = name.trim_start_matches('/');
     let mut found = map.tasks.iter().filter(|(id, task)| {
-        let service = map.services.get(&task.service).map_or("", String::as_str);
-        lookup::begins(id, name)
-            || plain.strip_suffix(&id.to_string()).and_then(|start| start.strip_suffix('.'))
-                == Some(&name_in_service(service, task.slot))
+        let task_name = TaskName {
+            id: **id,
+            service: task.service,
+            service_name: map.services.get(&task.service).map_or("", String::as_str),
+            slot: task.slot,
+            hostname: map.boards.get(&task.node).map(|node| node.hostname.as_str()),
+        };
+        lookup::begins(id, name) || task_name.matches(name)
     });
     let first = found.next()?;
     // With several matches, all nodes are queried, so that the error can name them.
     found.next().is_none().then_some(first.1.node)
+}
+
+/// The node of a slot's current task, where the slot has no running task or several.
+async fn of_task_at_leader(control: &Control, map: &NetworkMap, name: &str) -> Option<NodeId> {
+    if !map.services.values().any(|service| name.starts_with(&format!("{service}."))) {
+        return None;
+    }
+    let call = Call::get(format!("/tasks/{}", peer::escape(name)));
+    let local = async {
+        let state = control.cluster.state();
+        lookup::task(&state, name).map(|task| Task::from_cluster(&state, task))
+    };
+    let task = timeout(SEARCH_TIMEOUT, leader::run(control, call, local)).await.ok()?.ok()?;
+    task.node_id.parse().ok()
 }
 
 /// Whether another node has a container.

@@ -12,7 +12,7 @@ use bramble_containers::{ContainerRoot, ContainerState, Layout, anonymous_name, 
 use bramble_engine::{Container, EngineError, MountPoint, MountType, Phase, State};
 use bramble_workload::{Config, EffectiveSpec, HostConfig};
 
-use crate::{Control, ControlError};
+use crate::{Control, ControlError, lookup::TaskName};
 
 /// A container on this node.
 #[derive(Debug)]
@@ -38,7 +38,8 @@ pub enum Kind {
 }
 
 impl Subject {
-    /// Finds a container by its ID, its name or a unique prefix of its ID.
+    /// Finds a container by its ID, its name or a unique prefix of its ID. A slot (`web.2`) names
+    /// its latest container on this node.
     pub fn find(control: &Control, name: &str) -> Result<Self, ControlError> {
         match control.engine.find(name) {
             Err(EngineError::NotFound { .. }) => {}
@@ -60,7 +61,9 @@ impl Subject {
                 let (kind, name) = ("container", name.to_owned());
                 Err(ControlError::Ambiguous { kind, name, count: more + 1 })
             }
-            (None, _) => Err(ControlError::NoSuchContainer { name: name.to_owned() }),
+            (None, _) => latest_of_task(control, plain)
+                .map(|container| Self::task(layout, container))
+                .ok_or_else(|| ControlError::NoSuchContainer { name: name.to_owned() }),
         }
     }
 
@@ -176,6 +179,22 @@ impl Subject {
         let user = identity(&self.rootfs(control).await?, &self.config.user);
         user.map_err(|error| ControlError::BadRequest(error.to_string()))
     }
+}
+
+/// The running container that a task name matches, or else the one that exited last.
+fn latest_of_task(control: &Control, name: &str) -> Option<LocalContainer> {
+    let map = control.node.network_map();
+    let hostname = map.boards.get(&control.cluster.node).map(|node| node.hostname.as_str());
+    let is_named = |container: &LocalContainer| {
+        container.task.as_ref().is_some_and(|task| {
+            let (id, service, slot) = (task.id, task.service, task.slot);
+            TaskName { id, service, service_name: &task.service_name, slot, hostname }.matches(name)
+        })
+    };
+    control.containers.list().into_iter().filter(is_named).max_by_key(|container| {
+        let state = task_state(container);
+        (state.phase == Phase::Running, state.finished_at.or(state.started_at))
+    })
 }
 
 fn task_name(container: &LocalContainer) -> String {

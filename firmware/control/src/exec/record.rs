@@ -2,11 +2,11 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use bramble_api_types::exec::Create;
 use bramble_cluster::NodeId;
 use bramble_containers::TerminalSize;
 use tokio::sync::watch;
 
-use super::request::Create;
 use crate::{ControlError, random::random};
 
 /// The maximum number of records, including those of exited execs.

@@ -2,10 +2,11 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use bramble_cluster::{Image, Timestamp};
+use bramble_cluster::Image;
 use bramble_images::{Credentials, ImageConfig};
 use tokio::time::timeout;
 
+use super::resolve::overrides_registry;
 use crate::{Control, lookup, peer};
 
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -18,8 +19,8 @@ pub async fn declared_volumes(
 ) -> Option<BTreeSet<String>> {
     let state = control.cluster.state();
     let known = lookup::image(&state, &name).ok();
-    // The registry may have a newer version of an image that was only pulled for tasks.
-    if known.is_none_or(|image| image.named_at == Timestamp::default())
+    // The registry may have a newer version of an image that was pulled.
+    if !overrides_registry(control, known, &name).await
         && let Ok(name) = name.parse()
     {
         let known = known.map(|image| image.digest);

@@ -1,17 +1,21 @@
 //! Resolves image names to digests, in the cluster or at their registry.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bramble_api_types::image::{Descriptor, Distribution, ImagePlatform};
 use bramble_cluster::{Digest, Image, ImageName, ImageReference, ServiceSpec, Timestamp, chain};
 use bramble_images::{Credentials, RegistryError, Resolved};
+use futures_util::future::join_all;
 use hyper::StatusCode;
 use tokio::time::timeout;
 
-use crate::{Control, ControlError, lookup};
+use super::NODE_ROUTE;
+use crate::{Control, ControlError, lookup, peer};
 
 /// How long a registry may take to resolve a name.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long a node may take to list an image's pulled tags. A failed node delays an update by this.
+const HOLDER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// An image in the cluster. Its platform is known only if it is local and has a single one.
 fn in_cluster(control: &Control, image: &Image) -> Resolved {
@@ -25,9 +29,32 @@ fn in_cluster(control: &Control, image: &Image) -> Resolved {
     }
 }
 
+/// Whether a user gave the image this name by loading, building or tagging it. The replicated state
+/// does not distinguish that from `docker pull`, so the image's holders are queried.
+pub(super) async fn overrides_registry(
+    control: &Control,
+    image: Option<&Image>,
+    name: &str,
+) -> bool {
+    let Some(image) = image.filter(|it| it.named_at != Timestamp::default()) else { return false };
+    let Ok(tag) = name.parse::<ImageName>().map(|name| name.full()) else { return true };
+    if control.images.pulled_tags(image.digest).await.contains(&tag) {
+        return false;
+    }
+    let path = format!("{NODE_ROUTE}/{}/pulled", image.digest);
+    let mut queries = Vec::new();
+    for node in peer::others(control) {
+        if image.holders.contains(&node) {
+            let query = peer::query_one::<BTreeSet<String>>(control, node, &path);
+            queries.push(timeout(HOLDER_TIMEOUT, query));
+        }
+    }
+    !join_all(queries).await.into_iter().flatten().flatten().any(|tags| tags.contains(&tag))
+}
+
 /// Resolves an image name.
 ///
-/// An image that a user loaded, pulled or tagged wins. One that was only pulled for tasks may be
+/// An image that a user loaded, built or tagged wins. One that was pulled may be
 /// outdated, so its registry is queried first and the cluster's copy is the fallback.
 ///
 /// # Errors
@@ -43,7 +70,7 @@ pub async fn of(
     let is_pinned = parsed.as_ref().map_or(true, |name| name.digest().is_some());
     let own = known.map(|image| in_cluster(control, image));
     if let Some(own) = &own
-        && (is_pinned || known.is_some_and(|image| image.named_at != Timestamp::default()))
+        && (is_pinned || overrides_registry(control, known, name).await)
     {
         return Ok(own.clone());
     }

@@ -77,6 +77,9 @@ impl Inner {
     /// images; those that it was fetched by do not: it may be an older one, for a task that
     /// still runs it. Blocks.
     pub(crate) fn register(&self, mut image: StoredImage) -> Result<StoredImage, IndexError> {
+        if image.named_at != Timestamp::default() {
+            self.forget_pulls(&image.names)?;
+        }
         self.change(|images, _| {
             if image.named_at == Timestamp::default() {
                 let others = images.values().filter(|other| other.digest != image.digest);

@@ -106,3 +106,15 @@ async fn a_registry_that_lies_harms_nothing() {
         assert!(to.store.list().is_empty(), "{fault:?}: a lie was believed");
     }
 }
+
+#[tokio::test]
+async fn a_tag_counts_as_pulled_until_a_user_assigns_it() {
+    let (from, image) = holder();
+    let to = Scene::new();
+    let registry = Registry::start(&from.images(), &image, &[], &[]).await;
+    let digest = pull(&to.store, &registry, None).await.unwrap().image.digest;
+    to.store.tag(digest, "alias:1".parse().unwrap()).await.unwrap();
+    assert_eq!(to.store.pulled_tags(digest).await, BTreeSet::from([registry.name().full()]));
+    to.store.tag(digest, registry.name()).await.unwrap();
+    assert!(to.store.pulled_tags(digest).await.is_empty());
+}

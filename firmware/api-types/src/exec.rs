@@ -1,10 +1,11 @@
-//! Exec requests, in Docker's format.
+//! Execs: additional processes in running containers.
 
-use bramble_api_types::json::nullable;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
+
+use crate::json::nullable;
 
 /// The body of `POST /containers/{id}/exec`.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Create {
     #[serde(deserialize_with = "nullable")]
@@ -28,11 +29,26 @@ pub struct Create {
 }
 
 /// The body of `POST /exec/{id}/start`.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Start {
     pub detach: bool,
     pub tty: bool,
     /// Rows and columns.
     pub console_size: Option<[u16; 2]>,
+}
+
+/// The response of `POST /containers/{id}/exec`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Created {
+    pub id: String,
+}
+
+/// Part of `GET /exec/{id}/json`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Status {
+    /// `None` until the process has exited.
+    pub exit_code: Option<i32>,
 }
