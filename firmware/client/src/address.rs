@@ -48,11 +48,12 @@ pub(crate) enum Address {
 }
 
 impl Address {
-    /// The place that `-H` or `DOCKER_HOST` names: `unix:///path`, `/path` or `tcp://host:port`; or the
+    /// The place that `-H` or `DOCKER_HOST` names: `unix:///path`, `/path` or `[tcp://]host[:port]`; or the
     /// usual one. `certificates` is the folder that `bramble cluster access add` wrote.
     pub(crate) fn parse(host: Option<&str>, certificates: Option<&Path>) -> Result<Self> {
         let host = host.filter(|host| !host.is_empty()).unwrap_or(DEFAULT_SOCKET);
-        if let Some(board) = host.strip_prefix("tcp://") {
+        let bare = (!host.contains('/')).then_some(host);
+        if let Some(board) = host.strip_prefix("tcp://").or(bare) {
             let (host, port) = split(board.trim_end_matches('/'))
                 .with_context(|| format!("invalid host `{host}`: expected tcp://HOST:{PORT}"))?;
             let usual = || std::env::home_dir().map(|home| home.join(".docker"));
@@ -188,5 +189,12 @@ mod tests {
         assert_eq!(split("[fd00::1]"), board("fd00::1", 2376));
         assert_eq!(split("[fd00::1]:99"), board("fd00::1", 99));
         assert_eq!((split(""), split("pi:"), split(":99")), (None, None, None));
+    }
+
+    #[test]
+    fn a_bare_host_uses_tls() {
+        let parsed = Address::parse(Some("10.67.0.1"), Some(Path::new("/proc/self/missing")));
+        let error = parsed.expect_err("there are no certificates").to_string();
+        assert!(error.contains("ca.pem"), "{error}");
     }
 }

@@ -1,5 +1,6 @@
 //! Requests to a board's API.
 
+pub(crate) mod frames;
 pub(crate) mod lines;
 #[cfg(test)]
 pub(crate) mod mock;
@@ -13,7 +14,12 @@ pub(crate) use bramble_api_types::escape;
 use bramble_api_types::system::ErrorResponse;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, combinators::BoxBody};
-use hyper::{Method, Request, Response, StatusCode, body::Incoming, header};
+use hyper::{
+    Method, Request, Response, StatusCode,
+    body::Incoming,
+    header::{self, HeaderValue},
+    upgrade::Upgraded,
+};
 use hyper_util::rt::TokioIo;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
@@ -110,6 +116,18 @@ pub(crate) fn no_body() -> Body {
 
 fn full(bytes: impl Into<Bytes>) -> Body {
     Full::new(bytes.into()).map_err(|never| match never {}).boxed()
+}
+
+fn request(method: Method, path: &str, query: &Query, body: Body) -> Result<Request<Body>> {
+    let content_type =
+        if path == "/images/load" { "application/x-tar" } else { "application/json" };
+    Request::builder()
+        .method(method)
+        .uri(format!("{path}{}", query.0))
+        .header(header::HOST, "bramble")
+        .header(header::CONTENT_TYPE, content_type)
+        .body(body)
+        .context("failed to build the request")
 }
 
 /// Reads the whole body of a response.
@@ -213,25 +231,33 @@ impl Client {
         query: &Query,
         body: Body,
     ) -> Result<Response<Incoming>> {
+        self.exchange(request(method, path, query, body)?).await
+    }
+
+    /// Posts JSON and upgrades the connection to a bidirectional stream.
+    pub(crate) async fn upgrade(
+        &self,
+        path: &str,
+        value: &impl Serialize,
+    ) -> Result<TokioIo<Upgraded>> {
+        let mut request = request(Method::POST, path, &Query::new(), json_body(value)?)?;
+        request.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("Upgrade"));
+        request.headers_mut().insert(header::UPGRADE, HeaderValue::from_static("tcp"));
+        let upgraded = hyper::upgrade::on(self.exchange(request).await?).await;
+        Ok(TokioIo::new(upgraded.context("the node did not upgrade the connection")?))
+    }
+
+    async fn exchange(&self, request: Request<Body>) -> Result<Response<Incoming>> {
         let stream = self.address.connect().await?;
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
             .await
             .context("the node did not respond")?;
-        bramble_threads::spawn(connection);
-        let content_type =
-            if path == "/images/load" { "application/x-tar" } else { "application/json" };
-        let request = Request::builder()
-            .method(method)
-            .uri(format!("{path}{}", query.0))
-            .header(header::HOST, "bramble")
-            .header(header::CONTENT_TYPE, content_type)
-            .body(body)
-            .context("failed to build the request")?;
+        bramble_threads::spawn(connection.with_upgrades());
         let response = sender.send_request(request).await;
         let response = response.context("the node did not respond").map_err(disconnect::explain)?;
         let status = response.status();
         let is_uncertain = response.headers().contains_key("bramble-uncertain");
-        if status.is_success() {
+        if status.is_success() || status == StatusCode::SWITCHING_PROTOCOLS {
             return Ok(response);
         }
         let bytes = collect(response).await.unwrap_or_default();

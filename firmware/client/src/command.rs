@@ -7,6 +7,7 @@ mod cluster;
 mod doctor;
 mod document;
 mod ending;
+mod exec;
 #[cfg(target_os = "linux")]
 mod flash;
 mod human;
@@ -55,7 +56,7 @@ use crate::{api::Client, context};
 /// Which board is talked to.
 #[derive(Debug, Clone, Default, Args)]
 pub struct Connection {
-    /// Node to connect to: unix:///path, /path or tcp://HOST:2376
+    /// Node to connect to: unix:///path, /path, HOST or tcp://HOST:2376
     #[arg(
         short = 'H',
         long,
@@ -142,9 +143,11 @@ pub enum Command {
     Ps(ps::Ps),
     /// Show a live view of nodes, services and tasks
     Top(ListFormat),
-    /// Show the logs of a service or a task
+    /// Run a command in a task or container on any node
+    Exec(exec::Exec),
+    /// Show the logs of a service, task or stack
     Logs(logs::Logs),
-    /// Explain the state of a service, task or node
+    /// Explain the state of a stack, service, task or node
     Why(why::Why),
     /// Simulate the loss of nodes without changing anything
     Rehearse(rehearse::Rehearse),
@@ -193,6 +196,7 @@ pub fn run(command: Command, connection: &Connection) -> Result<()> {
             Command::Os(verb) => verb.run(&client).await,
             Command::Ps(verb) => verb.run(&client).await,
             Command::Top(format) => top::run(&client, &format).await,
+            Command::Exec(verb) => verb.run(&client).await,
             Command::Logs(verb) => verb.run(&client).await,
             Command::Why(verb) => verb.run(&client).await,
             Command::Rehearse(verb) => verb.run(&client).await,
@@ -270,6 +274,10 @@ mod tests {
             "service create --secret db-password --config source=site,target=/etc/site,mode=0440 web",
             "service update --secret-rm old --secret-add new --config-rm site web",
             "image load -",
+            "image load -i app.tar",
+            "image pull -q --node pi-1 nginx",
+            "service restart -d web db",
+            "exec -it -e A=1 -u 1:1 -w /tmp web.1 sh -c true",
             "image prune --all --force --node pi-1 --filter until=24h",
             "volume ls --node pi-1 --format json",
             "volume inspect db",

@@ -1,5 +1,6 @@
 //! `bramble image …`
 
+mod pull;
 #[cfg(target_os = "linux")]
 pub(super) mod whoami;
 
@@ -38,10 +39,16 @@ pub enum Image {
         #[command(flatten)]
         format: ListFormat,
     },
+    /// Download an image from a registry
+    Pull(pull::Pull),
     /// Load images from an archive (docker save or OCI) or an OCI layout directory
     Load {
         /// Archive or directory (`-` for an archive on standard input)
+        #[arg(default_value = "-")]
         file: PathBuf,
+        /// Same as FILE, as in `docker load`
+        #[arg(short, long, value_name = "FILE", conflicts_with = "file")]
+        input: Option<PathBuf>,
         /// Suppress progress output
         #[arg(short, long)]
         quiet: bool,
@@ -95,7 +102,9 @@ impl Image {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         match self {
             Self::Ls { node, format } => list(client, node.as_deref(), &format).await,
-            Self::Load { file, quiet } => {
+            Self::Pull(pull) => pull.run(client).await,
+            Self::Load { file, input, quiet } => {
+                let file = input.unwrap_or(file);
                 load(client, &file, quiet).await?.iter().try_for_each(|line| print(line))
             }
             #[cfg(target_os = "linux")]

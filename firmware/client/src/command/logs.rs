@@ -1,32 +1,43 @@
-//! `bramble logs`, `service logs`, `task logs`
+//! `bramble logs`, `service logs`, `task logs`, `stack logs`
+
+mod merge;
 
 use std::{
     collections::BTreeMap,
     io::{self, Write},
 };
 
-use anyhow::{Context, Result, bail};
-use bramble_api_types::frames::{Channel, HEADER_BYTES, Header};
-use bytes::{Buf, BytesMut};
+use anyhow::{Result, bail};
+use bramble_api_types::{
+    frames::Channel,
+    service::{STACK_LABEL, Service},
+};
 use clap::Args;
 use hyper::{Response, body::Incoming};
 
+use self::merge::Merge;
 use super::{
     human::short_id,
     ps::{Names, tasks},
     values::duration,
 };
-use crate::api::{Client, Query, escape, is_not_found, next_chunk};
+use crate::api::{Client, Query, escape, is_not_found};
 
-/// Bytes in a frame at most: what says more is not a log.
-const FRAME_BYTES: u32 = 16 * 1_024 * 1_024;
-
-/// Show the logs of a service or a task.
+/// Show the logs of a service, task or stack.
 #[derive(Debug, Args)]
 pub struct Logs {
-    /// Service name or ID, or task ID
-    #[arg(value_name = "SERVICE|TASK")]
+    /// Service, task or stack, such as web, web.2 or shop
+    #[arg(value_name = "SERVICE|TASK|STACK")]
     name: String,
+    #[command(flatten)]
+    options: LogOptions,
+}
+
+/// Show the logs of all services of a stack, merged by time.
+#[derive(Debug, Args)]
+pub struct StackLogs {
+    /// Stack name
+    stack: String,
     #[command(flatten)]
     options: LogOptions,
 }
@@ -90,30 +101,18 @@ impl Logs {
     }
 
     pub(super) async fn run(self, client: &Client) -> Result<()> {
-        let options = &self.options;
-        let query = options
-            .selection
-            .query()?
-            .with("stdout", "1")
-            .with("stderr", "1")
-            .with_flag("timestamps", options.selection.timestamps)
-            .with_flag("details", !options.raw);
-        let response = self.open(client, &query).await?;
-        let names = Names::fetch(client, options.no_resolve).await?;
-        let mut printer = Printer { options, names, tasks: BTreeMap::new(), client };
-        let mut body = response.into_body();
-        let mut buffer = BytesMut::new();
-        while let Some(chunk) =
-            next_chunk(&mut body).await.context("the log stream was interrupted")?
-        {
-            buffer.extend_from_slice(&chunk);
-            while let Some((channel, content)) = next_frame(&mut buffer)? {
-                if !printer.print(channel, &content).await? {
-                    return Ok(());
-                }
-            }
+        // The list needs a quorum, which the log of one service or task does not.
+        let services: Vec<Service> =
+            client.get("/services", &Query::new()).await.unwrap_or_default();
+        let is_service = services.iter().any(|service| service.spec.name == self.name);
+        let is_stack =
+            services.iter().any(|it| it.spec.labels.get(STACK_LABEL) == Some(&self.name));
+        if is_stack && !is_service {
+            return StackLogs { stack: self.name, options: self.options }.run(client).await;
         }
-        Ok(())
+        let query = self.options.query(self.options.selection.timestamps)?;
+        let response = self.open(client, &query).await?;
+        self.options.print(client, vec![response], false).await
     }
 
     /// A service's log, or a task's if no service has the name.
@@ -125,9 +124,57 @@ impl Logs {
         }
         let task = format!("/tasks/{name}/logs");
         match client.open(&task, query).await {
-            Err(error) if is_not_found(&error) => bail!("no such service or task: {}", self.name),
+            Err(error) if is_not_found(&error) => {
+                bail!("no such service, task or stack: {}", self.name)
+            }
             other => other,
         }
+    }
+}
+
+impl StackLogs {
+    pub(super) async fn run(self, client: &Client) -> Result<()> {
+        let filter = Query::new().with_filters(&[format!("label={STACK_LABEL}={}", self.stack)])?;
+        let services: Vec<Service> = client.get("/services", &filter).await?;
+        if services.is_empty() {
+            bail!("no such stack: {}", self.stack);
+        }
+        // The merge needs timestamps even if they are not printed.
+        let query = self.options.query(true)?;
+        let mut responses = Vec::new();
+        for service in services {
+            responses.push(client.open(&format!("/services/{}/logs", service.id), &query).await?);
+        }
+        self.options.print(client, responses, !self.options.selection.timestamps).await
+    }
+}
+
+impl LogOptions {
+    fn query(&self, has_timestamps: bool) -> Result<Query> {
+        let query = self.selection.query()?.with("stdout", "1").with("stderr", "1");
+        Ok(query.with_flag("timestamps", has_timestamps).with_flag("details", !self.raw))
+    }
+
+    async fn print(
+        &self,
+        client: &Client,
+        responses: Vec<Response<Incoming>>,
+        strips_timestamps: bool,
+    ) -> Result<()> {
+        let names = Names::fetch(client, self.no_resolve).await?;
+        let mut printer = Printer { options: self, names, tasks: BTreeMap::new(), client };
+        let mut lines = Merge::new(responses.into_iter().map(merge::lines), self.selection.follow);
+        while let Some((channel, line)) = lines.next().await? {
+            let content = if strips_timestamps && channel != Channel::Engine {
+                line.splitn(2, |byte| *byte == b' ').nth(1).unwrap_or_default()
+            } else {
+                &line[..]
+            };
+            if !printer.print(channel, content).await? {
+                break;
+            }
+        }
+        Ok(())
     }
 }
 
@@ -147,21 +194,6 @@ fn instant(text: &str) -> Result<String> {
     })?;
     let at = jiff::Timestamp::now() - jiff::SignedDuration::from_nanos(back);
     Ok(format!("{}.{:09}", at.as_second(), at.subsec_nanosecond()))
-}
-
-/// The next whole frame, if there is one.
-fn next_frame(buffer: &mut BytesMut) -> Result<Option<(Channel, BytesMut)>> {
-    let Some(head) = buffer.first_chunk::<HEADER_BYTES>() else { return Ok(None) };
-    let header = Header::parse(*head).context("the node returned an invalid log stream")?;
-    if header.length > FRAME_BYTES {
-        bail!("the node returned an invalid log stream");
-    }
-    let length = usize::try_from(header.length)?;
-    if buffer.len() < HEADER_BYTES + length {
-        return Ok(None);
-    }
-    buffer.advance(HEADER_BYTES);
-    Ok(Some((header.channel, buffer.split_to(length))))
 }
 
 /// Prints lines as Docker does: `web.1.abc@pi-1    | hello`.
@@ -242,29 +274,7 @@ impl Printer<'_> {
 
 #[cfg(test)]
 mod tests {
-    use bramble_api_types::frames::frame;
-
     use super::*;
-
-    #[test]
-    fn frames_are_cut_where_they_end() -> Result<()> {
-        let bytes = [frame(Channel::Stdout, b"one\n"), frame(Channel::Stderr, b"two\n")].concat();
-        let mut buffer = BytesMut::new();
-        let mut lines = Vec::new();
-        for byte in bytes {
-            buffer.extend_from_slice(&[byte]);
-            while let Some((channel, content)) = next_frame(&mut buffer)? {
-                lines.push((channel, content.to_vec()));
-            }
-        }
-        assert_eq!(
-            lines,
-            [(Channel::Stdout, b"one\n".to_vec()), (Channel::Stderr, b"two\n".to_vec())]
-        );
-        assert!(next_frame(&mut BytesMut::from(&[7, 0, 0, 0, 0, 0, 0, 1][..])).is_err());
-        assert!(next_frame(&mut BytesMut::from(&[1, 0, 0, 0, 255, 0, 0, 1][..])).is_err());
-        Ok(())
-    }
 
     #[test]
     fn instants_are_seconds() -> Result<()> {

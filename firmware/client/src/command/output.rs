@@ -104,7 +104,9 @@ impl Table {
             None | Some("table") => Ok(self.render_table()),
             Some("json") => Ok(self.lines(|row| Value::Object(row.clone()).to_string())),
             Some(template) => {
-                let template = template.strip_prefix("table ").unwrap_or(template);
+                if let Some(columns) = template.strip_prefix("table ") {
+                    return self.render_columns(columns);
+                }
                 let lines: Result<Vec<_>> = self
                     .rows
                     .iter()
@@ -126,22 +128,48 @@ impl Table {
         let titles = self.headings.iter().map(|(title, _)| (*title).to_owned()).collect();
         let lines: Vec<Vec<String>> =
             std::iter::once(titles).chain(self.rows.iter().map(cells)).collect();
-        let width = |column: usize| {
-            let widest = lines.iter().map(|cells| cells[column].chars().count()).max();
-            COLUMN_MIN.max(widest.unwrap_or(0) + GAP)
-        };
-        let widths: Vec<usize> = (0..self.headings.len()).map(width).collect();
-        let mut text = String::new();
-        for cells in &lines {
-            let mut line = String::new();
-            for (cell, width) in cells.iter().zip(&widths) {
-                line.push_str(&format!("{cell:<width$}"));
-            }
-            text.push_str(line.trim_end());
-            text.push('\n');
-        }
-        text
+        align(&lines)
     }
+
+    /// Renders `table TEMPLATE`: a heading, and aligned columns where the template has tabs.
+    fn render_columns(&self, template: &str) -> Result<String> {
+        let template = template.trim_start().replace("\\t", "\t");
+        // The fields come from the template, so that an empty list has a heading too.
+        let words = template.split(|letter: char| !letter.is_alphanumeric());
+        let titles: Map<String, Value> =
+            words.map(|name| (name.to_owned(), self.title(name).into())).collect();
+        let mut lines = Vec::new();
+        for row in std::iter::once(&titles).chain(&self.rows) {
+            let row = Value::Object(row.clone());
+            let cells = template.split('\t').map(|column| fill(column, &row));
+            lines.push(cells.collect::<Result<Vec<_>>>()?);
+        }
+        Ok(align(&lines))
+    }
+
+    fn title(&self, field: &str) -> String {
+        let heading = self.headings.iter().find(|(_, name)| *name == field);
+        heading.map_or_else(|| field.to_uppercase(), |(title, _)| (*title).to_owned())
+    }
+}
+
+/// Pads cells to the width of their column. All lines have the same number of cells.
+fn align(lines: &[Vec<String>]) -> String {
+    let width = |column: usize| {
+        let widest = lines.iter().map(|cells| cells[column].chars().count()).max();
+        COLUMN_MIN.max(widest.unwrap_or(0) + GAP)
+    };
+    let widths: Vec<usize> = (0..lines.first().map_or(0, Vec::len)).map(width).collect();
+    let mut text = String::new();
+    for cells in lines {
+        let mut line = String::new();
+        for (cell, width) in cells.iter().zip(&widths) {
+            line.push_str(&format!("{cell:<width$}"));
+        }
+        text.push_str(line.trim_end());
+        text.push('\n');
+    }
+    text
 }
 
 fn field(row: &Map<String, Value>, name: &str) -> String {
@@ -279,6 +307,15 @@ mod tests {
         let object = json!({"Spec": {"Name": "web", "Labels": {"a": 1}}});
         assert_eq!(fill("{{.Spec.Name}} {{json .Spec.Labels}}", &object)?, "web {\"a\":1}");
         assert!(fill("{{.Spec", &object).is_err());
+        Ok(())
+    }
+
+    #[test]
+    fn a_table_template_has_a_heading_and_aligned_columns() -> Result<()> {
+        let format = Some("table {{.ID}}\\t{{.Mode}}".to_owned());
+        let format = ListFormat { format, ..ListFormat::default() };
+        assert_eq!(table().render(&format)?, "ID        MODE\nabc       global\n");
+        assert_eq!(Table::new(&[]).render(&format)?, "ID        MODE\n");
         Ok(())
     }
 }

@@ -125,8 +125,7 @@ fn table(mut tasks: Vec<Task>, names: &Names, format: &ListFormat, now: Timestam
         last.clone_from(&name);
         let image = &task.spec.container_spec.image;
         let image = if format.no_trunc { image } else { image_without_digest(image) };
-        let state = capitalized(&task.status.state);
-        let since = ago(&task.status.timestamp, now);
+        let (state, failure) = state_and_error(task, now);
         let id = if format.no_trunc { task.id.as_str() } else { short_id(&task.id) };
         table.row([
             ("ShortID", id.to_owned()),
@@ -136,12 +135,23 @@ fn table(mut tasks: Vec<Task>, names: &Names, format: &ListFormat, now: Timestam
             ("Image", image.to_owned()),
             ("Node", names.node(&task.node_id).to_owned()),
             ("DesiredState", capitalized(&task.desired_state)),
-            ("CurrentState", format!("{state} {since}").trim_end().to_owned()),
-            ("Error", error(&task.status.err, format.no_trunc)),
+            ("CurrentState", state),
+            ("Error", error(failure, format.no_trunc)),
             ("Ports", published(&task.status.port_status.ports, "host")),
         ]);
     }
     table
+}
+
+/// Nodes report pull progress in the error field, because Docker's client displays no other.
+fn state_and_error(task: &Task, now: Timestamp) -> (String, &str) {
+    let status = &task.status;
+    let state = capitalized(&status.state);
+    if status.state == "preparing" && status.err.starts_with("pulling ") {
+        return (format!("{state} ({})", status.err), "");
+    }
+    let since = ago(&status.timestamp, now);
+    (format!("{state} {since}").trim_end().to_owned(), status.err.as_str())
 }
 
 fn error(text: &str, is_whole: bool) -> String {
@@ -207,5 +217,13 @@ mod tests {
         assert_eq!(error(&long, true).len(), 102);
         assert_eq!(error(&long, false).chars().count(), ERROR_WIDTH + 2);
         assert_eq!(error("", false), "");
+    }
+
+    #[test]
+    fn pull_progress_is_not_an_error() {
+        let mut task = task("a", 1, "", "preparing");
+        task.status.err = "pulling web:1, 92 %".to_owned();
+        let state = "Preparing (pulling web:1, 92 %)".to_owned();
+        assert_eq!(state_and_error(&task, Timestamp::UNIX_EPOCH), (state, ""));
     }
 }

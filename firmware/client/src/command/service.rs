@@ -60,6 +60,14 @@ pub enum Service {
     },
     /// Update a service
     Update(Box<update::Update>),
+    /// Replace the tasks of services with a rolling update
+    Restart {
+        /// Names or IDs
+        #[arg(required = true, value_name = "SERVICE")]
+        services: Vec<String>,
+        #[command(flatten)]
+        wait: WaitOptions,
+    },
     /// Roll back a service to its previous specification
     Rollback {
         /// Name or ID
@@ -95,6 +103,7 @@ impl Service {
             }
             Self::Scale { scales, detach } => scale(client, &scales, detach).await,
             Self::Update(update) => update.run(client).await,
+            Self::Restart { services, wait } => restart(client, &services, wait).await,
             Self::Rollback { service, wait } => {
                 let current = fetch(client, &service).await?;
                 let query = Query::new().with("rollback", "previous");
@@ -132,6 +141,18 @@ async fn submit(client: &Client, service: &types::service::Service, query: Query
     Ok(())
 }
 
+async fn restart(client: &Client, names: &[String], wait: WaitOptions) -> Result<()> {
+    let mut restarted = Vec::new();
+    for name in names {
+        let mut service = fetch(client, name).await?;
+        service.spec.task_template.force_update += 1;
+        submit(client, &service, Query::new()).await?;
+        print(&format!("{name}\n"))?;
+        restarted.push(service.id);
+    }
+    wait.until_all_converged(client, &restarted).await
+}
+
 async fn scale(client: &Client, scales: &[String], detach: bool) -> Result<()> {
     let mut wanted = Vec::new();
     for text in scales {
@@ -154,10 +175,7 @@ async fn scale(client: &Client, scales: &[String], detach: bool) -> Result<()> {
         print(&format!("{name} scaled to {replicas}\n"))?;
         scaled.push(service.id);
     }
-    for id in scaled {
-        WaitOptions { detach, quiet: false }.until_converged(client, &id).await?;
-    }
-    Ok(())
+    WaitOptions { detach, quiet: false }.until_all_converged(client, &scaled).await
 }
 
 pub(super) async fn list(client: &Client, filters: &[String], format: &ListFormat) -> Result<()> {

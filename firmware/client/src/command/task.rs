@@ -21,7 +21,7 @@ pub enum Task {
     },
     /// Show detailed information on tasks
     Inspect {
-        /// Task IDs
+        /// Names or IDs
         #[arg(required = true, value_name = "TASK")]
         tasks: Vec<String>,
         #[command(flatten)]
@@ -29,7 +29,7 @@ pub enum Task {
     },
     /// Show the logs of a task
     Logs {
-        /// Task ID
+        /// Name or ID
         task: String,
         #[command(flatten)]
         options: LogOptions,

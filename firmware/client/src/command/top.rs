@@ -156,7 +156,10 @@ fn table(cluster: &Cluster) -> Table {
     ];
     let mut table = Table::new(COLUMNS);
     for row in lists::boards(cluster, cluster.at, 0).rows {
-        let cells = COLUMNS.iter().zip(row.cells).map(|((_, field), cell)| (*field, cell.text));
+        let cells = COLUMNS
+            .iter()
+            .zip(row.cells)
+            .map(|((_, field), cell)| (*field, cell.text.trim().to_owned()));
         table.row(cells.chain([("ID", row.id)]));
     }
     table

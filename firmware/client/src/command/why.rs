@@ -15,8 +15,8 @@ use crate::api::{Client, Query};
 /// Say why a service, a task or a board is as it is: why it runs there, waits or has failed.
 #[derive(Debug, Args)]
 pub struct Why {
-    /// Service, task or node, such as web, web.2, pi-1 or self
-    #[arg(value_name = "SERVICE|TASK|NODE")]
+    /// Stack, service, task or node, such as shop, web, web.2, pi-1 or self
+    #[arg(value_name = "STACK|SERVICE|TASK|NODE")]
     name: String,
     #[command(flatten)]
     format: InspectFormat,

@@ -1,13 +1,14 @@
 //! Waiting until services run as they are wanted, and showing how far they are.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     io::IsTerminal,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, bail};
-use bramble_api_types as types;
+use bramble_api_types::{self as types, task::Task};
+use bramble_cluster::SCHEDULE_LABEL;
 use clap::Args;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressStyle};
 
@@ -24,6 +25,10 @@ const STEADY: Duration = Duration::from_secs(1);
 const FAILURES: usize = 3;
 /// For so long a service may do nothing but fail.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// The number of services in one request, which bounds the length of its URL.
+const BATCH_SIZE: usize = 100;
+/// The status message of a rolling update while the cluster holds updates.
+const ON_HOLD: &str = "updates are on hold";
 
 /// How far a service is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,8 +65,13 @@ pub struct WaitOptions {
 impl WaitOptions {
     /// Waits until a service has converged, unless detached.
     pub(super) async fn until_converged(self, client: &Client, id: &str) -> Result<()> {
+        self.until_all_converged(client, &[id.to_owned()]).await
+    }
+
+    /// Waits until several services have converged, unless detached.
+    pub(super) async fn until_all_converged(self, client: &Client, ids: &[String]) -> Result<()> {
         if !self.detach
-            && let Some(stuck) = wait_for_all(client, &[id.to_owned()], self.quiet).await?.pop()
+            && let Some(stuck) = wait_for_all(client, ids, self.quiet).await?.pop()
         {
             bail!(stuck.reason);
         }
@@ -88,10 +98,14 @@ pub(in crate::command) async fn wait_for_all(
         }
     };
     loop {
-        for way in ways.iter_mut().filter(|way| !way.is_there) {
-            let (name, progress) = look(client, &way.id).await?;
-            if let Some(line) = way.go_on(name, progress) {
-                say(line);
+        let mut pending: Vec<&mut Way> = ways.iter_mut().filter(|way| !way.is_there).collect();
+        for batch in pending.chunks_mut(BATCH_SIZE) {
+            let ids: Vec<String> = batch.iter().map(|way| way.id.clone()).collect();
+            let polled = poll(client, &ids).await?;
+            for (way, (name, progress)) in batch.iter_mut().zip(polled) {
+                if let Some(line) = way.go_on(name, progress) {
+                    say(line);
+                }
             }
         }
         if ways.iter().any(|way| way.has_given_up()) {
@@ -198,16 +212,28 @@ impl Way {
     }
 }
 
-/// The service's name, and how far it is.
-async fn look(client: &Client, id: &str) -> Result<(String, Progress)> {
-    let tasks = ps::tasks(client, &[format!("service={id}")]).await?;
-    let current = ps::tasks(client, &[format!("service={id}"), "_up-to-date=true".into()]).await?;
-    let current = current.into_iter().map(|task| task.id).collect();
+/// The name and progress of each service, in three requests.
+async fn poll(client: &Client, ids: &[String]) -> Result<Vec<(String, Progress)>> {
+    let filters = |key: &str| ids.iter().map(|id| format!("{key}={id}")).collect::<Vec<_>>();
+    let mut task_filters = filters("service");
+    let mut tasks: BTreeMap<String, Vec<Task>> = BTreeMap::new();
+    for task in ps::tasks(client, &task_filters).await? {
+        tasks.entry(task.service_id.clone()).or_default().push(task);
+    }
+    task_filters.push("_up-to-date=true".to_owned());
+    let current = ps::tasks(client, &task_filters).await?;
+    let current: BTreeSet<String> = current.into_iter().map(|task| task.id).collect();
     // Read last: if it says that a roll-out is over, the tasks above are as it left them.
-    let query = Query::new().with_flag("status", true).with_filters(&[format!("id={id}")])?;
+    let query = Query::new().with_flag("status", true).with_filters(&filters("id"))?;
     let services: Vec<types::service::Service> = client.get("/services", &query).await?;
-    let service = services.first().with_context(|| format!("service {id} was removed"))?;
-    Ok((service.spec.name.clone(), judge(service, &tasks, &current)))
+    let mut polled = Vec::new();
+    for id in ids {
+        let service = services.iter().find(|service| service.id == *id);
+        let service = service.with_context(|| format!("service {id} was removed"))?;
+        let tasks = tasks.get(id).map(Vec::as_slice).unwrap_or_default();
+        polled.push((service.spec.name.clone(), judge(service, tasks, &current)));
+    }
+    Ok(polled)
 }
 
 fn judge(
@@ -239,22 +265,66 @@ fn judge(
         let last = failed.max_by(|one, other| one.created_at.cmp(&other.created_at));
         last.map(|task| task.status.err.clone())
     };
-    let has_ended =
-        |task: &&types::task::Task| matches!(task.status.state.as_str(), "failed" | "rejected");
     let finds_no_board = |task: &types::task::Task| {
         // What waits for another service gets going when that does.
         let error = &task.status.err;
         task.status.state == "pending" && !error.is_empty() && !error.starts_with("waits for ")
     };
-    let is_failing = of_now().filter(has_ended).count() >= FAILURES || of_now().any(finds_no_board);
+    let is_failing = of_now().filter(|task| has_failed(task)).count() >= FAILURES
+        || of_now().any(finds_no_board);
     if service.job_status.is_some() {
         return judge_job(service, counted, trouble(), is_failing);
     }
     let is_rolling = matches!(state, "updating" | "rollback_started");
-    if running == wanted && !is_rolling && !leftover {
+    // A task that has exited keeps the desired state `running` until it is replaced.
+    let latest = || of_now().filter(|task| task.desired_state == "running");
+    // During a rolling update, its failure action decides the outcome.
+    if !is_rolling
+        && let Some(task) = latest().find(|task| has_failed_permanently(service, task, of_now()))
+    {
+        let (name, error) = (&service.spec.name, &task.status.err);
+        let reason = format!("service {name} failed and will not be restarted: {error}");
+        return Progress::Stuck { reason };
+    }
+    let finished = latest().filter(|task| has_finished(task)).count() as u64;
+    if running + finished == wanted && !is_rolling && !leftover {
         return Progress::There { wanted };
     }
-    Progress::Going { running, wanted, trouble: trouble(), is_failing }
+    let trouble = if message == ON_HOLD {
+        Some(format!("{ON_HOLD}: resume them with `bramble cluster update --hold-updates=false`"))
+    } else {
+        trouble()
+    };
+    Progress::Going { running, wanted, trouble, is_failing }
+}
+
+fn has_failed(task: &Task) -> bool {
+    matches!(task.status.state.as_str(), "failed" | "rejected")
+}
+
+/// Whether a task has completed successfully and will not be restarted.
+fn has_finished(task: &Task) -> bool {
+    let condition = task.spec.restart_policy.as_ref().map(|policy| policy.condition.as_str());
+    task.status.state == "complete" && matches!(condition, Some("none" | "on-failure"))
+}
+
+/// Whether a task has failed and will not be restarted. Attempts are counted in the task history, so
+/// a limit that exceeds the history or has a time window is left to the timeout.
+fn has_failed_permanently<'a>(
+    service: &types::service::Service,
+    task: &Task,
+    history: impl Iterator<Item = &'a Task>,
+) -> bool {
+    let Some(policy) = task.spec.restart_policy.as_ref().filter(|_| has_failed(task)) else {
+        return false;
+    };
+    let updated_at = service.update_status.as_ref().and_then(|it| it.started_at.as_ref());
+    let in_slot =
+        history.filter(|it| it.slot == task.slot && (it.slot != 0 || it.node_id == task.node_id));
+    let failures =
+        in_slot.filter(|it| has_failed(it) && Some(&it.created_at) >= updated_at).count() as u64;
+    let limit = policy.max_attempts.filter(|limit| *limit > 0 && policy.window.unwrap_or(0) == 0);
+    policy.condition == "none" || limit.is_some_and(|limit| failures > limit)
 }
 
 /// A job is there when its tasks have ended well.
@@ -264,6 +334,12 @@ fn judge_job(
     trouble: Option<String>,
     is_failing: bool,
 ) -> Progress {
+    // Each scheduled run increments the counter.
+    if service.spec.labels.contains_key(SCHEDULE_LABEL)
+        && service.spec.task_template.force_update == 0
+    {
+        return Progress::There { wanted: 0 };
+    }
     let done = counted.completed_tasks;
     let all = match &service.spec.mode.replicated_job {
         Some(job) => job.total_completions.unwrap_or(1),
@@ -282,85 +358,4 @@ fn judge_job(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn task(id: &str, desired: &str, state: &str, error: &str) -> types::task::Task {
-        types::task::Task {
-            id: id.to_owned(),
-            desired_state: desired.to_owned(),
-            status: types::task::TaskStatus {
-                state: state.to_owned(),
-                err: error.to_owned(),
-                ..types::task::TaskStatus::default()
-            },
-            ..types::task::Task::default()
-        }
-    }
-
-    fn service(desired_tasks: u64, running_tasks: u64, state: &str) -> types::service::Service {
-        let mut service = types::service::Service::default();
-        service.spec.name = "web".to_owned();
-        service.service_status = Some(types::service::ServiceStatus {
-            running_tasks,
-            desired_tasks,
-            completed_tasks: 0,
-        });
-        service.update_status = Some(types::service::UpdateStatus {
-            state: state.to_owned(),
-            message: "too many failed".to_owned(),
-            ..types::service::UpdateStatus::default()
-        });
-        service
-    }
-
-    #[test]
-    fn only_new_tasks_that_run_count() {
-        let tasks = [task("a", "running", "running", ""), task("b", "running", "running", "")];
-        let both = BTreeSet::from(["a".to_owned(), "b".to_owned()]);
-        let one = BTreeSet::from(["a".to_owned()]);
-        let there = Progress::There { wanted: 2 };
-        assert_eq!(judge(&service(2, 2, "completed"), &tasks, &both), there);
-        let going = Progress::Going { running: 1, wanted: 2, trouble: None, is_failing: false };
-        assert_eq!(judge(&service(2, 2, "completed"), &tasks, &one), going);
-        let rolling = judge(&service(2, 2, "updating"), &tasks, &both);
-        assert!(matches!(rolling, Progress::Going { running: 2, .. }));
-        let scaled_down = judge(&service(1, 2, ""), &tasks, &both);
-        assert!(matches!(scaled_down, Progress::Going { .. }));
-        // The API does not count tasks on lost boards, whatever was last said of them.
-        let lost = judge(&service(2, 1, ""), &tasks, &both);
-        assert!(matches!(lost, Progress::Going { running: 1, .. }));
-    }
-
-    #[test]
-    fn trouble_is_told() {
-        let current = BTreeSet::from(["a".to_owned()]);
-        let judged = |state: &str, error: &str| {
-            judge(&service(1, 0, ""), &[task("a", "running", state, error)], &current)
-        };
-        let going = |error: &str, is_failing| {
-            let trouble = Some(error.to_owned());
-            Progress::Going { running: 0, wanted: 1, trouble, is_failing }
-        };
-        assert_eq!(judged("pending", "no board has room"), going("no board has room", true));
-        assert_eq!(
-            judged("pending", "waits for db to start"),
-            going("waits for db to start", false)
-        );
-        assert_eq!(judged("failed", "exit 1"), going("exit 1", false), "once is nothing");
-        let reason = "service web is paused: too many failed".to_owned();
-        let stuck = judge(&service(1, 0, "paused"), &[], &current);
-        assert_eq!(stuck, Progress::Stuck { reason });
-    }
-
-    #[test]
-    fn what_fails_again_and_again_is_failing_and_what_older_tasks_did_does_not_count() {
-        let tasks = ["a", "b", "c"].map(|id| task(id, "shutdown", "failed", "exit 1"));
-        let all = BTreeSet::from(["a", "b", "c"].map(str::to_owned));
-        let failing = judge(&service(1, 0, ""), &tasks, &all);
-        assert!(matches!(failing, Progress::Going { is_failing: true, .. }), "{failing:?}");
-        let fresh = judge(&service(1, 0, ""), &tasks, &BTreeSet::new());
-        let going = Progress::Going { running: 0, wanted: 1, trouble: None, is_failing: false };
-        assert_eq!(fresh, going);
-    }
-}
+mod tests;

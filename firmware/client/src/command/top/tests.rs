@@ -161,10 +161,10 @@ fn who_sees_no_colours_sees_what_is_wrong() {
 fn without_a_terminal_there_is_one_table() -> Result<()> {
     let text = table(&home()).render(&ListFormat::default())?;
     let expected = [
-        "NODE      ROLE      CPU       MEMORY         TEMP      DISK            TASKS     UPTIME    STATE",
-        "pi-2      leader      7%       25% of 4GiB   48°C       97% of 30GiB   2         2 d       ready",
-        "pi-3      manager                                                      0                   down 2 min",
-        "pi-10     manager    93%       25% of 4GiB   81°C       97% of 30GiB   1         2 d       the power supply is too weak",
+        "NODE      ROLE      CPU       MEMORY        TEMP      DISK           TASKS     UPTIME    STATE",
+        "pi-2      leader    7%        25% of 4GiB   48°C      97% of 30GiB   2         2 d       ready",
+        "pi-3      manager                                                    0                   down 2 min",
+        "pi-10     manager   93%       25% of 4GiB   81°C      97% of 30GiB   1         2 d       the power supply is too weak",
     ];
     assert_eq!(text.lines().collect::<Vec<_>>(), expected);
     Ok(())
