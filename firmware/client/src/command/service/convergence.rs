@@ -272,6 +272,9 @@ fn judge(
     };
     let is_failing = of_now().filter(|task| has_failed(task)).count() >= FAILURES
         || of_now().any(finds_no_board);
+    if awaits_schedule(service, tasks, current) {
+        return Progress::There { wanted: 0 };
+    }
     if service.job_status.is_some() {
         return judge_job(service, counted, trouble(), is_failing);
     }
@@ -296,6 +299,19 @@ fn judge(
         trouble()
     };
     Progress::Going { running, wanted, trouble, is_failing }
+}
+
+/// Whether a scheduled job has not run since it was created or edited.
+fn awaits_schedule(
+    service: &types::service::Service,
+    tasks: &[Task],
+    current: &BTreeSet<String>,
+) -> bool {
+    // Each run increments the counter, and an edit does not.
+    let run = service.spec.task_template.force_update;
+    let is_edited = tasks.iter().any(|task| task.spec.force_update >= run)
+        && !tasks.iter().any(|task| current.contains(&task.id));
+    service.spec.labels.contains_key(SCHEDULE_LABEL) && (run == 0 || is_edited)
 }
 
 fn has_failed(task: &Task) -> bool {
@@ -334,12 +350,6 @@ fn judge_job(
     trouble: Option<String>,
     is_failing: bool,
 ) -> Progress {
-    // Each scheduled run increments the counter.
-    if service.spec.labels.contains_key(SCHEDULE_LABEL)
-        && service.spec.task_template.force_update == 0
-    {
-        return Progress::There { wanted: 0 };
-    }
     let done = counted.completed_tasks;
     let all = match &service.spec.mode.replicated_job {
         Some(job) => job.total_completions.unwrap_or(1),

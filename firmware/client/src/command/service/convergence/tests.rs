@@ -108,6 +108,9 @@ fn a_scheduled_job_has_converged_before_its_first_run() {
     assert_eq!(judge(&job, &[], &BTreeSet::new()), Progress::There { wanted: 0 });
     job.spec.task_template.force_update = 1;
     assert!(matches!(judge(&job, &[], &BTreeSet::new()), Progress::Going { .. }));
+    let mut before_edit = task("a", "running", "complete", "");
+    before_edit.spec.force_update = 1;
+    assert_eq!(judge(&job, &[before_edit], &BTreeSet::new()), Progress::There { wanted: 0 });
 }
 
 #[test]
