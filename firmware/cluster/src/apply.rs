@@ -9,6 +9,7 @@ mod networks;
 mod nodes;
 mod os_rollout;
 mod services;
+mod stacks;
 mod tasks;
 mod volumes;
 
@@ -67,12 +68,7 @@ impl ClusterState {
             Command::RollbackService { id, version, message } => {
                 self.rollback_service(*id, *version, message, stamp)
             }
-            Command::RemoveService { id } => {
-                let removed = self.services.remove(*id)?;
-                self.index.readdress(&removed.endpoint.addresses, &[]);
-                self.survey_after([Some(&removed), None], stamp);
-                Ok(Applied::Done)
-            }
+            Command::RemoveService { id } => self.remove_service(*id, stamp),
             Command::SetUpdateStatus { id, version, status } => {
                 self.set_update_status(*id, *version, status, stamp)
             }
@@ -98,7 +94,10 @@ impl ClusterState {
             Command::SetOwnerPassword { password, is_visitors } => {
                 self.set_owner_password(password, *is_visitors, stamp)
             }
-            Command::CreateNetwork { id, spec } => self.create_network(*id, spec, stamp),
+            Command::CreateNetwork { id, spec } => {
+                validate::name("name", &spec.name)?;
+                self.create_network(*id, spec, stamp)
+            }
             Command::RemoveNetwork { id } => self.remove_network(*id),
             Command::SetSubnets { id, version, subnets } => {
                 self.set_subnets(*id, *version, subnets, stamp)
@@ -126,6 +125,10 @@ impl ClusterState {
             Command::SetUnlockKey { key } => self.set_unlock_key(key.as_ref(), stamp),
             Command::Volume(command) => self.apply_volume(command, stamp),
             Command::OsRollout(command) => self.apply_os_rollout(command, stamp),
+            Command::DeployStack(deployment) => self.deploy_stack(deployment, stamp),
+            Command::SetStackStopped { name, is_stopped } => {
+                self.set_stack_stopped(name, *is_stopped, stamp)
+            }
         }
     }
 

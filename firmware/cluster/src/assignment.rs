@@ -9,8 +9,9 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AssignedDocument, Content, Delta, DesiredState, Digest, DocumentRevision, NetworkDriver,
-    NetworkId, NodeId, ServiceId, Slot, Subnet, TaskId, TaskSpec, TaskStatus, Version, VolumeCopy,
+    AssignedDocument, Content, Delta, DesiredState, Digest, DocumentRevision, Labels,
+    NetworkDriver, NetworkId, NodeId, ServiceId, Slot, Subnet, TaskId, TaskSpec, TaskStatus,
+    Version, VolumeCopy,
 };
 
 /// Everything that one node should have: the whole desired state of a board. What several tasks need
@@ -155,6 +156,10 @@ pub struct AssignedTask {
     pub registry_login: Content,
     /// The volumes that the node must find before it starts the task.
     pub volumes: Vec<VolumeCopy>,
+    /// The labels of its service, if a template may use them.
+    pub service_labels: Labels,
+    /// For a sidecar that has not started: the task whose network namespace it joins.
+    pub network_of: Option<TaskId>,
 }
 
 /// A container's place on a network.

@@ -6,8 +6,8 @@ use crate::{
     Access, AccessId, Address, CertificateAuthority, Cluster, ClusterSpec, ContainerId,
     DesiredState, Digest, DocumentId, DocumentSpec, Endpoint, Guest, Image, JoinSecrets, NetworkId,
     NetworkSpec, Node, NodeDescription, NodeId, NodeSpec, NodeState, OsRolloutCommand,
-    PasswordHash, Restarts, Role, ServiceId, ServiceSpec, Slot, Subnet, TaskCause, TaskId,
-    TaskReport, Timestamp, UnlockKey, UpdateStatus, Version, VolumeCommand,
+    PasswordHash, Restarts, Role, ServiceId, ServiceSpec, Slot, StackDeployment, Subnet, TaskCause,
+    TaskId, TaskReport, Timestamp, UnlockKey, UpdateStatus, Version, VolumeCommand,
 };
 
 /// What the log holds: commands that were proposed together, and when.
@@ -321,6 +321,15 @@ pub enum Command {
     Volume(VolumeCommand),
     /// Changes the OS rollout. See [`crate::ClusterState::can_replicate_os_rollout`].
     OsRollout(OsRolloutCommand),
+    /// Applies all changes of a stack, or none. See [`crate::ClusterState::node_without_stacks`].
+    DeployStack(Box<StackDeployment>),
+    /// Stops or starts all services of a stack.
+    SetStackStopped {
+        /// The stack's name.
+        name: String,
+        /// Whether to stop them.
+        is_stopped: bool,
+    },
 }
 
 /// A board that is let in.

@@ -77,13 +77,17 @@ mod running;
 mod sample;
 mod schedule;
 mod service;
+mod sidecar;
 mod spec;
+mod stack;
 mod stack_files;
 mod state;
 mod subnet;
 mod table;
 mod task;
+pub mod template;
 mod time;
+mod tmpfs;
 mod vitals;
 mod volume;
 mod volume_queries;
@@ -146,11 +150,13 @@ pub use service::{
     Endpoint, EndpointMode, EndpointSpec, FailureAction, PortConfig, PortProtocol, PublishMode,
     Service, ServiceMode, ServiceSpec, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus,
 };
+pub use sidecar::{CONTAINER_NAME_LABEL, NETWORK_OF_LABEL};
 pub use spec::{
     Constraint, ConstraintOperator, ContainerNetwork, ContainerSpec, Healthcheck, LogDriver, Mount,
     MountKind, NetworkAttachment, OnPartition, Placement, Propagation, ResourceLimits,
     RestartCondition, RestartPolicy, SpreadPreference, TaskSpec, Ulimit,
 };
+pub use stack::{STACK_LABEL, Stack, StackDeployment, StackRevision};
 pub use stack_files::{CONTENT_LABEL, CONTENT_ROOT, SUBPATH_LABEL};
 pub use state::ClusterState;
 pub use subnet::{ParseSubnetError, Subnet};

@@ -24,6 +24,12 @@ pub const CONFIG_BYTES: usize = 1_000 * 1_024;
 /// Bytes in all secrets and configs: every manager keeps them in memory and in each snapshot, and a
 /// board may be told all at once.
 pub const DOCUMENTS_BYTES: usize = 10 * 1_024 * 1_024;
+/// Revisions that a stack keeps.
+pub const STACK_REVISIONS: usize = 10;
+/// Bytes in one revision of a stack.
+pub const STACK_REVISION_BYTES: usize = 4 * 1_024 * 1_024;
+/// Bytes in the revisions of all stacks, which every manager keeps in memory.
+pub const STACKS_BYTES: usize = 16 * 1_024 * 1_024;
 /// Bytes of what a service logs in to its registry with: clouds' tokens have some thousands.
 pub const LOGIN_BYTES: usize = 32 * 1_024;
 /// Accesses to a cluster: every board knows all of them.

@@ -1,6 +1,6 @@
 //! Networks: what containers reach each other by, on whichever boards they are.
 
-use std::{cmp::Ordering, net::IpAddr};
+use std::{cmp::Ordering, collections::BTreeMap, net::IpAddr};
 
 use serde::{Deserialize, Serialize};
 
@@ -72,6 +72,9 @@ pub struct SubnetSpec {
     pub range: Option<Subnet>,
     /// An address that is left free, as people write one down for the gateway.
     pub gateway: Option<IpAddr>,
+    /// Addresses that are never allocated, by name: Docker's auxiliary addresses.
+    #[serde(default)]
+    pub reserved: BTreeMap<String, IpAddr>,
 }
 
 /// An address on a network.

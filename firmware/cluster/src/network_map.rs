@@ -112,6 +112,8 @@ pub struct MappedTask {
     pub addresses: Vec<Address>,
     /// Whether new connections may reach it. One that is about to stop keeps those that it has.
     pub is_serving: bool,
+    /// The host name that its service sets, with templates expanded; empty if none.
+    pub hostname: String,
 }
 
 /// What boards should have certificates of, and trust.

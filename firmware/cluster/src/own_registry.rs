@@ -148,6 +148,7 @@ mod tests {
             target: 5000,
             published: 5000,
             mode: PublishMode::Ingress,
+            host_ips: Vec::new(),
         };
         let endpoint = MappedEndpoint { ports: vec![port], ..MappedEndpoint::default() };
         map.endpoints = BTreeMap::from([(ServiceId::from_random(1), endpoint)]);

@@ -49,6 +49,8 @@ pub enum Kind {
     Volume,
     /// The OS rollout.
     OsRollout,
+    /// A stack.
+    Stack,
 }
 
 impl Kind {
@@ -74,6 +76,7 @@ impl fmt::Display for Kind {
             Self::Container => "container",
             Self::Volume => "volume",
             Self::OsRollout => "OS rollout",
+            Self::Stack => "stack",
         })
     }
 }

@@ -67,6 +67,7 @@ fn full_network() -> NetworkSpec {
             subnet: subnet("10.9.0.0/16"),
             range: Some(subnet("10.9.1.0/24")),
             gateway: Some(IpAddr::from([10, 9, 0, 7])),
+            reserved: Default::default(),
         }],
         driver: NetworkDriver::Mesh,
     }
@@ -237,6 +238,7 @@ pub(crate) fn full_spec() -> ServiceSpec {
                 target: 80,
                 published: 8_080,
                 mode: PublishMode::Host,
+                host_ips: Vec::new(),
             }],
         },
         registry_login: Content::default(),
@@ -274,6 +276,8 @@ fn full_task() -> TaskSpec {
         on_partition: OnPartition::Stop,
         force_update: 4,
         reload_signal: None,
+        fixed_addresses: Vec::new(),
+        network_of: String::new(),
     }
 }
 
@@ -312,7 +316,7 @@ fn full_container() -> ContainerSpec {
                 },
                 "/volume",
             ),
-            mount(MountKind::Tmpfs { size_bytes: MIB, mode: 0o1777 }, "/tmp"),
+            mount(MountKind::Tmpfs { size_bytes: MIB, mode: 0o1777, options: Vec::new() }, "/tmp"),
         ],
         stop_signal: "SIGINT".to_owned(),
         stop_grace_period: Some(Duration::from_secs(5)),

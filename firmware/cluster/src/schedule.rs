@@ -1,12 +1,16 @@
 //! When a job runs: `0 3 * * *`, as cron writes it, by the clock of a time zone.
 
-use jiff::{Timestamp as Instant, ToSpan, civil::Date, tz::TimeZone};
+use jiff::{
+    Timestamp as Instant, ToSpan,
+    civil::Date,
+    tz::{TimeZone, TimeZoneDatabase},
+};
 
 use crate::{Labels, Rejection, Timestamp};
 
 /// The label that says when a job runs: minute, hour, day, month, weekday.
 pub const SCHEDULE_LABEL: &str = "bramble.schedule";
-/// The label that says by which clock: `CET-1CEST,M3.5.0,M10.5.0/3`, as POSIX writes it. UTC without it.
+/// The label that sets the time zone of schedules: an IANA name or a POSIX rule. The default is UTC.
 pub const TIME_ZONE_LABEL: &str = "bramble.time-zone";
 
 /// Days that are looked at for the next time: a 29 February is never further away.
@@ -39,10 +43,10 @@ impl Schedule {
         let Some(text) = labels.get(label) else { return Ok(None) };
         let zone = match labels.get(TIME_ZONE_LABEL).map(String::as_str) {
             None | Some("" | "UTC") => TimeZone::UTC,
-            Some(text) => TimeZone::posix(text).map_err(|_| {
+            Some(text) => time_zone(text).ok_or_else(|| {
                 let reason = format!(
-                    "`{text}` is not a POSIX time zone: expected a value such as `UTC0` or \
-                         `CET-1CEST,M3.5.0,M10.5.0/3` (names like Europe/Berlin are not supported)"
+                    "`{text}` is not a time zone: expected a name such as `Europe/Berlin`, or a \
+                     POSIX rule such as `CET-1CEST,M3.5.0,M10.5.0/3`"
                 );
                 Rejection::invalid(TIME_ZONE_LABEL, reason)
             })?,
@@ -55,6 +59,12 @@ impl Schedule {
             Rejection::invalid(label, reason)
         };
         Self::parse(text, zone).map(Some).ok_or_else(invalid)
+    }
+
+    /// Whether the labels give the time zone by its IANA name.
+    pub(crate) fn has_named_zone(labels: &Labels) -> bool {
+        let zone = labels.get(TIME_ZONE_LABEL).filter(|it| !matches!(it.as_str(), "" | "UTC"));
+        zone.is_some_and(|text| TimeZone::posix(text).is_err())
     }
 
     fn parse(text: &str, zone: TimeZone) -> Option<Self> {
@@ -89,7 +99,7 @@ impl Schedule {
         let mut day = after.to_zoned(self.zone.clone()).date();
         for _ in 0..DAYS {
             if self.has(day)
-                && let Some(time) = self.times(day).find(|time| *time > after)
+                && let Some(time) = self.first_of(day, after)
             {
                 return u64::try_from(time.as_millisecond()).ok().map(Timestamp::from_millis);
             }
@@ -106,15 +116,27 @@ impl Schedule {
         is_day && is_in(self.months, day.month())
     }
 
-    /// The times of a day. One that the clock leaves out is as much later as it leaves out.
-    fn times(&self, day: Date) -> impl Iterator<Item = Instant> {
+    /// The first run of a day after an instant. As in cron, a skipped time runs later, and a
+    /// repeated time runs twice only if the job runs every hour.
+    fn first_of(&self, day: Date, after: Instant) -> Option<Instant> {
         let fitting = |set: u64, below: i8| (0..below).filter(move |number| set >> number & 1 == 1);
         let minutes = self.minutes;
         let times = fitting(self.hours, 24).flat_map(move |hour| {
             fitting(minutes, 60).map(move |minute| day.at(hour, minute, 0, 0))
         });
-        times.filter_map(|time| self.zone.to_ambiguous_timestamp(time).compatible().ok())
+        let mut times = times.map(|time| self.zone.to_ambiguous_timestamp(time));
+        let is_ahead = |time: &Instant| *time > after;
+        let first = times.clone().find_map(|time| time.compatible().ok().filter(is_ahead));
+        if self.hours.count_ones() < 24 {
+            return first;
+        }
+        first.into_iter().chain(times.find_map(|time| time.later().ok().filter(is_ahead))).min()
     }
+}
+
+/// The database is compiled in, so that all nodes agree and none needs files.
+fn time_zone(text: &str) -> Option<TimeZone> {
+    TimeZone::posix(text).or_else(|_| TimeZoneDatabase::bundled().get(text)).ok()
 }
 
 /// Reads `*`, `*/5`, `1-5`, `mon,wed`, `10-50/10`.
@@ -158,6 +180,21 @@ mod tests {
         let after = Timestamp::from_millis(u64::try_from(after.as_millisecond()).unwrap());
         let next = schedule.next(after).expect("it comes").as_millis();
         Instant::from_millisecond(i64::try_from(next).unwrap()).unwrap().to_string()
+    }
+
+    #[test]
+    fn only_hourly_jobs_run_again_when_clocks_go_back() {
+        let runs = |cron: &str| {
+            let labels = [(SCHEDULE_LABEL, cron), (TIME_ZONE_LABEL, "Europe/Berlin")];
+            let labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+            let schedule = Schedule::of(&labels).unwrap().unwrap();
+            // 2026-10-25 at 00:00 UTC, the first of two times that Berlin's clocks show 02:00.
+            let start = Timestamp::from_millis(1_792_886_400_000);
+            let times = std::iter::successors(schedule.next(start), |time| schedule.next(*time));
+            times.take(4).map(|time| time.since(start).as_secs() / 60).collect::<Vec<_>>()
+        };
+        assert_eq!(runs("*/30 * * * *"), [30, 60, 90, 120]);
+        assert_eq!(runs("30 2 * * *")[..2], [30, 25 * 60 + 30]);
     }
 
     #[test]

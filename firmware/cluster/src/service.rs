@@ -1,6 +1,6 @@
 //! Services: what people want to run.
 
-use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, net::IpAddr, sync::Arc, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
@@ -42,6 +42,8 @@ pub struct Service {
     pub volumes: BTreeMap<Slot, VolumePlace>,
     /// How it is reached now. Does not count as a change of the service either.
     pub endpoint: Endpoint,
+    /// Whether its stack is stopped, in which case it runs no tasks.
+    pub is_stopped: bool,
 }
 
 impl Named for Service {
@@ -243,6 +245,8 @@ pub struct PortConfig {
     pub published: u16,
     /// On which boards.
     pub mode: PublishMode,
+    /// The node addresses on which it is published; empty means all.
+    pub host_ips: Vec<IpAddr>,
 }
 
 /// The transport protocol of a published port.

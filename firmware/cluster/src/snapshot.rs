@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use self::written_task::{Origins, WrittenTask};
 use crate::{
     Access, Cluster, ClusterState, Command, Document, Guest, Image, Network, Node, NodeId,
-    OsRollout, PasswordHash, Service, ServiceId, Task, TaskId, TaskSpec, Timestamp, Version,
+    OsRollout, PasswordHash, Service, ServiceId, Stack, Task, TaskId, TaskSpec, Timestamp, Version,
     Volumes,
     format::{self, FormatError, Used, Vocabulary},
     table::Table,
@@ -53,6 +53,7 @@ struct Snapshot {
     guests: Vec<Arc<Guest>>,
     volumes: Volumes,
     os_rollout: Option<Arc<OsRollout>>,
+    stacks: Vec<Arc<Stack>>,
 }
 
 impl Vocabulary {
@@ -94,6 +95,7 @@ fn snapshot(state: &ClusterState) -> Snapshot {
         guests: state.guests.values().cloned().collect(),
         volumes: state.volumes.clone(),
         os_rollout: state.os_rollout.clone(),
+        stacks: state.stacks.values().cloned().collect(),
     }
 }
 
@@ -115,6 +117,7 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         documents: held.documents,
         volumes: held.volumes,
         os_rollout: held.os_rollout,
+        stacks: held.stacks.into_iter().map(|stack| (stack.name.clone(), stack)).collect(),
         ..ClusterState::default()
     };
     let mut specs = held.specs;

@@ -1,6 +1,6 @@
 //! What a task runs: the container, its limits, where it may go, what happens when it ends.
 
-use std::time::Duration;
+use std::{net::IpAddr, time::Duration};
 
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +28,10 @@ pub struct TaskSpec {
     /// The signal by which it hears that its secrets or configs have a new content. Without one it is
     /// replaced then.
     pub reload_signal: Option<u8>,
+    /// The service or container name whose network namespace it joins as a sidecar; empty if none.
+    pub network_of: String,
+    /// Its fixed addresses. Each applies to the attached network whose subnet contains it.
+    pub fixed_addresses: Vec<IpAddr>,
 }
 
 /// Which network a container has.
@@ -37,7 +41,7 @@ pub enum ContainerNetwork {
     Own,
     /// Its board's.
     Board,
-    /// None.
+    /// None of its own.
     Nothing,
 }
 
@@ -46,6 +50,7 @@ impl TaskSpec {
     pub fn network(&self) -> ContainerNetwork {
         let names = |name: &str| self.networks.iter().any(|network| network.target == name);
         match (names("host"), names("none")) {
+            _ if !self.network_of.is_empty() => ContainerNetwork::Nothing,
             (true, _) => ContainerNetwork::Board,
             (false, true) => ContainerNetwork::Nothing,
             (false, false) => ContainerNetwork::Own,
@@ -156,6 +161,8 @@ pub enum MountKind {
         size_bytes: u64,
         /// Permission bits; 0 is 1777 (octal).
         mode: u32,
+        /// Further mount options, such as `exec` or `uid=1000`.
+        options: Vec<String>,
     },
 }
 

@@ -5,7 +5,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use crate::{
     Access, AccessId, Address, Cluster, ContainerId, Digest, Document, DocumentId, DocumentKind,
     Guest, Image, ImageName, ImageReference, Network, NetworkId, Node, NodeId, Origin, OsRollout,
-    PasswordHash, Resources, Service, ServiceId, Slot, Task, TaskId, Timestamp, Version, Volumes,
+    PasswordHash, Resources, Service, ServiceId, Slot, Stack, Task, TaskId, Timestamp, Version,
+    Volumes,
     index::Index,
     table::{Objects, Table},
 };
@@ -30,6 +31,7 @@ pub struct ClusterState {
     pub(crate) guests: Objects<ContainerId, Guest>,
     pub(crate) volumes: Volumes,
     pub(crate) os_rollout: Option<Arc<OsRollout>>,
+    pub(crate) stacks: Objects<String, Stack>,
     pub(crate) index: Index,
     /// That of the task that was created last: the next one may share it.
     pub(crate) last_origin: Option<Arc<Origin>>,
@@ -52,6 +54,7 @@ impl PartialEq for ClusterState {
             && self.guests == other.guests
             && self.volumes == other.volumes
             && self.os_rollout == other.os_rollout
+            && self.stacks == other.stacks
     }
 }
 

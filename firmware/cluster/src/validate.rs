@@ -30,7 +30,10 @@ const OWN_PORTS: [(u16, &str); 4] = [
 
 /// Checks what a person wants of a service.
 pub fn service_spec(spec: &ServiceSpec) -> Result<(), Rejection> {
-    name("name", &spec.name)?;
+    match spec.stack() {
+        Some(_) => dotted_name(&spec.name)?,
+        None => name("name", &spec.name)?,
+    }
     labels("labels", &spec.labels)?;
     if !matches!(spec.labels.get(VOLUME_LABEL).map_or("keep", String::as_str), "keep" | "leave") {
         return Err(Rejection::invalid(VOLUME_LABEL, "must be keep or leave"));
@@ -129,7 +132,7 @@ fn shared_address(ip: IpAddr) -> Result<(), Rejection> {
 
 /// Checks what a person wants of a network.
 pub fn network_spec(spec: &NetworkSpec) -> Result<(), Rejection> {
-    name("name", &spec.name)?;
+    dotted_name(&spec.name)?;
     if BUILTIN_NETWORKS.contains(&spec.name.as_str()) {
         let reason = format!("{} is a predefined network", spec.name);
         return Err(Rejection::invalid("name", reason));
@@ -140,7 +143,8 @@ pub fn network_spec(spec: &NetworkSpec) -> Result<(), Rejection> {
         home_network(spec)?;
     }
     let invalid = |reason: String| Err(Rejection::invalid("subnet", reason));
-    for (index, SubnetSpec { subnet, range, gateway }) in spec.subnets.iter().enumerate() {
+    for (index, SubnetSpec { subnet, range, gateway, reserved }) in spec.subnets.iter().enumerate()
+    {
         if spec.subnets[..index].iter().any(|it| it.subnet.is_ipv4() == subnet.is_ipv4()) {
             return invalid(format!(
                 "cannot add {subnet}: a network has at most one IPv4 and one IPv6 subnet"
@@ -161,6 +165,10 @@ pub fn network_spec(spec: &NetworkSpec) -> Result<(), Rejection> {
         }
         if range.is_some_and(|range| !subnet.holds(range)) {
             return invalid(format!("the range is not in {subnet}"));
+        }
+        list("auxiliary addresses", reserved.len(), limits::LIST)?;
+        if let Some(ip) = reserved.values().find(|ip| !subnet.contains(**ip)) {
+            return invalid(format!("the auxiliary address {ip} is not in {subnet}"));
         }
         if gateway.is_some_and(|gateway| !subnet.contains(gateway)) {
             return invalid(format!("the gateway is not in {subnet}"));
@@ -211,12 +219,18 @@ pub fn name(field: &str, name: &str) -> Result<(), Rejection> {
     Ok(())
 }
 
+/// Compose also allows dots inside the names of a stack's objects.
+fn dotted_name(dotted: &str) -> Result<(), Rejection> {
+    name("name", &dotted.replace('.', "-"))
+}
+
 fn task_spec(task: &TaskSpec) -> Result<(), Rejection> {
     container::container_spec(&task.container)?;
     resources(&task.resources)?;
     restart(&task.restart)?;
     placement(&task.placement)?;
     list("networks", task.networks.len(), limits::LIST)?;
+    list("fixed addresses", task.fixed_addresses.len(), limits::LIST)?;
     for network in &task.networks {
         text("network", &network.target)?;
         list("network aliases", network.aliases.len(), limits::LIST)?;
@@ -265,13 +279,6 @@ fn placement(placement: &Placement) -> Result<(), Rejection> {
         text("constraint", &constraint.value)?;
     }
     for preference in &placement.preferences {
-        if !is_label(&preference.attribute) {
-            let reason = format!(
-                "cannot spread over {}: expected node.labels.<name> or engine.labels.<name>",
-                preference.attribute
-            );
-            return Err(Rejection::invalid("placement preference", reason));
-        }
         text("placement preference", &preference.attribute)?;
     }
     for platform in &placement.platforms {
@@ -279,6 +286,18 @@ fn placement(placement: &Placement) -> Result<(), Rejection> {
         text("platform", &platform.architecture)?;
     }
     Ok(())
+}
+
+/// Names a value that format 2 can decode but rejects. Its state would diverge if that were proposed.
+pub fn newer_value(spec: &ServiceSpec) -> Option<&'static str> {
+    let spreads = &spec.task.placement.preferences;
+    if spec.name.contains('.') {
+        Some("dots in service names")
+    } else if spreads.iter().any(|spread| !is_label(&spread.attribute)) {
+        Some("spread descriptors other than labels")
+    } else {
+        Schedule::has_named_zone(&spec.labels).then_some("IANA time zones")
+    }
 }
 
 fn is_constrainable(attribute: &str) -> bool {

@@ -52,6 +52,7 @@ impl ClusterState {
         self.check_unused(id)?;
         self.networks.remove(id)?;
         self.forget_network(id);
+        self.forget_retired_network(id);
         Ok(Applied::Done)
     }
 
@@ -182,7 +183,7 @@ impl ClusterState {
     }
 
     /// Refuses if services name the network, or containers are there.
-    fn check_unused(&self, id: NetworkId) -> Result<(), Rejection> {
+    pub(super) fn check_unused(&self, id: NetworkId) -> Result<(), Rejection> {
         let Some(network) = self.networks.all().get(&id) else { return Ok(()) };
         let is_its = |target: &str| self.network(target).is_some_and(|named| named.id == id);
         let services = self.services.all().values().filter(|service| {

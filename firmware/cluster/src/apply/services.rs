@@ -31,6 +31,7 @@ impl ClusterState {
             update_status: None,
             volumes: BTreeMap::new(),
             endpoint: Endpoint::default(),
+            is_stopped: false,
         };
         self.stamp_service(service, stamp)?;
         Ok(Applied::ServiceCreated(id))
@@ -119,7 +120,19 @@ impl ClusterState {
         self.stamp_service(service, stamp)
     }
 
-    fn stamp_service(&mut self, mut service: Service, stamp: Stamp) -> Outcome {
+    pub(super) fn remove_service(&mut self, id: ServiceId, stamp: Stamp) -> Outcome {
+        let removed = self.services.remove(id)?;
+        self.index.readdress(&removed.endpoint.addresses, &[]);
+        self.survey_after([Some(&removed), None], stamp);
+        if let Some(stack) = removed.spec.stack()
+            && self.services_of(stack).next().is_none()
+        {
+            self.stacks.remove(stack);
+        }
+        Ok(Applied::Done)
+    }
+
+    pub(super) fn stamp_service(&mut self, mut service: Service, stamp: Stamp) -> Outcome {
         service.version = stamp.version;
         service.updated_at = stamp.at;
         let before = self.services().get(&service.id).cloned();

@@ -119,6 +119,7 @@ impl Replay<'_> {
             update_status: None,
             volumes: BTreeMap::new(),
             endpoint: Endpoint::default(),
+            is_stopped: false,
         })
     }
 

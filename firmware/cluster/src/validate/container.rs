@@ -105,7 +105,14 @@ fn mounts(mounts: &[Mount]) -> Result<(), Rejection> {
             MountKind::Tmpfs { mode, .. } if *mode > 0o7777 => {
                 return Err(Rejection::invalid("tmpfs mode", "must be at most 7777 (octal)"));
             }
-            MountKind::Tmpfs { .. } => {}
+            MountKind::Tmpfs { options, .. } => {
+                if let Some(option) = options.iter().find(|it| !crate::tmpfs::is_extra_option(it)) {
+                    return Err(Rejection::invalid(
+                        "tmpfs option",
+                        format!("`{option}` is unknown"),
+                    ));
+                }
+            }
         }
     }
     Ok(())

@@ -20,7 +20,7 @@ fn task_error(change: impl FnOnce(&mut TaskSpec)) -> String {
 
 fn port(target: u16, published: u16) -> PortConfig {
     let (name, protocol, mode) = (String::new(), PortProtocol::Tcp, PublishMode::Ingress);
-    PortConfig { name, protocol, target, published, mode }
+    PortConfig { name, protocol, target, published, mode, host_ips: Vec::new() }
 }
 
 #[test]
@@ -114,11 +114,9 @@ fn constraints_and_preferences_name_what_there_is() {
         "invalid constraint: unknown attribute node.colour"
     );
     let preference = SpreadPreference { attribute: "node.hostname".to_owned() };
-    assert_eq!(
-        task_error(|task| task.placement.preferences = vec![preference]),
-        "invalid placement preference: cannot spread over node.hostname: expected \
-         node.labels.<name> or engine.labels.<name>"
-    );
+    let mut spread = spec("web");
+    std::sync::Arc::make_mut(&mut spread.task).placement.preferences = vec![preference];
+    assert_eq!(service_spec(&spread), Ok(()));
 }
 
 #[test]

@@ -163,7 +163,7 @@ impl Consensus {
 /// wants it. Whoever adds a command that makes the cluster larger names it here.
 fn is_growth(commands: &[Command], state: &ClusterState) -> bool {
     commands.iter().any(|command| match command {
-        Command::Found { .. } | Command::CreateService { .. } => true,
+        Command::Found { .. } | Command::CreateService { .. } | Command::DeployStack(_) => true,
         Command::UpdateService { id, spec, .. } => !is_reduction(state, *id, spec),
         // Among the others: a new board may be the one that has room.
         _ => false,

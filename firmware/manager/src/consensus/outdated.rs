@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use bramble_cluster::{
     ClusterState, Command, MountKind, Node, NodeId, Rejection,
     format::{self, FormatError, Vocabulary},
+    validate,
 };
 
 /// The commands that must not be proposed, by their place, and why.
@@ -20,6 +21,13 @@ pub(crate) fn refusals(state: &ClusterState, commands: &[Command]) -> BTreeMap<u
             state.node_without_volume_support().filter(|_| has_volume_template(command))
         {
             let (board, unknown) = (node.description.hostname.clone(), "templates in volume names");
+            return Some((place, Rejection::Outdated { board, unknown: unknown.to_owned() }));
+        }
+        if let Command::CreateService { spec, .. } | Command::UpdateService { spec, .. } = command
+            && let Some(unknown) = validate::newer_value(spec)
+            && let Some(node) = state.node_without_stacks()
+        {
+            let board = node.description.hostname.clone();
             return Some((place, Rejection::Outdated { board, unknown: unknown.to_owned() }));
         }
         let used = format::used(command);

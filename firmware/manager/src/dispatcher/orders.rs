@@ -68,6 +68,8 @@ pub(super) fn is_same_order(new: &Assignment, old: &Assignment) -> bool {
                 home_places: _,
                 registry_login,
                 volumes,
+                service_labels,
+                network_of,
             } = new;
             let is_fetching = status.state < TaskState::Starting;
             *id == old.id
@@ -77,6 +79,8 @@ pub(super) fn is_same_order(new: &Assignment, old: &Assignment) -> bool {
                 && (!is_fetching
                     || (*image_holders == old.image_holders
                         && *volumes == old.volumes
+                        && *service_labels == old.service_labels
+                        && *network_of == old.network_of
                         && *registry_login == old.registry_login))
         })
 }

@@ -9,7 +9,12 @@ use crate::{
 };
 
 fn network(name: &str, subnets: &[&str]) -> NetworkSpec {
-    let wanted = |text: &&str| SubnetSpec { subnet: subnet(text), range: None, gateway: None };
+    let wanted = |text: &&str| SubnetSpec {
+        subnet: subnet(text),
+        range: None,
+        gateway: None,
+        reserved: Default::default(),
+    };
     let subnets = subnets.iter().map(wanted).collect();
     NetworkSpec { name: name.to_owned(), subnets, ..NetworkSpec::default() }
 }

@@ -34,7 +34,14 @@ fn scaled(replicas: u32) -> ServiceSpec {
 fn published(name: &str, port: u16, mode: PublishMode) -> ServiceSpec {
     let mut spec = spec(name);
     let (name, protocol) = (String::new(), PortProtocol::Tcp);
-    spec.endpoint.ports.push(PortConfig { name, protocol, target: 80, published: port, mode });
+    spec.endpoint.ports.push(PortConfig {
+        name,
+        protocol,
+        target: 80,
+        published: port,
+        mode,
+        host_ips: Vec::new(),
+    });
     spec
 }
 

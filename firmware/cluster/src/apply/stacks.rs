@@ -1,0 +1,206 @@
+//! Commands about stacks. A deployment is applied to a copy of the state, so it is atomic.
+
+use std::sync::{Arc, LazyLock};
+
+use super::Stamp;
+use crate::{
+    Applied, ClusterState, Command, Kind, NetworkId, Node, Objects, Outcome, PortConfig, Rejection,
+    Service, ServiceId, ServiceSpec, Stack, StackDeployment, StackRevision, Timestamp, Version,
+    format, limits,
+};
+
+/// The kind and name of the object that made a deployment fail, and the reason.
+type Refusal = Box<(Kind, String, Rejection)>;
+
+impl ClusterState {
+    /// The stored stacks, by name.
+    pub const fn stacks(&self) -> &Objects<String, Stack> {
+        &self.stacks
+    }
+
+    /// The services of a stack, whether it is stored or not.
+    pub fn services_of(&self, stack: &str) -> impl Iterator<Item = &Arc<Service>> {
+        self.services().values().filter(move |service| service.spec.stack() == Some(stack))
+    }
+
+    /// A member whose release cannot store stacks. Nodes that are down count, because they could
+    /// not read the log when they return.
+    pub fn node_without_stacks(&self) -> Option<&Node> {
+        static USED: LazyLock<format::Used> =
+            LazyLock::new(|| format::used(&Command::DeployStack(Box::default())));
+        let mut members = self.nodes.values().map(Arc::as_ref).filter(|node| !node.has_left);
+        members.find(|node| {
+            let understands = &node.description.understands;
+            !understands.is_empty() && understands.lacks(&USED).is_some()
+        })
+    }
+
+    /// The pruned networks that nothing uses any more.
+    pub fn removable_networks(&self) -> impl Iterator<Item = NetworkId> {
+        let retired = self.stacks.values().flat_map(|stack| &stack.retired_networks).copied();
+        retired.filter(|id| self.check_unused(*id).is_ok())
+    }
+
+    /// The state that a deployment would lead to, or the object that it fails on and the reason.
+    pub fn after_deployment(&self, deployment: &StackDeployment) -> Result<Self, Refusal> {
+        let stamp =
+            Stamp { at: Timestamp::default(), version: Version(self.version.0.saturating_add(1)) };
+        self.deployed(deployment, stamp)
+    }
+
+    pub(super) fn deploy_stack(&mut self, deployment: &StackDeployment, stamp: Stamp) -> Outcome {
+        *self = self.deployed(deployment, stamp).map_err(|refusal| refusal.2)?;
+        Ok(Applied::Done)
+    }
+
+    pub(super) fn set_stack_stopped(
+        &mut self,
+        name: &str,
+        is_stopped: bool,
+        stamp: Stamp,
+    ) -> Outcome {
+        let services: Vec<_> = self.services_of(name).cloned().collect();
+        if services.is_empty() {
+            return Err(Rejection::not_found(Kind::Stack, name));
+        }
+        for service in services.into_iter().filter(|it| it.is_stopped != is_stopped) {
+            self.stamp_service(Service { is_stopped, ..Arc::unwrap_or_clone(service) }, stamp)?;
+        }
+        Ok(Applied::Done)
+    }
+
+    pub(super) fn forget_retired_network(&mut self, id: NetworkId) {
+        if let Some(stack) = self.stacks.values().find(|it| it.retired_networks.contains(&id)) {
+            let mut stack = Stack::clone(stack);
+            stack.retired_networks.retain(|retired| *retired != id);
+            self.stacks.insert(stack.name.clone(), Arc::new(stack));
+        }
+    }
+
+    fn deployed(&self, deployment: &StackDeployment, stamp: Stamp) -> Result<Self, Refusal> {
+        let (name, planned) = (&deployment.name, deployment.planned_at);
+        let stack = self.stacks.get(name).map(|it| Stack::clone(it)).unwrap_or_default();
+        if stack.version > planned {
+            let stale = Rejection::Stale {
+                kind: Kind::Stack,
+                id: name.clone(),
+                planned,
+                current: stack.version,
+            };
+            return Err(about(Kind::Stack, name)(stale));
+        }
+        let mut next = self.clone();
+        // Ports are released first, so that they can move between the stack's services.
+        for id in &deployment.removed_services {
+            next.remove_service(*id, stamp).map_err(about(Kind::Stack, name))?;
+        }
+        for (id, spec) in &deployment.services {
+            next.release_ports(*id, &spec.endpoint.ports);
+        }
+        for (id, spec) in &deployment.networks {
+            next.create_network(*id, spec, stamp).map_err(about(Kind::Network, &spec.name))?;
+        }
+        for (id, spec) in &deployment.documents {
+            let outcome = match next.documents().contains_key(id) {
+                true => next.update_document(*id, Version(0), spec, stamp),
+                false => next.create_document(*id, spec, stamp),
+            };
+            outcome.map_err(about(spec.kind.kind(), &spec.name))?;
+        }
+        for (id, spec) in &deployment.services {
+            next.deploy_service(self.service(*id), (*id, spec), planned, stamp)
+                .map_err(about(Kind::Service, &spec.name))?;
+        }
+        for id in &deployment.removed_documents {
+            next.remove_document(*id).map_err(about(Kind::Stack, name))?;
+        }
+        if next.set_stack_stopped(name, false, stamp).is_ok() {
+            next.record_revision(stack, deployment, stamp).map_err(about(Kind::Stack, name))?;
+        }
+        Ok(next)
+    }
+
+    /// Frees the ports that a service requested by number and no longer does.
+    fn release_ports(&mut self, id: ServiceId, kept: &[PortConfig]) {
+        let Some(mut service) = self.service(id).cloned() else { return };
+        let is_released = |port: &mut PortConfig| port.published != 0 && !kept.contains(port);
+        let released: Vec<_> = service.spec.endpoint.ports.extract_if(.., is_released).collect();
+        if !released.is_empty() {
+            service.endpoint.ports.retain(|port| !released.contains(port));
+            self.services.put(service);
+        }
+    }
+
+    fn deploy_service(
+        &mut self,
+        before: Option<&Service>,
+        (id, spec): (ServiceId, &ServiceSpec),
+        planned: Version,
+        stamp: Stamp,
+    ) -> Outcome {
+        let mut spec = spec.clone();
+        let task = Arc::make_mut(&mut spec.task);
+        for file in task.container.documents.iter_mut().filter(|file| file.revision > planned) {
+            file.revision = stamp.version;
+        }
+        let Some(before) = before else { return self.create_service(id, &spec, stamp) };
+        // A different counter would restart the tasks of an unchanged service.
+        task.force_update = before.spec.task.force_update;
+        // Undo the earlier steps, so that `service rollback` returns to before the deployment.
+        let endpoint = self.services.to_change(id, Version(0))?.endpoint;
+        self.services.put(Service { endpoint, ..before.clone() });
+        self.update_service(id, Version(0), &spec, stamp)
+    }
+
+    fn record_revision(
+        &mut self,
+        mut stack: Stack,
+        deployment: &StackDeployment,
+        stamp: Stamp,
+    ) -> Outcome {
+        let StackDeployment { name, content, restores, retired_networks, .. } = deployment;
+        if content.len() > limits::STACK_REVISION_BYTES {
+            return Err(Rejection::over("bytes in a stack", limits::STACK_REVISION_BYTES));
+        }
+        let last = stack.revisions.last();
+        if content.is_empty() || last.is_none_or(|last| last.content != *content) {
+            let number = last.map_or(1, |last| last.number + 1);
+            stack.revisions.push(StackRevision {
+                number,
+                created_at: stamp.at,
+                restores: *restores,
+                content: content.clone(),
+            });
+            stack.revisions.drain(..stack.revisions.len().saturating_sub(limits::STACK_REVISIONS));
+        }
+        let mut retired_networks = retired_networks.clone();
+        retired_networks.retain(|id| self.networks().contains_key(id));
+        let stack = Stack { name: name.clone(), version: stamp.version, retired_networks, ..stack };
+        self.stacks.insert(name.clone(), Arc::new(stack));
+        self.trim_history()
+    }
+
+    /// Drops old revisions of the largest stacks until all fit. Current revisions are never dropped.
+    fn trim_history(&mut self) -> Outcome {
+        let size = |stack: &Arc<Stack>| -> usize {
+            stack.revisions.iter().map(|revision| revision.content.len()).sum()
+        };
+        while self.stacks.values().map(size).sum::<usize>() > limits::STACKS_BYTES {
+            let with_history = self.stacks.values().filter(|stack| stack.revisions.len() > 1);
+            let Some(largest) = with_history.max_by_key(|stack| size(stack)) else {
+                return Err(Rejection::over("total bytes of stored stacks", limits::STACKS_BYTES));
+            };
+            let mut stack = Stack::clone(largest);
+            stack.revisions.remove(0);
+            self.stacks.insert(stack.name.clone(), Arc::new(stack));
+        }
+        Ok(Applied::Done)
+    }
+}
+
+fn about(kind: Kind, name: &str) -> impl FnOnce(Rejection) -> Refusal {
+    move |rejection| Box::new((kind, name.to_owned(), rejection))
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,70 @@
+//! Stored stacks, and the command that deploys one.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    Content, DocumentId, DocumentSpec, NetworkId, NetworkSpec, ServiceId, ServiceSpec, Timestamp,
+    Version,
+};
+
+/// Docker's label for the objects of a stack. Its value is the stack's name.
+pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+
+/// The deployment history of a stack. It is removed with the stack's last service.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stack {
+    /// Its name.
+    pub name: String,
+    /// The entry that last deployed it.
+    pub version: Version,
+    /// Its latest revisions, oldest first.
+    pub revisions: Vec<StackRevision>,
+    /// Pruned networks, which the leader removes once their last task has stopped.
+    pub retired_networks: Vec<NetworkId>,
+}
+
+/// One deployment of a stack.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StackRevision {
+    /// Counts from 1.
+    pub number: u64,
+    /// When it was deployed.
+    pub created_at: Timestamp,
+    /// The revision that it restored, if it was a rollback.
+    pub restores: Option<u64>,
+    /// The files, variables and objects, including secrets. Empty if they exceeded the size limit.
+    pub content: Content,
+}
+
+/// All changes of one deployment. An object is created if its ID is new, and updated otherwise.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StackDeployment {
+    /// The stack's name.
+    pub name: String,
+    /// The version of the state that it was planned against. A reference to a later revision of a
+    /// secret or config means the one that this deployment creates.
+    pub planned_at: Version,
+    /// New networks.
+    pub networks: Vec<(NetworkId, NetworkSpec)>,
+    /// New and changed secrets and configs.
+    pub documents: Vec<(DocumentId, DocumentSpec)>,
+    /// The services.
+    pub services: Vec<(ServiceId, ServiceSpec)>,
+    /// Services to remove.
+    pub removed_services: Vec<ServiceId>,
+    /// Secrets and configs to remove.
+    pub removed_documents: Vec<DocumentId>,
+    /// See [`Stack::retired_networks`].
+    pub retired_networks: Vec<NetworkId>,
+    /// See [`StackRevision::restores`].
+    pub restores: Option<u64>,
+    /// See [`StackRevision::content`].
+    pub content: Content,
+}
+
+impl ServiceSpec {
+    /// The name of the service's stack.
+    pub fn stack(&self) -> Option<&str> {
+        self.labels.get(STACK_LABEL).map(String::as_str)
+    }
+}
