@@ -152,6 +152,7 @@ impl Leader {
             subnet: "10.0.0.0/14".parse().expect("a subnet"),
             gateway: None,
             range: None,
+            reserved: Default::default(),
         };
         let ingress = NetworkSpec {
             name: "large".to_owned(),

@@ -19,7 +19,7 @@ use bramble_cluster::{
     limits,
 };
 
-use self::addresses::Addresses;
+use self::addresses::{Addresses, Seed};
 use crate::{draft::Draft, plan::Subject, view::View};
 
 /// Where networks get their addresses from if the cluster's owner does not say.
@@ -42,6 +42,7 @@ pub(crate) fn allocate(view: &mut View<'_>, draft: &mut Draft<'_>) {
     }
     number_nodes(state, draft);
     settle_networks(state, draft);
+    state.removable_networks().for_each(|id| draft.command(Command::RemoveNetwork { id }));
     settle_endpoints(view, draft);
     settle_guests(state, &mut view.addresses, draft);
 }
@@ -141,7 +142,10 @@ fn choose_subnet(state: &ClusterState, network: &Network, taken: &[Subnet]) -> O
 
 fn settle_endpoints(view: &mut View<'_>, draft: &mut Draft<'_>) {
     let mut ports = None;
-    for service in view.groups.iter().filter_map(|group| group.service) {
+    let mut services: Vec<_> = view.groups.iter().filter_map(|group| group.service).collect();
+    // Names that hash to the same address get their addresses in the same order each time.
+    services.sort_unstable_by_key(|service| &service.spec.name);
+    for service in services {
         draft.attend(service.id, |draft| {
             let endpoint = Endpoint {
                 addresses: virtual_addresses(view.state, service, &mut view.addresses, draft),
@@ -165,7 +169,7 @@ fn settle_guests(state: &ClusterState, addresses: &mut Addresses<'_>, draft: &mu
                 if chosen.iter().any(is_its) {
                     continue;
                 }
-                match addresses.choose(network, *subnet, guest.id.bits()) {
+                match addresses.choose(network, *subnet, Seed::Container(guest.id.bits())) {
                     Some(address) => chosen.push(address),
                     None => error = addresses::full(network),
                 }
@@ -202,7 +206,7 @@ fn virtual_addresses(
         for subnet in &network.subnets {
             let has = |it: &&Address| it.network == network.id && subnet.contains(it.ip);
             let known = service.endpoint.addresses.iter().find(has).copied();
-            match known.or_else(|| addresses.choose(network, *subnet, service.id.bits())) {
+            match known.or_else(|| addresses.choose(network, *subnet, Seed::Service(&spec.name))) {
                 Some(address) => chosen.push(address),
                 None => {
                     let text = format!("{}: {}", spec.name, addresses::full(network));

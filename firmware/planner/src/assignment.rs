@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bramble_cluster::{
     AssignedDocument, AssignedTask, Assignment, Changes, ClusterState, DesiredState, Digest,
-    DocumentRevision, Generation, ImageReference, Node, NodeId, NodeState, OnPartition, Peer, Task,
-    TaskState, VolumeCopy,
+    DocumentRevision, Generation, ImageReference, Labels, Node, NodeId, NodeState, OnPartition,
+    Peer, Task, TaskState, VolumeCopy, template::SERVICE_LABELS,
 };
 
 use crate::allocator::addresses::{attachments, home_places};
@@ -40,7 +40,10 @@ pub fn may_alter_assignment(before: &ClusterState, after: &ClusterState, node: N
         || before.networks() != after.networks()
         || before.images() != after.images()
         || before.volumes() != after.volumes()
-        || changes.services.iter().any(|change| change.alters(|it| &it.spec.registry_login))
+        || changes
+            .services
+            .iter()
+            .any(|change| change.alters(|it| (&it.spec.registry_login, &it.spec.labels)))
         || tasks.any(|task| task.node == Some(node) || needs_image(task))
 }
 
@@ -97,6 +100,8 @@ fn assigned<'a>(task: &'a Task, images: &mut Images<'a>) -> AssignedTask {
     let is_fetching = task.status.state < TaskState::Starting;
     let service = state.service(task.service).filter(|_| is_fetching && *is_to_pull);
     let volumes = if is_fetching { volumes(state, task) } else { Some(Vec::new()) };
+    let needs_owner = is_fetching && !task.spec.network_of.is_empty();
+    let owner = state.joinable_tasks(&task.spec).find(|it| needs_owner && it.node == task.node);
     AssignedTask {
         id: task.id,
         service: task.service,
@@ -107,12 +112,23 @@ fn assigned<'a>(task: &'a Task, images: &mut Images<'a>) -> AssignedTask {
         status: task.status.clone(),
         image_holders: if is_fetching { holders.clone() } else { Vec::new() },
         image: *image,
-        is_withheld: is_withheld || volumes.is_none(),
+        is_withheld: is_withheld || volumes.is_none() || (needs_owner && owner.is_none()),
+        network_of: owner.map(|owner| owner.id),
+        service_labels: template_labels(state, task).cloned().unwrap_or_default(),
         volumes: volumes.unwrap_or_default(),
         attachments: attachments(state, task),
         home_places: home_places(state, task),
         registry_login: service.map(|it| it.spec.registry_login.clone()).unwrap_or_default(),
     }
+}
+
+/// The labels of a task's service, if one of its templates may use them.
+fn template_labels<'a>(state: &'a ClusterState, task: &Task) -> Option<&'a Labels> {
+    let container = &task.spec.container;
+    let mut documents = container.documents.iter().filter_map(|it| state.documents().get(&it.id));
+    let is_used = container.templates().any(|(_, text)| text.contains(SERVICE_LABELS))
+        || documents.any(|document| document.spec.has_templates);
+    is_used.then(|| state.service(task.service))?.map(|service| &service.spec.labels)
 }
 
 /// What is known of an image.

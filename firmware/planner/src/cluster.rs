@@ -5,7 +5,9 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use bramble_cluster::{Changes, ClusterState, Command, NodeId, NodeState, Timestamp, limits};
+use bramble_cluster::{
+    Changes, ClusterState, Command, NodeId, NodeState, ServiceId, Timestamp, limits,
+};
 
 use crate::{
     agenda::Agenda,
@@ -16,6 +18,7 @@ use crate::{
     orchestrator::{self, rebalance},
     plan::Plan,
     scheduler::{self, dependency},
+    sidecars::Sidecars,
     tally::Tally,
     view::View,
     volumes,
@@ -41,6 +44,8 @@ pub struct Planner {
     now: Timestamp,
     tally: Tally,
     agenda: Agenda,
+    /// The sidecars and network owners of the last plan.
+    grouped: BTreeSet<ServiceId>,
 }
 
 impl Planner {
@@ -64,13 +69,20 @@ impl Planner {
         let mut draft = Draft::new(state, now);
         let verdicts = liveness::judge(state, heard, &mut draft);
         self.catch_up(state, heard, verdicts, now);
+        // The members of a group depend on each other, so none of them is ever at rest.
+        let sidecars = Sidecars::of(state);
+        let grouped: BTreeSet<_> = sidecars.members().collect();
+        for service in grouped.union(&self.grouped) {
+            self.agenda.add(*service);
+        }
+        self.grouped = grouped;
         let tasks = (Cow::Borrowed(&self.tally), self.agenda.groups(state));
         let mut view = View::with(state, heard, &self.verdicts, now, tasks);
         allocator::allocate(&mut view, &mut draft);
         volumes::reconcile(&view, &mut draft);
-        orchestrator::orchestrate(&view, &mut draft);
-        rebalance::improve(&view, &mut self.agenda.balanced, &mut draft);
-        scheduler::schedule(&mut view, &mut draft);
+        orchestrator::orchestrate(&view, &sidecars, &mut draft);
+        rebalance::improve(&view, &self.grouped, &mut self.agenda.balanced, &mut draft);
+        scheduler::schedule(&mut view, &sidecars, &mut draft);
         history::prune(&view, &mut draft);
         authority::settle(state, &mut draft);
         membership::set_roles(&view, &mut draft);

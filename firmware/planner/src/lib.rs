@@ -75,6 +75,7 @@ mod network_map;
 mod orchestrator;
 mod plan;
 mod scheduler;
+mod sidecars;
 mod tally;
 mod view;
 #[cfg(test)]

@@ -9,6 +9,7 @@ use bramble_cluster::{
     Access, Changes, Cluster, ClusterState, ContainerNetwork, DesiredState, Digest, Generation,
     Guest, ImageReference, MappedAuthority, MappedBoard, MappedEndpoint, MappedGuest,
     MappedNetwork, MappedTask, NetworkId, NetworkMap, Node, NodeState, Service, Task, TaskState,
+    template::Context,
 };
 
 use crate::allocator::addresses::{guest_places, places_of_boards};
@@ -60,7 +61,10 @@ pub fn network_map(state: &ClusterState, term: u64) -> NetworkMap {
 /// Whether the maps of two states may differ. It takes the time of their differences, not of their size.
 pub fn may_alter_map(before: &ClusterState, after: &ClusterState) -> bool {
     let changes = Changes::between(before, after);
-    let mapped = |it: &Service| (it.spec.name.clone(), endpoint(after, it), images(after, it));
+    let mapped = |it: &Service| {
+        let labels = it.spec.task.container.hostname.contains("{{").then(|| it.spec.labels.clone());
+        (it.spec.name.clone(), endpoint(after, it), images(after, it), labels)
+    };
     !changes.nodes.is_empty()
         || before.cluster() != after.cluster()
         || before.accesses() != after.accesses()
@@ -108,7 +112,25 @@ fn place(state: &ClusterState, task: &Task) -> Option<MappedTask> {
         node: node.id,
         addresses: task.addresses.to_vec(),
         is_serving: task.desired == DesiredState::Running,
+        hostname: hostname(state, task, node),
     })
+}
+
+/// The host name by which others find a task. That of its node keeps meaning the node.
+fn hostname(state: &ClusterState, task: &Task, node: &Node) -> String {
+    let name = &task.spec.container.hostname;
+    if !name.contains("{{") {
+        return name.clone();
+    }
+    let context = Context {
+        service: (task.service, task.service_name.clone()),
+        labels: state.service(task.service).map(|it| it.spec.labels.clone()).unwrap_or_default(),
+        node: (node.id, node.description.hostname.clone()),
+        platform: node.description.platform.clone(),
+        task: task.id,
+        slot: Some(task.slot),
+    };
+    context.expand(name).ok().filter(|name| *name != context.node.1).unwrap_or_default()
 }
 
 fn mapped_guest(state: &ClusterState, guest: &Guest) -> MappedGuest {

@@ -26,30 +26,47 @@ pub(crate) mod restart;
 mod slot;
 pub(crate) mod update;
 
-use bramble_cluster::{Command, NodeState, ServiceMode};
+use bramble_cluster::{Command, NodeState, ServiceMode, TaskState};
 
 use crate::{
     draft::Draft,
     plan::Subject,
+    sidecars::Sidecars,
     timing::ORPHAN_AFTER,
     view::{Group, View},
     volumes,
 };
 
 /// Decides which tasks end and which are created; the scheduler finds places for the latter.
-pub(crate) fn orchestrate<'a>(view: &View<'a>, draft: &mut Draft<'a>) {
+pub(crate) fn orchestrate<'a>(view: &View<'a>, sidecars: &Sidecars<'a>, draft: &mut Draft<'a>) {
     for group in &view.groups {
-        draft.attend(group.id, |draft| reconcile(view, group, draft));
+        draft.attend(group.id, |draft| reconcile(view, sidecars, group, draft));
     }
     orphan_lost(view, draft);
 }
 
-fn reconcile<'a>(view: &View<'a>, group: &Group<'a>, draft: &mut Draft<'a>) {
+fn reconcile<'a>(
+    view: &View<'a>,
+    sidecars: &Sidecars<'a>,
+    group: &Group<'a>,
+    draft: &mut Draft<'a>,
+) {
+    release_fixed_addresses(view, group, draft);
     let Some(service) = group.service else {
         group.tasks.iter().for_each(|task| draft.discard(task));
         return;
     };
-    if service.spec.mode.is_job() && !job::has_begun(service, group, draft) {
+    if service.is_stopped {
+        // A completed task keeps its slot, so that starting the stack does not run it again.
+        for task in group.tasks.iter().filter(|task| task.status.state != TaskState::Complete) {
+            if draft.is_claim(task) {
+                draft.withdraw(task);
+            }
+        }
+        return;
+    }
+    sidecars.reconcile(view, service, group, draft);
+    if service.spec.mode.is_job() && !job::has_begun(view, service, group, draft) {
         return;
     }
     for task in group.tasks.iter().filter(|task| volumes::must_stop(view, task)) {
@@ -70,6 +87,16 @@ fn reconcile<'a>(view: &View<'a>, group: &Group<'a>, draft: &mut Draft<'a>) {
         ServiceMode::GlobalJob => job::reconcile_global(view, service, group, draft),
     }
     update::advance(view, service, group, draft);
+}
+
+/// A task holds its addresses until it ends, so a lost one would keep its replacement waiting.
+fn release_fixed_addresses(view: &View<'_>, group: &Group<'_>, draft: &mut Draft<'_>) {
+    for task in group.tasks.iter().filter(|task| !task.spec.fixed_addresses.is_empty()) {
+        if task.is_alive() && !draft.is_claim(task) && view.is_lost(task, draft) {
+            let message = "its node is down, and its fixed address is needed".to_owned();
+            draft.command(Command::OrphanTask { id: task.id, message });
+        }
+    }
 }
 
 /// Gives up on the containers of boards that are down for so long that nobody will hear of them again.

@@ -11,7 +11,10 @@ pub(crate) mod rank;
 pub(crate) mod task_counts;
 pub(crate) mod tournament;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use bramble_cluster::{
     Address, Command, DesiredState, NewTask, NodeId, Service, Slot, Task, TaskCause, TaskId,
@@ -22,6 +25,7 @@ use self::{candidates::Candidates, filter::Demand, task_counts::TaskCounts};
 use crate::{
     draft::{Draft, Request},
     plan::Subject,
+    sidecars::{self, Sidecars},
     timing::EXPLAIN_AGAIN_AFTER,
     view::{View, index_of, slot_name},
     volumes::location::{Location, Locator, Wait},
@@ -37,11 +41,13 @@ struct Search<'a> {
     /// What it waits for before any task starts.
     missing: Option<String>,
     candidates: Option<Candidates<'a>>,
+    /// The services that join its network namespace.
+    sidecars: Vec<&'a Service>,
 }
 
 /// Finds places for the tasks that wait, oldest first, and then for those that were asked for. Ends when the
 /// plan is full: the next one goes on.
-pub(crate) fn schedule<'a>(view: &mut View<'a>, draft: &mut Draft<'a>) {
+pub(crate) fn schedule<'a>(view: &mut View<'a>, sidecars: &Sidecars<'a>, draft: &mut Draft<'a>) {
     let mut counted = BTreeMap::new();
     let mut waiting: Vec<(&'a Service, &'a Task)> = Vec::new();
     for group in &view.groups {
@@ -55,13 +61,16 @@ pub(crate) fn schedule<'a>(view: &mut View<'a>, draft: &mut Draft<'a>) {
         if draft.is_full() {
             return;
         }
-        let search = counted.entry(service.id).or_insert_with(|| Search::new(view, service, draft));
+        let search = counted
+            .entry(service.id)
+            .or_insert_with(|| Search::new(view, sidecars, service, draft));
         draft.attend(service.id, |draft| give(view, service, task, search, draft));
     }
     for requests in requests.chunk_by(|one, other| one.service.id == other.service.id) {
         let service = requests[0].service;
-        let mut search =
-            counted.remove(&service.id).unwrap_or_else(|| Search::new(view, service, draft));
+        let mut search = counted
+            .remove(&service.id)
+            .unwrap_or_else(|| Search::new(view, sidecars, service, draft));
         for request in requests {
             if draft.is_full() {
                 return;
@@ -172,9 +181,14 @@ fn explanation(wait: Wait, since: Timestamp, draft: &mut Draft<'_>) -> String {
 }
 
 impl<'a> Search<'a> {
-    fn new(view: &View<'_>, service: &Service, draft: &Draft<'_>) -> Self {
+    fn new(view: &View<'_>, sidecars: &Sidecars<'a>, service: &Service, draft: &Draft<'_>) -> Self {
         let missing = dependency::missing(view.state, service);
-        Self { task_counts: TaskCounts::after(draft, view, service), missing, candidates: None }
+        Self {
+            task_counts: TaskCounts::after(draft, view, service),
+            missing,
+            candidates: None,
+            sidecars: sidecars.joining(service.id).to_vec(),
+        }
     }
 
     /// The best board for a task and its addresses, or what it waits for.
@@ -189,8 +203,33 @@ impl<'a> Search<'a> {
         }
         let Demand { service, spec, slot, .. } = *demand;
         let locator = Locator { state: view.state, volumes: &view.volumes, service, spec, slot };
-        let index = self.find(view, demand, &locator.locate(view.now)?).map_err(Wait::Blocked)?;
+        let mut location = locator.locate(view.now)?;
+        let group = sidecars::nodes(view, (service, spec), &self.sidecars)?;
+        location.preferred.splice(..0, group.clone());
+        let index = self.find(view, demand, &location).map_err(Wait::Blocked)?;
+        let node = view.boards[index].node.id;
+        if let Some(nodes) = group.filter(|nodes| !nodes.contains(&node)) {
+            return Err(Wait::Blocked(self.explain_group(view, demand, &nodes)));
+        }
+        sidecars::await_stop(view.state, &self.sidecars, node)?;
         Ok((index, view.addresses.for_task(spec, id).map_err(Wait::Blocked)?))
+    }
+
+    /// Why a task cannot run on the nodes that its sidecars or its network owner need.
+    fn explain_group(
+        &self,
+        view: &View<'_>,
+        demand: &Demand<'_>,
+        nodes: &BTreeSet<NodeId>,
+    ) -> String {
+        let objections =
+            nodes.iter().filter_map(|node| index_of(&view.boards, *node)).map(|index| {
+                let reason = demand.objection(&view.boards, index, &self.task_counts);
+                let reason = reason.as_deref().unwrap_or("its data is on another node");
+                format!("{} ({reason})", view.boards[index].name())
+            });
+        let objections = Vec::from_iter(objections).join(", ");
+        format!("cannot run with the services that share its network on {objections}")
     }
 
     fn find(

@@ -1,6 +1,7 @@
 //! The addresses that nobody has.
 
 use std::{
+    cell::OnceCell,
     collections::BTreeSet,
     net::{IpAddr, SocketAddr},
 };
@@ -16,6 +17,33 @@ const LOOKS: u64 = 1 << 20;
 /// The option of a home's network that names the boards' interface to it, as Docker has it.
 const PARENT_OPTION: &str = "parent";
 
+/// Where the search for a free address starts.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Seed<'a> {
+    /// The ID of a task or standalone container.
+    Container(u128),
+    /// The name of a service, so that it gets the same virtual IP when it is created again.
+    Service(&'a str),
+}
+
+impl Seed<'_> {
+    /// Containers start in the upper half of a network with virtual IPs, away from the address of
+    /// a service that is removed for a while.
+    fn start(self, size: u64, has_virtual_ips: bool) -> u64 {
+        let below =
+            |seed: u128, end: u64| u64::try_from(seed % u128::from(end.max(1))).unwrap_or(0);
+        match self {
+            Self::Container(id) if has_virtual_ips => size / 2 + below(id, size * 7 / 16),
+            Self::Container(id) => below(id, size),
+            Self::Service(name) => {
+                // FNV-1a. Changing it would move the addresses of redeployed services.
+                let step = |hash: u32, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+                below(name.bytes().fold(0x811c_9dc5, step).into(), size / 2)
+            }
+        }
+    }
+}
+
 /// Gives each address once, also within a plan.
 #[derive(Debug)]
 pub(crate) struct Addresses<'a> {
@@ -25,11 +53,19 @@ pub(crate) struct Addresses<'a> {
     taken: BTreeSet<Address>,
     /// Where a search has found nothing: the next one would look at as many in vain.
     full: BTreeSet<Subnet>,
+    /// The fixed addresses of all services, which nothing else may get.
+    fixed: OnceCell<BTreeSet<IpAddr>>,
 }
 
 impl<'a> Addresses<'a> {
     pub(crate) fn new(state: &'a ClusterState) -> Self {
-        Self { state, ingress: state.ingress(), taken: BTreeSet::new(), full: BTreeSet::new() }
+        Self {
+            state,
+            ingress: state.ingress(),
+            taken: BTreeSet::new(),
+            full: BTreeSet::new(),
+            fixed: OnceCell::new(),
+        }
     }
 
     /// The addresses of a task that gets a board: one of each family on each network that it
@@ -46,16 +82,32 @@ impl<'a> Addresses<'a> {
             if given.iter().any(|address| address.network == network.id) {
                 continue;
             }
-            let (before, subnets) = (given.len(), network.subnets.iter());
-            given.extend(subnets.filter_map(|subnet| self.choose(network, *subnet, id.bits())));
-            if network.subnets.is_empty() || given.len() - before < network.subnets.len() {
+            let chosen = network.subnets.iter().try_for_each(|subnet| {
+                given.push(match spec.fixed_addresses.iter().find(|ip| subnet.contains(**ip)) {
+                    Some(ip) => self.take_fixed(Address { network: network.id, ip: *ip })?,
+                    None => self
+                        .choose(network, *subnet, Seed::Container(id.bits()))
+                        .ok_or_else(|| full(network))?,
+                });
+                Ok(())
+            });
+            if let Some(reason) =
+                chosen.err().or_else(|| network.subnets.is_empty().then(|| full(network)))
+            {
                 given.iter().for_each(|address| {
                     self.taken.remove(address);
                 });
-                return Err(full(network));
+                return Err(reason);
             }
         }
         Ok(given)
+    }
+
+    fn take_fixed(&mut self, address: Address) -> Result<Address, String> {
+        let is_free = !self.state.is_taken(&address) && self.taken.insert(address);
+        is_free
+            .then_some(address)
+            .ok_or_else(|| format!("its fixed address {} is in use", address.ip))
     }
 
     /// An address of a network's subnet that nobody has, and that nobody had a moment ago: the search begins at
@@ -64,7 +116,7 @@ impl<'a> Addresses<'a> {
         &mut self,
         network: &Network,
         subnet: Subnet,
-        seed: u128,
+        seed: Seed<'_>,
     ) -> Option<Address> {
         if self.full.contains(&subnet) {
             return None;
@@ -78,17 +130,28 @@ impl<'a> Addresses<'a> {
         let boards: BTreeSet<IpAddr> = boards.collect();
         let first = if network.spec.is_ingress { places_of_boards(subnet) + 1 } else { 1 };
         let gateway = network.gateway(subnet);
+        let reserved = network.asked(subnet).map(|asked| &asked.reserved);
+        let fixed = self.fixed.get_or_init(|| {
+            self.state
+                .services()
+                .values()
+                .flat_map(|it| &it.spec.task.fixed_addresses)
+                .copied()
+                .collect()
+        });
         let take = |address: &Address| {
             subnet.place(address.ip).is_some_and(|place| place >= first)
                 && Some(address.ip) != last
                 && Some(address.ip) != gateway
                 && !boards.contains(&address.ip)
+                && !fixed.contains(&address.ip)
+                && reserved.is_none_or(|reserved| reserved.values().all(|ip| *ip != address.ip))
                 && !self.state.is_taken(address)
                 && self.taken.insert(*address)
         };
         // Of IPv6 addresses the first ones are enough, and short.
         let size = if subnet.is_ipv4() { range.size() } else { range.size().min(LOOKS) };
-        let start = u64::try_from(seed % u128::from(size)).unwrap_or_default();
+        let start = seed.start(size, !is_home && !network.spec.is_ingress);
         let places = (0..size.min(LOOKS)).map(|step| (start + step) % size);
         let ips = places.filter_map(|place| range.address(place));
         let found = ips.map(|ip| Address { network: network.id, ip }).find(take);

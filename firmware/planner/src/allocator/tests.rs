@@ -16,7 +16,12 @@ fn subnet(text: &str) -> Subnet {
 }
 
 fn create(world: &mut World, number: u128, name: &str, wanted: Option<&str>) {
-    let wanted = wanted.map(|text| SubnetSpec { subnet: subnet(text), range: None, gateway: None });
+    let wanted = wanted.map(|text| SubnetSpec {
+        subnet: subnet(text),
+        range: None,
+        gateway: None,
+        reserved: Default::default(),
+    });
     let spec = NetworkSpec {
         name: name.to_owned(),
         subnets: wanted.into_iter().collect(),
@@ -151,6 +156,7 @@ fn a_port_without_a_number_gets_one_that_stays() {
         target,
         published: 0,
         mode: PublishMode::Ingress,
+        host_ips: Vec::new(),
     };
     let publish = |world: &mut World, name: &str, targets: &[u16]| {
         let mut spec = spec(name, 1);
@@ -189,6 +195,7 @@ fn a_task_at_home_has_an_address_of_the_range_and_leaves_by_the_router() {
             subnet: subnet("192.168.1.0/24"),
             range: Some(subnet("192.168.1.192/30")),
             gateway: None,
+            reserved: Default::default(),
         }],
         driver: NetworkDriver::Macvlan,
         options: [("parent".to_owned(), "eth0".to_owned())].into(),
@@ -310,4 +317,40 @@ fn a_container_hears_that_a_network_is_full() {
     let errors: Vec<_> = world.state.guests().values().map(|guest| guest.error.as_str()).collect();
     let full = "network shop has no free addresses in 10.9.0.0/29";
     assert_eq!(errors, ["", "", "", "", "", full], "and is not asked for again");
+}
+
+#[test]
+fn a_service_that_is_created_again_gets_the_same_virtual_ip() {
+    let mut world = World::new(2);
+    create(&mut world, 1, "back", Some("10.9.0.0/24"));
+    let mut seen = BTreeSet::new();
+    for round in 0..3 {
+        world.create(on(&format!("other{round}"), 30, &["back"]));
+        world.live();
+        let id = world.create(on("web", 1, &["back"]));
+        world.live();
+        seen.insert(world.state.service(id).unwrap().endpoint.addresses[0]);
+        world.apply(vec![Command::RemoveService { id }]);
+        world.live();
+    }
+    assert_eq!(seen.len(), 1, "{seen:?}");
+}
+
+#[test]
+fn a_fixed_address_is_kept_from_others_and_follows_a_failover() {
+    let mut world = World::new(3);
+    create(&mut world, 1, "back", Some("10.9.0.0/28"));
+    let (mut spec, ip) = (on("dns", 0, &["back"]), "10.9.0.9".parse().unwrap());
+    std::sync::Arc::make_mut(&mut spec.task).fixed_addresses = vec![ip];
+    let dns = world.create(spec);
+    world.create(on("greedy", 20, &["back"]));
+    world.live();
+    world.scale(dns, 1);
+    world.live();
+    let first = world.claims(dns).remove(0);
+    world.lose((1..=3).find(|it| first.node == Some(crate::world::id(*it))).unwrap());
+    world.live_for(std::time::Duration::from_secs(5));
+    let second = world.claims(dns).remove(0);
+    assert_ne!(first.node, second.node);
+    assert_eq!([first.addresses[0].ip, second.addresses[0].ip], [ip; 2]);
 }

@@ -46,6 +46,8 @@ fn order(number: u128, desired: DesiredState, state: TaskState) -> AssignedTask 
         attachments: Vec::new(),
         home_places: Vec::new(),
         registry_login: Default::default(),
+        network_of: None,
+        service_labels: Default::default(),
     }
 }
 

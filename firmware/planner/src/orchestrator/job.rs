@@ -4,7 +4,7 @@
 //! does without changing anything else. A slot is done when its task has ended well, or will not be
 //! tried again; it keeps that task, and so is not filled again in this run.
 //!
-//! A job with a schedule runs when that says so, and not when it is created. A run that is due while the
+//! A job with a schedule runs when that says so, and not when it is created or edited. A run that is due while the
 //! last one goes on begins when that has ended; of several that nobody could begin, one is made up for.
 
 use std::sync::Arc;
@@ -16,6 +16,7 @@ use crate::{
     draft::Draft,
     plan::Subject,
     view::{Group, View},
+    volumes,
 };
 
 /// Sees to a job of so many slots, of which some are filled at a time.
@@ -49,11 +50,32 @@ pub(super) fn reconcile_global<'a>(
 }
 
 /// Begins the run of a job that is due; whether it has a run at all by now.
-pub(super) fn has_begun(service: &Service, group: &Group<'_>, draft: &mut Draft<'_>) -> bool {
+pub(super) fn has_begun(
+    view: &View<'_>,
+    service: &Service,
+    group: &Group<'_>,
+    draft: &mut Draft<'_>,
+) -> bool {
     // What makes no sense was refused with the specification.
     let Ok(Some(schedule)) = Schedule::of(&service.spec.labels) else { return true };
+    // Each run has its own counter. A task of this run with an older specification shows that the
+    // job was edited since, which must not run it again: its tasks finish and get no successors.
+    let run = service.spec.task.force_update;
+    let is_edited = group
+        .tasks
+        .iter()
+        .any(|task| task.spec.force_update >= run && task.spec_version != service.spec_version)
+        && group.tasks.iter().all(|task| task.spec_version != service.spec_version);
+    for task in group.tasks.iter().filter(|task| is_edited && !task.status.state.is_terminal()) {
+        let must_end =
+            task.node.is_none() || view.is_lost(task, draft) || volumes::must_stop(view, task);
+        if must_end && draft.is_claim(task) {
+            draft.withdraw(task);
+        }
+    }
     let is_at_work = |task: &&&Task| {
-        draft.is_claim(task) && (!task.status.state.is_terminal() || restart::is_retried(task))
+        let is_retried = !is_edited && restart::is_retried(task);
+        draft.is_claim(task) && (!task.status.state.is_terminal() || is_retried)
     };
     let is_idle = !group.tasks.iter().any(|task| is_at_work(&task));
     if is_idle
@@ -61,12 +83,13 @@ pub(super) fn has_begun(service: &Service, group: &Group<'_>, draft: &mut Draft<
         && draft.is_due(next)
     {
         let mut spec = service.spec.clone();
-        Arc::make_mut(&mut spec.task).force_update += 1;
+        let last = group.tasks.iter().map(|task| task.spec.force_update).fold(run, u64::max);
+        Arc::make_mut(&mut spec.task).force_update = last + 1;
         let (id, version) = (service.id, service.version);
         draft.reason(Subject::Service(id), format!("{}: starting a scheduled run", spec.name));
         draft.last_command(Command::UpdateService { id, version, spec: Box::new(spec) });
     }
-    service.spec.task.force_update > 0
+    run > 0 && !is_edited
 }
 
 /// What an earlier run left gives its slots to this one.

@@ -21,9 +21,10 @@ use crate::{
 };
 
 /// Moves one task to where there is less to do, if that is due. Nothing can be gained for the `balanced`
-/// services; those that are found so are added.
+/// services; those that are found so are added. Sidecars and their owners (`grouped`) are not moved.
 pub(crate) fn improve<'a>(
     view: &View<'a>,
+    grouped: &BTreeSet<ServiceId>,
     balanced: &mut BTreeSet<ServiceId>,
     draft: &mut Draft<'a>,
 ) {
@@ -37,7 +38,7 @@ pub(crate) fn improve<'a>(
     let mut best: Option<Move<'a>> = None;
     let mut known = balanced.iter().peekable();
     let services = view.state.services().iter().filter(|(id, _)| known.next_if_eq(id).is_none());
-    for (id, service) in Vec::from_iter(services) {
+    for (id, service) in Vec::from_iter(services.filter(|(id, _)| !grouped.contains(id))) {
         let counts = is_movable(view, service).then(|| TaskCounts::of(view, service));
         // A node can become a target when its failures expire.
         if let Some(expiry) = counts.as_ref().and_then(|counts| counts.next_failure_expiry) {

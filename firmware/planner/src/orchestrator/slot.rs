@@ -189,6 +189,9 @@ pub(super) fn is_start_first(service: &Service) -> bool {
     if is_pinned || task.local_volume().is_some() || has_device || service.spec.mode.is_job() {
         return false;
     }
+    if !task.fixed_addresses.is_empty() {
+        return false;
+    }
     let is_single = matches!(service.spec.mode, ServiceMode::Replicated { replicas: ..=1 });
     let is_bound = service.spec.task.on_partition == OnPartition::Stop;
     (!is_single && !is_bound) || service.spec.update.order == UpdateOrder::StartFirst

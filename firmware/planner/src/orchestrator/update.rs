@@ -140,6 +140,8 @@ fn runs_the_same(one: &TaskSpec, other: &TaskSpec) -> bool {
         && one.resources == other.resources
         && one.restart == other.restart
         && one.networks == other.networks
+        && one.network_of == other.network_of
+        && one.fixed_addresses == other.fixed_addresses
         && one.log_driver == other.log_driver
         && one.on_partition == other.on_partition
         && one.force_update == other.force_update

@@ -131,6 +131,7 @@ fn tasks_with_the_same_host_port_go_to_different_boards() {
         target: 80,
         published: 8080,
         mode: PublishMode::Host,
+        host_ips: Vec::new(),
     });
     let service = world.create(web);
     world.live();

@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use bramble_cluster::{
-    ClusterState, DataSource, NodeId, NodeState, Service, Slot, TaskSpec, Timestamp, VOLUME_LABEL,
-    Volume, VolumeState, Volumes,
+    ClusterState, DataSource, NodeId, NodeState, STACK_LABEL, Service, Slot, TaskSpec, Timestamp,
+    VOLUME_LABEL, Volume, VolumeState, Volumes,
 };
 
 use crate::scheduler::filter::meets;
@@ -12,7 +12,6 @@ use crate::scheduler::filter::meets;
 /// `docker stack deploy` creates services one by one. New data of a stack is placed once no service
 /// has been added for this long, so that the node suits all services that share it.
 const STACK_DELAY: Duration = Duration::from_millis(500);
-const STACK_LABEL: &str = "com.docker.stack.namespace";
 
 /// Where a slot may run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -215,8 +214,12 @@ impl<'a> Locator<'a> {
             let host = &node.description.hostname;
             return Err(Wait::Brief(format!("waits for {host} to report whether it has {name}")));
         }
+        // A stored stack was deployed in one entry.
+        let is_incremental = |stack: &String| {
+            self.state.stacks().get(stack).is_none_or(|it| it.version < self.service.spec_version)
+        };
         let settled = self.volumes.surveyed_at() + STACK_DELAY;
-        if now < settled && self.service.spec.labels.contains_key(STACK_LABEL) {
+        if now < settled && self.service.spec.labels.get(STACK_LABEL).is_some_and(is_incremental) {
             return Err(Wait::Until(settled));
         }
         Ok(())

@@ -32,7 +32,10 @@ pub fn why_service(state: &ClusterState, now: Timestamp, service: &Service) -> E
         .update_status
         .as_ref()
         .filter(|status| matches!(status.state, UpdateState::Paused | UpdateState::RollbackPaused));
-    let (is_fine, answer) = if let Some(status) = stopped {
+    let (is_fine, answer) = if let Some(stack) = service.spec.stack().filter(|_| service.is_stopped)
+    {
+        (true, format!("{name} is stopped: start it with `bramble stack start {stack}`."))
+    } else if let Some(status) = stopped {
         let (message, of_all) = (because(&status.message), of_all(replicas, &name));
         (false, format!("The update of {name} is paused{message}. {of_all}"))
     } else if service.spec.mode.is_job() {

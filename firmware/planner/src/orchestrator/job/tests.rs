@@ -111,3 +111,20 @@ fn a_job_with_a_schedule_runs_when_it_is_time() {
     world.live();
     assert_eq!(world.alive(service).len(), 1);
 }
+
+#[test]
+fn editing_a_scheduled_job_does_not_run_it() {
+    let mut world = World::new(2);
+    let mut spec = job(ServiceMode::ReplicatedJob { completions: 1, concurrent: 1 });
+    spec.labels.insert(bramble_cluster::SCHEDULE_LABEL.to_owned(), "*/10 * * * *".to_owned());
+    let service = world.create(spec);
+    for edits in 0..3 {
+        world.pass(std::time::Duration::from_secs(600));
+        assert_eq!(end(&mut world, service, TaskState::Complete), 1);
+        assert_eq!(world.claims(service)[0].spec.container.environment.len(), edits);
+        world.change_task(service, |task| task.container.environment.push("A=1".to_owned()));
+        assert_eq!(end(&mut world, service, TaskState::Complete), 0);
+    }
+    world.change_task(service, |task| task.force_update += 1);
+    assert_eq!(end(&mut world, service, TaskState::Complete), 1, "a forced update runs it");
+}
