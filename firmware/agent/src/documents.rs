@@ -8,7 +8,7 @@ use bramble_cluster::{
 };
 use bramble_containers::{ContainerFile, SpecError};
 
-use crate::template::{BoardFacts, fill_placeholders, values};
+use crate::template::{BoardFacts, values};
 
 /// What the documents of a task are.
 pub(crate) type Documents = BTreeMap<DocumentRevision, AssignedDocument>;
@@ -56,7 +56,7 @@ fn fill(
     (file, content): (&DocumentFile, &Content),
 ) -> Result<Content, SpecError> {
     let text = read(file, content).map_err(|reason| SpecError { field: name_of(file), reason })?;
-    let filled = fill_placeholders(&values(task, board), &name_of(file), text, |call| {
+    let filled = values(task, board).expand_with(text, |call| {
         let (function, argument) = call.split_once(char::is_whitespace)?;
         let argument = argument.trim().strip_prefix(['"', '`'])?.strip_suffix(['"', '`'])?;
         let document = |kind| {
@@ -75,7 +75,7 @@ fn fill(
             _ => return None,
         })
     });
-    match filled {
+    match filled.map_err(|reason| SpecError { field: name_of(file), reason }) {
         Ok(text) => Ok(text.into_bytes().into()),
         // The reason may quote what is in it.
         Err(SpecError { field, .. }) if file.kind == DocumentKind::Secret => {

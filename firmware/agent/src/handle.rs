@@ -149,7 +149,7 @@ impl Agent {
         let described = (surroundings.describe)();
         let board = BoardFacts::of(config.node, &described);
         let reloads = Reloads::new(orders.subscribe(), keeper.clone(), board.clone());
-        let links = config.links;
+        let (links, map) = (config.links, orders.map());
         let supply = Images {
             store: images.clone(),
             dial: Arc::clone(&surroundings.blobs),
@@ -157,8 +157,9 @@ impl Agent {
             orders: orders.clone(),
             outbox: outbox.clone(),
         };
-        let jobs =
-            Jobs::new(Tools::new(keeper.clone(), supply, board, links.clone(), devices.clone()));
+
+        let tools = Tools::new(keeper.clone(), supply, board, links.clone(), devices.clone(), map);
+        let jobs = Jobs::new(tools);
         let containers = (keeper.containers(), keeper.checkups());
         let board_tasks = Tasks::take_over(orders.clone(), containers, outbox.clone(), jobs);
         let mut sensors = Sensors::new(config.sources, config.data_dir);

@@ -8,14 +8,15 @@ use std::{
 };
 
 use bramble_cluster::{
-    AssignedTask, Assignment, ContainerId, ContainerNetwork, ContainerSpec, Digest, TaskId, chain,
+    AssignedTask, Assignment, ContainerId, ContainerNetwork, ContainerSpec, Digest, Mount,
+    MountKind, NetworkMap, Propagation, TaskId, chain,
 };
 use bramble_containers::{CallError, ContainerState, Keeper, NetworkMode, Owner, Refusal};
 use bramble_network::{ContainerLinks, LinkedContainer};
 use bramble_threads::JoinSet;
 use bramble_workload::{EffectiveSpec, Runtime, TASK_ROOTFS, Workload, own_network};
 use tokio::{
-    sync::{Mutex, OwnedMutexGuard, Semaphore},
+    sync::{Mutex, OwnedMutexGuard, Semaphore, watch},
     time::sleep,
 };
 use tokio_util::sync::CancellationToken;
@@ -69,6 +70,7 @@ pub(crate) struct Tools {
     pub(crate) board: BoardFacts,
     pub(crate) links: ContainerLinks,
     pub(crate) devices: Devices,
+    pub(crate) map: watch::Receiver<Arc<NetworkMap>>,
     pub(crate) preparing: Arc<Semaphore>,
 }
 
@@ -86,10 +88,11 @@ impl Tools {
         board: BoardFacts,
         links: ContainerLinks,
         devices: Devices,
+        map: watch::Receiver<Arc<NetworkMap>>,
     ) -> Self {
         let preparing = Arc::new(Semaphore::new(PREPARING));
         let runtime = Runtime { keeper, images: supply.store.clone() };
-        Self { runtime, supply, board, links, devices, preparing }
+        Self { runtime, supply, board, links, devices, map, preparing }
     }
 }
 
@@ -250,6 +253,7 @@ impl Tools {
             cancel: give_up,
         };
         content.provide(&mut spec.mounts).await?;
+        self.share_name_files(&task, &mut spec);
         // What is local is quick, and does not wait behind downloads.
         let _slot = self.preparing.acquire().await.map_err(|error| chain(&error))?;
         let files = documents::files(&task, &self.board, &spec, &documents);
@@ -262,7 +266,13 @@ impl Tools {
         );
         let rootfs = rootfs.map_err(|error| chain(&error))?;
         let workload = Workload::new(task.id.into(), Owner::Task(task.id), spec, rootfs, network?);
-        self.runtime.create(Workload { files, ..workload }).await.map_err(|error| chain(&error))?;
+        let node = self.map.borrow().boards.get(&self.board.id).and_then(|node| node.ip);
+        let gateway =
+            node.filter(|_| workload.network != NetworkMode::Board).unwrap_or(workload.gateway);
+        self.runtime
+            .create(Workload { gateway, files, ..workload })
+            .await
+            .map_err(|error| chain(&error))?;
         // A volume that was deleted in the meantime has just been created again, empty.
         volumes::verify(&self.runtime.keeper, &self.board, &task).await
     }
@@ -293,8 +303,34 @@ impl Tools {
         spec.save(layout, id).map_err(|error| chain(&error))
     }
 
+    /// Gives a sidecar the very files of its network owner, as Docker does. A VPN container rewrites
+    /// `resolv.conf` so that its clients' queries use the tunnel.
+    fn share_name_files(&self, task: &AssignedTask, spec: &mut ContainerSpec) {
+        let Some(owner) = task.network_of else { return };
+        let bundle = self.runtime.keeper.layout().bundle(owner.into());
+        if spec.hostname.is_empty() {
+            let name = std::fs::read_to_string(bundle.join("hostname")).unwrap_or_default();
+            name.trim().clone_into(&mut spec.hostname);
+        }
+        for name in ["hosts", "resolv.conf"] {
+            let (source, target) =
+                (bundle.join(name).display().to_string(), format!("/etc/{name}"));
+            let is_set = spec.mounts.iter().any(|it| it.target == target)
+                || spec.documents.iter().any(|it| it.target == target);
+            if !is_set {
+                let kind = MountKind::Bind { source, propagation: Propagation::Private };
+                spec.mounts.push(Mount { kind, target, is_read_only: false });
+            }
+        }
+    }
+
     /// Makes the network that the task's container has.
     async fn network(&self, task: &AssignedTask) -> Result<NetworkMode, String> {
+        if !task.spec.network_of.is_empty() {
+            let namespace = task.network_of.and_then(|owner| self.links.namespace(owner.into()));
+            let gone = || format!("the network of {} is not on this node", task.spec.network_of);
+            return Ok(own_network(namespace.ok_or_else(gone)?, None));
+        }
         let container = match task.spec.network() {
             ContainerNetwork::Nothing => LinkedContainer::default(),
             // Without addresses only while a board is there that knows no networks.

@@ -1,12 +1,9 @@
 //! Templates in a task's specification: the placeholders that Docker Swarm knows.
 
 use bramble_cluster::{
-    AssignedTask, ContainerSpec, MountKind, NodeDescription, NodeId, Platform, Slot,
+    AssignedTask, ContainerSpec, MountKind, NodeDescription, NodeId, Platform, template::Context,
 };
 use bramble_containers::SpecError;
-
-/// Bytes of a text with its templates filled in: a few may stand for a large secret each.
-const FILLED_BYTES: usize = 4 << 20;
 
 /// What a task may learn of its board through templates.
 #[derive(Debug, Clone, Default)]
@@ -49,70 +46,21 @@ pub(crate) fn fill(task: &AssignedTask, board: &BoardFacts) -> Result<ContainerS
     Ok(spec)
 }
 
-/// What templates may name, and its values.
-pub(crate) type Values = [(&'static str, String); 9];
-
-/// What the templates of a task may name on this board.
-pub(crate) fn values(task: &AssignedTask, board: &BoardFacts) -> Values {
-    let slot = match task.slot {
-        Slot::Replica(number) => number.to_string(),
-        Slot::Node(node) => node.to_string(),
-    };
-    [
-        (".Service.ID", task.service.to_string()),
-        (".Service.Name", task.service_name.clone()),
-        (".Node.ID", board.id.to_string()),
-        (".Node.Hostname", board.hostname.clone()),
-        (".Node.Platform.OS", board.platform.os.clone()),
-        (".Node.Platform.Architecture", board.platform.architecture.clone()),
-        (".Task.ID", task.id.to_string()),
-        (".Task.Name", format!("{}.{slot}.{}", task.service_name, task.id)),
-        (".Task.Slot", slot),
-    ]
-}
-
-fn fill_text(values: &Values, field: &str, text: &mut String) -> Result<(), SpecError> {
-    *text = fill_placeholders(values, field, text, |_| None)?;
-    Ok(())
-}
-
-/// Replaces the placeholders in the text of a field: by values, or by what `call` says of the rest.
-pub(crate) fn fill_placeholders(
-    values: &Values,
-    field: &str,
-    text: &str,
-    call: impl Fn(&str) -> Option<Result<String, String>>,
-) -> Result<String, SpecError> {
-    let fail = |reason| SpecError { field: field.to_owned(), reason };
-    let mut filled = String::with_capacity(text.len());
-    let mut rest = text;
-    while let Some((before, after)) = rest.split_once("{{") {
-        filled.push_str(before);
-        let Some((name, after)) = after.split_once("}}") else {
-            return Err(fail("a `{{` without its `}}`".to_owned()));
-        };
-        let name = name.trim();
-        let value = values.iter().find(|(known, _)| *known == name);
-        match value.map(|(_, value)| Ok(value.clone())).or_else(|| call(name)) {
-            Some(value) => {
-                filled.push_str(&value.map_err(fail)?);
-                if filled.len() > FILLED_BYTES {
-                    return Err(fail(format!(
-                        "the expanded template exceeds {FILLED_BYTES} bytes"
-                    )));
-                }
-            }
-            None => {
-                let known = values.each_ref().map(|(known, _)| *known).join(", ");
-                return Err(fail(format!(
-                    "unknown placeholder `{{{{{name}}}}}`: expected one of {known}"
-                )));
-            }
-        }
-        rest = after;
+/// The values that the templates of a task have on this node.
+pub(crate) fn values(task: &AssignedTask, board: &BoardFacts) -> Context {
+    Context {
+        service: (task.service, task.service_name.clone()),
+        labels: task.service_labels.clone(),
+        node: (board.id, board.hostname.clone()),
+        platform: board.platform.clone(),
+        task: task.id,
+        slot: Some(task.slot),
     }
-    filled.push_str(rest);
-    Ok(filled)
+}
+
+fn fill_text(values: &Context, field: &str, text: &mut String) -> Result<(), SpecError> {
+    *text = values.expand(text).map_err(|reason| SpecError { field: field.to_owned(), reason })?;
+    Ok(())
 }
 
 #[cfg(test)]
@@ -132,7 +80,7 @@ mod tests {
             id: TaskId::from_random(7),
             service: ServiceId::from_random(8),
             service_name: "web".to_owned(),
-            slot: Slot::Replica(2),
+            slot: bramble_cluster::Slot::Replica(2),
             spec: Arc::new(spec),
             desired: DesiredState::Running,
             status: TaskStatus::default(),
@@ -143,6 +91,8 @@ mod tests {
             attachments: Vec::new(),
             home_places: Vec::new(),
             registry_login: Default::default(),
+            network_of: None,
+            service_labels: Default::default(),
         };
         fill(&task, &BoardFacts { hostname: "shed".to_owned(), ..BoardFacts::default() })
     }
@@ -187,12 +137,13 @@ mod tests {
     #[test]
     fn whatever_is_written_there_is_filled_or_refused() {
         const PIECES: [&str; 8] = ["{{", "}}", " ", ".Task.Slot", ".Task", "ä", "}", "{"];
-        let values = [(); 9].map(|()| (".Task.Slot", "2".to_owned()));
+        let values =
+            Context { slot: Some(bramble_cluster::Slot::Replica(2)), ..Context::default() };
         for number in 0..PIECES.len().pow(5) {
             let pieces =
                 (0..5_u32).map(|place| PIECES[number / PIECES.len().pow(place) % PIECES.len()]);
             let text: String = pieces.collect();
-            let filled = fill_placeholders(&values, "a", &text, |_| None);
+            let filled = values.expand(&text);
             assert!(
                 filled.is_err()
                     || !text.contains("{{.Task.Slot}}")
@@ -203,10 +154,11 @@ mod tests {
 
     #[test]
     fn a_large_secret_is_not_repeated_without_end() {
-        let values = [(); 9].map(|()| (".Task.Slot", "2".to_owned()));
+        let values =
+            Context { slot: Some(bramble_cluster::Slot::Replica(2)), ..Context::default() };
         let text = "{{secret `a`}}".repeat(1_000);
         let large = |_: &str| Some(Ok("x".repeat(500_000)));
-        let error = fill_placeholders(&values, "a", &text, large).unwrap_err();
-        assert!(error.reason.contains("template exceeds"), "{}", error.reason);
+        let error = values.expand_with(&text, large).unwrap_err();
+        assert!(error.contains("template exceeds"), "{error}");
     }
 }

@@ -94,7 +94,7 @@ pub use request::{
 };
 pub use root::ContainerRoot;
 pub use runtime_spec::Bind;
-pub use spec::{LEAST_MEMORY, SpecError, file_owner, identity, signal_number};
+pub use spec::{LEAST_MEMORY, SpecError, check_request, file_owner, identity, signal_number};
 pub use status::{ContainerExit, ContainerState, ContainerStatus, ExecId, KeeperEvent};
 pub use terminal_size::TerminalSize;
 pub use usage::{Traffic, Usage};

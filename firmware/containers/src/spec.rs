@@ -87,6 +87,21 @@ pub(crate) struct Written {
     pub(crate) folders: Vec<PathBuf>,
 }
 
+/// Finds the errors in a request that depend on neither the image nor the node.
+pub fn check_request(mut request: ContainerRequest) -> Result<(), SpecError> {
+    let spec = &mut request.spec;
+    let added = std::mem::take(&mut spec.capabilities_added);
+    capabilities::effective(rustix::thread::CapabilitySet::all(), &added, &[])?;
+    (spec.user, spec.groups, spec.entrypoint) = (String::new(), Vec::new(), vec!["/".to_owned()]);
+    let hostname = names::hostname(spec, request.id)?;
+    let capabilities =
+        capabilities::effective(capabilities::own(), &[], &spec.capabilities_dropped)?;
+    names::files(spec, &hostname, &request.network)?;
+    process::write(&request, &hostname, capabilities)?;
+    linux::write(&Layout::new("/", "/", "/"), &request)?;
+    order(&request).map(drop)
+}
+
 /// Writes the specification of a container.
 pub(crate) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Written, SpecError> {
     let spec = &request.spec;

@@ -155,9 +155,11 @@ impl MountPoint {
                 is_not_filled: self.is_not_filled,
                 options: self.options.clone(),
             },
-            MountType::Tmpfs => {
-                MountKind::Tmpfs { size_bytes: self.size_bytes, mode: self.permissions }
-            }
+            MountType::Tmpfs => MountKind::Tmpfs {
+                size_bytes: self.size_bytes,
+                mode: self.permissions,
+                options: self.tmpfs_options(),
+            },
         };
         Mount { kind, target: self.target.clone(), is_read_only: self.is_read_only }
     }

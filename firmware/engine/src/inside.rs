@@ -60,6 +60,7 @@ impl Engine {
                 },
             };
             let (target, is_read_only) = (mount.target.clone(), mount.is_read_only);
+            let source = mount.mounted_part(source)?;
             binds.push(Bind { source, target, is_read_only });
         }
         Ok(binds)

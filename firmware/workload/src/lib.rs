@@ -32,6 +32,6 @@ pub use host_config::{
     UlimitRequest,
 };
 pub use json::Passthrough;
-pub use request::Workload;
+pub use request::{Workload, check_task};
 pub use runtime::{PrepareError, Runtime, TASK_ROOTFS, own_network};
 pub use spec::{EffectiveSpec, clean_target};

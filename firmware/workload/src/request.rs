@@ -6,10 +6,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use bramble_cluster::{ContainerId, ContainerSpec, ImageReference, LogDriver, Ulimit};
+use bramble_cluster::{
+    ContainerId, ContainerNetwork, ContainerSpec, ImageReference, LogDriver, TaskId, TaskSpec,
+    Ulimit, chain,
+};
 use bramble_containers::{
-    ContainerFile, ContainerRequest, Device, LEAST_MEMORY, Namespace, NetworkMode, Owner,
-    Privileges, Sharing,
+    ContainerFile, ContainerRequest, Device, LEAST_MEMORY, Namespace, NetworkMode, OwnNetwork,
+    Owner, Privileges, Sharing, check_request,
 };
 
 use crate::{
@@ -130,6 +133,18 @@ impl Workload {
             ..ContainerSpec::default()
         })
     }
+}
+
+/// Finds the errors for which every node would reject a task. `container` has its host name expanded.
+pub fn check_task(container: ContainerSpec, task: &TaskSpec) -> Result<(), String> {
+    let spec = EffectiveSpec::new(container, &task.resources, task.log_driver.clone());
+    let network = match task.network() {
+        ContainerNetwork::Board => NetworkMode::Board,
+        _ => NetworkMode::Own(OwnNetwork::default()),
+    };
+    let id = TaskId::default();
+    let workload = Workload::new(id.into(), Owner::Task(id), spec, PathBuf::new(), network);
+    check_request(workload.request().map_err(|error| chain(&error))?).map_err(|error| chain(&error))
 }
 
 impl HostConfig {

@@ -37,6 +37,8 @@ fn task(documents: Vec<DocumentFile>) -> AssignedTask {
         attachments: Vec::new(),
         home_places: Vec::new(),
         registry_login: Default::default(),
+        network_of: None,
+        service_labels: Default::default(),
     }
 }
 
@@ -92,6 +94,6 @@ fn an_error_about_a_secret_says_nothing_of_what_is_in_it() {
     let refused = |file: &DocumentFile| {
         made(&task(vec![file.clone()]), &known(&[(file, "{{hunter2}}", true)])).unwrap_err()
     };
-    assert!(refused(&config).to_string().contains("hunter2"));
+    assert!(refused(&config).to_string().contains("unknown placeholder"));
     assert!(!refused(&secret).to_string().contains("hunter2"));
 }

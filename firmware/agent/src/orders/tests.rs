@@ -21,6 +21,8 @@ fn task(on_partition: OnPartition) -> AssignedTask {
         attachments: Vec::new(),
         home_places: Vec::new(),
         registry_login: Default::default(),
+        network_of: None,
+        service_labels: Default::default(),
     }
 }
 

@@ -47,6 +47,8 @@ fn assignment(ids: &[TaskId]) -> Assignment {
         attachments: Vec::new(),
         home_places: Vec::new(),
         registry_login: Default::default(),
+        network_of: None,
+        service_labels: Default::default(),
     };
     Assignment { tasks: ids.iter().map(task).collect(), ..Assignment::default() }
 }

@@ -144,6 +144,8 @@ impl Board {
             attachments: Vec::new(),
             home_places: Vec::new(),
             registry_login: Default::default(),
+            network_of: None,
+            service_labels: Default::default(),
         }
     }
 

@@ -186,6 +186,16 @@ fn limits(ulimits: &[Ulimit]) -> Result<Vec<PosixRlimit>, SpecError> {
         if soft > hard {
             return Err(SpecError::new(field(), "the soft limit exceeds the hard limit"));
         }
+        // The kernel refuses more open files than the supervisor could obtain, and "unlimited" too.
+        let ceiling = if kind == PosixRlimitType::RlimitNofile { own } else { u64::MAX };
+        if hard > ceiling {
+            tracing::warn!(
+                requested = ulimit.hard,
+                ceiling,
+                "lowering nofile to this node's maximum"
+            );
+        }
+        let (soft, hard) = (soft.min(ceiling), hard.min(ceiling));
         all.retain(|limit| limit.typ() != kind);
         all.push(limit(kind, soft, hard)?);
     }

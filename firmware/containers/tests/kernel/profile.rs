@@ -235,6 +235,11 @@ async fn a_container_has_the_limits_that_were_asked_for() {
             spec.oom_score_adjustment = 500;
         });
     assert_eq!(output(&keeper, request).await.1, "77\n0\n500\n");
+    let request =
+        with(board.shell(9, "[ $(ulimit -n) = $(ulimit -Hn) ] && echo maximum"), |spec| {
+            spec.ulimits = vec![Ulimit { name: "nofile".to_owned(), soft: -1, hard: -1 }];
+        });
+    assert_eq!(output(&keeper, request).await.1, "maximum\n");
     let request = with(board.shell(4, "grep -o 'shm.*size=[0-9a-z]*' /proc/mounts"), |spec| {
         spec.shared_memory_bytes = 128 << 20;
     });

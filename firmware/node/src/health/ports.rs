@@ -113,13 +113,21 @@ mod tests {
     fn map(mode: PublishMode, port: u16) -> NetworkMap {
         let service = ServiceId::from_random(1);
         let protocol = PortProtocol::Tcp;
-        let port = PortConfig { name: String::new(), protocol, target: 80, published: port, mode };
+        let port = PortConfig {
+            name: String::new(),
+            protocol,
+            target: 80,
+            published: port,
+            mode,
+            host_ips: Vec::new(),
+        };
         let task = MappedTask {
             service,
             slot: Slot::Replica(1),
             node: NodeId::from_random(2),
             addresses: Vec::new(),
             is_serving: true,
+            hostname: String::new(),
         };
         NetworkMap {
             services: BTreeMap::from([(service, "web".to_owned())]),
