@@ -109,7 +109,15 @@ fn members<'a>(
 
 /// The message for a value of the wrong type.
 pub(crate) fn wrong(value: &Value, wanted: &str) -> String {
-    format!("invalid value `{value}`: expected a {wanted}")
+    // A misplaced block or assignment may hold passwords.
+    match value {
+        Value::Object(_) => format!("expected a {wanted}, found a mapping"),
+        Value::Array(_) => format!("expected a {wanted}, found a list"),
+        Value::String(text) if text.contains(['=', '@']) => {
+            format!("expected a {wanted}, found a string")
+        }
+        _ => format!("invalid value `{value}`: expected a {wanted}"),
+    }
 }
 
 fn list(value: Value) -> Result<Value, String> {

@@ -1,21 +1,20 @@
 //! Deploys a stack through the [`Cluster`] trait, which the CLI and the daemon implement.
 //!
-//! A deployment calls [`prepare`], uploads the content images, reads the [`existing`] objects and
-//! applies the steps of [`plan`](crate::stack::plan). [`preview`] describes those steps.
+//! A deployment calls [`prepare`] and [`check`], uploads the content images, and calls [`commit`].
+//! [`preview`] describes its changes.
 
 mod content;
 mod preparation;
+mod sources;
+mod submission;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    fmt::Display,
-};
+use std::{collections::BTreeSet, fmt::Display};
 
 use bramble_api_types::{
     document::{Document, DocumentSpec},
     network::Network,
     service::{Service, ServiceSpec},
-    stack::{Change, Layout, LayoutRequest},
+    stack::{Accepted, Change, DeployRequest, Layout, LayoutRequest},
 };
 use bramble_cluster::DocumentKind;
 
@@ -24,6 +23,8 @@ pub use self::content::inode_identity;
 pub use self::{
     content::{ContentImage, FileData, FileEntry, FileTree},
     preparation::prepare,
+    sources::load_stack,
+    submission::{check, commit, needed_builds},
 };
 use crate::{
     ComposeError,
@@ -51,6 +52,15 @@ pub trait Cluster {
 
     /// Creates, updates or removes one object.
     async fn apply(&self, step: &Step) -> Result<(), Self::Error>;
+
+    /// Has the leader validate a whole deployment and, unless `is_check`, apply it atomically. `None`
+    /// if its release cannot.
+    async fn submit(
+        &self,
+        stack: &str,
+        request: &DeployRequest,
+        is_check: bool,
+    ) -> Result<Option<Accepted>, Self::Error>;
 
     /// Has the leader assign volumes to mounts. `None` if its release cannot.
     async fn layout(
@@ -94,17 +104,6 @@ impl Preview {
     pub const fn is_unchanged(&self) -> bool {
         self.changes.is_empty() && self.unknown_secrets.is_empty()
     }
-}
-
-/// The number of services in each stack.
-pub async fn stacks<C: Cluster>(cluster: &C) -> Result<BTreeMap<String, usize>, C::Error> {
-    let mut stacks = BTreeMap::new();
-    for mut service in cluster.services(STACK_LABEL).await? {
-        if let Some(name) = service.spec.labels.remove(STACK_LABEL) {
-            *stacks.entry(name).or_default() += 1;
-        }
-    }
-    Ok(stacks)
 }
 
 /// Lists the objects of a stack.

@@ -30,7 +30,7 @@ pub(crate) fn read(text: &str, outer: &Environment) -> Result<Environment, Strin
         let name = rest[..end].trim_end().to_owned();
         let is_letter = |letter: char| letter.is_alphanumeric() || "_.-[]".contains(letter);
         if name.is_empty() || !name.chars().all(is_letter) {
-            return Err(fail(format!("invalid variable name `{name}`")));
+            return Err(fail("invalid variable name: expected NAME=value".to_owned()));
         }
         let has_value = rest[end..].starts_with(['=', ':']);
         if !has_value {
@@ -104,11 +104,9 @@ mod tests {
         let outer: Environment = [("HOME".to_owned(), "/root".to_owned())].into();
         let text =
             "# first\nA=1 # one\nexport B = \"two\\n$A\"\nC='$A'\nHOME\nD: x#y\nE=\n\nF=\\$5";
-        let found = read(text, &outer);
-        // `\$` is a dollar only in quotes.
-        assert!(found.is_err());
-        let found =
-            read(text.strip_suffix("\n\nF=\\$5").expect("it ends so"), &outer).expect("sound");
+        let mut found = read(text, &outer).expect("a valid file");
+        // A backslash escapes only within double quotes.
+        assert_eq!(found.remove("F").as_deref(), Some("\\$5"));
         let found: Vec<_> = found.iter().map(|(name, value)| (&**name, &**value)).collect();
         assert_eq!(
             found,

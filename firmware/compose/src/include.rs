@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::{
     canonical, dotenv,
     error::ComposeError,
-    files::text,
+    files::{is_absent, text},
     loading::{Loading, Read},
     merge, normalize,
     place::Place,
@@ -75,7 +75,7 @@ fn one(
         let name = file.display().to_string();
         let text = match text(loading.files, &folder.join(file)) {
             Ok(text) => text,
-            Err(_) if environment_files.is_null() => continue,
+            Err(error) if environment_files.is_null() && is_absent(&error) => continue,
             Err(error) => {
                 return Err(
                     ComposeError::new(format!("failed to read the file: {error}")).in_file(&name)

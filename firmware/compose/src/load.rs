@@ -8,16 +8,16 @@ use std::{
 use serde_json::Value;
 
 use crate::{
-    canonical, dotenv,
+    canonical,
     error::ComposeError,
     extends,
-    files::{Environment, Files, text},
+    files::{Environment, Files},
     include,
     lines::Origins,
     loading::Loading,
     merge, normalize,
     place::Place,
-    references, shape, unique,
+    project, references, shape, unique,
     yaml::Document,
 };
 
@@ -32,6 +32,8 @@ pub struct Request {
     pub name: String,
     /// Variables.
     pub environment: Environment,
+    /// The files of variables to read instead of `.env`; later ones take precedence.
+    pub env_files: Vec<PathBuf>,
     /// The profiles whose services count, too; `*` is all.
     pub profiles: Vec<String>,
     /// Whether relative paths stay as they are written.
@@ -51,18 +53,18 @@ pub struct Model {
     pub(crate) relative_paths: BTreeMap<String, String>,
     /// Where the files say it.
     pub(crate) origins: Origins,
+    /// The variables, including those from files.
+    pub(crate) environment: Environment,
 }
 
 /// Loads Compose files.
 pub fn load(request: &Request, files: &dyn Files) -> Result<Model, ComposeError> {
-    let mut environment = request.environment.clone();
-    // What is set outside counts before what the file says.
-    if let Ok(text) = text(files, &request.folder.join(".env")) {
-        let found = dotenv::read(&text, &environment)
-            .map_err(|reason| ComposeError::new(reason).in_file(".env"))?;
-        for (name, value) in found {
-            environment.entry(name).or_insert(value);
-        }
+    let mut environment =
+        project::environment(&request.folder, &request.env_files, &request.environment, files)?;
+    if !request.name.is_empty() {
+        environment
+            .entry("COMPOSE_PROJECT_NAME".to_owned())
+            .or_insert_with(|| request.name.clone());
     }
     let mut loading = Loading::new(files, environment);
     let mut model = Value::Null;
@@ -87,7 +89,10 @@ fn settle(
     loading.environment.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
     normalize::check_mappings(&model)?;
     canonical::fill_defaults(&mut model);
-    normalize::choose_services(&mut model, &request.profiles)?;
+    normalize::choose_services(
+        &mut model,
+        &project::profiles(&request.profiles, &loading.environment),
+    )?;
     let folder = (!request.keeps_paths).then_some(request.folder.as_path());
     normalize::read_files(&mut model, &request.folder, &loading.environment, files)?;
     let relative_paths = normalize::relative_paths(&model, &request.folder);
@@ -102,7 +107,14 @@ fn settle(
     );
     let mut json = shape::shape(model, &mut warnings)?;
     json["name"] = name.clone().into();
-    Ok(Model { name, json, warnings, relative_paths, ..Model::default() })
+    Ok(Model {
+        name,
+        json,
+        warnings,
+        relative_paths,
+        environment: loading.environment,
+        ..Model::default()
+    })
 }
 
 /// The stack's name: as it was asked for, as the files say, or as the folder is called.

@@ -11,7 +11,7 @@ use crate::{
     canonical::{services, wrong},
     dotenv,
     error::ComposeError,
-    files::{Environment, Files, text},
+    files::{Environment, Files, is_absent, text},
     volume,
 };
 
@@ -73,7 +73,7 @@ pub(crate) fn read_files(
                 let fail = |reason: String| ComposeError::new(reason).in_file(path);
                 let text = match text(files, &folder.join(path)) {
                     Ok(text) => text,
-                    Err(_) if file["required"] == json!(false) => continue,
+                    Err(error) if file["required"] == json!(false) && is_absent(&error) => continue,
                     Err(error) => return Err(fail(format!("failed to read the file: {error}"))),
                 };
                 found.extend(match file["format"].as_str() {

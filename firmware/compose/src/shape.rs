@@ -173,12 +173,9 @@ fn command(value: Value, kind: Kind, place: &Place) -> Result<Value, ComposeErro
         (Value::String(line), Kind::Test) => Ok(json!(["CMD-SHELL", line])),
         (Value::String(line), _) => match bramble_units::split_command(&line) {
             Some(words) => Ok(words.into()),
-            None => Err(ComposeError::at(place, format!("unterminated quote: {line}"))),
+            None => Err(ComposeError::at(place, "unterminated quote")),
         },
-        (other, _) => Err(ComposeError::at(
-            place,
-            format!("invalid command `{other}`: expected a string or a list"),
-        )),
+        _ => Err(ComposeError::at(place, "invalid command: expected a string or a list")),
     }
 }
 

@@ -5,11 +5,14 @@
 //! that stand in the file or in a variable.
 
 mod beside;
+mod build;
 mod container;
 mod fields;
+mod networking;
 mod plan;
 mod preview;
 mod privileges;
+mod relations;
 mod service;
 mod tree;
 
@@ -19,14 +22,15 @@ use std::{
 };
 
 use bramble_api_types::{
-    document::DocumentSpec,
-    network::{Ipam, IpamConfig, NewNetwork},
-    service::ServiceSpec,
+    document::DocumentSpec, network::NewNetwork, service::ServiceSpec, stack::StackSources,
     volume::NewVolume,
 };
 use serde_json::Value;
 
-use self::tree::{entries, items, labels, mapping};
+use self::{
+    relations::Relations,
+    tree::{entries, labels},
+};
 use crate::{
     error::ComposeError,
     files::{Environment, Files},
@@ -38,6 +42,7 @@ use crate::{
 
 pub use beside::{Access, CONFIG_BYTES};
 pub use bramble_api_types::service::STACK_LABEL;
+pub use build::ImageBuild;
 pub use plan::{Existing, Step, plan, removal};
 pub(crate) use preview::changes;
 pub use preview::remarks;
@@ -66,6 +71,14 @@ pub struct Stack {
     pub relative_paths: BTreeMap<String, String>,
     /// The volumes that adopt existing directories, each with the id of its node.
     pub adoptions: Vec<(String, NewVolume)>,
+    /// The images to build.
+    pub builds: Vec<ImageBuild>,
+    /// The services whose image is built only if it cannot be found.
+    pub optional_builds: BTreeSet<String>,
+    /// The files and variables to store with it.
+    pub sources: StackSources,
+    /// See [`bramble_api_types::stack::LayoutRequest::volumes_from`].
+    pub(crate) volumes_from: BTreeMap<String, Vec<(String, bool)>>,
     /// The directory that relative paths start from.
     folder: PathBuf,
     /// Where the files say all that.
@@ -89,7 +102,9 @@ pub fn stack(
     files: &dyn Files,
 ) -> Result<Stack, ComposeError> {
     let (origins, relative_paths) = (model.origins.clone(), model.relative_paths.clone());
-    match objects(model, folder, environment, files) {
+    let environment = model.environment.iter().chain(environment);
+    let environment = environment.map(|(name, value)| (name.clone(), value.clone())).collect();
+    match objects(model, folder, &environment, files) {
         Ok(stack) => Ok(Stack { origins, relative_paths, folder: folder.to_owned(), ..stack }),
         Err(error) => Err(origins.locate(error)),
     }
@@ -103,20 +118,24 @@ fn objects(
 ) -> Result<Stack, ComposeError> {
     let json = &model.json;
     let mut stack = Stack { name: model.name.clone(), ..Stack::default() };
+    stack.warnings = crate::support::check(json)?;
+    let relations = Relations::of(&model.name, json);
     let mut used = BTreeSet::new();
     for (name, service) in entries(&json["services"]) {
         used.extend(entries(&service["networks"]).map(|(network, _)| network.clone()));
-        stack.services.push(service::service(
-            &stack.name,
-            name,
-            service,
-            json,
-            &mut stack.warnings,
-        )?);
+        let spec = service::service(&relations, name, service, &mut stack.warnings)?;
+        stack.builds.extend(ImageBuild::of(&spec, service));
+        if service.get("image").is_some() && service["pull_policy"] != "build" {
+            stack.optional_builds.insert(spec.name.clone());
+        }
+        if service.get("volumes_from").is_some() {
+            stack.volumes_from.insert(spec.name.clone(), relations.volumes_from(service));
+        }
+        stack.services.push(spec);
     }
     for (key, network) in entries(&json["networks"]) {
         if network["external"] != true && used.contains(key) {
-            stack.networks.push(write_network(&stack.name, network));
+            stack.networks.push(networking::network(&relations, key, &mut stack.warnings));
         }
     }
     for (kind, objects) in [("secrets", &mut stack.secrets), ("configs", &mut stack.configs)] {
@@ -132,29 +151,6 @@ fn objects(
         }
     }
     Ok(stack)
-}
-
-fn write_network(stack: &str, network: &Value) -> NewNetwork {
-    // A bridge is local to one node, and a stack spans the cluster.
-    let driver = network["driver"].as_str().filter(|driver| *driver != "bridge");
-    let pool = |pool: &Value| IpamConfig {
-        subnet: text(&pool["subnet"]),
-        gateway: text(&pool["gateway"]),
-        ip_range: text(&pool["ip_range"]),
-        ..IpamConfig::default()
-    };
-    let config = items(&network["ipam"]["config"]).map(pool).collect();
-    NewNetwork {
-        name: text(&network["name"]),
-        driver: driver.unwrap_or("overlay").to_owned(),
-        labels: labels(stack, &network["labels"]),
-        internal: network["internal"] == true,
-        attachable: network["attachable"] == true,
-        enable_ipv6: Some(network["enable_ipv6"] == true),
-        options: mapping(&network["driver_opts"]),
-        ipam: Ipam { config, ..Ipam::default() },
-        ..NewNetwork::default()
-    }
 }
 
 /// What a secret or a config holds.

@@ -16,6 +16,9 @@ const DEPTH: usize = 32;
 /// Bytes that variables may add to a file.
 const BYTES: usize = 4 << 20;
 
+/// The message does not quote the text, which may be a password.
+const INVALID: &str = "invalid interpolation after `${`: use `$$` for a literal dollar sign";
+
 /// What a value that was written as a text is.
 #[derive(Debug, Clone, Copy)]
 enum Cast {
@@ -153,17 +156,14 @@ impl Filling<'_> {
                 rest = &rest[1..];
                 "$".to_owned()
             } else if first == Some('{') {
-                let end = closing(rest).ok_or_else(|| invalid(text))?;
-                let value = self.braced(&rest[1..end]).ok_or_else(|| invalid(text))??;
+                let end = closing(rest).ok_or(INVALID)?;
+                let value = self.braced(&rest[1..end]).ok_or(INVALID)??;
                 rest = &rest[end + 1..];
                 value
             } else {
                 let name = name(rest);
-                if name.is_empty() {
-                    return Err(invalid(text));
-                }
                 rest = &rest[name.len()..];
-                self.value(name)
+                if name.is_empty() { "$".to_owned() } else { self.value(name) }
             };
             self.left = self
                 .left
@@ -244,10 +244,6 @@ fn closing(text: &str) -> Option<usize> {
     None
 }
 
-fn invalid(text: &str) -> String {
-    format!("invalid interpolation in `{text}`: use `$$` for a literal dollar sign")
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -265,10 +261,12 @@ mod tests {
             ("${NONE:-${A}/${NONE:-deep}}", "one/deep"),
             ("${NONE}", ""),
             ("$A_B", ""),
+            ("$", "$"),
+            ("$5", "$5"),
         ] {
             assert_eq!(fill(text).as_deref(), Ok(expected), "{text}");
         }
-        for text in ["$", "${", "${}", "$5", "${A!}", "${1}"] {
+        for text in ["${", "${}", "${A!}", "${1}"] {
             assert!(fill(text).is_err(), "{text}");
         }
         let error = fill("${NONE:?set it}").expect_err("it is required");

@@ -48,6 +48,25 @@ pub(crate) fn read(text: &str) -> Result<Vec<Document>, ComposeError> {
     if text.len() > BYTES {
         return Err(ComposeError::new(format!("the file is larger than {BYTES} bytes")));
     }
+    parse(&crate::indentation::repaired(text)).map_err(|error| with_paste_hint(error, text))
+}
+
+/// Names what text copied from a web page often contains, which the parser reports obscurely.
+fn with_paste_hint(mut error: ComposeError, text: &str) -> ComposeError {
+    let hint = |(line, number): (&str, usize)| {
+        if line.starts_with("```") {
+            return Some(format!("; line {number} is a Markdown code fence: remove it"));
+        }
+        let hint = "has a non-breaking space: replace it with a plain one";
+        line.contains('\u{a0}').then(|| format!("; line {number} {hint}"))
+    };
+    if error.reason.starts_with("invalid YAML") {
+        error.reason.extend(text.lines().zip(1..=error.line).filter_map(hint).last());
+    }
+    error
+}
+
+fn parse(text: &str) -> Result<Vec<Document>, ComposeError> {
     let parser = Parser::new_from_str(text);
     let mut reader = Reader {
         parser,
@@ -274,6 +293,8 @@ mod tests {
             ("a: 1\nb: 2\na: 3\n", 3, "duplicate key `a`"),
             ("a: &x\n  b: *x\n", 2, "refers to a value that contains it"),
             ("a: [1, 2\n", 2, "invalid YAML"),
+            ("a:\n  b:\u{a0}1\n  c: 2\n", 3, "line 2 has a non-breaking space"),
+            ("```yaml\na: 1\n```\n", 1, "line 1 is a Markdown code fence"),
         ] {
             let error = read(text).expect_err(text);
             assert!(error.reason.contains(reason), "{error}");

@@ -25,7 +25,11 @@ pub async fn prepare<C: Cluster>(
     files: &(impl Files + FileTree),
 ) -> Result<(Stack, Vec<ContentImage>), C::Error> {
     let paths = local_paths(&stack, files)?;
-    let request = LayoutRequest { services: stack.services.clone(), paths };
+    let request = LayoutRequest {
+        services: stack.services.clone(),
+        paths,
+        volumes_from: stack.volumes_from.clone(),
+    };
     let images = match cluster.layout(&stack.name, &request).await? {
         Some(layout) => apply(&mut stack, layout, files)?,
         None => {

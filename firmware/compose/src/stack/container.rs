@@ -6,20 +6,21 @@ use bramble_api_types::{
     document_reference::{ConfigReference, FileTarget, SecretReference},
     mount::{BindOptions, Mount, TmpfsOptions, VolumeOptions},
 };
+use bramble_cluster::{MountKind, template::escape_unknown};
 use bramble_units::parse_signed_size;
 use serde_json::Value;
 
 use super::tree::{bytes, entries, items, labels, mapping, nanoseconds, number, texts};
 use crate::{shape::text, volume};
 
-/// Everything but the mounts and privileges.
+/// Everything but the image, mounts and privileges.
 pub(super) fn container(
     stack: &str,
     service: &Value,
     model: &Value,
 ) -> Result<ContainerSpec, String> {
     let variable = |(name, value): (&String, &Value)| match value.as_str() {
-        Some(value) => format!("{name}={value}"),
+        Some(value) => format!("{name}={}", escape_unknown(value)),
         None => name.clone(),
     };
     let hosts = items(&service["extra_hosts"]).filter_map(|host| host.as_str()?.split_once('='));
@@ -27,7 +28,6 @@ pub(super) fn container(
     let config = |(config_name, file)| ConfigReference { config_name, file, ..Default::default() };
     let files = |kind: &'static str| items(&service[kind]).map(move |it| file(it, &model[kind]));
     Ok(ContainerSpec {
-        image: text(&service["image"]),
         labels: labels(stack, &service["labels"]),
         command: entrypoint(service),
         args: texts(&service["command"]),
@@ -132,7 +132,7 @@ fn file(file: &Value, declared: &Value) -> Result<(String, FileTarget), String> 
 
 pub(super) fn mounts(stack: &str, service: &Value, model: &Value) -> Result<Vec<Mount>, String> {
     let volumes = items(&service["volumes"]).map(|it| mount(stack, it, model));
-    volumes.chain(items(&service["tmpfs"]).filter_map(Value::as_str).map(tmpfs).map(Ok)).collect()
+    volumes.chain(items(&service["tmpfs"]).filter_map(Value::as_str).map(tmpfs)).collect()
 }
 
 fn mount(stack: &str, entry: &Value, model: &Value) -> Result<Mount, String> {
@@ -147,8 +147,11 @@ fn mount(stack: &str, entry: &Value, model: &Value) -> Result<Mount, String> {
     };
     if mount.kind == "tmpfs" {
         let mode = number(&entry["tmpfs"], "mode")?.unwrap_or(0);
-        mount.tmpfs_options =
-            Some(TmpfsOptions { size_bytes: bytes(&entry["tmpfs"]["size"]), mode });
+        mount.tmpfs_options = Some(TmpfsOptions {
+            size_bytes: bytes(&entry["tmpfs"]["size"]),
+            mode,
+            options: Vec::new(),
+        });
     }
     if let Some(source) = entry["source"].as_str().filter(|_| mount.kind == "volume") {
         let volume = model["volumes"].get(source).ok_or_else(|| {
@@ -157,27 +160,29 @@ fn mount(stack: &str, entry: &Value, model: &Value) -> Result<Mount, String> {
         let has_driver = volume.get("driver").is_some() || volume.get("driver_opts").is_some();
         mount.source = text(&volume["name"]);
         mount.volume_options = (volume["external"] != true).then(|| VolumeOptions {
-            no_copy: entry["volume"]["nocopy"] == true,
             labels: labels(stack, &volume["labels"]),
             driver_config: has_driver.then(|| Driver {
                 name: volume["driver"].as_str().unwrap_or("local").to_owned(),
                 options: mapping(&volume["driver_opts"]),
             }),
+            ..VolumeOptions::default()
         });
+    }
+    let (no_copy, subpath) = (entry["volume"]["nocopy"] == true, text(&entry["volume"]["subpath"]));
+    if mount.kind == "volume" && (no_copy || !subpath.is_empty()) {
+        let options = mount.volume_options.take().unwrap_or_default();
+        mount.volume_options = Some(VolumeOptions { no_copy, subpath, ..options });
     }
     Ok(mount)
 }
 
 /// Parses `/run:size=1m,mode=700`.
-fn tmpfs(entry: &str) -> Mount {
+fn tmpfs(entry: &str) -> Result<Mount, String> {
     let (target, options) = entry.split_once(':').unwrap_or((entry, ""));
-    let option = |name: &str| options.split(',').find_map(|option| option.strip_prefix(name));
-    let size_bytes = option("size=").and_then(parse_signed_size).unwrap_or(0);
-    let mode = option("mode=").and_then(|mode| u32::from_str_radix(mode, 8).ok()).unwrap_or(0);
-    Mount {
-        kind: "tmpfs".to_owned(),
+    let (kind, is_read_only) = MountKind::tmpfs(options)?;
+    Ok(Mount::from_cluster(&bramble_cluster::Mount {
+        kind,
         target: target.to_owned(),
-        tmpfs_options: Some(TmpfsOptions { size_bytes, mode }),
-        ..Mount::default()
-    }
+        is_read_only,
+    }))
 }

@@ -128,13 +128,15 @@ impl fmt::Display for Step {
 /// Plans a deployment. With `prunes`, it removes the objects that the stack no longer has.
 pub fn plan(stack: &Stack, existing: &Existing, prunes: bool) -> Vec<Step> {
     let obsolete = existing.obsolete(stack).into_iter().filter(|_| prunes);
-    let (old_services, old_resources): (Vec<_>, Vec<_>) = obsolete
-        .map(|(kind, id, name)| Step::Remove { kind, id: id.to_owned(), name: name.to_owned() })
-        .partition(|step| step.object().0 == ObjectKind::Service);
+    let removals = obsolete.map(|(kind, id, name)| Step::Remove {
+        kind,
+        id: id.to_owned(),
+        name: name.to_owned(),
+    });
     let adoptions = stack.adoptions.iter().cloned();
     let mut steps: Vec<_> =
         adoptions.map(|(node, volume)| Step::CreateVolume { node, volume }).collect();
-    steps.extend(old_services);
+
     let networks = stack.networks.iter().filter(|it| existing.network(&it.name).is_none());
     steps.extend(networks.cloned().map(Step::CreateNetwork));
     for (kind, specs) in
@@ -157,8 +159,7 @@ pub fn plan(stack: &Stack, existing: &Existing, prunes: bool) -> Vec<Step> {
             None => Step::CreateService(spec),
         });
     }
-    // The remaining services may have used these until now.
-    steps.extend(old_resources);
+    steps.extend(removals);
     steps
 }
 

@@ -220,8 +220,7 @@ mod tests {
         ];
         assert_eq!(kept, expected);
         let pruned = lines(&changes(&stack, &existing, &changed, true));
-        assert_eq!(pruned.first().map(String::as_str), Some("remove service shop_old"));
-        assert_eq!(pruned.last().map(String::as_str), Some("remove config shop_old"));
+        assert_eq!(pruned[kept.len()..], ["remove service shop_old", "remove config shop_old"]);
         let same = BTreeSet::new();
         assert!(!lines(&changes(&stack, &existing, &same, false)).concat().contains("shop_key"));
         let remarks = remarks(&stack, &existing, false);

@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 
 use bramble_api_types::{
     Driver,
-    attachment::NetworkAttachment,
     container::ContainerSpec,
-    endpoint::{EndpointSpec, Port},
     service::{Global, Replicated, ReplicatedJob, ServiceMode, ServiceSpec, UpdateConfig},
     task_spec::{
         Limits, Placement, Preference, Reservations, Resources, RestartPolicy, Spread, TaskSpec,
     },
 };
+use bramble_cluster::CONTAINER_NAME_LABEL;
 use serde_json::Value;
 
 use super::{
     DEPENDS_LABEL, IMAGE_LABEL,
     container::{container, mounts},
-    privileges,
+    networking, privileges,
+    relations::Relations,
     tree::{bytes, entries, items, labels, mapping, nanoseconds, number, texts},
 };
 use crate::{
@@ -26,68 +26,33 @@ use crate::{
     shape::text,
 };
 
-/// What a cluster has no use for.
-const LEFT_OUT: &[&str] = &[
-    "blkio_config",
-    "build",
-    "cgroup",
-    "cgroup_parent",
-    "container_name",
-    "cpu_count",
-    "cpu_percent",
-    "cpu_period",
-    "cpu_quota",
-    "cpu_rt_period",
-    "cpu_rt_runtime",
-    "cpu_shares",
-    "cpuset",
-    "credential_spec",
-    "device_cgroup_rules",
-    "domainname",
-    "external_links",
-    "gpus",
-    "isolation",
-    "mac_address",
-    "mem_swappiness",
-    "memswap_limit",
-    "oom_kill_disable",
-    "runtime",
-    "userns_mode",
-    "uts",
-    "volumes_from",
-];
-
-pub(super) fn service(
-    stack: &str,
+pub(super) fn service<'a>(
+    relations: &Relations<'a>,
     name: &str,
-    service: &Value,
-    model: &Value,
+    service: &'a Value,
     warnings: &mut Vec<String>,
 ) -> Result<ServiceSpec, ComposeError> {
+    let Relations { stack, model, .. } = *relations;
     let place: Place = vec!["services".to_owned(), name.to_owned()];
     let at = |key: &str| {
         let place = next(&place, key);
         move |reason: String| ComposeError::at(&place, reason)
     };
-    let image = service["image"].as_str().unwrap_or_default();
-    if image.is_empty() {
-        let reason =
-            "no image is set: build one with `docker build -t NAME .` and add `image: NAME`";
-        return Err(ComposeError::at(&place, reason));
-    }
-    let unused = LEFT_OUT.iter().filter(|key| service.get(**key).is_some());
-    warnings
-        .extend(unused.map(|key| {
-            format!("services.{name}.{key} is not supported in a stack and is ignored")
-        }));
-    warnings.extend(unheard(service).map(|what| format!("services.{name}: {what}")));
-    // Others begin when it has ended: it is a job, whether it says so or not.
-    let is_awaited = entries(&model["services"]).any(|(_, other)| {
-        other["depends_on"][name]["condition"] == "service_completed_successfully"
-    });
+    let image = match service["image"].as_str() {
+        Some(image) => image.to_owned(),
+        None if service.get("build").is_some() => format!("{stack}-{name}").to_lowercase(),
+        None => return Err(ComposeError::at(&place, "no image is set: add `image` or `build`")),
+    };
+    warnings.extend(ignored_values(service).map(|what| format!("services.{name}: {what}")));
+    // Others start when it has completed, so it is a job.
+    let is_awaited = relations.awaited.contains(name);
     let deploy = &service["deploy"];
-    let labels = service_labels(stack, name, service, warnings);
+    let mut labels = service_labels(stack, name, service, warnings);
+    labels.insert(IMAGE_LABEL.to_owned(), image.clone());
+    let networks = networking::attachments(relations, (name, service), &mut labels);
+    let endpoint = networking::endpoint(service, &mut labels).map_err(at("ports"))?;
     let container_spec = ContainerSpec {
+        image,
         mounts: mounts(stack, service, model).map_err(at("volumes"))?,
         privileges: privileges::security(name, service, warnings),
         ..container(stack, service, model).map_err(|reason| ComposeError::at(&place, reason))?
@@ -100,7 +65,7 @@ pub(super) fn service(
             resources: resources(service),
             restart_policy: restart_policy(service).map_err(at("deploy"))?,
             placement: placement(&deploy["placement"]),
-            networks: networks(name, service, model).map_err(at("networks"))?,
+            networks: networks.map_err(at("networks"))?,
             log_driver: service.get("logging").map(|logging| Driver {
                 name: text(&logging["driver"]),
                 options: mapping(&logging["options"]),
@@ -111,10 +76,7 @@ pub(super) fn service(
         update_config: deploy.get("update_config").map(update_config),
         rollback_config: deploy.get("rollback_config").map(update_config),
         networks: Vec::new(),
-        endpoint_spec: Some(EndpointSpec {
-            mode: text(&deploy["endpoint_mode"]),
-            ports: ports(service).map_err(at("ports"))?,
-        }),
+        endpoint_spec: Some(endpoint),
     })
 }
 
@@ -138,7 +100,7 @@ fn service_labels(
     warnings: &mut Vec<String>,
 ) -> BTreeMap<String, String> {
     let mut all = labels(stack, &service["deploy"]["labels"]);
-    all.insert(IMAGE_LABEL.to_owned(), text(&service["image"]));
+    all.extend(service.get("container_name").map(|it| (CONTAINER_NAME_LABEL.to_owned(), text(it))));
     let needed = dependencies(stack, service);
     if !needed.is_empty() {
         all.insert(DEPENDS_LABEL.to_owned(), needed);
@@ -149,31 +111,26 @@ fn service_labels(
     all
 }
 
-/// What a service says that means something else on several boards than on one.
-fn unheard(service: &Value) -> impl Iterator<Item = String> {
-    let ports = items(&service["ports"]).filter_map(|port| Some((port["host_ip"].as_str()?, port)));
-    let ports = ports.filter(|(address, _)| !matches!(*address, "0.0.0.0" | "::"));
-    let ports = ports.map(|(address, port)| {
-        let published = port["published"].as_str().unwrap_or_default();
-        format!("port {published} is published on every node, not only on {address}")
-    });
-    let fixed = entries(&service["networks"]).flat_map(|(network, attachment)| {
-        let keys = ["ipv4_address", "ipv6_address", "link_local_ips", "mac_address"];
-        let keys = keys.into_iter().filter(|key| attachment.get(*key).is_some());
-        keys.map(move |key| {
-            format!(
-                "networks.{network}.{key} is not supported in a stack: connect to the service by \
-                 name"
-            )
-        })
-    });
-    let subpaths = items(&service["volumes"]).filter_map(|it| it["volume"]["subpath"].as_str());
-    let subpaths = subpaths
-        .map(|path| format!("volume subpath `{path}` is ignored: the whole volume is mounted"));
+/// Warnings for the unsupported values of supported keys.
+fn ignored_values(service: &Value) -> impl Iterator<Item = String> {
+    let policy =
+        service["pull_policy"].as_str().filter(|it| !matches!(*it, "always" | "missing" | "build"));
+    let policy =
+        policy.map(|it| format!("pull_policy `{it}` is ignored: each deployment checks the tag"));
+    // Links and shared namespaces imply `restart`.
+    let is_implied = |name: &str| {
+        let mut references =
+            items(&service["links"]).chain(["network_mode", "pid", "ipc"].map(|key| &service[key]));
+        references.any(|it| text(it).split(':').any(|part| part == name))
+    };
+    let restarts = entries(&service["depends_on"])
+        .filter(move |(name, it)| it["restart"] == true && !is_implied(name));
+    let restarts = restarts
+        .map(|(name, _)| format!("`restart` is ignored: it keeps running when {name} is updated"));
     let has_no_command = items(&service["command"]).next().is_none();
     let entrypoint = (super::container::has_empty_entrypoint(service) && has_no_command)
         .then(|| "an empty `entrypoint` is ignored without a `command`".to_owned());
-    ports.chain(fixed).chain(subpaths).chain(entrypoint)
+    restarts.chain(policy).chain(entrypoint)
 }
 
 /// What a service waits for, as its label says it.
@@ -217,29 +174,6 @@ fn placement(placement: &Value) -> Placement {
     }
 }
 
-fn networks(name: &str, service: &Value, model: &Value) -> Result<Vec<NetworkAttachment>, String> {
-    let is_builtin = |network: &str| matches!(network, "host" | "none" | "bridge");
-    if let Some(mode) = service["network_mode"].as_str() {
-        if !is_builtin(mode) {
-            return Err(format!("network_mode `{mode}` is not supported in a stack"));
-        }
-        return Ok(vec![NetworkAttachment { target: mode.to_owned(), aliases: Vec::new() }]);
-    }
-    let mut all = Vec::new();
-    for (key, attachment) in entries(&service["networks"]) {
-        let network = model["networks"].get(key).ok_or_else(|| {
-            format!("undefined network `{key}`: declare it under the top-level `networks` key")
-        })?;
-        let (target, mut aliases) = (text(&network["name"]), texts(&attachment["aliases"]));
-        if !is_builtin(&target) {
-            aliases.push(name.to_owned());
-        }
-        all.push(NetworkAttachment { target, aliases });
-    }
-    all.sort_by(|one, other| one.target.cmp(&other.target));
-    Ok(all)
-}
-
 fn mode(service: &Value, is_awaited: bool) -> Result<ServiceMode, String> {
     let deploy = &service["deploy"];
     let replicas = service["scale"].as_u64().or_else(|| deploy["replicas"].as_u64());
@@ -267,34 +201,11 @@ fn mode(service: &Value, is_awaited: bool) -> Result<ServiceMode, String> {
     }
 }
 
-fn ports(service: &Value) -> Result<Vec<Port>, String> {
-    let mut all = Vec::new();
-    for port in items(&service["ports"]) {
-        let range = port["published"].as_str().unwrap_or("0");
-        // Compose takes the first free port of a range; a cluster publishes all of them.
-        let (first, last) = range.split_once('-').unwrap_or((range, range));
-        let parse = |part: &str| {
-            part.parse::<u16>()
-                .map_err(|_| format!("invalid port `{range}`: expected a number up to 65535"))
-        };
-        let target_port = number(port, "target")?.unwrap_or(0);
-        all.extend((parse(first)?..=parse(last)?).map(|published| Port {
-            name: String::new(),
-            protocol: text(&port["protocol"]),
-            target_port,
-            published_port: published.into(),
-            publish_mode: text(&port["mode"]),
-        }));
-    }
-    all.sort_by_key(|port| (port.published_port, port.target_port));
-    Ok(all)
-}
-
 /// `deploy.restart_policy` takes precedence over `restart`.
 fn restart_policy(service: &Value) -> Result<Option<RestartPolicy>, String> {
     if let Some(policy) = service["deploy"].get("restart_policy") {
         return Ok(Some(RestartPolicy {
-            condition: policy["condition"].as_str().unwrap_or("any").to_owned(),
+            condition: restart_condition(policy["condition"].as_str().unwrap_or("any")),
             delay: nanoseconds(&policy["delay"]),
             max_attempts: number(policy, "max_attempts")?,
             window: nanoseconds(&policy["window"]),
@@ -302,12 +213,21 @@ fn restart_policy(service: &Value) -> Result<Option<RestartPolicy>, String> {
     }
     let restart = service["restart"].as_str().unwrap_or_default();
     let (name, attempts) = restart.split_once(':').unwrap_or((restart, ""));
-    let condition = match name {
-        "always" | "unless-stopped" => "any",
-        "on-failure" => "on-failure",
-        "no" => "none",
-        _ => return Ok(None),
-    };
+    // Compose would leave a failed container down, but in a cluster nobody is there to start it.
+    let condition = restart_condition(if name.is_empty() { "on-failure" } else { name });
+    if !matches!(condition.as_str(), "any" | "on-failure" | "none") {
+        return Ok(None);
+    }
     let max_attempts = attempts.parse().ok().filter(|attempts| *attempts > 0);
-    Ok(Some(RestartPolicy { condition: condition.to_owned(), max_attempts, ..Default::default() }))
+    Ok(Some(RestartPolicy { condition, max_attempts, ..Default::default() }))
+}
+
+/// Translates the words of `restart` into Swarm's.
+fn restart_condition(word: &str) -> String {
+    match word {
+        "always" | "unless-stopped" => "any",
+        "no" | "false" => "none",
+        other => other,
+    }
+    .to_owned()
 }

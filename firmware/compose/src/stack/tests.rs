@@ -110,7 +110,7 @@ fn what_is_wrong_is_named_with_its_line() {
             "services:\n  web:\n    image: x\n    ports: [\"80:x\"]\n",
             "compose.yml:4: services.web.ports",
         ),
-        ("services:\n  web:\n    build: .\n", "compose.yml:2: services.web: no image is set"),
+        ("services:\n  web:\n    user: a\n", "compose.yml:2: services.web: no image is set"),
         (
             "services:\n  web:\n    image: x\n    deploy:\n      replicas: two\n",
             "compose.yml:5: services.web.deploy.replicas: invalid value `two`: expected a number",
@@ -199,7 +199,7 @@ services:
 }
 
 #[test]
-fn what_means_less_on_several_boards_is_said() {
+fn addresses_port_ranges_and_sizes_are_translated() {
     let text = "
 services:
   db:
@@ -220,8 +220,9 @@ networks: {back: }
     let model = load(&request, &files).expect("it is sound");
     assert_eq!(model.warnings, ["services.db.imagee is unknown and is ignored"]);
     let stack = deploy(&[("/lab/compose.yml", text)]).expect("it is sound");
-    assert_eq!(stack.warnings.len(), 2, "{:?}", stack.warnings);
-    assert!(stack.warnings[0].contains("not only on 127.0.0.1"), "{:?}", stack.warnings);
+    assert_eq!(stack.warnings, [""; 0]);
+    assert_eq!(stack.services[0].labels["bramble.host-ips"], "127.0.0.1:5432/tcp");
+    assert!(stack.services[0].labels["bramble.addresses"].ends_with("10.0.0.5"));
     let ports = &stack.services[0].endpoint_spec.as_ref().expect("an endpoint").ports;
     assert_eq!(ports.len(), 4, "all of a range");
     let container = &services(&stack)[0]["TaskTemplate"]["ContainerSpec"];
@@ -293,15 +294,15 @@ services:
 }
 
 #[test]
-fn an_ignored_subpath_gets_a_warning() {
+fn a_subpath_reaches_the_mount() {
     let text = "
 services:
   web: {image: x, volumes: [{type: volume, source: data, target: /d, volume: {subpath: a}}]}
 volumes: {data: }
 ";
     let stack = deploy(&[("/lab/compose.yml", text)]).expect("a valid file");
-    let warning = "services.web: volume subpath `a` is ignored: the whole volume is mounted";
-    assert_eq!(stack.warnings, [warning]);
+    let container = &services(&stack)[0]["TaskTemplate"]["ContainerSpec"];
+    assert_eq!(container["Mounts"][0]["VolumeOptions"]["Subpath"], "a");
 }
 
 /// Translates a Compose file with one service.

@@ -4,5 +4,6 @@
 #![expect(clippy::tests_outside_test_module, reason = "this whole program is tests")]
 
 mod judge;
+mod keys;
 mod made_up;
 mod stack_judge;
