@@ -123,6 +123,7 @@ impl Port {
             protocol: parse_word(&format!("{field}.Protocol"), &self.protocol)?,
             mode: parse_word(&format!("{field}.PublishMode"), &self.publish_mode)?,
             name: self.name,
+            host_ips: Vec::new(),
         })
     }
 }

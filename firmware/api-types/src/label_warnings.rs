@@ -17,6 +17,7 @@ pub enum LabelTarget {
 
 /// Every label, and the objects on which it has an effect.
 const KNOWN: &[(&str, &[LabelTarget])] = &[
+    ("bramble.addresses", &[Service]),
     ("bramble.adopted", &[Volume]),
     ("bramble.affinity", &[Service]),
     ("bramble.anonymous", &[Volume]),
@@ -26,12 +27,15 @@ const KNOWN: &[(&str, &[LabelTarget])] = &[
     ("bramble.backup.keep", &[Service, Volume]),
     ("bramble.backup.restore", &[Service, Volume]),
     ("bramble.backup.to", &[Service, Volume]),
+    ("bramble.container-name", &[Service]),
     ("bramble.content", &[Volume]),
     ("bramble.depends-on", &[Service]),
     ("bramble.devices", &[Service]),
     ("bramble.directory", &[Volume]),
     ("bramble.file", &[Volume]),
+    ("bramble.host-ips", &[Service]),
     ("bramble.ipc", &[Service]),
+    ("bramble.network-of", &[Service]),
     ("bramble.new-bind", &[Service]),
     ("bramble.on-partition", &[Service]),
     ("bramble.pid", &[Service]),
@@ -55,6 +59,11 @@ pub fn label_warnings(labels: &Labels, target: LabelTarget) -> Vec<String> {
 pub fn service_label_warnings(spec: &ServiceSpec) -> Vec<String> {
     let mut warnings = label_warnings(&spec.labels, Service);
     warnings.extend(label_warnings(&spec.task.container.labels, Container));
+    let has_routes = |labels: &Labels| labels.keys().any(|key| key.starts_with("traefik."));
+    if has_routes(&spec.task.container.labels) && !has_routes(&spec.labels) {
+        let warning = "Traefik's Swarm provider ignores container labels: use `deploy.labels`";
+        warnings.push(warning.to_owned());
+    }
     for mount in &spec.task.container.mounts {
         if let MountKind::Volume { labels, .. } = &mount.kind {
             warnings.extend(label_warnings(labels, Volume));

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use bramble_cluster::{Mount as ClusterMount, MountKind, Propagation};
+use bramble_cluster::{
+    DIRECTORY_LABEL, Mount as ClusterMount, MountKind, Propagation, SUBPATH_LABEL,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -58,6 +60,9 @@ pub struct VolumeOptions {
     /// The driver, which must be `local`, and its options.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub driver_config: Option<Driver>,
+    /// The path inside the volume to mount.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub subpath: String,
 }
 
 /// The options of a tmpfs mount.
@@ -70,6 +75,9 @@ pub struct TmpfsOptions {
     /// Permission bits.
     #[serde(skip_serializing_if = "is_default")]
     pub mode: u32,
+    /// Further options, each a name or a name and a value.
+    #[serde(skip_serializing_if = "Vec::is_empty", deserialize_with = "nullable")]
+    pub options: Vec<Vec<String>>,
 }
 
 impl Mount {
@@ -92,7 +100,14 @@ impl Mount {
                 let (no_copy, labels) = (*is_not_filled, labels.clone());
                 let driver = Driver { name: "local".to_owned(), options: options.clone() };
                 let driver_config = (!options.is_empty()).then_some(driver);
-                let options = VolumeOptions { no_copy, labels, driver_config };
+                let subpath =
+                    labels.get(SUBPATH_LABEL).filter(|_| !labels.contains_key(DIRECTORY_LABEL));
+                let options = VolumeOptions {
+                    subpath: subpath.cloned().unwrap_or_default(),
+                    no_copy,
+                    labels,
+                    driver_config,
+                };
                 Self {
                     kind: "volume".to_owned(),
                     source: name.clone(),
@@ -100,8 +115,11 @@ impl Mount {
                     ..base
                 }
             }
-            MountKind::Tmpfs { size_bytes, mode } => {
-                let options = TmpfsOptions { size_bytes: integer(*size_bytes), mode: *mode };
+            MountKind::Tmpfs { size_bytes, mode, options } => {
+                let options =
+                    options.iter().map(|it| it.split('=').map(str::to_owned).collect()).collect();
+                let options =
+                    TmpfsOptions { size_bytes: integer(*size_bytes), mode: *mode, options };
                 Self {
                     kind: "tmpfs".to_owned(),
                     tmpfs_options: (!is_default(&options)).then_some(options),
@@ -138,7 +156,10 @@ impl Mount {
                 return Err(InvalidField::new(format!("{field}.Source"), reason));
             }
             "volume" => {
-                let options = self.volume_options.unwrap_or_default();
+                let mut options = self.volume_options.unwrap_or_default();
+                if !options.subpath.is_empty() {
+                    options.labels.insert(SUBPATH_LABEL.to_owned(), options.subpath);
+                }
                 let driver = options.driver_config.unwrap_or_default();
                 if !matches!(driver.name.as_str(), "" | "local") {
                     let reason = "only `local` is supported";
@@ -166,6 +187,7 @@ impl Mount {
                 MountKind::Tmpfs {
                     size_bytes: amount(&size, options.size_bytes)?,
                     mode: options.mode,
+                    options: options.options.iter().map(|option| option.join("=")).collect(),
                 }
             }
             other => {

@@ -259,11 +259,14 @@ impl IpamConfig {
         let subnets = network.subnets.iter().map(|subnet| {
             let range = network.asked(*subnet).and_then(|requested| requested.range);
             let gateway = network.gateway(*subnet);
+            let reserved = network.asked(*subnet).into_iter().flat_map(|it| &it.reserved);
             Self {
                 subnet: subnet.to_string(),
                 ip_range: range.map(|range| range.to_string()).unwrap_or_default(),
                 gateway: gateway.map(|gateway| gateway.to_string()).unwrap_or_default(),
-                auxiliary_addresses: BTreeMap::new(),
+                auxiliary_addresses: reserved
+                    .map(|(name, ip)| (name.clone(), ip.to_string()))
+                    .collect(),
             }
         });
         subnets.collect()

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+pub use bramble_cluster::STACK_LABEL;
 use bramble_cluster::{
     ClusterState, Content, OnPartition, Rejection, RestartCondition, Service as ClusterService,
     ServiceMode as ClusterServiceMode, ServiceSpec as ClusterServiceSpec,
@@ -23,9 +24,6 @@ pub const ON_PARTITION_LABEL: &str = "bramble.on-partition";
 
 /// The label that names the signal on which tasks reload changed secrets and configs.
 const RELOAD_LABEL: &str = "bramble.reload";
-
-/// The label that `docker stack deploy` puts on every service.
-pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 
 /// A service as `docker service inspect` shows it.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -313,6 +311,8 @@ impl ServiceSpec {
                 other => InvalidField::new("Labels", other),
             },
         )?;
+        let mut endpoint = self.endpoint_spec.unwrap_or_default().into_cluster()?;
+        crate::network_labels::apply(&self.labels, &mut task, &mut endpoint.ports)?;
         let is_of_stack = self.labels.contains_key(STACK_LABEL);
         let update =
             with_defaults(self.update_config, previous.map(|spec| &spec.update), is_of_stack);
@@ -325,7 +325,7 @@ impl ServiceSpec {
             task: Arc::new(task),
             update: update.into_cluster("UpdateConfig")?,
             rollback: rollback.into_cluster("RollbackConfig")?,
-            endpoint: self.endpoint_spec.unwrap_or_default().into_cluster()?,
+            endpoint,
             // The credentials come in a request header, not in the specification.
             registry_login: Content::default(),
         })

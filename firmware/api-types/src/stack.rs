@@ -5,12 +5,14 @@ use std::{collections::BTreeMap, fmt};
 use bramble_cluster::DocumentKind;
 use serde::{Deserialize, Serialize};
 
-use crate::{mount::Mount, service::ServiceSpec, volume::NewVolume};
+use crate::{
+    document::DocumentSpec, mount::Mount, network::NewNetwork, service::ServiceSpec,
+    volume::NewVolume,
+};
 
 /// The body of `POST /bramble/stacks/{name}`.
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
-#[expect(missing_debug_implementations, reason = "files and variables may hold secrets")]
 pub struct StackSources {
     /// The text of the Compose file.
     pub compose: String,
@@ -26,10 +28,83 @@ pub struct StackSources {
     /// The metadata of those files, by the same paths.
     #[serde(default)]
     pub attributes: BTreeMap<String, FileAttributes>,
+    /// The Compose files to merge, in order. The first has the text of `compose`. The default is
+    /// `compose.yaml` and an override file in `files`.
+    #[serde(default)]
+    pub compose_files: Vec<String>,
+    /// The files of variables to read instead of `.env`.
+    #[serde(default)]
+    pub env_files: Vec<String>,
+    /// In an export: the mounted paths and build contexts that were too large to store.
+    #[serde(default)]
+    pub omitted: Vec<String>,
+}
+
+/// Files and variables may hold secrets.
+impl fmt::Debug for StackSources {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("StackSources").finish_non_exhaustive()
+    }
+}
+
+/// The objects of a stack and their sources. A stored revision is this type in JSON.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct StackSpec {
+    /// The networks, without external ones.
+    pub networks: Vec<NewNetwork>,
+    /// The secrets, with their data.
+    pub secrets: Vec<DocumentSpec>,
+    /// The configs, with their data.
+    pub configs: Vec<DocumentSpec>,
+    /// The services.
+    pub services: Vec<ServiceSpec>,
+    /// The files and variables that they came from.
+    pub sources: StackSources,
+}
+
+/// The body of `POST /bramble/stacks/{name}/check` and `/apply`.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct DeployRequest {
+    /// The stack.
+    pub spec: StackSpec,
+    /// Whether to remove the objects that it no longer has.
+    pub prune: bool,
+    /// For a check: the images that will be built, and need not exist yet.
+    pub unbuilt: Vec<String>,
+}
+
+/// The response to a [`DeployRequest`] or a rollback.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Accepted {
+    /// The number of the resulting revision.
+    pub revision: u64,
+    /// A node that must be updated before the cluster can store stacks.
+    pub outdated_node: Option<String>,
+    /// Warnings for the user.
+    pub warnings: Vec<String>,
+}
+
+/// An entry of `GET /bramble/stacks/{name}/history`.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Revision {
+    /// Its number, from 1.
+    pub revision: u64,
+    /// When it was deployed.
+    pub created_at: String,
+    /// The revision that it restored, if it was a rollback.
+    pub restores: Option<u64>,
+    /// The stored size in bytes; 0 if it exceeded the limit.
+    pub size: usize,
+    /// The image of each service.
+    pub images: BTreeMap<String, String>,
 }
 
 /// The metadata of a file in [`StackSources`].
-#[derive(Debug, Default, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
 pub struct FileAttributes {
     /// The permission bits in octal. The default is 644, or 755 for a script.
@@ -46,6 +121,10 @@ pub struct ListedStack {
     pub name: String,
     /// The number of its services.
     pub services: usize,
+    /// Its current revision; `None` if its files are not stored.
+    pub revision: Option<u64>,
+    /// Whether it is stopped.
+    pub stopped: bool,
 }
 
 /// The changes that a deployment made or would make.
@@ -137,6 +216,8 @@ pub struct LayoutRequest {
     pub services: Vec<ServiceSpec>,
     /// The relative paths, by the source of their bind mounts.
     pub paths: BTreeMap<String, LocalPath>,
+    /// For each service with `volumes_from`: the service or container names, and whether each is read-only.
+    pub volumes_from: BTreeMap<String, Vec<(String, bool)>>,
 }
 
 /// A relative path as the client finds it.

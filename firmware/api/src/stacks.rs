@@ -9,11 +9,13 @@ use axum::{
     http::HeaderMap,
     routing::{get, post},
 };
-use bramble_api_types::stack::{Layout, LayoutRequest, ListedStack, StackPlan};
+use bramble_api_types::stack::{
+    Accepted, Layout, LayoutRequest, ListedStack, Revision, StackPlan, StackSources,
+};
 use bramble_control::{
     Control, ControlError,
     images::bring,
-    stacks::{self, DeployOptions, layout, upload},
+    stacks::{self, DeployOptions, layout, stored, transaction, upload},
     transfers::async_reader,
     volume_survey,
 };
@@ -31,17 +33,24 @@ const BYTES: usize = 8 * 1_024 * 1_024;
 
 pub(crate) fn routes() -> Routes {
     Routes::on(Target::Local)
-        .read("/bramble/stacks", get(list))
+        .read("/bramble/stacks/{name}/check", post(submit::<true>))
+        .change("/bramble/stacks/{name}/apply", post(submit::<false>))
         .change("/bramble/stacks/{name}", post(deploy).delete(remove))
         .change("/bramble/stack-files/{digest}", post(fetch_files).put(receive_files))
         .change(volume_survey::ROUTE, post(survey))
         .and_on(Target::Leader)
+        .read("/bramble/stacks", get(list))
+        .read("/bramble/stacks/{name}/history", get(history))
+        .change("/bramble/stacks/{name}/export", get(export))
+        .change("/bramble/stacks/{name}/rollback", post(roll_back))
+        .change("/bramble/stacks/{name}/stop", post(set_stopped::<true>))
+        .change("/bramble/stacks/{name}/start", post(set_stopped::<false>))
         .read("/bramble/stacks/{name}/layout", post(plan_layout))
         .read("/bramble/stacks/{name}/skipped-files", get(skipped_files))
 }
 
 async fn list(State(control): State<Arc<Control>>) -> Result<Json<Vec<ListedStack>>, ApiError> {
-    Ok(Json(stacks::list(&control).await?))
+    Ok(Json(stored::list(&control)?))
 }
 
 async fn deploy(
@@ -66,6 +75,53 @@ async fn remove(
     parameters: Parameters,
 ) -> Result<Json<StackPlan>, ApiError> {
     Ok(Json(stacks::remove(&control, name, parameters.flag("dry-run")).await?))
+}
+
+async fn submit<const IS_CHECK: bool>(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Json<Accepted>, ApiError> {
+    // Secrets and configs are in the request twice: as objects and as files.
+    let request = body::read(body::json_within(3 * BYTES, &headers, body).await?)?;
+    let options = (IS_CHECK, credentials::of_request(&headers));
+    Ok(Json(transaction::submit(&control, &name, &request, options).await?))
+}
+
+async fn history(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+) -> Result<Json<Vec<Revision>>, ApiError> {
+    Ok(Json(stored::history(&control, &name)?))
+}
+
+async fn export(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+    parameters: Parameters,
+) -> Result<Json<StackSources>, ApiError> {
+    Ok(Json(stored::export(&control, &name, revision(&parameters)?)?))
+}
+
+async fn roll_back(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+    parameters: Parameters,
+) -> Result<Json<Accepted>, ApiError> {
+    Ok(Json(stored::roll_back(&control, &name, revision(&parameters)?).await?))
+}
+
+async fn set_stopped<const IS_STOPPED: bool>(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+) -> Result<(), ApiError> {
+    Ok(stored::set_stopped(&control, name, IS_STOPPED).await?)
+}
+
+fn revision(parameters: &Parameters) -> Result<Option<u64>, ControlError> {
+    let invalid = |_| ControlError::BadRequest("invalid revision: expected a number".to_owned());
+    parameters.get("revision").map(|text| text.parse().map_err(invalid)).transpose()
 }
 
 /// Fetches a content image from another node. Responds with whether this node has it now.

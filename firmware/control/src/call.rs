@@ -1,5 +1,7 @@
 //! A buffered request to another node, which can be retried.
 
+use base64::{Engine, prelude::BASE64_URL_SAFE};
+use bramble_images::Credentials;
 use std::io;
 
 use bramble_http::{Body, full_body};
@@ -15,6 +17,9 @@ use hyper::{
 use serde::Serialize;
 
 use crate::ControlError;
+
+/// The header that carries registry credentials.
+pub const REGISTRY_AUTH: HeaderName = HeaderName::from_static("x-registry-auth");
 
 /// The error of a request body.
 pub type BodyError = Box<dyn std::error::Error + Send + Sync>;
@@ -81,5 +86,12 @@ impl Call {
         let mut request = request.map_err(|error| ControlError::internal(&error))?;
         request.headers_mut().clone_from(&self.headers);
         Ok(request)
+    }
+
+    /// Adds registry credentials, if there are any.
+    #[must_use]
+    pub fn with_credentials(self, credentials: Option<&Credentials>) -> Self {
+        let auth = credentials.and_then(|it| BASE64_URL_SAFE.encode(it.write()).try_into().ok());
+        auth.into_iter().fold(self, |call, auth: HeaderValue| call.header(REGISTRY_AUTH, auth))
     }
 }

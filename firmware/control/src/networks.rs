@@ -2,7 +2,7 @@
 
 pub mod cluster;
 mod local;
-mod request;
+pub(crate) mod request;
 mod usage;
 
 use bramble_api_types::{

@@ -18,14 +18,12 @@ use tokio::time::timeout;
 
 use crate::{Control, ControlError, lookup};
 
-pub use crate::call::{BodyError, Call, stream_body};
+pub use crate::call::{BodyError, Call, REGISTRY_AUTH, stream_body};
 
 /// Names the node that forwarded a request. Such a request is not forwarded again.
 pub const FORWARDED: HeaderName = HeaderName::from_static("bramble-forwarded-by");
 /// Marks a request as read-only. It only removes permissions, so any sender may set it.
 pub const READ_ONLY: HeaderName = HeaderName::from_static("bramble-read-only");
-/// Carries a client's registry credentials.
-pub const REGISTRY_AUTH: HeaderName = HeaderName::from_static("x-registry-auth");
 
 /// The size limit of a JSON request. The largest one is a service specification.
 pub const JSON_BYTES: usize = 2 * 1_024 * 1_024;

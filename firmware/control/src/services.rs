@@ -2,7 +2,8 @@
 
 pub mod data;
 pub mod edit;
-mod request;
+mod preflight;
+pub(crate) mod request;
 
 use bramble_api_types::{
     InvalidField,

@@ -1,15 +1,19 @@
 //! Stacks, from any node. A deployment takes the same steps as `bramble stack deploy`.
 
+mod build;
 mod deployer;
 pub mod layout;
+mod review;
 mod sources;
+pub mod stored;
+pub mod transaction;
 pub mod upload;
 
 use std::sync::Arc;
 
-use bramble_api_types::stack::{ListedStack, StackPlan, StackSources};
+use bramble_api_types::stack::{StackPlan, StackSources};
 use bramble_compose::{
-    deploy::{self, Cluster, existing, prepare, preview},
+    deploy::{Cluster, check, commit, existing, needed_builds, prepare, preview},
     stack::{Stack, Step, plan, removal},
 };
 use bramble_images::Credentials;
@@ -28,12 +32,6 @@ pub struct DeployOptions {
     pub credentials: Option<Credentials>,
 }
 
-/// Lists the stacks that have services.
-pub async fn list(control: &Arc<Control>) -> Result<Vec<ListedStack>, ControlError> {
-    let stacks = deploy::stacks(&Deployer::new(control, None)).await?;
-    Ok(stacks.into_iter().map(|(name, services)| ListedStack { name, services }).collect())
-}
-
 /// Creates or updates a stack, and returns the changes.
 pub async fn deploy(
     control: &Arc<Control>,
@@ -44,9 +42,24 @@ pub async fn deploy(
     let loaded = bramble_threads::spawn_blocking(move || sources::load_stack(sources, &name));
     let (stack, files) = loaded.await.map_err(|error| ControlError::internal(&error))??;
     let deployer = Deployer::new(control, credentials);
+    let mut builds = needed_builds(&deployer, &stack, false).await;
+    let contexts = builds.iter().map(|it| {
+        build::Context::new(it, &files).map_err(|reason| stack.refuse(&it.service, reason))
+    });
+    let contexts = contexts.collect::<Result<Vec<_>, _>>()?;
+    if !is_dry_run && !builds.is_empty() {
+        let (prepared, _) = prepare(&deployer, stack.clone(), &files).await?;
+        check(&deployer, &prepared, prunes, &builds).await?;
+        for (context, build) in contexts.into_iter().zip(builds.drain(..)) {
+            context.build(control).await.map_err(|reason| stack.refuse(&build.service, reason))?;
+        }
+    }
     let (stack, images) = prepare(&deployer, stack, &files).await?;
     let existing = existing(&deployer, &stack.name).await?;
     let preview = preview(&deployer, &stack, &existing, prunes).await?;
+    let checked = check(&deployer, &stack, prunes, &builds).await?;
+    let warnings = [stack.warnings.clone(), checked.warnings.clone(), preview.remarks].concat();
+    let result = StackPlan { name: stack.name.clone(), changes: preview.changes, warnings };
     if !is_dry_run {
         // Even an unchanged stack replaces a content image that was lost.
         for image in images.iter().filter(|it| control.images.find(it.digest).is_none()) {
@@ -54,12 +67,13 @@ pub async fn deploy(
             image.write(&mut archive).map_err(|error| ControlError::internal(&error))?;
             upload::store(control, image.digest, std::io::Cursor::new(archive)).await?;
         }
-        if !preview.is_unchanged() {
-            apply(deployer, plan(&stack, &existing, prunes)).await?;
-        }
+        let steps = plan(&stack, &existing, prunes);
+        let task = bramble_threads::spawn(async move {
+            commit(&deployer, (&stack, &checked), &steps, prunes).await
+        });
+        task.await.map_err(|error| ControlError::internal(&error))??;
     }
-    let warnings = [stack.warnings, preview.remarks].concat();
-    Ok(StackPlan { name: stack.name, changes: preview.changes, warnings })
+    Ok(result)
 }
 
 /// Removes a stack, except for its volumes, and returns the changes.

@@ -90,6 +90,7 @@ mod tests {
             target: 443,
             published: 8_443,
             mode: PublishMode::Host,
+            host_ips: Vec::new(),
         };
         let mut task = TaskSpec::default();
         "proxy".clone_into(&mut task.container.image.name);

@@ -153,11 +153,6 @@ async fn what_networks_cannot_be_is_refused_and_changes_nothing() {
         (ingress, 501, "ingress network does not support IPv6"),
         (overlay("new", "Driver", json!("macvlan")), 400, "the IPv4 subnet of your LAN"),
         (overlay("new", "ConfigOnly", json!(true)), 501, "--config-only"),
-        (
-            ipam(json!({"Subnet": "10.8.0.0/24", "AuxiliaryAddresses": {"a": "10.8.0.2"}})),
-            501,
-            "--ip-range",
-        ),
         (overlay("new", "Driver", json!("weave")), 404, "unknown network driver `weave`"),
         (overlay("new", "Driver", json!("host")), 403, "only one `host` network is allowed"),
         (overlay("back", "Internal", json!(true)), 409, "network back already exists"),

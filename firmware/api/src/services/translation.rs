@@ -55,8 +55,11 @@ fn mount() -> impl Strategy<Value = Mount> {
                 MountKind::Volume { name, labels, is_not_filled, options }
             }
         ),
-        (0..1_u64 << 40, 0..0o7777_u32)
-            .prop_map(|(size_bytes, mode)| MountKind::Tmpfs { size_bytes, mode }),
+        (0..1_u64 << 40, 0..0o7777_u32).prop_map(|(size_bytes, mode)| MountKind::Tmpfs {
+            size_bytes,
+            mode,
+            options: Vec::new()
+        }),
     ];
     (kind, name(), any::<bool>()).prop_map(|(kind, target, is_read_only)| Mount {
         kind,
@@ -194,6 +197,8 @@ fn task() -> impl Strategy<Value = TaskSpec> {
             on_partition: if rest.2 { OnPartition::Stop } else { OnPartition::Keep },
             force_update: rest.3,
             reload_signal: None,
+            fixed_addresses: Vec::new(),
+            network_of: String::new(),
         },
     )
 }
@@ -230,6 +235,7 @@ fn endpoint() -> impl Strategy<Value = EndpointSpec> {
             target,
             published,
             mode,
+            host_ips: Vec::new(),
         },
     );
     let mode = prop_oneof![Just(EndpointMode::Vip), Just(EndpointMode::Dnsrr)];

@@ -61,7 +61,10 @@ async fn a_stack_is_planned_deployed_changed_and_removed_by_any_board() {
     assert_eq!(container["Env"], json!(["SIZE=small"]));
     assert_eq!(container["Mounts"][0]["Source"], unique("shop.data"));
     let listed = board.get("/bramble/stacks").await.json();
-    assert_eq!(listed, json!([{"Name": unique("shop"), "Services": 1}]));
+    assert_eq!(
+        listed,
+        json!([{"Name": unique("shop"), "Services": 1, "Revision": 1, "Stopped": false}])
+    );
 
     let mut next = request(&COMPOSE.replace("replicas: 2", "replicas: 3"));
     next["Environment"] = json!({"SIZE": "large"});
@@ -131,10 +134,17 @@ fn an_access_that_may_only_read_sees_stacks_and_changes_none() {
     let rights: Vec<_> =
         super::routes().routes.into_iter().map(|it| (it.path, it.permission)).collect();
     let expected = [
-        ("/bramble/stacks", Permission::Read),
+        ("/bramble/stacks/{name}/check", Permission::Read),
+        ("/bramble/stacks/{name}/apply", Permission::Change),
         ("/bramble/stacks/{name}", Permission::Change),
         ("/bramble/stack-files/{digest}", Permission::Change),
         ("/bramble/volume-survey", Permission::Change),
+        ("/bramble/stacks", Permission::Read),
+        ("/bramble/stacks/{name}/history", Permission::Read),
+        ("/bramble/stacks/{name}/export", Permission::Change),
+        ("/bramble/stacks/{name}/rollback", Permission::Change),
+        ("/bramble/stacks/{name}/stop", Permission::Change),
+        ("/bramble/stacks/{name}/start", Permission::Change),
         ("/bramble/stacks/{name}/layout", Permission::Read),
         ("/bramble/stacks/{name}/skipped-files", Permission::Read),
     ];

@@ -1,16 +1,19 @@
 //! `bramble stack …`: whole applications from Compose files.
 
+mod build;
+mod export;
 mod files;
 mod preview;
 mod remote;
 mod sources;
+mod stored;
 mod waiting;
 mod watch;
 
 use anyhow::{Context, Result, bail};
 use bramble_compose::{
-    deploy::{Cluster, Preview, existing, prepare, preview, stacks},
-    stack::{STACK_LABEL, Stack as Objects, Step, plan, remarks, removal},
+    deploy::{Cluster, Preview, check, commit, existing, needed_builds, prepare, preview},
+    stack::{STACK_LABEL, Stack as Objects, Step, plan, removal},
 };
 use clap::{Args, Subcommand};
 
@@ -21,7 +24,8 @@ use self::{
 };
 use super::{
     ending::Ending,
-    output::{ListFormat, Table, print, warn},
+    logs::StackLogs,
+    output::{ListFormat, print, warn},
     ps::{self, TaskFormat},
     service::{self, WaitOptions},
 };
@@ -70,6 +74,13 @@ pub enum Stack {
         #[command(flatten)]
         format: ListFormat,
     },
+    /// Show the logs of all services of a stack
+    Logs(StackLogs),
+    /// Print the stored Compose file of a stack, or write all its files to a directory
+    Export(export::Export),
+    /// Commands for stored stacks.
+    #[command(flatten)]
+    Stored(stored::Stored),
     /// Remove stacks with their services, networks, secrets and configs; volumes are kept
     #[command(alias = "remove", alias = "down")]
     Rm {
@@ -90,6 +101,9 @@ pub struct Deploy {
     /// Remove services, networks, secrets and configs that are no longer in the Compose files
     #[arg(long)]
     prune: bool,
+    /// Also build the images that already exist
+    #[arg(long)]
+    build: bool,
     /// Show the changes without applying them
     #[arg(long)]
     dry_run: bool,
@@ -123,11 +137,14 @@ impl Stack {
                 if is_unchanged { Ok(()) } else { Err(Ending::silent(1).into()) }
             }
             Self::Config(sources) => {
-                let (model, _) = sources.load("", &Disk::default())?;
+                let model = sources.load(&Disk::default())?;
                 warn(&model.warnings);
                 print(&format!("{}\n", serde_json::to_string_pretty(&model.json)?))
             }
-            Self::Ls { format } => list(client, &format).await,
+            Self::Ls { format } => stored::list(client, &format).await,
+            Self::Logs(logs) => logs.run(client).await,
+            Self::Export(export) => export.run(client).await,
+            Self::Stored(command) => command.run(client).await,
             Self::Ps { name, format } => {
                 ps::list(client, vec![format!("label={STACK_LABEL}={name}")], &format).await
             }
@@ -183,28 +200,35 @@ impl Deploy {
         disk: &Disk,
         is_again: bool,
     ) -> Result<Deployment> {
+        let builds = needed_builds(client, &wanted, self.build).await;
+        if !builds.is_empty() {
+            // A build moves a tag and takes minutes, so other errors are found first.
+            builds.iter().try_for_each(build::check)?;
+            let (prepared, _) = prepare(client, wanted.clone(), disk).await?;
+            check(client, &prepared, self.prune, &builds).await?;
+            for image in &builds {
+                build::build(client, image, self.wait.quiet).await?;
+            }
+        }
         let (ref wanted, images) = prepare(client, wanted, disk).await?;
         warn(&wanted.warnings);
+        let existing = existing(client, &wanted.name).await?;
+        let preview = preview(client, wanted, &existing, self.prune).await?;
+        let checked = check(client, wanted, self.prune, &[]).await?;
+        warn(&checked.warnings);
+        warn(&preview.remarks);
         for image in images {
             files::upload(client, image, self.wait.quiet).await?;
         }
-        let existing = existing(client, &wanted.name).await?;
         let mut steps = plan(wanted, &existing, self.prune);
-        if is_again {
-            let preview = preview(client, wanted, &existing, self.prune).await?;
-            warn(&preview.remarks);
-            print_changes(&preview.changes, &self.format)?;
-            if preview.is_unchanged() {
-                steps.clear();
-            }
-        } else {
-            warn(&remarks(wanted, &existing, self.prune));
+        if is_again && preview.is_unchanged() {
+            steps.clear();
         }
-        for step in &steps {
-            if !is_again {
-                print(&format!("{step}\n"))?;
-            }
-            client.apply(step).await.with_context(|| step.to_string())?;
+        commit(client, (wanted, &checked), &steps, self.prune).await?;
+        if is_again {
+            print_changes(&preview.changes, &self.format)?;
+        } else {
+            steps.iter().try_for_each(|step| print(&format!("{step}\n")))?;
         }
         let services = steps.into_iter().filter_map(|step| match step {
             Step::CreateService(spec) | Step::UpdateService { spec, .. } => Some(spec.name),
@@ -228,21 +252,16 @@ async fn diff(
     prune: bool,
     format: &PlanFormat,
 ) -> Result<Preview> {
+    let builds = needed_builds(client, &wanted, false).await;
+    builds.iter().try_for_each(build::check)?;
     let (wanted, _) = prepare(client, wanted, disk).await?;
     warn(&wanted.warnings);
     let existing = existing(client, &wanted.name).await?;
     let preview = preview(client, &wanted, &existing, prune).await?;
+    warn(&check(client, &wanted, prune, &builds).await?.warnings);
     warn(&preview.remarks);
     print_changes(&preview.changes, format)?;
     Ok(preview)
-}
-
-async fn list(client: &Client, format: &ListFormat) -> Result<()> {
-    let mut table = Table::new(&[("NAME", "Name"), ("SERVICES", "Services")]);
-    for (name, count) in stacks(client).await? {
-        table.row([("Name", name), ("Services", count.to_string())]);
-    }
-    table.print(format)
 }
 
 #[cfg(test)]

@@ -3,7 +3,9 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bramble_api_types::image::{Descriptor, Distribution, ImagePlatform};
-use bramble_cluster::{Digest, Image, ImageName, ImageReference, ServiceSpec, Timestamp, chain};
+use bramble_cluster::{
+    ClusterState, Digest, Image, ImageName, ImageReference, ServiceSpec, Timestamp, chain,
+};
 use bramble_images::{Credentials, RegistryError, Resolved};
 use futures_util::future::join_all;
 use hyper::StatusCode;
@@ -77,7 +79,8 @@ pub async fn of(
     let parsed = parsed.map_err(|error| ControlError::invalid(&error))?;
     let response =
         timeout(REGISTRY_TIMEOUT, control.images.registries().resolve(&parsed, credentials)).await;
-    match (response, own) {
+    let running = known.and_then(|image| newer_in_use(&state, &parsed, image));
+    match (response, running.map(|image| in_cluster(control, image)).or(own)) {
         (Ok(Ok(resolved)), _) | (_, Some(resolved)) => Ok(resolved),
         (Ok(Err(error)), None) => {
             let status = status(error.refusal());
@@ -92,6 +95,24 @@ pub async fn of(
             parsed.familiar()
         ))),
     }
+}
+
+/// The image that a service got for a tag after `tagged` was pulled. Falling back to `tagged` while
+/// the registry is down would downgrade that service.
+fn newer_in_use<'a>(
+    state: &'a ClusterState,
+    name: &ImageName,
+    tagged: &Image,
+) -> Option<&'a Image> {
+    let users = state.services().values().filter(|service| {
+        let used = service.spec.task.container.image.name.parse::<ImageName>();
+        service.updated_at > tagged.named_at && used.is_ok_and(|used| used.full() == name.full())
+    });
+    let images =
+        users.filter_map(|it| Some((it.spec_version, state.image(&it.spec.task.container.image)?)));
+    images
+        .max_by_key(|(version, image)| (image.named_at == Timestamp::default(), *version))
+        .map(|it| it.1)
 }
 
 /// [`of`] in Docker's format.

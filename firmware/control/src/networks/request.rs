@@ -20,7 +20,7 @@ use crate::ControlError;
 const LAN_OPTIONS: [&str; 3] = ["parent", "macvlan_mode", "ipvlan_mode"];
 
 /// A checked request.
-pub(super) struct NetworkRequest {
+pub(crate) struct NetworkRequest {
     pub spec: NetworkSpec,
     /// Warnings for the user.
     pub warnings: Vec<String>,
@@ -29,7 +29,7 @@ pub(super) struct NetworkRequest {
 }
 
 /// Translates a request.
-pub(super) fn translate(request: Submitted<NewNetwork>) -> Result<NetworkRequest, ControlError> {
+pub(crate) fn translate(request: Submitted<NewNetwork>) -> Result<NetworkRequest, ControlError> {
     let unknown = request.leftovers(&request.value);
     let mut request = request.value;
     check_supported(&request)?;
@@ -100,7 +100,7 @@ fn check_mode(request: &NewNetwork) -> Result<(), ControlError> {
 }
 
 /// Refuses an encrypted network while a node that accepts tasks cannot join it.
-pub(super) fn check_nodes(state: &ClusterState, spec: &NetworkSpec) -> Result<(), ControlError> {
+pub(crate) fn check_nodes(state: &ClusterState, spec: &NetworkSpec) -> Result<(), ControlError> {
     let mut nodes = state.nodes().values();
     let is_unfit = |node: &&Arc<Node>| {
         node.status.state == NodeState::Ready
@@ -119,8 +119,6 @@ pub(super) fn check_nodes(state: &ClusterState, spec: &NetworkSpec) -> Result<()
 
 /// Refuses the network features that Bramble lacks.
 fn check_supported(request: &NewNetwork) -> Result<(), ControlError> {
-    let has_free_addresses =
-        request.ipam.config.iter().any(|config| !config.auxiliary_addresses.is_empty());
     let has_other_addresses = !matches!(request.ipam.driver.as_str(), "" | "default")
         || request.ipam.options.as_ref().is_some_and(|options| !options.is_empty());
     let missing = [
@@ -130,11 +128,6 @@ fn check_supported(request: &NewNetwork) -> Result<(), ControlError> {
              created with `--ipv6`",
         ),
         (request.enable_ipv4 == Some(false), "networks without IPv4 addresses are not supported"),
-        (
-            has_free_addresses,
-            "`--aux-address` is not supported: use `--ip-range` to limit the addresses that \
-             containers get",
-        ),
         (has_other_addresses, "only the `default` IPAM driver is supported, without options"),
         (
             request.config_only || !request.config_from.network.is_empty(),
@@ -161,8 +154,14 @@ fn subnet(field: &str, config: &IpamConfig) -> Result<Option<SubnetSpec>, Invali
     let subnet = config.subnet.parse().map_err(|error| InvalidField::new(at("Subnet"), error))?;
     let range = (!config.ip_range.is_empty()).then(|| config.ip_range.parse()).transpose();
     let gateway = (!config.gateway.is_empty()).then(|| config.gateway.parse()).transpose();
+    let reserved = config.auxiliary_addresses.iter().map(|(name, ip)| {
+        let invalid =
+            |_| InvalidField::new(at("AuxiliaryAddresses"), format!("`{ip}` is not an IP address"));
+        Ok((name.clone(), ip.parse().map_err(invalid)?))
+    });
     Ok(Some(SubnetSpec {
         subnet,
+        reserved: reserved.collect::<Result<_, InvalidField>>()?,
         range: range.map_err(|error| InvalidField::new(at("IPRange"), error))?,
         gateway: gateway.map_err(|_| {
             let reason = format!(

@@ -156,7 +156,8 @@ pub fn check_external(
 fn external_volumes(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
     let is_in_stack = spec.labels.contains_key(STACK_LABEL);
     volumes(spec).filter_map(move |(name, labels, options)| {
-        (is_in_stack && labels.is_empty() && options.is_empty()).then_some(name)
+        (is_in_stack && labels.keys().all(|key| key == SUBPATH_LABEL) && options.is_empty())
+            .then_some(name)
     })
 }
 

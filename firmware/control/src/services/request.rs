@@ -6,10 +6,11 @@ use bramble_api_types::{
     InvalidField, container::write_image, service as json, submitted::Submitted,
 };
 use bramble_cluster::{
-    ClusterState, ContainerNetwork, DocumentId, PortConfig, PublishMode, Rejection, ServiceSpec,
+    ClusterState, ContainerNetwork, Content, DocumentId, ImageName, PortConfig, PublishMode,
+    Rejection, ServiceSpec,
 };
 
-use super::data;
+use super::{data, preflight};
 use crate::{
     ControlError,
     lookup::{self, NamedNetwork},
@@ -17,19 +18,17 @@ use crate::{
 
 /// Unsupported options that are refused, because they change what a service is or may do. All others are
 /// ignored with a warning.
-const REFUSED: [&str; 8] = [
+const REFUSED: [&str; 6] = [
     "Runtime",
     "TaskTemplate.ContainerSpec.Privileges",
     "TaskTemplate.PluginSpec",
     "TaskTemplate.NetworkAttachmentSpec",
-    "TaskTemplate.Resources.Reservations.GenericResources",
-    "VolumeOptions.Subpath",
     "ClusterOptions",
     "ImageOptions",
 ];
 
 /// Converts a specification and returns warnings. `previous` is the one that it replaces.
-pub(super) fn translate(
+pub(crate) fn translate(
     request: Submitted<json::ServiceSpec>,
     previous: Option<&ServiceSpec>,
 ) -> Result<(ServiceSpec, Vec<String>), ControlError> {
@@ -62,7 +61,7 @@ pub(super) fn translate(
 }
 
 /// Resolves the image, networks, secrets and configs, and validates the result.
-pub(super) fn pin(
+pub(crate) fn pin(
     state: &ClusterState,
     spec: ServiceSpec,
     previous: Option<&ServiceSpec>,
@@ -71,7 +70,23 @@ pub(super) fn pin(
     pin_networks(state, &mut spec, previous)?;
     pin_documents(state, &mut spec, previous)?;
     check(&spec)?;
+    // A service that was stored with an error can still be scaled down.
+    if previous.is_none_or(|previous| previous.task.container != spec.task.container) {
+        preflight::check_container(&spec).map_err(ControlError::BadRequest)?;
+    }
+    preflight::check_fixed_addresses(state, &spec).map_err(ControlError::BadRequest)?;
     Ok(Box::new(spec))
+}
+
+/// The credentials of the previous specification, unless they are for another registry. Read-only
+/// clients can plan a stack, and must not have them sent to a server of their choice.
+pub(crate) fn stored_login(spec: &ServiceSpec, previous: Option<&ServiceSpec>) -> Content {
+    let registry = |spec: &ServiceSpec| {
+        let name: ImageName = spec.task.container.image.name.parse().ok()?;
+        name.full().split('/').next().map(str::to_owned)
+    };
+    let previous = previous.filter(|previous| registry(previous) == registry(spec));
+    previous.map(|previous| previous.registry_login.clone()).unwrap_or_default()
 }
 
 fn pin_image(
@@ -169,6 +184,9 @@ fn port_warnings(spec: &ServiceSpec) -> Vec<String> {
     let network = spec.task.network();
     let warning = |PortConfig { target, published, mode, .. }: &PortConfig| match network {
         ContainerNetwork::Own => None,
+        ContainerNetwork::Nothing if !spec.task.network_of.is_empty() => {
+            Some(format!("port {target} is unreachable: publish it on {}", spec.task.network_of))
+        }
         ContainerNetwork::Nothing => {
             Some(format!("port {target} is unreachable: the service has no network"))
         }

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use base64::{Engine, prelude::BASE64_URL_SAFE};
 use bramble_api_types::{
     document::{Document, DocumentSpec},
     escape,
     image::Distribution,
     network::Network,
     service::Service,
-    stack::{Layout, LayoutRequest, ObjectKind},
+    stack::{Accepted, DeployRequest, Layout, LayoutRequest, ObjectKind},
 };
 use bramble_cluster::{DocumentKind, Version};
 use bramble_compose::{
@@ -17,16 +16,16 @@ use bramble_compose::{
     stack::Step,
 };
 use bramble_images::Credentials;
-use hyper::{Method, StatusCode, header::HeaderValue};
+use hyper::{Method, StatusCode};
 use serde::de::{DeserializeOwned, IgnoredAny};
 
-use super::layout;
+use super::{layout, transaction};
 use crate::{
     Control, ControlError, documents,
     filters::Filters,
     images::resolve,
     leader, lookup, networks,
-    peer::{self, Call, REGISTRY_AUTH},
+    peer::{self, Call},
     services::{self, RegistryAuth},
     volumes,
 };
@@ -45,13 +44,10 @@ impl Deployer {
     /// Runs `local` on the leader, or sends it `call` with the registry credentials.
     async fn run<T: DeserializeOwned>(
         &self,
-        mut call: Call,
+        call: Call,
         local: impl Future<Output = Result<T, ControlError>>,
     ) -> Result<T, ControlError> {
-        let auth = self.credentials.as_ref().map(|it| BASE64_URL_SAFE.encode(it.write()));
-        if let Some(auth) = auth.and_then(|auth| HeaderValue::try_from(auth).ok()) {
-            call = call.header(REGISTRY_AUTH, auth);
-        }
+        let call = call.with_credentials(self.credentials.as_ref());
         leader::run_unlocked(&self.control, call, local).await
     }
 
@@ -140,6 +136,25 @@ impl Cluster for Deployer {
                 self.change(call, local).await
             }
             Step::Remove { kind, id, .. } => self.remove(path, *kind, id).await,
+        }
+    }
+
+    async fn submit(
+        &self,
+        stack: &str,
+        request: &DeployRequest,
+        is_check: bool,
+    ) -> Result<Option<Accepted>, ControlError> {
+        match transaction::submit(
+            &self.control,
+            stack,
+            request,
+            (is_check, self.credentials.clone()),
+        )
+        .await
+        {
+            Err(error) if error.status() == StatusCode::NOT_FOUND => Ok(None),
+            accepted => accepted.map(Some),
         }
     }
 

@@ -6,6 +6,7 @@ mod adoption;
 mod anonymous;
 mod directories;
 mod facts;
+mod inheritance;
 mod order;
 mod paths;
 
@@ -23,7 +24,7 @@ use self::facts::{Facts, Refusal};
 use crate::{
     Control,
     images::declared_volumes,
-    services::data,
+    services::{data, request},
     volume_survey::{Query, Survey},
 };
 
@@ -64,10 +65,17 @@ async fn gather(
     let services = parse(&request)?;
     let paths = request.paths.into_iter().map(|(source, it)| (absolute(&source), (source, it)));
     let (state, paths) = (control.cluster.state(), paths.collect());
-    let mut facts = Facts { stack, state, services, paths, ..Facts::default() };
+    let mut facts = Facts {
+        stack,
+        state,
+        services,
+        paths,
+        volumes_from: request.volumes_from,
+        ..Facts::default()
+    };
     let mut lookups = Vec::new();
     for spec in &facts.services {
-        let stored = || Credentials::read(&facts.previous(spec)?.registry_login);
+        let stored = || Credentials::read(&request::stored_login(spec, facts.previous(spec)));
         let credentials = credentials.clone().or_else(stored);
         lookups.push(declared_volumes(
             control,
@@ -106,7 +114,9 @@ fn decide(facts: &Facts) -> Result<Layout, Refusal> {
     let (mut layout, mut services) = (Layout::default(), facts.services.clone());
     directories::assign(facts, &mut services, &mut layout)?;
     let Facts { state, survey, .. } = facts;
-    for (spec, declared) in services.iter_mut().zip(&facts.image_volumes) {
+    for index in inheritance::order(facts)? {
+        inheritance::inherit(facts, &mut services, index)?;
+        let (spec, declared) = (&mut services[index], &facts.image_volumes[index]);
         let assigned = anonymous::assign(facts, spec, declared.as_ref());
         let mut warnings = assigned.map_err(|reason| (spec.name.clone(), reason))?;
         let previous = facts.previous(spec);

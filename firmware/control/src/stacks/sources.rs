@@ -14,10 +14,9 @@ use bramble_api_types::{
     stack::{FileAttributes, StackSources},
 };
 use bramble_compose::{
-    Files, Request,
-    deploy::{FileData, FileEntry, FileTree},
-    load,
-    stack::{Access, Stack, stack},
+    Files, Request, default_files,
+    deploy::{self, FileData, FileEntry, FileTree},
+    stack::{Access, Stack},
 };
 
 /// The name of the Compose file in errors.
@@ -47,27 +46,33 @@ pub(super) fn load_stack(
     if let Some(path) = sources.attributes.keys().next() {
         return Err(InvalidField::new(format!("Attributes.{path}"), MISSING).into());
     }
+    let main = sources.compose_files.first().map_or(COMPOSE, String::as_str);
     let inserted =
-        files.insert(&directory.join(COMPOSE), sources.compose.into(), &FileAttributes::default());
-    inserted.map_err(|reason| InvalidField::new(format!("Files.{COMPOSE}"), reason))?;
+        files.insert(&directory.join(main), sources.compose.into(), &FileAttributes::default());
+    inserted.map_err(|reason| InvalidField::new(format!("Files.{main}"), reason))?;
+    let env_files: Vec<PathBuf> = sources.env_files.into_iter().map(PathBuf::from).collect();
+    let mut names: Vec<PathBuf> = sources.compose_files.into_iter().map(PathBuf::from).collect();
+    if names.is_empty() {
+        let found = default_files(&directory, &files)?;
+        names.extend(found.iter().filter_map(|path| path.file_name()).map(PathBuf::from));
+    }
     let request = Request {
-        files: vec![COMPOSE.into()],
+        files: names,
+        env_files,
         folder: directory,
         name: name.to_owned(),
         environment: sources.environment,
         profiles: sources.profiles,
         keeps_paths: false,
     };
-    let model = load(&request, &files)?;
-    if model.name != name {
+    let stack = deploy::load_stack(&request, &files)?;
+    if stack.name != name {
         let message = format!(
             "invalid stack name `{name}`: use lowercase letters, digits, - and _, such as `{}`",
-            model.name
+            stack.name
         );
         return Err(ControlError::BadRequest(message));
     }
-    let mut stack = stack(&model, &request.folder, &request.environment, &files)?;
-    stack.warnings.splice(..0, model.warnings);
     Ok((stack, files))
 }
 
@@ -100,7 +105,7 @@ impl Directory {
     }
 
     /// The relative paths of all files inside a directory.
-    fn below(&self, directory: &Path) -> impl Iterator<Item = &Path> {
+    pub(super) fn below(&self, directory: &Path) -> impl Iterator<Item = &Path> {
         let after = self.0.range::<Path, _>((Bound::Excluded(directory), Bound::Unbounded));
         after.map_while(move |(path, _)| path.strip_prefix(directory).ok())
     }

@@ -6,7 +6,7 @@ use bramble_api_types::{
     image::Distribution,
     network::Network,
     service::Service,
-    stack::{Layout, LayoutRequest, ObjectKind},
+    stack::{Accepted, DeployRequest, Layout, LayoutRequest, ObjectKind},
 };
 use bramble_cluster::DocumentKind;
 use bramble_compose::{
@@ -70,6 +70,19 @@ impl Cluster for Client {
             Step::Remove { .. } => self.call(Method::DELETE, &path, &Query::new(), no_body()).await,
         }?;
         Ok(())
+    }
+
+    async fn submit(
+        &self,
+        stack: &str,
+        request: &DeployRequest,
+        is_check: bool,
+    ) -> Result<Option<Accepted>> {
+        let path = format!("/bramble/stacks/{stack}/{}", if is_check { "check" } else { "apply" });
+        match post(self, &path, request).await {
+            Err(error) if is_not_found(&error) => Ok(None),
+            accepted => accepted.map(Some),
+        }
     }
 
     async fn layout(&self, stack: &str, request: &LayoutRequest) -> Result<Option<Layout>> {

@@ -9,14 +9,13 @@ use std::{
 };
 
 use anyhow::{Context, Result};
-use bramble_compose::{Environment, Files, Model, Request, load, stack, stack::Stack};
+use bramble_compose::{
+    Environment, Files, Model, Request, default_files, deploy::load_stack, find_files, load,
+    stack::Stack,
+};
 use clap::Args;
 
 use crate::command::output::warn;
-
-/// The names of a Compose file, where none is given.
-const USUAL: [&str; 4] =
-    ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
 
 /// Bytes of any file that a stack is made of: no secret or config may have more.
 const BYTES: u64 = 1 << 20;
@@ -30,52 +29,58 @@ pub struct Sources {
     /// Enable a Compose profile
     #[arg(long = "profile", value_name = "PROFILE")]
     profiles: Vec<String>,
+    /// Read variables from this file instead of `.env`; later files take precedence
+    #[arg(long = "env-file", value_name = "FILE")]
+    env_files: Vec<PathBuf>,
 }
 
 impl Sources {
     /// Loads the stack that the files describe, and prints its warnings.
     pub(super) fn stack(&self, name: Option<&str>, disk: &Disk) -> Result<Stack> {
-        let (model, request) = self.load(name.unwrap_or_default(), disk)?;
-        let mut stack = stack::stack(&model, &request.folder, &request.environment, disk)?;
-        warn(&model.warnings);
+        let mut stack = load_stack(&self.request(name.unwrap_or_default(), disk)?, disk)?;
         warn(&std::mem::take(&mut stack.warnings));
         Ok(stack)
     }
 
     /// Loads and merges the files.
-    pub(super) fn load(&self, name: &str, disk: &Disk) -> Result<(Model, Request)> {
-        let here = std::env::current_dir().context("cannot determine the current directory")?;
-        let named = if self.files.is_empty() { &[PathBuf::new()][..] } else { &self.files };
-        let is_input = named.iter().any(|file| file.as_os_str() == "-");
-        let files = named.iter().map(|file| match file.as_os_str() == "-" {
-            true => Ok(file.clone()),
-            false => usual(&here.join(file)),
-        });
-        let files = files.collect::<Result<Vec<PathBuf>>>()?;
-        // Relative paths begin where the first file is.
-        let folder = if is_input { None } else { files[0].parent() };
-        let request = Request {
-            folder: folder.unwrap_or(&here).to_owned(),
-            files,
-            name: name.to_owned(),
-            environment: std::env::vars().collect::<Environment>(),
-            profiles: self.profiles.clone(),
-            keeps_paths: false,
-        };
-        Ok((load(&request, disk)?, request))
+    pub(super) fn load(&self, disk: &Disk) -> Result<Model> {
+        Ok(load(&self.request("", disk)?, disk)?)
     }
-}
 
-/// A file, or the Compose file of a folder.
-fn usual(path: &Path) -> Result<PathBuf> {
-    let path = std::path::absolute(path).with_context(|| format!("{}", path.display()))?;
-    if !path.is_dir() {
-        return Ok(path);
+    fn request(&self, name: &str, disk: &Disk) -> Result<Request> {
+        let here = std::env::current_dir().context("cannot determine the current directory")?;
+        let variables =
+            std::env::vars_os().map(|(name, it)| (name.into_string(), it.into_string()));
+        let environment: Environment =
+            variables.filter_map(|(name, it)| name.ok().zip(it.ok())).collect();
+        let mut env_files: Vec<_> = self.env_files.iter().map(|file| here.join(file)).collect();
+        if let Some(list) = environment.get("COMPOSE_ENV_FILES").filter(|_| env_files.is_empty()) {
+            env_files.extend(list.split_terminator(',').map(|file| here.join(file)));
+        }
+        let mut files = Vec::new();
+        for file in &self.files {
+            let path = std::path::absolute(here.join(file))?;
+            match file.as_os_str() == "-" {
+                true => files.push(file.clone()),
+                false if path.is_dir() => files.extend(default_files(&path, disk)?),
+                false => files.push(path),
+            }
+        }
+        if files.is_empty() {
+            files = find_files(&here, &env_files, &environment, disk)?;
+        }
+        // Relative paths start at the first file.
+        let is_input = files.iter().any(|file| file.as_os_str() == "-");
+        let folder = files[0].parent().filter(|_| !is_input).unwrap_or(&here).to_owned();
+        // The `.env` that named files in another directory applies too.
+        if self.files.is_empty() && env_files.is_empty() && folder != here {
+            env_files.extend(
+                [&folder, &here].map(|it| it.join(".env")).into_iter().filter(|it| it.is_file()),
+            );
+        }
+        let (name, profiles) = (name.to_owned(), self.profiles.clone());
+        Ok(Request { files, folder, name, environment, env_files, profiles, keeps_paths: false })
     }
-    let found = USUAL.iter().map(|name| path.join(name)).find(|file| file.exists());
-    found.with_context(|| {
-        format!("no {} found in {}: specify a file with -c", USUAL[0], path.display())
-    })
 }
 
 /// The files of this computer; remembers which were read, and how they were then.
@@ -150,7 +155,11 @@ mod tests {
         file("db.yaml", "services: {db: {image: b, env_file: db.env}}\n")?;
         file("db.env", "A=1\n")?;
         file("key.txt", "geheim")?;
-        let sources = Sources { files: vec![folder.path().to_owned()], profiles: Vec::new() };
+        let sources = Sources {
+            files: vec![folder.path().to_owned()],
+            profiles: Vec::new(),
+            env_files: Vec::new(),
+        };
         let disk = Disk::default();
         let stack = sources.stack(Some("shop"), &disk)?;
         assert_eq!((stack.services.len(), disk.has_changed()), (2, false));
@@ -175,8 +184,9 @@ mod tests {
 
     #[test]
     fn a_folder_without_a_compose_file_is_named() {
-        let sources = Sources { files: vec!["/proc".into()], profiles: Vec::new() };
-        let error = sources.load("", &Disk::default()).expect_err("there is none").to_string();
+        let sources =
+            Sources { files: vec!["/proc".into()], profiles: Vec::new(), env_files: Vec::new() };
+        let error = sources.load(&Disk::default()).expect_err("there is none").to_string();
         assert_eq!(error, "no compose.yaml found in /proc: specify a file with -c");
     }
 }

@@ -31,7 +31,9 @@ async fn diff_status(comparison: (&str, &str)) -> Result<ExitCode> {
     let (missing, none) = (("404 Not Found", "{}"), ("200 OK", "[]"));
     let (secrets, services) = (("200 OK", &*secrets), ("200 OK", &*services));
     // The layout, the four lists, all networks, the image and the comparison.
-    let script = [missing, none, secrets, none, services, none, missing, comparison];
+    let mut script = vec![missing, none, secrets, none, services, none, missing, comparison];
+    // The cluster checks the stack only after a successful comparison.
+    script.extend((comparison.0 == "200 OK").then_some(("200 OK", "{}")));
     let (listener, client) = (UnixListener::bind(&socket)?, Client::new(socket.to_str())?);
     let timeout = std::time::Duration::from_secs(30);
     let node = tokio::time::timeout(timeout, answer(listener, &script));

@@ -27,6 +27,8 @@ pub(super) struct Facts {
     /// For each service, the `VOLUME` paths of its image, if they could be read.
     pub(super) image_volumes: Vec<Option<BTreeSet<String>>>,
     pub(super) survey: Survey,
+    /// For each service, the services whose volumes it also mounts, and whether read-only.
+    pub(super) volumes_from: BTreeMap<String, Vec<(String, bool)>>,
 }
 
 /// A requested mount of a relative path.

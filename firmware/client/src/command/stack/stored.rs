@@ -1,0 +1,162 @@
+//! `bramble stack ls`, `history`, `rollback`, `stop` and `start`.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use anyhow::Result;
+use bramble_api_types::{
+    node::Node,
+    service::STACK_LABEL,
+    stack::{Accepted, ListedStack, Revision},
+};
+use bramble_compose::deploy::existing;
+use clap::Subcommand;
+use hyper::Method;
+
+use super::waiting::Deployment;
+use crate::{
+    api::{Client, Query, escape, no_body},
+    command::{
+        human,
+        output::{ListFormat, Table, print, warn},
+        ps,
+        service::WaitOptions,
+    },
+};
+
+/// Commands for stored stacks.
+#[derive(Debug, Subcommand)]
+pub enum Stored {
+    /// List the stored revisions of a stack
+    History {
+        /// Stack name
+        #[arg(value_name = "STACK")]
+        name: String,
+        #[command(flatten)]
+        format: ListFormat,
+    },
+    /// Restore an earlier revision with its images, secrets and configs; volumes are not restored
+    Rollback {
+        /// Stack name
+        #[arg(value_name = "STACK")]
+        name: String,
+        /// Revision number (default: the previous revision)
+        revision: Option<u64>,
+        #[command(flatten)]
+        wait: WaitOptions,
+    },
+    /// Stop all tasks of a stack, and keep its services, ports and data
+    Stop {
+        /// Stack name
+        #[arg(value_name = "STACK")]
+        name: String,
+        #[command(flatten)]
+        wait: WaitOptions,
+    },
+    /// Start a stopped stack
+    Start {
+        /// Stack name
+        #[arg(value_name = "STACK")]
+        name: String,
+        #[command(flatten)]
+        wait: WaitOptions,
+    },
+}
+
+impl Stored {
+    pub(super) async fn run(self, client: &Client) -> Result<()> {
+        match self {
+            Self::History { name, format } => history(client, &name, &format).await,
+            Self::Rollback { name, revision, wait } => {
+                let query =
+                    Query::new().with_optional("revision", revision.map(|it| it.to_string()));
+                let accepted: Accepted =
+                    client.call(Method::POST, &path(&name, "rollback"), &query, no_body()).await?;
+                warn(&accepted.warnings);
+                print(&format!("Rolled back {name} as revision {}\n", accepted.revision))?;
+                converge(client, name, wait).await
+            }
+            Self::Stop { name, wait } => {
+                client.trigger(&path(&name, "stop"), &Query::new()).await?;
+                if !wait.detach {
+                    until_stopped(client, &name).await?;
+                }
+                print(&format!("{name}\n"))
+            }
+            Self::Start { name, wait } => {
+                client.trigger(&path(&name, "start"), &Query::new()).await?;
+                print(&format!("{name}\n"))?;
+                converge(client, name, wait).await
+            }
+        }
+    }
+}
+
+pub(super) async fn list(client: &Client, format: &ListFormat) -> Result<()> {
+    let mut table = Table::new(&[
+        ("NAME", "Name"),
+        ("SERVICES", "Services"),
+        ("REVISION", "Revision"),
+        ("STATE", "State"),
+    ]);
+    for stack in client.get::<Vec<ListedStack>>("/bramble/stacks", &Query::new()).await? {
+        table.row([
+            ("Name", stack.name),
+            ("Services", stack.services.to_string()),
+            ("Revision", stack.revision.map_or_else(|| "-".to_owned(), |it| it.to_string())),
+            ("State", if stack.stopped { "stopped" } else { "active" }.to_owned()),
+        ]);
+    }
+    table.print(format)
+}
+
+pub(super) fn path(stack: &str, operation: &str) -> String {
+    format!("/bramble/stacks/{}/{operation}", escape(stack))
+}
+
+async fn history(client: &Client, name: &str, format: &ListFormat) -> Result<()> {
+    let mut table = Table::new(&[
+        ("REVISION", "Revision"),
+        ("CREATED", "CreatedSince"),
+        ("ACTION", "Action"),
+        ("IMAGES", "Images"),
+    ]);
+    for it in client.get::<Vec<Revision>>(&path(name, "history"), &Query::new()).await? {
+        let images: BTreeSet<_> =
+            it.images.values().map(|it| human::image_without_digest(it)).collect();
+        table.row([
+            ("Revision", it.revision.to_string()),
+            ("CreatedSince", human::ago(&it.created_at, jiff::Timestamp::now())),
+            ("CreatedAt", it.created_at),
+            (
+                "Action",
+                it.restores.map_or_else(|| "deploy".to_owned(), |it| format!("rollback to {it}")),
+            ),
+            ("Images", Vec::from_iter(images).join(", ")),
+        ]);
+    }
+    table.print(format)
+}
+
+async fn converge(client: &Client, name: String, wait: WaitOptions) -> Result<()> {
+    if wait.detach {
+        return Ok(());
+    }
+    let before = existing(client, &name).await?;
+    let services = before.services.iter().map(|service| service.spec.name.clone()).collect();
+    Deployment { name, services, before, goes_back: false, is_quiet: wait.quiet }.wait(client).await
+}
+
+/// Waits for the tasks on ready nodes. A node that is down stops its tasks when it returns.
+async fn until_stopped(client: &Client, name: &str) -> Result<()> {
+    loop {
+        let nodes: Vec<Node> = client.get("/nodes", &Query::new()).await?;
+        let is_ready = |id: &str| nodes.iter().any(|it| it.id == id && it.status.state == "ready");
+        let tasks = ps::tasks(client, &[format!("label={STACK_LABEL}={name}")]).await?;
+        if !tasks.iter().any(|it| {
+            matches!(it.status.state.as_str(), "starting" | "running") && is_ready(&it.node_id)
+        }) {
+            return Ok(());
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}

@@ -1,0 +1,97 @@
+//! The checks of a deployment that involve several objects.
+
+use std::{collections::BTreeMap, net::IpAddr};
+
+use bramble_cluster::{
+    ClusterState, ContainerNetwork, DIRECTORY_LABEL, STACK_LABEL, SUBPATH_LABEL, ServiceMode,
+    ServiceSpec,
+};
+
+use crate::services::data::{has_same_target, mounts, source_of};
+
+/// Fails if a service could never start in the resulting state, and otherwise returns warnings.
+pub(super) fn review(
+    before: &ClusterState,
+    after: &ClusterState,
+    stack: &str,
+) -> Result<Vec<String>, String> {
+    let (mut warnings, mut holders) = (Vec::new(), BTreeMap::new());
+    for spec in after.services_of(stack).map(|service| &service.spec) {
+        let name = &spec.name;
+        for ip in &spec.task.fixed_addresses {
+            if let Some(other) = holders.insert(ip, name) {
+                return Err(format!("services {other} and {name} have the same address {ip}"));
+            }
+        }
+        if let Some(old) =
+            before.service_by_name(name).filter(|_| !before.stacks().contains_key(stack))
+        {
+            check_subpaths(&old.spec, spec)?;
+        }
+        let sidecar =
+            check_sidecar(after, spec).map_err(|reason| format!("service {name}: {reason}"))?;
+        warnings.extend(sidecar.map(|warning| format!("{name}: {warning}")));
+        for port in &spec.endpoint.ports {
+            for ip in port.host_ips.iter().filter(|ip| !can_publish_on(after, **ip)) {
+                warnings.push(format!(
+                    "{name}: port {} is restricted to {ip}, which is not a node's cluster address",
+                    port.published
+                ));
+            }
+        }
+    }
+    // This must not depend on the submitted content, or a read-only client could guess a secret.
+    let deployed = before.stacks().get(stack).map(|stack| stack.version);
+    for document in before.documents().values() {
+        let (spec, is_edited) = (&document.spec, deployed.is_some_and(|it| document.revision > it));
+        if is_edited && spec.labels.get(STACK_LABEL).is_some_and(|it| it == stack) {
+            warnings.push(format!(
+                "{} {} was updated since the last deployment: the stack's content replaces it",
+                spec.kind.kind(),
+                spec.name
+            ));
+        }
+    }
+    Ok(warnings)
+}
+
+/// Earlier releases ignored `subpath`, so the service's files are at the root of the volume.
+fn check_subpaths(old: &ServiceSpec, new: &ServiceSpec) -> Result<(), String> {
+    for mount in mounts(new).filter(|mount| mount.label(DIRECTORY_LABEL).is_none()) {
+        let (Some(subpath), volume) = (mount.label(SUBPATH_LABEL), source_of(mount)) else {
+            continue;
+        };
+        let mut same =
+            mounts(old).filter(|it| has_same_target(it, mount) && source_of(it) == volume);
+        if same.any(|it| it.label(SUBPATH_LABEL).is_none()) {
+            return Err(format!(
+                "service {} has the whole volume {volume}, so subpath {subpath} would hide its \
+                 files: remove `subpath`, or remove the service and move the files there",
+                new.name
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn check_sidecar(state: &ClusterState, spec: &ServiceSpec) -> Result<Option<String>, String> {
+    let name = &spec.task.network_of;
+    match state.network_owner(&spec.task).map(|owner| &owner.spec) {
+        None if name.is_empty() => Ok(None),
+        None => Ok(Some(format!("it stays pending until a service has the container name {name}"))),
+        Some(owner) if owner.task.network() == ContainerNetwork::Board => {
+            Err(format!("{name} has the host network: use `network_mode: host`"))
+        }
+        Some(owner) => match owner.mode {
+            ServiceMode::Replicated { replicas: ..=1 } | ServiceMode::Global => Ok(None),
+            _ => Err(format!("to share its network, {name} must be global or have one replica")),
+        },
+    }
+}
+
+fn can_publish_on(state: &ClusterState, ip: IpAddr) -> bool {
+    let mut addresses = state.nodes().values().flat_map(|node| &node.description.addresses);
+    (ip.is_ipv4() && ip.is_loopback())
+        || state.cluster().is_some_and(|it| it.spec.shared_address == Some(ip))
+        || addresses.any(|address| address.ip() == ip)
+}

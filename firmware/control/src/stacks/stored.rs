@@ -1,0 +1,139 @@
+//! Operations on stored stacks. They run on the leader.
+
+use std::collections::BTreeMap;
+
+use bramble_api_types::{
+    json::rfc3339,
+    stack::{Accepted, DeployRequest, ListedStack, Revision, StackSources, StackSpec},
+};
+use bramble_cluster::{CONTENT_LABEL, ClusterState, Command, StackRevision};
+use bramble_images::Credentials;
+use futures_util::future::try_join_all;
+
+use super::transaction::{Transaction, require_stacks};
+use crate::{Control, ControlError, images::resolve, leader, lookup, services::request};
+
+/// Lists the stacks that have services, whichever client deployed them.
+pub fn list(control: &Control) -> Result<Vec<ListedStack>, ControlError> {
+    leader::require_quorum(control)?;
+    let (state, mut stacks) = (control.cluster.state(), BTreeMap::new());
+    for service in state.services().values() {
+        let Some(name) = service.spec.stack() else { continue };
+        let listed = stacks.entry(name).or_insert_with(|| {
+            let revision = state.stacks().get(name).and_then(|stack| stack.revisions.last());
+            ListedStack {
+                name: name.to_owned(),
+                services: 0,
+                revision: revision.map(|it| it.number),
+                stopped: true,
+            }
+        });
+        listed.services += 1;
+        listed.stopped &= service.is_stopped;
+    }
+    Ok(stacks.into_values().collect())
+}
+
+/// Describes the revisions of a stack, oldest first, without their files and variables.
+pub fn history(control: &Control, name: &str) -> Result<Vec<Revision>, ControlError> {
+    let describe = |revision: &StackRevision| {
+        let services = decode(revision).unwrap_or_default().services.into_iter();
+        Revision {
+            revision: revision.number,
+            created_at: rfc3339(revision.created_at),
+            restores: revision.restores,
+            size: revision.content.len(),
+            images: services.map(|it| (it.name, it.task_template.container_spec.image)).collect(),
+        }
+    };
+    Ok(revisions(&control.cluster.state(), name)?.iter().map(describe).collect())
+}
+
+/// The files and variables of a revision, by default the current one. They may hold secrets.
+pub fn export(
+    control: &Control,
+    name: &str,
+    number: Option<u64>,
+) -> Result<StackSources, ControlError> {
+    Ok(decode(find(&control.cluster.state(), name, number, 0)?)?.sources)
+}
+
+/// Deploys a revision again as a new one, by default the previous revision. Volumes are not changed.
+pub async fn roll_back(
+    control: &Control,
+    name: &str,
+    number: Option<u64>,
+) -> Result<Accepted, ControlError> {
+    let state = control.cluster.state();
+    let revision = find(&state, name, number, 1)?;
+    let spec = decode(revision)?;
+    let available = spec.services.iter().map(|service| async {
+        let container = &service.task_template.container_spec;
+        let current = state.service_by_name(&service.name).map(|it| &it.spec);
+        let login = request::stored_login(&service.clone().into_cluster(None)?, current);
+        resolve::of(control, &container.image, Credentials::read(&login)).await?;
+        let volumes = container.mounts.iter().filter_map(|it| it.volume_options.as_ref());
+        let mut contents = volumes.filter_map(|options| options.labels.get(CONTENT_LABEL));
+        contents.try_for_each(|digest| lookup::image(&state, digest).map(drop))
+    });
+    try_join_all(available).await.map_err(|error| {
+        ControlError::Conflict(format!(
+            "cannot restore revision {}: {error}; export it and deploy its files",
+            revision.number
+        ))
+    })?;
+    let request = DeployRequest { spec, prune: true, unbuilt: Vec::new() };
+    Transaction::plan(control, name, request, None).await?.commit(Some(revision.number)).await
+}
+
+/// Stops or starts all services of a stack. They keep their specifications, ports and addresses.
+pub async fn set_stopped(
+    control: &Control,
+    name: String,
+    is_stopped: bool,
+) -> Result<(), ControlError> {
+    require_stacks(&control.cluster.state())?;
+    control.cluster.change(Command::SetStackStopped { name, is_stopped }).await.map(drop)
+}
+
+fn revisions<'a>(state: &'a ClusterState, name: &str) -> Result<&'a [StackRevision], ControlError> {
+    match state.stacks().get(name) {
+        Some(stack) => Ok(&stack.revisions),
+        None if state.services_of(name).next().is_some() => Ok(&[]),
+        None => Err(ControlError::NotFound { kind: "stack", name: name.to_owned() }),
+    }
+}
+
+/// The revision with a number, or else the one `back` places before the current one.
+fn find<'a>(
+    state: &'a ClusterState,
+    name: &str,
+    number: Option<u64>,
+    back: usize,
+) -> Result<&'a StackRevision, ControlError> {
+    let all = revisions(state, name)?;
+    let found = match number {
+        Some(number) => all.iter().find(|revision| revision.number == number),
+        None => all.iter().nth_back(back),
+    };
+    found.ok_or_else(|| {
+        ControlError::Missing(match number {
+            _ if all.is_empty() => {
+                format!("stack {name} has no stored files: deploy it with `bramble stack deploy`")
+            }
+            Some(number) => {
+                format!("stack {name} has no revision {number}: see `bramble stack history {name}`")
+            }
+            None => format!("stack {name} has no previous revision"),
+        })
+    })
+}
+
+fn decode(revision: &StackRevision) -> Result<StackSpec, ControlError> {
+    // The parser's message could quote a secret.
+    serde_json::from_slice(&revision.content).map_err(|_| {
+        let cause =
+            if revision.content.is_empty() { "was too large to store" } else { "is unreadable" };
+        ControlError::Conflict(format!("revision {} {cause}", revision.number))
+    })
+}

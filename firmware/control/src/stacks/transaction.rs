@@ -1,0 +1,282 @@
+//! Turns a stack into one log entry. A check runs the same code and stops before proposing it.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use bramble_api_types::{
+    container::write_image,
+    stack::{Accepted, DeployRequest, StackSpec},
+};
+use bramble_cluster::{
+    ClusterState, Command, Content, DocumentId, DocumentKind, ImageName, Kind, Labels, NetworkId,
+    STACK_LABEL, ServiceId, ServiceSpec, StackDeployment, limits,
+};
+use bramble_images::Credentials;
+use futures_util::future::join_all;
+use hyper::StatusCode;
+
+use super::review;
+use crate::{
+    Control, ControlError,
+    images::resolve,
+    leader, lookup, networks,
+    peer::{Call, escape},
+    random::random,
+    services::{data, request},
+};
+
+/// How long a deployment waits for its pruned networks to be removed. The leader finishes that anyway.
+const NETWORK_TIMEOUT: Duration = Duration::from_secs(12);
+
+/// Validates a deployment and, unless `is_check`, applies it. Runs from any node.
+pub async fn submit(
+    control: &Control,
+    name: &str,
+    request: &DeployRequest,
+    (is_check, credentials): (bool, Option<Credentials>),
+) -> Result<Accepted, ControlError> {
+    let path =
+        format!("/bramble/stacks/{}/{}", escape(name), if is_check { "check" } else { "apply" });
+    let call = Call { is_read: is_check, ..Call::post(path, request) };
+    leader::run_unlocked(control, call.with_credentials(credentials.as_ref()), async {
+        let transaction = Transaction::plan(control, name, request.clone(), credentials).await?;
+        if is_check { Ok(transaction.accepted) } else { transaction.commit(None).await }
+    })
+    .await
+}
+
+/// A deployment on the leader.
+pub(super) struct Transaction<'a> {
+    control: &'a Control,
+    state: Arc<ClusterState>,
+    deployment: StackDeployment,
+    accepted: Accepted,
+    is_unchanged: bool,
+}
+
+impl<'a> Transaction<'a> {
+    /// Resolves and validates everything.
+    pub(super) async fn plan(
+        control: &'a Control,
+        name: &str,
+        DeployRequest { mut spec, prune, unbuilt }: DeployRequest,
+        credentials: Option<Credentials>,
+    ) -> Result<Self, ControlError> {
+        let state = control.cluster.state();
+        let outdated_node = state.node_without_stacks().map(|it| it.description.hostname.clone());
+        let deployment = StackDeployment {
+            name: name.to_owned(),
+            planned_at: state.version(),
+            ..StackDeployment::default()
+        };
+        let accepted = Accepted { outdated_node, ..Accepted::default() };
+        let mut this = Self { control, state, deployment, accepted, is_unchanged: false };
+        this.add_networks(&spec)?;
+        this.add_documents(&spec)?;
+        this.add_services(&mut spec, &unbuilt, credentials).await?;
+        if prune {
+            this.add_removals(&spec);
+        }
+        let content = serde_json::to_vec(&spec).map_err(|error| ControlError::internal(&error))?;
+        if content.len() <= limits::STACK_REVISION_BYTES {
+            this.deployment.content = content.into();
+        } else {
+            this.accepted.warnings.push(format!(
+                "the stack exceeds {} MiB, so this revision cannot be exported or restored",
+                limits::STACK_REVISION_BYTES >> 20
+            ));
+        }
+        let (before, after) = (&this.state, this.outcome()?);
+        let warnings = review::review(before, &after, name).map_err(ControlError::BadRequest)?;
+        this.accepted.warnings.extend(warnings);
+        let record = |state: &ClusterState| {
+            let stack = state.stacks().get(name)?;
+            Some((stack.revisions.last()?.number, stack.retired_networks.clone()))
+        };
+        this.is_unchanged = record(before) == record(&after)
+            && before.services() == after.services()
+            && before.documents() == after.documents()
+            && before.networks() == after.networks();
+        Ok(this)
+    }
+
+    /// Proposes the deployment. Once it is in the log, it needs neither the client nor this leader.
+    pub(super) async fn commit(self, restores: Option<u64>) -> Result<Accepted, ControlError> {
+        let Self { control, state, deployment, accepted, is_unchanged } = self;
+        require_stacks(&state)?;
+        let (name, retired) = (deployment.name.clone(), deployment.retired_networks.clone());
+        if !is_unchanged {
+            let command =
+                Command::DeployStack(Box::new(StackDeployment { restores, ..deployment }));
+            control.cluster.change(command).await.map_err(|error| match error.status() {
+                StatusCode::NOT_FOUND => ControlError::Conflict(error.to_string()),
+                _ => error,
+            })?;
+        }
+        let removals = retired
+            .iter()
+            .map(|id| async move { networks::cluster::remove(control, &id.to_string()).await });
+        let _ = tokio::time::timeout(NETWORK_TIMEOUT, join_all(removals)).await;
+        let state = control.cluster.state();
+        let revision = state.stacks().get(&name).and_then(|stack| stack.revisions.last());
+        Ok(Accepted { revision: revision.map_or(0, |it| it.number), ..accepted })
+    }
+
+    /// The state after the changes that are planned so far.
+    fn outcome(&self) -> Result<ClusterState, ControlError> {
+        self.state.after_deployment(&self.deployment).map_err(|refusal| {
+            let (kind, name, rejection) = *refusal;
+            about(kind, &name, &rejection.into())
+        })
+    }
+
+    fn owns(&self, labels: &Labels) -> bool {
+        labels.get(STACK_LABEL) == Some(&self.deployment.name)
+    }
+
+    fn add_networks(&mut self, stack: &StackSpec) -> Result<(), ControlError> {
+        for network in &stack.networks {
+            let (name, warnings) = (&network.name, &mut Vec::new());
+            match self.state.network(name) {
+                Some(existing) if self.owns(&existing.spec.labels) => {}
+                // As in Compose, projects share a network by giving it the same name.
+                Some(_) => warnings.push(
+                    "it belongs to another stack or to none, and is used as it is".to_owned(),
+                ),
+                None => {
+                    let refuse = |error| about(Kind::Network, name, &error);
+                    let request =
+                        networks::request::translate(network.clone().into()).map_err(refuse)?;
+                    networks::request::check_nodes(&self.state, &request.spec).map_err(refuse)?;
+                    warnings.extend(request.warnings);
+                    self.deployment
+                        .networks
+                        .push((NetworkId::from_random(random_id()?), request.spec));
+                }
+            }
+            self.accepted
+                .warnings
+                .extend(warnings.iter().map(|it| format!("network {name}: {it}")));
+        }
+        Ok(())
+    }
+
+    fn add_documents(&mut self, stack: &StackSpec) -> Result<(), ControlError> {
+        for (kind, specs) in
+            [(DocumentKind::Secret, &stack.secrets), (DocumentKind::Config, &stack.configs)]
+        {
+            for spec in specs {
+                let existing = self
+                    .state
+                    .document_by_name(kind, &spec.name)
+                    .filter(|it| self.owns(&it.spec.labels));
+                let converted = spec.clone().into_cluster(kind, existing.map(|it| &it.spec));
+                let spec =
+                    converted.map_err(|error| about(kind.kind(), &spec.name, &error.into()))?;
+                match existing {
+                    Some(existing) if existing.spec == spec => {}
+                    Some(existing) => self.deployment.documents.push((existing.id, spec)),
+                    None => self
+                        .deployment
+                        .documents
+                        .push((DocumentId::from_random(random_id()?), spec)),
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Also pins the images in `stack`, so that a rollback restores the same ones.
+    async fn add_services(
+        &mut self,
+        stack: &mut StackSpec,
+        unbuilt: &[String],
+        credentials: Option<Credentials>,
+    ) -> Result<(), ControlError> {
+        // This state has the new networks, secrets and configs.
+        let state = self.outcome()?;
+        let login: Option<Content> = credentials.map(|it| it.write().into());
+        let resolved =
+            stack.services.iter().map(|it| self.resolve(&state, it, unbuilt, login.clone()));
+        for (resolved, stored) in join_all(resolved).await.into_iter().zip(&mut stack.services) {
+            let (id, spec, warnings) =
+                resolved.map_err(|error| about(Kind::Service, &stored.name, &error))?;
+            self.accepted.warnings.extend(warnings.iter().map(|it| format!("{}: {it}", spec.name)));
+            stored.task_template.container_spec.image = write_image(&spec.task.container.image);
+            self.deployment.services.push((id, spec));
+        }
+        stack.services.sort_by(|one, other| one.name.cmp(&other.name));
+        Ok(())
+    }
+
+    async fn resolve(
+        &self,
+        state: &ClusterState,
+        submitted: &bramble_api_types::service::ServiceSpec,
+        unbuilt: &[String],
+        login: Option<Content>,
+    ) -> Result<(ServiceId, ServiceSpec, Vec<String>), ControlError> {
+        let existing =
+            state.service_by_name(&submitted.name).filter(|it| self.owns(&it.spec.labels));
+        let previous = existing.map(|service| &service.spec);
+        let (mut spec, mut warnings) = request::translate(submitted.clone().into(), previous)?;
+        spec.labels.insert(STACK_LABEL.to_owned(), self.deployment.name.clone());
+        spec.registry_login = login.unwrap_or_else(|| request::stored_login(&spec, previous));
+        Arc::make_mut(&mut spec.task).force_update = previous.map_or(0, |it| it.task.force_update);
+        if let Some(network) =
+            spec.task.networks.iter().find(|it| lookup::network(state, &it.target).is_err())
+        {
+            return Err(ControlError::BadRequest(format!(
+                "network {0} not found in the cluster: create it with `docker network create -d \
+                 overlay --attachable {0}`; without `-d overlay`, a network is local to one node",
+                network.target
+            )));
+        }
+        let full = |name: &str| name.parse().ok().map(|name: ImageName| name.full());
+        if !unbuilt.iter().any(|name| full(name) == full(&spec.task.container.image.name)) {
+            warnings.extend(resolve::pin(self.control, &mut spec, previous).await?);
+        }
+        data::protect(self.control, &mut spec, previous).await?;
+        let id =
+            existing.map_or_else(|| random_id().map(ServiceId::from_random), |it| Ok(it.id))?;
+        Ok((id, *request::pin(state, spec, previous)?, warnings))
+    }
+
+    fn add_removals(&mut self, stack: &StackSpec) {
+        let state = Arc::clone(&self.state);
+        let kept: BTreeSet<_> = self.deployment.services.iter().map(|(id, _)| *id).collect();
+        let services = state.services_of(&self.deployment.name).map(|service| service.id);
+        self.deployment.removed_services = services.filter(|id| !kept.contains(id)).collect();
+        let documents = state.documents().values().filter(|it| {
+            let kept =
+                if it.spec.kind == DocumentKind::Secret { &stack.secrets } else { &stack.configs };
+            self.owns(&it.spec.labels) && kept.iter().all(|kept| kept.name != it.spec.name)
+        });
+        self.deployment.removed_documents = documents.map(|document| document.id).collect();
+        let networks = state.networks().values().filter(|it| {
+            self.owns(&it.spec.labels)
+                && stack.networks.iter().all(|kept| kept.name != it.spec.name)
+        });
+        self.deployment.retired_networks = networks.map(|network| network.id).collect();
+    }
+}
+
+/// Fails while a node could not read a command about stacks.
+pub(super) fn require_stacks(state: &ClusterState) -> Result<(), ControlError> {
+    state.node_without_stacks().map_or(Ok(()), |node| {
+        let name = &node.description.hostname;
+        Err(ControlError::Conflict(format!("update node {name} first: it cannot store stacks")))
+    })
+}
+
+/// Names the object in an error. Status 404 is reserved for a leader that lacks the route.
+fn about(kind: Kind, name: &str, error: &ControlError) -> ControlError {
+    let status = Some(error.status()).filter(|status| *status != StatusCode::NOT_FOUND);
+    ControlError::Refused {
+        status: status.unwrap_or(StatusCode::BAD_REQUEST),
+        message: format!("{kind} {name}: {error}"),
+    }
+}
+
+fn random_id() -> Result<u128, ControlError> {
+    Ok(u128::from_le_bytes(random()?))
+}
