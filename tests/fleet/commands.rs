@@ -145,6 +145,15 @@ fn a_pulled_tag_follows_its_registry_and_an_assigned_tag_does_not() {
     lab.docker(1, &["tag", IMAGE, IMAGE]);
     assert_eq!(resolve(), first);
     bramble(&lab, &pull);
+    publish(leader, "1000");
+    let third = resolve();
+    assert_ne!(second, third);
+    bramble(
+        &lab,
+        &format!("{CREATE} --name app --constraint node.hostname==board{leader} {IMAGE}"),
+    );
     drop(servers);
+    assert_eq!(resolve(), third, "the fallback does not downgrade a service");
+    bramble(&lab, "service rm app");
     assert_eq!(resolve(), second, "the cluster's copy is the fallback");
 }

@@ -4,6 +4,7 @@
 mod backups;
 mod containers;
 mod mesh;
+mod stacks;
 mod writes;
 
 use std::{

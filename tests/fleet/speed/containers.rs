@@ -30,9 +30,17 @@ fn loading_a_gzip_archive_is_compared_with_dockerd() {
         // Each round has a layer that neither daemon has seen.
         let content = code.iter().copied().cycle().skip(round).take(IMAGE_BYTES).collect();
         let image = ImageBuilder::new().file("/data", FileContent::Bytes(content), 0o644);
+        // Debian's dockerd reads only the format of `docker save`, which a third daemon writes.
+        let converter = Lab::up(1);
+        let plain = converter.folder().join("large.tar").display().to_string();
+        let file = File::create(&plain).expect("a file");
+        image.write_archive(&"large".parse().expect("a name"), file).expect("an image");
+        converter.docker(1, &["load", "--input", &plain]);
+        converter.docker(1, &["save", "--output", &plain, "large"]);
         let file = File::create(&archive).expect("a file");
         let mut encoder = GzEncoder::new(file, Compression::default());
-        image.write_archive(&"large".parse().expect("a name"), &mut encoder).expect("an image");
+        std::io::copy(&mut File::open(&plain).expect("a file"), &mut encoder).expect("a copy");
+        drop(converter);
         encoder.finish().expect("the archive is written");
         for (host, times) in hosts.iter().zip(&mut times) {
             times.push(timed(host, &["load", "--input", archive.to_str().expect("a path")]));

@@ -50,7 +50,8 @@ fn every_example_passes_a_dry_run() {
         assert!(output.status.success(), "{example}: {}", both(&output));
         // The lab is isolated, so it cannot look up images in their registries.
         for warning in String::from_utf8_lossy(&output.stderr).lines() {
-            assert!(warning.contains("cannot inspect the image"), "{example}: {warning}");
+            let expected = ["cannot inspect the image", "cannot be reached"];
+            assert!(expected.iter().any(|text| warning.contains(text)), "{example}: {warning}");
         }
     }
 }

@@ -1,0 +1,101 @@
+//! A lab with a `busybox` image, and a shell in a copy of `tests/fixtures/compose`.
+
+use std::{
+    fs::{self, File},
+    path::PathBuf,
+    process::{Command, Output},
+};
+
+use bramble_images::{FileContent, ImageBuilder};
+
+use crate::lab::{Lab, binary, both};
+
+pub(crate) struct Project {
+    pub(crate) lab: Lab,
+    /// The node that the shell's clients use.
+    pub(crate) node: u8,
+    directory: PathBuf,
+}
+
+impl Project {
+    pub(crate) fn new(nodes: u8) -> Self {
+        let lab = Lab::up(nodes);
+        let directory = lab.folder().join("project");
+        fs::create_dir_all(directory.join("bin")).unwrap();
+        std::os::unix::fs::symlink(binary(), directory.join("bin/bramble")).unwrap();
+        ImageBuilder::new()
+            .file("bin/busybox", FileContent::Copy("/usr/bin/busybox".into()), 0o755)
+            .folder("tmp", 0o1777)
+            .write_archive(
+                &"base".parse().unwrap(),
+                File::create(directory.join("base.tar")).unwrap(),
+            )
+            .unwrap();
+        let project = Self { lab, node: 1, directory };
+        // A shell as PID 1 ignores SIGTERM, which would cost ten seconds for each task.
+        project.write("base/Dockerfile", "FROM base\nRUN [\"/bin/busybox\", \"--install\", \"-s\", \"/bin\"]\nSTOPSIGNAL SIGKILL\nCMD sleep 1d\n");
+        project.run(concat!("cp -r '", env!("CARGO_MANIFEST_DIR"), "/fixtures/compose/.' ."));
+        project.run("docker load -i base.tar && docker build -t busybox base");
+        project
+    }
+
+    pub(crate) fn write(&self, path: &str, content: &str) {
+        let path = self.directory.join(path);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, content).unwrap();
+    }
+
+    pub(crate) fn shell(&self, line: &str) -> Output {
+        let path = format!("{}/bin:{}", self.directory.display(), std::env::var("PATH").unwrap());
+        let mut shell = Command::new("timeout");
+        shell
+            .env("DOCKER_HOST", self.lab.docker_host(self.node))
+            .env("DOCKER_BUILDKIT", "0")
+            .env("PATH", path);
+        shell.current_dir(&self.directory).args(["120", "sh", "-c", line]).output().unwrap()
+    }
+
+    /// The standard output of a command that must succeed.
+    #[track_caller]
+    pub(crate) fn run(&self, line: &str) -> String {
+        let output = self.shell(line);
+        assert!(output.status.success(), "{line}: {}", both(&output));
+        String::from_utf8_lossy(&output.stdout).trim().to_owned()
+    }
+
+    /// The output of a command that must fail with a message.
+    #[track_caller]
+    pub(crate) fn refused(&self, line: &str, message: &str) -> String {
+        let output = self.shell(line);
+        assert!(
+            !output.status.success() && both(&output).contains(message),
+            "{line}: {}",
+            both(&output)
+        );
+        both(&output)
+    }
+
+    /// Waits until a command prints a text.
+    pub(crate) fn await_output(&self, line: &str, text: &str) {
+        let mut last = String::new();
+        self.lab.wait(&format!("`{line}` prints `{text}`"), || {
+            let output = both(&self.shell(line));
+            if output != last {
+                eprintln!("{line}: {output}");
+            }
+            last = output;
+            last.contains(text)
+        });
+    }
+
+    /// Whether a node gets a page from an address in the lab.
+    pub(crate) fn reaches(&self, node: u8, address: &str) -> bool {
+        self.lab
+            .on_board(node, "curl")
+            .args(["-sf", "-m", "2", "--noproxy", "*", address])
+            .output()
+            .unwrap()
+            .status
+            .success()
+    }
+}

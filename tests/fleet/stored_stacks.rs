@@ -1,0 +1,108 @@
+//! The cluster stores stacks, and deploys each one whole or not at all.
+
+use crate::project::Project;
+
+const COMPOSE: &str = "# My blog
+services:
+  app:
+    image: busybox
+    environment: [TITLE, 'THEME=${THEME}']
+    secrets: [key]
+    volumes: ['./site:/site:ro']
+    deploy: {mode: global, update_config: {parallelism: 0, monitor: 100ms}}
+secrets:
+  key: {file: ../key.txt}
+";
+const SHOW: &str =
+    "bramble exec blog_app sh -c 'echo $TITLE $THEME $(cat /run/secrets/key /site/page /new)'";
+
+fn deploy(project: &Project, word: &str, options: &str) {
+    project.write("blog/compose.yaml", COMPOSE);
+    project.write("blog/.env", &format!("THEME={word}\n"));
+    project.write("blog/site/page", &format!("{word}\n"));
+    project.write("key.txt", &format!("{word}\n"));
+    project.run(&format!(
+        "cd blog && UNRELATED=private TITLE=\"{word}'s\" bramble stack deploy {options}"
+    ));
+}
+
+#[test]
+fn a_stack_is_exported_rolled_back_stopped_and_started_after_its_leader_is_lost() {
+    let mut project = Project::new(3);
+    deploy(&project, "one", "");
+    project.run(r"printf 'FROM busybox\nRUN echo new >/new' | docker build -t busybox -");
+    project.run("docker service create -q --mode global --name holder busybox");
+    let leader = project.lab.leader(1).unwrap();
+    project.node = leader % 3 + 1;
+    deploy(&project, "two", "--detach");
+    project.lab.kill(leader);
+    project.await_output(SHOW, "two's two two two new");
+    project.lab.start(leader);
+    project.lab.wait_until_whole();
+
+    assert_eq!(project.run("bramble stack export blog"), COMPOSE.trim());
+    project
+        .run("rm -r blog key.txt && bramble stack export blog -o saved && ! grep -r private saved");
+    assert_eq!(project.run("saved/project/bramble-deploy.sh --dry-run"), "");
+
+    project.run("bramble stack rollback blog");
+    assert_eq!(project.run(SHOW), "one's one one one");
+    let history = "bramble stack history blog --format '{{.Revision}} {{.Action}}'";
+    assert_eq!(project.run(history), "1 deploy\n2 deploy\n3 rollback to 1");
+    project.refused("bramble stack rollback blog 9", "no revision 9");
+
+    project.run("docker stack deploy -c hostname.yaml old && bramble stack stop blog");
+    assert!(project.lab.running(leader, "blog_app").is_empty());
+    let list = project.run("bramble stack ls --format '{{.Name}} {{.Revision}} {{.State}}'");
+    assert_eq!(list, "blog 3 stopped\nold - active");
+    project.refused("bramble stack export old", "no stored files");
+    project.run("bramble stack start blog");
+    assert_eq!(project.run(SHOW), "one's one one one");
+    project.run("docker stack rm blog");
+    project.refused("bramble stack export blog", "not found");
+}
+
+#[test]
+fn a_refused_deployment_changes_nothing_and_a_dry_run_finds_the_same_error() {
+    let project = Project::new(1);
+    deploy(&project, "one", "");
+    project.run("docker service create -d --name other -p 8080:80 busybox");
+    let objects = "docker service ls -q; docker network ls -q; docker secret ls -q; docker service ps -q blog_app";
+    let before = project.run(objects);
+    for (setting, message) in [
+        ("ports: ['8080:80']", "port 8080/tcp is already in use"),
+        ("networks: [outer]", "network outer not found"),
+        ("networks: {new: {ipv4_address: 10.9.9.9}}", "no subnet"),
+        ("secrets: [outer]", "secret outer not found"),
+        ("hostname: '{{.Task.Slto}}'", "invalid template"),
+        ("cap_add: [NET_ADMN]", "NET_ADMN"),
+        ("sysctls: {vm.max_map_count: 1}", "vm.max_map_count"),
+        ("deploy: {labels: {bramble.schedule: '@daily'}}", "replicated-job"),
+        ("build: absent, pull_policy: build", "absent"),
+    ] {
+        let compose = format!(
+            "services:\n  first: {{image: busybox, networks: [new]}}\n  site: {{image: busybox, {setting}}}\n\
+             networks: {{new: {{}}, outer: {{external: true}}}}\nsecrets: {{outer: {{external: true}}}}"
+        );
+        project.write("bad.yaml", &compose);
+        for option in ["--dry-run", ""] {
+            project.refused(
+                &format!("bramble stack deploy --prune -c bad.yaml blog {option}"),
+                message,
+            );
+        }
+        assert_eq!(project.run(objects), before, "{setting}");
+    }
+}
+
+#[test]
+fn the_api_builds_an_image_from_the_files_of_a_request() {
+    let project = Project::new(1);
+    let compose = r#"services: {app: {build: {dockerfile_inline: "FROM busybox\nCOPY page /"}}}"#;
+    project.write(
+        "body.json",
+        &serde_json::json!({"Compose": compose, "Files": {"page": "aGVsbG8="}}).to_string(),
+    );
+    project.run("curl -s --fail-with-body --unix-socket ${DOCKER_HOST#unix://} --json @body.json localhost/bramble/stacks/site");
+    project.await_output("bramble exec site_app cat /page", "hello");
+}
