@@ -7,6 +7,7 @@
 //! - **sample**: how far one server says that our clock is behind, and how wrong it may be.
 
 mod datagram;
+mod fallback;
 mod policy;
 mod vote;
 
@@ -20,6 +21,7 @@ use bramble_cluster::chain;
 use bramble_threads::JoinSet;
 use tokio::{net::UdpSocket, time::timeout};
 
+pub use fallback::Fallback;
 pub use policy::{Policy, Verdict};
 pub use vote::{Disagreement, Sample};
 
@@ -110,10 +112,11 @@ async fn ask_name(server: String) -> Result<Sample, ServerError> {
         if let Ok(address) = server.parse::<std::net::IpAddr>() {
             return Ok(vec![SocketAddr::new(address, PORT)]);
         }
-        let has_port = server.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-        let full = if has_port { server.clone() } else { format!("{server}:{PORT}") };
-        let found = tokio::net::lookup_host(full).await?;
-        io::Result::Ok(found.take(ADDRESSES_MAX).collect())
+        let with_port =
+            server.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
+        let (host, port) = with_port.unwrap_or((&server, PORT));
+        let found = bramble_http::resolve(host, port).await?;
+        io::Result::Ok(found.into_iter().take(ADDRESSES_MAX).collect())
     };
     let addresses = match timeout(PATIENCE, lookup).await {
         Ok(found) => found.map_err(network)?,

@@ -4,10 +4,11 @@
 
 use std::{
     net::UdpSocket,
+    process::{Child, Command},
     time::{Duration, Instant, SystemTime},
 };
 
-use bramble_network::sntp::{self, AskError};
+use bramble_network::sntp::{self, AskError, Fallback};
 
 /// A server on a port of its own whose clock is ahead by so much, and that changes its answers.
 fn server(ahead_s: i64, change: impl Fn(&mut [u8; 48]) + Send + 'static) -> String {
@@ -79,6 +80,89 @@ async fn nobody_waits_long_for_silent_servers() {
     let outcome = sntp::ask(&[name]).await;
     assert!(matches!(outcome, Err(AskError::Nobody { .. })), "{outcome:?}");
     assert!(began.elapsed() < Duration::from_secs(5));
-    let unwelcome = server(0, |answer| answer[1] = 0);
+    let unwelcome = server(0, refuse);
     assert!(matches!(sntp::ask(&[unwelcome]).await, Err(AskError::Unwelcome)));
+}
+
+fn refuse(answer: &mut [u8; 48]) {
+    answer[1] = 0;
+    answer[12..16].copy_from_slice(b"RATE");
+}
+
+#[tokio::test]
+async fn a_time_server_that_refused_is_skipped_and_later_groups_are_spared() {
+    let (sender, requests) = std::sync::mpsc::channel();
+    let refusing = |name: &'static str| {
+        let sender = sender.clone();
+        vec![server(0, move |answer| {
+            refuse(answer);
+            sender.send(name).unwrap();
+        })]
+    };
+    let groups = [refusing("first"), vec![], vec![sound(0)], refusing("last")];
+    let mut fallback = Fallback::default();
+    for _ in 0..2 {
+        fallback.ask(&groups).await.unwrap();
+    }
+    assert!(matches!(fallback.ask(&groups[..1]).await, Err(AskError::Unwelcome)));
+    assert_eq!(Vec::from_iter(requests.try_iter()), ["first"]);
+}
+
+/// A chrony server on loopback. `-x` keeps it from adjusting the host's clock.
+struct Chrony {
+    process: Child,
+    group: Vec<String>,
+    _directory: tempfile::TempDir,
+}
+
+impl Chrony {
+    async fn start(directives: &[&str]) -> Self {
+        let program = std::env::var_os("BRAMBLE_CHRONYD").expect("tests/run sets BRAMBLE_CHRONYD");
+        let directory = tempfile::tempdir().unwrap();
+        let address = UdpSocket::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let process = Command::new(program)
+            .args(["-x", "-d", "-4", "-u", "root", "cmdport 0", "bindcmdaddress /"])
+            .args(["bindaddress 127.0.0.1", "allow 127.0.0.1"])
+            .arg(format!("port {}", address.port()))
+            .arg(format!("pidfile {}/pid", directory.path().display()))
+            .args(directives)
+            .spawn()
+            .unwrap();
+        let chrony = Self { process, group: vec![address.to_string()], _directory: directory };
+        let started = Instant::now();
+        while let Err(error @ AskError::Nobody { .. }) = sntp::ask(&chrony.group).await
+            && !error.to_string().contains("rejected the response")
+        {
+            assert!(started.elapsed() < Duration::from_secs(60), "{error}");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        chrony
+    }
+}
+
+impl Drop for Chrony {
+    fn drop(&mut self) {
+        self.process.kill().and_then(|()| self.process.wait()).ok();
+    }
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root and chrony")]
+async fn time_falls_back_from_a_silent_server_and_an_unsynchronized_chrony() {
+    let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let router = Chrony::start(&[]).await;
+    let upstream = Chrony::start(&["local stratum 3"]).await;
+    let groups = [
+        vec![silent.local_addr().unwrap().to_string()],
+        router.group.clone(),
+        upstream.group.clone(),
+    ];
+    let mut fallback = Fallback::default();
+
+    let outcome = fallback.ask(&groups[1..2]).await;
+    assert_eq!(sntp::Policy::default().judge(&outcome).pause, Duration::from_secs(5));
+    assert!(outcome.unwrap_err().to_string().contains("not synchronized"));
+
+    let sample = fallback.ask(&groups).await.unwrap();
+    assert!(sample.ahead_ns.unsigned_abs() < sample.error.as_nanos() + 100_000_000, "{sample:?}");
 }

@@ -64,11 +64,12 @@ pub(super) fn read(
         return Err(AnswerError::Foreign);
     }
     let stratum = bytes[1];
-    if stratum == 0 {
+    // A server that has no time yet also reports stratum 0, with another code or none.
+    if stratum == 0 && matches!(&bytes[12..16], b"RATE" | b"DENY" | b"RSTR") {
         let code = bytes[12..16].iter().filter(|byte| byte.is_ascii_alphanumeric());
         return Err(AnswerError::Unwelcome { code: code.map(|byte| char::from(*byte)).collect() });
     }
-    if bytes[0] >> 6 == UNSYNCHRONIZED || stratum > STRATUM_MAX {
+    if bytes[0] >> 6 == UNSYNCHRONIZED || !(1..=STRATUM_MAX).contains(&stratum) {
         return Err(AnswerError::Unsynchronized);
     }
     let (root_delay, root_dispersion) = (short(bytes, 4), short(bytes, 8));
@@ -178,6 +179,7 @@ mod tests {
         });
         assert_eq!(unwelcome, AnswerError::Unwelcome { code: "RATE".to_owned() });
         assert_eq!(with(&|bytes| bytes[0] |= 0xc0), AnswerError::Unsynchronized);
+        assert_eq!(with(&|bytes| bytes[1] = 0), AnswerError::Unsynchronized);
         assert_eq!(with(&|bytes| bytes[1] = 16), AnswerError::Unsynchronized);
         type Change<'a> = &'a dyn Fn(&mut [u8; 48]);
         let insane: [Change<'_>; 5] = [

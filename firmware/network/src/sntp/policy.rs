@@ -13,7 +13,7 @@ const FAILED_PAUSE_MAX: Duration = Duration::from_secs(900);
 /// The pauses after each success, and between later ones: a crystal drifts by a few seconds a day.
 const SOUND_PAUSES: &[u64] = &[60, 300, 1800];
 /// How long servers that want to be left alone are.
-const UNWELCOME_PAUSE: Duration = Duration::from_secs(3600);
+pub(super) const UNWELCOME_PAUSE: Duration = Duration::from_secs(3600);
 
 /// What to do about the outcome of a question.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use std::{
 
 use bramble_host::{Places, clock};
 use bramble_network::{
-    sntp::{self, Policy},
+    sntp::{Fallback, Policy},
     uplink::Status,
 };
 use tokio::{
@@ -18,17 +18,18 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-/// Used if neither the configuration nor DHCP names a time server.
+/// Used if neither the configuration nor DHCP names a working time server.
 const DEFAULT_SERVERS: &[&str] =
     &["0.pool.ntp.org", "1.pool.ntp.org", "2.pool.ntp.org", "time.cloudflare.com"];
 
 /// Queries the time when the policy says so, and immediately when the node gets its first address
-/// or its gateway or resolvers change.
+/// or its gateway, resolvers or time servers change.
 pub(super) async fn synchronize(
     servers: &[String],
     mut status: watch::Receiver<Status>,
 ) -> Infallible {
     let mut policy = Policy::default();
+    let mut fallback = Fallback::default();
     let mut has_logged_failure = false;
     loop {
         if status.wait_for(|status| !status.addresses.is_empty()).await.is_err() {
@@ -36,9 +37,9 @@ pub(super) async fn synchronize(
         }
         let (egress, servers) = {
             let status = status.borrow_and_update();
-            (egress(&status), choose(servers, &status.time_servers))
+            (egress(&status), groups(servers, &status))
         };
-        let outcome = sntp::ask(&servers).await;
+        let outcome = fallback.ask(&servers).await;
         let verdict = policy.judge(&outcome);
         match outcome {
             Ok(sample) => {
@@ -82,30 +83,35 @@ fn set_clock(to: SystemTime) -> io::Result<()> {
 
 /// The part of the status that determines which servers are reachable.
 fn egress(status: &Status) -> (bool, Option<IpAddr>, Vec<IpAddr>) {
-    (status.addresses.is_empty(), status.gateway.map(IpAddr::V4), status.dns.clone())
+    (
+        status.addresses.is_empty(),
+        status.gateway.map(IpAddr::V4),
+        [&status.dns[..], &status.time_servers].concat(),
+    )
 }
 
-/// The configured servers, or else those from DHCP, or else public ones.
-fn choose(configured: &[String], announced: &[IpAddr]) -> Vec<String> {
-    if !configured.is_empty() {
-        configured.to_vec()
-    } else if !announced.is_empty() {
-        announced.iter().map(IpAddr::to_string).collect()
-    } else {
-        DEFAULT_SERVERS.iter().map(|server| (*server).to_owned()).collect()
-    }
+/// The servers in order of preference. The gateway is for LANs without internet access.
+fn groups(configured: &[String], status: &Status) -> [Vec<String>; 4] {
+    [
+        configured.to_vec(),
+        status.time_servers.iter().map(ToString::to_string).collect(),
+        DEFAULT_SERVERS.iter().map(ToString::to_string).collect(),
+        status.gateway.iter().map(ToString::to_string).collect(),
+    ]
 }
 
 #[cfg(test)]
 mod tests {
-    use super::choose;
+    use super::*;
 
     #[test]
     fn configured_servers_precede_dhcp_and_public_ones() {
-        let own = ["ntp.home.arpa".to_owned()];
-        let announced = ["192.0.2.1".parse().expect("an address")];
-        assert_eq!(choose(&own, &announced), own);
-        assert_eq!(choose(&[], &announced), ["192.0.2.1"]);
-        assert_eq!(choose(&[], &[]).len(), 4);
+        let status = Status {
+            time_servers: vec![[192, 0, 2, 7].into()],
+            gateway: Some([192, 0, 2, 1].into()),
+            ..Status::default()
+        };
+        let first = groups(&["ntp.home.arpa".to_owned()], &status).map(|group| group[0].clone());
+        assert_eq!(first, ["ntp.home.arpa", "192.0.2.7", DEFAULT_SERVERS[0], "192.0.2.1"]);
     }
 }
