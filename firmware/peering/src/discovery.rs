@@ -3,6 +3,7 @@
 pub(crate) mod announcement;
 pub(crate) mod directory;
 pub(crate) mod interfaces;
+mod routed;
 
 use std::{
     convert::Infallible,

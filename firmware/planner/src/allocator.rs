@@ -7,11 +7,7 @@
 
 pub(crate) mod addresses;
 
-use std::{
-    collections::BTreeSet,
-    net::{Ipv4Addr, Ipv6Addr},
-    sync::LazyLock,
-};
+use std::{collections::BTreeSet, net::Ipv6Addr, sync::LazyLock};
 
 use bramble_cluster::{
     Address, ClusterId, ClusterState, Command, ContainerNetwork, Endpoint, EndpointMode, INGRESS,
@@ -22,8 +18,10 @@ use bramble_cluster::{
 use self::addresses::{Addresses, Seed};
 use crate::{draft::Draft, plan::Subject, view::View};
 
-/// Where networks get their addresses from if the cluster's owner does not say.
-const POOL: (Ipv4Addr, u8) = (Ipv4Addr::new(10, 0, 0, 0), 8);
+/// The default pools, in order. Routers and VPNs favour the start of 10.0.0.0/8, so that comes late.
+/// The last pool is for a LAN that occupies all of it.
+const POOLS: [([u8; 4], u8); 4] =
+    [([10, 228, 0, 0], 14), ([10, 128, 0, 0], 9), ([10, 0, 0, 0], 8), ([172, 26, 0, 0], 15)];
 /// How many bits the addresses of a network share if nobody says.
 const PREFIX: u8 = 24;
 /// The same for the ingress network, on which every task has an address.
@@ -128,7 +126,7 @@ fn choose_subnet(state: &ClusterState, network: &Network, taken: &[Subnet]) -> O
         return Some(wanted);
     }
     let spec = state.cluster().map(|cluster| &cluster.spec)?;
-    let usual = [Subnet::new(POOL.0.into(), POOL.1)];
+    let usual = default_pools(state);
     let own = (!spec.address_pools.is_empty()).then_some(spec.address_pools.as_slice());
     own.unwrap_or(&usual).iter().find_map(|pool| {
         let prefix = match (network.spec.is_ingress, spec.subnet_prefix) {
@@ -138,6 +136,15 @@ fn choose_subnet(state: &ClusterState, network: &Network, taken: &[Subnet]) -> O
         };
         pool.free_part(prefix, taken)
     })
+}
+
+/// Starts with the pool that holds the ingress network, so an existing cluster stays in its range.
+fn default_pools(state: &ClusterState) -> [Subnet; POOLS.len()] {
+    let mut pools = POOLS.map(|(first, prefix)| Subnet::new(first.into(), prefix));
+    let ingress = state.ingress().and_then(|network| network.subnets.first());
+    let current = ingress.and_then(|subnet| pools.iter().position(|pool| pool.holds(*subnet)));
+    pools.rotate_left(current.unwrap_or(0));
+    pools
 }
 
 fn settle_endpoints(view: &mut View<'_>, draft: &mut Draft<'_>) {

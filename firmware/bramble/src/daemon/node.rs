@@ -210,7 +210,8 @@ async fn start(
         .context("failed to remove the state of the cluster that this node left")?;
     let registries = registries::from_config(&config.images, warnings);
     let options = ImageStoreOptions::new(daemon.layout().images());
-    let options = ImageStoreOptions { registries, ..options };
+    let limits = registries::limits(&config.images);
+    let options = ImageStoreOptions { registries, limits, ..options };
     let images = bramble_threads::spawn_blocking(|| ImageStore::open(options)).await??;
     // Without a report an appliance cannot know, and says no more than it did.
     let is_trial = report.map_or(daemon.appliance, |report| report.is_trial);
@@ -250,11 +251,10 @@ fn look_around(peering: &Peering, agent: &CurrentAgent) -> LookAround {
     let (peering, agent) = (peering.clone(), agent.clone());
     Arc::new(move || {
         let map = agent.get().map(|agent| Arc::clone(&agent.network_map().borrow()));
-        Surroundings {
-            node: peering.node_id(),
-            map: map.unwrap_or_default(),
-            subnets: peering.description().networks,
-        }
+        let mut subnets = peering.description().networks;
+        // A single address may be a resolver that runs on one of the node's own networks.
+        subnets.retain(|subnet| subnet.size() > 1);
+        Surroundings { node: peering.node_id(), map: map.unwrap_or_default(), subnets }
     })
 }
 

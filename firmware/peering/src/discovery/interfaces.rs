@@ -73,7 +73,7 @@ impl Interfaces {
 }
 
 /// The networks that this board is on by itself: those of its addresses, but for the addresses that
-/// Bramble gives, which name no network.
+/// Bramble gives, which name no network. Routed subnets and resolvers follow them.
 fn networks() -> Vec<Subnet> {
     let Ok(interfaces) = getifaddrs() else { return Vec::new() };
     let network = |interface: InterfaceAddress| {
@@ -94,7 +94,13 @@ fn networks() -> Vec<Subnet> {
         (!is_link_local && u32::from(prefix) < whole).then(|| Subnet::new(ip, prefix))
     };
     let networks: BTreeSet<Subnet> = interfaces.filter_map(network).collect();
-    networks.into_iter().take(limits::NODE_ADDRESSES).collect()
+    let mut networks = Vec::from_iter(networks.into_iter().take(limits::NODE_ADDRESSES));
+    for subnet in super::routed::subnets() {
+        if networks.len() < limits::NODE_ADDRESSES && !networks.iter().any(|it| it.holds(subnet)) {
+            networks.push(subnet);
+        }
+    }
+    networks
 }
 
 /// What this board says of itself. Clones share it.

@@ -47,26 +47,26 @@ fn boards_have_numbers_and_the_cluster_an_ingress_network_from_the_start() {
     let numbers: Vec<u16> = world.state.nodes().values().map(|node| node.number).collect();
     assert_eq!(numbers, [1, 2, 3]);
     let ingress = world.state.ingress().expect("there is one");
-    assert_eq!(ingress.subnets, [subnet("10.0.0.0/16")]);
+    assert_eq!(ingress.subnets, [subnet("10.228.0.0/16")]);
     let map = network_map(&world.state, 1);
     let ips: Vec<String> =
         map.boards.values().filter_map(|board| Some(board.ip?.to_string())).collect();
-    assert_eq!(ips, ["10.0.0.1", "10.0.0.2", "10.0.0.3"]);
+    assert_eq!(ips, ["10.228.0.1", "10.228.0.2", "10.228.0.3"]);
 }
 
 #[test]
 fn a_network_gets_addresses_that_no_board_and_no_other_network_has() {
     let mut world = World::new(1);
     let mut description = world.state.node(crate::world::id(1)).unwrap().description.clone();
-    description.networks = vec![subnet("10.1.0.0/23")];
+    description.networks = vec![subnet("10.229.0.0/23")];
     let id = crate::world::id(1);
     world.apply(vec![Command::DescribeNode { id, description }]);
-    create(&mut world, 1, "asked", Some("10.1.2.0/24"));
+    create(&mut world, 1, "asked", Some("10.229.2.0/24"));
     create(&mut world, 2, "found", None);
     world.settle();
     let subnets = |name: &str| world.state.network(name).unwrap().subnets.clone();
-    assert_eq!(subnets("asked"), [subnet("10.1.2.0/24")]);
-    assert_eq!(subnets("found"), [subnet("10.1.3.0/24")]);
+    assert_eq!(subnets("asked"), [subnet("10.229.2.0/24")]);
+    assert_eq!(subnets("found"), [subnet("10.229.3.0/24")]);
 }
 
 #[test]
@@ -353,4 +353,33 @@ fn a_fixed_address_is_kept_from_others_and_follows_a_failover() {
     let second = world.claims(dns).remove(0);
     assert_ne!(first.node, second.node);
     assert_eq!([first.addresses[0].ip, second.addresses[0].ip], [ip; 2]);
+}
+
+#[test]
+fn ranges_avoid_the_lan_and_an_existing_cluster_keeps_its_own() {
+    for (lan, existing, expected) in [
+        ("192.168.1.0/24", Some("10.0.0.0/16"), ["10.0.0.0/16", "10.1.0.0/24"]),
+        ("10.228.0.53/32", None, ["10.229.0.0/16", "10.228.1.0/24"]),
+        ("10.224.0.0/12", None, ["10.128.0.0/16", "10.129.0.0/24"]),
+        ("10.0.0.0/8", None, ["172.26.0.0/16", "172.27.0.0/24"]),
+    ] {
+        let mut world = World::new(1);
+        let id = crate::world::id(1);
+        let mut description = world.state.node(id).unwrap().description.clone();
+        description.networks = vec![subnet(lan)];
+        let mut spec = Box::new(world.state.ingress().unwrap().spec.clone());
+        spec.subnets.extend(existing.map(|text| SubnetSpec {
+            subnet: subnet(text),
+            range: None,
+            gateway: None,
+            reserved: Default::default(),
+        }));
+        let replace = Command::CreateNetwork { id: NetworkId::from_random(99), spec };
+        world.apply(vec![Command::DescribeNode { id, description }, replace]);
+        world.settle();
+        create(&mut world, 1, "app", None);
+        world.settle();
+        let found = ["ingress", "app"].map(|name| world.state.network(name).unwrap().subnets[0]);
+        assert_eq!(found, expected.map(subnet), "{lan}");
+    }
 }

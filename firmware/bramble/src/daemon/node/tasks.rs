@@ -5,6 +5,7 @@ use std::{convert::Infallible, sync::Arc};
 use anyhow::{Context, Result};
 use bramble_api::{Client, Connections, Router, Socket};
 use bramble_config::Config;
+use bramble_containers::logs::{LogStore, copy_logs};
 use bramble_control::{
     Control, backups,
     os_rollout::{self, OsRollouts},
@@ -43,17 +44,19 @@ pub(super) fn start_controllers(
     tasks.spawn(
         health::cluster::watch(peering.clone(), manager.clone(), warnings.clone()).err_into(),
     );
+    tasks.spawn(health::subnets::watch(agent.clone(), peering.clone(), warnings.clone()).map(Ok));
     tasks.spawn(health::ports::watch(agent.clone(), engine.clone(), warnings.clone()).err_into());
 
     let warner = |source| {
         let warnings = warnings.clone();
         move |texts| warnings.set(source, texts)
     };
+    tasks.spawn(copy_logs(LogStore::new(&daemon.layout()), warner("logs")).map(Ok));
     let (backups, warn) = (backups::local(control), warner("backups"));
     tasks.spawn(async move { Ok(backups.run(warn).await) });
     let (context, agent, warn) = (Arc::clone(control), agent.clone(), warner("volumes"));
     tasks.spawn(async move {
-        let maps = agent.wait().await.network_map();
+        let maps = agent.wait().await.storage_map();
         Ok(volumes::transport::reconciler(&context).run(maps, warn).await)
     });
     let (context, warn) = (Arc::clone(control), warner(os_rollout::WARNING_SOURCE));
