@@ -7,6 +7,7 @@
 use std::{
     net::{IpAddr, Ipv4Addr},
     path::Path,
+    time::{Duration, Instant},
 };
 
 use bramble_cluster::{HomePlace, NetworkDriver, Subnet};
@@ -25,6 +26,9 @@ const TABLE: u32 = 74;
 const PRIORITY: u32 = 7_420;
 /// An interface has this name until it is in its container.
 const NEW: &str = "bramble-new";
+/// How long a booting node may take to get an address, even a link-local one.
+const ADDRESS_TIMEOUT: Duration = Duration::from_secs(15);
+const ADDRESS_POLL: Duration = Duration::from_millis(200);
 
 /// A container's own link to its board.
 #[derive(Debug, Clone, Copy)]
@@ -142,17 +146,39 @@ async fn make(
 
 /// The number of the board's interface that leads to a network.
 async fn parent(board: &Connection<Route>, place: &HomePlace) -> Result<u32, HomeLinkError> {
+    let addresses = node_addresses(board).await?;
     if !place.parent.is_empty() {
         let link = board.get_link_by_name(place.parent.as_str()).await;
         let link = link.map_err(explain("find the parent LAN interface"))?;
         let missing = || HomeLinkError::NoParent { name: place.parent.clone() };
         return link.map(|link| link.ifindex()).ok_or_else(missing);
     }
-    let addresses = board.get_addresses().await;
-    let addresses = addresses.map_err(explain("find the parent LAN interface"))?;
-    let is_there = |ip: Option<&IpAddr>| ip.is_some_and(|ip| place.subnet.contains(*ip));
-    let found = addresses.iter().find(|address| is_there(address.address()));
-    found.map(|address| address.ifindex()).ok_or(HomeLinkError::Elsewhere { subnet: place.subnet })
+    let found = addresses.iter().find(|(_, ip)| place.subnet.contains((*ip).into()));
+    // Without any lease the subnet is unknown, and this container may be the DHCP server.
+    let found = found.or_else(|| {
+        addresses.first().filter(|_| addresses.iter().all(|(_, ip)| ip.is_link_local()))
+    });
+    found.map(|(index, _)| *index).ok_or(HomeLinkError::Elsewhere { subnet: place.subnet })
+}
+
+/// The node's own IPv4 addresses, each with its interface. Waits for the first one, because tasks
+/// can start before it is assigned.
+async fn node_addresses(node: &Connection<Route>) -> Result<Vec<(u32, Ipv4Addr)>, HomeLinkError> {
+    let deadline = Instant::now() + ADDRESS_TIMEOUT;
+    loop {
+        let all = node.get_addresses().await.map_err(explain("find the parent LAN interface"))?;
+        let is_mesh =
+            |label: &str| label.starts_with("bramble") || label.starts_with(crate::linked::PREFIX);
+        let own = all.iter().filter(|it| !it.label().is_some_and(is_mesh));
+        let own = Vec::from_iter(own.filter_map(|it| match it.address()? {
+            IpAddr::V4(ip) if !ip.is_loopback() => Some((it.ifindex(), *ip)),
+            _ => None,
+        }));
+        if !own.is_empty() || Instant::now() >= deadline {
+            return Ok(own);
+        }
+        tokio::time::sleep(ADDRESS_POLL).await;
+    }
 }
 
 /// Whoever came to an address of the mesh gets the answer by the board, though the home's network may

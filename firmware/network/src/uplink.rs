@@ -1,7 +1,7 @@
 //! The uplink: what joins a board to its owner's network.
 //!
-//! It brings up `lo` and the interfaces that lead to the network, gives each an address (DHCP,
-//! link-local while no server answers, or the configured one), lets the kernel configure IPv6,
+//! It brings up `lo` and the interfaces that lead to the network, gives each an address (DHCP, the last
+//! lease or link-local while no server answers, or the configured one), lets the kernel configure IPv6,
 //! writes `resolv.conf`, and follows cables as they are pulled and plugged in. Everything is
 //! looked at again whenever the kernel reports a change: there is no other path for start-up.
 //!
@@ -10,8 +10,10 @@
 //! - **carrier**: that the other end of the cable, or the access point, is there.
 
 mod eee;
+mod fallback_resolver;
 mod interfaces;
 pub(crate) mod kernel;
+mod last_lease;
 mod plan;
 mod port;
 mod resolvers;
@@ -40,6 +42,7 @@ use tokio::{
 };
 
 use crate::{KernelError, blocking::blocking, publish::publish, wifi};
+use fallback_resolver::FallbackResolver;
 use interfaces::{ChosenInterfaces, vlan_name};
 use kernel::{Kernel, Link, is_global};
 use port::{Port, PortError, Report};
@@ -91,6 +94,7 @@ struct Uplink {
     radio: Option<RadioHandle>,
     /// The wired interfaces whose EEE setting has been handled, and the problem with each.
     eee: BTreeMap<u32, Option<String>>,
+    fallback: FallbackResolver,
     changed: Arc<Notify>,
 }
 
@@ -120,6 +124,7 @@ impl Uplink {
             running: JoinSet::new(),
             radio: None,
             eee: BTreeMap::new(),
+            fallback: FallbackResolver::default(),
             changed: Arc::new(Notify::new()),
         })
     }
@@ -320,7 +325,7 @@ impl Uplink {
 
     /// Tells the status, and writes who answers for names.
     async fn tell(
-        &self,
+        &mut self,
         carriers: &[(Link, u32)],
         mut problems: Vec<String>,
     ) -> Result<(), UplinkError> {
@@ -354,6 +359,7 @@ impl Uplink {
             domain = domain.or(report.domain);
         }
         status.dns.extend(&self.settings.dns);
+        self.fallback.apply(&mut status.dns, status.gateway, &self.changed);
         status.interface = status.addresses.first().map(|address| address.interface.clone());
         let written = resolvers::write(&self.settings.resolv_conf, &status.dns, domain.as_deref());
         problems.extend(written.err().map(|error| chain(&error)));

@@ -26,7 +26,8 @@ pub async fn run(
     warnings: HealthWarnings,
 ) -> Result<Infallible, UplinkError> {
     let hostname = bramble_host::hostname(&Sources::default()).unwrap_or_default();
-    let settings = settings::uplink(&config, &hostname);
+    let mut settings = settings::uplink(&config, &hostname);
+    settings.leases = Some(Places::default().bramble().join("leases"));
     if settings.wifi.is_none()
         && let Err(error) = programs::discard(&Places::default(), "wpa_supplicant")
     {
@@ -77,19 +78,24 @@ fn describe(origin: Origin) -> &'static str {
     match origin {
         Origin::Static => "configured statically",
         Origin::Dhcp => "from DHCP",
+        Origin::LastLease => "from the last lease (no DHCP server responded)",
         Origin::LinkLocal => "self-assigned (no DHCP server responded)",
         Origin::Autoconfiguration => "from a router advertisement",
     }
 }
 
-/// A link-local address counts as a fault: it reaches only nodes that have one too.
+/// A link-local address reaches only nodes that have one too, and an unconfirmed lease may be lost.
 fn faults(status: &Status) -> Vec<String> {
-    let link_local = status.addresses.iter().filter(|address| address.origin == Origin::LinkLocal);
-    let link_local = link_local.map(|address| {
-        format!(
-            "{}: no DHCP server responded; using the link-local address {}",
+    let unleased = status.addresses.iter().filter_map(|address| {
+        let (kind, remedy) = match address.origin {
+            Origin::LinkLocal => ("link-local", ""),
+            Origin::LastLease => ("last leased", ": check the server, or set `[network] address`"),
+            _ => return None,
+        };
+        Some(format!(
+            "{}: no DHCP server responded; using the {kind} address {}{remedy}",
             address.interface, address.address
-        )
+        ))
     });
-    status.problems.iter().cloned().chain(link_local).collect()
+    status.problems.iter().cloned().chain(unleased).collect()
 }

@@ -7,7 +7,7 @@ use std::{
 
 use super::{
     lease::Lease,
-    message::{HardwareAddress, Query, Reply, ReplyKind, decode, encode},
+    message::{HardwareAddress, Query, Reply, ReplyKind, decode, encode, mask},
 };
 use crate::random::Random;
 
@@ -19,6 +19,8 @@ const REQUEST_PAUSES: &[u64] = &[1, 2, 4];
 const RENEW_PAUSE: Duration = Duration::from_secs(60);
 /// How long a server that takes back or refuses what it just offered is left alone.
 const REFUSED_PAUSE: Duration = Duration::from_secs(2);
+/// How long a server has to grant the previous address. It may ignore clients that it does not know.
+const RECLAIM_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long after a conflict nothing is asked (RFC 2131).
 const CONFLICT_PAUSE: Duration = Duration::from_secs(10);
 
@@ -31,6 +33,8 @@ pub(crate) struct Client {
     exchange: u32,
     began: Instant,
     held: Option<Held>,
+    /// An address from an earlier lease, to request before another one is accepted.
+    previous: Option<Ipv4Addr>,
     state: State,
 }
 
@@ -66,6 +70,8 @@ enum State {
     Requesting { address: Ipv4Addr, server: Ipv4Addr, attempt: usize, next: Instant },
     /// Asking whether the address that we hold is good on this network, too.
     Confirming { attempt: usize, next: Instant },
+    /// Requesting the previous address from a server that offered another one.
+    Reclaiming { next: Instant },
     /// Holding a lease, and asking to keep it from some time on.
     Bound { next: Instant },
 }
@@ -81,8 +87,15 @@ impl Client {
             random,
             began: now,
             held: None,
+            previous: None,
             state: State::Selecting { attempt: 0, next: now },
         }
+    }
+
+    /// Sets the address to prefer. A server that has lost its leases never offers it, because it
+    /// sees the address in use.
+    pub(crate) fn prefer(&mut self, address: Option<Ipv4Addr>) {
+        self.previous = address;
     }
 
     /// When to call [`Client::tick`] at the latest.
@@ -91,6 +104,7 @@ impl Client {
             State::Selecting { next, .. }
             | State::Requesting { next, .. }
             | State::Confirming { next, .. }
+            | State::Reclaiming { next }
             | State::Bound { next } => next,
         };
         self.held.as_ref().map_or(next, |held| next.min(held.ends()))
@@ -131,9 +145,14 @@ impl Client {
             (ReplyKind::Ack, State::Requesting { server, .. }) if reply.server == Some(*server) => {
                 self.hear_ack(&reply, now)
             }
-            (ReplyKind::Ack, State::Confirming { .. } | State::Bound { .. }) => {
-                self.hear_ack(&reply, now)
+            (ReplyKind::Nak, State::Reclaiming { .. }) if reply.server.is_some() => {
+                self.select(now);
+                vec![Order::GiveUp]
             }
+            (
+                ReplyKind::Ack,
+                State::Confirming { .. } | State::Reclaiming { .. } | State::Bound { .. },
+            ) => self.hear_ack(&reply, now),
             (ReplyKind::Nak, State::Requesting { server, .. }) if reply.server == Some(*server) => {
                 self.select(now + REFUSED_PAUSE);
                 Vec::new()
@@ -159,7 +178,16 @@ impl Client {
     }
 
     fn hear_offer(&mut self, reply: &Reply, now: Instant) -> Vec<Order> {
-        let Some(Lease { address, server, .. }) = Lease::new(reply) else { return Vec::new() };
+        let Some(Lease { address, prefix, server, .. }) = Lease::new(reply) else {
+            return Vec::new();
+        };
+        if let Some(previous) = self.previous.take()
+            && previous != address
+            && (previous.to_bits() ^ address.to_bits()) & mask(prefix) == 0
+        {
+            self.state = State::Reclaiming { next: now + RECLAIM_TIMEOUT };
+            return vec![self.call(Query::Request { address: previous, server: None }, now)];
+        }
         self.state = State::Requesting { address, server, attempt: 0, next: now };
         self.speak(now)
     }
@@ -203,6 +231,10 @@ impl Client {
                 let next = now + self.pause(REQUEST_PAUSES, attempt);
                 self.state = State::Confirming { attempt: attempt + 1, next };
                 vec![self.call(Query::Request { address, server: None }, now)]
+            }
+            State::Reclaiming { .. } => {
+                self.select(now);
+                self.speak(now)
             }
             State::Bound { .. } => self.renew(now),
         }

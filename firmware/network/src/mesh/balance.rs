@@ -124,7 +124,7 @@ mod tests {
         let moved = old.iter().zip(&new).filter(|(old, new)| old != new);
         assert_eq!(moved.clone().count(), SLOTS / 3);
         assert!(moved.into_iter().all(|(old, new)| (*old, *new) == (3, 4)));
-        assert_eq!(share::<u8>(&new, &[], 0), []);
+        assert_eq!(share::<u8>(&new, &[], 0), [0_u8; 0]);
     }
 
     #[test]

@@ -120,7 +120,7 @@ mod tests {
     fn an_interface_that_is_not_there_is_a_problem() {
         let settings = Settings { interface: Some("enp3s0".into()), ..Settings::new("board") };
         let choice = choose(&settings);
-        assert_eq!(choice.wired, []);
+        assert_eq!(choice.wired, [0_u32; 0]);
         assert!(choice.problems[0].contains("enp3s0"));
         assert!(choice.problems[0].ends_with("available: eth0, wlan0, eth1"));
     }

@@ -13,6 +13,7 @@ use tokio::sync::watch;
 
 use super::{
     kernel::{Kernel, Link},
+    last_lease::{Binding, LastLease},
     plan::Wanted,
     settings::{Method, Origin, Settings},
     socket::{ArpSocket, DhcpSocket},
@@ -34,6 +35,8 @@ use crate::{
 const SERVERS_HAVE: Duration = Duration::from_millis(1500);
 /// Two conflicts about a leased address within this time, and it is declined.
 const DEFEND_INTERVAL: Duration = Duration::from_secs(10);
+/// How long the kernel keeps an address after its lease, so that the port can take it over.
+const EXPIRY_GRACE: Duration = Duration::from_secs(5);
 /// How long to wait when nothing is due.
 const NOTHING_DUE: Duration = Duration::from_secs(3600);
 
@@ -90,6 +93,7 @@ pub(super) struct Port {
     client: Client,
     claim: Claim,
     lease: Option<(Lease, Instant)>,
+    last: LastLease,
     chosen: Option<Ipv4Addr>,
     has_carrier: bool,
     claim_at: Option<Instant>,
@@ -115,7 +119,9 @@ impl Port {
         };
         let hardware = hardware.unwrap_or_default();
         let now = Instant::now();
+        let file = settings.leases.as_ref().map(|leases| leases.join(format!("{name}.json")));
         Ok(Self {
+            last: LastLease::load(file, hardware, now),
             dhcp: DhcpSocket::open(&name).map_err(failed("DHCP"))?,
             arp: ArpSocket::open(index).map_err(failed("ARP"))?,
             client: Client::new(hardware, &settings.hostname, seed(), now),
@@ -181,6 +187,11 @@ impl Port {
         if link.has_carrier && self.is_dynamic() {
             self.client.plugged_in(now);
             self.claim.plugged_in(now);
+            let has_expired = self.lease.as_ref().is_some_and(|(_, until)| *until <= now);
+            if has_expired || self.last.usable().is_none() {
+                self.last.probe_from(now + SERVERS_HAVE);
+            }
+            self.client.prefer(self.last.address().filter(|_| self.lease.is_none()));
             self.claim_at = Some(now + SERVERS_HAVE);
         }
         self.has_carrier = link.has_carrier;
@@ -198,7 +209,9 @@ impl Port {
             return due;
         }
         due = due.min(self.client.wake_at());
-        if self.lease.is_none() {
+        if self.last.address().is_some() {
+            due = self.last.wake_at().map_or(due, |probe| due.min(probe));
+        } else {
             let claim = if self.claim.is_made() { self.claim.wake_at() } else { self.claim_at };
             due = claim.map_or(due, |claim| due.min(claim));
         }
@@ -211,10 +224,25 @@ impl Port {
         }
         let now = Instant::now();
         if self.client.wake_at() <= now {
-            let orders = self.client.tick(now);
+            let mut orders = self.client.tick(now);
+            if orders.contains(&client::Order::GiveUp) {
+                // The lease has expired, but no server has revoked it: its address stays in use.
+                orders.retain(|order| *order != client::Order::GiveUp);
+                self.lease = None;
+                self.client.prefer(self.last.address());
+                self.apply().await?;
+            }
             self.obey_client(orders, now).await?;
         }
-        if self.lease.is_none() {
+        if self.last.wake_at().is_some_and(|at| at <= now) {
+            if let Some(probe) = self.last.step(now) {
+                self.tell_segment(&probe);
+            } else if let Some(address) = self.last.address() {
+                self.apply().await?;
+                self.tell_segment(&Arp::announcement(self.hardware, address));
+            }
+        }
+        if self.last.address().is_none() {
             if self.claim_at.is_some_and(|at| at <= now) {
                 self.claim.make(now);
             }
@@ -235,7 +263,10 @@ impl Port {
 
     async fn hear_neighbour(&mut self, arp: &Arp) -> Result<(), PortError> {
         let now = Instant::now();
-        if self.lease.is_none() && self.is_dynamic() {
+        if self.last.usable().is_none() && self.is_dynamic() {
+            if self.last.is_contested(arp) {
+                return self.give_up(now).await;
+            }
             let orders = self.claim.hear(arp, now);
             return self.obey_claim(orders).await;
         }
@@ -247,6 +278,9 @@ impl Port {
             self.defended.is_some_and(|at| now.saturating_duration_since(at) < DEFEND_INTERVAL);
         if is_second && self.is_dynamic() {
             self.defended = None;
+            if self.lease.is_none() {
+                return self.give_up(now).await;
+            }
             let orders = self.client.conflict(now);
             return self.obey_client(orders, now).await;
         }
@@ -273,6 +307,7 @@ impl Port {
                 client::Order::Send { to, bytes } => self.send(to, &bytes).await,
                 client::Order::Take { lease, until } => {
                     let is_new = self.lease.as_ref().is_none_or(|(held, _)| *held != lease);
+                    self.last.set(Some(Binding::new(self.hardware, lease.clone())));
                     self.lease = Some((lease, until));
                     self.claim.withdraw();
                     self.chosen = None;
@@ -284,14 +319,22 @@ impl Port {
                     if let Some(address) = address.filter(|_| is_new) {
                         self.tell_segment(&Arp::announcement(self.hardware, address));
                     }
+                    self.last.save().await;
                 }
-                client::Order::GiveUp => {
-                    self.lease = None;
-                    self.claim_at = Some(now + SERVERS_HAVE);
-                    self.apply().await?;
-                }
+                client::Order::GiveUp => self.give_up(now).await?,
             }
         }
+        Ok(())
+    }
+
+    /// Drops an address that a server has revoked or another device uses.
+    async fn give_up(&mut self, now: Instant) -> Result<(), PortError> {
+        self.lease = None;
+        self.last.set(None);
+        self.client.prefer(None);
+        self.claim_at = Some(now + SERVERS_HAVE);
+        self.apply().await?;
+        self.last.save().await;
         Ok(())
     }
 
@@ -339,12 +382,13 @@ impl Port {
             let routes = gateway.iter().map(|router| (Ipv4Addr::UNSPECIFIED, 0, *router)).collect();
             return Wanted { address: Some((address, prefix)), lifetime_s: None, routes, metric };
         }
-        if let Some((lease, until)) = &self.lease {
+        if let Some(lease) = self.last.usable() {
             // The kernel takes the address away by itself should we not live to do it.
-            let left = until.saturating_duration_since(now).as_secs() + 1;
+            let left = self.lease.as_ref().map(|(_, until)| until.saturating_duration_since(now));
             return Wanted {
                 address: Some((lease.address, lease.prefix)),
-                lifetime_s: u32::try_from(left).ok(),
+                lifetime_s: left
+                    .and_then(|left| u32::try_from((left + EXPIRY_GRACE).as_secs()).ok()),
                 routes: lease.routes.clone(),
                 metric,
             };
@@ -362,8 +406,9 @@ impl Port {
         if let Method::Static { gateway, .. } = self.settings.method {
             report.origin = Some(Origin::Static);
             report.gateway = gateway;
-        } else if let Some((lease, _)) = &self.lease {
-            report.origin = Some(Origin::Dhcp);
+        } else if let Some(lease) = self.last.usable() {
+            report.origin =
+                Some(if self.lease.is_some() { Origin::Dhcp } else { Origin::LastLease });
             let default = lease.routes.iter().find(|(_, prefix, _)| *prefix == 0);
             report.gateway = default.map(|(_, _, router)| *router);
             report.dns = addresses(&lease.dns);

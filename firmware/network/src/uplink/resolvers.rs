@@ -7,7 +7,7 @@ use std::{
 };
 
 /// C libraries read no more.
-const SERVERS_MAX: usize = 3;
+pub(super) const SERVERS_MAX: usize = 3;
 
 /// The file could not be written.
 #[derive(Debug, thiserror::Error)]

@@ -22,6 +22,8 @@ pub struct Settings {
     pub wifi: Option<Wifi>,
     /// Where to write who answers for names.
     pub resolv_conf: PathBuf,
+    /// The directory that keeps DHCP leases across reboots.
+    pub leases: Option<PathBuf>,
 }
 
 impl Settings {
@@ -35,6 +37,7 @@ impl Settings {
             hostname: hostname.to_owned(),
             wifi: None,
             resolv_conf: PathBuf::from("/etc/resolv.conf"),
+            leases: None,
         }
     }
 }
@@ -115,6 +118,8 @@ pub enum Origin {
     Static,
     /// A DHCP server.
     Dhcp,
+    /// An earlier DHCP lease that no server has confirmed.
+    LastLease,
     /// Nobody: the board chose it.
     LinkLocal,
     /// The kernel, from what routers announce.

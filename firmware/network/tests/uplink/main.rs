@@ -5,6 +5,7 @@
 
 mod board;
 mod dhcp_server;
+mod outages;
 
 use std::{
     net::{IpAddr, Ipv4Addr},

@@ -240,3 +240,29 @@ proptest! {
         prop_assert!(sent <= 2 * heard + 2 * (now - began).as_secs() + 2);
     }
 }
+
+#[test]
+fn the_previous_address_is_requested_once_before_another_is_accepted() {
+    const OTHER: [u8; 4] = [10, 0, 0, 77];
+    for response in [Some(ACK), Some(NAK), None] {
+        let now = Instant::now();
+        let mut client = client(now);
+        client.prefer(Some(ADDRESS.into()));
+        let (exchange, _) = said(&client.tick(now));
+        let orders = client.hear(&answer(OFFER, exchange, OTHER), now);
+        let [Order::Send { bytes, .. }] = &orders[..] else { panic!("{orders:?}") };
+        assert!(bytes.windows(6).any(|option| option == [50, 4, 10, 0, 0, 9]));
+        match response.map(|kind| (kind, client.hear(&answer(kind, exchange, ADDRESS), now))) {
+            Some((ACK, orders)) => {
+                assert_eq!(taken(&orders), Some(ADDRESS.into()));
+                continue;
+            }
+            Some((_, orders)) => assert_eq!(orders, [Order::GiveUp]),
+            None => {}
+        }
+        let now = client.wake_at();
+        let (exchange, _) = said(&client.tick(now));
+        client.hear(&answer(OFFER, exchange, OTHER), now);
+        assert_eq!(taken(&client.hear(&answer(ACK, exchange, OTHER), now)), Some(OTHER.into()));
+    }
+}
