@@ -80,7 +80,7 @@ impl Node {
     pub(crate) fn pid(&self) -> Option<i32> {
         let pid = fs::read_to_string(self.pid_file()).ok()?.trim().parse().ok()?;
         // The PID may have been reused, so check that the process belongs to this node.
-        let arguments = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
+        let arguments = command_line(pid)?;
         let directory = self.directory().into_os_string().into_encoded_bytes();
         let is_ours = arguments.windows(directory.len()).any(|window| window == directory);
         let is_booting = arguments.windows(4).any(|window| window == b"boot");
@@ -243,6 +243,18 @@ impl LabDirectory {
         }
         Some(kept)
     }
+}
+
+/// A live process's arguments. The kernel shows none during `exec`, which a booting node calls twice.
+fn command_line(pid: i32) -> Option<Vec<u8>> {
+    for _ in 0..100 {
+        let arguments = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
+        if !arguments.is_empty() || is_zombie(pid) {
+            return Some(arguments);
+        }
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    None
 }
 
 fn is_zombie(pid: i32) -> bool {
