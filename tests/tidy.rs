@@ -17,7 +17,11 @@ const CONFINED: &[(&str, &[&str], &str)] = &[
     ("openraft::", &["firmware/manager/src/consensus"], "the rest speaks of commands and outcomes"),
     ("libcontainer::", &["firmware/containers/src"], "only its helper process may call it"),
     ("nlink::", &["firmware/network"], "the netlink crate must be replaceable"),
-    ("mdns_sd::", &["firmware/peering/src"], "finding boards is peering's"),
+    (
+        "mdns_sd::",
+        &["firmware/peering/src", "firmware/http/src"],
+        "peering discovers nodes, and http resolves names",
+    ),
     ("rumqttc::", &["firmware/telemetry/src"], "reporting is telemetry's"),
     (
         "anyhow::",

@@ -14,12 +14,12 @@ use hyper::{
     rt::{Read, ReadBufCursor, Write},
 };
 use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector, proxy::Tunnel};
-use rustls::{ClientConfig, RootCertStore, pki_types::CertificateDer};
+use hyper_util::client::legacy::connect::{Connected, Connection, proxy::Tunnel};
+use rustls::{ClientConfig, pki_types::CertificateDer};
 use tokio::time::timeout;
 use tower::{BoxError, Service, ServiceExt};
 
-use crate::{Origin, Proxies};
+use crate::{Origin, Proxies, tcp::TcpConnector, tls};
 
 /// Covers name resolution, the proxy and the TLS handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
@@ -31,6 +31,8 @@ pub struct Connector {
     authorities: Arc<[CertificateDer<'static>]>,
     /// Built on first use, because most nodes rarely connect.
     tls: Arc<OnceLock<Arc<ClientConfig>>>,
+    /// Servers whose certificates are not verified; `None` verifies loopback servers too.
+    insecure: Option<Arc<[String]>>,
 }
 
 /// An open connection.
@@ -46,18 +48,32 @@ impl<T: Read + Write + Send + Unpin> Io for T {}
 impl Connector {
     /// Trusts `authorities` in addition to the CAs that browsers trust.
     pub fn new(proxies: Proxies, authorities: &[CertificateDer<'static>]) -> Self {
-        Self { proxies: Arc::new(proxies), authorities: authorities.into(), tls: Arc::default() }
+        Self {
+            proxies: Arc::new(proxies),
+            authorities: authorities.into(),
+            tls: Arc::default(),
+            insecure: None,
+        }
+    }
+
+    /// Accepts any certificate from loopback and from `hosts`, each `host` or `host:port`.
+    #[must_use]
+    pub fn with_insecure(self, hosts: &[String]) -> Self {
+        Self { insecure: Some(hosts.into()), ..self }
     }
 
     async fn connect(self, server: Uri) -> Result<Stream, BoxError> {
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        let direct = HttpsConnector::from((tcp, self.tls()));
         let origin = Origin::of(&server).ok_or("invalid URL")?;
+        let is_insecure = self
+            .insecure
+            .as_ref()
+            .is_some_and(|hosts| origin.is_loopback() || origin.is_among(hosts));
+        let tls = if is_insecure { Arc::new(tls::unverified_config()?) } else { self.tls() };
         let Some(proxy) = self.proxies.select(&origin) else {
+            let direct = HttpsConnector::from((TcpConnector, tls));
             return Ok(Stream { io: Box::new(direct.oneshot(server).await?), is_forwarded: false });
         };
+        let direct = HttpsConnector::from((TcpConnector, self.tls()));
         let address = proxy.origin.to_string();
         let proxy_uri: Uri = address.parse()?;
         let name_proxy = move |error: BoxError| {
@@ -73,20 +89,15 @@ impl Connector {
             tunnel = tunnel.with_auth(authorization);
         }
         let tunnel = tunnel.map_err(move |error| name_proxy(error.into()));
-        let io = HttpsConnector::from((tunnel, self.tls())).oneshot(server).await?;
+        let io = HttpsConnector::from((tunnel, tls)).oneshot(server).await?;
         Ok(Stream { io: Box::new(io), is_forwarded: false })
     }
 
     fn tls(&self) -> Arc<ClientConfig> {
         Arc::clone(self.tls.get_or_init(|| {
-            let mut roots = RootCertStore::empty();
             let known = webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter();
-            roots.add_parsable_certificates(known.chain(&*self.authorities).cloned());
-            let provider = Arc::new(rustls::crypto::ring::default_provider());
-            let config = ClientConfig::builder_with_provider(provider)
-                .with_safe_default_protocol_versions()
-                .expect("ring supports TLS 1.2 and 1.3");
-            Arc::new(config.with_root_certificates(roots).with_no_client_auth())
+            let roots = known.chain(&*self.authorities).cloned().collect();
+            Arc::new(tls::tls_config(roots).expect("the built-in CAs are valid"))
         }))
     }
 }

@@ -1,6 +1,6 @@
 //! The origin of a URL.
 
-use std::fmt;
+use std::{fmt, net::IpAddr};
 
 use hyper::{Uri, http::uri::Authority};
 
@@ -41,6 +41,19 @@ impl Origin {
             _ => return None,
         };
         Self::parse(uri.authority()?.as_str(), is_secure)
+    }
+
+    /// Whether the host is `localhost` or a loopback address.
+    pub fn is_loopback(&self) -> bool {
+        self.host == "localhost" || self.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+    }
+
+    /// Whether `hosts` has this `host:port`, or this host without a port.
+    pub fn is_among(&self, hosts: &[String]) -> bool {
+        hosts.iter().any(|entry| {
+            entry.trim_matches(['[', ']']).eq_ignore_ascii_case(&self.host)
+                || Self::parse(entry, self.is_secure).as_ref() == Some(self)
+        })
     }
 
     /// The host, and the port unless it is the default.

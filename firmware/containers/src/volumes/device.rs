@@ -1,6 +1,11 @@
 //! Volumes that are a mount of something else: the options of Docker's `local` driver.
 
-use std::{io, net::ToSocketAddrs, path::Path};
+use std::{
+    io,
+    net::{SocketAddr, TcpStream},
+    path::Path,
+    time::Duration,
+};
 
 use bramble_cluster::Labels;
 use nix::{
@@ -13,6 +18,11 @@ use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
 const TYPE: &str = "type";
 const DEVICE: &str = "device";
 const FLAGS: &str = "o";
+
+const NFS_PORT: u16 = 2049;
+const SMB_PORT: u16 = 445;
+/// How long each address of a file server may take to accept a connection.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The words among the mount options that are flags of the kernel, and whether they set or clear theirs.
 const WORDS: &[(&str, MsFlags, bool)] = &[
@@ -202,12 +212,28 @@ impl Device {
         let Some(host) = named.or(host) else { return Ok(self.options.clone()) };
         let host = host.trim_matches(['[', ']']);
         let server = |source| MountError::Server { host: host.to_owned(), source };
-        let found = (host, 0).to_socket_addrs().map_err(server)?.next();
-        let nobody = || server(io::ErrorKind::NotFound.into());
-        let address = format!("addr={}", found.ok_or_else(nobody)?.ip());
+        let port = options.iter().find_map(|option| option.strip_prefix("port=")?.parse().ok());
+        let default = if self.kind.starts_with("nfs") { NFS_PORT } else { SMB_PORT };
+        let found =
+            bramble_http::resolve_blocking(host, port.unwrap_or(default)).map_err(server)?;
+        let address =
+            match reachable(&found).ok_or_else(|| server(io::ErrorKind::NotFound.into()))? {
+                SocketAddr::V6(scoped) if scoped.scope_id() != 0 => {
+                    format!("addr={}%{}", scoped.ip(), scoped.scope_id())
+                }
+                address => format!("addr={}", address.ip()),
+            };
         options.push(&address);
         Ok(options.join(","))
     }
+}
+
+/// The kernel tries only one address: the first that accepts a connection, or else the first.
+fn reachable(addresses: &[SocketAddr]) -> Option<&SocketAddr> {
+    let accepts = |address: &&SocketAddr| {
+        addresses.len() == 1 || TcpStream::connect_timeout(address, PROBE_TIMEOUT).is_ok()
+    };
+    addresses.iter().find(accepts).or_else(|| addresses.first())
 }
 
 /// Whether options of NFS say which version it is.
@@ -271,5 +297,14 @@ mod tests {
             let device = Device::of(&options(&[("type", kind), ("device", device)]));
             assert_eq!(device.unwrap().unwrap().with_address().unwrap(), "addr=127.0.0.1");
         }
+    }
+
+    #[test]
+    fn a_share_is_mounted_from_an_address_that_accepts_connections() {
+        let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let working = server.local_addr().unwrap();
+        let dead = ([127, 0, 0, 2], working.port()).into();
+        assert_eq!(super::reachable(&[dead, working]), Some(&working));
+        assert_eq!(super::reachable(&[dead, dead]), Some(&dead));
     }
 }

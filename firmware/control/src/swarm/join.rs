@@ -9,7 +9,7 @@ use bramble_api_types::{json::nullable, words::parse_word};
 use bramble_cluster::{Availability, NodeId, Role, chain};
 use bramble_peering::{JoinError, JoinRefusal, JoinToken, JoinTokens, PORT};
 use serde::{Deserialize, Serialize};
-use tokio::{net::lookup_host, time::timeout};
+use tokio::time::timeout;
 
 use super::{already, members};
 use crate::{Control, ControlError, leader, membership::MembershipState, peer::Call};
@@ -67,7 +67,7 @@ async fn resolve(managers: &[String]) -> Result<Vec<SocketAddr>, ControlError> {
     let mut addresses = Vec::new();
     for manager in managers {
         let (host, port) = split(manager)?;
-        let found = timeout(DNS_TIMEOUT, lookup_host((host, port))).await;
+        let found = timeout(DNS_TIMEOUT, bramble_http::resolve(host, port)).await;
         let unknown = |reason: String| {
             let advice = "use the IP address that `docker swarm join-token` shows";
             ControlError::Unavailable(format!(
