@@ -2,7 +2,7 @@
 
 use std::{fmt, path::PathBuf};
 
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer, de::Error};
 
 use super::soundness::{mirrors, proxy, registries};
 
@@ -10,7 +10,7 @@ use super::soundness::{mirrors, proxy, registries};
 #[derive(Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct ImagesConfig {
-    /// Registries without TLS, `host` or `host:port` each.
+    /// Registries that may use unverified TLS or HTTP, `host` or `host:port` each.
     #[serde(deserialize_with = "registries")]
     pub insecure_registries: Vec<String>,
     /// Asked before Docker Hub: `https://host[:port]` each.
@@ -25,6 +25,16 @@ pub struct ImagesConfig {
     pub proxy: Option<String>,
     /// What is reached without it: names, `.domains`, addresses, subnets.
     pub no_proxy: Vec<String>,
+    /// The limit for the unpacked layers of one image, in bytes.
+    #[serde(deserialize_with = "size")]
+    pub max_unpacked_size: Option<u64>,
+}
+
+fn size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+    match bramble_units::parse_size(&String::deserialize(deserializer)?) {
+        Some(bytes) if bytes >= 1 << 20 => Ok(Some(bytes)),
+        _ => Err(D::Error::custom("invalid size: expected at least 1MiB, such as \"16GiB\"")),
+    }
 }
 
 /// Without the proxy: its address may hold a password.
@@ -36,6 +46,7 @@ impl fmt::Debug for ImagesConfig {
             .field("mirrors", &self.mirrors)
             .field("ca", &self.ca)
             .field("no_proxy", &self.no_proxy)
+            .field("max_unpacked_size", &self.max_unpacked_size)
             .finish_non_exhaustive()
     }
 }

@@ -99,6 +99,7 @@ fn bad_values_are_refused() {
         ("mqtt", "url = \"http://broker\"".to_owned()),
         ("mqtt", "url = \"mqtt://\"".to_owned()),
         ("mqtt", "url = \"mqtt://broker:99999\"".to_owned()),
+        ("images", "max_unpacked_size = \"16\"".to_owned()),
         ("images", "insecure_registries = [\"http://nas.home\"]".to_owned()),
         ("images", "mirrors = [\"mirror.home\"]".to_owned()),
         ("images", "proxy = \"proxy.home:3128\"".to_owned()),

@@ -13,9 +13,9 @@ use super::{Limits, limits::OverLimit};
 
 /// How much is read at a time.
 pub(super) const CHUNK_BYTES: usize = 64 * 1024;
-/// The largest zstd window: what a decoder may need of memory. `zstd --ultra` asks for 128 MiB,
-/// a quarter of the smallest board; every level that builders use stays at or below 8 MiB.
-const ZSTD_WINDOW_LOG: u32 = 25;
+/// The largest zstd window, 128 MiB, as `zstd --long` and `--ultra` use. It bounds the memory of a
+/// decoder. The default levels of builders need at most 8 MiB.
+const ZSTD_WINDOW_LOG: u32 = 27;
 
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];

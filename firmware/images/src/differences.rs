@@ -61,7 +61,7 @@ impl Inner {
             })
         };
         let layers: Result<Vec<OwnedFd>, _> =
-            layers.iter().rev().map(|layer| open(&self.layer_path(*layer))).collect();
+            self.layer_paths(&layers).iter().rev().map(|path| open(path)).collect();
         let mut comparison = Comparison::new(layers?);
         let top = open(&upper)?;
         comparison.compare(top).map_err(|errno| RootfsError::Io {

@@ -1,6 +1,7 @@
 //! Fetches images from wherever they are: several layers at a time if the sources can, and each
 //! unpacked as soon as it is here, while others still come.
 
+mod arm;
 mod tally;
 mod transfer;
 
@@ -222,15 +223,15 @@ impl Fetch {
         let mut here = arrived.subscribe();
         let unpacking = async {
             let mut budget = store.limits.unpacked_bytes;
-            for (blob, layer) in blobs.iter().map(|layer| layer.digest).zip(layers.iter().copied())
-            {
+            for (index, (blob, layer)) in blobs.iter().zip(layers).enumerate() {
+                let (blob, layer, below) = (blob.digest, *layer, layers[..index].to_vec());
                 // The sender is in this function.
                 let _ = here.wait_for(|arrived| arrived.contains(&blob)).await;
                 tally::lock(&tally).layer(blob, LayerStep::Unpacking);
                 let (store, pins) = (Arc::clone(&store), Arc::clone(&pins));
                 let unpacked = crate::blocking(move || {
                     pins.lock().unwrap_or_else(PoisonError::into_inner).add(layer);
-                    store.unpack_layer(layer, blob, budget)
+                    store.unpack_layer(layer, &below, blob, budget)
                 });
                 let failed = |source| FetchError::Unusable { image, source: Box::new(source) };
                 budget = unpacked.await.map_err(failed)?;

@@ -4,6 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fs,
     path::{Path, PathBuf},
+    rc::Rc,
     sync::{Arc, PoisonError},
 };
 
@@ -12,9 +13,10 @@ use bramble_cluster::{Digest, ImageName, ParseImageNameError, Timestamp};
 use super::{
     BlobError, DocumentError, ImageConfig, IndexError, OverLimit, Progress, StoredImage, TarError,
     UnpackError,
+    layer_stack::chain_ids,
     manifest::{self, Descriptor, Document, INDEX_DEPTH, Manifest},
     store::{Inner, Pins},
-    unpack::Unpacker,
+    unpack::{LowerLayers, Unpacker},
 };
 
 /// An image could not be loaded. Nothing of it stays.
@@ -235,12 +237,13 @@ impl<'a> Import<'a> {
         layers: usize,
     ) -> Result<(), LoadError> {
         let mut budget = self.store.limits.unpacked_bytes;
-        for (layer, blob) in parts.config.layers.iter().zip(&parts.manifest.layers) {
+        let stack = &parts.config.layers;
+        for (index, (layer, blob)) in stack.iter().zip(&parts.manifest.layers).enumerate() {
             *done += 1;
             (self.progress)(Progress::Unpacking { layer: *done, layers });
             if is_to_run {
                 self.pins.add(*layer);
-                budget = self.store.unpack_layer(*layer, blob.digest, budget)?;
+                budget = self.store.unpack_layer(*layer, &stack[..index], blob.digest, budget)?;
             } else {
                 budget = self.store.look_through_layer(*layer, blob.digest, budget)?;
             }
@@ -254,6 +257,7 @@ impl Inner {
     pub(super) fn unpack_layer(
         &self,
         layer: Digest,
+        below: &[Digest],
         blob: Digest,
         budget: u64,
     ) -> Result<u64, LoadError> {
@@ -261,6 +265,11 @@ impl Inner {
         let _held = lock.lock().unwrap_or_else(PoisonError::into_inner);
         let path = self.kept_layer_path(layer);
         if path.is_dir() {
+            return Ok(budget);
+        }
+        let chain = chain_ids(&[below, &[layer]].concat()).last().unwrap_or(layer);
+        let inheriting = self.inheriting_layer_path(layer, chain);
+        if inheriting.is_dir() {
             return Ok(budget);
         }
         if self.new_layer_path(layer).is_dir() {
@@ -277,9 +286,11 @@ impl Inner {
         };
         self.trash.discard(&workshop).map_err(failed(&workshop))?;
         fs::create_dir_all(&tree).map_err(failed(&tree))?;
+        let lower = Rc::new(LowerLayers::new(self.layer_paths(below), &tree));
         let result = Unpacker::new(layer, Some(&tree), &self.limits, budget)
-            .and_then(|unpacker| unpacker.unpack(file))
+            .and_then(|unpacker| unpacker.above(Rc::clone(&lower)).unpack(file))
             .and_then(|budget| {
+                let path = if lower.was_consulted() { inheriting } else { path };
                 fs::rename(&tree, &path)
                     .and_then(|()| bramble_durable::sync_directory(&self.folder.join("layers")))
                     .map_err(failed(&path))?;

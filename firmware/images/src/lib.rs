@@ -61,6 +61,7 @@ mod files;
 mod flat;
 mod import;
 mod index;
+mod layer_stack;
 mod limits;
 mod manifest;
 mod materials;

@@ -131,7 +131,11 @@ async fn relay(
                 continue;
             }
         };
-        if begin.send(Ok(open.size)).is_err() {
+        let Some(size) = open.size else {
+            refused = crate::source::refused("did not report the blob's size");
+            continue;
+        };
+        if begin.send(Ok(size)).is_err() {
             return;
         }
         let mut upload = store.begin_upload().await;

@@ -6,7 +6,7 @@ use bramble_cluster::{Digest, ImageName};
 
 use crate::{
     BlobSource, ChangeImageError, Credentials, FetchError, ImageStore, Progress, PullRefused,
-    RegistryError, RegistrySource, StoredImage,
+    RegistryError, RegistrySource, StoredImage, registry::Backoff,
 };
 
 /// An image that was pulled.
@@ -42,7 +42,29 @@ impl ImageStore {
         holders: impl FnOnce(Digest) -> Vec<Box<dyn BlobSource>>,
         progress: impl FnMut(Progress) + Send + 'static,
     ) -> Result<Pulled, PullError> {
-        let (digest, registries) = self.ask_registries(name, credentials).await?;
+        self.pull_variant(name, None, credentials, holders, progress).await
+    }
+
+    /// Like [`Self::pull`]. With `arm_version`, pulls the 32-bit ARM image for at most that version.
+    pub async fn pull_variant(
+        &self,
+        name: &ImageName,
+        arm_version: Option<u8>,
+        credentials: Option<Credentials>,
+        holders: impl FnOnce(Digest) -> Vec<Box<dyn BlobSource>>,
+        progress: impl FnMut(Progress) + Send + 'static,
+    ) -> Result<Pulled, PullError> {
+        let mut backoff = Backoff::new(Backoff::PULL);
+        let (mut digest, mut registries) = loop {
+            let result = self.ask_registries(name, credentials.clone()).await;
+            match result.as_ref().err().and_then(|error| error.refusal().retry_delay()) {
+                Some(delay) if backoff.wait(delay).await => {}
+                _ => break result?,
+            }
+        };
+        if let Some(version) = arm_version {
+            (digest, registries) = self.select_arm(digest, version, registries).await?;
+        }
         let former = self.resolve(&name.to_string()).ok().map(|image| image.digest);
         let mut sources = holders(digest);
         sources.extend(registries);

@@ -7,6 +7,7 @@
 //! A registry is a stranger. Its answers are bounded in size and time, its redirections never lead
 //! from TLS to none, and credentials go to nobody but itself and whom it names for logging in.
 
+mod backoff;
 mod challenge;
 mod inspect;
 mod refusal;
@@ -17,7 +18,6 @@ mod token;
 
 use std::{
     fmt,
-    net::Ipv4Addr,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -31,6 +31,7 @@ use rustls::pki_types::{
 };
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::backoff::Backoff;
 pub use self::{
     refusal::{PullRefused, RegistryError},
     resolve::Resolved,
@@ -44,7 +45,7 @@ const DOCKER_HUB: (&str, &str) = ("docker.io", "registry-1.docker.io");
 /// What a person says of registries.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RegistryOptions {
-    /// Registries without TLS, as `host` or `host:port`. This machine's own always may be without.
+    /// Registries that may use unverified TLS or HTTP, as `host` or `host:port`. Loopback always may.
     pub insecure: Vec<String>,
     /// `https://host[:port]` each: asked before Docker Hub for what is Docker Hub's.
     pub mirrors: Vec<String>,
@@ -149,7 +150,8 @@ impl Registries {
 
     /// Requests the file at a URL, with the registries' proxies and CAs but no credentials.
     pub async fn download(&self, address: &str) -> Result<Answer, DownloadError> {
-        let (server, response) = self.client().download(address, Redirects::Any).await?;
+        let (server, response) =
+            Client::new(self.0.connector.clone()).download(address, Redirects::Any).await?;
         Ok(Answer::new(server.to_string(), response))
     }
 
@@ -199,15 +201,12 @@ impl Registries {
 
     /// Whether a registry may be spoken to without TLS.
     fn may_be_plain(&self, host: &str) -> bool {
-        let Some(origin) = Origin::parse(host, true) else { return false };
-        let is_own = origin.host == "localhost"
-            || origin.host == "::1"
-            || origin.host.parse::<Ipv4Addr>().is_ok_and(|address| address.is_loopback());
-        is_own || self.0.options.insecure.iter().any(|it| *it == host || *it == origin.host)
+        Origin::parse(host, true)
+            .is_some_and(|origin| origin.is_loopback() || origin.is_among(&self.0.options.insecure))
     }
 
     fn client(&self) -> Client {
-        Client::new(self.0.connector.clone())
+        Client::new(self.0.connector.clone().with_insecure(&self.0.options.insecure))
     }
 }
 

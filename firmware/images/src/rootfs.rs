@@ -213,8 +213,7 @@ impl Inner {
     /// What a container stands on that was mounted before, if it is whole.
     fn layers_below(&self, container: &str, folder: &Path) -> Option<Vec<Digest>> {
         let layers = self.layers_of(container)?;
-        let is_whole =
-            has_directories(folder) && layers.iter().all(|layer| self.layer_path(*layer).is_dir());
+        let is_whole = has_directories(folder) && self.is_unpacked(&layers);
         is_whole.then_some(layers)
     }
 
@@ -223,8 +222,8 @@ impl Inner {
         // The topmost layer comes first in an overlay. The kernel takes none twice, and the same layer
         // further down has nothing that is not hidden by it.
         let mut seen = BTreeSet::new();
-        let layers = layers.iter().rev().filter(|layer| seen.insert(**layer));
-        let layers: Vec<_> = layers.map(|layer| self.layer_path(*layer)).collect();
+        let layers = self.layer_paths(layers).into_iter().rev();
+        let layers: Vec<_> = layers.filter(|layer| seen.insert(layer.clone())).collect();
         overlay::mount(&layers, &folder.join("upper"), &folder.join("work"), &rootfs, lasts)
             .map_err(failed("mount", &rootfs))
     }
@@ -235,7 +234,7 @@ impl Inner {
         manifest: Digest,
         layers: &[Digest],
     ) -> Result<(), RootfsError> {
-        if layers.iter().all(|layer| self.layer_path(*layer).is_dir()) {
+        if self.is_unpacked(layers) {
             return Ok(());
         }
         let bytes = self.blobs.read_document(manifest).map_err(ConfigError::from)?;
@@ -245,9 +244,9 @@ impl Inner {
             return Err(RootfsError::UnknownImage { digest: manifest });
         };
         let mut budget = self.limits.unpacked_bytes;
-        for (layer, blob) in layers.iter().zip(&manifest.layers) {
+        for (index, (layer, blob)) in layers.iter().zip(&manifest.layers).enumerate() {
             budget = self
-                .unpack_layer(*layer, blob.digest, budget)
+                .unpack_layer(*layer, &layers[..index], blob.digest, budget)
                 .map_err(|error| RootfsError::Unpack(Box::new(error)))?;
         }
         Ok(())

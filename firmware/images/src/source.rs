@@ -1,6 +1,6 @@
 //! Where images come from.
 
-use std::{fmt::Display, io};
+use std::{fmt::Display, io, time::Duration};
 
 use async_trait::async_trait;
 use bramble_cluster::Digest;
@@ -51,8 +51,8 @@ impl Wanted {
 
 /// A blob that a source has begun to give.
 pub struct OpenBlob<'a> {
-    /// The size of the whole blob, wherever this begins.
-    pub size: u64,
+    /// The size of the whole blob, wherever this begins; `None` if the source omits it.
+    pub size: Option<u64>,
     /// Its bytes from the offset on. They end where the blob does, or with an error.
     pub chunks: BoxStream<'a, Result<Bytes, SourceError>>,
 }
@@ -74,6 +74,14 @@ pub enum SourceError {
     Refused {
         /// What it says, or what is wrong with what it says.
         reason: String,
+    },
+    /// It is temporarily unavailable.
+    #[error("{reason}")]
+    Busy {
+        /// Its error message.
+        reason: String,
+        /// The minimum delay before a retry.
+        delay: Duration,
     },
     /// It cannot be reached, or the connection was cut.
     #[error(transparent)]

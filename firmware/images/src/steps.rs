@@ -110,7 +110,7 @@ impl Inner {
             let draft = draft.filter(|draft| {
                 place >= excess
                     && !is_old
-                    && draft.layers().iter().all(|layer| self.layer_path(*layer).is_dir())
+                    && self.is_unpacked(draft.layers())
                     && draft.blobs().iter().all(|it| self.blobs.size(it.digest) == Some(it.size))
             });
             match draft {

@@ -84,6 +84,8 @@ pub(super) struct TarReader<R> {
     position: u64,
     remaining: u64,
     padding: u64,
+    /// Whether the last entry may lack its padding. Only safe if a digest detects truncation.
+    pub(super) may_end_unpadded: bool,
 }
 
 /// What the headers before an entry say of it.
@@ -110,6 +112,7 @@ impl<R: Read> TarReader<R> {
             position: 0,
             remaining: 0,
             padding: 0,
+            may_end_unpadded: false,
         }
     }
 
@@ -186,7 +189,8 @@ impl<R: Read> TarReader<R> {
         let skip = self.remaining.saturating_add(self.padding);
         let skipped = io::copy(&mut self.source.by_ref().take(skip), &mut io::sink())
             .map_err(TarError::Read)?;
-        if skipped < skip {
+        let required = if self.may_end_unpadded { self.remaining } else { skip };
+        if skipped < required {
             return Err(self.malformed("truncated in the middle of an entry"));
         }
         self.position = self.position.saturating_add(skip);

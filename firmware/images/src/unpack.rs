@@ -8,6 +8,7 @@ use std::{
     fs::File,
     io::{self, Read},
     path::{Path, PathBuf},
+    rc::Rc,
 };
 
 use bramble_cluster::Digest;
@@ -21,9 +22,11 @@ use super::{
     tar_stream::{Entry, EntryKind, TarError, TarReader},
 };
 
+mod lower;
 mod path;
 mod tree;
 
+pub(super) use lower::LowerLayers;
 pub(super) use path::{Location, PathError};
 pub(super) use tree::{Present, Tree};
 
@@ -145,6 +148,14 @@ impl<'a> Unpacker<'a> {
         })
     }
 
+    /// Takes the attributes of unlisted directories and the targets of hard links from `lower`.
+    pub(super) fn above(mut self, lower: Rc<LowerLayers>) -> Self {
+        if let Some(tree) = &mut self.tree {
+            tree.lower = lower;
+        }
+        self
+    }
+
     /// Unpacks a layer's blob, compressed or not, and returns what is left of the budget.
     /// When it fails, what was written is the caller's to remove.
     pub(super) fn unpack(mut self, blob: impl Read) -> Result<u64, UnpackError> {
@@ -175,6 +186,7 @@ impl<'a> Unpacker<'a> {
             .map_err(|error| self.unreadable(TarError::Read(error)))?;
         let hashing = Hashing { inner: decoded, hasher: BackgroundHasher::new() };
         let mut archive = TarReader::new(hashing, self.limits.layer_entries, self.limits);
+        archive.may_end_unpadded = self.is_layer;
         while let Some(entry) = archive.next_entry().map_err(|error| self.unreadable(error))? {
             self.apply(&entry, &mut archive)?;
         }
@@ -225,12 +237,24 @@ impl<'a> Unpacker<'a> {
                 let target = Location::parse(&entry.link, self.limits.depth).map_err(|error| {
                     self.refused(entry, format!("has a link target that {error}"))
                 })?;
+                self.copy_up(entry, &target)?;
                 self.write(entry, |tree| tree.hard_link(&location, &target))
             }
             EntryKind::Symlink => self.write(entry, |tree| tree.symlink(&location, entry)),
             EntryKind::CharDevice | EntryKind::BlockDevice | EntryKind::Fifo => {
                 self.write(entry, |tree| tree.node(&location, entry))
             }
+        }
+    }
+
+    /// Copies a hard link's target into this layer if it is in a lower one, as overlayfs would.
+    fn copy_up(&mut self, link: &Entry, target: &Location) -> Result<(), UnpackError> {
+        let Some(tree) = &self.tree else { return Ok(()) };
+        match tree.lower.find(target).map_err(|source| self.failed(link, source))? {
+            Some((entry, mut file)) if entry.kind == EntryKind::File => {
+                self.write_file(&entry, target, &mut file)
+            }
+            _ => Ok(()),
         }
     }
 
@@ -265,7 +289,7 @@ impl<'a> Unpacker<'a> {
         &mut self,
         entry: &Entry,
         location: &Location,
-        archive: &mut TarReader<R>,
+        archive: &mut R,
     ) -> Result<(), UnpackError> {
         if entry.size > self.budget {
             return Err(self.over_budget());
@@ -288,7 +312,7 @@ impl<'a> Unpacker<'a> {
     fn copy<R: Read>(
         &mut self,
         entry: &Entry,
-        archive: &mut TarReader<R>,
+        archive: &mut R,
         mut file: Option<&mut File>,
         chunk: &mut [u8],
     ) -> Result<(), UnpackError> {
@@ -332,7 +356,7 @@ impl<'a> Unpacker<'a> {
     }
 
     const fn over_budget(&self) -> UnpackError {
-        let what = "unpacked image size in bytes";
+        let what = "unpacked image size in bytes ([images] max_unpacked_size)";
         let source = OverLimit { what, limit: self.limits.unpacked_bytes };
         UnpackError::OverLimit { layer: self.layer, source }
     }

@@ -47,7 +47,7 @@ impl ImageStore {
                 }
                 for layer in layers {
                     pieces.insert(Piece::Layer(layer));
-                    let count = || layer_bytes(&inner.layer_path(layer));
+                    let count = || layer_bytes(&inner.any_layer_path(layer));
                     usage.bytes.entry(Piece::Layer(layer)).or_insert_with(count);
                 }
             }

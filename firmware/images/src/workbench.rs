@@ -163,7 +163,8 @@ impl Workbench {
             Some((found.mode(), found.uid(), found.gid()))
         };
         let layers = self.store.layers_of(container).unwrap_or_default();
-        let mut below = layers.iter().rev().map(|layer| self.store.layer_path(*layer).join("etc"));
+        let mut below =
+            self.store.layer_paths(&layers).into_iter().rev().map(|layer| layer.join("etc"));
         let below = below.find_map(|path| attributes(&path));
         let is_opaque = lgetxattr(etc, OPAQUE, &mut [0; 1]).is_ok();
         if below.is_some() && attributes(etc) == below && !is_opaque {

@@ -1,8 +1,8 @@
-//! Builds the registry client from `[images]` in `bramble.toml`.
+//! Builds the registry client and the image limits from `[images]` in `bramble.toml`.
 
 use bramble_cluster::chain;
 use bramble_config::ImagesConfig;
-use bramble_images::{Proxies, Registries, RegistryOptions};
+use bramble_images::{Limits, Proxies, Registries, RegistryOptions};
 
 use crate::HealthWarnings;
 
@@ -20,6 +20,14 @@ pub fn from_config(config: &ImagesConfig, warnings: &HealthWarnings) -> Registri
         warnings.add("configuration", format!("[images] ca: {}", chain(&error)));
     }
     Registries::new(options)
+}
+
+/// The limits of the image store.
+pub fn limits(config: &ImagesConfig) -> Limits {
+    let defaults = Limits::default();
+    let unpacked_bytes = config.max_unpacked_size.unwrap_or(defaults.unpacked_bytes);
+    let archive_bytes = defaults.archive_bytes.max(unpacked_bytes.saturating_mul(2));
+    Limits { unpacked_bytes, archive_bytes, ..defaults }
 }
 
 /// The configured proxy, or else the one in the environment.

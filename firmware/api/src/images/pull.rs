@@ -31,15 +31,16 @@ pub(super) async fn pull(
         digest if digest.contains(':') => format!("{image}@{digest}"),
         tag => format!("{image}:{tag}"),
     };
-    let platform = parameters.text("platform");
+    let platform = parameters.text("platform").to_owned();
     let credentials = credentials::of_request(headers);
-    let names = pull::names(&control, &reference, platform, credentials.clone()).await?;
+    let names = pull::names(&control, &reference, &platform, credentials.clone()).await?;
     messages::answer(move |messages| async move {
         let pulls = async {
             let mut summary = Vec::new();
             for name in &names {
                 summary.drain(..).for_each(|message| messages.tell(message));
-                summary = pull_one(&control, name, credentials.clone(), &messages).await?;
+                summary =
+                    pull_one(&control, name, &platform, credentials.clone(), &messages).await?;
             }
             Ok(summary)
         };
@@ -55,6 +56,7 @@ pub(super) async fn pull(
 async fn pull_one(
     control: &Control,
     name: &ImageName,
+    platform: &str,
     credentials: Option<Credentials>,
     messages: &Messages,
 ) -> Result<Vec<Value>, ControlError> {
@@ -66,7 +68,7 @@ async fn pull_one(
         let mut progress = LayerProgress::new(messages.clone(), heading.clone());
         move |step| report(&mut progress, step)
     };
-    let pulled = pull::image(control, name, credentials, progress).await?;
+    let pulled = pull::image(control, name, platform, credentials, progress).await?;
     let status = match pulled.is_new {
         true => format!("Status: Downloaded newer image for {}", pulled.name),
         false => format!("Status: Image is up to date for {}", pulled.name),

@@ -66,6 +66,7 @@ async fn fetch(
 pub(super) async fn pull<P: FnMut(Progress) + Send + 'static>(
     control: &Control,
     name: &ImageName,
+    arm_version: Option<u8>,
     credentials: Option<Credentials>,
     progress: impl Fn() -> P,
 ) -> Result<Pulled, PullError> {
@@ -76,7 +77,10 @@ pub(super) async fn pull<P: FnMut(Progress) + Send + 'static>(
         image.map(|image| sources(control, &image.holders)).unwrap_or_default()
     };
     loop {
-        let pulled = control.images.pull(name, credentials.clone(), holders, progress()).await;
+        let pulled = control
+            .images
+            .pull_variant(name, arm_version, credentials.clone(), holders, progress())
+            .await;
         if let Err(PullError::Fetch(error)) = &pulled
             && error.is_disk_full()
             && control.images.make_room(true).await > 0
@@ -101,7 +105,7 @@ pub fn for_build(control: Arc<Control>, logins: Logins) -> FindImage {
             let name = control.node.network_map().own_image_name(&parsed).unwrap_or(parsed);
             // The build itself handles a client that has disconnected.
             let _ = output.say(format!("Pulling {}\n", name.familiar())).await;
-            let pulled = pull(&control, &name, logins.of(&name), || |_: Progress| {}).await;
+            let pulled = pull(&control, &name, None, logins.of(&name), || |_: Progress| {}).await;
             let pulled = pulled.map_err(|error| chain(&error))?;
             control.node.images_listed().await;
             Ok(pulled.image.digest)

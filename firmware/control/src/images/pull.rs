@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bramble_build::parse_platform;
-use bramble_cluster::{Digest, ImageName, chain};
+use bramble_cluster::{Digest, ImageName, Platform, chain};
 use bramble_engine::Event;
 use bramble_images::{Credentials, FetchError, Progress, PullError, native_platform};
 
@@ -22,7 +22,7 @@ pub struct Pulled {
 }
 
 /// The images that a reference selects: one, or every tag of a repository if it has neither a tag
-/// nor a digest. `platform` must be empty or this node's.
+/// nor a digest. `platform` must be empty or one that this node runs.
 pub async fn names(
     control: &Control,
     reference: &str,
@@ -32,7 +32,7 @@ pub async fn names(
     let name: ImageName = reference.parse().map_err(|error| ControlError::invalid(&error))?;
     // Every node's address names the same cluster registry.
     let name = control.node.network_map().own_image_name(&name).unwrap_or(name);
-    check_platform(&name, platform)?;
+    check_platform(&name, platform, &native_platform())?;
     let has_tag = name.tag().is_some_and(|tag| reference.ends_with(&format!(":{tag}")));
     if has_tag || name.digest().is_some() {
         return Ok(vec![name]);
@@ -46,10 +46,12 @@ pub async fn names(
 pub async fn image<P: FnMut(Progress) + Send + 'static>(
     control: &Control,
     name: &ImageName,
+    platform: &str,
     credentials: Option<Credentials>,
     progress: impl Fn() -> P,
 ) -> Result<Pulled, ControlError> {
-    let pulled = fetch::pull(control, name, credentials, progress).await;
+    let arm_version = check_platform(name, platform, &native_platform())?;
+    let pulled = fetch::pull(control, name, arm_version, credentials, progress).await;
     let pulled = pulled.map_err(|error| pull_error(&error))?;
     let familiar = match name.digest() {
         Some(digest) => format!("{}@{digest}", name.familiar_repository()),
@@ -61,15 +63,26 @@ pub async fn image<P: FnMut(Progress) + Send + 'static>(
     Ok(Pulled { name: familiar, digest: pulled.image.digest, is_new: pulled.is_news })
 }
 
-/// A node stores only images for its own platform.
-fn check_platform(name: &ImageName, wanted: &str) -> Result<(), ControlError> {
+/// Rejects platforms that the node cannot run. Returns the version if 32-bit ARM is requested.
+fn check_platform(
+    name: &ImageName,
+    wanted: &str,
+    own: &Platform,
+) -> Result<Option<u8>, ControlError> {
     if wanted.is_empty() {
-        return Ok(());
+        return Ok(None);
     }
     let requested = parse_platform(wanted).map_err(|error| ControlError::invalid(&error))?;
-    let own = native_platform();
-    if requested == own {
-        return Ok(());
+    if requested == *own {
+        return Ok(None);
+    }
+    let variant = wanted.split('/').nth(2).unwrap_or("v7");
+    if requested.os == own.os
+        && requested.architecture == "arm"
+        && own.architecture == "arm64"
+        && let Ok(version @ 5..=8) = variant.trim_start_matches('v').parse::<u8>()
+    {
+        return Ok(Some(version));
     }
     Err(ControlError::BadRequest(format!(
         "{} was requested for {wanted}, but this node is {}/{}: pull it on a node with that \
@@ -110,5 +123,28 @@ fn pull_error(error: &PullError) -> ControlError {
         }
         PullError::Fetch(FetchError::NoPlatform { .. }) => ControlError::Missing(message),
         _ => ControlError::Internal(message),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{check_platform, parse_platform};
+
+    #[test]
+    fn only_arm64_nodes_pull_32_bit_arm_images() {
+        for (wanted, own, expected) in [
+            ("linux/arm/v6", "linux/arm64", Some(Some(6))),
+            ("linux/arm", "linux/arm64", Some(Some(7))),
+            ("linux/arm64/v8", "linux/arm64", Some(None)),
+            ("linux/arm/new", "linux/arm64", None),
+            ("linux/arm/v7", "linux/amd64", None),
+        ] {
+            let own = parse_platform(own).unwrap();
+            assert_eq!(
+                check_platform(&"app".parse().unwrap(), wanted, &own).ok(),
+                expected,
+                "{wanted}"
+            );
+        }
     }
 }

@@ -130,9 +130,19 @@ pub async fn distribution(
 
 /// The current digest of a service's image name, if it can be resolved.
 pub async fn newest_image(control: &Control, spec: &ServiceSpec) -> Option<Digest> {
-    let resolved =
-        of(control, &spec.task.container.image.name, Credentials::read(&spec.registry_login));
-    Some(resolved.await.ok()?.digest)
+    let name = &spec.task.container.image.name;
+    let state = control.cluster.state();
+    let known = lookup::image(&state, name).ok();
+    let own = known.map(|image| image.digest);
+    let Ok(parsed) = name.parse::<ImageName>() else { return own };
+    if overrides_registry(control, known, name).await {
+        return own;
+    }
+    let credentials = Credentials::read(&spec.registry_login);
+    let response =
+        timeout(REGISTRY_TIMEOUT, control.images.registries().digest(&parsed, credentials)).await;
+    let running = known.and_then(|image| newer_in_use(&state, &parsed, image));
+    response.ok().flatten().or_else(|| running.map(|image| image.digest)).or(own)
 }
 
 /// Pins a specification's image to its current digest, and restricts placement to the image's

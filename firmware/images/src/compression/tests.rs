@@ -63,6 +63,8 @@ fn a_zstd_window_larger_than_memory_is_refused() {
     // A frame header that asks for a window of 1 GiB (exponent 20 above 1 KiB).
     let frame = [0x28, 0xb5, 0x2f, 0xfd, 0x00, 20 << 3, 1, 0, 0];
     assert!(decode(&frame).is_err());
+    let long_27 = [0x28, 0xb5, 0x2f, 0xfd, 0x00, 17 << 3, 9, 0, 0, b'x'];
+    assert_eq!(decode(&long_27).unwrap(), b"x");
 }
 
 proptest! {

@@ -95,7 +95,7 @@ where
             };
             Ok(Some((chunk, (stream, frame, idle))))
         });
-        Ok(OpenBlob { size, chunks: chunks.boxed() })
+        Ok(OpenBlob { size: Some(size), chunks: chunks.boxed() })
     }
 }
 

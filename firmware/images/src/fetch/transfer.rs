@@ -14,8 +14,8 @@ use super::{
     tally::{self, Tally},
 };
 use crate::{
-    BlobError, BlobSource, LayerStep, SourceError, Wanted, blobs::PartialBlob, source::refused,
-    store::Inner,
+    BlobError, BlobSource, LayerStep, SourceError, Wanted, blobs::PartialBlob, registry::Backoff,
+    source::refused, store::Inner,
 };
 
 /// After a round over all sources that brought nothing; it doubles with each.
@@ -69,6 +69,10 @@ impl Transfer {
         Some(another)
     }
 
+    pub(super) fn into_sources(self) -> Vec<Box<dyn BlobSource>> {
+        self.sources
+    }
+
     /// Fetches one blob unless it is here.
     pub(super) async fn blob(
         &mut self,
@@ -93,10 +97,11 @@ impl Transfer {
         let first = self.last;
         let mut reasons = Vec::new();
         let mut fruitless = 0;
+        let mut backoff = Backoff::new(Backoff::PULL);
         for _ in 0..ROUNDS {
             reasons.clear();
             let before = self.bytes;
-            let mut is_cut_off = false;
+            let (mut is_cut_off, mut busy_for) = (false, None);
             for step in 0..self.sources.len() {
                 self.last = (first + step) % self.sources.len();
                 let reason = loop {
@@ -114,7 +119,18 @@ impl Transfer {
                 };
                 let source = &self.sources[self.last];
                 is_cut_off |= source.is_far() && matches!(reason, SourceError::Connection(_));
+                if let SourceError::Busy { delay, .. } = &reason {
+                    busy_for = busy_for.max(Some(*delay));
+                }
                 reasons.push(format!("{source}: {reason}"));
+            }
+            if self.bytes > before {
+                backoff = Backoff::new(Backoff::PULL);
+            }
+            match busy_for {
+                Some(delay) if backoff.wait(delay).await => continue,
+                Some(_) => break,
+                None => {}
             }
             fruitless = if self.bytes > before { 0 } else { fruitless + 1 };
             let allowed = if is_cut_off { FRUITLESS_ROUNDS_FAR } else { FRUITLESS_ROUNDS };
@@ -141,7 +157,9 @@ impl Transfer {
             Ok(open) => open,
             Err(error) => return Ok(Came::Partial(Box::new(partial), error)),
         };
-        let total = open.size;
+        let Some(total) = open.size.or(size) else {
+            return Ok(Came::Partial(Box::new(partial), refused("did not report the blob's size")));
+        };
         if size.is_some_and(|size| size != total) || total > limit {
             let reason = refused(format!("reported an unexpected blob size of {total} bytes"));
             return Ok(Came::Partial(Box::new(partial), reason));

@@ -4,7 +4,10 @@ use std::{io, time::Duration};
 
 use bramble_cluster::ImageName;
 use hyper::{HeaderMap, StatusCode, header};
+use jiff::{Timestamp, fmt::rfc2822::DateTimeParser};
 use serde::Deserialize;
+
+use super::Backoff;
 
 /// Characters of a registry's own words that are told on.
 const MESSAGE_CHARACTERS: usize = 400;
@@ -30,6 +33,8 @@ pub enum RegistryError {
         code: String,
         /// Its words.
         message: String,
+        /// The `Retry-After` header.
+        retry_after: Option<Duration>,
     },
     /// It was asked too often.
     #[error("{} is reached, toomanyrequests: {message}", limit_of(registry))]
@@ -49,6 +54,17 @@ pub enum RegistryError {
         /// What is wrong.
         reason: String,
     },
+}
+
+/// Parses seconds or a date. A date is relative to the server's clock, since a node's may be wrong.
+fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+    let text = |name: header::HeaderName| headers.get(name)?.to_str().ok();
+    if let Ok(seconds) = text(header::RETRY_AFTER)?.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+    let date = |name| DateTimeParser::new().parse_timestamp(text(name)?).ok();
+    let now = date(header::DATE).unwrap_or_else(Timestamp::now);
+    Some(date(header::RETRY_AFTER)?.duration_since(now).try_into().unwrap_or_default())
 }
 
 fn limit_of(registry: &str) -> String {
@@ -95,12 +111,24 @@ impl RegistryError {
         let code = shown(&code).replace('_', " ").to_lowercase();
         let reason = || status.canonical_reason().unwrap_or("no reason given").to_lowercase();
         let message = message.map_or_else(reason, |message| shown(&message));
+        let retry_after = retry_after(headers);
         if status == StatusCode::TOO_MANY_REQUESTS || code == "toomanyrequests" {
-            let seconds = headers.get(header::RETRY_AFTER).and_then(|it| it.to_str().ok());
-            let retry_after = seconds.and_then(|it| it.parse().ok()).map(Duration::from_secs);
             return Self::TooMany { registry: registry.to_owned(), message, retry_after };
         }
-        Self::Refused { status, code, message }
+        Self::Refused { status, code, message, retry_after }
+    }
+
+    /// The minimum delay before a retry; `None` if the error is not expected to pass soon.
+    pub(crate) fn retry_delay(&self) -> Option<Duration> {
+        let delay = match self {
+            Self::Refused { status: StatusCode::NOT_IMPLEMENTED, .. } => return None,
+            Self::Refused { status, retry_after, .. } if status.is_server_error() => {
+                retry_after.unwrap_or_default()
+            }
+            Self::TooMany { retry_after, .. } => (*retry_after)?,
+            _ => return None,
+        };
+        (delay <= Backoff::PULL).then_some(delay)
     }
 
     /// Whether the registry says that there is no such thing.
@@ -187,6 +215,31 @@ mod tests {
             "cannot pull nginx:latest: Docker Hub's pull rate limit (`docker login` raises it) is \
              reached, toomanyrequests: You have reached it."
         );
+    }
+
+    #[test]
+    fn only_temporary_errors_have_a_retry_delay() {
+        for (status, retry_after, expected) in [
+            (502, "", Some(0)),
+            (503, "7", Some(7)),
+            (429, "Sun, 06 Nov 1994 08:49:40 GMT", Some(3)),
+            (429, "Sun, 06 Nov 1994 08:00:00 GMT", Some(0)),
+            (429, "21600", None),
+            (429, "soon", None),
+            (501, "", None),
+            (404, "1", None),
+        ] {
+            let mut headers = HeaderMap::new();
+            headers.insert("date", "Sun, 06 Nov 1994 08:49:37 GMT".parse().unwrap());
+            headers.insert("retry-after", retry_after.parse().unwrap());
+            let error =
+                RegistryError::read("nas", StatusCode::from_u16(status).unwrap(), &headers, b"");
+            assert_eq!(
+                error.retry_delay().map(|it| it.as_secs()),
+                expected,
+                "{status} {retry_after}"
+            );
+        }
     }
 
     #[test]

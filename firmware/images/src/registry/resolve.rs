@@ -1,11 +1,13 @@
 //! What names mean at a registry: digests, platforms, tags.
 
+use std::time::Duration;
+
 use bramble_cluster::{Digest, ImageName, Platform};
 use hyper::{Method, header};
 use serde::Deserialize;
 
 use super::{
-    Access, Call, Credentials, PullRefused, Registries, RegistryError, Session,
+    Access, Backoff, Call, Credentials, PullRefused, Registries, RegistryError, Session,
     source::{MANIFEST_BYTES, manifest_call},
 };
 use crate::{
@@ -18,6 +20,8 @@ use crate::{
 const TAGS: usize = 10_000;
 /// Bytes of a list of tags.
 const TAGS_BYTES: usize = 4 << 20;
+/// How long resolving a name waits for a rate limit to pass.
+const RATE_LIMIT_WAIT: Duration = Duration::from_secs(10);
 
 /// What a name means at a registry.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,7 +58,32 @@ impl Registries {
             }
         }
         let mut session = self.session(name, credentials, Access::Pull);
-        session.resolve(name).await.map_err(|error| error.of_pull(name))
+        let mut backoff = Backoff::new(RATE_LIMIT_WAIT);
+        loop {
+            let result = session.resolve(name).await;
+            // Server errors are not retried: callers fall back to the cluster's copy or pull later.
+            if let Err(error @ RegistryError::TooMany { .. }) = &result
+                && let Some(delay) = error.retry_delay()
+                && backoff.wait(delay).await
+            {
+                continue;
+            }
+            return result.map_err(|error| error.of_pull(name));
+        }
+    }
+
+    /// The current digest of a name, by `HEAD` requests, which Docker Hub does not count as pulls.
+    pub async fn digest(
+        &self,
+        name: &ImageName,
+        credentials: Option<Credentials>,
+    ) -> Option<Digest> {
+        for mut session in self.sessions(name, credentials) {
+            if let Ok(digest) = session.digest(name).await {
+                return Some(digest);
+            }
+        }
+        None
     }
 }
 
@@ -65,7 +94,12 @@ impl Session {
             return Ok(digest);
         }
         let reference = name.tag().unwrap_or_default();
-        let answer = self.send(manifest_call(Method::HEAD, reference)).await;
+        let answer = match self.send(manifest_call(Method::HEAD, reference)).await {
+            Err(error) if error.retry_delay().is_some_and(|delay| !delay.is_zero()) => {
+                return Err(error);
+            }
+            answer => answer,
+        };
         // Registries need not say it, nor understand the question.
         let known = answer.ok().and_then(|it| it.header("docker-content-digest")?.parse().ok());
         if let Some(digest) = known {

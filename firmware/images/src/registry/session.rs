@@ -1,5 +1,7 @@
 //! A conversation with one registry about one repository.
 
+mod scheme;
+
 use std::{io, mem, time::Duration};
 
 use bramble_http::{Body, Client, Origin, SendError, full_body};
@@ -248,6 +250,8 @@ impl Session {
         let Call { method, target, headers, mut content, allowed } = call;
         let mut uri = self.locate(&origin, &target)?;
         let (mut was_asked, mut redirections) = (false, 0);
+        // An anonymous token for the server that the last redirect led to.
+        let mut redirect_token: Option<HeaderValue> = None;
         loop {
             let server =
                 Origin::of(&uri).ok_or_else(|| self.senseless("returned a URL without a host"))?;
@@ -257,7 +261,8 @@ impl Session {
             *request.method_mut() = method.clone();
             *request.headers_mut() = headers.clone();
             *request.uri_mut() = uri.clone();
-            if let Some(value) = self.authorization.clone().filter(|_| is_registry) {
+            let authorization = if is_registry { &self.authorization } else { &redirect_token };
+            if let Some(value) = authorization.clone() {
                 request.headers_mut().insert(header::AUTHORIZATION, value);
             }
             let response = self.exchange(&server, &request, &mut content).await?;
@@ -268,12 +273,16 @@ impl Session {
             let is_read = [Method::GET, Method::HEAD].contains(&method);
             if status.is_redirection() && is_read && redirections < REDIRECTIONS {
                 redirections += 1;
+                (was_asked, redirect_token) = (false, None);
                 uri = self.follow(&uri, response.headers())?;
                 continue;
             }
             let headers = response.headers().clone();
             let challenge = challenge::parse(&headers).filter(|_| {
-                status == StatusCode::UNAUTHORIZED && is_registry && !was_asked && can_repeat
+                status == StatusCode::UNAUTHORIZED
+                    && (is_registry || is_read)
+                    && !was_asked
+                    && can_repeat
             });
             let answer = Answer { registry: self.registry.clone(), response };
             // Read to its end, for the connection serves the next request.
@@ -282,29 +291,24 @@ impl Session {
                 return Err(RegistryError::read(&self.registry, status, &headers, &body));
             };
             was_asked = true;
-            if !self.log_in(&origin, challenge).await? {
+            let value = if is_registry {
+                let (scopes, credentials) = (self.scopes.clone(), self.credentials.clone());
+                self.authorization = self.log_in(&origin, challenge, &scopes, credentials).await?;
+                &self.authorization
+            } else {
+                let scopes = Vec::from_iter(pull_scope(uri.path()));
+                redirect_token = self.log_in(&server, challenge, &scopes, None).await?;
+                &redirect_token
+            };
+            if value.is_none() {
                 return Err(RegistryError::read(&self.registry, status, &headers, &body));
             }
         }
     }
 
-    /// Where the registry is, and whether it speaks TLS: one that may be without is asked once.
-    async fn settle(&mut self) -> Result<Origin, RegistryError> {
-        let origin = self.origin.clone().ok_or_else(|| self.senseless("has no usable endpoint"))?;
-        if self.is_settled || origin.is_secure {
-            return Ok(origin);
-        }
-        let mut request = Request::new(());
-        *request.uri_mut() = self.locate(&origin, "/v2/")?;
-        let answered = self.exchange(&origin, &request, &mut Content::Nothing).await?;
-        // What servers say to whom they expected to speak TLS.
-        if answered.status() == StatusCode::BAD_REQUEST {
-            self.origin = Some(Origin { is_secure: true, ..origin });
-        }
-        let answer = Answer { registry: self.registry.clone(), response: answered };
-        let _ = answer.bytes(REFUSAL_BYTES).await;
-        self.is_settled = true;
-        self.origin.clone().ok_or_else(|| self.senseless("has no usable endpoint"))
+    /// Whether `origin` must not refer this session to an unencrypted server.
+    fn requires_tls(&self, origin: &Origin) -> bool {
+        origin.is_secure && !self.registries.may_be_plain(&self.registry)
     }
 
     /// The address of what a call is about.
@@ -326,35 +330,32 @@ impl Session {
         let origin =
             Origin::of(from).ok_or_else(|| self.senseless("returned a URL without a host"))?;
         let next = self.locate(&origin, next)?;
-        if origin.is_secure && next.scheme_str() != Some("https") {
+        if self.requires_tls(&origin) && next.scheme_str() != Some("https") {
             return Err(self.senseless(format!("redirects to {next}, which is not encrypted")));
         }
         Ok(next)
     }
 
-    /// Meets a challenge; whether there is anything to meet it with.
+    /// The `Authorization` header for a challenge; `None` if it needs credentials and there are none.
     async fn log_in(
         &mut self,
         origin: &Origin,
         challenge: Challenge,
-    ) -> Result<bool, RegistryError> {
+        scopes: &[String],
+        credentials: Option<Credentials>,
+    ) -> Result<Option<HeaderValue>, RegistryError> {
         let value = match challenge {
-            Challenge::Basic => match &self.credentials {
+            Challenge::Basic => match &credentials {
                 Some(credentials) => token::basic(credentials),
-                None => return Ok(false),
+                None => return Ok(None),
             },
             Challenge::Bearer { realm, service } => {
-                let ask = token::request(
-                    &realm,
-                    service.as_deref(),
-                    &self.scopes,
-                    self.credentials.as_ref(),
-                );
+                let ask = token::request(&realm, service.as_deref(), scopes, credentials.as_ref());
                 let (request, form) = ask.ok_or_else(|| {
                     self.senseless(format!("returned the invalid token realm `{realm}`"))
                 })?;
                 let server = Origin::of(request.uri());
-                let server = server.filter(|server| server.is_secure || !origin.is_secure);
+                let server = server.filter(|server| server.is_secure || !self.requires_tls(origin));
                 let server = server.ok_or_else(|| {
                     self.senseless(format!(
                         "returned the token realm {realm}, which is not encrypted"
@@ -370,8 +371,7 @@ impl Session {
                 token::read(&body).ok_or_else(|| self.senseless("returned an invalid token"))?
             }
         };
-        self.authorization = Some(value);
-        Ok(true)
+        Ok(Some(value))
     }
 
     /// Sends one request. Retries once if it fails on a connection that may have been idle.
@@ -404,6 +404,12 @@ impl Session {
     pub(super) fn senseless(&self, reason: impl Into<String>) -> RegistryError {
         RegistryError::Senseless { registry: self.registry.clone(), reason: reason.into() }
     }
+}
+
+/// The scope for reading a path such as `/v2/team/app/manifests/latest`.
+fn pull_scope(path: &str) -> Option<String> {
+    let repository = path.strip_prefix("/v2/")?.rsplitn(3, '/').nth(2)?;
+    Some(format!("repository:{repository}:pull"))
 }
 
 /// A request as it goes over a connection. What can be sent once is taken out of `content`.

@@ -50,7 +50,7 @@ impl BlobSource for RegistrySource {
                 let start = usize::try_from(offset).ok().filter(|start| *start <= bytes.len());
                 let rest = bytes.split_off(start.ok_or_else(|| ends_before(offset))?);
                 let chunks = stream::iter((!rest.is_empty()).then_some(Ok(rest)));
-                return Ok(OpenBlob { size, chunks: chunks.boxed() });
+                return Ok(OpenBlob { size: Some(size), chunks: chunks.boxed() });
             }
             Wanted::Blob(digest) => digest,
         };
@@ -68,7 +68,7 @@ impl BlobSource for RegistrySource {
                 // All is here already, and the registry calls that an error.
                 let size = size.filter(|size| *size == offset);
                 let size = size.ok_or_else(|| ends_before(offset))?;
-                return Ok(OpenBlob { size, chunks: stream::empty().boxed() });
+                return Ok(OpenBlob { size: Some(size), chunks: stream::empty().boxed() });
             }
             StatusCode::PARTIAL_CONTENT => {
                 let begin = answer.header(header::CONTENT_RANGE);
@@ -78,12 +78,11 @@ impl BlobSource for RegistrySource {
             }
             _ => (length(), Some(0)),
         };
-        let size = size.ok_or_else(|| refused("did not report the blob's size"))?;
         // Some begin anew whatever they are asked for.
         let skipped = begin.and_then(|begin: u64| offset.checked_sub(begin));
         let mut skipped =
             skipped.ok_or_else(|| refused("returned a different range than requested"))?;
-        if offset > size {
+        if size.is_some_and(|size| offset > size) {
             return Err(ends_before(offset));
         }
         let chunks = answer.chunks().map_err(SourceError::Connection).map_ok(move |mut chunk| {
@@ -109,6 +108,9 @@ fn number(answer: &Answer, name: HeaderName, part: usize) -> Option<u64> {
 }
 
 fn failed(error: RegistryError) -> SourceError {
+    if let Some(delay) = error.retry_delay() {
+        return SourceError::Busy { reason: error.to_string(), delay };
+    }
     match error {
         RegistryError::Unreachable { source, .. } => SourceError::Connection(source),
         error if error.is_missing() => SourceError::Missing,

@@ -9,7 +9,10 @@ use std::{
 use bramble_cluster::{Digest, Timestamp};
 
 use super::{ConfigError, Inner};
-use crate::{IndexError, StoredImage, containers::Containers, index, pushed::Pushed, steps::Steps};
+use crate::{
+    IndexError, StoredImage, containers::Containers, index, layer_stack, pushed::Pushed,
+    steps::Steps,
+};
 
 #[derive(Debug, Default)]
 pub(crate) struct State {
@@ -182,7 +185,10 @@ impl Inner {
             let folders = ["layers", "making"].map(|name| fs::read_dir(self.folder.join(name)));
             for entry in folders.into_iter().flatten().flatten().flatten() {
                 let text = format!("sha256:{}", entry.file_name().to_string_lossy());
-                if text.parse().is_ok_and(|digest| needed.contains(&digest)) {
+                let inheriting = layer_stack::parse_name(&entry.file_name().to_string_lossy());
+                if text.parse().is_ok_and(|digest| needed.contains(&digest))
+                    || inheriting.is_some_and(|(layer, chain)| state.needs_in_stack(layer, chain))
+                {
                     continue;
                 }
                 match self.trash.take(&entry.path()) {
@@ -212,6 +218,17 @@ impl State {
     /// What containers stand on.
     pub(super) const fn containers(&self) -> &Containers {
         &self.containers
+    }
+
+    /// Whether the copy of a layer that was unpacked for one stack is still needed.
+    fn needs_in_stack(&self, layer: Digest, chain: Digest) -> bool {
+        let images = self.images.values().map(|image| &image.layers);
+        let mut stacks = images.chain(self.containers.values().map(|(_, layers)| layers));
+        self.pins.contains_key(&layer)
+            || self.steps.values().flatten().any(|needed| *needed == layer)
+            || stacks.any(|stack| {
+                stack.contains(&layer) && layer_stack::chain_ids(stack).any(|id| id == chain)
+            })
     }
 
     /// The blobs and layers that something needs.

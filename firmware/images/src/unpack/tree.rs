@@ -17,7 +17,7 @@ use rustix::{
     io::Errno,
 };
 
-use super::{Entry, EntryKind, path::Location};
+use super::{Entry, EntryKind, lower::LowerLayers, path::Location};
 use crate::{
     attributes,
     changes::OPAQUE,
@@ -72,6 +72,7 @@ pub(crate) struct Tree {
     depth: usize,
     /// The last folder written into: entries come sorted by folder.
     last: Option<(Location, Rc<OwnedFd>)>,
+    pub(super) lower: Rc<LowerLayers>,
 }
 
 impl AsFd for Tree {
@@ -89,13 +90,29 @@ impl Tree {
         let root = rustix::fs::open(into, flags, Mode::empty())?;
         let discard = rustix::fs::open(&beside, flags, Mode::empty())?;
         let root_depth = depth_of(&root)?;
-        Ok(Self { root, discard: Some(discard), discarded: 0, root_depth, depth, last: None })
+        Ok(Self {
+            root,
+            discard: Some(discard),
+            discarded: 0,
+            root_depth,
+            depth,
+            last: None,
+            lower: Rc::default(),
+        })
     }
 
     /// The root of a container, with all that is mounted in it.
     pub(crate) fn of_container(root: OwnedFd, depth: usize) -> io::Result<Self> {
         let root_depth = depth_of(&root)?;
-        Ok(Self { root, discard: None, discarded: 0, root_depth, depth, last: None })
+        Ok(Self {
+            root,
+            discard: None,
+            discarded: 0,
+            root_depth,
+            depth,
+            last: None,
+            lower: Rc::default(),
+        })
     }
 
     /// Makes a folder, or takes it as it is, and gives it its attributes.
@@ -320,7 +337,14 @@ impl Tree {
         for step in location.ladder() {
             parent = match self.existing(&step) {
                 Err(Present::Io(error)) if is_missing(&error) => {
-                    self.make_folder(&parent, step.name().unwrap_or_default())?;
+                    let name = step.name().unwrap_or_default();
+                    let inherited = self.lower.find(&step)?;
+                    self.make_folder(&parent, name)?;
+                    if let Some((entry, _)) = inherited
+                        && entry.kind == EntryKind::Folder
+                    {
+                        set_attributes(open_directory(&parent, name)?, &entry)?;
+                    }
                     self.existing(&step)?
                 }
                 result => result?,

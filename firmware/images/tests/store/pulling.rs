@@ -1,11 +1,17 @@
 //! Images that come from registries, honest and others.
 
-use std::{collections::BTreeSet, fs};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    time::Instant,
+};
 
 use bramble_cluster::chain;
 use bramble_images::{Access, Credentials, Proxies, Registries, RegistryOptions, RegistrySource};
+use serde_json::json;
 
 use crate::{
+    archives::{Tar, descriptor, gzip, hex_of, image_for, oci_of},
     fetching::holder,
     registry::{Fault, Registry, pull},
     scene::Scene,
@@ -66,7 +72,7 @@ async fn a_registry_that_only_a_proxy_knows_the_way_to_is_reached() {
     // What is asked of a proxy for a server without TLS is what the server is asked, but for the address.
     let registry = Registry::start(&from.images(), &image, &[], &[]).await;
     let proxy = format!("http://me:secret@{}", registry.address());
-    let proxies = Proxies::new("", &proxy, "").unwrap();
+    let proxies = Proxies::new(&proxy, &proxy, "").unwrap();
     let insecure = vec!["nowhere.invalid".to_owned()];
     let registries =
         Registries::new(RegistryOptions { insecure, proxies, ..RegistryOptions::default() });
@@ -95,7 +101,7 @@ async fn a_registry_that_lies_harms_nothing() {
     let (from, image) = holder();
     for (fault, reason) in [
         (Fault::Swapped, "sent data that does not match the digest"),
-        (Fault::Endless, "did not report the blob's size"),
+        (Fault::Endless, "did not send the announced"),
         (Fault::Limited, "the rate limit of registry"),
         (Fault::Elsewhere(1), "Connection refused"),
     ] {
@@ -117,4 +123,69 @@ async fn a_tag_counts_as_pulled_until_a_user_assigns_it() {
     assert_eq!(to.store.pulled_tags(digest).await, BTreeSet::from([registry.name().full()]));
     to.store.tag(digest, registry.name()).await.unwrap();
     assert!(to.store.pulled_tags(digest).await.is_empty());
+}
+
+#[tokio::test]
+async fn a_pull_waits_out_server_errors_and_retry_after() {
+    let (from, image) = &holder();
+    let cases = [
+        ("/manifests/", 4, 503, ""),
+        ("/blobs/", 3, 502, ""),
+        ("/manifests/", 1, 429, "2"),
+        ("/blobs/", 1, 429, "2"),
+    ];
+    let pulls = cases.map(|(path, count, status, retry_after)| async move {
+        let fault = Fault::Busy { path, count, status, retry_after };
+        let registry = Registry::start(&from.images(), image, &[fault], &[]).await;
+        let (to, start) = (Scene::new(), Instant::now());
+        assert_eq!(pull(&to.store, &registry, None).await.unwrap().image.blobs, image.blobs);
+        assert!(start.elapsed().as_secs() >= retry_after.parse::<u64>().unwrap_or(0), "{fault:?}");
+    });
+    futures_util::future::join_all(pulls).await;
+}
+
+#[tokio::test]
+async fn chunked_blobs_come_from_a_second_registry_with_an_anonymous_token() {
+    let (from, image) = holder();
+    let to = Scene::new();
+    let second =
+        Registry::start(&from.images(), &image, &[Fault::Public, Fault::Chunked], &[9]).await;
+    let faults = [Fault::Locked, Fault::Elsewhere(second.address().port())];
+    let first = Registry::start(&from.images(), &image, &faults, &[]).await;
+    assert_eq!(pull(&to.store, &first, user("secret")).await.unwrap().image.blobs, image.blobs);
+    assert_eq!(second.asked.lock().unwrap()[1], "GET /token");
+}
+
+#[tokio::test]
+async fn an_update_check_downloads_no_manifest() {
+    let (from, image) = holder();
+    let registry = Registry::start(&from.images(), &image, &[Fault::Public], &[]).await;
+    assert_eq!(Registries::default().digest(&registry.name(), None).await, Some(image.digest));
+    let asked = registry.asked.lock().unwrap();
+    assert!(!asked.iter().any(|it| it.starts_with("GET /v2/app")), "{asked:?}");
+}
+
+#[tokio::test]
+async fn the_requested_arm_variant_is_pulled() {
+    let mut blobs = BTreeMap::new();
+    let manifests = [("arm64", "v8"), ("arm", "v6"), ("arm", "v7")].map(|(name, variant)| {
+        let parts = image_for(&[Tar::new().file(variant, b"").end()], gzip, name);
+        let mut manifest = descriptor(&parts, None);
+        manifest["platform"] = json!({"os": "linux", "architecture": name, "variant": variant});
+        blobs.extend(parts.blobs);
+        manifest
+    });
+    let index = json!({"schemaVersion": 2, "manifests": manifests}).to_string().into_bytes();
+    let root = json!({"digest": format!("sha256:{}", hex_of(&index)), "size": index.len()});
+    blobs.insert(hex_of(&index), index);
+    let (from, to) = (Scene::new(), Scene::new());
+    let image = from.load(&oci_of(&blobs, &[root]).end()).unwrap().remove(0);
+    let name = Registry::start(&from.images(), &image, &[], &[]).await.name();
+    let pull = |version| to.store.pull_variant(&name, Some(version), None, |_| Vec::new(), |_| {});
+    for (version, file) in [(7, "v7"), (6, "v6"), (8, "v7")] {
+        pull(version).await.unwrap();
+        assert!(to.layer(to.store.resolve(&name.full()).unwrap().layers[0]).join(file).exists());
+    }
+    let error = chain(&pull(5).await.unwrap_err());
+    assert!(error.contains("does not support linux/arm/v5, only linux/arm64/v8"), "{error}");
 }

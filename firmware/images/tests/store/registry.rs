@@ -43,6 +43,12 @@ pub(crate) enum Fault {
     Elsewhere(u16),
     /// It has a limit, and it is reached.
     Limited,
+    /// It omits `Content-Length` from blobs.
+    Chunked,
+    /// It requires a token, and issues one to anonymous clients only. `HEAD` reports digests.
+    Public,
+    /// The first `count` requests whose path contains `path` fail.
+    Busy { path: &'static str, count: usize, status: u16, retry_after: &'static str },
 }
 
 /// A registry that serves `app` from a folder of blobs.
@@ -72,7 +78,7 @@ impl Registry {
         };
         let blobs: BTreeMap<_, _> = image.blobs.keys().map(read).collect();
         let mut manifests = BTreeMap::new();
-        for digest in [image.digest, image.manifest] {
+        for &digest in image.blobs.keys() {
             manifests.insert(digest.to_string(), blobs[&digest].clone());
         }
         manifests.insert("1".to_owned(), blobs[&image.digest].clone());
@@ -125,12 +131,18 @@ impl Registry {
         self.asked.lock().unwrap().push(format!("{} {path}{said}", request.method()));
         if path == "/token" {
             let (status, text) = match user {
-                Some(USER) => (StatusCode::OK, r#"{"token":"let-me-in"}"#),
+                _ if user == self.has(Fault::Locked).then_some(USER) => {
+                    (StatusCode::OK, r#"{"token":"let-me-in"}"#)
+                }
                 _ => (StatusCode::UNAUTHORIZED, r#"{"details":"incorrect username or password"}"#),
             };
             return answer(status, text);
         }
-        if self.has(Fault::Locked) && user != Some("Bearer let-me-in") {
+        if let Some(response) = self.outage(path) {
+            return response;
+        }
+        if (self.has(Fault::Locked) || self.has(Fault::Public)) && user != Some("Bearer let-me-in")
+        {
             let text =
                 r#"{"errors":[{"code":"UNAUTHORIZED","message":"authentication required"}]}"#;
             let mut response = answer(StatusCode::UNAUTHORIZED, text);
@@ -151,6 +163,10 @@ impl Registry {
                 Some(bytes) if request.method() == Method::HEAD => {
                     let mut response = answer(StatusCode::OK, "");
                     response.headers_mut().insert(header::CONTENT_LENGTH, bytes.len().into());
+                    if self.has(Fault::Public) {
+                        let digest = bramble_images::digest_of(bytes).to_string().parse().unwrap();
+                        response.headers_mut().insert("docker-content-digest", digest);
+                    }
                     response
                 }
                 Some(bytes) => answer(StatusCode::OK, bytes.clone()),
@@ -166,6 +182,16 @@ impl Registry {
             Some(bytes) => self.blob(request, bytes),
             None => answer(StatusCode::NOT_FOUND, ""),
         }
+    }
+
+    fn outage(&self, requested: &str) -> Option<Response<Body>> {
+        let Fault::Busy { path, count, status, retry_after } = *self.faults.first()? else {
+            return None;
+        };
+        let seen = self.asked.lock().unwrap().iter().filter(|it| it.contains(path)).count();
+        let mut response = answer(StatusCode::from_u16(status).unwrap(), "");
+        response.headers_mut().insert(header::RETRY_AFTER, retry_after.parse().unwrap());
+        (requested.contains(path) && seen <= count).then_some(response)
     }
 
     fn blob(&self, request: &Request<Incoming>, bytes: &Bytes) -> Response<Body> {
@@ -208,7 +234,7 @@ impl Registry {
         }
         let mut response = Response::new(body);
         let headers = response.headers_mut();
-        if !self.has(Fault::Endless) {
+        if !self.has(Fault::Endless) && !self.has(Fault::Chunked) {
             headers.insert(header::CONTENT_LENGTH, length.into());
         }
         if offset > 0 {

@@ -275,3 +275,63 @@ async fn many_mounts_at_once_come_and_go() {
     assert_eq!(mounts_under(&scene.images()), 0);
     assert!(names(&scene.images().join("containers")).is_empty());
 }
+
+#[tokio::test]
+async fn a_shared_layer_inherits_from_each_image_separately() {
+    let mut scene = Scene::new();
+    let top = Tar::new().file("tmp/x", b"").hard_link("link", "bin/file").end();
+    let bases = [("one", 0o1777), ("two", 0o710)];
+    for (name, mode) in bases {
+        let base =
+            Tar::new().mode(b'5', "tmp", mode, b"").mode(b'0', "bin/file", 0o4711, name.as_bytes());
+        scene
+            .load(&oci(
+                &image(&[base.end(), top.clone()], gzip),
+                Some(&format!("docker.io/library/{name}:latest")),
+            ))
+            .unwrap();
+    }
+    scene.reopen();
+    for ((name, mode), layers_left) in bases.into_iter().zip([2, 0]) {
+        let root =
+            scene.store.mount(name, scene.store.resolve(name).unwrap().digest).await.unwrap();
+        let [tmp, link, file] =
+            ["tmp", "link", "bin/file"].map(|it| root.join(it).metadata().unwrap());
+        assert_eq!(u64::from(tmp.mode() & 0o7777), mode);
+        assert_eq!((link.ino(), link.mode() & 0o7777), (file.ino(), 0o4711));
+        assert_eq!(fs::read_to_string(root.join("link")).unwrap(), name);
+        scene.store.unmount(name).await.unwrap();
+        scene.remove(name).await;
+        assert_eq!(names(&scene.images().join("layers")).len(), layers_left);
+    }
+}
+
+#[test]
+fn hard_links_do_not_reach_hidden_or_outside_files_through_lower_layers() {
+    let scene = Scene::new();
+    let outside = scene.outside().display().to_string();
+    for middle in [
+        Tar::new().file("d/.wh.secret", b""),
+        Tar::new().file("d/.wh..wh..opq", b""),
+        Tar::new().file(".wh.d", b""),
+        Tar::new().symlink("d", &outside),
+        Tar::new().symlink("d/secret", &format!("{outside}/secret")),
+    ] {
+        let layers =
+            [Tar::new().file("d/secret", b""), middle, Tar::new().hard_link("a", "d/secret")];
+        let error = scene.load(&oci(&image(&layers.map(Tar::end), plain), None)).unwrap_err();
+        assert!(bramble_cluster::chain(&error).contains("is a hard link"), "{error:?}");
+    }
+}
+
+#[test]
+fn a_layer_may_lack_its_last_padding_but_no_data() {
+    let scene = Scene::new();
+    let tar = Tar::new().file("file", b"data").end();
+    let load = |length: usize| scene.load(&oci(&image(&[tar[..length].to_vec()], gzip), None));
+    assert!(load(515).is_err());
+    assert_eq!(
+        fs::read(scene.layer(load(516).unwrap()[0].layers[0]).join("file")).unwrap(),
+        b"data"
+    );
+}

@@ -123,7 +123,7 @@ async fn read(
             Err(error) => return (came, Err(error)),
         }
     }
-    assert_eq!(open.size, (offset + came.len()) as u64, "the size is the whole blob's");
+    assert_eq!(open.size, Some((offset + came.len()) as u64), "the size is the whole blob's");
     (came, Ok(()))
 }
 

@@ -24,6 +24,7 @@ pub(super) fn allowed(config: &Config) -> BTreeMap<String, String> {
         ("cluster.token", hidden(cluster.token.is_some())),
         ("images.ca", list(images.ca.as_ref().map(|path| path.display()))),
         ("images.insecure_registries", list(&images.insecure_registries)),
+        ("images.max_unpacked_size", list(images.max_unpacked_size)),
         ("images.mirrors", list(&images.mirrors)),
         ("images.no_proxy", list(&images.no_proxy)),
         ("images.proxy", list(&images.proxy)),
