@@ -414,7 +414,7 @@ impl Keeper {
 
     /// Reads what a container wrote.
     pub fn logs(&self, id: impl Into<ContainerId>, query: LogQuery) -> Result<LogReader, LogError> {
-        LogReader::open(&self.layout().log(id.into()), query)
+        LogReader::with_saved(self.layout(), &self.layout().log(id.into()), query)
     }
 }
 

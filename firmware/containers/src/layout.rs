@@ -70,6 +70,24 @@ impl Layout {
         self.run_dir.join("logs")
     }
 
+    /// The directory on the data disk for the saved segments of a log.
+    pub(crate) fn saved_log(&self, log: &Path) -> PathBuf {
+        let name = log.parent().and_then(Path::file_name).unwrap_or_default();
+        match log.starts_with(self.bundles()) {
+            true => self.saved_task_logs().join(name),
+            false => self.data_dir.join("saved-logs/containers").join(name),
+        }
+    }
+
+    pub(crate) fn saved_task_logs(&self) -> PathBuf {
+        self.data_dir.join("saved-logs/tasks")
+    }
+
+    /// The logs that the daemon must save or forward.
+    pub(crate) fn log_queue(&self) -> PathBuf {
+        self.run_dir.join("log-queue")
+    }
+
     /// A container's cgroup, absolute within each hierarchy.
     pub fn container_cgroup(&self, id: ContainerId) -> PathBuf {
         self.cgroup.join(id.to_string())

@@ -3,18 +3,31 @@
 //! The keeper writes (`ring`), the daemon reads ([`LogReader`]); they share nothing but files.
 //! A ring is a folder of segments with growing numbers; the oldest is removed when a new one would
 //! be too many. A segment is a sequence of records (`record`).
+//!
+//! The daemon copies rings to the data disk or to a syslog server ([`copy_logs`], [`LogStore`]).
 
 mod budget;
+mod copier;
+mod driver;
 mod follow;
 mod lines;
+mod position;
 mod reader;
 mod record;
 mod ring;
+mod store;
+mod syslog;
 
 use std::{io, path::PathBuf};
 
-pub use self::reader::LogReader;
 pub(crate) use self::{budget::Budget, lines::Lines, ring::Ring};
+pub use self::{
+    copier::copy_logs,
+    driver::Destination,
+    reader::LogReader,
+    store::LogStore,
+    syslog::options::{LogSource, Syslog},
+};
 
 /// Bytes of one entry at most; longer lines become several entries.
 pub const LINE_BYTES: usize = 16 * 1024;

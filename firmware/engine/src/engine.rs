@@ -167,7 +167,7 @@ impl Engine {
         &self.inner.runtime
     }
 
-    /// Reads what a container wrote, in all of its runs since the board started.
+    /// Reads what a container wrote, in all of its runs, including what was saved before a reboot.
     ///
     /// # Errors
     /// If it cannot be read.
@@ -178,7 +178,11 @@ impl Engine {
         let made = std::fs::create_dir_all(folder);
         made.map_err(|source| LogError::Read { path: folder.to_owned(), source })?;
         let runs = self.get(id).is_ok_and(|it| !matches!(it.state.phase, Phase::Exited));
-        LogReader::open(&log, LogQuery { follow: query.follow && runs, ..query })
+        LogReader::with_saved(
+            self.keeper().layout(),
+            &log,
+            LogQuery { follow: query.follow && runs, ..query },
+        )
     }
 
     /// The last things that happened, and what happens from now on. Who falls behind misses some.
@@ -230,7 +234,7 @@ impl Engine {
             };
         }
         let others = |name: &str| Ok(self.find(name)?.mounts.clone());
-        let mounts = mounts::read(&config, &host, others)?;
+        let mounts = mounts::read(self.keeper().layout(), &config, &host, others)?;
         let endpoints = networks::places(&host, endpoints);
         Wishes::read(&config, &host, &endpoints)?;
         let container = new(id, &image, config, host, endpoints, mounts);
@@ -416,9 +420,9 @@ fn check_free(members: &BTreeMap<Id, Member>, name: &str) -> Result<(), EngineEr
     }
 }
 
-/// Whether this is one of Docker's log forwarding drivers. They are accepted and have no effect.
+/// Whether this is a log driver of Docker's that is accepted and has no effect.
 pub fn is_ignored_log_driver(name: &str) -> bool {
-    ["awslogs", "fluentd", "gcplogs", "gelf", "journald", "splunk", "syslog"].contains(&name)
+    ["awslogs", "fluentd", "gcplogs", "gelf", "journald", "splunk"].contains(&name)
 }
 
 /// Refuses what would only fail when the container starts.
@@ -439,7 +443,9 @@ fn check(config: &Config, host: &HostConfig) -> Result<(), EngineError> {
         ));
     }
     let driver = host.log_config.kind.as_str();
-    if !["", "json-file", "local", "none"].contains(&driver) && !is_ignored_log_driver(driver) {
+    if !["", "json-file", "local", "none", "syslog"].contains(&driver)
+        && !is_ignored_log_driver(driver)
+    {
         let reason = format!("logger: no log driver named '{driver}' is registered");
         return Err(EngineError::invalid(reason));
     }
@@ -449,6 +455,7 @@ fn check(config: &Config, host: &HostConfig) -> Result<(), EngineError> {
              with --device",
         ));
     }
+    host.validate_logging()?;
     Ok(host.validate()?)
 }
 

@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, io, time::Duration};
 
 use bramble_cluster::{ContainerId, chain};
 use bramble_containers::{
-    CallError, Layout, NetworkMode, Owner, Refusal, create_host_path, now, signal_number,
+    CallError, Layout, NetworkMode, Owner, Refusal, create_host_path, logs::LogSource, now,
+    signal_number,
 };
 use bramble_threads::blocking;
 use bramble_workload::{EffectiveSpec, HostConfig, RestartPolicy, Workload, own_network};
@@ -122,6 +123,12 @@ impl Engine {
             gateway: self.networks().board(run),
             peers: self.peers(host)?,
             log: Some(self.keeper().layout().lasting_log(&id.to_string())),
+            log_source: LogSource {
+                id: id.to_string(),
+                name: container.name.clone(),
+                image_id: container.image_id.to_string(),
+                image_name: config.image.clone(),
+            },
             ..Workload::new(run, Owner::Board, spec, rootfs, network)
         };
         self.runtime().create(workload).await?;

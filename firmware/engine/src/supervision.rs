@@ -240,6 +240,15 @@ impl Engine {
         let died = Event::of(container, "die").with("exitCode", exit.code);
         self.tell(died.with("execDuration", length));
         self.has_ended(id, exit.code);
+        if exit.code != 0 && !container.state.was_stopped && !container.host.auto_remove {
+            let (logs, name) = (self.runtime().logs(), id.to_string());
+            let log = self.keeper().layout().lasting_log(&name);
+            if let Err(error) =
+                bramble_threads::blocking(move || logs.record_failure(&log, name)).await
+            {
+                tracing::warn!(%id, %error, "failed to keep the last lines of a container");
+            }
+        }
         self.release(container.state.run).await;
         noted.map(drop)
     }

@@ -13,6 +13,7 @@ use bramble_cluster::{
 use bramble_containers::{
     ContainerFile, ContainerRequest, Device, LEAST_MEMORY, Namespace, NetworkMode, OwnNetwork,
     Owner, Privileges, Sharing, check_request,
+    logs::{Destination, LogSource},
 };
 
 use crate::{
@@ -39,6 +40,8 @@ pub struct Workload {
     pub peers: BTreeMap<String, u32>,
     /// A log that continues across starts; `None` keeps the log in the bundle.
     pub log: Option<PathBuf>,
+    /// The values for the log option `tag`.
+    pub log_source: LogSource,
     /// Secrets and configs.
     pub files: Vec<ContainerFile>,
 }
@@ -53,7 +56,18 @@ impl Workload {
         network: NetworkMode,
     ) -> Self {
         let (gateway, peers) = (Ipv4Addr::LOCALHOST.into(), BTreeMap::new());
-        Self { id, owner, spec, rootfs, network, gateway, peers, log: None, files: Vec::new() }
+        Self {
+            id,
+            owner,
+            spec,
+            rootfs,
+            network,
+            gateway,
+            peers,
+            log: None,
+            log_source: LogSource::default(),
+            files: Vec::new(),
+        }
     }
 
     pub(crate) fn request(&self) -> Result<ContainerRequest, InvalidConfig> {
@@ -144,10 +158,25 @@ pub fn check_task(container: ContainerSpec, task: &TaskSpec) -> Result<(), Strin
     };
     let id = TaskId::default();
     let workload = Workload::new(id.into(), Owner::Task(id), spec, PathBuf::new(), network);
-    check_request(workload.request().map_err(|error| chain(&error))?).map_err(|error| chain(&error))
+    check_request(workload.request().map_err(|error| chain(&error))?)
+        .map_err(|error| chain(&error))?;
+    workload.spec.host.validate_logging().map_err(|error| chain(&error))
 }
 
 impl HostConfig {
+    /// Checks the log driver's options.
+    pub fn validate_logging(&self) -> Result<(), InvalidConfig> {
+        self.log_destination(&LogSource::default()).map(drop)
+    }
+
+    pub(crate) fn log_destination(
+        &self,
+        source: &LogSource,
+    ) -> Result<Option<Destination>, InvalidConfig> {
+        Destination::parse(&self.log_config.kind, &self.log_config.config, source)
+            .map_err(InvalidConfig)
+    }
+
     /// Rejects at creation what would otherwise fail at the start.
     pub fn validate(&self) -> Result<(), InvalidConfig> {
         if (1..LEAST_MEMORY).contains(&self.limits().limit_memory_bytes) {

@@ -4,10 +4,11 @@ use std::{io, net::IpAddr, path::PathBuf};
 
 use bramble_cluster::{ContainerId, Digest, chain};
 use bramble_containers::{
-    CreateError, Keeper, NetworkMode, OwnNetwork, Owner, QuotaError, limit_size,
+    CreateError, Keeper, NetworkMode, OwnNetwork, Owner, QuotaError, limit_size, logs::LogStore,
 };
 use bramble_images::{ImageStore, RootfsError};
 use bramble_network::RESOLVER_INSIDE;
+use bramble_threads::blocking;
 
 use crate::{
     host_config::{HostConfig, InvalidConfig},
@@ -80,11 +81,42 @@ impl Runtime {
             let failed = |source: io::Error| CreateError::File { path: layout.bundle(id), source };
             workload.spec.save(layout, id).map_err(failed)?;
         }
-        Ok(())
+        // Older releases accepted any syslog options, and such containers must still start.
+        let destination =
+            workload.spec.host.log_destination(&workload.log_source).unwrap_or_else(|error| {
+                tracing::warn!(id = %workload.id, %error, "ignoring the container's log driver");
+                None
+            });
+        let log = workload.log.unwrap_or_else(|| self.keeper.layout().log(workload.id));
+        let logs = self.logs();
+        let register = move || {
+            logs.register(&log, destination)
+                .map_err(|source| CreateError::File { path: log, source })
+        };
+        Ok(blocking(register).await?)
+    }
+
+    /// The saved logs of this node.
+    pub fn logs(&self) -> LogStore {
+        LogStore::new(self.keeper.layout())
+    }
+
+    /// Finishes forwarding a log and removes its saved part. Logs a failure.
+    pub async fn remove_log(&self, log: PathBuf) {
+        let logs = self.logs();
+        logs.drain(&log).await;
+        if let Err(error) = blocking(move || logs.remove(&log)).await {
+            tracing::warn!(%error, "failed to remove a saved log");
+        }
     }
 
     /// Kills a container if it runs, and removes its bundle and anonymous volumes. Logs a failure.
     pub async fn remove(&self, id: ContainerId) {
+        let log = self.keeper.layout().log(id);
+        // A log from before a reboot has no ring, and stays until its task is deleted.
+        if log.exists() {
+            self.remove_log(log).await;
+        }
         if let Err(error) = self.keeper.remove(id).await {
             tracing::warn!(%id, error = chain(&error), "failed to remove a container");
         }

@@ -5,6 +5,7 @@ use std::{fs, time::Instant};
 use nix::sys::signal::Signal;
 
 use super::{KeeperEnd, previous, turn::State};
+use crate::logs::LogStore;
 
 /// An end under way.
 #[derive(Debug)]
@@ -52,6 +53,7 @@ impl State {
         if !ending.are_containers_told {
             ending.are_containers_told = true;
             let is_hurried = ending.is_hurried;
+            self.daemon.api_socket.close();
             self.stop_all_containers();
             if is_hurried {
                 self.kill_all_containers();
@@ -70,6 +72,7 @@ impl State {
             return None;
         }
         let layout = &self.options.layout;
+        LogStore::new(layout).save_at_shutdown();
         drop(previous::clean(layout, &self.hierarchies));
         self.hierarchies.remove(layout.cgroup());
         for folder in [layout.bundles(), layout.oci_states()] {

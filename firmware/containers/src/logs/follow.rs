@@ -24,6 +24,13 @@ impl Watch {
         Ok(Self { descriptor: unsafe { AsyncFd::register(descriptor) }? })
     }
 
+    /// Also wakes for another directory, until that is removed.
+    pub(super) fn add(&self, directory: &Path) -> io::Result<()> {
+        let what = WatchFlags::CREATE | WatchFlags::MODIFY | WatchFlags::DELETE;
+        inotify::add_watch(self.descriptor.get_ref(), directory, what)?;
+        Ok(())
+    }
+
     /// Waits for a change since the last call; several count as one.
     pub(super) async fn changed(&self) -> io::Result<()> {
         let mut ready = self.descriptor.readable().await?;

@@ -16,6 +16,7 @@ use super::{
     record::{self, Found},
     ring::{numbers, segment},
 };
+use crate::Layout;
 
 /// Bytes that are read at once at most.
 const CHUNK: usize = 64 * 1024;
@@ -24,6 +25,8 @@ const CHUNK: usize = 64 * 1024;
 #[derive(Debug)]
 pub struct LogReader {
     folder: PathBuf,
+    /// Segments on the data disk, which are read where the ring lacks them.
+    saved: Option<PathBuf>,
     query: LogQuery,
     /// The segment that is being read, its number, and what of it is not parsed yet.
     file: Option<File>,
@@ -46,11 +49,22 @@ enum Watched {
 impl LogReader {
     /// Opens the log in a folder of a bundle. The folder may not be there yet, its bundle must.
     pub fn open(folder: &Path, query: LogQuery) -> Result<Self, LogError> {
-        if !folder.parent().is_some_and(Path::is_dir) {
+        Self::new(folder, None, query)
+    }
+
+    /// Like [`Self::open`], but includes the saved part of the log, which needs no bundle.
+    pub fn with_saved(layout: &Layout, folder: &Path, query: LogQuery) -> Result<Self, LogError> {
+        Self::new(folder, Some(layout.saved_log(folder)), query)
+    }
+
+    fn new(folder: &Path, saved: Option<PathBuf>, query: LogQuery) -> Result<Self, LogError> {
+        if !folder.parent().is_some_and(Path::is_dir) && !saved.as_deref().is_some_and(Path::is_dir)
+        {
             return Err(LogError::NotFound { path: folder.to_owned() });
         }
         let mut reader = Self {
             folder: folder.to_owned(),
+            saved,
             query,
             file: None,
             number: 0,
@@ -61,6 +75,8 @@ impl LogReader {
             has_ended: false,
         };
         if let Some(tail) = query.tail {
+            reader.number =
+                reader.segment_before_tail(tail).map_err(|source| reader.fail(source))?;
             while let Some(entry) = reader.next_now()? {
                 reader.ahead.push_back(entry);
                 if reader.ahead.len() > tail {
@@ -77,8 +93,12 @@ impl LogReader {
             return Ok(Some(entry));
         }
         loop {
-            if let Some(entry) = self.next_now()? {
-                return Ok(Some(entry));
+            while let Some(entry) = self.next_record().map_err(|source| self.fail(source))? {
+                if self.selects(&entry) {
+                    return Ok(Some(entry));
+                }
+                // A saved log can have gigabytes before `since`.
+                tokio::task::coop::consume_budget().await;
             }
             if self.has_ended || !self.query.follow || !self.bundle().is_dir() {
                 return Ok(None);
@@ -89,21 +109,71 @@ impl LogReader {
 
     /// The next entry that is there now.
     pub fn next_now(&mut self) -> Result<Option<LogEntry>, LogError> {
-        loop {
-            let Some(entry) = self.next_record().map_err(|source| self.fail(source))? else {
-                return Ok(None);
-            };
-            let is_early =
-                self.query.since_nanoseconds.is_some_and(|since| entry.at_nanoseconds < since);
-            let is_late =
-                self.query.until_nanoseconds.is_some_and(|until| entry.at_nanoseconds >= until);
-            if is_late {
-                self.has_ended = true;
-                return Ok(None);
-            }
-            if !is_early {
+        while let Some(entry) = self.next_record().map_err(|source| self.fail(source))? {
+            if self.selects(&entry) {
                 return Ok(Some(entry));
             }
+        }
+        Ok(None)
+    }
+
+    /// The entries that the query's `tail` selected.
+    pub(super) fn into_tail(self) -> VecDeque<LogEntry> {
+        self.ahead
+    }
+
+    /// Whether an entry is in the query's time range. A later one ends the log.
+    fn selects(&mut self, entry: &LogEntry) -> bool {
+        self.has_ended |= self.is_late(entry);
+        !self.has_ended
+            && self.query.since_nanoseconds.is_none_or(|since| entry.at_nanoseconds >= since)
+    }
+
+    fn is_late(&self, entry: &LogEntry) -> bool {
+        self.query.until_nanoseconds.is_some_and(|until| entry.at_nanoseconds >= until)
+    }
+
+    /// The last segment that can be skipped, so that a tail does not read a whole saved log.
+    fn segment_before_tail(&self, tail: usize) -> io::Result<u64> {
+        let mut count = 0;
+        for number in self.segments()?.into_iter().rev() {
+            let Some(file) = if_exists(self.open_segment(number))? else { continue };
+            let (mut bytes, mut used) = (Vec::new(), 0);
+            loop {
+                match record::read(&bytes[used..]) {
+                    Found::Entry(entry, length) if !self.is_late(&entry) => {
+                        count += 1;
+                        used += length;
+                    }
+                    Found::Incomplete
+                        if (&file).take(CHUNK as u64).read_to_end(&mut bytes)? > 0 => {}
+                    _ => break,
+                }
+            }
+            if count >= tail {
+                return Ok(number.saturating_sub(1));
+            }
+        }
+        Ok(0)
+    }
+
+    /// The segment numbers, ascending. A reader that has reached the ring leaves the disk alone.
+    fn segments(&self) -> io::Result<Vec<u64>> {
+        let mut all = if_exists(numbers(&self.folder))?.unwrap_or_default();
+        let first = all.first().copied().unwrap_or(u64::MAX);
+        if let Some(saved) = self.saved.as_ref().filter(|_| self.number + 1 < first) {
+            let older = if_exists(numbers(saved))?.unwrap_or_default();
+            all.splice(..0, older.into_iter().filter(|number| *number < first));
+        }
+        Ok(all)
+    }
+
+    fn open_segment(&self, number: u64) -> io::Result<File> {
+        match (File::open(segment(&self.folder, number)), &self.saved) {
+            (Err(error), Some(saved)) if error.kind() == io::ErrorKind::NotFound => {
+                File::open(segment(saved, number))
+            }
+            (opened, _) => opened,
         }
     }
 
@@ -148,14 +218,14 @@ impl LogReader {
 
     /// Goes on with the next segment; says whether there is one.
     fn open_next(&mut self) -> io::Result<bool> {
-        let Some(numbers) = if_exists(numbers(&self.folder))? else { return Ok(false) };
+        let numbers = self.segments()?;
         let current = self.number;
         for number in numbers.into_iter().filter(|number| *number > current) {
             // The writer finished this segment before it made the next: look once more.
             if self.fill()? {
                 return Ok(true);
             }
-            match File::open(segment(&self.folder, number)) {
+            match self.open_segment(number) {
                 Ok(file) => {
                     (self.file, self.number) = (Some(file), number);
                     (self.buffer, self.position) = (Vec::new(), 0);

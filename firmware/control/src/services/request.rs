@@ -167,10 +167,10 @@ fn check(spec: &ServiceSpec) -> Result<(), ControlError> {
     })
 }
 
-/// Logs stay on the node, whichever driver is named.
+/// A warning for a log driver that has no effect.
 fn log_warning(spec: &ServiceSpec) -> Option<String> {
     let name = &spec.task.log_driver.as_ref()?.name;
-    let is_kept = matches!(name.as_str(), "" | "json-file" | "local" | "none");
+    let is_kept = matches!(name.as_str(), "" | "json-file" | "local" | "none" | "syslog");
     (!is_kept).then(|| {
         format!(
             "log driver {name} is not supported: logs stay on the node; read them with `service \

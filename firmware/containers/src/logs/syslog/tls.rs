@@ -1,0 +1,102 @@
+//! TLS connections to syslog servers.
+
+use std::{io, path::Path, sync::Arc};
+
+use tokio::net::TcpStream;
+use tokio_rustls::{
+    TlsConnector,
+    client::TlsStream,
+    rustls::{
+        ClientConfig, DigitallySignedStruct, Error, SignatureScheme,
+        client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
+        crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature},
+        pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime, pem::PemObject},
+        sign::{CertifiedKey, SingleCertAndKey},
+    },
+};
+
+use super::options::TlsOptions;
+
+const MAX_FILE_BYTES: u64 = 1 << 20;
+
+pub(super) async fn connect(
+    host: &str,
+    port: u16,
+    options: TlsOptions,
+) -> io::Result<TlsStream<TcpStream>> {
+    let config = bramble_threads::blocking(move || config(&options)).await?;
+    let name =
+        ServerName::try_from(host.trim_matches(['[', ']']).to_owned()).map_err(io::Error::other)?;
+    let stream = bramble_http::connect(host, port).await?;
+    TlsConnector::from(Arc::new(config)).connect(name, stream).await
+}
+
+fn config(options: &TlsOptions) -> io::Result<ClientConfig> {
+    let roots = match &options.ca {
+        Some(path) => read_pem(path)?,
+        None => webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec(),
+    };
+    let mut config = bramble_http::tls_config(roots).map_err(io::Error::other)?;
+    let provider = Arc::clone(config.crypto_provider());
+    if let Some((certificate, key)) = &options.identity {
+        let key = read_pem::<PrivateKeyDer<'static>>(key)?.remove(0);
+        let key = CertifiedKey::from_der(read_pem(certificate)?, key, &provider)
+            .map_err(io::Error::other)?;
+        config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(key));
+    }
+    if options.skips_verification {
+        let verifier = AnyCertificate(provider.signature_verification_algorithms);
+        config.dangerous().set_certificate_verifier(Arc::new(verifier));
+    }
+    Ok(config)
+}
+
+/// At least one object. Errors do not quote the file, which can hold a key.
+fn read_pem<T: PemObject>(path: &Path) -> io::Result<Vec<T>> {
+    let failed =
+        |reason: String| io::Error::other(format!("cannot read {}: {reason}", path.display()));
+    let metadata = std::fs::metadata(path).map_err(|error| failed(error.to_string()))?;
+    let is_plausible = metadata.is_file() && metadata.len() <= MAX_FILE_BYTES;
+    let bytes = if is_plausible { std::fs::read(path)? } else { Vec::new() };
+    let objects = T::pem_slice_iter(&bytes).collect::<Result<Vec<T>, _>>().ok();
+    objects.filter(|all| !all.is_empty()).ok_or_else(|| failed("invalid PEM file".to_owned()))
+}
+
+/// Implements `syslog-tls-skip-verify`.
+#[derive(Debug)]
+struct AnyCertificate(WebPkiSupportedAlgorithms);
+
+impl ServerCertVerifier for AnyCertificate {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls12_signature(message, certificate, signature, &self.0)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        verify_tls13_signature(message, certificate, signature, &self.0)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_schemes()
+    }
+}
