@@ -12,8 +12,8 @@ use std::{
 };
 
 use bramble_cluster::{
-    AssignedTask, Digest, ImageName, Peer, Platform, TaskId, TaskReport, TaskState, TaskStatus,
-    chain,
+    AssignedTask, Content, Digest, ImageName, Peer, Platform, TaskId, TaskReport, TaskState,
+    TaskStatus, chain,
 };
 use bramble_images::{
     BlobSource, BoardSource, Credentials, FetchError, ImageStore, Progress, PullError,
@@ -46,6 +46,17 @@ pub(crate) struct Images {
     pub(crate) platform: Platform,
     pub(crate) orders: Orders,
     pub(crate) outbox: Outbox,
+}
+
+/// An image and where to get it.
+pub(crate) struct Wanted<'a> {
+    pub(crate) name: &'a ImageName,
+    /// Whether the local copy gets the name.
+    pub(crate) is_named: bool,
+    pub(crate) image: Option<Digest>,
+    pub(crate) holders: &'a [Peer],
+    /// The registry credentials; `None` if the registry must not be asked.
+    pub(crate) login: Option<&'a Content>,
 }
 
 impl Images {
@@ -96,7 +107,7 @@ impl Images {
     }
 
     /// An image for another processor would start, end with 126, and start again.
-    fn check(&self, name: &str, image: &StoredImage) -> Result<Digest, String> {
+    pub(crate) fn check(&self, name: &str, image: &StoredImage) -> Result<Digest, String> {
         if image.runs_on(&self.platform) {
             return Ok(image.digest);
         }
@@ -109,29 +120,44 @@ impl Images {
 
     /// One attempt.
     async fn fetch(&self, task: &AssignedTask, name: &ImageName) -> Result<StoredImage, PullError> {
-        let login = Credentials::read(&task.registry_login);
-        let Some(image) = task.image else {
-            let progress = self.progress(task.id, name);
-            return Ok(self.store.pull(name, login, |_| Vec::new(), progress).await?.image);
+        let wanted = Wanted {
+            name,
+            is_named: true,
+            image: task.image,
+            holders: &task.image_holders,
+            login: Some(&task.registry_login),
         };
-        let names = BTreeSet::from([name.clone()]);
-        let holders = &task.image_holders;
+        self.download(wanted, || self.progress(task.id, name)).await
+    }
+
+    /// One attempt to get an image from its holders, and then from its registry.
+    pub(crate) async fn download<P: FnMut(Progress) + Send + 'static>(
+        &self,
+        wanted: Wanted<'_>,
+        progress: impl Fn() -> P,
+    ) -> Result<StoredImage, PullError> {
+        let Wanted { name, is_named, image, holders, login } = wanted;
+        let (may_pull, login) = (login.is_some(), login.and_then(|it| Credentials::read(it)));
+        let Some(image) = image else {
+            return Ok(self.store.pull(name, login, |_| Vec::new(), progress()).await?.image);
+        };
+        let names = BTreeSet::from_iter(is_named.then(|| name.clone()));
         tracing::info!(%name, %image, holders = holders.len(), "pulling image");
         let rounds = if holders.is_empty() { 0 } else { BOARD_ROUNDS };
         for _ in 0..rounds {
             let sources = holders.iter().map(|holder| self.source(holder)).collect();
-            let progress = self.progress(task.id, name);
+            let progress = progress();
             match self.store.fetch(image, names.clone(), sources, progress).await {
-                Err(FetchError::Refused { .. }) => sleep(BOARD_PAUSE).await,
+                Err(FetchError::Refused { .. }) if may_pull => sleep(BOARD_PAUSE).await,
                 result => return Ok(result?),
             }
         }
         let registries = self.store.registries().sessions(name, login).into_iter();
-        let registries = registries.map(|session| {
+        let registries = registries.filter(|_| may_pull).map(|session| {
             let source: Box<dyn BlobSource> = Box::new(RegistrySource::new(session));
             source
         });
-        let progress = self.progress(task.id, name);
+        let progress = progress();
         Ok(self.store.fetch(image, names, registries.collect(), progress).await?)
     }
 
@@ -190,7 +216,7 @@ impl Images {
 }
 
 /// How long to wait after an attempt that failed, and so many before it.
-fn again_after(failures: u32) -> Duration {
+pub(crate) fn again_after(failures: u32) -> Duration {
     AGAIN_FIRST.saturating_mul(1_u32.checked_shl(failures).unwrap_or(u32::MAX)).min(AGAIN_MAX)
 }
 

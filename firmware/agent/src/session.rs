@@ -18,7 +18,7 @@ use self::{
     open::{Ended, Open},
     search::{Found, find},
 };
-use crate::{devices::Devices, orders::Orders, outbox::Outbox};
+use crate::{devices::Devices, orders::Orders, outbox::Outbox, prefetch::Prefetches};
 
 /// Says what this board is now.
 pub type Describe = Arc<dyn Fn() -> NodeDescription + Send + Sync>;
@@ -58,6 +58,7 @@ pub(crate) struct Session {
     pub(crate) instance: u128,
     pub(crate) managers: watch::Sender<Managers>,
     pub(crate) outbox: Outbox,
+    pub(crate) prefetches: Prefetches,
     pub(crate) orders: Orders,
     pub(crate) describe: Describe,
     /// What was last said.

@@ -8,6 +8,7 @@ mod images;
 mod networks;
 mod nodes;
 mod os_rollout;
+mod prefetch;
 mod services;
 mod stacks;
 mod tasks;
@@ -123,6 +124,7 @@ impl ClusterState {
             }
             Command::DistrustAuthorities { digest } => self.distrust_authorities(*digest, stamp),
             Command::SetUnlockKey { key } => self.set_unlock_key(key.as_ref(), stamp),
+            Command::Prefetch { node, command } => self.apply_prefetch(*node, command),
             Command::Volume(command) => self.apply_volume(command, stamp),
             Command::OsRollout(command) => self.apply_os_rollout(command, stamp),
             Command::DeployStack(deployment) => self.deploy_stack(deployment, stamp),

@@ -6,8 +6,9 @@ use crate::{
     Access, AccessId, Address, CertificateAuthority, Cluster, ClusterSpec, ContainerId,
     DesiredState, Digest, DocumentId, DocumentSpec, Endpoint, Guest, Image, JoinSecrets, NetworkId,
     NetworkSpec, Node, NodeDescription, NodeId, NodeSpec, NodeState, OsRolloutCommand,
-    PasswordHash, Restarts, Role, ServiceId, ServiceSpec, Slot, StackDeployment, Subnet, TaskCause,
-    TaskId, TaskReport, Timestamp, UnlockKey, UpdateStatus, Version, VolumeCommand,
+    PasswordHash, PrefetchCommand, Restarts, Role, ServiceId, ServiceSpec, Slot, StackDeployment,
+    Subnet, TaskCause, TaskId, TaskReport, Timestamp, UnlockKey, UpdateStatus, Version,
+    VolumeCommand,
 };
 
 /// What the log holds: commands that were proposed together, and when.
@@ -329,6 +330,13 @@ pub enum Command {
         name: String,
         /// Whether to stop them.
         is_stopped: bool,
+    },
+    /// Changes a node's prefetches. See [`crate::ClusterState::supports_prefetch`].
+    Prefetch {
+        /// The node that fetches.
+        node: NodeId,
+        /// The change.
+        command: PrefetchCommand,
     },
 }
 

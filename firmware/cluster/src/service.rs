@@ -5,8 +5,8 @@ use std::{collections::BTreeMap, fmt, net::IpAddr, sync::Arc, time::Duration};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Address, Content, Kind, Labels, Named, ServiceId, Slot, TaskSpec, Timestamp, Version,
-    VolumePlace, limits,
+    Address, Content, Kind, Labels, Named, NodeId, Prefetch, ServiceId, Slot, TaskSpec, Timestamp,
+    Version, VolumePlace, limits,
 };
 
 /// How a service is reached now, as the leader arranged it.
@@ -44,6 +44,8 @@ pub struct Service {
     pub endpoint: Endpoint,
     /// Whether its stack is stopped, in which case it runs no tasks.
     pub is_stopped: bool,
+    /// The nodes that fetch its images in advance. Does not count as a change of the service.
+    pub prefetches: BTreeMap<NodeId, Prefetch>,
 }
 
 impl Named for Service {

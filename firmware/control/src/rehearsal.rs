@@ -127,6 +127,7 @@ fn summary(rehearsal: &Rehearsal) -> String {
     add(rehearsal.moves.len(), "task", "would be rescheduled");
     add(rehearsal.waits.len(), "task", "could not be rescheduled");
     add(rehearsal.volumes.len(), "volume", "would be unavailable");
+    add(rehearsal.images.len(), "image", "would be missing");
     let what = if parts.is_empty() {
         "no workload would be affected".to_owned()
     } else {

@@ -53,6 +53,12 @@ impl ImageStore {
         self.inner.state().services = Some(images);
     }
 
+    /// The free space on the store's disk, in bytes.
+    pub fn free_bytes(&self) -> std::io::Result<u64> {
+        let stat = rustix::fs::statvfs(&self.inner.folder)?;
+        Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+    }
+
     /// Removes images that came by themselves and that nothing needs any more: old ones, and if room
     /// `is_scarce` younger ones. Returns how many went.
     pub async fn make_room(&self, is_scarce: bool) -> usize {

@@ -12,8 +12,8 @@
 use std::{fmt, io, marker::PhantomData, sync::Arc, time::Duration};
 
 use bramble_cluster::{
-    AssignmentChange, Image, NetworkMapChange, NodeDescription, NodeId, Peer, TaskReport,
-    Timestamp, Vitals,
+    AssignmentChange, Image, NetworkMapChange, NodeDescription, NodeId, Peer, PrefetchOrder,
+    PrefetchReport, TaskReport, Timestamp, Vitals,
     format::{self, FormatError},
 };
 use bytes::Bytes;
@@ -55,6 +55,8 @@ pub enum NodeMessage {
     Describe(NodeDescription),
     /// The board is about to go: start its tasks elsewhere first.
     Leaving,
+    /// The result of a prefetch. Repeated until the orders reflect it.
+    Prefetched(PrefetchReport),
 }
 
 /// How a node introduces itself. Who it is, its certificate has said.
@@ -112,6 +114,8 @@ pub enum LeaderMessage {
     MayLeave,
     /// What became different in the map of the network; the first says everything.
     NetworkMap(Arc<NetworkMapChange>),
+    /// All images that the node should fetch in advance. A session starts with none.
+    Prefetches(Vec<PrefetchOrder>),
 }
 
 /// What a node learns when its session opens.

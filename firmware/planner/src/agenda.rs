@@ -87,9 +87,19 @@ impl Agenda {
                 self.due.entry(*id).or_default().extend(nodes.iter().copied().map(Slot::Node));
             }
         }
+        if !state.images().is_empty() {
+            self.add_prefetches(state);
+        }
         if !self.filled.is_empty() {
             let tasks = nodes.iter().flat_map(|node| state.tasks_on(*node));
             tasks.for_each(|task| self.add_slot_of(task));
+        }
+    }
+
+    /// Has the prefetches of every service looked at. They depend on nodes and images, not on slots.
+    pub(crate) fn add_prefetches(&mut self, state: &ClusterState) {
+        for service in state.services().keys() {
+            self.due.entry(*service).or_default();
         }
     }
 

@@ -138,6 +138,9 @@ impl Planner {
         }
         self.agenda.note_boards(&boards, state);
         self.agenda.note_volumes([&before, state]);
+        if before.images() != state.images() {
+            self.agenda.add_prefetches(state);
+        }
         // A new volume is placed to suit all services that share it.
         may_have_room |= changes.services.iter().any(|change| {
             change.sides().into_iter().flatten().any(|it| !it.spec.task.container.mounts.is_empty())

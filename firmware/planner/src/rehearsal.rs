@@ -10,7 +10,10 @@ use bramble_cluster::{
 };
 
 use self::stage::Stage;
-use crate::volumes::data_name;
+use crate::{
+    prefetch::{has_source_for, sources},
+    volumes::data_name,
+};
 
 /// What would become of the cluster without some of its boards.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -119,8 +122,10 @@ pub fn rehearse(
 impl Rehearsal {
     /// Tells what became of the tasks that ran before.
     fn compare(&mut self, before: &ClusterState, after: &ClusterState, lost: &BTreeSet<NodeId>) {
-        let claims = claims(after);
+        let (newest, claims) = (claims(before), claims(after));
         let ran = before.tasks().values().filter(|task| is_current(task));
+        // A task that is already failing over is represented by its replacement.
+        let ran = ran.filter(|it| before.runs(it) || newest[&(it.service, it.slot)].id == it.id);
         for (task, place) in ran.filter_map(|task| Some((task, place(before, task)?))) {
             let claim = claims.get(&(task.service, task.slot)).copied();
             let was_lost = lost.contains(&place.node);
@@ -141,7 +146,7 @@ impl Rehearsal {
                 (Some(to), Some(claim)) if was_lost || claim.cause != TaskCause::Balanced => {
                     let without = data_name(before, task);
                     self.moves.push(Move { place, to, without });
-                    self.images.extend(lost_image(after, claim, lost));
+                    self.images.extend(missing_image(after, task, claim));
                 }
                 (None, Some(claim)) => {
                     let reason = claim.status.error.to_string();
@@ -217,12 +222,18 @@ fn lost_volumes(state: &ClusterState, lost: &BTreeSet<NodeId>) -> Vec<LostVolume
     volumes.into_iter().collect()
 }
 
-/// The image of a task that moved, if boards had it and they are all lost.
-fn lost_image(state: &ClusterState, task: &Task, lost: &BTreeSet<NodeId>) -> Option<String> {
-    let reference = &task.spec.container.image;
-    let image = state.image(reference)?;
-    let is_lost = !image.holders.is_empty() && image.holders.iter().all(|it| lost.contains(it));
-    is_lost.then(|| reference.name.clone())
+/// The image of a task that replaces `old`, if its node cannot get it from the remaining nodes.
+fn missing_image(state: &ClusterState, old: &Task, task: &Task) -> Option<String> {
+    let (reference, node) = (&task.spec.container.image, state.node(task.node?)?);
+    let is_missing = match state.image(reference) {
+        // A user can load an image on a node of any platform.
+        Some(image) if image.named_at != Timestamp::default() => {
+            sources(state, image).next().is_none()
+        }
+        Some(image) => !has_source_for(state, image, node),
+        None => old.started_at.is_none() || old.spec.container.image != *reference,
+    };
+    is_missing.then(|| reference.name.clone())
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Which board a task goes to: those that fit ([`filter`]), and of them the best ([`rank`]).
 //!
-//! Whether an image is there does not matter: boards fetch images from each other. Where a local volume
-//! is does: a task goes there, and waits if that board can not take it.
+//! A task that replaces another prefers a node that has its image. A task with a local volume goes to the
+//! volume's node, and waits if that node cannot take it.
 
 mod candidates;
 pub(crate) mod dependency;
@@ -96,7 +96,7 @@ fn give<'a>(
     draft: &mut Draft<'a>,
 ) {
     let demand = Demand::new(view, service, &task.spec, task.slot, &search.task_counts);
-    let error = match search.place(view, &demand, task.id) {
+    let error = match search.place(view, &demand, task.id, task.cause) {
         Ok((index, addresses)) => {
             let (id, version, node) = (task.id, task.version, search.take(view, &demand, index));
             return draft.command(Command::AssignTask { id, version, node, addresses });
@@ -123,7 +123,7 @@ fn create<'a>(
     let spec = &service.spec.task;
     let id = TaskId::derive(service.id, request.slot.number(), view.state.version().0);
     let demand = Demand::new(view, service, spec, request.slot, &search.task_counts);
-    let (place, addresses, error) = match search.place(view, &demand, id) {
+    let (place, addresses, error) = match search.place(view, &demand, id, request.cause) {
         Ok((index, addresses)) => (Some(index), addresses, String::new()),
         Err(wait) => (None, Vec::new(), explanation(wait, view.now, draft)),
     };
@@ -197,6 +197,7 @@ impl<'a> Search<'a> {
         view: &mut View<'_>,
         demand: &Demand<'a>,
         id: TaskId,
+        cause: TaskCause,
     ) -> Result<(usize, Vec<Address>), Wait> {
         if let Some(missing) = &self.missing {
             return Err(Wait::Blocked(missing.clone()));
@@ -206,7 +207,13 @@ impl<'a> Search<'a> {
         let mut location = locator.locate(view.now)?;
         let group = sidecars::nodes(view, (service, spec), &self.sidecars)?;
         location.preferred.splice(..0, group.clone());
-        let index = self.find(view, demand, &location).map_err(Wait::Blocked)?;
+        let mut index = self.find(view, demand, &location).map_err(Wait::Blocked)?;
+        if !matches!(cause, TaskCause::Created | TaskCause::Balanced)
+            && let Some(holders) = rank::holders_as_good(view, spec, &self.task_counts, index)
+        {
+            location.preferred.push(holders);
+            index = self.find(view, demand, &location).map_err(Wait::Blocked)?;
+        }
         let node = view.boards[index].node.id;
         if let Some(nodes) = group.filter(|nodes| !nodes.contains(&node)) {
             return Err(Wait::Blocked(self.explain_group(view, demand, &nodes)));

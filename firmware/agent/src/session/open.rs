@@ -112,6 +112,7 @@ impl<'a> Open<'a> {
         self.session.managers.send_if_modified(|known| known.learn(leader, managers));
         self.session.orders.session_began(&self.welcome);
         self.session.outbox.start_over();
+        self.session.prefetches.set_orders(Vec::new());
         // Heartbeats first: the leader counts from them.
         self.beat().await?;
         self.tell_images().await?;
@@ -165,6 +166,7 @@ impl<'a> Open<'a> {
                     is_newer
                 });
             }
+            LeaderMessage::Prefetches(orders) => self.session.prefetches.set_orders(orders),
             LeaderMessage::MayLeave => self.session.orders.let_leave(),
             LeaderMessage::Managers(managers) => learn(&self.session.managers, None, managers),
             LeaderMessage::NotLeader { leader, managers } => {
@@ -211,6 +213,9 @@ impl<'a> Open<'a> {
         let vitals = has_news.then(|| vitals.borrow_and_update().clone());
         if vitals.is_some() {
             self.describe().await?;
+        }
+        for report in self.session.prefetches.take_reports() {
+            self.send(NodeMessage::Prefetched(report)).await?;
         }
         self.number += 1;
         self.sent.push_back((self.number, self.session.orders.now()));

@@ -92,6 +92,7 @@ fn world(count: u128, dead: u128) -> World {
     let (listed_sender, listed) = watch::channel(0);
     let (leaving, is_leaving) = watch::channel(false);
     let session = Session {
+        prefetches: Default::default(),
         dial,
         instance: 77,
         managers: managers.clone(),

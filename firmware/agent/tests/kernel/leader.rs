@@ -186,6 +186,6 @@ fn hear(heard: &Heard, message: NodeMessage) -> Option<LeaderMessage> {
             heard.is_leaving.send_replace(true);
             None
         }
-        NodeMessage::Describe(_) | NodeMessage::Hello(_) => None,
+        NodeMessage::Prefetched(_) | NodeMessage::Describe(_) | NodeMessage::Hello(_) => None,
     }
 }

@@ -52,7 +52,11 @@ fn describe(rehearsal: &Rehearsal, now: Timestamp) -> String {
         lines.push(("data", &volume.name, data(volume, now)));
     }
     for image in &rehearsal.images {
-        lines.push(("image", image, "no other node has it: it would have to be pulled".to_owned()));
+        lines.push((
+            "image",
+            image,
+            "no other node has it: its tasks would wait for a registry that has it".to_owned(),
+        ));
     }
     let width = lines.iter().map(|(_, name, _)| name.chars().count()).max().unwrap_or(0);
     let mut text = format!("{}\n", rehearsal.answer);
@@ -110,8 +114,8 @@ mod tests {
             "Without pi-3 much would change.\n  moves  web.2          pi-3 -> pi-1\n  waits  \
              db.1           only its board has its volume\n  ends   agent on pi-3  with its node; \
              other nodes run their own task\n  data   data           12.3MB on pi-3, used by db; \
-             last backup 3 hours ago\n  image  whoami         no other node has it: it would have \
-             to be pulled\n"
+             last backup 3 hours ago\n  image  whoami         no other node has it: its tasks would \
+             wait for a registry that has it\n"
         );
     }
 }

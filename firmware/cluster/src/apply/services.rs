@@ -32,6 +32,7 @@ impl ClusterState {
             volumes: BTreeMap::new(),
             endpoint: Endpoint::default(),
             is_stopped: false,
+            prefetches: BTreeMap::new(),
         };
         self.stamp_service(service, stamp)?;
         Ok(Applied::ServiceCreated(id))

@@ -120,6 +120,7 @@ impl Replay<'_> {
             volumes: BTreeMap::new(),
             endpoint: Endpoint::default(),
             is_stopped: false,
+            prefetches: Default::default(),
         })
     }
 

@@ -4,13 +4,14 @@ use std::{sync::Arc, time::Duration};
 
 use bramble_cluster::{
     Availability, ClusterState, Command, DesiredState, Image, NetworkMap, Node, NodeDescription,
-    NodeId, NodeState, Peer, Slot, Task, TaskReport,
+    NodeId, NodeState, Peer, PrefetchCommand, Slot, Task, TaskReport,
     format::{Unknown, Vocabulary},
     snapshot,
 };
 use bramble_peering::session::{
     Hello, LeaderMessage, NodeMessage, Receiver, Sender, SessionError, Welcome, leader_side,
 };
+use bramble_planner::prefetch::OrderFeed;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     sync::{mpsc, oneshot},
@@ -51,6 +52,7 @@ struct Session {
     taken: mpsc::Receiver<Taken>,
     taken_sender: mpsc::Sender<Taken>,
     orders: Orders,
+    prefetches: OrderFeed,
     /// The map that the node was told last.
     map: Option<Arc<NetworkMap>>,
     managers: Vec<Peer>,
@@ -98,6 +100,7 @@ where
                 taken,
                 taken_sender,
                 orders: Orders::default(),
+                prefetches: OrderFeed::default(),
                 map: None,
                 managers: Vec::new(),
                 is_leaving: false,
@@ -279,6 +282,11 @@ impl Session {
                 let state = self.context.consensus.state();
                 self.describe(&state, description).await?;
             }
+            NodeMessage::Prefetched(report) => {
+                let command = PrefetchCommand::Report(report);
+                let commands = vec![Command::Prefetch { node: self.node, command }];
+                self.change(Batch { commands, taken: None }).await?;
+            }
             NodeMessage::Leaving => {
                 self.contact.leaving();
                 self.is_leaving = true;
@@ -321,6 +329,9 @@ impl Session {
 
     /// Hands the node what is new in its assignment, if anything is.
     async fn assign(&mut self, state: &Arc<ClusterState>) -> Result<(), Over> {
+        if let Some(orders) = self.prefetches.changed(state, self.node) {
+            self.send(LeaderMessage::Prefetches(orders)).await?;
+        }
         let Some(change) = self.orders.news(state, self.node, self.term) else { return Ok(()) };
         self.send(LeaderMessage::Assignment(Box::new(change))).await
     }

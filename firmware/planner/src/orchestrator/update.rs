@@ -6,14 +6,17 @@
 //! restart policy goes on with it, and the failure counts against the roll-out. A slot whose task has
 //! no board yet is never busy: nobody notices when that task is replaced.
 
+use std::collections::BTreeSet;
+
 use bramble_cluster::{
-    Command, FailureAction, Restarts, Service, Task, TaskCause, TaskSpec, TaskState, UpdateConfig,
-    UpdateOrder, UpdateState, UpdateStatus,
+    Command, FailureAction, NodeId, Restarts, Service, Task, TaskCause, TaskSpec, TaskState,
+    UpdateConfig, UpdateOrder, UpdateState, UpdateStatus, limits,
 };
 
 use crate::{
     draft::Draft,
     plan::Subject,
+    prefetch::gate::{Gate, PULL_FAILED, Readiness},
     scheduler::filter,
     view::{Group, View},
 };
@@ -21,6 +24,8 @@ use crate::{
 /// What a roll-out says while its cluster holds updates back, and when it goes on.
 const HELD: &str = "updates are on hold";
 const GOES_ON: &str = "update in progress";
+/// How the message of a roll-out that waits for its image begins.
+const PULLING: &str = "pulling ";
 
 /// How far a roll-out is.
 #[derive(Debug, Default)]
@@ -34,26 +39,42 @@ struct Progress<'t, 'a> {
     dirty: Vec<(&'t [&'a Task], &'a Task)>,
 }
 
-/// Takes the roll-out of a service one step on, if one is going on.
+/// Takes the roll-out of a service one step on, if one is going on. Returns the nodes that have to
+/// fetch its image.
 pub(super) fn advance<'a>(
     view: &View<'a>,
     service: &'a Service,
     group: &Group<'a>,
     draft: &mut Draft<'a>,
-) {
-    let Some((status, config)) = going_on(service) else { return };
+) -> BTreeSet<NodeId> {
+    let Some((status, config)) = going_on(service) else { return BTreeSet::new() };
     let mut progress = Progress::default();
     for tasks in group.kept_slots() {
         look_at(view, service, (status, config), tasks, &mut progress, draft);
     }
-    if let Some(failed) = progress.last_failed
+    let mut gate = Gate::new(view, service);
+    let mut pull_failure = None;
+    for (tasks, _) in &progress.dirty {
+        if let Readiness::Failed(reason) = readiness(view, service, tasks, &mut gate, draft) {
+            progress.failed += 1;
+            pull_failure = Some(reason);
+        }
+    }
+    if gate.is_volatile {
+        draft.restless.insert(service.id);
+    }
+    let ended = |task: &Task| format!(" due to failure or early termination of task {}", task.id);
+    let failure = pull_failure.as_ref().map(|reason| format!(": {reason}"));
+    if let Some(failure) = failure.or_else(|| progress.last_failed.map(ended))
         && is_over_ratio(&progress, config)
         && config.failure_action != FailureAction::Continue
     {
-        return stop(service, status, config, failed, draft);
+        stop(service, status, config, &failure, draft);
+        return BTreeSet::new();
     }
     if progress.dirty.is_empty() && progress.busy == 0 && progress.unsettled == 0 {
-        return complete(service, status, draft);
+        complete(service, status, draft);
+        return BTreeSet::new();
     }
     // To start anew is no update.
     let force_update = service.spec.task.force_update;
@@ -61,13 +82,43 @@ pub(super) fn advance<'a>(
         TaskSpec { force_update, ..TaskSpec::clone(&task.spec) } != *service.spec.task
     };
     let is_held = is_held(view, status) && progress.dirty.iter().any(|(_, task)| is_newer(task));
-    tell_hold(service, status, is_held, draft);
+
     let lanes = match config.parallelism {
         _ if is_held => 0,
         0 => u32::MAX,
         some => some,
     };
     let free = usize::try_from(lanes.saturating_sub(progress.busy)).unwrap_or(usize::MAX);
+    let is_pulling = replace(view, (service, config), progress, free, &mut gate, draft);
+    let pulling =
+        is_pulling.then(|| format!("{PULLING}{}", service.spec.task.container.image.name));
+    let wait = is_held.then(|| HELD.to_owned()).or(pull_failure).or(pulling);
+    tell_wait(service, status, wait, draft);
+    gate.nodes
+}
+
+/// Whether a dirty slot has to wait for the new image. Only a running task is worth keeping.
+fn readiness(
+    view: &View<'_>,
+    service: &Service,
+    tasks: &[&Task],
+    gate: &mut Gate<'_, '_>,
+    draft: &Draft<'_>,
+) -> Readiness {
+    let running =
+        tasks.iter().find(|it| draft.is_claim(it) && it.status.state == TaskState::Running);
+    running.filter(|it| is_dirty(view, service, it)).map_or(Readiness::Ready, |it| gate.check(it))
+}
+
+/// Begins to update up to `free` dirty slots. Returns whether one of them waits for its image.
+fn replace<'a>(
+    view: &View<'a>,
+    (service, config): (&'a Service, &UpdateConfig),
+    progress: Progress<'_, 'a>,
+    mut free: usize,
+    gate: &mut Gate<'_, 'a>,
+    draft: &mut Draft<'a>,
+) -> bool {
     // Where nothing runs yet, nothing is in transition either.
     let (waiting, mut placed): (Vec<_>, Vec<_>) =
         progress.dirty.into_iter().partition(|(tasks, task)| {
@@ -79,14 +130,28 @@ pub(super) fn advance<'a>(
     }
     // What does not run goes first.
     placed.sort_by_key(|(_, task)| task.status.state == TaskState::Running);
-    for (index, (tasks, newest)) in placed.into_iter().enumerate() {
-        if index < free {
-            begin(view, service, config, tasks, draft);
-        } else if newest.node.is_none() {
+    let mut is_pulling = false;
+    for (tasks, newest) in placed {
+        match (free > 0).then(|| readiness(view, service, tasks, gate, draft)) {
+            Some(Readiness::Ready) => {
+                free -= 1;
+                begin(view, service, config, tasks, draft);
+                continue;
+            }
+            Some(Readiness::Missing(node)) => {
+                free -= 1;
+                is_pulling = true;
+                gate.nodes.insert(node);
+            }
+            // A tolerated failure keeps its old task and does not hold up the other slots.
+            Some(Readiness::Failed(_)) | None => {}
+        }
+        if newest.node.is_none() {
             // It waits to replace a running task, and is no longer what the service wants.
             draft.withdraw(newest);
         }
     }
+    is_pulling
 }
 
 /// Whether a roll-out waits because somebody holds updates back. What goes back is not new.
@@ -96,11 +161,19 @@ fn is_held(view: &View<'_>, status: &UpdateStatus) -> bool {
 }
 
 /// Says why nothing happens, and that it goes on.
-fn tell_hold(service: &Service, status: &UpdateStatus, is_held: bool, draft: &mut Draft<'_>) {
-    if is_held == (status.message == HELD) {
+fn tell_wait(
+    service: &Service,
+    status: &UpdateStatus,
+    wait: Option<String>,
+    draft: &mut Draft<'_>,
+) {
+    let was_waiting = [HELD, PULLING, PULL_FAILED].iter().any(|it| status.message.starts_with(it));
+    let Some(message) = wait.as_deref().or_else(|| was_waiting.then_some(GOES_ON)) else { return };
+    let message = &message[..message.floor_char_boundary(limits::MESSAGE_BYTES)];
+    // The message of a rollback gives its cause.
+    if status.state != UpdateState::Updating || message == status.message {
         return;
     }
-    let message = if is_held { HELD } else { GOES_ON };
     draft.reason(Subject::Service(service.id), format!("{}: {message}", service.spec.name));
     let status = UpdateStatus { message: message.to_owned(), ..status.clone() };
     let (id, version) = (service.id, service.version);
@@ -265,7 +338,7 @@ fn stop(
     service: &Service,
     status: &UpdateStatus,
     config: &UpdateConfig,
-    failed: &Task,
+    failure: &str,
     draft: &mut Draft<'_>,
 ) {
     let is_forward = status.state == UpdateState::Updating;
@@ -277,7 +350,7 @@ fn stop(
         (true, false) => "update paused",
         (false, _) => "rollback paused",
     };
-    let message = format!("{what} due to failure or early termination of task {}", failed.id);
+    let message = format!("{what}{failure}");
     draft.reason(Subject::Service(service.id), format!("{}: {message}", service.spec.name));
     let (id, version) = (service.id, service.version);
     draft.last_command(if is_taken_back {
@@ -295,6 +368,13 @@ fn complete(service: &Service, status: &UpdateStatus, draft: &mut Draft<'_>) {
     } else {
         (UpdateState::RollbackCompleted, "rollback completed")
     };
+    // No task records a failed pull, so its reason stays in the message.
+    let message = match status.message.split_once(PULL_FAILED) {
+        Some((_, reason)) if state == UpdateState::RollbackCompleted => {
+            format!("{message}: {PULL_FAILED}{reason}")
+        }
+        _ => message.to_owned(),
+    };
     draft.reason(Subject::Service(service.id), format!("{}: {message}", service.spec.name));
     draft.last_command(Command::SetUpdateStatus {
         id: service.id,
@@ -303,7 +383,7 @@ fn complete(service: &Service, status: &UpdateStatus, draft: &mut Draft<'_>) {
             state,
             started_at: status.started_at,
             completed_at: Some(draft.now),
-            message: message.to_owned(),
+            message,
         },
     });
 }

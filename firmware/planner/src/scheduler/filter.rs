@@ -150,7 +150,7 @@ pub(crate) fn fits_in_place_of(board: &Board<'_>, spec: &TaskSpec, old: &TaskSpe
 }
 
 /// Whether a task names an encrypted network and the board's kernel has no WireGuard.
-fn is_barred(board: &Board<'_>, spec: &TaskSpec) -> bool {
+pub(crate) fn is_barred(board: &Board<'_>, spec: &TaskSpec) -> bool {
     let mut named = spec.networks.iter().filter_map(|it| board.cluster.network(&it.target));
     board.node.description.tunnel_key.is_none() && named.any(|it| it.spec.is_encrypted())
 }

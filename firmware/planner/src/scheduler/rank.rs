@@ -4,15 +4,16 @@
 
 use std::{
     cmp::{Ordering, Reverse},
+    collections::BTreeSet,
     rc::Rc,
 };
 
-use bramble_cluster::Placement;
+use bramble_cluster::{NodeId, Placement, TaskSpec};
 
 use super::{filter::Demand, task_counts::TaskCounts};
 use crate::{
     grouping::Grouping,
-    view::{Board, View},
+    view::{Board, View, index_of},
 };
 
 /// This many failures of late make a board worse than others.
@@ -51,6 +52,27 @@ pub(crate) fn spread(view: &View<'_>, placement: &Placement, claims: &[u32]) -> 
 pub(crate) fn own_key(index: usize, boards: &[Board<'_>], task_counts: &TaskCounts) -> OwnKey {
     let failures = task_counts.failures[index] / FAILURES;
     (failures, task_counts.claims[index], boards[index].tasks)
+}
+
+/// If the `best` node lacks a task's image: the nodes that have it and spread the service as well.
+pub(super) fn holders_as_good(
+    view: &View<'_>,
+    spec: &TaskSpec,
+    counts: &TaskCounts,
+    best: usize,
+) -> Option<BTreeSet<NodeId>> {
+    let holders = &view.state.image(&spec.container.image)?.holders;
+    if holders.contains(&view.boards[best].id) {
+        return None;
+    }
+    let spread = spread(view, &spec.placement, &counts.claims);
+    let key = |index| {
+        let (failures, claims, _) = own_key(index, &view.boards, counts);
+        (failures, claims, index == best)
+    };
+    let indexes = holders.iter().filter_map(|node| index_of(&view.boards, *node));
+    let as_good = indexes.filter(|index| spread.compare(*index, best, key).is_lt());
+    Some(as_good.map(|index| view.boards[index].id).collect())
 }
 
 impl Spread {

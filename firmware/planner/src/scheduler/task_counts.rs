@@ -1,6 +1,6 @@
 //! How many tasks of a service each board has, and how they fare there.
 
-use bramble_cluster::{DesiredState, Service, Slot, Task, Timestamp};
+use bramble_cluster::{DesiredState, NodeState, Service, Slot, Task, Timestamp};
 
 use crate::{
     draft::Draft,
@@ -45,6 +45,11 @@ impl TaskCounts {
             failed.iter().map(|task| task.status.since + FAILURE_MEMORY).min();
         failed.into_iter().filter_map(place).for_each(|index| failures[index] += 1);
         let mut alive = claims.clone();
+        // Tasks that are being replaced elsewhere do not count towards the spread.
+        if !service.spec.task.writes_data() || service.spec.may_leave_volumes() {
+            let down = claims.iter_mut().zip(boards).filter(|(_, it)| it.state == NodeState::Down);
+            down.for_each(|(count, _)| *count = 0);
+        }
         for (node, count) in &tally.ending {
             index_of(boards, *node).inspect(|index| alive[*index] += count);
         }
@@ -58,7 +63,7 @@ impl TaskCounts {
             task.is_alive() && task.desired == DesiredState::Running && draft.is_withdrawn(task.id)
         });
         for index in withdrawn.filter_map(|task| index_of(&view.boards, task.node?)) {
-            counts.claims[index] -= 1;
+            counts.claims[index] = counts.claims[index].saturating_sub(1);
         }
         counts
     }

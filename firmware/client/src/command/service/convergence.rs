@@ -29,10 +29,16 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const BATCH_SIZE: usize = 100;
 /// The status message of a rolling update while the cluster holds updates.
 const ON_HOLD: &str = "updates are on hold";
+/// How the status message of an update that waits for its image begins.
+const PULLING: &str = "pulling ";
+/// Introduces the reason for a failed pull in a status message.
+const PULL_FAILED: &str = "failed to pull ";
 
 /// How far a service is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Progress {
+    /// All tasks run, after a failed pull rolled back the last update.
+    RolledBack { wanted: u64, reason: String },
     /// So many tasks run of so many, why it does not go on, if a task says, and whether that is likely
     /// to stay so.
     Going { running: u64, wanted: u64, trouble: Option<String>, is_failing: bool },
@@ -133,6 +139,8 @@ struct Way {
     trouble: String,
     /// Somebody has to look.
     is_stuck: bool,
+    /// Whether a pull was seen. Without one, a rollback belongs to an earlier command.
+    has_pulled: bool,
 }
 
 impl Way {
@@ -153,6 +161,7 @@ impl Way {
             failing_since: None,
             trouble: String::new(),
             is_stuck: false,
+            has_pulled: false,
         }
     }
 
@@ -171,6 +180,7 @@ impl Way {
                 self.bar.set_length(wanted);
                 self.bar.set_position(running);
                 let trouble = trouble.unwrap_or_default();
+                self.has_pulled |= trouble.starts_with(PULLING);
                 if trouble != self.trouble && !trouble.is_empty() {
                     said = Some(format!("service {}: {trouble}", self.name));
                 }
@@ -179,7 +189,11 @@ impl Way {
                 self.failing_since =
                     is_failing.then(|| self.failing_since.unwrap_or_else(Instant::now));
             }
-            Progress::There { wanted } => {
+            Progress::RolledBack { reason, .. } if self.has_pulled => {
+                self.is_stuck = true;
+                self.trouble = format!("service {}: {reason}", self.name);
+            }
+            Progress::RolledBack { wanted, .. } | Progress::There { wanted } => {
                 self.bar.set_length(wanted);
                 self.bar.set_position(wanted);
                 self.bar.set_message("");
@@ -291,10 +305,15 @@ fn judge(
     }
     let finished = latest().filter(|task| has_finished(task)).count() as u64;
     if running + finished == wanted && !is_rolling && !leftover {
+        if message.contains(PULL_FAILED) {
+            return Progress::RolledBack { wanted, reason: message.to_owned() };
+        }
         return Progress::There { wanted };
     }
     let trouble = if message == ON_HOLD {
         Some(format!("{ON_HOLD}: resume them with `bramble cluster update --hold-updates=false`"))
+    } else if message.starts_with(PULLING) || message.starts_with(PULL_FAILED) {
+        Some(message.to_owned())
     } else {
         trouble()
     };

@@ -86,6 +86,12 @@ impl Deployment {
 /// Whether a service was changed since. New content of a secret rolls it out, too.
 fn is_changed(before: &Service, now: &Service) -> bool {
     let began = |of: &Service| of.update_status.as_ref().and_then(|it| it.started_at.clone());
+    // A second rollback would restore the version that failed.
+    let is_rolled_back =
+        now.update_status.as_ref().is_some_and(|it| it.state.starts_with("rollback"));
+    if is_rolled_back && before.spec == now.spec {
+        return false;
+    }
     now.previous_spec.is_some() && (before.spec != now.spec || began(before) != began(now))
 }
 

@@ -1,0 +1,46 @@
+//! Commands about prefetches.
+
+use std::sync::LazyLock;
+
+use crate::{
+    Applied, ClusterState, Command, NodeId, Outcome, PrefetchCommand, PrefetchReport,
+    PrefetchState, ServiceId, format, limits,
+};
+
+impl ClusterState {
+    /// Whether every member supports prefetches. Nodes that are down count, because they could not
+    /// read the log when they return.
+    pub fn supports_prefetch(&self) -> bool {
+        static USED: LazyLock<format::Used> = LazyLock::new(|| {
+            let command = PrefetchCommand::Set(ServiceId::from_random(0), None);
+            format::used(&Command::Prefetch { node: NodeId::from_random(0), command })
+        });
+        let mut members = self.nodes().values().filter(|node| !node.has_left);
+        members.all(|node| node.description.understands.lacks(&USED).is_none())
+    }
+
+    pub(super) fn apply_prefetch(&mut self, node: NodeId, command: &PrefetchCommand) -> Outcome {
+        let (PrefetchCommand::Set(id, _)
+        | PrefetchCommand::Report(PrefetchReport { service: id, .. })) = command;
+        let Some(mut service) = self.service(*id).cloned() else { return Ok(Applied::Unchanged) };
+        match command {
+            PrefetchCommand::Set(_, None) => drop(service.prefetches.remove(&node)),
+            PrefetchCommand::Set(_, Some(new)) if new.planned_at >= service.spec_version => {
+                service.prefetches.insert(node, new.clone());
+            }
+            PrefetchCommand::Set(..) => return Ok(Applied::Unchanged),
+            PrefetchCommand::Report(report) => {
+                let known = service.prefetches.get_mut(&node);
+                let Some(known) = known.filter(|it| it.planned_at == report.planned_at) else {
+                    return Ok(Applied::Unchanged);
+                };
+                known.state = match &report.error {
+                    Some(error) => PrefetchState::Failed(limits::bounded(error).to_owned()),
+                    None => PrefetchState::Done,
+                };
+            }
+        }
+        self.services.put(service);
+        Ok(Applied::Done)
+    }
+}

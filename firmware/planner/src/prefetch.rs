@@ -1,0 +1,148 @@
+//! Which nodes fetch a service's images in advance: those that an update is about to use, and enough
+//! others that the loss of one node needs no download.
+
+pub(crate) mod gate;
+mod orders;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bramble_cluster::{
+    ClusterState, Command, Image, Node, NodeId, NodeState, Prefetch, PrefetchCommand,
+    PrefetchPurpose, PrefetchState, Service, Slot, TaskSpec, Timestamp,
+};
+
+pub use self::orders::OrderFeed;
+use crate::{
+    draft::Draft,
+    scheduler::filter,
+    view::{Board, View, host_ports},
+};
+
+/// How many eligible nodes keep a service's images.
+const COPIES: usize = 2;
+
+/// Requests and removes the prefetches of a service. `updating` are the nodes that its update needs.
+pub(crate) fn reconcile(
+    view: &View<'_>,
+    service: &Service,
+    updating: &BTreeSet<NodeId>,
+    draft: &mut Draft<'_>,
+) {
+    let wanted = if updating.is_empty() {
+        spares(view, service, draft)
+    } else {
+        updating.iter().map(|node| (*node, PrefetchPurpose::Update)).collect()
+    };
+    let obsolete = service.prefetches.keys().filter(|node| !wanted.contains_key(node));
+    let mut changes: Vec<_> = obsolete.map(|node| (*node, None)).collect();
+    for (node, purpose) in wanted {
+        if current(service, node).is_none_or(|known| known.purpose != purpose) {
+            let (planned_at, state) = (view.state.version(), PrefetchState::Pending);
+            changes.push((node, Some(Prefetch { planned_at, purpose, state })));
+        }
+    }
+    if !changes.is_empty() && view.state.supports_prefetch() {
+        for (node, prefetch) in changes {
+            let command = PrefetchCommand::Set(service.id, prefetch);
+            draft.command(Command::Prefetch { node, command });
+        }
+    }
+}
+
+/// The nodes that should be fetching a spare copy. Those that failed stay among them until there are
+/// enough copies, so that a cluster without space comes to rest.
+fn spares(
+    view: &View<'_>,
+    service: &Service,
+    draft: &Draft<'_>,
+) -> BTreeMap<NodeId, PrefetchPurpose> {
+    let (state, spec) = (view.state, &*service.spec.task);
+    let image = state.image(&spec.container.image);
+    let Some(image) = image.filter(|image| sources(state, image).next().is_some()) else {
+        return BTreeMap::new();
+    };
+    // A task that this plan places brings a copy to its node.
+    let is_placing =
+        service.prefetches.is_empty() && draft.is_requested(service.id, Slot::Replica(1));
+    if is_placing || service.spec.mode.is_global() {
+        return BTreeMap::new();
+    }
+    let claims = &view.tally.service(service.id).claims;
+    let has_copy =
+        |node: &Board<'_>| claims.contains_key(&node.id) || holds(state, spec, image, node.id);
+    let has_failed = |node: &Board<'_>| {
+        current(service, node.id).is_some_and(|it| matches!(it.state, PrefetchState::Failed(_)))
+    };
+    let eligible = view.boards.iter().filter(|node| is_eligible(node, spec));
+    let copies = eligible.clone().filter(|node| has_copy(node)).take(COPIES).count();
+    if copies == COPIES {
+        return BTreeMap::new();
+    }
+    let (failed, mut candidates): (Vec<_>, Vec<_>) =
+        eligible.filter(|node| !has_copy(node)).partition(|node| has_failed(node));
+    candidates.sort_by_cached_key(|node| {
+        let is_new = current(service, node.id).is_none();
+        let needs_registry = !has_source_for(state, image, node.node);
+        // The hash spreads different images over nodes that are otherwise equal.
+        let bytes = image.digest.to_string().into_bytes();
+        let rank = bytes.iter().fold(node.id.bits(), |hash, byte| {
+            (hash ^ u128::from(*byte)).wrapping_mul(0x0100_0193)
+        });
+        (is_new, !has_room(node, service), needs_registry, node.tasks, rank)
+    });
+    candidates.truncate(COPIES - copies);
+    let is_pulled = image.named_at == Timestamp::default();
+    let purpose = if is_pulled { PrefetchPurpose::PulledSpare } else { PrefetchPurpose::UserSpare };
+    failed.iter().chain(&candidates).map(|node| (node.id, purpose)).collect()
+}
+
+/// Whether a node could run a task, regardless of what else it runs.
+fn is_eligible(node: &Board<'_>, spec: &TaskSpec) -> bool {
+    let total = node.node.description.resources;
+    node.is_open()
+        && filter::meets(node.node, spec)
+        && !filter::is_barred(node, spec)
+        && spec.resources.reserved_memory_bytes <= total.memory_bytes
+        && spec.resources.reserved_nano_cpus <= total.nano_cpus
+}
+
+/// Whether the reservations and host ports of one more task are available on a node.
+fn has_room(node: &Board<'_>, service: &Service) -> bool {
+    let (free, needs) = (node.free(), &service.spec.task.resources);
+    needs.reserved_memory_bytes <= free.memory_bytes
+        && needs.reserved_nano_cpus <= free.nano_cpus
+        && host_ports(service).all(|port| !node.ports.contains(&port))
+}
+
+/// A node's prefetch, unless it was made for an earlier specification.
+fn current(service: &Service, node: NodeId) -> Option<&Prefetch> {
+    service.prefetches.get(&node).filter(|it| it.planned_at >= service.spec_version)
+}
+
+/// The ready nodes that hold an image.
+pub(crate) fn sources<'a>(
+    state: &'a ClusterState,
+    image: &'a Image,
+) -> impl Iterator<Item = &'a Node> {
+    let holders = image.holders.iter().filter_map(|holder| state.node(*holder));
+    holders.filter(|holder| holder.status.state == NodeState::Ready)
+}
+
+/// Whether a node can copy an image from another. A holder has only the layers of its own platform.
+pub(crate) fn has_source_for(state: &ClusterState, image: &Image, node: &Node) -> bool {
+    sources(state, image).any(|it| it.description.platform == node.description.platform)
+}
+
+/// The content images of a specification that a ready node holds.
+fn contents<'a>(state: &'a ClusterState, spec: &'a TaskSpec) -> impl Iterator<Item = &'a Image> {
+    let known = spec.content_images().filter_map(|digest| state.images().get(&digest));
+    known.map(|image| &**image).filter(|image| sources(state, image).next().is_some())
+}
+
+/// Whether a node has the image of a specification, and its available content images.
+fn holds(state: &ClusterState, spec: &TaskSpec, image: &Image, node: NodeId) -> bool {
+    image.holders.contains(&node) && contents(state, spec).all(|it| it.holders.contains(&node))
+}
+
+#[cfg(test)]
+mod tests;
