@@ -150,8 +150,8 @@ fn a_sidecar_restarts_and_fails_over_with_its_vpn_and_has_no_network_without_it(
     project.run(&format!("docker kill {client}"));
     lab.wait("the group has restarted", || project.reaches(1, "10.67.0.2:8082"));
 
-    project.run("bramble service create --name copy-image --mode global-job busybox true");
     let lost = lab.running(1, "sidecar_vpn")[0];
+    crate::prefetch::await_spare(&project, lost);
     lab.kill(lost);
     project.node = lost % 3 + 1;
     let (lab, node) = (&project.lab, project.node);

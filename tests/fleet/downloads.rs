@@ -19,18 +19,18 @@ use crate::{
 
 const MIB: f64 = 1_048_576.0;
 /// Where the registry is, beyond the way out.
-const REGISTRY: &str = "10.67.0.200:5000";
+pub(crate) const REGISTRY: &str = "10.67.0.200:5000";
 /// How much a home's way out carries.
 const WAY_OUT: &str = "50mbit";
 
 /// Debian's registry on a computer beside the boards.
-struct Registry {
+pub(crate) struct Registry {
     computer: Computer,
     server: Child,
 }
 
 impl Registry {
-    fn beside(lab: &Lab) -> Self {
+    pub(crate) fn beside(lab: &Lab) -> Self {
         let computer = Computer::beside(lab);
         fs::create_dir_all(&computer.folder).expect("a folder");
         let config = registry::configure(&computer.folder, REGISTRY, "");
@@ -52,15 +52,20 @@ impl Registry {
 
     /// Puts an image of so many bytes into it that cannot be compressed, and that runs for ever.
     fn fill(&self, lab: &Lab, name: &str, bytes: u64) {
+        let image = ImageBuilder::new()
+            .file("/bramble", FileContent::Copy(binary()), 0o755)
+            .entrypoint(["/bramble"])
+            .command(["whoami"]);
+        self.push(lab, name, image, bytes);
+    }
+
+    /// Adds random bytes to an image and pushes it as `name:1`.
+    pub(crate) fn push(&self, lab: &Lab, name: &str, image: ImageBuilder, bytes: u64) {
         let (archive, data) = (self.computer.folder.join(name), self.computer.folder.join("data"));
         let mut random = File::open("/dev/urandom").expect("it is there").take(bytes);
         let mut file = File::create(&data).expect("a file");
         std::io::copy(&mut random, &mut file).expect("there is room");
-        let image = ImageBuilder::new()
-            .file("/bramble", FileContent::Copy(binary()), 0o755)
-            .file("/data", FileContent::Copy(data), 0o644)
-            .entrypoint(["/bramble"])
-            .command(["whoami"]);
+        let image = image.file("/data", FileContent::Copy(data), 0o644);
         let file = File::create(&archive).expect("a file");
         image.write_archive(&name.parse().expect("a name"), file).expect("there is room");
         lab.wait("the registry takes an image", || {
@@ -83,9 +88,9 @@ impl Registry {
     }
 
     /// Makes the way from here to the boards as narrow as a home's.
-    fn narrow(&self) {
+    pub(crate) fn narrow(&self, rate: &str) {
         let mut tc = self.computer.command("tc");
-        tc.args(["qdisc", "add", "dev", "eth0", "root", "tbf", "rate", WAY_OUT]);
+        tc.args(["qdisc", "add", "dev", "eth0", "root", "tbf", "rate", rate]);
         let output = tc.args(["burst", "256kb", "latency", "400ms"]).output().expect("tc starts");
         assert!(output.status.success(), "{}", both(&output));
     }
@@ -114,7 +119,7 @@ fn five_boards_get_an_image_by_one_copy_and_nearly_as_soon_as_one() {
     let registry = Registry::beside(&lab);
     registry.fill(&lab, "one", IMAGE_BYTES);
     registry.fill(&lab, "all", IMAGE_BYTES);
-    registry.narrow();
+    registry.narrow(WAY_OUT);
     let took = |name: &str, more: &[&str], count: usize| {
         let image = format!("{REGISTRY}/{name}:1");
         let create =

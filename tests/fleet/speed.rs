@@ -4,6 +4,7 @@
 mod backups;
 mod containers;
 mod mesh;
+mod prefetch;
 mod stacks;
 mod writes;
 
