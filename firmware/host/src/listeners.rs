@@ -13,6 +13,9 @@ const UNCONNECTED: &str = "07";
 /// From here on the kernel gives ports to programs that ask others over UDP, and these look the same.
 const FIRST_GIVEN: u16 = 32_768;
 
+/// Port 53 of 127.0.0.53 and 127.0.0.54, which systemd-resolved keeps when the port is published.
+const STUB_RESOLVERS: [&str; 2] = ["3500007F:0035", "3600007F:0035"];
+
 /// A socket that others may connect to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Listener {
@@ -48,7 +51,11 @@ fn listener(line: &str, protocol: PortProtocol) -> Option<Listener> {
         PortProtocol::Udp => *fields.get(3)? == UNCONNECTED && port < FIRST_GIVEN,
         PortProtocol::Tcp | PortProtocol::Sctp => *fields.get(3)? == LISTENS,
     };
-    is_listening.then_some(Listener { protocol, port, inode })
+    (is_listening && !STUB_RESOLVERS.contains(fields.get(1)?)).then_some(Listener {
+        protocol,
+        port,
+        inode,
+    })
 }
 
 impl Listener {
@@ -106,6 +113,7 @@ mod tests {
         assert_eq!(find("0100007F:0016", "01", PortProtocol::Tcp), None);
         assert!(find("00000000:0035", "07", PortProtocol::Udp).is_some());
         assert_eq!(find("00000000:9C40", "07", PortProtocol::Udp), None);
+        assert_eq!(find("3500007F:0035", "07", PortProtocol::Udp), None);
         assert_eq!(listener("", PortProtocol::Udp), None);
     }
 

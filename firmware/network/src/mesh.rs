@@ -15,6 +15,7 @@
 //! - **plan** ([`plan`]): everything that the kernel should have; made of the map alone.
 
 mod balance;
+mod deletions;
 mod flows;
 mod flushes;
 mod keys;
@@ -34,7 +35,10 @@ use nlink::{
 use tokio::{sync::watch, time::sleep};
 
 pub use self::keys::TunnelKeys;
-use self::{flushes::Flushes, plan::Plan, rules::Rules, secure::SecureTunnel, tunnel::Tunnel};
+use self::{
+    deletions::Deletions, flushes::Flushes, plan::Plan, rules::Rules, secure::SecureTunnel,
+    tunnel::Tunnel,
+};
 use crate::{
     blocking::blocking,
     linked::LinkedContainers,
@@ -46,7 +50,7 @@ pub(crate) const TUNNEL: &str = "bramble0";
 /// The UDP port of the tunnel, and the TCP port by which boards speak to each other.
 pub(crate) const PORT: u16 = 7420;
 /// The UDP port of the encrypted tunnel.
-const SECURE_PORT: u16 = 7421;
+pub(crate) const SECURE_PORT: u16 = 7421;
 
 /// Between two tries to do what the kernel refused.
 const RETRY: Duration = Duration::from_secs(2);
@@ -73,6 +77,7 @@ struct Kernel {
     rules: Rules,
     flows: Connection<Netfilter>,
     flushes: Flushes,
+    deletions: Deletions,
 }
 
 /// Keeps this board a part of the mesh.
@@ -151,7 +156,8 @@ impl Kernel {
         let flows = Connection::<Netfilter>::new().map_err(explain("open a netlink socket"))?;
         let secure = SecureTunnel::new(socket()?, keys);
         let (tunnel, flushes) = (Tunnel::open(socket()?).await?, Flushes::listen().await?);
-        Ok(Self { tunnel, secure, rules: Rules::new(rules), flows, flushes })
+        let deletions = Deletions::listen().await?;
+        Ok(Self { tunnel, secure, rules: Rules::new(rules), flows, flushes, deletions })
     }
 }
 
@@ -162,6 +168,10 @@ async fn changed(inputs: &mut MeshInputs, kernel: &mut Kernel) -> Result<(), Ker
         flushed = kernel.flushes.next() => {
             kernel.rules.doubt();
             return flushed;
+        }
+        deleted = kernel.deletions.next(|subnet| kernel.tunnel.rejects(subnet)) => {
+            kernel.tunnel.schedule_repair();
+            return deleted;
         }
         changed = inputs.map.changed() => changed,
         changed = inputs.containers.changed() => changed,

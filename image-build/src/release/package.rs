@@ -18,6 +18,7 @@ use crate::{image::gzip, output::read, tools};
 
 const SERVICE: &str = include_str!("../../../firmware/bramble/bramble.service");
 const SETTINGS: &str = include_str!("package/bramble.toml");
+const NETWORKD: &str = include_str!("package/bramble.network");
 const COPYRIGHT: &str = include_str!("package/copyright");
 /// What Debian runs before and after files come and go.
 const SCRIPTS: [(&str, &str); 3] = [
@@ -49,6 +50,7 @@ impl Package<'_> {
         let root = Root(folder.path());
         root.put("usr/bin/bramble", 0o755, &read(self.binary)?)?;
         root.put("usr/lib/systemd/system/bramble.service", 0o644, service().as_bytes())?;
+        root.put("usr/lib/systemd/network/05-bramble.network", 0o644, NETWORKD.as_bytes())?;
         // It holds the cluster's key.
         root.put("etc/bramble/bramble.toml", 0o600, SETTINGS.as_bytes())?;
         root.put("usr/share/doc/bramble/copyright", 0o644, COPYRIGHT.as_bytes())?;
@@ -188,6 +190,7 @@ mod tests {
         assert_eq!(files.expect("usr/bin/bramble").unwrap(), b"a program");
         for path in [
             "etc/bramble/bramble.toml",
+            "usr/lib/systemd/network/05-bramble.network",
             "usr/share/man/man1/bramble.1.gz",
             "usr/share/man/man1/bramble-top.1.gz",
             "usr/share/bash-completion/completions/bramble",

@@ -6,6 +6,7 @@
 
 mod board_ports;
 mod ipv6;
+mod resolved;
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -256,6 +257,7 @@ fn balance(
     for protocol in [PortProtocol::Udp, PortProtocol::Tcp] {
         table = table.rule("incoming", |it| look_up(it, protocol).dnat(resolver, Some(RESOLVER.1)));
     }
+    table = resolved::exempt(table, plan);
     for chain in ["incoming", "own"] {
         table = table.try_rule(chain, |it| {
             // A LAN host can address a packet to 127.0.0.1, and NAT precedes the kernel's check for that.

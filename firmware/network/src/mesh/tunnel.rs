@@ -57,6 +57,8 @@ struct Known {
     gateways: BTreeSet<IpAddr>,
     /// Whether IPv6 passes, too.
     has_ipv6: bool,
+    /// Whether routing rules or unreachable routes may have been deleted.
+    needs_repair: bool,
 }
 
 /// The hardware address of a board's end of the tunnel: its last bytes are the board's number.
@@ -110,11 +112,36 @@ impl Tunnel {
         Ok(known)
     }
 
+    /// Whether the subnet should have an unreachable route.
+    pub(super) fn rejects(&self, subnet: Subnet) -> bool {
+        self.known.subnets.contains(&subnet)
+    }
+
+    /// Makes the next `extend` add all routing rules and unreachable routes again.
+    pub(super) fn schedule_repair(&mut self) {
+        self.known.needs_repair = true;
+    }
+
+    async fn repair(&mut self) -> Result<(), KernelError> {
+        if !std::mem::take(&mut self.known.needs_repair) {
+            return Ok(());
+        }
+        self.known.subnets = self.read().await?.subnets;
+        for number in self.known.boards.keys() {
+            self.add_rules(answers(RuleBuilder::v4(), *number)).await?;
+            if self.known.has_ipv6 {
+                self.add_rules(answers(RuleBuilder::v6(), *number)).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Adds what the plan has and the kernel has not.
     pub(super) async fn extend(&mut self, plan: &Plan) -> Result<(), KernelError> {
         let Some(own) = plan.own else { return Ok(()) };
         if self.known.own != Some(own) {
             self.make(own).await?;
+            self.remove_old_node_routes(plan).await?;
             self.known.own = Some(own);
             self.known.gateways = self.gateways(own).await?;
             let address = self.kernel.get_address_by_ip(own.underlay).await;
@@ -122,6 +149,7 @@ impl Tunnel {
             (self.known.uplink, self.known.mtu) = (address.map(|it| it.ifindex()), None);
         }
         self.fit().await?;
+        self.repair().await?;
         let is_ipv6_new = plan.has_ipv6() && !self.known.has_ipv6;
         if is_ipv6_new {
             // It goes on listening to the home's router, as only those do that route nothing.
@@ -231,6 +259,9 @@ impl Tunnel {
             let added = self.kernel.add_link(link.mtu(MTU).address(hardware(own.number))).await;
             added.map_err(explain("create the tunnel to the other nodes"))?;
         }
+        if nlink::netlink::sysctl::get("net.ipv4.ip_forward").is_ok_and(|value| value == "0") {
+            tracing::info!("enabling IPv4 forwarding on all interfaces");
+        }
         // Clients' addresses come in by it, and answers to this board's own loopback.
         for (name, value) in [
             ("ip_forward", "1"),
@@ -271,6 +302,18 @@ impl Tunnel {
             IpAddr::V6(ip) => !ip.is_unicast_link_local(),
         };
         Ok(ips.filter(is_gateway).collect())
+    }
+
+    /// Removes the routes to node addresses of a replaced ingress network, which may be LAN addresses.
+    async fn remove_old_node_routes(&self, plan: &Plan) -> Result<(), KernelError> {
+        let routes = super::routes::through(&self.kernel, TUNNEL).await;
+        for to in routes.map_err(explain("list the routes"))? {
+            if !plan.subnets.iter().any(|subnet| subnet.holds(to)) {
+                let removed = Way::through(to, TUNNEL).remove(&self.kernel).await;
+                removed.map_err(explain(format!("remove the route to {to}")))?;
+            }
+        }
+        Ok(())
     }
 
     async fn unmake(&self) -> Result<(), KernelError> {
