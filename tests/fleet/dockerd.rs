@@ -10,7 +10,10 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::{computer::Computer, lab::both};
+use crate::{
+    computer::Computer,
+    lab::{Lab, both},
+};
 
 /// How long it may take to begin.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -29,6 +32,13 @@ impl Dockerd {
     /// One with its bridge and its rules, on a computer of its own.
     pub fn on(computer: &Computer) -> Self {
         Self::by(&mut computer.command("dockerd"))
+    }
+
+    /// One with its bridge and its iptables rules, in a lab node's network namespace.
+    pub fn beside(lab: &Lab, node: u8) -> Self {
+        let programs = std::env::var("BRAMBLE_DOCKERD_PATH").expect("tests/run sets it");
+        let path = format!("{programs}:{}", std::env::var("PATH").expect("a search path"));
+        Self::by(lab.on_board(node, "dockerd").env("PATH", path).arg("--storage-driver=vfs"))
     }
 
     fn by(command: &mut Command) -> Self {

@@ -20,7 +20,7 @@ pub struct Trace {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Step {
-    /// `service`, `name`, `task` or `port`.
+    /// `service`, `name`, `task`, `port` or `firewall`.
     pub part: String,
     /// Its result.
     pub finding: Finding,

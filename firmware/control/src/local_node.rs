@@ -4,8 +4,8 @@ use std::{fmt, io, net::SocketAddr, path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
 use bramble_agent::LocalContainer;
-use bramble_api_types::overview::BootReport;
-use bramble_cluster::{ContainerId, Metric, NetworkMap, NodeDescription, TaskId};
+use bramble_api_types::{overview::BootReport, trace::Finding};
+use bramble_cluster::{ContainerId, Metric, NetworkMap, NodeDescription, PortConfig, TaskId};
 use bramble_containers::{
     CallError, ContainerRoot, ExecIo, ExecRequest, LogEntry, LogError, LogQuery, Process, Usage,
 };
@@ -33,6 +33,11 @@ pub trait LocalNode: Diagnostics + Send + Sync + 'static {
 
     /// Opens a TCP connection and closes it.
     async fn connect(&self, address: SocketAddr) -> io::Result<()>;
+
+    /// What the host's firewall, if it has one, does with requests to a service with these ports.
+    async fn firewall(&self, _ports: &[PortConfig]) -> Vec<(Finding, String)> {
+        Vec::new()
+    }
 }
 
 /// The containers on the node, including exited ones.

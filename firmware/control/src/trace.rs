@@ -39,8 +39,13 @@ pub async fn trace(control: &Control, target: &str) -> Result<Trace, ControlErro
     let probed = stream::iter(probes)
         .map(|(probe, address)| async move { (probe, connect(control, address).await) });
     let probed: Vec<_> = probed.buffered(CONCURRENT_PROBES).collect().await;
+    // The probes start on the node, so they bypass its forwarding rules.
+    let firewall = match route.has_host_network {
+        true => Vec::new(),
+        false => control.node.firewall(&route.ports).await,
+    };
     let hostname = control.node.facts().description.hostname;
-    Ok(Findings::new(&hostname, &route, &control.node.network_map()).finish(&probed))
+    Ok(Findings::new(&hostname, &route, &control.node.network_map()).finish(&probed, firewall))
 }
 
 async fn connect(control: &Control, address: SocketAddr) -> io::Result<Duration> {

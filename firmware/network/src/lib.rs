@@ -36,6 +36,7 @@ mod blocking;
 mod container_links;
 mod containers;
 mod dhcp;
+pub mod firewall;
 mod gateway;
 mod home_links;
 mod link_local;

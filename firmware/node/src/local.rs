@@ -9,8 +9,11 @@ use std::{
 
 use async_trait::async_trait;
 use bramble_agent::{Agent, LocalContainer};
-use bramble_api_types::overview::{BootPhase, BootReport};
-use bramble_cluster::{ContainerId, Metric, NetworkMap, TaskId};
+use bramble_api_types::{
+    overview::{BootPhase, BootReport},
+    trace::Finding,
+};
+use bramble_cluster::{ContainerId, Metric, NetworkMap, PortConfig, TaskId};
 use bramble_config::Config;
 use bramble_containers::{
     CallError, ContainerRoot, ExecIo, ExecRequest, Keeper, LogError, LogQuery, Process, Usage,
@@ -79,6 +82,11 @@ impl LocalNode for ThisNode {
     fn network_map(&self) -> Arc<NetworkMap> {
         let map = self.agent.get().map(|agent| agent.network_map());
         map.map(|map| Arc::clone(&map.borrow())).unwrap_or_default()
+    }
+
+    async fn firewall(&self, ports: &[PortConfig]) -> Vec<(Finding, String)> {
+        // An appliance has no firewall tools.
+        if self.report.is_some() { Vec::new() } else { crate::health::host::trace(ports).await }
     }
 
     async fn metrics(&self) -> Vec<Metric> {

@@ -39,7 +39,11 @@ impl<'a> Findings<'a> {
     }
 
     /// All steps, and the verdict.
-    pub(super) fn finish(mut self, probed: &[(Probe, io::Result<Duration>)]) -> Trace {
+    pub(super) fn finish(
+        mut self,
+        probed: &[(Probe, io::Result<Duration>)],
+        firewall: Vec<(Finding, String)>,
+    ) -> Trace {
         match &self.route.stop {
             Some(stop) => self.add("service", Finding::Broken, stop.clone()),
             None => {
@@ -47,6 +51,9 @@ impl<'a> Findings<'a> {
                 self.names();
                 self.tasks(probed);
                 self.ports(probed);
+                for (finding, text) in firewall {
+                    self.add("firewall", finding, text);
+                }
             }
         }
         let is_broken = |step: &&Step| step.finding == Finding::Broken;

@@ -45,6 +45,9 @@ pub(super) fn start_controllers(
         health::cluster::watch(peering.clone(), manager.clone(), warnings.clone()).err_into(),
     );
     tasks.spawn(health::subnets::watch(agent.clone(), peering.clone(), warnings.clone()).map(Ok));
+    if !daemon.appliance {
+        tasks.spawn(health::host::watch(agent.clone(), warnings.clone()).map(Ok));
+    }
     tasks.spawn(health::ports::watch(agent.clone(), engine.clone(), warnings.clone()).err_into());
 
     let warner = |source| {

@@ -152,6 +152,8 @@ fn health_warnings(report: &NodeReport) -> Vec<Finding> {
         "power" => "check the power supply, its cable and the cooling".to_owned(),
         "disk" => "free space with `bramble image prune`, or replace the disk".to_owned(),
         "network" => "check the cable, DHCP, and [network] and [wifi] in bramble.toml".to_owned(),
+        "firewall" => format!("run the command as root on {}", report.hostname),
+        "cgroups" => "enable the controller and reboot the node".to_owned(),
         "configuration" => "fix bramble.toml and restart the node".to_owned(),
         "backups" | "volumes" => "run `bramble volume ls`".to_owned(),
         "updates" | "firmware" => "run `bramble os status`".to_owned(),
