@@ -13,6 +13,7 @@ use bramble_containers::{
     keeper::{self, KeeperEnd, KeeperOptions, exit_code},
 };
 use bramble_host::{Places, boot::imagers_script, consoles::Consoles};
+use bramble_network::firewall::Firewall;
 use bramble_node::{HealthWarnings, discovery::InvalidToken, status_file};
 use clap::{
     Args,
@@ -27,6 +28,8 @@ const DATA_DIR: &str = "/var/lib/bramble";
 const RUN_DIR: &str = "/run/bramble";
 /// The control group above its containers'.
 const CGROUP: &str = "/bramble";
+/// Set to 1 by a systemd unit with `Delegate=yes`.
+const DELEGATED: &str = "BRAMBLE_CGROUP_DELEGATED";
 
 /// Run this host as a cluster node
 #[derive(Debug, Clone, Args)]
@@ -59,7 +62,7 @@ impl Daemon {
     ///
     /// # Errors
     /// If the configuration cannot be used, or a keeper cannot begin here.
-    pub fn run(self) -> Result<()> {
+    pub fn run(mut self) -> Result<()> {
         log::start_in(&self.run_dir);
         let config = self.read_config()?;
         if self.kept {
@@ -67,6 +70,12 @@ impl Daemon {
         }
         if !nix::unistd::geteuid().is_root() {
             bail!("the daemon needs root to create containers: run it with sudo");
+        }
+        if self.cgroup.as_os_str() == CGROUP && std::env::var(DELEGATED).is_ok_and(|it| it == "1") {
+            let parent = bramble_containers::enter_delegated_cgroup();
+            if let Some(parent) = parent.context("cannot use the delegated cgroup")? {
+                self.cgroup = parent;
+            }
         }
         let options = KeeperOptions::new(self.layout(), self.daemon_command()?);
         let end = keeper::run(options).context("the supervisor has stopped")?;
@@ -83,6 +92,9 @@ impl Daemon {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let clean = |runtime: tokio::runtime::Runtime| {
             runtime.block_on(async {
+                if let Err(error) = Firewall::read().await.reconcile(false).await {
+                    Consoles::print(&error.to_string());
+                }
                 bramble_network::clean(&self.run_dir.join(bramble_engine::LINKS)).await?;
                 bramble_network::clean(&self.run_dir.join(bramble_agent::LINKS)).await
             })

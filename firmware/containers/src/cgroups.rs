@@ -36,6 +36,31 @@ pub(crate) fn is_unified() -> bool {
     statfs(ROOT).is_ok_and(|stat| stat.filesystem_type() == CGROUP2_SUPER_MAGIC)
 }
 
+/// Whether the kernel can limit memory. Raspberry Pi OS disables this by default.
+pub fn has_memory_controller() -> bool {
+    has_memory_controller_in(Path::new(ROOT))
+}
+
+fn has_memory_controller_in(root: &Path) -> bool {
+    match fs::read_to_string(root.join("cgroup.controllers")) {
+        Ok(names) => names.split_whitespace().any(|name| name == "memory"),
+        Err(_) => root.join("memory/memory.limit_in_bytes").exists(),
+    }
+}
+
+/// Moves this process to a leaf of the cgroup that the service manager delegated to it, and returns
+/// the parent cgroup for containers. Returns `None` on cgroup v1.
+///
+/// # Errors
+/// If the cgroup is not writable.
+pub fn enter_delegated_cgroup() -> io::Result<Option<PathBuf>> {
+    let memberships = fs::read_to_string("/proc/self/cgroup")?;
+    let own = memberships.lines().find_map(|line| line.strip_prefix("0::"));
+    let Some(own) = own.filter(|_| is_unified()).map(Path::new) else { return Ok(None) };
+    vacate(&below(Path::new(ROOT), own))?;
+    Ok(Some(own.join("containers")))
+}
+
 /// Makes room for the containers' cgroups, which are below `parent`.
 pub(crate) fn make_room(parent: &Path) -> io::Result<()> {
     if is_unified() { make_room_in(Path::new(ROOT), parent) } else { Ok(()) }
@@ -233,6 +258,21 @@ mod tests {
         for _ in 0..2 {
             vacate(root).unwrap();
             assert_eq!(fs::read_to_string(root.join(LEAF).join("cgroup.procs")).unwrap(), "1");
+        }
+    }
+
+    #[test]
+    fn a_missing_memory_controller_is_detected() {
+        for (file, text, expected) in [
+            ("cgroup.controllers", "cpu memory pids\n", true),
+            ("cgroup.controllers", "cpuset cpu io pids\n", false),
+            ("memory/memory.limit_in_bytes", "1", true),
+            ("cpu", "", false),
+        ] {
+            let root = tempfile::tempdir().unwrap();
+            fs::create_dir(root.path().join("memory")).unwrap();
+            fs::write(root.path().join(file), text).unwrap();
+            assert_eq!(has_memory_controller_in(root.path()), expected, "{file}: {text}");
         }
     }
 

@@ -75,6 +75,7 @@ mod volumes;
 
 pub use board_paths::{create_host_path, host_path};
 pub use bundle::CreateError;
+pub use cgroups::{enter_delegated_cgroup, has_memory_controller};
 pub use checkup::{Checkup, Checkups, Health, Probe};
 pub use client::{
     ArrivingVolume, Attached, Attachment, CallError, ConnectError, Containers, ExecIo, HeldVolume,

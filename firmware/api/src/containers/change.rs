@@ -122,7 +122,8 @@ pub(super) async fn update(
     let policy = asked.get("RestartPolicy").cloned();
     let policy: Option<RestartPolicy> = policy.map(body::read).transpose()?;
     let host: HostConfig = body::read(asked)?;
-    let warnings = super::create::unused("", &host.rest);
+    let mut warnings = super::create::unused("", &host.rest);
+    warnings.extend(super::create::memory_warning(host.memory.max(host.memory_reservation)));
     control.engine.update(container.id, &host, policy).await?;
     Ok(Json(json!({ "Warnings": warnings })))
 }

@@ -61,6 +61,7 @@ pub(super) async fn create(
     }
     let mut warnings = unused("", &asked.config.rest);
     warnings.extend(unused("HostConfig.", &asked.host.rest));
+    warnings.extend(memory_warning(asked.host.memory.max(asked.host.memory_reservation)));
     warnings.extend(label_warnings(&asked.config.labels, LabelTarget::Container));
     let driver = &asked.host.log_config.kind;
     if is_ignored_log_driver(driver) {
@@ -96,6 +97,12 @@ fn check_platform(image: &str, has: &Platform, wanted: &str) -> Result<(), Contr
          {wanted}, actual: {}/{}",
         has.os, has.architecture
     )))
+}
+
+/// The warning for a memory limit that the kernel cannot enforce.
+pub(super) fn memory_warning(bytes: i64) -> Option<String> {
+    let text = "the memory limit is ignored: the kernel's memory controller is disabled";
+    (bytes > 0 && !bramble_containers::has_memory_controller()).then(|| text.to_owned())
 }
 
 /// A warning for each thing that was asked for and is not done.

@@ -4,6 +4,7 @@ use bramble_api_types::{
     node::NETWORK_DRIVERS,
     system::{SystemInfo, SystemVersion},
 };
+use bramble_containers::has_memory_controller;
 use bramble_control::local_node::Facts;
 use serde_json::{Value, json};
 
@@ -87,7 +88,7 @@ fn engine(facts: &Facts) -> Value {
         "NFd": 0,
         "NGoroutines": 0,
         "NEventsListener": 0,
-        "Warnings": null,
+        "Warnings": (!has_memory_controller()).then_some(["WARNING: No memory limit support"]),
     })
 }
 
@@ -103,7 +104,7 @@ fn machine(facts: &Facts) -> Value {
 
 fn kernel_features() -> Value {
     json!({
-        "MemoryLimit": true,
+        "MemoryLimit": has_memory_controller(),
         "SwapLimit": false,
         "CpuCfsPeriod": true,
         "CpuCfsQuota": true,

@@ -4,7 +4,7 @@ use std::{fs, io, path::Path};
 
 use bramble_cluster::ResourceLimits;
 
-use super::{Hierarchies, below};
+use super::{Hierarchies, below, has_memory_controller};
 use crate::Share;
 
 /// Microseconds over which processor time is counted out.
@@ -36,7 +36,7 @@ impl Hierarchies {
         limits: &ResourceLimits,
         share: &Share,
     ) -> io::Result<()> {
-        if limits.limit_memory_bytes != 0 {
+        if limits.limit_memory_bytes != 0 && has_memory_controller() {
             let memory = limits.limit_memory_bytes.to_string();
             let files = [("memory.max", &*memory), ("memory.limit_in_bytes", &*memory)];
             self.write(cgroup, &files)?;
@@ -60,7 +60,7 @@ impl Hierarchies {
                 self.write(cgroup, &[(file, value)])?;
             }
         }
-        if share.kept_memory_bytes > 0 {
+        if share.kept_memory_bytes > 0 && has_memory_controller() {
             let memory = share.kept_memory_bytes.to_string();
             let files = [("memory.low", &*memory), ("memory.soft_limit_in_bytes", &*memory)];
             self.write(cgroup, &files)?;

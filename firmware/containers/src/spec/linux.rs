@@ -60,6 +60,10 @@ pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Linux
     }
     let devices = devices::write(&request.privileges)?;
     let mut resources = resources(&request.resources, &request.share, has_swap())?;
+    if !cgroups::has_memory_controller() {
+        // As in Docker, the container runs without the limit. The node has a health warning.
+        resources.set_memory(None);
+    }
     resources.set_devices(Some(devices.rules));
     Ok(LinuxBuilder::default()
         .cgroups_path(layout.container_cgroup(request.id))
