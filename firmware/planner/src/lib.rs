@@ -52,8 +52,10 @@
 
 pub mod backup;
 pub mod founding;
+pub mod health;
 pub mod node;
 pub mod os_update;
+pub mod prefetch;
 pub mod rehearsal;
 pub mod restart;
 pub mod timing;

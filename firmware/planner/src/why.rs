@@ -6,7 +6,7 @@
 mod board;
 mod service;
 mod task;
-mod words;
+pub(crate) mod words;
 
 use std::time::Duration;
 

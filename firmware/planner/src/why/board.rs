@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use bramble_cluster::{
-    Availability, ClusterState, DRAINED_LABEL, DesiredState, Node, NodeState, PROBLEMS_LABEL, Role,
-    Timestamp, counted,
+    Availability, ClusterState, DRAINED_LABEL, DesiredState, Node, NodeState, Role, Timestamp,
+    counted,
 };
 
 use super::{
@@ -12,7 +12,7 @@ use super::{
     task::standing,
     words::{because, span},
 };
-use crate::{heard::Heard, timing::REBALANCE_AFTER, view::View};
+use crate::{health, heard::Heard, timing::REBALANCE_AFTER, view::View};
 
 /// Why a board takes tasks or does not, and what that means for those that it has.
 pub fn why_board(state: &ClusterState, now: Timestamp, node: &Node) -> Explanation {
@@ -43,9 +43,9 @@ pub fn why_board(state: &ClusterState, now: Timestamp, node: &Node) -> Explanati
         (_, Availability::Active) => (true, format!("{name} is active and runs {tasks}.")),
     };
     let mut facts = Vec::new();
-    let problems = node.description.engine_labels.get(PROBLEMS_LABEL);
+    let problems = health::warnings(node);
     let has_problems = problems.is_some();
-    facts.extend(problems.map(|problems| fact(&name, format!("has a health warning: {problems}"))));
+    facts.extend(problems.map(|problems| fact(&name, problems)));
     let is_new = node.status.state == NodeState::Ready && now < node.status.since + REBALANCE_AFTER;
     if is_new && node.spec.availability == Availability::Active {
         let text = "became ready recently: tasks will be rebalanced to it one at a time";

@@ -1,6 +1,6 @@
 //! Why a service runs, or does not.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
     ClusterState, DesiredState, Replicas, Schedule, Service, ServiceMode, Slot, Task, TaskState,
@@ -13,6 +13,7 @@ use super::{
     words::{because, span},
 };
 use crate::{
+    health::{self, Kind},
     heard::Heard,
     view::{Board, Group, View},
 };
@@ -28,6 +29,9 @@ pub fn why_service(state: &ClusterState, now: Timestamp, service: &Service) -> E
     let mut slots = Slots::of(&view, service);
     let replicas = state.replicas(service);
     let is_running = replicas.running >= replicas.desired && slots.troubles.is_empty();
+    let problems = health::of_service(state, now, service);
+    let crash =
+        problems.iter().find(|it| matches!(it.kind, Kind::CrashLoop | Kind::RestartsExhausted));
     let stopped = service
         .update_status
         .as_ref()
@@ -38,6 +42,8 @@ pub fn why_service(state: &ClusterState, now: Timestamp, service: &Service) -> E
     } else if let Some(status) = stopped {
         let (message, of_all) = (because(&status.message), of_all(replicas, &name));
         (false, format!("The update of {name} is paused{message}. {of_all}"))
+    } else if let Some(problem) = crash {
+        (false, format!("{name} {}.", problem.text))
     } else if service.spec.mode.is_job() {
         (slots.troubles.is_empty(), job(&view, service, replicas.completed, replicas.running))
     } else if replicas.desired == 0 {
@@ -47,6 +53,9 @@ pub fn why_service(state: &ClusterState, now: Timestamp, service: &Service) -> E
     } else if is_running {
         let tasks = counted(replicas.desired, "task");
         (true, format!("{name} is running normally: {} of {tasks}.", replicas.running))
+    } else if problems.is_empty() && slots.troubles.is_empty() {
+        let completed = counted(replicas.desired - replicas.running, "task");
+        (true, format!("{} {completed} completed.", of_all(replicas, &name)))
     } else {
         let trouble = (!slots.troubles.is_empty()).then(|| slots.troubles.remove(0));
         let why = trouble.map(|fact| format!(" {} {}.", fact.about, fact.text));
@@ -63,7 +72,16 @@ pub fn why_service(state: &ClusterState, now: Timestamp, service: &Service) -> E
     if facts.is_empty() && replicas.desired == 0 && service.spec.mode.is_global() {
         facts = refusals(&view, service);
     }
-    Explanation { name, answer, is_fine, facts }
+    facts.extend(node_warnings(state, service));
+    Explanation { name, answer, is_fine: is_fine && problems.is_empty(), facts }
+}
+
+/// The warnings of the nodes that run a service, such as a failed backup of its volume.
+fn node_warnings(state: &ClusterState, service: &Service) -> Vec<Fact> {
+    let tasks = state.tasks_of(service.id).filter(|task| task.desired == DesiredState::Running);
+    let nodes: BTreeSet<_> = tasks.filter_map(|task| task.node).collect();
+    let problems = nodes.into_iter().filter_map(|node| health::of_node(state.node(node)?));
+    problems.filter(|it| it.kind == Kind::NodeWarning).map(|it| fact(it.name, it.text)).collect()
 }
 
 /// How the slots of a service stand.
@@ -96,7 +114,8 @@ impl Slots {
 
 /// What the task before one that does not run yet died of.
 fn last_failure(view: &View<'_>, task: &Task) -> String {
-    let before = before(view.state, task).filter(|_| task.status.error.is_empty());
+    let is_unexplained = task.status.error.is_empty() && task.status.state != TaskState::Running;
+    let before = before(view.state, task).filter(|_| is_unexplained);
     let error = before.map(|before| because(&before.status.error)).unwrap_or_default();
     if error.is_empty() { error } else { format!("; the previous task exited{error}") }
 }

@@ -12,6 +12,7 @@ use super::{
     words::{because, span},
 };
 use crate::{
+    health::{CrashLoop, crash_loop},
     heard::Heard,
     orchestrator::restart,
     scheduler::{filter::Demand, task_counts::TaskCounts},
@@ -55,7 +56,12 @@ pub(super) fn standing(view: &View<'_>, task: &Task) -> Standing {
         _ if is_down && !is_wanted => (true, format!("was on {on}, which is down")),
         _ if is_down => (false, kept(view, task, on)),
         _ if !is_wanted => (true, format!("is about to stop on {on}")),
-        TaskState::Running => (true, format!("has been running on {on} for {span}")),
+        TaskState::Running => match crash_loop(view.state, view.now, task) {
+            Some(CrashLoop { text, .. }) => {
+                (false, format!("restarted on {on} {span} ago and {text}"))
+            }
+            None => (true, format!("has been running on {on} for {span}")),
+        },
         TaskState::New | TaskState::Pending if status.error.is_empty() => {
             (false, "is waiting to be scheduled".to_owned())
         }
@@ -115,6 +121,9 @@ fn ended(view: &View<'_>, task: &Task, on: &str) -> Standing {
     } else {
         "; its restart policy allows no restart".to_owned()
     };
+    if let Some(CrashLoop { text, .. }) = crash_loop(view.state, view.now, task) {
+        return Standing { is_fine: false, text: format!("exited on {on} and {text}{next}") };
+    }
     Standing { is_fine: is_good, text: format!("{what} {on}{error}{next}") }
 }
 

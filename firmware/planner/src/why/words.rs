@@ -14,7 +14,7 @@ pub(super) fn span(duration: Duration) -> String {
 }
 
 /// A text behind a colon, in one line, and without what a terminal would follow; nothing if there is none.
-pub(super) fn because(text: &str) -> String {
+pub(crate) fn because(text: &str) -> String {
     let is_gap = |letter: char| letter.is_whitespace() || letter.is_control();
     let words: Vec<&str> = text.split(is_gap).filter(|word| !word.is_empty()).collect();
     if words.is_empty() { String::new() } else { format!(": {}", words.join(" ")) }

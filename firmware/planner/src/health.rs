@@ -1,0 +1,171 @@
+//! The health model: everything that needs the administrator's attention.
+//!
+//! `why`, `top`, the dashboard, MQTT and metrics all present these [`Problem`]s. To add one that follows
+//! from the cluster state, add a [`Kind`] and its check. A fault that only a node can observe is raised
+//! there as a health warning, and arrives here as [`Kind::NodeWarning`].
+//!
+//! Texts contain no durations, so that an unchanged problem is not published again.
+
+mod crash_loop;
+
+use bramble_cluster::{
+    ClusterState, DesiredState, Node, NodeId, NodeState, PROBLEMS_LABEL, RestartCondition, Service,
+    ServiceId, Task, TaskState, Timestamp, UpdateState, counted,
+};
+
+pub use self::crash_loop::CrashLoop;
+pub(crate) use self::crash_loop::crash_loop;
+use crate::{orchestrator::restart, why::words::because};
+
+/// A condition that needs attention. An object has at most one of each kind.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Problem {
+    /// What is wrong.
+    pub kind: Kind,
+    /// The affected object.
+    pub object: Object,
+    /// That object's name.
+    pub name: String,
+    /// One line that continues the name: `is down`.
+    pub text: String,
+}
+
+/// An object that can have problems.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Object {
+    /// A node.
+    Node(NodeId),
+    /// A service.
+    Service(ServiceId),
+}
+
+/// The kinds of problems, most urgent first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    /// A node sends no heartbeats.
+    NodeDown,
+    /// A task has used up `max_attempts`.
+    RestartsExhausted,
+    /// The tasks of a slot keep exiting.
+    CrashLoop,
+    /// A task failed, and its policy never restarts it.
+    TaskFailed,
+    /// An update or a rollback is paused.
+    UpdatePaused,
+    /// Tasks are missing for another reason.
+    Degraded,
+    /// A node reports health warnings.
+    NodeWarning,
+}
+
+impl Kind {
+    /// The stable identifier in JSON and metrics, and the label in a one-line summary.
+    pub const fn names(self) -> (&'static str, &'static str) {
+        match self {
+            Self::NodeDown => ("node_down", "unreachable"),
+            Self::RestartsExhausted => ("restarts_exhausted", "out of restart attempts"),
+            Self::CrashLoop => ("crash_loop", "in a crash loop"),
+            Self::TaskFailed => ("task_failed", "failed"),
+            Self::UpdatePaused => ("update_paused", "update paused"),
+            Self::Degraded => ("degraded", "degraded"),
+            Self::NodeWarning => ("node_warning", "with warnings"),
+        }
+    }
+}
+
+/// All problems of the cluster, most urgent first.
+pub fn of_cluster(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
+    let nodes = state.nodes().values().filter_map(|node| of_node(node));
+    let services = state.services().values().flat_map(|service| of_service(state, now, service));
+    let mut problems: Vec<_> = nodes.chain(services).collect();
+    problems.sort_by(|one, other| (one.kind, &one.name).cmp(&(other.kind, &other.name)));
+    problems
+}
+
+/// The problem of a node. The warnings of an unreachable node are stale and are left out.
+pub fn of_node(node: &Node) -> Option<Problem> {
+    let (kind, text) = match node.status.state {
+        _ if node.has_left => return None,
+        NodeState::Down => (Kind::NodeDown, format!("is down{}", because(&node.status.message))),
+        NodeState::Unknown => (Kind::NodeDown, "has not sent a heartbeat yet".to_owned()),
+        NodeState::Ready => (Kind::NodeWarning, warnings(node)?),
+    };
+    let name = node.description.hostname.clone();
+    Some(Problem { kind, object: Object::Node(node.id), name, text })
+}
+
+/// Describes the health warnings that a node last reported.
+pub(crate) fn warnings(node: &Node) -> Option<String> {
+    let warnings = node.description.engine_labels.get(PROBLEMS_LABEL)?;
+    Some(format!("has a health warning{}", because(warnings)))
+}
+
+/// The problems of a service, most urgent first.
+pub fn of_service(state: &ClusterState, now: Timestamp, service: &Service) -> Vec<Problem> {
+    if service.is_stopped {
+        return Vec::new();
+    }
+    let (mut found, mut accounted_for, mut error) = (Vec::new(), 0, "");
+    for task in state.tasks_of(service.id).filter(|task| task.desired == DesiredState::Running) {
+        let is_final = task.status.state.is_terminal() && restart::next_at(task).is_none();
+        let problem = match is_final {
+            true => final_failure(task),
+            false => crash_loop(state, now, task).map(|it| (Kind::CrashLoop, it.text)),
+        };
+        if is_final || problem.is_some() {
+            accounted_for += usize::from(!state.runs(task));
+        } else if error.is_empty() {
+            error = task.status.error.as_str();
+        }
+        found.extend(problem);
+    }
+    if let Some(update) = &service.update_status
+        && matches!(update.state, UpdateState::Paused | UpdateState::RollbackPaused)
+    {
+        found
+            .push((Kind::UpdatePaused, format!("has a paused update{}", because(&update.message))));
+    }
+    let replicas = state.replicas(service);
+    if !service.spec.mode.is_job() && replicas.running + accounted_for < replicas.desired {
+        let (running, desired) = (replicas.running, counted(replicas.desired, "task"));
+        found.push((
+            Kind::Degraded,
+            format!("has {running} of {desired} running{}", because(error)),
+        ));
+    }
+    found.sort();
+    found.dedup_by_key(|(kind, _)| *kind);
+    let (object, name) = (Object::Service(service.id), &service.spec.name);
+    found
+        .into_iter()
+        .map(|(kind, text)| Problem { kind, object, name: name.clone(), text })
+        .collect()
+}
+
+/// The crash loop with the most exits among a service's slots.
+pub fn longest_crash_loop(
+    state: &ClusterState,
+    now: Timestamp,
+    service: &Service,
+) -> Option<CrashLoop> {
+    state
+        .tasks_of(service.id)
+        .filter_map(|task| crash_loop(state, now, task))
+        .max_by_key(|it| it.exits)
+}
+
+/// The problem of a task that ended and is not replaced, unless it completed its work.
+fn final_failure(task: &Task) -> Option<(Kind, String)> {
+    let (policy, error) = (&task.spec.restart, because(&task.status.error));
+    if task.status.state == TaskState::Complete && policy.condition != RestartCondition::Any {
+        return None;
+    }
+    if policy.condition == RestartCondition::None {
+        return Some((Kind::TaskFailed, format!("failed and is not restarted{error}")));
+    }
+    let (attempts, exit) = (policy.max_attempts, crash_loop::last_exit(task));
+    Some((Kind::RestartsExhausted, format!("has used up its restart attempts ({attempts}){exit}")))
+}
+
+#[cfg(test)]
+mod tests;
