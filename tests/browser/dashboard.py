@@ -11,7 +11,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
-from playwright.sync_api import expect, sync_playwright
+from playwright.sync_api import Page, expect, sync_playwright
 
 ADDRESS = os.environ["ADDRESS"]
 PASSWORD = "open sesame"
@@ -33,6 +33,16 @@ WATCH = """async () => {
     if (!document.body.textContent.includes('is unreachable')) return;
     window.delay ??= Date.now() - Math.max(...tasks().map((task) => task.created_at));
   }).observe(document.body, { childList: true, subtree: true });
+}"""
+# Drops the live view's data without closing its connection, as a pulled cable does.
+SILENCE = """{
+  const original = fetch;
+  window.fetch = async (...request) => {
+    const response = await original(...request);
+    if (!response.url.endsWith('/live')) return response;
+    const transform = (chunk, output) => window.isSilent || output.enqueue(chunk);
+    return new Response(response.body.pipeThrough(new TransformStream({ transform })));
+  };
 }"""
 
 
@@ -64,6 +74,7 @@ def main():
         look_without_scripts(browser)
         lose_a_board(page)
         look_everywhere(page)
+        show_problems(page)
         sign_out(page)
         browser.close()
 
@@ -219,6 +230,25 @@ def look_everywhere(page):
         assert page.evaluate("document.documentElement.scrollWidth <= innerWidth"), link
         picture(page, link.lower())
         page.get_by_role("link", name="Bramble").click()
+
+
+def show_problems(page: Page) -> None:
+    other = page.context.new_page()
+    other.add_init_script(SILENCE)
+    other.goto(ADDRESS)
+    container = {"Image": "busybox", "Command": ["busybox", "sh", "-c", "exit 3"]}
+    # The browser runs on node 1, and aborts its requests when network interfaces come and go there.
+    placement = {"Constraints": ["node.hostname != board1"]}
+    task = {"ContainerSpec": container, "Placement": placement, "RestartPolicy": {"Delay": 500_000_000}}
+    spec = {"Name": "loop", "TaskTemplate": task}
+    other.evaluate("body => import('/state.js').then(it => it.ask('/services/create', {method: 'POST', body}))", spec)
+    expect(other.locator("header.top")).to_contain_text("loop in a crash loop")
+    expect(other.get_by_text("last exit code 3")).to_be_visible()
+    other.evaluate("window.isSilent = true")
+    expect(other.get_by_text("Connection lost.")).to_be_visible()
+    other.evaluate("window.isSilent = false")
+    expect(other.get_by_text("Connection lost.")).to_be_hidden()
+    other.close()
 
 
 def sign_out(page):

@@ -24,6 +24,26 @@ pub struct Change {
 pub struct Cluster {
     /// Whether it has a leader.
     pub has_quorum: bool,
+    /// Its problems, most urgent first. Older versions do not report them.
+    pub problems: Option<Vec<Problem>>,
+}
+
+/// A condition that needs attention.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Problem {
+    /// Its kind, such as `crash_loop`.
+    pub kind: String,
+    /// The kind as a label for a one-line summary.
+    pub label: String,
+    /// `node` or `service`.
+    pub object: String,
+    /// That object's ID.
+    pub id: String,
+    /// That object's name.
+    pub name: String,
+    /// One line that continues the name.
+    pub text: String,
 }
 
 /// A node that waits for approval to join.

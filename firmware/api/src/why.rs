@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::{Json, extract::State, routing::get};
 use bramble_api_types::why::Why;
-use bramble_control::{Control, ControlError, why};
+use bramble_control::{Control, why};
 
 use crate::{
     error::ApiError,
@@ -16,15 +16,15 @@ pub(crate) fn routes() -> Routes {
     Routes::on(Target::Leader).read("/bramble/why", get(explain))
 }
 
-/// `GET /bramble/why?of=SERVICE|TASK|NODE`
+/// `GET /bramble/why[?of=SERVICE|TASK|NODE]`
 async fn explain(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<Why>, ApiError> {
-    let name = parameters.non_empty("of").ok_or_else(|| {
-        ControlError::BadRequest("`of` is missing: specify a service, task or node".to_owned())
-    })?;
-    Ok(Json(why::explain(&control, name)?))
+    Ok(Json(match parameters.non_empty("of") {
+        Some(name) => why::explain(&control, name)?,
+        None => why::explain_cluster(&control),
+    }))
 }
 
 #[cfg(test)]

@@ -25,6 +25,7 @@ pub mod documents;
 pub mod events;
 pub mod exec;
 pub mod filters;
+pub mod health;
 pub mod images;
 pub mod leader;
 pub mod live;

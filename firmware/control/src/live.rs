@@ -9,7 +9,7 @@ use std::{sync::Arc, time::Duration};
 use futures_util::{Stream, stream};
 use tokio::{
     sync::watch,
-    time::{sleep, timeout},
+    time::{Instant, sleep, timeout, timeout_at},
 };
 
 use self::snapshot::render;
@@ -19,6 +19,8 @@ use crate::{Control, live_view::View};
 const MIN_INTERVAL: Duration = Duration::from_millis(100);
 /// The maximum age of the sensor readings.
 const MAX_INTERVAL: Duration = Duration::from_secs(2);
+/// The maximum time between two lines, so that viewers can detect a lost connection.
+const HEARTBEAT: Duration = Duration::from_millis(2_500);
 
 /// Follows the view, as lines of JSON.
 pub fn follow(control: &Arc<Control>) -> impl Stream<Item = String> + use<> {
@@ -29,12 +31,16 @@ pub fn follow(control: &Arc<Control>) -> impl Stream<Item = String> + use<> {
     let views = viewing.views.clone();
     let start = (viewing, views, Arc::<View>::default());
     stream::unfold(start, |(viewing, mut views, sent)| async move {
+        let deadline = Instant::now() + HEARTBEAT;
         loop {
             let now = Arc::clone(&views.borrow_and_update());
             if let Some(line) = now.since(&sent) {
                 return Some((line, (viewing, views, now)));
             }
-            views.changed().await.ok()?;
+            match timeout_at(deadline, views.changed()).await {
+                Ok(changed) => changed.ok()?,
+                Err(_) => return Some((now.heartbeat(), (viewing, views, now))),
+            }
         }
     })
 }

@@ -15,6 +15,11 @@ pub struct View {
 }
 
 impl View {
+    /// A line without changes.
+    pub(crate) fn heartbeat(&self) -> String {
+        format!("{}\n", json!({"at": self.at, "put": {}, "gone": []}))
+    }
+
     /// The changes since an earlier snapshot, as a line of JSON; `None` if there are none.
     pub fn since(&self, before: &Self) -> Option<String> {
         let changed =

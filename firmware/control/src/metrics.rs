@@ -5,7 +5,7 @@ mod cluster;
 use bramble_cluster::Metric;
 use tokio::sync::Semaphore;
 
-use crate::{Control, peer::query_all};
+use crate::{Control, health, peer::query_all};
 
 /// The route on which a node serves [`local`] to other nodes.
 pub const ROUTE: &str = "/bramble/metrics";
@@ -47,7 +47,9 @@ pub async fn local(
     metrics.extend(control.backups.metrics());
     metrics.extend(cluster::of_member(control));
     if control.cluster.leadership.borrow().is_leader_here {
-        metrics.extend(cluster::of_leader(&control.cluster.state()));
+        let state = control.cluster.state();
+        metrics.extend(cluster::of_leader(&state));
+        metrics.extend(health::metrics(&state, (control.cluster.now)()));
     }
     metrics
 }

@@ -5,9 +5,9 @@ use bramble_api_types::{
     service::STACK_LABEL,
     why::{Decision, Fact, Why},
 };
-use bramble_cluster::{ClusterState, Node, Service, Task};
+use bramble_cluster::{ClusterState, Node, Service, Task, counted};
 use bramble_planner::{
-    Subject,
+    Subject, health,
     why::{self, Explanation},
 };
 
@@ -46,13 +46,33 @@ pub fn explain(control: &Control, name: &str) -> Result<Why, ControlError> {
         .collect();
     decisions.drain(..decisions.len().saturating_sub(DECISIONS));
     why.decisions = decisions;
-    // A lost quorum overrides any other explanation.
+    Ok(with_quorum(control, why))
+}
+
+/// Lists all problems of the cluster.
+pub fn explain_cluster(control: &Control) -> Why {
+    let state = control.cluster.state();
+    let problems = health::of_cluster(&state, (control.cluster.now)());
+    let answer = match problems.len() {
+        0 => "The cluster is healthy.".to_owned(),
+        count => format!("The cluster has {}.", counted(count, "problem")),
+    };
+    let is_fine = problems.is_empty();
+    let facts =
+        problems.into_iter().map(|it| why::Fact { about: it.name, text: it.text }).collect();
+    let id = state.cluster().map(|cluster| cluster.id.to_string()).unwrap_or_default();
+    let explanation = Explanation { name: "cluster".to_owned(), answer, is_fine, facts };
+    with_quorum(control, of_object("cluster", id, explanation))
+}
+
+/// A lost quorum overrides any other explanation.
+fn with_quorum(control: &Control, mut why: Why) -> Why {
     if let Err(lost) = leader::require_quorum(control) {
         why.is_fine = false;
         why.answer = format!("The cluster has no leader. Last known state: {}", why.answer);
         why.facts.insert(0, Fact { about: "cluster".to_owned(), text: lost.to_string() });
     }
-    Ok(why)
+    why
 }
 
 /// The object to explain.

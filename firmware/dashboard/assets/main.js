@@ -7,8 +7,8 @@ import { Board } from '/board.js';
 import { Deploy } from '/deploy.js';
 import { Service } from '/service.js';
 import { Shelf } from '/shelf.js';
-import { ask, boards, connection, follow, services, session } from '/state.js';
-import { html } from '/view.js';
+import { ask, boards, cluster, connection, follow, problems, services, session } from '/state.js';
+import { group, html, Notice } from '/view.js';
 
 let page = document.querySelector('.page');
 const form = document.querySelector('#sign-in');
@@ -29,17 +29,18 @@ function App() {
       <p role="status">${summary()}</p>
       <nav><a href="#/deploy">Deploy</a> <a href="#/computers">Credentials</a> <button type="button" class="link" onClick=${signOut}>Sign out</button></nav>
     </header>
-    <main>${shown()}</main>`;
+    <main>
+      ${connection.value === 'failed' && html`<${Notice} title="Connection lost.">This page shows the last known state.</${Notice}>`}
+      ${shown()}
+    </main>`;
 }
 
 function summary() {
   if (connection.value !== 'open') return connection.value === 'failed' ? 'This node is not responding. Retrying …' : 'Connecting …';
   const [all, known] = [boards(), services()];
-  const away = all.filter((board) => board.state !== 'ready');
-  const lacking = known.filter((service) => service.running < service.desired && !service.mode.endsWith('job'));
   const wrong = [
-    away.length && `${away.map((board) => board.name).join(', ')} unreachable`,
-    lacking.length && `${lacking.map((service) => service.name).join(', ')} degraded`,
+    cluster()?.has_quorum === false && 'no quorum',
+    ...[...group(problems(), (it) => it.label)].map(([label, list]) => `${list.map((it) => it.name).join(', ')} ${label}`),
   ].filter(Boolean);
   const count = (list, word) => `${list.length} ${word}${list.length === 1 ? '' : 's'}`;
   return `${count(all, 'node')}, ${count(known, 'service')}: ${wrong.join('; ') || 'healthy'}`;

@@ -1,7 +1,7 @@
 // The first view: the boards as they stand on the shelf, what runs on them, and what happened of late.
 
 import { Action, duration, group, html, hue, Notice } from '/view.js';
-import { applicants, ask, boards, called, cluster, now, services, story, tasks, vitals } from '/state.js';
+import { applicants, ask, boards, called, cluster, connection, now, problems, services, story, tasks, vitals } from '/state.js';
 
 export function Shelf() {
   const running = group(tasks(), (task) => task.board);
@@ -40,7 +40,7 @@ function Board({ board, tasks }) {
   ].filter(Boolean).join(' · ');
   return html`<li class=${`board ${isThere ? '' : 'away'}`}>
     <header>
-      <span class=${`light ${isThere ? (board.problems ? 'warning' : 'good') : 'bad'}`}></span>
+      <span class=${`light ${isThere ? (board.problems || connection.value !== 'open' ? 'warning' : 'good') : 'bad'}`}></span>
       <h3><a href=${`#/board/${board.id}`}>${board.name}</a></h3>
       ${isThere && readings?.temperature_celsius != null && html`
         <span class=${`heat ${readings.temperature_celsius >= 80 ? 'hot' : ''}`}>${Math.round(readings.temperature_celsius)} °C</span>`}
@@ -76,7 +76,8 @@ function Services({ services }) {
   return html`<table>
     <thead><tr><th>Name</th><th>Replicas</th><th>Ports</th><th class="wide">Image</th></tr></thead>
     <tbody>${services.map((service) => html`<tr key=${service.id}>
-      <td><span class="dot" style=${hue(service.name)}></span><a href=${`#/service/${service.id}`}>${service.name}</a></td>
+      <td><span class="dot" style=${hue(service.name)}></span><a href=${`#/service/${service.id}`}>${service.name}</a>
+        ${problems().filter((it) => it.id === service.id).map((it) => html`<div class="lacking">${it.text}</div>`)}</td>
       <td class=${service.running < service.desired ? 'lacking' : ''}>${replicas(service)}</td>
       <td><${Ports} ports=${service.ports} /></td>
       <td class="wide quiet">${image(service)}</td>

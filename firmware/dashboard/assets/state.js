@@ -5,6 +5,9 @@ import { group } from '/view.js';
 
 const KEPT_AS = 'bramble-token';
 const AGAIN_AFTER = 500;
+// The live view has a line at least every 2.5 s. Its first line can be large, or wait for an election.
+const SILENCE_MAX = 4000;
+const CONNECT_TIMEOUT = 15000;
 const SAMPLES = 900;
 
 const objects = signal(new Map());
@@ -52,9 +55,13 @@ export async function* lines(answer) {
 // Keeps the picture of the cluster as it is.
 export async function follow() {
   for (;;) {
+    const request = new AbortController();
+    let timer = setTimeout(() => request.abort(), CONNECT_TIMEOUT);
     try {
       let known = [];
-      for await (const line of lines(await ask('/bramble/live'))) {
+      for await (const line of lines(await ask('/bramble/live', { signal: request.signal }))) {
+        clearTimeout(timer);
+        timer = setTimeout(() => request.abort(), SILENCE_MAX);
         objects.value = known = take(new Map(known), JSON.parse(line));
         connection.value = 'open';
       }
@@ -62,6 +69,7 @@ export async function follow() {
     } catch {
       connection.value = 'failed';
     }
+    clearTimeout(timer);
     await new Promise((resolve) => setTimeout(resolve, AGAIN_AFTER));
   }
 }
@@ -89,6 +97,15 @@ export const vitals = (id) => objects.value.get(`readings ${id}`);
 export const history = (id) => readings.get(`readings ${id}`) ?? [];
 export const service = (id) => objects.value.get(`service ${id}`);
 export const services = () => all('service').sort(byName);
+
+/**
+ * The cluster's problems, most urgent first. With an older leader they are derived here.
+ * @returns {{id: string, name: string, label: string, text?: string}[]}
+ */
+export const problems = () => cluster()?.problems ?? [
+  ...boards().filter((it) => it.state !== 'ready').map((it) => ({ ...it, label: 'unreachable' })),
+  ...services().filter((it) => it.running < it.desired && !it.mode.endsWith('job')).map((it) => ({ ...it, label: 'degraded' })),
+];
 
 // The tasks that there are or should be, not those that were.
 export const tasks = () => all('task').filter((it) => it.desired === 'running').sort(bySlot);

@@ -2,20 +2,29 @@
 
 pub mod cluster;
 pub mod disk;
+pub mod host;
 pub mod ports;
 pub mod power;
+pub mod subnets;
 
 use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
 use bramble_cluster::{Metric, PROBLEMS_LABEL};
 use bramble_peering::Peering;
-use tokio::{sync::watch, time::sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 use tracing::{info, warn};
 
 use crate::Stopped;
 
-/// The minimum time between changes of the label. Each change is a write to the Raft log.
+/// The sustained minimum time between changes of the label. Each change is a write to the Raft log.
 const LABEL_INTERVAL: Duration = Duration::from_secs(60);
+/// The changes that may follow each other without that interval, after a quiet period.
+const LABEL_BURST: u32 = 5;
+/// The minimum time between those changes.
+const BURST_INTERVAL: Duration = Duration::from_secs(1);
 const WARNINGS_MAX: usize = 32;
 const TEXT_BYTES_MAX: usize = 256;
 const LABEL_BYTES_MAX: usize = 2_048;
@@ -104,13 +113,17 @@ impl HealthWarnings {
 pub async fn publish(warnings: HealthWarnings, peering: Peering) -> Result<Infallible, Stopped> {
     let mut watch = warnings.watch();
     let mut published = None;
+    let mut refilled_at = Instant::now();
     loop {
         watch.mark_unchanged();
         let label = warnings.label();
         if label != published {
             peering.set_label(PROBLEMS_LABEL, label.clone());
             published = label;
-            sleep(LABEL_INTERVAL).await;
+            let now = Instant::now();
+            refilled_at = refilled_at.max(now) + LABEL_INTERVAL;
+            let excess = (refilled_at - now).saturating_sub(LABEL_INTERVAL * LABEL_BURST);
+            sleep(excess.max(BURST_INTERVAL)).await;
         }
         watch.changed().await.map_err(|_| Stopped("the health warning channel"))?;
     }

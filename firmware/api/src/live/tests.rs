@@ -47,3 +47,11 @@ async fn nothing_is_drawn_once_nobody_looks() {
     };
     tokio::time::timeout(Duration::from_secs(30), ended).await.expect("it ended");
 }
+
+#[tokio::test]
+async fn an_idle_live_view_sends_heartbeats() {
+    let world = World::new(1);
+    let mut lines = world.board(1).follow("/bramble/live").await;
+    let heartbeat = async { while !lines.line().await.expect("a line").contains(r#""put":{}"#) {} };
+    tokio::time::timeout(Duration::from_secs(30), heartbeat).await.expect("a heartbeat");
+}

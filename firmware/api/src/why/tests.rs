@@ -26,7 +26,7 @@ async fn services_tasks_and_boards_are_explained_by_whatever_name_people_have() 
         assert_eq!((&told["kind"], &told["id"]), (&json!(kind), &json!(id)), "{name}: {told}");
         assert!(told["answer"].as_str().is_some_and(|answer| answer.ends_with('.')), "{told}");
     }
-    for (path, status) in [("?of=wbe", 404), ("", 400), ("?of=", 400)] {
+    for (path, status) in [("?of=wbe", 404), ("", 200), ("?of=", 200)] {
         let answer = world.board(1).get(&format!("/bramble/why{path}")).await;
         assert_eq!(answer.status, status, "{path}");
     }

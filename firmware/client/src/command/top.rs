@@ -54,7 +54,14 @@ pub(super) async fn run(client: &Client, format: &ListFormat) -> Result<()> {
     let is_asked = format.quiet || format.format.is_some();
     let is_dumb = env::var("TERM").is_ok_and(|terminal| ["", "dumb"].contains(&&*terminal));
     if is_asked || is_dumb || !io::stdout().is_terminal() {
-        return table(&cluster).print(format);
+        table(&cluster).print(format)?;
+        // Standard output stays one table, which already has the problems of nodes.
+        for problem in
+            cluster.problems.iter().flatten().filter(|it| !is_asked && it.object != "node")
+        {
+            eprintln!("{} {}", problem.name, problem.text);
+        }
+        return Ok(());
     }
     let (sender, news) = mpsc::channel(CHANGES_MAX);
     tokio::select! {

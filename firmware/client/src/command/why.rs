@@ -15,16 +15,19 @@ use crate::api::{Client, Query};
 /// Say why a service, a task or a board is as it is: why it runs there, waits or has failed.
 #[derive(Debug, Args)]
 pub struct Why {
-    /// Stack, service, task or node, such as shop, web, web.2, pi-1 or self
+    /// Stack, service, task or node, such as shop, web, web.2, pi-1 or self. Omit it to list all problems
     #[arg(value_name = "STACK|SERVICE|TASK|NODE")]
-    name: String,
+    name: Option<String>,
     #[command(flatten)]
     format: InspectFormat,
 }
 
 impl Why {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
-        let query = Query::new().with("of", resolve(client, &self.name).await?);
+        let query = match &self.name {
+            Some(name) => Query::new().with("of", resolve(client, name).await?),
+            None => Query::new(),
+        };
         let why: Told = client.get("/bramble/why", &query).await?;
         self.format.print(&why, || print(&describe(&why, Timestamp::now())))
     }

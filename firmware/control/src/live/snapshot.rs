@@ -11,7 +11,7 @@ use bramble_cluster::{ClusterState, Node, NodeId, PROBLEMS_LABEL, Service, Slot,
 use serde::Serialize;
 
 use crate::{
-    Control,
+    Control, health,
     live_view::View,
     nodes::{self, readings},
 };
@@ -26,7 +26,8 @@ pub(super) fn render(before: &View, control: &Control) -> View {
         let text = known.cloned().unwrap_or_else(|| text.into());
         objects.insert(key, text);
     };
-    put("cluster ".to_owned(), text(&json::Cluster { has_quorum: leader.is_some() }));
+    let problems = Some(health::problems(&state, (control.cluster.now)()));
+    put("cluster ".to_owned(), text(&json::Cluster { has_quorum: leader.is_some(), problems }));
     for node in state.nodes().values() {
         put(format!("board {}", node.id), text(&of_node(node, leader)));
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
-use bramble_api_types::live::{self, Change, Node, Readings, Service, Task};
+use bramble_api_types::live::{self, Change, Node, Problem, Readings, Service, Task};
 use bramble_cluster::counted;
 
 use crate::api::read;
@@ -15,6 +15,8 @@ pub(super) struct Cluster {
     pub(super) at: u64,
     /// Whether anybody leads.
     pub(super) has_quorum: bool,
+    /// The problems, unless the leader is too old to report them.
+    pub(super) problems: Option<Vec<Problem>>,
     /// The boards by their ids; so are all others.
     pub(super) boards: BTreeMap<String, Node>,
     /// What the boards' sensors say.
@@ -40,7 +42,10 @@ impl Cluster {
         }
         for (key, value) in change.put {
             match split(&key) {
-                ("cluster", _) => self.has_quorum = read::<live::Cluster>(&value)?.has_quorum,
+                ("cluster", _) => {
+                    let live::Cluster { has_quorum, problems } = read(&value)?;
+                    (self.has_quorum, self.problems) = (has_quorum, problems);
+                }
                 ("board", id) => drop(self.boards.insert(id.to_owned(), read(&value)?)),
                 ("readings", id) => drop(self.readings.insert(id.to_owned(), read(&value)?)),
                 ("service", id) => drop(self.services.insert(id.to_owned(), read(&value)?)),
@@ -61,22 +66,33 @@ impl Cluster {
         self.tasks.values().filter(|task| task.desired == "running")
     }
 
+    /// The most urgent problem of a service.
+    pub(super) fn problem(&self, service: &Service) -> Option<&Problem> {
+        self.problems.iter().flatten().find(|it| it.object == "service" && it.id == service.id)
+    }
+
+    /// The object name and label of each problem. With an older leader they are derived here.
+    fn labels(&self) -> Vec<(&str, &str)> {
+        if let Some(problems) = &self.problems {
+            return problems.iter().map(|it| (&*it.name, &*it.label)).collect();
+        }
+        let down = self.boards.values().filter(|it| !it.has_left && it.state != "ready");
+        let degraded = self.services.values().filter(|it| lacks(it) > 0);
+        down.map(|it| (&*it.name, "unreachable"))
+            .chain(degraded.map(|it| (&*it.name, "degraded")))
+            .collect()
+    }
+
     /// How it all goes, in a few words, and whether it goes well.
     pub(super) fn summary(&self) -> (String, bool) {
         let boards = self.boards.values().filter(|board| !board.has_left);
-        let away = boards.clone().filter(|board| board.state != "ready");
-        let away: Vec<_> = away.map(|board| board.name.as_str()).collect();
-        let lacking = self.services.values().filter(|it| lacks(it) > 0);
-        let lacking: Vec<_> = lacking.map(|service| service.name.as_str()).collect();
         let mut wrong = Vec::new();
         if !self.has_quorum {
             wrong.push("no leader, changes are blocked".to_owned());
         }
-        if !away.is_empty() {
-            wrong.push(format!("{} unreachable", away.join(", ")));
-        }
-        if !lacking.is_empty() {
-            wrong.push(format!("{} degraded", lacking.join(", ")));
+        for group in self.labels().chunk_by(|one, other| one.1 == other.1) {
+            let names: Vec<_> = group.iter().map(|(name, _)| *name).collect();
+            wrong.push(format!("{} {}", names.join(", "), group[0].1));
         }
         let is_well = wrong.is_empty();
         let how = if is_well { "healthy".to_owned() } else { wrong.join("; ") };

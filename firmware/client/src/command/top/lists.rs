@@ -34,6 +34,9 @@ const SERVICES: &[Column] = &[
     column("IMAGE", 2, false),
 ];
 
+/// While a service has a problem, the wide last column describes it.
+const SERVICES_WITH_PROBLEMS: &[Column] =
+    &[SERVICES[0], SERVICES[1], SERVICES[2], SERVICES[3], column("PROBLEM", 2, false)];
 const TASKS: &[Column] = &[
     column("TASK", 0, false),
     column("STATE", 1, false),
@@ -119,6 +122,7 @@ fn state(board: &Node, now: u64) -> Cell {
 
 /// All services, in the order of a column.
 pub(super) fn services(cluster: &Cluster, order: usize) -> List {
+    let has_problems = cluster.services.values().any(|it| cluster.problem(it).is_some());
     let rows = cluster.services.values().map(|service| {
         let ports = service.ports.iter().map(|port| match port.protocol.as_str() {
             "tcp" => port.published.to_string(),
@@ -129,12 +133,17 @@ pub(super) fn services(cluster: &Cluster, order: usize) -> List {
             let tone = if update.state.ends_with("paused") { Tone::Bad } else { Tone::Plain };
             Cell::new(update.state.replace('_', " ")).toned(tone)
         });
-        let image = Cell::new(image_without_digest(&service.image)).toned(Tone::Quiet);
+        let last = match cluster.problem(service) {
+            Some(problem) => Cell::new(&problem.text).toned(Tone::Bad),
+            None if has_problems => Cell::default(),
+            None => Cell::new(image_without_digest(&service.image)).toned(Tone::Quiet),
+        };
         let ports = Cell::new(ports.collect::<Vec<_>>().join(" "));
-        let cells = vec![Cell::new(&service.name), replicas(service), ports, update, image];
+        let cells = vec![Cell::new(&service.name), replicas(service), ports, update, last];
         Row { id: service.id.clone(), cells }
     });
-    List::new("SERVICE", SERVICES, rows.collect(), order)
+    let columns = if has_problems { SERVICES_WITH_PROBLEMS } else { SERVICES };
+    List::new("SERVICE", columns, rows.collect(), order)
 }
 
 fn replicas(service: &Service) -> Cell {

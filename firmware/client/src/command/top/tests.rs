@@ -169,3 +169,19 @@ fn without_a_terminal_there_is_one_table() -> Result<()> {
     assert_eq!(text.lines().collect::<Vec<_>>(), expected);
     Ok(())
 }
+
+#[test]
+fn problems_appear_in_the_header_and_beside_their_service() -> Result<()> {
+    let text = "is in a crash loop: 4 exits in a row, last exit code 3";
+    let problems = json!([
+        {"object": "service", "id": "dns", "name": "dns", "label": "in a crash loop", "text": text},
+        {"object": "node", "id": "b", "name": "pi-10", "label": "with warnings"},
+    ]);
+    let change = json!({"put": {"cluster ": {"has_quorum": true, "problems": problems}}});
+    let mut cluster = home();
+    cluster.take(serde_json::from_value(change)?)?;
+    let lines = lines(&draw(&cluster, &View::default(), 100, 17));
+    assert!(lines[0].ends_with(": dns in a crash loop; pi-10 with warnings"), "{lines:#?}");
+    assert!(lines.iter().any(|it| it.contains("2 of 2") && it.ends_with(text)), "{lines:#?}");
+    Ok(())
+}
