@@ -53,6 +53,16 @@ pub struct NewAccess {
     pub days: u32,
 }
 
+/// The body of `POST /bramble/metrics/credentials`. It has its own route because an older leader
+/// would ignore a new field in [`NewAccess`] and issue broader credentials.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewMetricsAccess {
+    /// The credential's name.
+    pub name: String,
+    /// Its validity in days.
+    pub days: u32,
+}
+
 /// An entry of `GET /bramble/accesses`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -63,6 +73,8 @@ pub struct ListedAccess {
     pub name: String,
     /// Whether it grants read-only access.
     pub is_read_only: bool,
+    /// Whether it can read only metrics.
+    pub is_metrics_only: bool,
     /// When it was issued.
     pub created_at: String,
     /// When it expires.

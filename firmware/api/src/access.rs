@@ -12,7 +12,7 @@ use axum::{
 };
 use bramble_api_types::access::ListedAccess;
 use bramble_api_types::{
-    access::{Bundle, NewAccess},
+    access::{Bundle, NewAccess, NewMetricsAccess},
     json::rfc3339,
 };
 use bramble_control::{Control, credentials};
@@ -27,6 +27,7 @@ pub(crate) fn routes() -> Routes {
     Routes::on(Target::Leader)
         .read("/bramble/accesses", get(list))
         .change("/bramble/accesses", post(add))
+        .change("/bramble/metrics/credentials", post(add_for_metrics))
         .change("/bramble/accesses/{name}", delete(withdraw))
 }
 
@@ -37,6 +38,13 @@ async fn add(
     Ok(Json(credentials::issue(&control, request).await?))
 }
 
+async fn add_for_metrics(
+    State(control): State<Arc<Control>>,
+    JsonBody(request): JsonBody<NewMetricsAccess>,
+) -> Result<Json<Bundle>, ApiError> {
+    Ok(Json(credentials::issue_for_metrics(&control, request).await?))
+}
+
 async fn list(State(control): State<Arc<Control>>) -> Json<Vec<ListedAccess>> {
     let now = (control.cluster.now)();
     let state = control.cluster.state();
@@ -44,6 +52,7 @@ async fn list(State(control): State<Arc<Control>>) -> Json<Vec<ListedAccess>> {
         id: access.id.to_string(),
         name: access.name.clone(),
         is_read_only: access.is_read_only,
+        is_metrics_only: access.metrics_only.is_some(),
         created_at: rfc3339(access.created_at),
         expires_at: rfc3339(access.expires_at),
         has_expired: access.has_expired(now),

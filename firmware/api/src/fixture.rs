@@ -455,5 +455,6 @@ pub fn access(number: u128, token: &str, is_read_only: bool) -> Access {
         is_read_only,
         key: Digest::default(),
         token: Some(token_digest(token)),
+        metrics_only: None,
     }
 }

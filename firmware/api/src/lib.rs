@@ -76,7 +76,7 @@ pub use connections::{Client, Connections, Hold, Limits, Opened};
 pub use error::ApiError;
 pub use metrics::Prefix;
 pub use parameters::Parameters;
-pub use remote::{Remote, client_credentials, restrict};
+pub use remote::{Remote, client_credentials, restrict, restrict_to_metrics};
 pub use router::router;
 pub use routes::{Routes, Target};
 pub use server::{ServeError, Socket};

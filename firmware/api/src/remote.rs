@@ -2,9 +2,14 @@
 
 use std::{convert::Infallible, io, sync::Arc};
 
-use axum::{Router, extract::Request, http::HeaderValue, middleware};
+use axum::{
+    Router,
+    extract::Request,
+    http::{HeaderValue, StatusCode},
+    middleware,
+};
 use bramble_cluster::{Access, NetworkMap};
-use bramble_control::peer::READ_ONLY;
+use bramble_control::{ControlError, peer::READ_ONLY};
 use bramble_peering::{Clock, access::AccessCertificate};
 use futures_util::{FutureExt, future::BoxFuture};
 use rustls::ServerConfig;
@@ -17,6 +22,7 @@ use tokio_rustls::{TlsAcceptor, server::TlsStream};
 
 use crate::{
     connections::{Client, Connections, Opened},
+    error::ApiError,
     tls,
 };
 
@@ -29,6 +35,7 @@ pub struct Remote {
     router: Router,
     /// The same for those who may only read.
     read_only: Router,
+    metrics_only: Router,
 }
 
 impl std::fmt::Debug for Remote {
@@ -47,7 +54,11 @@ impl Remote {
         router: Router,
     ) -> Self {
         let read_only = router.clone().layer(middleware::map_request(restrict));
-        Self { acceptor: TlsAcceptor::from(config), maps, clock, router, read_only }
+        // One fallback instead of a layer, which would copy every route.
+        let metrics_only = Router::new()
+            .fallback_service(router.clone())
+            .layer(middleware::map_request(restrict_to_metrics));
+        Self { acceptor: TlsAcceptor::from(config), maps, clock, router, read_only, metrics_only }
     }
 
     /// Serves every connection, until the returned future is dropped.
@@ -66,15 +77,27 @@ impl Remote {
         // It was there a moment ago, during the handshake.
         let unknown = || io::Error::other("unknown client credential");
         let (access, end) =
-            client_credentials(&stream, &self.maps, &self.clock).ok_or_else(unknown)?;
-        let router = if access.is_read_only { self.read_only } else { self.router };
+            any_credentials(&stream, &self.maps, &self.clock).ok_or_else(unknown)?;
+        let router = match access.metrics_only {
+            Some(_) => self.metrics_only,
+            None if access.is_read_only => self.read_only,
+            None => self.router,
+        };
         Ok(Opened { stream: Box::new(stream), client: Client::Access(access.id), router, end })
     }
 }
 
 /// The credentials of a client's certificate, and a future that completes when they expire or are
-/// revoked.
+/// revoked. Metrics-only credentials do not count.
 pub fn client_credentials(
+    stream: &TlsStream<TcpStream>,
+    maps: &watch::Receiver<Arc<NetworkMap>>,
+    clock: &Clock,
+) -> Option<(Access, BoxFuture<'static, ()>)> {
+    any_credentials(stream, maps, clock).filter(|(access, _)| access.metrics_only.is_none())
+}
+
+fn any_credentials(
     stream: &TlsStream<TcpStream>,
     maps: &watch::Receiver<Arc<NetworkMap>>,
     clock: &Clock,
@@ -94,6 +117,18 @@ pub fn client_credentials(
 pub async fn restrict(mut request: Request) -> Request {
     request.headers_mut().insert(READ_ONLY, HeaderValue::from_static("1"));
     request
+}
+
+/// Marks a request for metrics as read-only.
+///
+/// # Errors
+/// For any other request.
+pub async fn restrict_to_metrics(request: Request) -> Result<Request, ApiError> {
+    if matches!(request.uri().path(), "/metrics" | "/metrics/cluster" | "/metrics/targets") {
+        return Ok(restrict(request).await);
+    }
+    let message = "this client credential can read only metrics".to_owned();
+    Err(ControlError::Refused { status: StatusCode::FORBIDDEN, message }.into())
 }
 
 /// Returns when an access is withdrawn, or has run out.

@@ -30,6 +30,18 @@ pub struct Access {
     /// The SHA-256 of the token by which programs log in to the cluster's registry that show no
     /// certificate.
     pub token: Option<Digest>,
+    /// Set if the credentials can read only metrics. `key` and `token` then match nothing, so code that
+    /// does not know this field rejects the credentials instead of granting more.
+    pub metrics_only: Option<MetricsDigests>,
+}
+
+/// Identifies the holder of metrics-only credentials.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MetricsDigests {
+    /// The SHA-256 of the public key.
+    pub key: Digest,
+    /// The SHA-256 of the bearer token.
+    pub token: Digest,
 }
 
 impl Access {

@@ -108,6 +108,7 @@ pub(crate) fn access(name: &str, expires_at: u64) -> Access {
         is_read_only: true,
         key: Digest::from_bytes([7; 32]),
         token: None,
+        metrics_only: None,
     }
 }
 

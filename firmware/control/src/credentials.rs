@@ -4,9 +4,11 @@ use std::time::Duration;
 
 use bramble_api_types::{
     InvalidField,
-    access::{Bundle, NewAccess},
+    access::{Bundle, NewAccess, NewMetricsAccess},
 };
-use bramble_cluster::{Access, AccessId, Accesses, Command, Digest, Timestamp, Version};
+use bramble_cluster::{
+    Access, AccessId, Accesses, Command, Digest, MetricsDigests, Timestamp, Version,
+};
 use bramble_peering::{
     access::{Credentials, pem},
     authority::Authority,
@@ -19,6 +21,22 @@ const DAYS_MAX: u32 = 3_653;
 
 /// Issues credentials. Only the leader has the CA's key.
 pub async fn issue(control: &Control, request: NewAccess) -> Result<Bundle, ControlError> {
+    create(control, request, false).await
+}
+
+/// Issues credentials that can read only metrics.
+pub async fn issue_for_metrics(
+    control: &Control,
+    NewMetricsAccess { name, days }: NewMetricsAccess,
+) -> Result<Bundle, ControlError> {
+    create(control, NewAccess { name, is_read_only: true, days }, true).await
+}
+
+async fn create(
+    control: &Control,
+    request: NewAccess,
+    is_metrics_only: bool,
+) -> Result<Bundle, ControlError> {
     let NewAccess { name, is_read_only, days } = request;
     if !(1..=DAYS_MAX).contains(&days) {
         let reason = format!("a client credential must be valid for 1 to {DAYS_MAX} days");
@@ -36,6 +54,7 @@ pub async fn issue(control: &Control, request: NewAccess) -> Result<Bundle, Cont
         is_read_only,
         key: Digest::default(),
         token: None,
+        metrics_only: None,
     };
     bramble_cluster::validate::name("name", &access.name)?;
     let credentials = Authority::load(&cluster.authority)
@@ -43,7 +62,11 @@ pub async fn issue(control: &Control, request: NewAccess) -> Result<Bundle, Cont
     let Credentials { certificate, private_key, key } =
         credentials.map_err(|error| ControlError::internal(&error))?;
     let token = hex::encode(random::<32>()?);
-    (access.key, access.token) = (key, Some(token_digest(&token)));
+    if is_metrics_only {
+        access.metrics_only = Some(MetricsDigests { key, token: token_digest(&token) });
+    } else {
+        (access.key, access.token) = (key, Some(token_digest(&token)));
+    }
     control.cluster.change(Command::AddAccess(Box::new(access))).await?;
     Ok(Bundle { ca: pem(&cluster.authority.certificate), certificate, key: private_key, token })
 }
@@ -60,10 +83,17 @@ pub async fn revoke(control: &Control, name: String) -> Result<(), ControlError>
     Ok(())
 }
 
-/// The unexpired credentials that a bearer token belongs to.
+/// The unexpired credentials that a bearer token belongs to, except metrics-only ones.
 pub fn find<'a>(accesses: &'a Accesses, token: &str, now: Timestamp) -> Option<&'a Access> {
     let token = token_digest(token);
     accesses.values().find(|access| access.token == Some(token) && !access.has_expired(now))
+}
+
+/// Whether a bearer token belongs to unexpired metrics-only credentials.
+pub fn is_metrics_token(accesses: &Accesses, token: &str, now: Timestamp) -> bool {
+    let token = token_digest(token);
+    let valid = accesses.values().filter(|access| !access.has_expired(now));
+    valid.filter_map(|access| access.metrics_only).any(|digests| digests.token == token)
 }
 
 /// Only the digest of a token is stored.

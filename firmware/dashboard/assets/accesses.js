@@ -21,7 +21,7 @@ export class Computers extends Component {
         <thead><tr><th>Name</th><th class="wide">Access</th><th>Expires</th><th><span class="unseen">Revoke</span></th></tr></thead>
         <tbody>${accesses.map((access) => html`<tr key=${access.id}>
           <td>${access.name}</td>
-          <td class="wide">${access.is_read_only ? 'read-only' : 'full'}</td>
+          <td class="wide">${access.is_metrics_only ? 'metrics only' : access.is_read_only ? 'read-only' : 'full'}</td>
           <td>${access.has_expired ? 'expired' : new Date(access.expires_at).toLocaleDateString()}</td>
           <td><${Action} label="Revoke" question=${`${access.name} will lose access immediately. Revoke its credential?`} act=${() => this.withdraw(access)} /></td>
         </tr>`)}</tbody>

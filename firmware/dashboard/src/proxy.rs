@@ -11,8 +11,8 @@ use axum::{
     http::{HeaderMap, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use bramble_api::{ApiError, Client, Hold, Prefix, bearer_token, restrict};
-use bramble_control::{ControlError, admin::Attempt, peer::FORWARDED, random::random};
+use bramble_api::{ApiError, Client, Hold, Prefix, bearer_token, restrict, restrict_to_metrics};
+use bramble_control::{ControlError, admin::Attempt, credentials, peer::FORWARDED, random::random};
 use futures_util::StreamExt;
 use serde_json::json;
 use tower::ServiceExt;
@@ -49,8 +49,7 @@ pub(super) async fn pass(State(dashboard): State<Dashboard>, mut request: Reques
         return StatusCode::NOT_FOUND.into_response();
     };
     let token = take_token(request.headers_mut());
-    let Some((is_read_only, token)) = token.and_then(|it| Some((dashboard.is_read_only(&it)?, it)))
-    else {
+    let Some((scope, token)) = token.and_then(|it| Some((dashboard.scope(&it)?, it))) else {
         let message = "this session has ended: sign in again".to_owned();
         let status = StatusCode::UNAUTHORIZED;
         return ApiError(ControlError::Refused { status, message }).into_response();
@@ -62,15 +61,20 @@ pub(super) async fn pass(State(dashboard): State<Dashboard>, mut request: Reques
     for name in [header::AUTHORIZATION, header::ORIGIN, FORWARDED] {
         headers.remove(name);
     }
-    if is_read_only {
-        request = restrict(request).await;
-    }
+    let request = match scope {
+        Scope::Full => request,
+        Scope::ReadOnly => restrict(request).await,
+        Scope::Metrics => match restrict_to_metrics(request).await {
+            Ok(request) => request,
+            Err(error) => return error.into_response(),
+        },
+    };
     let end = request.extensions().get::<Hold>().map(Hold::end);
     let result = dashboard.api.clone().oneshot(request).await;
     let response = result.unwrap_or_else(|never: Infallible| match never {});
     let revoked = async move {
         tokio::time::sleep(REVOCATION_INTERVAL).await;
-        while dashboard.is_read_only(&token).is_some() {
+        while dashboard.scope(&token).is_some() {
             tokio::time::sleep(REVOCATION_INTERVAL).await;
         }
     };
@@ -96,10 +100,23 @@ fn take_token(headers: &mut HeaderMap) -> Option<String> {
     })
 }
 
+/// What a token permits.
+enum Scope {
+    Full,
+    ReadOnly,
+    Metrics,
+}
+
 impl Dashboard {
-    /// Whether a token is read-only; `None` if it is invalid.
-    fn is_read_only(&self, token: &str) -> Option<bool> {
+    /// What a token permits; `None` if it is invalid.
+    fn scope(&self, token: &str) -> Option<Scope> {
         let (map, now) = (self.control.node.network_map(), (self.control.cluster.now)());
-        Some(bramble_control::credentials::find(&map.accesses, token, now)?.is_read_only)
+        match credentials::find(&map.accesses, token, now) {
+            Some(access) if access.is_read_only => Some(Scope::ReadOnly),
+            Some(_) => Some(Scope::Full),
+            None => {
+                credentials::is_metrics_token(&map.accesses, token, now).then_some(Scope::Metrics)
+            }
+        }
     }
 }

@@ -84,3 +84,18 @@ async fn who_may_only_read_reads_and_changes_nothing() {
     }
     assert_eq!(world.state().services().len(), 1);
 }
+
+#[tokio::test]
+async fn metrics_credentials_match_nothing_that_an_older_node_checks() {
+    let world = World::new(2);
+    let request = json!({"name": "prometheus", "days": 1});
+    let bundle = world.board(2).post("/bramble/metrics/credentials", &request).await.json();
+    let (state, token) = (world.state(), bundle["token"].as_str().expect("a token"));
+    let access =
+        bramble_cluster::Access::clone(state.access_by_name("prometheus").expect("issued"));
+    assert_eq!((access.key, access.token), (bramble_cluster::Digest::default(), None));
+    let all = [(access.id, access.clone())].into();
+    let is_valid = |token, at| bramble_control::credentials::is_metrics_token(&all, token, at);
+    assert!(is_valid(token, access.created_at));
+    assert!(!is_valid(token, access.expires_at) && !is_valid("other", access.created_at));
+}

@@ -194,7 +194,8 @@ impl AccessCertificate {
     /// The access that it is for, if there is one and it has not run out.
     pub fn find<'all>(&self, accesses: &'all Accesses, now: Timestamp) -> Option<&'all Access> {
         let access = accesses.get(&self.access)?;
-        (access.key == self.key && !access.has_expired(now)).then_some(access)
+        let key = access.metrics_only.map_or(access.key, |digests| digests.key);
+        (key == self.key && !access.has_expired(now)).then_some(access)
     }
 }
 

@@ -8,7 +8,7 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use bramble_api_types::{
-    access::{Bundle, ListedAccess, NewAccess},
+    access::{Bundle, ListedAccess, NewAccess, NewMetricsAccess},
     overview::NodeReport,
 };
 use clap::Subcommand;
@@ -40,6 +40,9 @@ pub enum Access {
         /// Grant read-only access
         #[arg(long)]
         read_only: bool,
+        /// Grant access to metrics and nothing else
+        #[arg(long, conflicts_with = "read_only")]
+        metrics_only: bool,
         /// Validity in days
         #[arg(long, value_name = "DAYS", default_value_t = 365)]
         days: u32,
@@ -62,7 +65,16 @@ pub enum Access {
 impl Access {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         match self {
-            Self::Add { name, out, read_only, days } => {
+            Self::Add { name, out, metrics_only: true, days, .. } => {
+                let request = NewMetricsAccess { name, days };
+                issue(client, "/bramble/metrics/credentials", &request, &request.name, &out)
+                    .await?;
+                let out = out.display();
+                print(&format!(
+                    "The credentials in {out} can read only metrics, for {days} days.\n"
+                ))
+            }
+            Self::Add { name, out, read_only, days, metrics_only: false } => {
                 let wanted = NewAccess { name, is_read_only: read_only, days };
                 add(client, &wanted, &std::path::absolute(out)?).await
             }
@@ -81,20 +93,30 @@ impl Access {
     }
 }
 
-async fn add(client: &Client, wanted: &NewAccess, folder: &Path) -> Result<()> {
+/// Requests credentials and saves them.
+async fn issue(
+    client: &Client,
+    path: &str,
+    request: &(impl serde::Serialize + Sync),
+    name: &str,
+    folder: &Path,
+) -> Result<()> {
     let is_new = prepare(folder)?;
-    let asked = client.post(PATH, &Query::new(), wanted).await;
+    let asked = client.post(path, &Query::new(), request).await;
     if asked.is_err() && is_new {
         // It is empty, and nobody asked for an empty one.
         let _ = fs::remove_dir(folder);
     }
     write(folder, &asked?).with_context(|| {
-        let name = &wanted.name;
         format!(
             "the credential was issued but not saved: revoke it with `bramble cluster access rm \
              {name}`"
         )
-    })?;
+    })
+}
+
+async fn add(client: &Client, wanted: &NewAccess, folder: &Path) -> Result<()> {
+    issue(client, PATH, wanted, &wanted.name, folder).await?;
     let node: NodeReport = client.get("/bramble/board", &Query::new()).await.unwrap_or_default();
     let address = Some(node.address.as_str()).filter(|address| !address.is_empty());
     print(&instructions(wanted, folder, address.unwrap_or("bramble.local")))
@@ -169,10 +191,15 @@ fn table(accesses: &[ListedAccess], now: Timestamp) -> Table {
     ]);
     for access in accesses {
         let day = access.expires_at.chars().take("2026-01-01".len()).collect();
+        let rights = match (access.is_metrics_only, access.is_read_only) {
+            (true, _) => "metrics",
+            (_, true) => "read",
+            _ => "change",
+        };
         table.row([
             ("ID", access.id.clone()),
             ("Name", access.name.clone()),
-            ("Rights", if access.is_read_only { "read" } else { "change" }.to_owned()),
+            ("Rights", rights.to_owned()),
             ("Created", ago(&access.created_at, now)),
             ("Expires", if access.has_expired { "Expired".to_owned() } else { day }),
         ]);

@@ -67,6 +67,7 @@ impl Scene {
             expires_at,
             is_read_only: false,
             token: None,
+            metrics_only: None,
             key: Digest::default(),
         };
         let authority = Authority::load(&self.authority)?;
