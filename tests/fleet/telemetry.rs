@@ -16,9 +16,14 @@ pub struct Broker {
 
 impl Broker {
     pub fn start(lab: &Lab) -> Self {
+        Self::with(lab, "")
+    }
+
+    /// Starts it with additional configuration lines.
+    pub fn with(lab: &Lab, settings: &str) -> Self {
         let config = lab.folder().join("mosquitto.conf");
         let text = "listener 1883 0.0.0.0\nallow_anonymous true\npersistence false\nuser root\n";
-        fs::write(&config, text).expect("the configuration is written");
+        fs::write(&config, [text, settings].concat()).expect("the configuration is written");
         let process = lab.on_board(3, "mosquitto").arg("-c").arg(&config).spawn();
         Self { process: process.expect("mosquitto is installed (tests/run installs it)") }
     }

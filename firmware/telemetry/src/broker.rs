@@ -1,19 +1,21 @@
 //! The connection to the broker.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+mod relay;
+
+use std::{path::PathBuf, time::Duration};
 
 use bramble_cluster::chain;
 use bramble_config::MqttConfig;
 use rumqttc::{
     AsyncClient, ConnectionError, Event as MqttEvent, EventLoop, Incoming, LastWill, MqttOptions,
-    QoS, StateError, SubscribeFilter, TlsConfiguration, Transport, mqttbytes,
+    QoS, StateError, Transport, mqttbytes,
 };
 use rustls::{
-    ClientConfig, RootCertStore,
+    ClientConfig,
     pki_types::{CertificateDer, pem::PemObject},
 };
 
-use crate::outbox::Message;
+use self::relay::Relay;
 
 /// How long a broker may be silent before it counts as gone.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
@@ -47,6 +49,9 @@ pub(crate) enum BrokerConfigError {
     /// TLS cannot be set up.
     #[error("[mqtt] failed to set up TLS")]
     Tls(#[source] rustls::Error),
+    /// The local socket cannot be created.
+    #[error("[mqtt] failed to create a socket")]
+    Socket(#[source] std::io::Error),
 }
 
 /// What the broker told us.
@@ -75,6 +80,7 @@ pub(crate) struct Received {
 pub(crate) struct Broker {
     client: AsyncClient,
     events: EventLoop,
+    relay: Relay,
     /// Somebody sent more than we take, which ends the connection. What the broker keeps of it would end the
     /// next one, too: nothing is listened to any more.
     is_flooded: bool,
@@ -88,38 +94,33 @@ impl Broker {
         availability: &str,
     ) -> Result<Self, BrokerConfigError> {
         let (host, port, is_tls) = parse_url(&config.url)?;
-        let mut options = MqttOptions::new(client_id, host, port);
+        let tls = is_tls.then(|| tls(config)).transpose()?;
+        let relay = Relay::start(host, port, tls).map_err(BrokerConfigError::Socket)?;
+        let mut options = MqttOptions::new(client_id, relay.address.clone(), port);
+        options.set_transport(Transport::Unix);
         options.set_keep_alive(KEEP_ALIVE);
         options.set_max_packet_size(INCOMING_BYTES_MAX, OUTGOING_BYTES_MAX);
         options.set_last_will(LastWill::new(availability, "offline", QoS::AtLeastOnce, true));
         if let Some(username) = &config.username {
             options.set_credentials(username, config.password.clone().unwrap_or_default());
         }
-        if is_tls {
-            let tls = TlsConfiguration::Rustls(Arc::new(tls(config)?));
-            options.set_transport(Transport::tls_with_config(tls));
-        }
-        let (client, events) = AsyncClient::new(options, REQUESTS);
-        Ok(Self { client, events, is_flooded: false })
+        let (client, mut events) = AsyncClient::new(options, REQUESTS);
+        // The relay must time out first, because it knows the reason.
+        events.network_options.set_connection_timeout(relay::CONNECT_TIMEOUT.as_secs() + 2);
+        Ok(Self { client, events, relay, is_flooded: false })
     }
 
-    /// Hands over one message. `false` if rumqttc takes none now; it will be asked again.
-    pub(crate) fn publish(&self, message: Message) -> bool {
-        let Message { topic, payload, is_retained } = message;
-        self.client.try_publish(topic, QoS::AtLeastOnce, is_retained, payload).is_ok()
+    /// A handle for requests, which are sent while [`Self::next`] is polled.
+    pub(crate) fn client(&self) -> AsyncClient {
+        self.client.clone()
     }
 
-    /// Listens to topics, and to what the broker keeps of them. `false` if rumqttc takes no request now.
-    pub(crate) fn subscribe(&self, filters: &[String]) -> bool {
-        if self.is_flooded {
-            return true;
-        }
-        // A command that came twice would be followed twice.
-        let filter = |filter: &String| SubscribeFilter::new(filter.clone(), QoS::AtMostOnce);
-        self.client.try_subscribe_many(filters.iter().map(filter)).is_ok()
+    /// Whether an oversized message has disabled subscriptions.
+    pub(crate) const fn is_flooded(&self) -> bool {
+        self.is_flooded
     }
 
-    /// What happens next. May be dropped and called again.
+    /// The next signal. Cancelling this abandons a connection attempt.
     pub(crate) async fn next(&mut self) -> Signal {
         loop {
             match self.events.poll().await {
@@ -142,35 +143,32 @@ impl Broker {
                          disabled until this node restarts"
                     ));
                 }
-                Err(error) => return Signal::Lost(chain(&error)),
+                Err(error) => {
+                    let cause = self.relay.take_error();
+                    return Signal::Lost(
+                        cause.map_or_else(|| chain(&error), |cause| chain(&cause)),
+                    );
+                }
             }
         }
     }
 }
 
 fn tls(config: &MqttConfig) -> Result<ClientConfig, BrokerConfigError> {
-    let mut roots = RootCertStore::empty();
-    match &config.ca {
+    let roots = match &config.ca {
         Some(path) => {
             let error = |source| BrokerConfigError::Authority { path: path.clone(), source };
             let certificates = CertificateDer::pem_file_iter(path)
                 .and_then(Iterator::collect::<Result<Vec<_>, _>>)
                 .map_err(|source| error(Some(source)))?;
-            let (added, _) = roots.add_parsable_certificates(certificates);
-            if added == 0 {
+            if certificates.is_empty() {
                 return Err(error(None));
             }
+            certificates
         }
-        None => {
-            let known = webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter().cloned();
-            roots.add_parsable_certificates(known);
-        }
-    }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(BrokerConfigError::Tls)?;
-    Ok(builder.with_root_certificates(roots).with_no_client_auth())
+        None => webpki_root_certs::TLS_SERVER_ROOT_CERTS.to_vec(),
+    };
+    bramble_http::tls_config(roots).map_err(BrokerConfigError::Tls)
 }
 
 /// Splits `mqtt[s]://host[:port]`.

@@ -45,6 +45,17 @@ impl Device {
         self.entity("sensor", key, name, config);
     }
 
+    /// A sensor that is on while the device has problems, and lists them in its attributes.
+    fn problems(&mut self) {
+        let config = json!({
+            "device_class": "problem",
+            "value_template": "{{ 'ON' if value_json.has_problems else 'OFF' }}",
+            "json_attributes_topic": self.state,
+            "json_attributes_template": "{{ {'problems': value_json.problems} | tojson }}",
+        });
+        self.entity("binary_sensor", "problems", "Problems", config);
+    }
+
     /// A control, or the word that there is none: Home Assistant forgets one that was there.
     fn control(&mut self, platform: &str, key: &str, name: &str, config: Option<Value>) {
         match config {
@@ -90,6 +101,8 @@ pub(crate) fn board(node: NodeId, report: &BoardReport, is_commanded: bool) -> V
             format!("{{{{ {{'problems': value_json.{list}}} | tojson }}}}").into();
         it.entity("binary_sensor", key, name, problems);
     }
+    let backups = (!report.backups.is_empty()).then(|| oldest_backup(&it.state));
+    it.control("sensor", "oldest_backup", "Oldest backup", backups);
     if report.power.is_some() {
         it.entity("binary_sensor", "undervoltage", "Undervoltage", flag("problem", "undervoltage"));
         it.entity("binary_sensor", "slowed", "Slowed down", flag("problem", "slowed"));
@@ -139,6 +152,16 @@ pub(crate) fn board(node: NodeId, report: &BoardReport, is_commanded: bool) -> V
     it.message(device, [node])
 }
 
+/// The last backup of the volume that has gone longest without one.
+fn oldest_backup(topic: &str) -> Value {
+    json!({
+        "device_class": "timestamp",
+        "value_template": "{{ value_json.oldest_backup }}",
+        "json_attributes_topic": topic,
+        "json_attributes_template": "{{ {'volumes': value_json.backups} | tojson }}",
+    })
+}
+
 /// Off is a drained board. What it is now the leader says.
 fn takes_tasks(cluster: ClusterId, node: NodeId) -> Value {
     json!({
@@ -168,6 +191,7 @@ fn button(topic: String) -> Value {
 /// The cluster itself: what all others come from.
 pub(crate) fn cluster(id: ClusterId, managers: &BTreeSet<NodeId>, is_commanded: bool) -> Value {
     let mut it = Device::new(cluster_device(id), of_cluster(id, "state"));
+    it.problems();
     it.sensor("leader", "Leader", json!({}));
     for (key, name) in [
         ("boards_ready", "Boards"),
@@ -208,6 +232,7 @@ pub(crate) fn service(
         "json_attributes_template": "{{ {'boards': value_json.boards} | tojson }}",
     });
     it.sensor("state", "State", boards);
+    it.problems();
     it.sensor("running", "Running", json!({"state_class": "measurement"}));
     it.sensor("replicas", "Wanted", json!({"state_class": "measurement"}));
     it.sensor("image", "Image", json!({"entity_category": "diagnostic"}));
@@ -252,6 +277,8 @@ mod tests {
             hostname: "pi-1".to_owned(),
             problems: vec!["there is no network cable".to_owned()],
             backup_problems: vec!["overdue".to_owned()],
+            backups: [("db".to_owned(), Some(bramble_cluster::Timestamp::from_millis(1_000)))]
+                .into(),
             cluster: Some(CLUSTER),
             power: Some(Throttled::from_flags(1)),
             ..BoardReport::default()
@@ -271,6 +298,7 @@ mod tests {
         }
         assert_eq!((&state["has_problems"], &state["undervoltage"]), (&true.into(), &true.into()));
         assert_eq!(state["backup_problems"][0], "overdue");
+        assert_eq!(state["oldest_backup"], "1970-01-01T00:00:01Z");
         assert_eq!(state["problems"][0], "there is no network cable");
     }
 

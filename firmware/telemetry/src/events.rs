@@ -1,7 +1,7 @@
 //! What happened between two states of the cluster, in words worth telling.
 
 use bramble_cluster::{
-    Change, Changes, ClusterState, DesiredState, Node, NodeId, NodeState, Slot, Task, TaskState,
+    Change, Changes, ClusterState, Node, NodeId, NodeState, Slot, Task, TaskState,
 };
 use serde::Serialize;
 
@@ -65,13 +65,13 @@ fn of_task(state: &ClusterState, change: &Change<'_, Task>) -> Option<Event> {
     }
 }
 
-/// The task that filled the slot before `task`: the youngest other one that should not run any more.
+/// The task that filled the slot before `task`: the latest earlier one, preferring those that ran.
 fn predecessor<'state>(state: &'state ClusterState, task: &Task) -> Option<&'state Task> {
     let others = state.tasks_in(task.service, task.slot).map(AsRef::as_ref);
     let is_earlier = |other: &&Task| {
-        other.id != task.id && other.desired > DesiredState::Running && other.node.is_some()
+        other.id != task.id && other.created <= task.created && other.node.is_some()
     };
-    others.filter(is_earlier).max_by_key(|other| other.created_at)
+    others.filter(is_earlier).max_by_key(|other| (other.started_at.is_some(), other.created))
 }
 
 pub(crate) fn board_name(state: &ClusterState, node: Option<NodeId>) -> String {

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use bramble_api_types::live::Problem;
 use bramble_cluster::{Cluster, ClusterState, NodeId, NodeState, Role};
 
 use crate::{
@@ -25,19 +26,23 @@ pub(crate) fn kept(
     me: NodeId,
     is_commanded: bool,
     offers: &Offers,
+    problems: &[Problem],
 ) -> Kept {
     let id = cluster.id;
     let managers = managers(state, me);
     let mut kept = vec![
-        (of_cluster(id, "state"), cluster_state(state, &board_name(state, Some(me)))),
+        (of_cluster(id, "state"), cluster_state(state, &board_name(state, Some(me)), problems)),
         (discovered(&cluster_device(id)), discovery::cluster(id, &managers, is_commanded)),
     ];
     for node in state.nodes().values() {
-        kept.push((of_member(id, node.id, "state"), member_state(state, node, offers)));
+        kept.push((of_member(id, node.id, "state"), member_state(state, node, offers, problems)));
     }
     for service in state.services().values() {
         let device = discovery::service(id, &managers, service, is_commanded);
-        kept.push((of_service(id, service.id, "state"), service_state(state, service, offers)));
+        kept.push((
+            of_service(id, service.id, "state"),
+            service_state(state, service, offers, problems),
+        ));
         kept.push((discovered(&service_device(service.id)), device));
     }
     let texts = kept.into_iter().map(|(topic, value)| (topic, value.to_string().into_bytes()));
@@ -92,7 +97,9 @@ mod tests {
     use crate::sample::{CLUSTER, applied, home, lost_board, node, service};
 
     fn told(state: &ClusterState) -> BTreeMap<String, String> {
-        let kept = kept(state.cluster().unwrap(), state, node(1), true, &Offers::default());
+        let problems = bramble_control::health::problems(state, Default::default());
+        let kept =
+            kept(state.cluster().unwrap(), state, node(1), true, &Offers::default(), &problems);
         kept.into_iter().map(|(topic, text)| (topic, String::from_utf8(text).unwrap())).collect()
     }
 
@@ -109,6 +116,9 @@ mod tests {
         assert_eq!(scale["command_topic"], of_service(CLUSTER, service(), "set/replicas"));
         let state = read(&topic);
         assert_eq!((&state["state"], &state["replicas"]), (&"down".into(), &2.into()));
+        assert_eq!(state["problems"][0], "web has 0 of 2 tasks running");
+        let sensor = &device["components"][format!("{}_problems", service_device(service()))];
+        assert_eq!(sensor["device_class"], "problem");
     }
 
     #[test]

@@ -29,6 +29,7 @@
 mod broker;
 mod builtin_broker;
 mod commands;
+mod connection;
 mod discovery;
 mod events;
 mod leading;

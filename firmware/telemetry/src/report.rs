@@ -1,9 +1,11 @@
 //! What is said of boards, services and the cluster: JSON that a person can read too.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use bramble_api_types::{json::rfc3339, live::Problem};
 use bramble_cluster::{
-    Availability, ClusterId, ClusterState, Node, NodeState, Role, Service, UpdateState, Vitals,
+    Availability, ClusterId, ClusterState, Node, NodeState, Role, Service, Timestamp, UpdateState,
+    Vitals,
 };
 use bramble_host::mailbox::Throttled;
 use serde_json::{Value, json};
@@ -11,12 +13,14 @@ use serde_json::{Value, json};
 use crate::offers::Offers;
 
 /// How a service may be, best first.
-pub(crate) const CONDITIONS: [&str; 6] =
-    ["running", "updating", "update_paused", "incomplete", "down", "stopped"];
+pub(crate) const CONDITIONS: [&str; 7] =
+    ["running", "updating", "update_paused", "crash_loop", "incomplete", "down", "stopped"];
 /// How a board may be as a member, best first.
 pub(crate) const STANDINGS: [&str; 5] = ["ready", "paused", "drained", "joining", "down"];
 /// Home Assistant takes no longer state.
 const TEXT_MAX: usize = 255;
+/// The number of problems that one message describes.
+const PROBLEMS_MAX: usize = 20;
 
 /// What a board says of itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -33,6 +37,8 @@ pub(crate) struct BoardReport {
     pub(crate) problems: Vec<String>,
     /// The warnings among them about failed and overdue backups.
     pub(crate) backup_problems: Vec<String>,
+    /// When each of its volumes with a schedule was last backed up.
+    pub(crate) backups: BTreeMap<String, Option<Timestamp>>,
     /// What its sensors say.
     pub(crate) vitals: Vitals,
     /// The SHA-256 of the certificate that its page for browsers has, if it has one.
@@ -72,6 +78,14 @@ pub(crate) fn board_state(report: &BoardReport) -> Value {
     if let Some(temperature) = vitals.temperature_millicelsius {
         state["temperature"] = json!(f64::from(temperature) / 1000.0);
     }
+    if let Some(oldest) = report.backups.values().min() {
+        state["oldest_backup"] = json!(oldest.map(rfc3339));
+        state["backups"] = report
+            .backups
+            .iter()
+            .map(|(volume, at)| (volume.clone(), json!(at.map(rfc3339))))
+            .collect();
+    }
     if let Some(wear) = report.card_wear {
         state["card_wear"] = wear.into();
     }
@@ -93,11 +107,11 @@ pub(crate) fn bounded(text: &str) -> String {
 }
 
 /// The payload of `bramble/cluster/<id>/state`.
-pub(crate) fn cluster_state(state: &ClusterState, leader: &str) -> Value {
+pub(crate) fn cluster_state(state: &ClusterState, leader: &str, problems: &[Problem]) -> Value {
     let count =
         |holds: &dyn Fn(&Node) -> bool| state.nodes().values().filter(|node| holds(node)).count();
     let running = state.services().values().map(|service| state.replicas(service).running);
-    json!({
+    let payload = json!({
         "leader": leader,
         "boards": state.nodes().len(),
         "boards_ready": count(&|node| node.status.state == NodeState::Ready),
@@ -106,18 +120,25 @@ pub(crate) fn cluster_state(state: &ClusterState, leader: &str) -> Value {
         "services": state.services().len(),
         "tasks_running": running.sum::<usize>(),
         "holds_updates": state.cluster().is_some_and(|cluster| cluster.spec.holds_updates),
-    })
+    });
+    with_problems(payload, &problems.iter().collect::<Vec<_>>())
 }
 
 /// The payload of `bramble/cluster/<id>/board/<id>/state`: the leader's word on a member.
-pub(crate) fn member_state(state: &ClusterState, node: &Node, offers: &Offers) -> Value {
-    json!({
+pub(crate) fn member_state(
+    state: &ClusterState,
+    node: &Node,
+    offers: &Offers,
+    problems: &[Problem],
+) -> Value {
+    let payload = json!({
         "name": node.description.hostname,
         "state": standing(node),
         "takes_tasks": node.spec.availability == Availability::Active,
         "tasks": state.running_on(node.id),
         "update": offers.of_board(node),
-    })
+    });
+    with_problems(payload, &problems_of(problems, "node", &node.id.to_string()))
 }
 
 /// One of [`STANDINGS`].
@@ -132,26 +153,33 @@ fn standing(node: &Node) -> &'static str {
 }
 
 /// The payload of `bramble/cluster/<id>/service/<id>/state`.
-pub(crate) fn service_state(state: &ClusterState, service: &Service, offers: &Offers) -> Value {
+pub(crate) fn service_state(
+    state: &ClusterState,
+    service: &Service,
+    offers: &Offers,
+    problems: &[Problem],
+) -> Value {
     let replicas = state.replicas(service);
     let running = state.tasks_of(service.id).filter(|task| state.runs(task));
     let boards: BTreeSet<&str> = running
         .filter_map(|task| Some(state.node(task.node?)?.description.hostname.as_str()))
         .collect();
-    json!({
+    let problems = problems_of(problems, "service", &service.id.to_string());
+    let payload = json!({
         "name": service.spec.name,
         "image": bounded(&service.spec.task.container.image.name),
         "mode": service.spec.mode.name(),
-        "state": condition(state, service),
+        "state": condition(state, service, &problems),
         "replicas": replicas.desired,
         "running": replicas.running,
         "boards": boards,
         "update": offers.of_service(service),
-    })
+    });
+    with_problems(payload, &problems)
 }
 
 /// One of [`CONDITIONS`].
-fn condition(state: &ClusterState, service: &Service) -> &'static str {
+fn condition(state: &ClusterState, service: &Service, problems: &[&Problem]) -> &'static str {
     let replicas = state.replicas(service);
     match service.update_status.as_ref().map(|status| status.state) {
         Some(UpdateState::Updating | UpdateState::RollbackStarted) => "updating",
@@ -159,6 +187,20 @@ fn condition(state: &ClusterState, service: &Service) -> &'static str {
         _ if replicas.desired == 0 => "stopped",
         _ if replicas.running == 0 => "down",
         _ if replicas.running < replicas.desired => "incomplete",
+        _ if problems.iter().any(|it| it.kind == "crash_loop") => "crash_loop",
         _ => "running",
     }
+}
+
+fn problems_of<'a>(problems: &'a [Problem], object: &str, id: &str) -> Vec<&'a Problem> {
+    problems.iter().filter(|it| it.object == object && it.id == id).collect()
+}
+
+fn with_problems(mut payload: Value, problems: &[&Problem]) -> Value {
+    let texts = problems.iter().take(PROBLEMS_MAX).map(|it| format!("{} {}", it.name, it.text));
+    let kinds: BTreeSet<_> = problems.iter().map(|it| &it.kind).collect();
+    payload["has_problems"] = (!problems.is_empty()).into();
+    payload["problems"] = texts.collect();
+    payload["problem_kinds"] = json!(kinds);
+    payload
 }

@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration}
 
 use bramble_cluster::{ClusterState, NodeId};
 use bramble_config::MqttConfig;
+use bramble_control::health;
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, sleep_until},
@@ -13,6 +14,7 @@ use tracing::{info, warn};
 use crate::{
     broker::{Broker, BrokerConfigError, Received, Signal},
     commands::{self, Command, CommandError},
+    connection::Connection,
     discovery,
     events::{Event, board_name, events_between},
     leading,
@@ -31,10 +33,6 @@ const REPORT_EVERY: Duration = Duration::from_secs(10);
 const SILENCE: Duration = Duration::from_secs(600);
 /// How long changes of the cluster gather before they are told: a roll-out has hundreds.
 const GATHER: Duration = Duration::from_millis(100);
-/// The first pause after a lost connection; it doubles up to the longest.
-const RETRY_FIRST: Duration = Duration::from_secs(1);
-/// The longest pause between two attempts.
-const RETRY_MAX: Duration = Duration::from_secs(60);
 /// Letters of a refused message's topic that are logged.
 const TOPIC_SHOWN: usize = 160;
 
@@ -67,6 +65,7 @@ pub(crate) struct Reporter<'a> {
 struct Told {
     state: Arc<ClusterState>,
     topics: BTreeSet<String>,
+    has_problems: bool,
 }
 
 impl<'a> Reporter<'a> {
@@ -101,8 +100,9 @@ impl<'a> Reporter<'a> {
     pub(crate) async fn run(mut self) -> Result<Infallible, BrokerConfigError> {
         let availability = topics::of_board(self.node, "availability");
         let client_id = format!("bramble-{}", self.node);
-        let mut broker = Broker::new(self.config, client_id, &availability)?;
-        let mut connection = Connection::default();
+        let broker = Broker::new(self.config, client_id, &availability)?;
+        let mut connection =
+            Connection::open(broker, self.config.url.clone(), self.sources.warnings.clone());
         let mut warnings = self.sources.warnings.watch();
         let mut leadership = self.sources.control.cluster.leadership.clone();
         leadership.mark_changed();
@@ -110,13 +110,17 @@ impl<'a> Reporter<'a> {
         let mut next_look: Option<Instant> = None;
         loop {
             if connection.is_up {
-                self.send(&broker);
+                self.send(&connection);
             }
             tokio::select! {
-                signal = connection.next(&mut broker) => self.hear(signal),
+                Some(signal) = connection.next() => self.hear(signal),
                 () = sleep_until(next_report) => {
                     next_report = Instant::now() + REPORT_EVERY;
                     self.look_at_board();
+                    // A crash loop ends with time, without a change of the state.
+                    if self.told.as_ref().is_some_and(|told| told.has_problems) {
+                        self.look_at_cluster();
+                    }
                 }
                 Ok(()) = warnings.changed() => self.look_at_board(),
                 Ok(()) = self.states.changed(), if next_look.is_none() => {
@@ -136,7 +140,7 @@ impl<'a> Reporter<'a> {
         }
     }
 
-    fn send(&mut self, broker: &Broker) {
+    fn send(&mut self, broker: &Connection) {
         if !self.filters.is_empty() && broker.subscribe(&self.filters) {
             self.filters.clear();
         }
@@ -281,7 +285,9 @@ impl<'a> Reporter<'a> {
             let payload = serde_json::json!(event).to_string().into_bytes();
             self.outbox.put_event(topics::of_cluster(cluster.id, "event"), payload);
         }
-        let kept = leading::kept(cluster, &state, me, is_commanded, &self.offers.borrow());
+        let problems = health::problems(&state, (self.sources.control.cluster.now)());
+        let kept =
+            leading::kept(cluster, &state, me, is_commanded, &self.offers.borrow(), &problems);
         let topics: BTreeSet<String> = kept.keys().cloned().collect();
         for (topic, payload) in kept {
             self.outbox.put_state(topic, payload);
@@ -299,7 +305,8 @@ impl<'a> Reporter<'a> {
                 self.outbox.clear_state(&topic);
             }
         }
-        self.told = Some(Told { state: Arc::clone(&state), topics });
+        self.told =
+            Some(Told { state: Arc::clone(&state), topics, has_problems: !problems.is_empty() });
     }
 
     /// Leaves it to another to speak for the cluster.
@@ -307,40 +314,5 @@ impl<'a> Reporter<'a> {
         for topic in self.told.take().map(|told| told.topics).unwrap_or_default() {
             self.outbox.forget_state(&topic);
         }
-    }
-}
-
-/// Whether there is a connection, and when the next attempt is due if not.
-#[derive(Debug)]
-struct Connection {
-    is_up: bool,
-    retry_at: Option<Instant>,
-    pause: Duration,
-}
-
-impl Default for Connection {
-    fn default() -> Self {
-        Self { is_up: false, retry_at: None, pause: RETRY_FIRST }
-    }
-}
-
-impl Connection {
-    /// What the broker says next, after the pause that is due. rumqttc itself retries at once.
-    async fn next(&mut self, broker: &mut Broker) -> Signal {
-        if let Some(at) = self.retry_at {
-            sleep_until(at).await;
-            self.retry_at = None;
-        }
-        let signal = broker.next().await;
-        match signal {
-            Signal::Connected => *self = Self { is_up: true, ..Self::default() },
-            Signal::Lost(_) => {
-                self.is_up = false;
-                self.retry_at = Some(Instant::now() + self.pause);
-                self.pause = (self.pause * 2).min(RETRY_MAX);
-            }
-            Signal::Confirmed | Signal::Received(_) => {}
-        }
-        signal
     }
 }

@@ -52,6 +52,7 @@ impl Sources {
             tasks_running: containers.iter().filter(is_running).count(),
             problems: self.warnings.texts(),
             backup_problems: self.control.backups.warnings(),
+            backups: self.control.backups.last_successes(),
             vitals: self.agent.get().map(Agent::vitals).unwrap_or_default(),
             page_fingerprint: self.dashboard_fingerprint.clone(),
             cluster: membership.member().map(|member| member.cluster),

@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use bramble_cluster::{BackupHistory, Metric, VolumeId};
+use bramble_cluster::{BackupHistory, Metric, Timestamp, VolumeId};
 use bramble_planner::backup::ServiceRules;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex as AsyncMutex, Notify, OwnedMutexGuard};
@@ -66,6 +66,11 @@ impl BackupState {
     /// A health warning for each volume whose backup has failed or is overdue.
     pub fn warnings(&self) -> Vec<String> {
         lock(&self.statuses).iter().filter_map(Status::warning).collect()
+    }
+
+    /// When each volume that has a schedule was last backed up, by name.
+    pub fn last_successes(&self) -> BTreeMap<String, Option<Timestamp>> {
+        lock(&self.statuses).iter().map(|it| (it.volume.clone(), it.history.succeeded_at)).collect()
     }
 
     /// The metrics of each volume that has a schedule.
