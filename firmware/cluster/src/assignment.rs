@@ -22,8 +22,24 @@ pub struct Assignment {
     pub generation: Generation,
     /// The tasks, by id. A task that is not here should not run and leaves no trace.
     pub tasks: Vec<AssignedTask>,
-    /// The secrets and configs of the tasks that have yet to start, or that reload them.
+    /// The secrets and configs of the tasks that have yet to start, reload them or are pinned.
     pub documents: BTreeMap<DocumentRevision, AssignedDocument>,
+    /// The slots that the node fills by itself if it boots without a quorum.
+    pub pinned: PinnedSlots,
+}
+
+/// The pinned slots of one node.
+pub type PinnedSlots = BTreeMap<(ServiceId, Slot), PinnedSlot>;
+
+/// A slot that no other node can fill.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PinnedSlot {
+    /// Its task; `None` between two tasks, and while a volume is not ready.
+    pub task: Option<TaskId>,
+    /// That task's volumes.
+    pub volumes: Vec<VolumeCopy>,
+    /// For a sidecar: the service whose network namespace it joins.
+    pub owner: Option<ServiceId>,
 }
 
 /// An assignment on its way: what is different from the one before.
@@ -41,6 +57,8 @@ pub struct AssignmentChange {
     pub gone: BTreeSet<TaskId>,
     /// Secrets and configs that are new, or gone.
     pub documents: Delta<DocumentRevision, AssignedDocument>,
+    /// Pinned slots that are new, different or gone.
+    pub pinned: Delta<(ServiceId, Slot), PinnedSlot>,
 }
 
 /// A task that is new or different.
@@ -62,6 +80,7 @@ impl Assignment {
                 Some(before) => Delta::between(&before.documents, &self.documents),
                 None => Delta::between(&BTreeMap::new(), &self.documents),
             },
+            pinned: Delta::between(before.map_or(&BTreeMap::new(), |it| &it.pinned), &self.pinned),
             ..AssignmentChange::default()
         };
         let mut old: BTreeMap<TaskId, &AssignedTask> =
@@ -90,9 +109,12 @@ impl Assignment {
     /// The assignment that a change leads to; `None` if it does not fit this one.
     #[must_use]
     pub fn changed(&self, change: AssignmentChange) -> Option<Self> {
-        let AssignmentChange { from, to, specs, tasks, gone, documents: news } = change;
+        let AssignmentChange { from, to, specs, tasks, gone, documents: news, pinned: pins } =
+            change;
         let mut documents = if from.is_some() { self.documents.clone() } else { BTreeMap::new() };
         news.apply(&mut documents);
+        let mut pinned = if from.is_some() { self.pinned.clone() } else { BTreeMap::new() };
+        pins.apply(&mut pinned);
         let mut known: BTreeMap<TaskId, AssignedTask> = match from {
             None => BTreeMap::new(),
             Some(from) if from == self.generation => {
@@ -109,7 +131,7 @@ impl Assignment {
             let spec = Arc::clone(spec?);
             known.insert(task.id, AssignedTask { spec, ..task });
         }
-        Some(Self { generation: to, tasks: known.into_values().collect(), documents })
+        Some(Self { generation: to, tasks: known.into_values().collect(), documents, pinned })
     }
 }
 

@@ -51,6 +51,7 @@ mod backup;
 mod cause;
 mod changes;
 mod cluster;
+mod cold_start;
 mod command;
 mod counted;
 mod delta;
@@ -70,6 +71,7 @@ mod node;
 mod os_rollout;
 mod own_registry;
 mod owner;
+mod prefetch;
 mod privileges;
 mod rejection;
 mod running;
@@ -92,10 +94,10 @@ mod vitals;
 mod volume;
 mod volume_queries;
 
-pub use access::{Access, Accesses};
+pub use access::{Access, Accesses, MetricsDigests};
 pub use assignment::{
     AssignedTask, Assignment, AssignmentChange, Attachment, ChangedTask, Generation, HomePlace,
-    Peer, TaskReport,
+    Peer, PinnedSlot, PinnedSlots, TaskReport,
 };
 pub use backup::{
     BACKUP_COMMAND_LABEL, BACKUP_EXCLUDE_LABEL, BACKUP_KEEP_LABEL, BACKUP_LABEL,
@@ -107,6 +109,7 @@ pub use changes::{Change, Changes};
 pub use cluster::{
     BoardKey, CertificateAuthority, Cluster, ClusterSpec, FormerAuthority, JoinSecrets, UnlockKey,
 };
+pub use cold_start::{ColdStartRecord, SavedTask};
 pub use command::{Command, Entry, NewTask, NodeAdmission};
 pub use counted::counted;
 pub use delta::Delta;
@@ -142,6 +145,9 @@ pub use os_rollout::{
 };
 pub use own_registry::{REGISTRY_PORT, REGISTRY_PORT_ALWAYS};
 pub use owner::{FIRST_VISIT, PasswordHash};
+pub use prefetch::{
+    Prefetch, PrefetchCommand, PrefetchOrder, PrefetchPurpose, PrefetchReport, PrefetchState,
+};
 pub use privileges::TaskPrivileges;
 pub use rejection::{Applied, Kind, Outcome, Rejection};
 pub use running::Replicas;

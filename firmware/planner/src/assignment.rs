@@ -1,11 +1,13 @@
 //! What one node should run, as the leader tells it.
 
+mod pinned;
+
 use std::{collections::BTreeMap, sync::Arc};
 
 use bramble_cluster::{
     AssignedDocument, AssignedTask, Assignment, Changes, ClusterState, DesiredState, Digest,
     DocumentRevision, Generation, ImageReference, Labels, Node, NodeId, NodeState, OnPartition,
-    Peer, Task, TaskState, VolumeCopy, template::SERVICE_LABELS,
+    Peer, PinnedSlots, Task, TaskState, VolumeCopy, template::SERVICE_LABELS,
 };
 
 use crate::allocator::addresses::{attachments, home_places};
@@ -20,13 +22,19 @@ use crate::allocator::addresses::{attachments, home_places};
 /// a node takes away what is not, and the start of one may be what the leader has not heard of yet.
 pub fn assignment(state: &ClusterState, node: NodeId, term: u64) -> Assignment {
     let mut images = Images { state, node, known: BTreeMap::new() };
-    let documents = documents(state, node);
+    let pinned = pinned::slots(state, node);
+    let documents = documents(state, node, &pinned);
     let tasks = state
         .tasks_on(node)
         .filter(|task| task.status.state != TaskState::Orphaned)
         .map(|task| assigned(task, &mut images))
         .collect();
-    Assignment { generation: Generation { term, version: state.version() }, tasks, documents }
+    Assignment {
+        generation: Generation { term, version: state.version() },
+        tasks,
+        documents,
+        pinned,
+    }
 }
 
 /// Whether a node's assignments by two states may differ. It takes the time of their differences, not of
@@ -44,6 +52,7 @@ pub fn may_alter_assignment(before: &ClusterState, after: &ClusterState, node: N
             .services
             .iter()
             .any(|change| change.alters(|it| (&it.spec.registry_login, &it.spec.labels)))
+        || changes.services.iter().any(|change| change.alters(pinned::inputs))
         || tasks.any(|task| task.node == Some(node) || needs_image(task))
 }
 
@@ -56,11 +65,17 @@ fn needs_image(task: &Task) -> bool {
 
 /// The secrets and configs that tasks on a node have yet to get: a container has its own copies. One that
 /// reloads them gets the newest for as long as it runs.
-fn documents(state: &ClusterState, node: NodeId) -> BTreeMap<DocumentRevision, AssignedDocument> {
+/// The node stores those of pinned tasks.
+fn documents(
+    state: &ClusterState,
+    node: NodeId,
+    pinned: &PinnedSlots,
+) -> BTreeMap<DocumentRevision, AssignedDocument> {
     let mut documents = BTreeMap::new();
     for task in state.tasks_on(node).filter(|task| task.desired == DesiredState::Running) {
         let reloads = task.spec.reload_signal.is_some() && task.status.state <= TaskState::Running;
-        if !reloads && task.status.state >= TaskState::Starting {
+        let is_pinned = pinned.contains_key(&(task.service, task.slot));
+        if !reloads && !is_pinned && task.status.state >= TaskState::Starting {
             continue;
         }
         for file in &task.spec.container.documents {

@@ -22,6 +22,7 @@
 //! - **What is tested** counts as starting until it works, and is stopped when it no longer does: its
 //!   task has failed, and is replaced.
 //! - **What is withheld** does not start; if it has, it runs on, and its reports are told.
+//! - **A node that boots without a quorum** follows [`ColdStart`], which wraps these rules.
 //! - **A board cut off from the quorum** starts nothing new, and stops its `on_partition: stop`
 //!   tasks: asked to at [`timing::CUT_OFF_AFTER`], killed at [`timing::CUT_OFF_KILL_AFTER`], before the
 //!   leader may start them elsewhere ([`timing::DOWN_AFTER`]).
@@ -30,6 +31,7 @@
 //! [`timing::CUT_OFF_KILL_AFTER`]: crate::timing::CUT_OFF_KILL_AFTER
 //! [`timing::DOWN_AFTER`]: crate::timing::DOWN_AFTER
 
+mod cold_start;
 mod observed;
 mod report;
 mod step;
@@ -41,6 +43,7 @@ use std::{
 
 use bramble_cluster::{Assignment, Generation, TaskId, TaskReport, Timestamp};
 
+pub use self::cold_start::{COLD_START_AFTER, ColdStart};
 pub use self::observed::{Health, Observed, ObservedTask, Phase, Reported, StopReason};
 
 /// How long a container has between its stop signal and its kill unless its specification says

@@ -49,6 +49,7 @@ pub(super) fn is_same_order(new: &Assignment, old: &Assignment) -> bool {
     // What is no longer needed goes with the next order.
     let has_documents = new.documents.keys().all(|key| old.documents.contains_key(key));
     has_documents
+        && new.pinned == old.pinned
         && new.tasks.len() == old.tasks.len()
         && new.tasks.iter().zip(&old.tasks).all(|(new, old)| {
             // All are named: whoever adds one decides here whether it is an order.
