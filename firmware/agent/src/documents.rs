@@ -1,4 +1,4 @@
-//! Secrets and configs on their way into containers. They pass through this board's memory alone.
+//! Secrets and configs on their way into containers. They reach no disk unencrypted.
 
 use std::collections::BTreeMap;
 

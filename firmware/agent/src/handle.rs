@@ -10,13 +10,14 @@ use std::{
 };
 
 use bramble_cluster::{
-    AssignedTask, ClusterId, Generation, NetworkMap, NodeDescription, NodeId, TaskId, Vitals,
+    AssignedTask, Assignment, ClusterId, Generation, NetworkMap, NodeDescription, NodeId, TaskId,
+    Vitals,
 };
 use bramble_containers::{ContainerStatus, Keeper, LogError, LogQuery, LogReader};
 use bramble_host::{Sensors, Sources};
 use bramble_images::ImageStore;
 use bramble_network::{ContainerLinks, mesh::TunnelKeys, serve_containers};
-use bramble_peering::{Peering, Protocol};
+use bramble_peering::{Peering, Problem, Protocol};
 use bramble_threads::JoinSet;
 use tokio::{
     sync::watch,
@@ -26,6 +27,7 @@ use tokio::{
 use crate::{
     blobs,
     clock::BoardClock,
+    cold_start::{COLD_START_FILE, RecordFile, Starter},
     devices::{Devices, WatchedDevices},
     error::{AgentError, StartError},
     images::Images,
@@ -98,6 +100,8 @@ struct Inner {
     keeper: Keeper,
     images: ImageStore,
     orders: Orders,
+    /// The tasks of a cold start, which the assignment may not name.
+    saved: Arc<Assignment>,
     outbox: Outbox,
     managers: watch::Sender<Managers>,
     vitals: watch::Receiver<Vitals>,
@@ -127,6 +131,13 @@ impl Agent {
                 blobs::serve(images, incoming).await.map_err(|_| AgentError::Ended)
             });
         }
+        let (mut problems, orders) = (peering.problems(), agent.0.orders.clone());
+        agent.spawn(async move {
+            if problems.wait_for(|it| it.contains(&Problem::Removed)).await.is_ok() {
+                orders.mark_removed();
+            }
+            std::future::pending().await
+        });
         let introducing = introduction::run(peering.directory(), agent.0.managers.clone());
         agent.spawn(async { match introducing.await {} });
         Ok(agent)
@@ -139,8 +150,8 @@ impl Agent {
         keeper: Keeper,
         images: ImageStore,
     ) -> Result<Self, StartError> {
-        let clock = BoardClock::load(&config.run_dir)?;
-        let orders = Orders::load(&config.run_dir, config.cluster, clock);
+        let (orders, starter) = load(&config, &surroundings)?;
+        let saved = starter.assignment().unwrap_or_default();
         let (outbox, keys) = (Outbox::default(), TunnelKeys::default());
         // Before anybody is told what this board is: a task whose device is missing is taken away.
         let watched = WatchedDevices::look(&config.sources);
@@ -149,19 +160,17 @@ impl Agent {
         let described = (surroundings.describe)();
         let board = BoardFacts::of(config.node, &described);
         let reloads = Reloads::new(orders.subscribe(), keeper.clone(), board.clone());
-        let (links, map) = (config.links, orders.map());
-        let supply = Images {
-            store: images.clone(),
-            dial: Arc::clone(&surroundings.blobs),
-            platform: described.platform.clone(),
-            orders: orders.clone(),
-            outbox: outbox.clone(),
-        };
+        let (links, map) = (config.links, orders.maps().routing());
+        let (dial, platform) = (Arc::clone(&surroundings.blobs), described.platform.clone());
+        let store = images.clone();
+        let supply =
+            Images { store, dial, platform, orders: orders.clone(), outbox: outbox.clone() };
 
-        let tools = Tools::new(keeper.clone(), supply, board, links.clone(), devices.clone(), map);
+        let tools =
+            Tools::new(keeper.clone(), supply.clone(), board, links.clone(), devices.clone(), map);
         let jobs = Jobs::new(tools);
         let containers = (keeper.containers(), keeper.checkups());
-        let board_tasks = Tasks::take_over(orders.clone(), containers, outbox.clone(), jobs);
+        let runner = Tasks::take_over(orders.clone(), containers, outbox.clone(), jobs, starter);
         let mut sensors = Sensors::new(config.sources, config.data_dir);
         let (vitals_sender, vitals) = watch::channel(sensors.read());
         let (listing_sender, listing) = watch::channel(listing(&images));
@@ -181,10 +190,13 @@ impl Agent {
             vitals: vitals.clone(),
             devices,
             is_leaving: leaving,
+            prefetches: Default::default(),
         };
         let mut tasks = JoinSet::new();
-        tasks.spawn(async { reconciler::run(board_tasks.await).await });
+        tasks.spawn(async { reconciler::run(runner.await).await });
         tasks.spawn(reconciler::run(reloads));
+        tasks.spawn(crate::saved_logs::run(orders.subscribe(), keeper.clone()));
+        tasks.spawn(session.prefetches.clone().run(supply));
         tasks.spawn(keep_session(session, keys.clone()));
         watched.keep_watch(config.names_devices);
         tasks.spawn(lease::renew(orders.clone(), keeper.clone()));
@@ -192,12 +204,13 @@ impl Agent {
         tasks.spawn(watch_images(images.clone(), listing_sender));
         tasks.spawn(tidy(images.clone(), orders.map()));
         let (problem, address_problem) = watch::channel(None);
-        tasks.spawn(serve_network((config.node, orders.map()), links, keys, problem));
+        tasks.spawn(serve_network((config.node, orders.maps().routing()), links, keys, problem));
         Ok(Self(Arc::new(Inner {
             node: config.node,
             keeper,
             images,
             orders,
+            saved,
             outbox,
             managers,
             vitals,
@@ -218,6 +231,11 @@ impl Agent {
         self.0.orders.map()
     }
 
+    /// The map by which volumes are moved. It shows a migration only once no cold start can use the volume.
+    pub fn storage_map(&self) -> watch::Receiver<Arc<NetworkMap>> {
+        self.0.orders.maps().storage()
+    }
+
     /// What keeps the boards from having the address that they share, if anything does.
     pub fn address_problem(&self) -> watch::Receiver<Option<String>> {
         self.0.address_problem.clone()
@@ -236,8 +254,14 @@ impl Agent {
     /// The containers of this board's tasks, ended ones included.
     pub fn containers(&self) -> Vec<LocalContainer> {
         let assignment = Arc::clone(&self.0.orders.subscribe().borrow().assignment);
-        let tasks: BTreeMap<TaskId, &AssignedTask> =
-            assignment.tasks.iter().map(|task| (task.id, task)).collect();
+        let tasks: BTreeMap<TaskId, &AssignedTask> = self
+            .0
+            .saved
+            .tasks
+            .iter()
+            .chain(&assignment.tasks)
+            .map(|task| (task.id, task))
+            .collect();
         let statuses = self.0.keeper.list().into_iter();
         let local = |status: ContainerStatus| {
             let id = status.owner.task()?;
@@ -309,6 +333,18 @@ impl Agent {
     {
         self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner).spawn(task);
     }
+}
+
+/// Reads what the previous daemon and the previous boot left.
+fn load(
+    config: &AgentConfig,
+    surroundings: &Surroundings,
+) -> Result<(Orders, Starter), StartError> {
+    let AgentConfig { run_dir, data_dir, cluster, node, .. } = config;
+    let orders = Orders::load(run_dir, *cluster, BoardClock::load(run_dir)?);
+    let (path, key) = (data_dir.join(COLD_START_FILE), surroundings.disk_key.clone());
+    let file = RecordFile { path, key, cluster: *cluster };
+    Ok((orders.clone(), Starter::load(*node, run_dir, file, orders)))
 }
 
 /// Has a board say by which key others know its end of encrypted networks, and which devices it has.

@@ -23,6 +23,7 @@ pub(crate) fn surroundings(peering: &Peering, own_session: OwnSession) -> Surrou
         blobs: peering.dial(Protocol::Blob),
         describe: Arc::new(move || describing.description()),
         managers: managers(peering),
+        disk_key: peering.disk_key(),
     }
 }
 

@@ -269,8 +269,9 @@ impl Tools {
         let node = self.map.borrow().boards.get(&self.board.id).and_then(|node| node.ip);
         let gateway =
             node.filter(|_| workload.network != NetworkMode::Board).unwrap_or(workload.gateway);
+        let log_source = crate::saved_logs::source(&task, &self.runtime.images, image);
         self.runtime
-            .create(Workload { gateway, files, ..workload })
+            .create(Workload { gateway, log_source, files, ..workload })
             .await
             .map_err(|error| chain(&error))?;
         // A volume that was deleted in the meantime has just been created again, empty.

@@ -25,6 +25,7 @@
 
 mod blobs;
 mod clock;
+mod cold_start;
 mod content;
 mod devices;
 mod documents;
@@ -36,8 +37,10 @@ mod jobs;
 mod lease;
 mod orders;
 mod outbox;
+mod prefetch;
 mod reconciler;
 mod reloads;
+mod saved_logs;
 mod session;
 mod surroundings;
 mod tasks;
@@ -46,6 +49,7 @@ mod volumes;
 mod work;
 
 pub use clock::LoadClockError;
+pub use cold_start::COLD_START_FILE;
 pub use error::{AgentError, StartError};
 pub use handle::{Agent, AgentConfig, LINKS, LocalContainer, RESOLV_CONF};
 pub use session::{Describe, Managers};

@@ -1,6 +1,7 @@
 //! The board's standing orders: the last assignment it took, who gave it, and how fresh the
 //! leader's word is. Kept in the run folder, so that a restarted daemon goes on where it was.
 
+mod maps;
 mod record;
 
 use std::{
@@ -17,7 +18,7 @@ use bramble_planner::{
 };
 use tokio::sync::watch;
 
-use self::record::Record;
+use self::{maps::Maps, record::Record};
 use crate::{
     clock::{BoardClock, SystemClock},
     work::Refusal,
@@ -35,6 +36,8 @@ pub(crate) struct Current {
     pub(crate) leader: Option<NodeId>,
     /// Whether the leader has said that this board may leave.
     pub(crate) may_leave: bool,
+    /// Whether a member has refused this node as removed from the cluster.
+    pub(crate) is_removed: bool,
     /// Counts how often a board that was cut off was confirmed again.
     pub(crate) confirmations: u64,
 }
@@ -49,6 +52,7 @@ struct Shared {
     record: Record,
     current: watch::Sender<Current>,
     map: watch::Sender<Arc<NetworkMap>>,
+    maps: Maps,
     leader: Mutex<LeadersWord>,
     lease: watch::Sender<Lease>,
 }
@@ -80,8 +84,9 @@ impl Orders {
         let leader = Mutex::new(LeadersWord { confirmed_at, ..LeadersWord::default() });
         let current = watch::Sender::new(Current { assignment, ..Current::default() });
         let map = watch::Sender::new(Arc::new(record.map().unwrap_or_default()));
+        let maps = Maps::new(Arc::clone(&map.borrow()));
         let lease = watch::Sender::default();
-        Self(Arc::new(Shared { clock, record, current, map, leader, lease }))
+        Self(Arc::new(Shared { clock, record, current, map, maps, leader, lease }))
     }
 
     /// Tells of each change.
@@ -123,6 +128,7 @@ impl Orders {
         self.0.current.send_modify(|current| {
             current.leader = Some(welcome.leader);
             current.may_leave = false;
+            current.is_removed = false;
         });
     }
 
@@ -158,12 +164,18 @@ impl Orders {
         if let Err(error) = self.0.record.keep_map(&map) {
             tracing::warn!(%error, "failed to save the network map");
         }
+        self.0.maps.receive(Arc::clone(&map));
         self.0.map.send_replace(map);
     }
 
     /// Who is where, as last heard.
     pub(crate) fn map(&self) -> watch::Receiver<Arc<NetworkMap>> {
         self.0.map.subscribe()
+    }
+
+    /// The maps for routing and storage.
+    pub(crate) fn maps(&self) -> &Maps {
+        &self.0.maps
     }
 
     /// What an earlier daemon could not carry out.
@@ -176,6 +188,11 @@ impl Orders {
         if let Err(error) = self.0.record.keep_refusals(refusals) {
             tracing::warn!(%error, "failed to save the list of tasks that did not start");
         }
+    }
+
+    /// Notes that this node was removed from the cluster.
+    pub(crate) fn mark_removed(&self) {
+        self.0.current.send_modify(|current| current.is_removed = true);
     }
 
     /// The leader says that this board may leave.

@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use bramble_peering::{BoxedStream, Dial};
+use bramble_peering::{BoxedStream, Dial, DiskKey};
 
 use crate::session::{Describe, Managers};
 
@@ -20,6 +20,8 @@ pub struct Surroundings {
     pub describe: Describe,
     /// Whom to ask for the leader, to begin with.
     pub managers: Managers,
+    /// Encrypts the cold start record.
+    pub disk_key: DiskKey,
 }
 
 impl fmt::Debug for Surroundings {

@@ -4,10 +4,11 @@ use std::{sync::Arc, time::Duration};
 
 use bramble_cluster::{Assignment, NetworkMap, TaskId, Timestamp};
 use bramble_containers::{Checkups, Containers};
-use bramble_planner::node::{KILL_AGAIN_AFTER, NodeAction, NodePlan, plan_node};
+use bramble_planner::node::{KILL_AGAIN_AFTER, NodeAction, NodePlan};
 use tokio::{sync::watch, time::Instant};
 
 use crate::{
+    cold_start::Starter,
     documents,
     error::AgentError,
     jobs::{Done, Jobs, Outcome},
@@ -29,6 +30,7 @@ pub(crate) struct Tasks {
     outbox: Outbox,
     work: Work,
     jobs: Jobs,
+    starter: Starter,
     map: watch::Receiver<Arc<NetworkMap>>,
     /// The session in which tasks were last reported.
     session: u64,
@@ -43,9 +45,11 @@ impl Tasks {
         (containers, checkups): (watch::Receiver<Containers>, watch::Receiver<Checkups>),
         outbox: Outbox,
         jobs: Jobs,
+        starter: Starter,
     ) -> Self {
         let current = orders.subscribe();
-        let assignment = Arc::clone(&current.borrow().assignment);
+        let assignment =
+            starter.assignment().unwrap_or_else(|| Arc::clone(&current.borrow().assignment));
         jobs.clean(&assignment).await;
         Self {
             map: orders.map(),
@@ -56,6 +60,7 @@ impl Tasks {
             checkups,
             outbox,
             jobs,
+            starter,
             session: 0,
             known: None,
         }
@@ -63,14 +68,18 @@ impl Tasks {
 
     /// Looks and plans.
     fn plan(&mut self) -> NodePlan {
-        let current = self.current.borrow_and_update().clone();
+        // A confirmation vouches only for an assignment that is read after it.
+        self.current.mark_unchanged();
+        let confirmed_at = self.orders.confirmed_at();
+        let current = self.current.borrow().clone();
         let containers = Arc::clone(&self.containers.borrow_and_update());
         let containers = tasks(&containers);
         if current.session != self.session {
             self.session = current.session;
             self.work.forget_reports();
         }
-        let assignment = current.assignment;
+        let saved = self.starter.assignment().filter(|_| confirmed_at.is_none());
+        let assignment = saved.unwrap_or_else(|| Arc::clone(&current.assignment));
         if self.known.as_ref().is_none_or(|known| !Arc::ptr_eq(known, &assignment)) {
             self.work.know(&assignment, &containers);
             let ids: std::collections::BTreeSet<_> =
@@ -85,8 +94,8 @@ impl Tasks {
         let now = self.orders.now();
         let offset = self.orders.system_clock();
         let board_time = |at: Timestamp| offset.board_time(at);
-        let observed = self.work.observed(&containers, self.orders.confirmed_at(), board_time);
-        plan_node(&assignment, &observed, now)
+        let observed = self.work.observed(&containers, confirmed_at, board_time);
+        self.starter.plan(&current, &observed, now)
     }
 
     /// Begins what was planned; whether there was anything.
@@ -190,6 +199,7 @@ impl Reconcile for Tasks {
             changed = self.current.changed() => changed.map_err(|_| AgentError::Ended)?,
             changed = self.containers.changed() => changed.map_err(|_| AgentError::KeeperGone)?,
             changed = self.checkups.changed() => changed.map_err(|_| AgentError::KeeperGone)?,
+            changed = self.starter.changed() => changed?,
             done = self.jobs.next() => self.done(done),
         }
         // Whatever else has ended by now is looked at together.

@@ -48,6 +48,7 @@ pub(crate) fn discard_log_at_next_start(data_dir: &Path) -> io::Result<()> {
 pub fn finish(data_dir: &Path) -> io::Result<()> {
     let is_leaving = is_in_progress(data_dir);
     if is_leaving || data_dir.join(MOVED).exists() {
+        bramble_durable::remove_file(&data_dir.join(bramble_agent::COLD_START_FILE))?;
         match fs::remove_dir_all(data_dir.join("consensus")) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
             _ => bramble_durable::remove_file(&data_dir.join(MOVED))?,
@@ -81,6 +82,10 @@ pub async fn stop_tasks(keeper: &Keeper) {
         if let Err(error) = stopped {
             tracing::warn!(%error, "failed to remove a container");
         }
+    }
+    let logs = bramble_containers::logs::LogStore::new(keeper.layout());
+    if let Err(error) = bramble_threads::blocking(move || logs.retain_tasks(&[].into())).await {
+        tracing::warn!(%error, "failed to remove the saved task logs");
     }
 }
 

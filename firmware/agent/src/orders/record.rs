@@ -73,7 +73,7 @@ impl Record {
 
     /// Without secrets, configs and log-ins: those who need them wait for the leader.
     pub(super) fn keep_assignment(&self, assignment: &Assignment) -> Result<(), KeepError> {
-        let Assignment { generation, mut tasks, documents: _ } = assignment.clone();
+        let Assignment { generation, mut tasks, .. } = assignment.clone();
         tasks.iter_mut().for_each(|task| task.registry_login = Content::default());
         self.write(&self.assignment, &Assignment { generation, tasks, ..Assignment::default() })
     }

@@ -106,6 +106,7 @@ impl Board {
                 ..NodeDescription::default()
             }),
             managers: Managers { leader: Some(leader.id), peers: vec![leader] },
+            disk_key: bramble_peering::DiskKey::derive(b"test"),
         };
         let config = AgentConfig {
             run_dir: self.layout.run_dir().to_owned(),
