@@ -3,12 +3,12 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bramble_cluster::{
-    Assignment, ClusterState, NodeId, Resources, ServiceId, Slot, TaskId, TaskReport, TaskSpec,
-    TaskState, Timestamp,
+    Assignment, ClusterState, ColdStartRecord, NodeId, Resources, ServiceId, Slot, TaskId,
+    TaskReport, TaskSpec, TaskState, Timestamp,
 };
 use bramble_planner::{
-    node::{NodeAction, Observed, ObservedTask, Phase, Reported, StopReason, is_newer},
-    plan_node,
+    node::{ColdStart, NodeAction, Observed, ObservedTask, Phase, Reported, StopReason, is_newer},
+    timing::CUT_OFF_AFTER,
 };
 
 use super::{
@@ -16,6 +16,9 @@ use super::{
     disk::{Disk, StorageMemory},
     random::Random,
 };
+
+/// How long a durable write takes, in milliseconds.
+const WRITE_TIME: u64 = 50;
 
 /// A board, by its place in the rack.
 pub(super) type Place = usize;
@@ -39,6 +42,8 @@ pub(super) struct Board {
     pub(super) daemon_life: u64,
     pub(super) agent: Agent,
     pub(super) disk: Disk,
+    /// The cold start record on its disk.
+    pub(super) record: ColdStartRecord,
     /// What its keeper holds.
     pub(super) containers: BTreeMap<TaskId, Container>,
     /// When the daemon before had the last word of the quorum, as it told the keeper.
@@ -55,6 +60,11 @@ pub(super) struct Agent {
     pub(super) assignment: Arc<Assignment>,
     pub(super) observed: Observed,
     pub(super) storage: StorageMemory,
+    pub(super) cold_start: ColdStart,
+    /// The record being written, and when it is durable. A failure before then loses it.
+    writing: Option<(u64, ColdStartRecord)>,
+    /// Whether a quorum has confirmed the node since it booted.
+    was_confirmed: bool,
     pub(super) session: Option<Session>,
     /// When it was last confirmed by the quorum, by the time of the world.
     pub(super) confirmed_at: Option<u64>,
@@ -84,6 +94,8 @@ pub(super) struct Container {
     pub(super) spec: Arc<TaskSpec>,
     pub(super) behaviour: Behaviour,
     pub(super) process: Process,
+    /// Whether it was started without a quorum.
+    pub(super) is_cold: bool,
 }
 
 /// What a container's process does.
@@ -144,9 +156,12 @@ impl Board {
 
     /// A new daemon finds again what the keeper holds. Whether the crash left its record of the
     /// leader's last word, and of the tasks that it could not start, readable is a matter of chance.
-    pub(super) fn start_daemon(&mut self, has_record: bool) {
+    pub(super) fn start_daemon(&mut self, has_record: bool, now: u64) {
         self.is_up = true;
         let old = std::mem::take(&mut self.agent);
+        self.agent.was_confirmed = old.was_confirmed;
+        self.agent.cold_start =
+            ColdStart::new(self.id, self.record.clone(), old.was_confirmed, self.clock(now));
         if has_record {
             self.agent.confirmed_at = old.confirmed_at;
             self.agent.assignment = old.assignment;
@@ -177,6 +192,23 @@ impl Board {
         }
     }
 
+    /// Brings the cold start record up to date with the assignment and the map.
+    pub(super) fn update_record(&mut self, now: u64) {
+        let (clock, agent) = (self.clock(now), &mut self.agent);
+        if let Some((_, record)) = agent.writing.take_if(|(at, _)| *at <= now) {
+            self.record = record.clone();
+            agent.cold_start.written(Some(record), clock);
+        }
+        agent.was_confirmed |= agent.observed.confirmed_at.is_some();
+        agent.cold_start.observe(&agent.assignment, &agent.observed);
+        let is_confirmed = agent.session.is_some()
+            && agent.observed.confirmed_at.is_some_and(|at| clock < at + CUT_OFF_AFTER);
+        let confirmed = is_confirmed.then_some(&*agent.assignment);
+        if let Some(record) = agent.cold_start.next_write(confirmed, &agent.storage.map, clock) {
+            agent.writing = Some((now + WRITE_TIME, record));
+        }
+    }
+
     /// One round of the agent: look, plan, do.
     pub(super) fn round(
         &mut self,
@@ -188,7 +220,8 @@ impl Board {
         let skew = Duration::from_millis(self.skew);
         self.agent.observed.confirmed_at =
             self.agent.confirmed_at.map(|at| Timestamp::from_millis(at) + skew);
-        let plan = plan_node(&self.agent.assignment, &self.agent.observed, clock);
+        self.update_record(now);
+        let plan = self.agent.cold_start.plan(&self.agent.assignment, &self.agent.observed, clock);
         let mut effects = Vec::new();
         for action in &plan.actions {
             self.act(action, now, random, behaviours, &mut effects);
@@ -199,6 +232,7 @@ impl Board {
             task.reported = Some(Reported { state, at: clock, is_acknowledged: false });
         }
         let wake_at = plan.wake_at.map(|at| at.as_millis() - self.skew);
+        let wake_at = wake_at.into_iter().chain(self.agent.writing.as_ref().map(|it| it.0)).min();
         let wake_at = if plan.actions.is_empty() { wake_at } else { Some(now + 1) };
         Round { reports: plan.reports, effects, wake_at }
     }
@@ -213,12 +247,14 @@ impl Board {
     ) {
         let clock = self.clock(now);
         let id = action.id();
+        let saved = self.agent.cold_start.assignment();
+        let assignment = saved.unwrap_or(&self.agent.assignment);
         let task = self.agent.observed.tasks.entry(id).or_default();
         let behaviour =
             self.containers.get(&id).map(|container| container.behaviour).unwrap_or_default();
         match action {
             NodeAction::Prepare(_) => {
-                let order = self.agent.assignment.tasks.iter().find(|task| task.id == id);
+                let order = assignment.tasks.iter().find(|task| task.id == id);
                 let order = order.expect("only what is assigned is prepared");
                 task.spec = Some(Arc::clone(&order.spec));
                 task.phase = Phase::Preparing { since: clock };
@@ -230,7 +266,7 @@ impl Board {
             }
             NodeAction::Start(_) => {
                 task.phase = Phase::Starting { since: clock };
-                let order = self.agent.assignment.tasks.iter().find(|task| task.id == id);
+                let order = assignment.tasks.iter().find(|task| task.id == id);
                 let order = order.expect("only what is assigned is started");
                 let behaviour = behaviours.of(order.service);
                 let container = Container {
@@ -239,6 +275,7 @@ impl Board {
                     spec: Arc::clone(&order.spec),
                     behaviour,
                     process: Process::Starting { since: now },
+                    is_cold: saved.is_some(),
                 };
                 self.containers.insert(id, container);
                 let is_failed = random.percent(behaviour.refusals_percent);

@@ -34,7 +34,8 @@ impl World {
                 let milliseconds = self.random.between(1_400, 60_000);
                 self.cut(place, milliseconds);
             }
-            35..55 => {
+            35..38 => self.cut_all_power(),
+            38..55 => {
                 self.power_off(place);
                 let delay = self.random.between(500, 60_000);
                 self.schedule_in(delay, Event::PowerOn(place));
@@ -47,6 +48,15 @@ impl World {
             _ => self.replace_card(place),
         }
         Ok(())
+    }
+
+    /// Every node loses power, and they return one by one.
+    fn cut_all_power(&mut self) {
+        for place in 0..self.boards.len() {
+            self.power_off(place);
+            let delay = self.random.between(500, 40_000);
+            self.schedule_in(delay, Event::PowerOn(place));
+        }
     }
 
     fn cut(&mut self, place: Place, milliseconds: u64) {
@@ -172,7 +182,7 @@ impl World {
         let is_read_back = self.random.percent(20);
         self.change_links(|world| {
             let board = &mut world.boards[place];
-            board.start_daemon(has_record);
+            board.start_daemon(has_record, world.now);
             // A voter that restarts reads its snapshot and its log.
             if let Some(replica) = board.replica.as_mut().filter(|_| is_read_back) {
                 *replica = Replica { state: copied(&replica.state), is_applying: false };

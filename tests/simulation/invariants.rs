@@ -2,10 +2,12 @@
 
 mod address_assigned_once;
 mod change;
+mod cold_start_is_pinned;
 mod constraints;
 pub(super) mod converged_plan_is_empty;
 pub(super) mod drained_node_becomes_empty;
 pub(super) mod healed_cluster_converges;
+mod hiccup_restarts_nothing;
 pub(super) mod kept_planner_is_exact;
 pub(super) mod no_node_over_capacity;
 pub(super) mod replicas_agree;
@@ -48,6 +50,7 @@ pub(super) struct Judges {
     pub(super) ledger: task_finds_its_data::Ledger,
     /// Checks made so far.
     pub(super) checks: u64,
+    pub(super) cold_starts: u64,
 }
 
 impl Judges {
@@ -64,6 +67,7 @@ impl Judges {
         for change in &changes {
             let forgotten = self.forgotten.get(&change.task.id);
             task_state_never_goes_back::check(change, forgotten)?;
+            hiccup_restarts_nothing::check(state, entry, change)?;
         }
         self.exclusive.note(state, &changes);
         self.rollouts.check(state, entry, &self.pasts, &changes)?;
@@ -96,7 +100,14 @@ impl Judges {
     /// A container came alive.
     pub(super) fn started(&mut self, boards: &[Board], place: Place, task: TaskId) -> Verdict {
         self.checks += 1;
-        self.starts.check(boards, place, task)?;
+        let container = &boards[place].containers[&task];
+        if container.is_cold {
+            // It may restart in place, because nothing about it is reported.
+            self.cold_starts += 1;
+            cold_start_is_pinned::check(container, task)?;
+        } else {
+            self.starts.check(boards, place, task)?;
+        }
         self.exclusive.check(boards, place, task)?;
         volume_has_one_user::check(&boards[place], task)
     }

@@ -80,6 +80,8 @@ pub struct Summary {
     pub rests: u64,
     /// One bit for each of the [`MIGRATION_FAULTS`] that was injected.
     pub migration_faults: u32,
+    /// Containers that started without a quorum.
+    pub cold_starts: u64,
 }
 
 impl Summary {
@@ -90,6 +92,7 @@ impl Summary {
         self.entries += other.entries;
         self.checks += other.checks;
         self.rests += other.rests;
+        self.cold_starts += other.cold_starts;
         self.migration_faults |= other.migration_faults;
     }
 }
@@ -162,6 +165,7 @@ pub fn simulate(seed: u64, hours: u64, options: Options) -> Result<Summary, Fail
             entries: world.leader().map_or(0, |(_, _, state)| state.version().0),
             checks: world.judges.checks,
             migration_faults: world.migration_faults,
+            cold_starts: world.judges.cold_starts,
             ..summary
         }),
         Err(breach) => Err(Failure { seed, hours, options, at: world.now, breach }),

@@ -54,6 +54,11 @@ impl World {
         if self.random.percent(70) {
             self.refresh_map(place);
         }
+        self.boards[place].update_record(self.now);
+        if !self.boards[place].agent.cold_start.is_settled() {
+            self.look(place, 10);
+            return Ok(());
+        }
         let board = &self.boards[place];
         for step in plan_storage(board.id, &board.agent.storage.map, &board.disk.inventory()) {
             if self.boards[place].is_up {

@@ -22,6 +22,7 @@ fn worlds_that_once_broke_hold() {
     let worlds: Vec<(u64, u64)> = seed_files().iter().map(|path| world_of(path)).collect();
     assert!(worlds.len() >= 10, "the committed seeds are gone");
     let total = run(&worlds);
+    assert!(total.cold_starts > 0, "no global task started without a quorum");
     println!("committed seeds: {total}");
 }
 
@@ -32,12 +33,12 @@ fn fresh_cluster_hours_hold() {
     println!("fresh seeds: {}", run(&worlds));
 }
 
-/// The answer to a heartbeat vouches for the assignment that a board has. The seed is among the committed ones, which
-/// hold; when the simulator draws otherwise, `cargo simulate --overtake --worlds 50` finds another.
+/// The answer to a heartbeat vouches for the assignment that a board has.
 #[test]
 fn an_answer_that_overtakes_a_changed_assignment_lets_a_task_run_twice() {
     let options = Options { answers_overtake: true, ..Options::default() };
-    let failure = simulate(7, 1, options).expect_err("the world breaks");
+    let failure =
+        (7..200).find_map(|seed| simulate(seed, 1, options).err()).expect("a world breaks");
     assert_eq!(failure.breach.invariant, "task_never_runs_on_two_nodes", "{failure}");
 }
 
@@ -54,6 +55,7 @@ fn tasks_find_their_data_with_a_crash_at_every_step_of_a_migration() {
     });
     assert!(is_covered, "faults injected: {:b}", total.migration_faults);
     (now()..).take(3).for_each(|seed| total.add(&run(seed)));
+    assert!(total.cold_starts > 0, "no task started on its volume without a quorum");
     println!("with volumes: {total}");
 }
 

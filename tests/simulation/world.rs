@@ -390,6 +390,7 @@ pub(super) fn board(random: &mut Random) -> Board {
         daemon_life: 0,
         agent: Agent::default(),
         disk: Disk::default(),
+        record: Default::default(),
         containers: BTreeMap::new(),
         leased_at: None,
         replica: None,

@@ -1,0 +1,17 @@
+//! **A cold start runs only pinned tasks.** A container that starts without a quorum is global or has
+//! local data, and does not say `on_partition: stop`.
+
+use bramble_cluster::{OnPartition, Slot, TaskId};
+
+use super::verdict::{Verdict, broken};
+use crate::board::Container;
+
+const NAME: &str = "cold_start_is_pinned";
+
+pub(super) fn check(container: &Container, task: TaskId) -> Verdict {
+    let is_pinned = matches!(container.slot, Slot::Node(_)) || container.spec.writes_data();
+    if is_pinned && container.spec.on_partition == OnPartition::Keep {
+        return Ok(());
+    }
+    broken(NAME, format!("{task} started without a quorum"))
+}
