@@ -49,17 +49,23 @@ pub struct Socket {
     listener: UnixListener,
     path: PathBuf,
     rests: CancellationToken,
+    is_inherited: bool,
 }
 
 impl Socket {
     /// Listens at a path. What a dead daemon left there is removed; a living one is not disturbed. If this
-    /// process was given the listener by the one whose place it took, it goes on with that.
+    /// process inherited the listener from the supervisor or the previous daemon, it uses that.
     pub async fn bind(path: &Path) -> Result<Self, ServeError> {
         let listen = |source| ServeError::Listen { path: path.to_owned(), source };
         if let Some(listener) = inherited(path) {
             listener.set_nonblocking(true).map_err(listen)?;
             let listener = UnixListener::from_std(listener).map_err(listen)?;
-            return Ok(Self { listener, path: path.to_owned(), rests: CancellationToken::new() });
+            return Ok(Self {
+                listener,
+                path: path.to_owned(),
+                rests: CancellationToken::new(),
+                is_inherited: true,
+            });
         }
         if UnixStream::connect(path).await.is_ok() {
             return Err(ServeError::InUse { path: path.to_owned() });
@@ -74,7 +80,12 @@ impl Socket {
         let listener = UnixListener::bind(path).map_err(listen)?;
         let permissions = std::fs::Permissions::from_mode(SOCKET_MODE);
         std::fs::set_permissions(path, permissions).map_err(listen)?;
-        Ok(Self { listener, path: path.to_owned(), rests: CancellationToken::new() })
+        Ok(Self {
+            listener,
+            path: path.to_owned(),
+            rests: CancellationToken::new(),
+            is_inherited: false,
+        })
     }
 
     /// Serves every connection, until the returned future is dropped or the socket rests.
@@ -119,7 +130,7 @@ impl Socket {
 
 impl Drop for Socket {
     fn drop(&mut self) {
-        if !self.rests.is_cancelled() {
+        if !self.rests.is_cancelled() && !self.is_inherited {
             // Gone already is as good.
             let _ = std::fs::remove_file(&self.path);
         }

@@ -7,6 +7,7 @@
 //! As PID 1 or as a plain process it is the parent of everything (a child subreaper): the daemon,
 //! the helpers, and the containers' first processes, which helpers clone as their siblings.
 
+mod api_socket;
 mod attachments;
 mod cleaning;
 pub(crate) mod clock;

@@ -6,7 +6,7 @@ use std::{
 };
 
 use bramble_cluster::{MountKind, Propagation, SUBPATH_LABEL};
-use bramble_containers::prepare_subpath;
+use bramble_containers::{Layout, host_path, prepare_subpath};
 use bramble_workload::{Config, HostConfig, MountRequest, clean_target as clean};
 
 use crate::{
@@ -37,6 +37,7 @@ impl MountPoint {
 
 /// All mounts of a container. `others` finds those of a container by its name.
 pub(crate) fn read(
+    layout: &Layout,
     config: &Config,
     host: &HostConfig,
     others: impl Fn(&str) -> Result<Vec<MountPoint>, EngineError>,
@@ -51,7 +52,7 @@ pub(crate) fn read(
         }
     }
     let binds = host.binds.iter().map(|text| bind(text));
-    let said = host.mounts.iter().map(at_length).chain(binds);
+    let said = host.mounts.iter().map(|asked| at_length(layout, asked)).chain(binds);
     let mut targets = Vec::new();
     for mount in said {
         let mount = mount?;
@@ -105,7 +106,7 @@ fn bind(text: &str) -> Result<MountPoint, EngineError> {
     Ok(mount)
 }
 
-fn at_length(asked: &MountRequest) -> Result<MountPoint, EngineError> {
+fn at_length(layout: &Layout, asked: &MountRequest) -> Result<MountPoint, EngineError> {
     let mut mount = MountPoint {
         target: clean(&asked.target)?,
         is_read_only: asked.read_only,
@@ -125,7 +126,7 @@ fn at_length(asked: &MountRequest) -> Result<MountPoint, EngineError> {
                 let word = &options.propagation;
                 EngineError::invalid(format!("invalid propagation mode: {word}"))
             })?;
-            if !mount.is_made && !Path::new(&asked.source).exists() {
+            if !mount.is_made && host_path(layout, Path::new(&asked.source)).is_none() {
                 let reason = format!(
                     "invalid mount config for type \"bind\": bind source path does not exist: {}",
                     asked.source
@@ -229,7 +230,9 @@ mod tests {
         let host: HostConfig = serde_json::from_value(host).unwrap();
         let mut config = Config::default();
         config.volumes.insert("/data/".to_owned());
-        read(&config, &host, |_| Ok(vec![bind("/srv:/srv").unwrap()]))
+        read(&Layout::new("/run/b", "/data/b", "/"), &config, &host, |_| {
+            Ok(vec![bind("/srv:/srv").unwrap()])
+        })
     }
 
     #[test]

@@ -14,12 +14,14 @@ use nix::{
     unistd::Pid,
 };
 
-use super::{KeeperEnd, exit_code, turn::State};
+use super::{KeeperEnd, api_socket::ApiSocket, exit_code, turn::State};
 
 /// How long to wait before the daemon is started again, the first time.
 const FIRST_DELAY: Duration = Duration::from_millis(100);
 /// A daemon that ran for so long did not fail at its start.
 const STEADY: Duration = Duration::from_secs(30);
+/// After this many failures in a row, API clients get an error instead of waiting for the next daemon.
+const FAILURES_BEFORE_REJECTING: u32 = 3;
 
 /// The daemon's place.
 #[derive(Debug, Default)]
@@ -30,6 +32,7 @@ pub(super) struct Daemon {
     delay: Option<Duration>,
     /// Failures since one ran steadily.
     failures: u32,
+    pub(super) api_socket: ApiSocket,
 }
 
 impl Daemon {
@@ -61,6 +64,9 @@ impl Daemon {
             _ => FIRST_DELAY,
         };
         self.failures = if was_steady { 1 } else { self.failures.saturating_add(1) };
+        if self.failures >= FAILURES_BEFORE_REJECTING {
+            self.api_socket.reject_waiting();
+        }
         self.delay = Some(delay);
         self.start_at = Some(now + delay);
     }
@@ -72,6 +78,13 @@ impl State {
         let Some((program, arguments)) = self.options.daemon.split_first() else { return };
         let mut command = Command::new(program);
         command.args(arguments);
+        match self.daemon.api_socket.share(&self.options.layout.api_socket()) {
+            Ok(listener) => {
+                command.stdin(listener);
+            }
+            // The daemon then binds the socket itself.
+            Err(error) => tracing::warn!(%error, "failed to open the API socket"),
+        }
         let keeper = nix::unistd::getpid();
         // SAFETY: the closure makes system calls and allocates nothing.
         unsafe {
