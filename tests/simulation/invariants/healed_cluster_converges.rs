@@ -142,7 +142,7 @@ fn check_claim(state: &ClusterState, service: &Service, task: &Task) -> Verdict 
         TaskState::Failed | TaskState::Rejected => {
             is_used_up || policy.condition == RestartCondition::None
         }
-        TaskState::Shutdown => is_used_up,
+
         TaskState::Pending => {
             let fit = state.nodes().values().find(|node| fits(state, service, task, node));
             if let Some(node) = fit {

@@ -44,7 +44,9 @@ fn after(task: &Task) -> Option<(Timestamp, Restarts)> {
         _ if policy.condition == RestartCondition::None => return None,
         _ => {}
     }
-    let mut restarts = count(task, policy)?;
+    // A power cut or a partition is not an attempt of the program.
+    let is_attempt = task.status.state != TaskState::Shutdown;
+    let mut restarts = if is_attempt { count(task, policy)? } else { task.restarts };
     let run = task.started_at.map_or(Duration::ZERO, |started| ended.since(started));
     if run >= GOOD_RUN {
         restarts.in_a_row = 0;

@@ -143,3 +143,14 @@ fn a_task_that_ran_to_its_end_runs_again_only_when_the_service_changes() {
     world.live();
     assert_eq!(world.claims(service)[0].status.state, TaskState::Running);
 }
+
+#[test]
+fn power_cuts_neither_use_nor_restore_attempts() {
+    let (mut world, service) = world(RestartPolicy { max_attempts: 2, ..RestartPolicy::default() });
+    for is_restarted in [true, true, false] {
+        for _ in 0..3 {
+            assert!(end(&mut world, service, TaskState::Shutdown).is_some());
+        }
+        assert_eq!(end(&mut world, service, TaskState::Failed).is_some(), is_restarted);
+    }
+}
