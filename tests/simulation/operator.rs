@@ -74,7 +74,14 @@ impl World {
             70..95 => node_wish(state, &mut random),
             _ => {
                 let limit = u32::try_from(random.between(0, 3)).unwrap_or(0);
-                let spec = ClusterSpec { task_history_limit: limit, ..ClusterSpec::default() };
+                // Leases must hold while the timeout grows and shrinks.
+                let periods = [None, None, Some(1), Some(2_000)];
+                let heartbeat_period = random.pick(&periods).map(Duration::from_millis);
+                let spec = ClusterSpec {
+                    task_history_limit: limit,
+                    heartbeat_period,
+                    ..ClusterSpec::default()
+                };
                 Some(Command::UpdateCluster { version: Version(0), spec })
             }
         }

@@ -56,6 +56,8 @@ pub struct ClusterSpec {
     /// Whether updates wait: what runs goes on, and no service or board is changed to something newer.
     /// A task that has to start anew is made as its service is now.
     pub holds_updates: bool,
+    /// `--dispatcher-heartbeat`, if it was set: a node is down after three silent periods.
+    pub heartbeat_period: Option<Duration>,
 }
 
 impl Default for ClusterSpec {
@@ -70,6 +72,7 @@ impl Default for ClusterSpec {
             docker_settings: Labels::new(),
             key: None,
             holds_updates: false,
+            heartbeat_period: None,
         }
     }
 }

@@ -3,9 +3,9 @@
 //! A node is Ready as soon as it is heard of, and Down when it was not heard of for
 //! [`DOWN_AFTER`]. A new leader has heard of nobody yet: it gives every node [`LEADER_GRACE`] to find
 //! it, but the former leader's only [`SUSPECT_AFTER`]. The leader's own node is never Down, unless it
-//! has left the cluster; such a node stays Down.
+//! has left the cluster; such a node stays Down. `--dispatcher-heartbeat` extends all three timeouts.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use bramble_cluster::{ClusterState, Command, Node, NodeId, NodeState, Timestamp};
 
@@ -13,7 +13,7 @@ use crate::{
     draft::Draft,
     heard::Heard,
     plan::Subject,
-    timing::{DOWN_AFTER, LEADER_GRACE, SUSPECT_AFTER},
+    timing::{DOWN_AFTER, LEADER_GRACE, SUSPECT_AFTER, extended_timeout},
 };
 
 /// Judges every node; the plan goes on from these verdicts, the log learns of those that are new.
@@ -22,9 +22,10 @@ pub(crate) fn judge(
     heard: &Heard,
     draft: &mut Draft<'_>,
 ) -> BTreeMap<NodeId, NodeState> {
+    let extended = extended_timeout(state).unwrap_or_default();
     let mut verdicts = BTreeMap::new();
     for node in state.nodes().values() {
-        let verdict = verdict(node, heard, draft);
+        let verdict = verdict(node, heard, extended, draft);
         verdicts.insert(node.id, verdict);
         if verdict == node.status.state {
             continue;
@@ -51,7 +52,7 @@ pub(crate) fn judge(
     verdicts
 }
 
-fn verdict(node: &Node, heard: &Heard, draft: &mut Draft<'_>) -> NodeState {
+fn verdict(node: &Node, heard: &Heard, extended: Duration, draft: &mut Draft<'_>) -> NodeState {
     if node.has_left {
         // What is still heard of it is its farewell.
         return NodeState::Down;
@@ -61,13 +62,25 @@ fn verdict(node: &Node, heard: &Heard, draft: &mut Draft<'_>) -> NodeState {
             draft.wake_at(last_heard + DOWN_AFTER);
             return NodeState::Ready;
         }
+        // A longer timeout neither revives a node nor waits for one that announced its shutdown.
+        let is_leaving = heard.contacts.get(&node.id).is_some_and(|contact| contact.is_leaving);
+        if node.status.state == NodeState::Ready
+            && !is_leaving
+            && !draft.is_due(last_heard + extended)
+        {
+            return NodeState::Ready;
+        }
         return if node.id == heard.leader { node.status.state } else { NodeState::Down };
     }
     if node.status.state != NodeState::Ready || node.id == heard.leader {
         return node.status.state;
     }
     let grace = if heard.former_leader == Some(node.id) { SUSPECT_AFTER } else { LEADER_GRACE };
-    if draft.is_due(heard.leading_since + grace) { NodeState::Down } else { NodeState::Ready }
+    if draft.is_due(heard.leading_since + grace.max(extended)) {
+        NodeState::Down
+    } else {
+        NodeState::Ready
+    }
 }
 
 /// When the node was last heard of by this leadership.

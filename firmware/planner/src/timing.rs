@@ -2,11 +2,26 @@
 
 use std::time::Duration;
 
+use bramble_cluster::ClusterState;
+
 /// How often a board sends its leader a heartbeat.
 pub const HEARTBEAT: Duration = Duration::from_millis(200);
 
 /// A board that the leader has not heard of for this long is down: its tasks start elsewhere.
 pub const DOWN_AFTER: Duration = Duration::from_millis(1_500);
+
+/// How long a node may be silent by `--dispatcher-heartbeat`: three periods, as in Swarm. `None`
+/// unless that exceeds [`DOWN_AFTER`].
+///
+/// The setting can only delay a failover, and leases do not depend on it. They therefore stay safe
+/// when it changes while a node is partitioned.
+pub(crate) fn extended_timeout(state: &ClusterState) -> Option<Duration> {
+    let timeout = state.cluster()?.spec.heartbeat_period?.saturating_mul(3);
+    (timeout > DOWN_AFTER).then_some(timeout)
+}
+
+/// How long a node that returns has to report lost containers before their failover is cancelled.
+pub const RETURN_GRACE: Duration = Duration::from_secs(1);
 
 /// A board whose last heartbeat confirmed by the quorum was sent this long ago counts itself as
 /// cut off: it starts nothing new and asks its `on_partition: stop` tasks to stop.

@@ -1,5 +1,5 @@
-//! Swarm's Raft, dispatcher and CA settings. Only the certificate lifetime has an effect; the
-//! others are stored so that responses show them.
+//! Swarm's Raft, dispatcher and CA settings. Only the certificate lifetime and the heartbeat
+//! period have an effect; the others are stored so that responses show them.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -14,6 +14,10 @@ const LIFETIME: &str = "CAConfig.NodeCertExpiry";
 const LIFETIME_DEFAULT: Duration = Duration::from_secs(30 * 24 * 3_600);
 /// Docker's minimum, which leaves nodes time to renew.
 const LIFETIME_MIN: Duration = Duration::from_secs(3_600);
+
+/// The path of the heartbeat period.
+const HEARTBEAT: &str = "Dispatcher.HeartbeatPeriod";
+const HEARTBEAT_MAX: Duration = Duration::from_secs(3_600);
 
 /// The error for a custom CA.
 const CUSTOM_CA: &str =
@@ -46,7 +50,10 @@ fn defaults() -> Value {
 /// The settings in Docker's format.
 pub(super) fn shown(spec: &ClusterSpec) -> BTreeMap<String, Value> {
     let mut shown = defaults();
-    let kept = spec.docker_settings.iter().filter_map(|(path, text)| {
+    // Older versions stored a heartbeat period without effect. Clients send back what they are
+    // shown, so showing it would activate it with the next unrelated update.
+    let kept = spec.docker_settings.iter().filter(|(path, _)| *path != HEARTBEAT);
+    let kept = kept.filter_map(|(path, text)| {
         let (section, name) = path.split_once('.')?;
         Some((section, name, serde_json::from_str(text).ok()?))
     });
@@ -55,6 +62,9 @@ pub(super) fn shown(spec: &ClusterSpec) -> BTreeMap<String, Value> {
     }
     if let Some(lifetime) = spec.certificate_lifetime {
         shown["CAConfig"]["NodeCertExpiry"] = nanoseconds(lifetime).into();
+    }
+    if let Some(period) = spec.heartbeat_period {
+        shown["Dispatcher"]["HeartbeatPeriod"] = nanoseconds(period).into();
     }
     match shown {
         Value::Object(shown) => shown.into_iter().collect(),
@@ -68,6 +78,10 @@ pub(super) fn apply(
     spec: &mut ClusterSpec,
 ) -> Result<(), InvalidField> {
     let defaults = defaults();
+    // Docker's client omits a period of zero from the section.
+    if requested.get("Dispatcher") == Some(&json!({})) {
+        spec.heartbeat_period = None;
+    }
     for section in ["Raft", "Dispatcher", "CAConfig", "TaskDefaults"] {
         let requested = requested.get(section).and_then(Value::as_object);
         for (name, value) in requested.into_iter().flatten() {
@@ -76,6 +90,8 @@ pub(super) fn apply(
             let unsupported = UNSUPPORTED.iter().find(|(unsupported, _)| *unsupported == path);
             if path == LIFETIME {
                 spec.certificate_lifetime = if is_default { None } else { Some(lifetime(value)?) };
+            } else if path == HEARTBEAT {
+                spec.heartbeat_period = if is_default { None } else { Some(heartbeat(value)?) };
             } else if is_default {
                 spec.docker_settings.remove(&path);
             } else if let Some((_, reason)) = unsupported {
@@ -93,6 +109,11 @@ fn lifetime(value: &Value) -> Result<Duration, InvalidField> {
     lifetime.filter(|lifetime| *lifetime >= LIFETIME_MIN).ok_or_else(|| {
         InvalidField::new(LIFETIME, "certificates must be valid for at least one hour")
     })
+}
+
+fn heartbeat(value: &Value) -> Result<Duration, InvalidField> {
+    let period = value.as_u64().map(Duration::from_nanos).filter(|it| *it <= HEARTBEAT_MAX);
+    period.ok_or_else(|| InvalidField::new(HEARTBEAT, "expected a duration between 0 and one hour"))
 }
 
 fn is_zero_value(value: &Value) -> bool {
@@ -130,6 +151,24 @@ mod tests {
         assert_eq!(shown["CAConfig"]["NodeCertExpiry"], 7_200_000_000_000_u64);
         assert_eq!(shown["Dispatcher"], defaults()["Dispatcher"]);
         assert_eq!(spec.docker_settings.len(), 1);
+    }
+
+    #[test]
+    fn only_a_requested_heartbeat_period_takes_effect() {
+        let period = |value: Value| requested(json!({"Dispatcher": {"HeartbeatPeriod": value}}));
+        let mut spec = ClusterSpec::default();
+        spec.docker_settings.insert(HEARTBEAT.to_owned(), "5000000000".to_owned());
+        apply(&shown(&spec), &mut spec).expect("an unrelated update");
+        assert_eq!(spec.heartbeat_period, None);
+        apply(&period(json!(5_000_000_000_u64)), &mut spec).expect("a valid period");
+        apply(&shown(&spec), &mut spec).expect("an unrelated update");
+        for invalid in [json!(-1), json!("5s"), json!(u64::MAX)] {
+            let error = apply(&period(invalid), &mut spec).expect_err("an invalid period");
+            assert!(error.to_string().contains(HEARTBEAT), "{error}");
+        }
+        assert_eq!(spec.heartbeat_period, Some(Duration::from_secs(5)));
+        apply(&requested(json!({"Dispatcher": {}})), &mut spec).expect("a period of zero");
+        assert_eq!(spec.heartbeat_period, None);
     }
 
     #[test]

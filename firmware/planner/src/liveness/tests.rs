@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use bramble_cluster::{NodeState, OnPartition, TaskState, Timestamp};
+use bramble_cluster::{Command, NodeState, OnPartition, TaskState, Timestamp, Version};
 
 use crate::{
     timing::{DOWN_AFTER, HEARTBEAT, LEADER_GRACE, SUSPECT_AFTER},
@@ -148,4 +148,45 @@ fn constraint(attribute: &str, value: &str) -> bramble_cluster::Constraint {
         operator: bramble_cluster::ConstraintOperator::Equal,
         value: value.to_owned(),
     }
+}
+
+fn set_heartbeat(world: &mut World, period: Duration) {
+    let mut spec = world.state.cluster().unwrap().spec.clone();
+    spec.heartbeat_period = Some(period);
+    world.apply(vec![Command::UpdateCluster { version: Version(0), spec }]);
+}
+
+#[test]
+fn the_heartbeat_period_extends_every_timeout_and_shortens_none() {
+    let [short, long] = [1, 5_000].map(Duration::from_millis);
+    for (mut world, node, period, timeout) in [
+        (World::new(3), 2, long, long * 3),
+        (deposed(3), 2, long, long * 3),
+        (deposed(3), 3, long, long * 3),
+        (World::new(3), 2, short, DOWN_AFTER),
+        (deposed(3), 3, short, LEADER_GRACE),
+    ] {
+        set_heartbeat(&mut world, period);
+        let deadline = world.now + timeout;
+        step_to(&mut world, deadline - short);
+        assert_eq!(world.node_state(node), NodeState::Ready);
+        assert_eq!(world.plan().wake_at, Some(deadline));
+        step_to(&mut world, deadline);
+        assert_eq!(world.node_state(node), NodeState::Down);
+        set_heartbeat(&mut world, long * 10);
+        world.settle();
+        assert_eq!(world.node_state(node), NodeState::Down, "only a heartbeat revives it");
+    }
+}
+
+#[test]
+fn a_rehearsal_outlasts_the_heartbeat_period() {
+    let mut world = World::new(3);
+    world.create(spec("web", 3));
+    world.live();
+    set_heartbeat(&mut world, Duration::from_secs(30));
+    let lost = [id(2)].into();
+    let rehearsal =
+        crate::rehearsal::rehearse(&world.state, &world.heard.voters, id(1), world.now, &lost);
+    assert_eq!(rehearsal.moves.len(), 1);
 }

@@ -10,7 +10,7 @@ use bramble_cluster::{
 use crate::{
     cluster::plan_cluster,
     heard::{Contact, Heard},
-    timing::{DOWN_AFTER, LEADER_GRACE},
+    timing::{DOWN_AFTER, LEADER_GRACE, extended_timeout},
 };
 
 /// Plans that are carried out at most. The planner comes to its end long before.
@@ -39,7 +39,7 @@ impl Stage {
         let heard = Heard {
             leader,
             // For so long that whoever was not heard of is down.
-            leading_since: now - LEADER_GRACE,
+            leading_since: now - LEADER_GRACE.max(extended_timeout(state).unwrap_or_default()),
             former_leader: None,
             voters: voters.clone(),
             contacts: ready
