@@ -1,10 +1,13 @@
 //! A board is lost, and its tasks run elsewhere.
 
-use std::{process::Command, time::Instant};
+use std::{
+    process::Command,
+    time::{Duration, Instant},
+};
 
 use bramble_tests::figures;
 
-use crate::lab::Lab;
+use crate::{lab::Lab, project::Project};
 
 /// Cuts the board that `choose` names and tells the worst recovery as the figure `what`.
 fn replaces_what_ran_on(choose: impl Fn(u8, u8) -> bool, what: &str) {
@@ -45,6 +48,60 @@ fn replicas_of_a_lost_follower_run_elsewhere() {
 fn replicas_of_a_lost_leader_run_elsewhere() {
     let what = "failover-leader";
     replaces_what_ran_on(|board, leader| board == leader, what);
+}
+
+#[test]
+fn a_hiccup_restarts_nothing_and_the_heartbeat_period_delays_failover() {
+    // Of two nodes only one is a manager, so no election interferes.
+    let mut project = Project::new(2);
+    project.node = project.lab.leader(1).expect("there is a leader");
+    let (lab, manager, worker) = (&project.lab, project.node, 3 - project.node);
+    let create = "docker service create --detach --name";
+    // The replacement of `pinned` finds no node, and that of `slow` never becomes healthy.
+    project.run(&format!(
+        "docker node update --availability pause board{manager} && \
+         {create} pinned --constraint node.hostname==board{worker} busybox && \
+         {create} slow --env 'NODE={{{{.Node.Hostname}}}}' --health-cmd 'test $NODE = board{worker}' \
+           --health-interval 200ms --health-retries 10000 busybox"
+    ));
+    let replicas = "docker service ls --format '{{.Replicas}}' | xargs";
+    project.await_output(replicas, "1/1 1/1");
+    project.run(&format!("docker node update --availability active board{manager}"));
+    let tasks = || project.run("docker service ps -q -f desired-state=running pinned slow | sort");
+    let before = tasks();
+    let period = "docker info --format '{{.Swarm.Cluster.Spec.Dispatcher.HeartbeatPeriod}}'";
+    project.run("docker swarm update --task-history-limit 4");
+    assert_eq!(project.run(period), "200ms");
+
+    lab.cut(worker);
+    project.await_output("docker service ps slow", "Starting");
+    assert_eq!(project.run(replicas), "0/1 0/1");
+    lab.heal(worker);
+    lab.wait("only the original tasks remain", || tasks() == before);
+    project.await_output(replicas, "1/1 1/1");
+
+    project.run("docker swarm update --dispatcher-heartbeat 10m");
+    project.run("docker swarm update --task-history-limit 5");
+    assert_eq!(project.run(period), "10m0s");
+    lab.cut(worker);
+    std::thread::sleep(Duration::from_millis(2_500));
+    assert_eq!((tasks(), project.run(replicas)), (before, "1/1 1/1".to_owned()));
+    project.run("docker swarm update --dispatcher-heartbeat 0s");
+    project.await_output(replicas, "0/1 0/1");
+}
+
+#[test]
+fn power_cuts_do_not_use_up_restart_attempts() {
+    let project = Project::new(1);
+    project.run("docker service create -d --name app --restart-condition on-failure --restart-max-attempts 1 busybox");
+    let states =
+        "docker service ps app --format '{{.CurrentState}}' | cut -d' ' -f1 | sort | xargs";
+    project.await_output(states, "Running");
+    for cuts in 1..=2 {
+        project.lab.kill(1);
+        project.lab.start(1);
+        project.await_output(states, &format!("Running{}", " Shutdown".repeat(cuts)));
+    }
 }
 
 /// A board that runs three tasks.

@@ -1,5 +1,7 @@
 //! Which tasks run. Everybody who tells how many do, asks here.
 
+use std::collections::BTreeSet;
+
 use crate::{ClusterState, DesiredState, NodeId, NodeState, Service, ServiceMode, Task, TaskState};
 
 /// How many tasks of a service run, of how many.
@@ -23,12 +25,15 @@ impl ClusterState {
 
     /// How many tasks of a service run. One that is about to end does not count any more.
     pub fn replicas(&self, service: &Service) -> Replicas {
-        let (mut tasks, mut unfinished) = (0, 0);
+        let (mut tasks, mut unfinished) = (0, BTreeSet::new());
         let mut replicas = Replicas::default();
         for task in self.tasks_of(service.id).filter(|it| it.desired == DesiredState::Running) {
             let is_of_this_run = task.spec_version == service.spec_version;
             tasks += 1;
-            unfinished += usize::from(!task.status.state.is_terminal());
+            // During a failover, a task and its replacement share a slot.
+            if service.spec.mode.is_job() && !task.status.state.is_terminal() {
+                unfinished.insert(task.slot);
+            }
             replicas.running += usize::from(self.runs(task));
             if task.status.state == TaskState::Complete && is_of_this_run {
                 replicas.completed += 1;
@@ -42,7 +47,7 @@ impl ClusterState {
             ServiceMode::Replicated { replicas } => usize::try_from(replicas).unwrap_or(usize::MAX),
             ServiceMode::Global => tasks,
             // Those that are at work, or about to be.
-            ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob => unfinished,
+            ServiceMode::ReplicatedJob { .. } | ServiceMode::GlobalJob => unfinished.len(),
         };
         replicas
     }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bramble_cluster::{NodeId, Timestamp, Vitals};
-use bramble_planner::{Contact, Heard};
+use bramble_planner::{Contact, Heard, timing::DOWN_AFTER};
 use tokio::sync::{oneshot, watch};
 
 /// While a session was heard of within this time, another daemon with the same identity is a
@@ -172,12 +172,18 @@ impl Book {
 impl OpenContact {
     /// A heartbeat came.
     pub(crate) fn heard(&self, now: Timestamp, vitals: Option<Vitals>) {
+        let mut has_returned = false;
         self.change(|known| {
+            has_returned = now >= known.contact.last_heard + DOWN_AFTER;
             known.contact.last_heard = known.contact.last_heard.max(now);
             if vitals.is_some() {
                 known.vitals = vitals;
             }
         });
+        // The leader may still be able to cancel a failover.
+        if has_returned {
+            self.contacts.changed();
+        }
     }
 
     /// The node says that it is about to go.

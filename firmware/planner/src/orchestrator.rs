@@ -1,8 +1,9 @@
 //! Which tasks there should be: for each slot of each service at most one, and another when it ends.
 //!
 //! A task whose desired state is Running *claims* its slot. A slot has two claims only while a
-//! successor starts before its predecessor stops (start-first): the newest claim wins as soon as it
-//! runs. Everything follows from the tasks themselves, so that a new leader goes on where the old
+//! successor starts before its predecessor stops (start-first) or during a failover: the newest claim
+//! wins as soon as it runs.
+//! Everything follows from the tasks themselves, so that a new leader goes on where the old
 //! one stopped.
 //!
 //! Where Swarm leaves a choice:
@@ -10,6 +11,7 @@
 //! - Tasks leave a drained or leaving board start-first, unless the service updates stop-first and
 //!   has one replica or says `on_partition: stop`: then no two of a slot may run at a time.
 //! - The tasks of a lost board are replaced whatever the restart policy says: they did not end.
+//!   They keep their claim until the replacement runs, in case the node returns first.
 //! - A global service's tasks stay where they are when their board is lost: nobody replaces them
 //!   elsewhere, and a board that was only cut off goes on with what it runs.
 //! - So do tasks with a local volume ([`ClusterState::required_node`]), also when their board is
@@ -18,6 +20,7 @@
 //!
 //! [`ClusterState::required_node`]: bramble_cluster::ClusterState::required_node
 
+mod failover;
 mod global;
 mod job;
 pub(crate) mod rebalance;
@@ -26,11 +29,14 @@ pub(crate) mod restart;
 mod slot;
 pub(crate) mod update;
 
-use bramble_cluster::{Command, NodeState, ServiceMode, TaskState};
+use std::collections::BTreeSet;
+
+use bramble_cluster::{Command, NodeId, NodeState, ServiceMode, TaskState};
 
 use crate::{
     draft::Draft,
     plan::Subject,
+    prefetch,
     sidecars::Sidecars,
     timing::ORPHAN_AFTER,
     view::{Group, View},
@@ -40,7 +46,13 @@ use crate::{
 /// Decides which tasks end and which are created; the scheduler finds places for the latter.
 pub(crate) fn orchestrate<'a>(view: &View<'a>, sidecars: &Sidecars<'a>, draft: &mut Draft<'a>) {
     for group in &view.groups {
-        draft.attend(group.id, |draft| reconcile(view, sidecars, group, draft));
+        draft.attend(group.id, |draft| {
+            let mut updating = BTreeSet::new();
+            reconcile(view, sidecars, group, &mut updating, draft);
+            if let Some(service) = group.service {
+                prefetch::reconcile(view, service, &updating, draft);
+            }
+        });
     }
     orphan_lost(view, draft);
 }
@@ -49,6 +61,7 @@ fn reconcile<'a>(
     view: &View<'a>,
     sidecars: &Sidecars<'a>,
     group: &Group<'a>,
+    updating: &mut BTreeSet<NodeId>,
     draft: &mut Draft<'a>,
 ) {
     release_fixed_addresses(view, group, draft);
@@ -86,7 +99,7 @@ fn reconcile<'a>(
         }
         ServiceMode::GlobalJob => job::reconcile_global(view, service, group, draft),
     }
-    update::advance(view, service, group, draft);
+    *updating = update::advance(view, service, group, draft);
 }
 
 /// A task holds its addresses until it ends, so a lost one would keep its replacement waiting.

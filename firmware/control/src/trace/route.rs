@@ -140,7 +140,10 @@ fn backends(state: &ClusterState, service: &Service) -> Vec<Backend> {
     let mut backends = Vec::new();
     for mut tasks in slots.into_values() {
         tasks.sort_by_key(|task| std::cmp::Reverse(task.created));
-        let mut serving = tasks.iter().filter(|task| is_serving(task)).peekable();
+        // A task that is failing over is represented by its replacement.
+        let newest = tasks.iter().find(|it| it.desired == DesiredState::Running).map(|it| it.id);
+        let current = tasks.iter().filter(|task| state.runs(task) || Some(task.id) == newest);
+        let mut serving = current.filter(|task| is_serving(task)).peekable();
         if serving.peek().is_some() {
             backends.extend(serving.map(|task| backend(state, task, String::new())));
             continue;

@@ -46,6 +46,9 @@ fn heartbeats_wake_nobody_but_coming_leaving_and_going_do() {
     edges.mark_unchanged();
     entry.heard(at(1_300), None);
     assert!(!edges.has_changed().expect("open"));
+    entry.heard(at(3_000), None);
+    assert!(edges.has_changed().expect("open"), "a node that was down has returned");
+    edges.mark_unchanged();
     entry.leaving();
     assert!(edges.has_changed().expect("open"));
     assert!(contact(&contacts).is_leaving);

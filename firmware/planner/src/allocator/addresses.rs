@@ -57,6 +57,11 @@ pub(crate) struct Addresses<'a> {
     fixed: OnceCell<BTreeSet<IpAddr>>,
 }
 
+/// The error of a task that waits only for its fixed address.
+pub(crate) fn fixed_address_in_use(ip: IpAddr) -> String {
+    format!("its fixed address {ip} is in use")
+}
+
 impl<'a> Addresses<'a> {
     pub(crate) fn new(state: &'a ClusterState) -> Self {
         Self {
@@ -105,9 +110,7 @@ impl<'a> Addresses<'a> {
 
     fn take_fixed(&mut self, address: Address) -> Result<Address, String> {
         let is_free = !self.state.is_taken(&address) && self.taken.insert(address);
-        is_free
-            .then_some(address)
-            .ok_or_else(|| format!("its fixed address {} is in use", address.ip))
+        is_free.then_some(address).ok_or_else(|| fixed_address_in_use(address.ip))
     }
 
     /// An address of a network's subnet that nobody has, and that nobody had a moment ago: the search begins at

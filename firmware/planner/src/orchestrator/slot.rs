@@ -5,7 +5,7 @@ use bramble_cluster::{
     UpdateState,
 };
 
-use super::{restart, update};
+use super::{failover, restart, update};
 use crate::{
     draft::{Draft, Request},
     plan::Subject,
@@ -34,9 +34,18 @@ pub(super) fn reconcile<'a>(
     let is_alive_but_lost = |task: &Task, draft: &mut Draft<'_>| {
         !task.status.state.is_terminal() && view.is_lost(task, draft)
     };
+    let incumbent = failover::incumbent(&here).map(|task| task.id);
     let lost: Vec<&Task> = here.extract_if(.., |task| is_alive_but_lost(task, draft)).collect();
     for task in &lost {
-        draft.withdraw(task);
+        let is_kept = incumbent == Some(task.id)
+            && here.iter().all(|other| other.created > task.created)
+            && can_stay(view, service, task, &here);
+        if !is_kept {
+            draft.withdraw(task);
+        }
+    }
+    if settle_return(view, service, &here, draft) {
+        return;
     }
     match here.split_last() {
         None if view.is_vacant(tasks, draft) => {
@@ -45,11 +54,43 @@ pub(super) fn reconcile<'a>(
         }
         None => {}
         Some((task, [])) if task.status.state.is_terminal() => {
-            restart::reconcile(service, task, draft);
+            // A cancelled replacement may still be stopping.
+            let later = tasks.partition_point(|other| other.created <= task.created);
+            if view.is_vacant(&tasks[later..], draft) {
+                restart::reconcile(service, task, draft);
+            }
         }
         Some((task, [])) => move_if_needed(view, service, task, draft),
         Some((newest, elders)) => settle(view, service, newest, elders, draft),
     }
+}
+
+fn can_stay(view: &View<'_>, service: &Service, task: &Task, others: &[&Task]) -> bool {
+    departure(view, service, task).is_none() && failover::can_resume(view, service, task, others)
+}
+
+/// Decides between a task whose node has returned and its replacement. Returns false if the usual
+/// rules apply to these claims.
+fn settle_return(
+    view: &View<'_>,
+    service: &Service,
+    claims: &[&Task],
+    draft: &mut Draft<'_>,
+) -> bool {
+    let [task, .., newest] = claims else { return false };
+    let Some(since) = failover::ready_since(view, task) else { return false };
+    // Only a failover moves a stop-first task that still has its claim.
+    let is_stop_first = newest.cause == TaskCause::Moved && !is_start_first(service);
+    if since < newest.created_at && !is_stop_first {
+        return false;
+    }
+    if can_stay(view, service, task, &claims[1..]) {
+        return failover::cancel(view, service, (task, since), &claims[1..], draft);
+    }
+    if is_stop_first {
+        draft.withdraw(task);
+    }
+    is_stop_first
 }
 
 /// Why the next task of a slot is created, unless the last one ended by itself.
