@@ -59,6 +59,13 @@ fn tasks_find_their_data_with_a_crash_at_every_step_of_a_migration() {
     println!("with volumes: {total}");
 }
 
+/// A new service shares a volume with a removed one, and a stray copy lies beside its other volume.
+#[test]
+fn a_stray_copy_is_not_preferred_to_that_of_a_removed_service() {
+    let options = Options { tracks_volumes: true, ..Options::default() };
+    assert_eq!(simulate(1004, 1, options).err().map(|failure| failure.to_string()), None);
+}
+
 #[test]
 fn a_start_on_another_volume_without_consent_is_detected() {
     let options = Options { tracks_volumes: true, ignores_consent: true, ..Options::default() };

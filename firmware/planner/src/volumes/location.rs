@@ -238,18 +238,26 @@ impl<'a> Locator<'a> {
                 service.is_some_and(|it| self.state.tasks_in(it.id, user.slot).next().is_some())
             })
         };
-        let criteria: [&dyn Fn(&Volume) -> bool; 6] = [
+        let criteria: [&dyn Fn(&Volume) -> bool; 5] = [
             &is_allowed,
             &has_task,
             &|it| !self.state.services_using(it).is_empty(),
             &|it| it.copy.is_shared && it.copy.is_path(),
             &|it| !it.copy.is_empty || !it.users.is_empty(),
-            &|it| location.required.as_ref().is_some_and(|(nodes, _)| nodes.contains(&it.node)),
         ];
         for criterion in criteria {
             if candidates.iter().any(|it| criterion(it)) {
                 candidates.retain(|it| criterion(it));
             }
+        }
+        // The slot's other data breaks a tie, but never against a copy that a service has used.
+        let was_used = candidates.iter().any(|it| !it.users.is_empty());
+        let is_beside = |it: &&Volume| {
+            location.required.as_ref().is_some_and(|(nodes, _)| nodes.contains(&it.node))
+                && (!was_used || !it.users.is_empty())
+        };
+        if candidates.iter().any(is_beside) {
+            candidates.retain(is_beside);
         }
         candidates
     }
