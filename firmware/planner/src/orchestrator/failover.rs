@@ -38,6 +38,20 @@ pub(super) fn can_resume(
         && !others.iter().any(|other| takes_data(other) || needs_address(other))
 }
 
+/// Whether a lost task's claim would hold up a rolling update, or the next run of a job.
+pub(super) fn blocks_progress(
+    view: &View<'_>,
+    service: &Service,
+    task: &Task,
+    replacements: &[&Task],
+) -> bool {
+    let is_outdated = update::is_going_on(service) && update::is_dirty(view, service, task);
+    replacements.iter().any(|other| {
+        let is_final = other.status.state.is_terminal() && !restart::is_retried(other);
+        (is_outdated && !other.is_alive()) || (service.spec.mode.is_job() && is_final)
+    })
+}
+
 /// The claim that holds a slot: the newest that has run, or else the oldest.
 pub(super) fn incumbent<'a>(claims: &[&'a Task]) -> Option<&'a Task> {
     let has_run =

@@ -38,6 +38,7 @@ pub(super) fn reconcile<'a>(
     let lost: Vec<&Task> = here.extract_if(.., |task| is_alive_but_lost(task, draft)).collect();
     for task in &lost {
         let is_kept = incumbent == Some(task.id)
+            && !failover::blocks_progress(view, service, task, &here)
             && here.iter().all(|other| other.created > task.created)
             && can_stay(view, service, task, &here);
         if !is_kept {

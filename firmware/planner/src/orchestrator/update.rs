@@ -270,7 +270,9 @@ fn look_at<'t, 'a>(
         } else if !draft.is_due(started + config.monitor) {
             progress.unsettled += 1;
         }
-    } else if elder.is_some() {
+    } else if elder
+        .is_some_and(|elder| is_dirty(view, service, elder) || !view.is_lost(elder, draft))
+    {
         // The new task failed and is tried again while the old one still runs.
         progress.unsettled += 1;
     }

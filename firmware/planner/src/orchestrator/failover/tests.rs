@@ -144,3 +144,28 @@ fn an_update_during_a_hiccup_reaches_the_slot() {
         }
     }
 }
+
+#[test]
+fn an_update_completes_while_a_lost_task_cannot_be_replaced() {
+    let (mut world, mut web) = (World::new(3), spec("web", 3));
+    Arc::make_mut(&mut web.task).placement.max_replicas_per_node = 1;
+    (web.update.parallelism, web.update.order) = (1, UpdateOrder::StopFirst);
+    let service = start(&mut world, web).service;
+    disconnect(&mut world, false);
+    world.change_task(service, |task| task.force_update = 1);
+    world.live_for(Duration::from_secs(60));
+    let claims = world.claims(service);
+    assert!(claims.iter().all(|task| task.spec.force_update == 1), "{claims:#?}");
+    assert_eq!(claims.iter().filter(|task| task.status.state == TaskState::Running).count(), 2);
+}
+
+#[test]
+fn a_job_gives_up_its_lost_task_when_the_replacement_has_failed_for_good() {
+    let (mut world, mut job) = (cluster(), job());
+    Arc::make_mut(&mut job.task).restart.condition = RestartCondition::None;
+    let task = start(&mut world, job);
+    disconnect(&mut world, true);
+    world.report(&world.claims(task.service)[1], TaskState::Rejected);
+    world.settle();
+    assert!(world.claims(task.service).iter().all(|claim| claim.id != task.id));
+}
