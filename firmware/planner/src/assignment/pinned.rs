@@ -20,6 +20,8 @@ use crate::{orchestrator::restart, scheduler::filter::meets};
 pub(super) fn slots(state: &ClusterState, node: NodeId) -> PinnedSlots {
     let is_locked = state.cluster().is_some_and(|it| it.unlock_key.is_some());
     let node = state.member(node).filter(|it| it.spec.availability != Availability::Drain);
+    // An earlier release would leave the record stale after a fallback. Prefetches came with cold starts.
+    let node = node.filter(|it| it.description.understands.is_empty() || state.supports_prefetch());
     let Some(node) = node.filter(|_| !is_locked && state.nodes().len() > 1) else {
         return PinnedSlots::new();
     };

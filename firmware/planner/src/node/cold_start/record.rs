@@ -19,6 +19,12 @@ pub(super) fn update(
         let key = |it: &SavedTask| (it.task.service, it.task.slot);
         let mut current: Vec<_> =
             assignment.pinned.values().filter_map(|slot| save(assignment, slot)).collect();
+        // A tag may have moved since the task started.
+        for new in &mut current {
+            if let Some(old) = tasks.iter().find(|it| it.task.id == new.task.id) {
+                new.task.image = old.task.image.or(new.task.image);
+            }
+        }
         let filled: BTreeSet<_> = current.iter().map(key).collect();
         tasks.retain(|it| assignment.pinned.contains_key(&key(it)) && !filled.contains(&key(it)));
         current.append(&mut tasks);
