@@ -13,7 +13,7 @@ use bramble_cluster::{Digest, ImageName, ParseImageNameError, Timestamp};
 use super::{
     BlobError, DocumentError, ImageConfig, IndexError, OverLimit, Progress, StoredImage, TarError,
     UnpackError,
-    layer_stack::chain_ids,
+    layer_stack::{chain_ids, is_for_other_stack, restrict_to_stack},
     manifest::{self, Descriptor, Document, INDEX_DEPTH, Manifest},
     store::{Inner, Pins},
     unpack::{LowerLayers, Unpacker},
@@ -264,10 +264,10 @@ impl Inner {
         let lock = self.lock(layer);
         let _held = lock.lock().unwrap_or_else(PoisonError::into_inner);
         let path = self.kept_layer_path(layer);
-        if path.is_dir() {
+        let chain = chain_ids(&[below, &[layer]].concat()).last().unwrap_or(layer);
+        if path.is_dir() && !is_for_other_stack(&path, chain) {
             return Ok(budget);
         }
-        let chain = chain_ids(&[below, &[layer]].concat()).last().unwrap_or(layer);
         let inheriting = self.inheriting_layer_path(layer, chain);
         if inheriting.is_dir() {
             return Ok(budget);
@@ -290,7 +290,9 @@ impl Inner {
         let result = Unpacker::new(layer, Some(&tree), &self.limits, budget)
             .and_then(|unpacker| unpacker.above(Rc::clone(&lower)).unpack(file))
             .and_then(|budget| {
-                let path = if lower.was_consulted() { inheriting } else { path };
+                let is_separate = path.is_dir()
+                    || (lower.was_consulted() && restrict_to_stack(&tree, chain).is_err());
+                let path = if is_separate { inheriting } else { path };
                 fs::rename(&tree, &path)
                     .and_then(|()| bramble_durable::sync_directory(&self.folder.join("layers")))
                     .map_err(failed(&path))?;

@@ -1,13 +1,31 @@
 //! Locates the unpacked layers of an image.
 //!
 //! Most layers are self-contained, and all images share them as `layers/DIGEST`. A layer that
-//! inherits from those below is `layers/DIGEST.CHAIN`, where the chain ID identifies its stack.
+//! inherits from those below is valid for one stack, which its chain ID identifies. Its first copy
+//! keeps that name, which earlier releases need after a fallback; others are `layers/DIGEST.CHAIN`.
 
-use std::{fs, path::PathBuf};
+use std::{
+    fs, io,
+    path::{Path, PathBuf},
+};
 
 use bramble_cluster::Digest;
 
 use crate::{blobs::digest_of, store::Inner};
+
+/// The extended attribute that restricts `layers/DIGEST` to one stack.
+const CHAIN: &str = "trusted.bramble.chain";
+
+pub(crate) fn restrict_to_stack(path: &Path, chain: Digest) -> io::Result<()> {
+    rustix::fs::lsetxattr(path, CHAIN, chain.hex().as_bytes(), rustix::fs::XattrFlags::empty())?;
+    bramble_durable::sync_directory(path)
+}
+
+pub(crate) fn is_for_other_stack(path: &Path, chain: Digest) -> bool {
+    let mut value = [0_u8; 64];
+    rustix::fs::lgetxattr(path, CHAIN, &mut value[..])
+        .is_ok_and(|length| &value[..length] != chain.hex().as_bytes())
+}
 
 /// The OCI chain ID of each layer, lowest first.
 pub(crate) fn chain_ids(layers: &[Digest]) -> impl Iterator<Item = Digest> + '_ {
@@ -30,7 +48,12 @@ impl Inner {
     pub(crate) fn layer_paths(&self, layers: &[Digest]) -> Vec<PathBuf> {
         let paths = layers.iter().zip(chain_ids(layers)).map(|(layer, chain)| {
             let inheriting = self.inheriting_layer_path(*layer, chain);
-            if inheriting.is_dir() { inheriting } else { self.layer_path(*layer) }
+            let shared = self.layer_path(*layer);
+            if inheriting.is_dir() || is_for_other_stack(&shared, chain) {
+                inheriting
+            } else {
+                shared
+            }
         });
         paths.collect()
     }

@@ -292,7 +292,7 @@ async fn a_shared_layer_inherits_from_each_image_separately() {
             .unwrap();
     }
     scene.reopen();
-    for ((name, mode), layers_left) in bases.into_iter().zip([2, 0]) {
+    for ((name, mode), layers_left) in bases.into_iter().zip([3, 0]) {
         let root =
             scene.store.mount(name, scene.store.resolve(name).unwrap().digest).await.unwrap();
         let [tmp, link, file] =
