@@ -88,6 +88,8 @@ fn syslog_gets_each_line_once_across_outages_and_a_daemon_restart() {
          --log-opt 'tag={{{{.Name}}}}/{{{{.ID}}}}' busybox sh -c 'echo line-1; sleep 1d'"
     ));
     project.await_output("docker node inspect self", "cannot forward container logs");
+    project
+        .refused(&format!("docker service update -d {driver}=nas web"), "invalid syslog-address");
     project.write(
         "rsyslog.conf",
         &format!(

@@ -71,7 +71,10 @@ pub(crate) fn pin(
     pin_documents(state, &mut spec, previous)?;
     check(&spec)?;
     // A service that was stored with an error can still be scaled down.
-    if previous.is_none_or(|previous| previous.task.container != spec.task.container) {
+    if previous.is_none_or(|previous| {
+        previous.task.container != spec.task.container
+            || previous.task.log_driver != spec.task.log_driver
+    }) {
         preflight::check_container(&spec).map_err(ControlError::BadRequest)?;
     }
     preflight::check_fixed_addresses(state, &spec).map_err(ControlError::BadRequest)?;
