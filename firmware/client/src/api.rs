@@ -1,5 +1,6 @@
 //! Requests to a board's API.
 
+mod early_response;
 pub(crate) mod frames;
 pub(crate) mod lines;
 #[cfg(test)]
@@ -248,7 +249,9 @@ impl Client {
     }
 
     async fn exchange(&self, request: Request<Body>) -> Result<Response<Incoming>> {
-        let stream = self.address.connect().await?;
+        let is_upgrade = request.headers().contains_key(header::UPGRADE);
+        let stream =
+            early_response::EarlyResponse { stream: self.address.connect().await?, is_upgrade };
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream))
             .await
             .context("the node did not respond")?;
