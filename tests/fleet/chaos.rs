@@ -29,7 +29,7 @@ use crate::{disks::Disk, footprint::resident, lab::Lab, network_faults::with_bus
 /// Of each board's disk.
 const MEBIBYTES: u64 = 160;
 /// How long the check does this; `tests/run chaos` does it longer.
-const MINUTES: f64 = 5.0;
+const MINUTES: f64 = 2.0;
 /// Blows before each look at what became of all.
 const BLOWS: u64 = 4;
 /// How long the cluster may take to be well, before it counts as a fault.
