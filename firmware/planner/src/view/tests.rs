@@ -46,6 +46,8 @@ fn what_may_run_twice_is_replaced_by_the_plan_that_finds_its_board_down() {
     world.live();
     world.lose(2);
     world.step();
+    assert_eq!(places(&world, service), [1, 1, 2], "the lost task may yet return");
+    world.live();
     assert_eq!(places(&world, service), [1, 1]);
 }
 

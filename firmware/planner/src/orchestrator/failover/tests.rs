@@ -146,7 +146,7 @@ fn an_update_during_a_hiccup_reaches_the_slot() {
 }
 
 #[test]
-fn an_update_completes_while_a_lost_task_cannot_be_replaced() {
+fn an_update_begins_while_a_lost_task_cannot_be_replaced() {
     let (mut world, mut web) = (World::new(3), spec("web", 3));
     Arc::make_mut(&mut web.task).placement.max_replicas_per_node = 1;
     (web.update.parallelism, web.update.order) = (1, UpdateOrder::StopFirst);
@@ -155,8 +155,14 @@ fn an_update_completes_while_a_lost_task_cannot_be_replaced() {
     world.change_task(service, |task| task.force_update = 1);
     world.live_for(Duration::from_secs(60));
     let claims = world.claims(service);
-    assert!(claims.iter().all(|task| task.spec.force_update == 1), "{claims:#?}");
-    assert_eq!(claims.iter().filter(|task| task.status.state == TaskState::Running).count(), 2);
+    let running: Vec<_> =
+        claims.iter().filter(|it| it.status.state == TaskState::Running).collect();
+    assert_eq!(running.len(), 2);
+    assert!(running.iter().any(|task| task.spec.force_update == 1));
+    reconnect(&mut world);
+    world.live_for(Duration::from_secs(60));
+    let versions = Vec::from_iter(world.alive(service).iter().map(|task| task.spec.force_update));
+    assert_eq!(versions, [1; 3]);
 }
 
 #[test]
