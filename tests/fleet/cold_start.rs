@@ -77,17 +77,24 @@ fn a_worker_runs_its_pinned_tasks_alone_and_keeps_them_when_the_quorum_returns()
 
 #[test]
 fn a_former_leader_starts_alone_and_a_corrupt_record_is_replaced() {
-    let mut project = Project::new(2);
+    let project = Project::new(3);
+    project.await_output("docker node ls | grep -c Reachable", "2");
     let leader = project.lab.leader(1).unwrap();
-    let other = 3 - leader;
-    // Promoted alone, the worker would replace the leader.
-    project.run(&format!("docker node promote board{leader} board{other}"));
-    project.await_output("docker node ls", "Reachable");
+    let other = leader % 3 + 1;
     project.run("docker service create -d --name dns --mode global busybox");
-    project.await_output("docker service ls", "2/2");
-    project.lab.wait("the tasks are saved", || (1..=2).all(|it| size(&project, it) > 0));
-    boot_alone(&mut project, leader);
-    project.lab.wait("the task runs", || project.lab.container_processes(leader).len() == 1);
+    project.await_output("docker service ls", "3/3");
+    project.lab.wait("the tasks are saved", || (1..=3).all(|it| size(&project, it) > 0));
+    (1..=3).for_each(|node| project.lab.kill(node));
+    project.lab.start(leader);
+    // The runtime's short-lived helper is listed too.
+    let is_task = |pid: u32| {
+        fs::read(format!("/proc/{pid}/cmdline"))
+            .is_ok_and(|it| it.starts_with(b"sleep") || it.starts_with(b"/bin/sh"))
+    };
+    project.lab.wait(
+        "the task runs",
+        || matches!(project.lab.container_processes(leader)[..], [pid] if is_task(pid)),
+    );
     let processes = project.lab.container_processes(leader);
 
     fs::write(record(&project, other), "corrupt").unwrap();
@@ -95,8 +102,10 @@ fn a_former_leader_starts_alone_and_a_corrupt_record_is_replaced() {
     project.lab.wait("the record is replaced", || size(&project, other) > 100);
     project.lab.wait("both tasks run", || project.lab.container_processes(other).len() == 1);
     assert_eq!(project.lab.container_processes(leader), processes);
+    project.lab.start(other % 3 + 1);
+    project.lab.wait_until_whole();
     project.run("docker swarm update --autolock=true");
-    project.lab.wait("autolock erases the records", || (1..=2).all(|it| size(&project, it) == 0));
+    project.lab.wait("autolock erases the records", || (1..=3).all(|it| size(&project, it) == 0));
 }
 
 #[test]
