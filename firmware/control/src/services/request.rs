@@ -71,7 +71,10 @@ pub(crate) fn pin(
     pin_documents(state, &mut spec, previous)?;
     check(&spec)?;
     // A service that was stored with an error can still be scaled down.
-    if previous.is_none_or(|previous| previous.task.container != spec.task.container) {
+    if previous.is_none_or(|previous| {
+        previous.task.container != spec.task.container
+            || previous.task.log_driver != spec.task.log_driver
+    }) {
         preflight::check_container(&spec).map_err(ControlError::BadRequest)?;
     }
     preflight::check_fixed_addresses(state, &spec).map_err(ControlError::BadRequest)?;
@@ -167,10 +170,10 @@ fn check(spec: &ServiceSpec) -> Result<(), ControlError> {
     })
 }
 
-/// Logs stay on the node, whichever driver is named.
+/// A warning for a log driver that has no effect.
 fn log_warning(spec: &ServiceSpec) -> Option<String> {
     let name = &spec.task.log_driver.as_ref()?.name;
-    let is_kept = matches!(name.as_str(), "" | "json-file" | "local" | "none");
+    let is_kept = matches!(name.as_str(), "" | "json-file" | "local" | "none" | "syslog");
     (!is_kept).then(|| {
         format!(
             "log driver {name} is not supported: logs stay on the node; read them with `service \
