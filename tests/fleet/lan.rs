@@ -146,7 +146,9 @@ fn dnsmasq_serves_the_lan_through_an_update_a_failover_and_a_cold_start() {
     });
 
     lab.wait("the task is reported", || lab.running(1, "home_dns").len() == 1);
-    lab.kill(lab.running(1, "home_dns")[0]);
+    let server = lab.running(1, "home_dns")[0];
+    crate::prefetch::await_spare(&project, server);
+    lab.kill(server);
     await_dns_and_dhcp(lab, &computer, 2);
 
     for (uplink, node) in uplinks.into_iter().zip(NODES) {
