@@ -53,10 +53,28 @@ pub(super) fn blocks_progress(
 }
 
 /// The claim that holds a slot: the newest that has run, or else the oldest.
-pub(super) fn incumbent<'a>(claims: &[&'a Task]) -> Option<&'a Task> {
+pub(super) fn incumbent<'a>(
+    view: &View<'_>,
+    service: &Service,
+    claims: &[&'a Task],
+) -> Option<&'a Task> {
+    if let Some(oldest) = claims.first().filter(|task| follows_owner(view, service, task)) {
+        return Some(oldest);
+    }
     let has_run =
         |task: &&&Task| task.started_at.is_some() || task.status.state == TaskState::Complete;
     claims.iter().rfind(has_run).or_else(|| claims.first()).copied()
+}
+
+/// Whether a sidecar's owner has a replacement that is still starting on another node. The owner
+/// may yet stay, so the sidecar's own replacement decides nothing by running.
+fn follows_owner(view: &View<'_>, service: &Service, task: &Task) -> bool {
+    let owners = || view.state.joinable_tasks(&task.spec);
+    !task.spec.network_of.is_empty()
+        && !service.spec.mode.is_job()
+        && owners().filter(|owner| owner.node == task.node).any(|owner| {
+            owners().any(|other| other.slot == owner.slot && other.created > owner.created)
+        })
 }
 
 /// Since when a task's node has been ready; `None` if it is not.
@@ -76,7 +94,8 @@ pub(super) fn cancel(
 ) -> bool {
     let is_done = task.status.state == TaskState::Complete && !restart::is_retried(task);
     let goes_ahead = |other: &&Task| {
-        other.started_at.is_some_and(|at| at <= returned_at)
+        (other.started_at.is_some_and(|at| at <= returned_at)
+            && !follows_owner(view, service, task))
             || other.status.state == TaskState::Complete
             || (other.cause == TaskCause::Updated && update::is_dirty(view, service, task))
     };

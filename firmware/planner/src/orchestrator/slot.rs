@@ -34,7 +34,7 @@ pub(super) fn reconcile<'a>(
     let is_alive_but_lost = |task: &Task, draft: &mut Draft<'_>| {
         !task.status.state.is_terminal() && view.is_lost(task, draft)
     };
-    let incumbent = failover::incumbent(&here).map(|task| task.id);
+    let incumbent = failover::incumbent(view, service, &here).map(|task| task.id);
     let lost: Vec<&Task> = here.extract_if(.., |task| is_alive_but_lost(task, draft)).collect();
     for task in &lost {
         let is_kept = incumbent == Some(task.id)

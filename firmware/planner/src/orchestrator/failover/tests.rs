@@ -78,6 +78,31 @@ fn services_sidecars_and_jobs_survive_a_hiccup() {
 }
 
 #[test]
+fn a_sidecar_stays_or_moves_with_its_owner_even_if_its_own_replacement_ran() {
+    for owner_moves in [false, true] {
+        let (mut world, mut sidecar) = (cluster(), spec("app", 1));
+        Arc::make_mut(&mut sidecar.task).network_of = "vpn".to_owned();
+        let old = [spec("vpn", 1), sidecar].map(|spec| start(&mut world, spec));
+        disconnect(&mut world, true);
+        let new = [(0, TaskState::Starting), (1, TaskState::Running)].map(|(index, state)| {
+            let replacement = world.claims(old[index].service).pop().unwrap();
+            assert!(replacement.node.is_some() && replacement.node != old[index].node);
+            world.report(&replacement, state);
+            world.settle();
+            world.pass(MOMENT);
+            replacement
+        });
+        if owner_moves {
+            world.report(&new[0], TaskState::Running);
+        }
+        reconnect(&mut world);
+        for task in if owner_moves { new } else { old } {
+            assert_eq!(survivors(&mut world, task.service), [task.id], "{owner_moves}");
+        }
+    }
+}
+
+#[test]
 fn the_replacement_wins_if_it_ran_first_or_the_task_cannot_continue() {
     for case in ["ran first", "rebooted", "drained", "stops on partition"] {
         let (mut world, mut web) = (cluster(), spec("web", 1));
