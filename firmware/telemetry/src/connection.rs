@@ -20,7 +20,7 @@ const RETRY_FIRST: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(60);
 /// The consecutive failures that raise a warning. A restart of the broker causes fewer.
 const FAILURES_MIN: u32 = 3;
-/// The number of distinct reasons that are reported during one outage.
+/// The number of times that the warning changes during one outage.
 const REASONS_MAX: usize = 8;
 const SIGNALS_MAX: usize = 16;
 const WARNING_SOURCE: &str = "mqtt";
@@ -101,6 +101,7 @@ async fn poll(
 struct Outage {
     failures: u32,
     reported: Vec<String>,
+    last_reason: String,
 }
 
 impl Outage {
@@ -108,13 +109,16 @@ impl Outage {
         RETRY_FIRST.saturating_mul(2_u32.saturating_pow(self.failures)).min(RETRY_MAX)
     }
 
-    /// Counts a failure and returns whether to report it. Each reason is reported once, because
-    /// every change of a warning is written to the Raft log.
+    /// Counts a failure and returns whether to report it. Every change of a warning is written to
+    /// the Raft log, so an earlier reason is reported again only when it occurs twice in a row.
     fn record(&mut self, reason: &str) -> bool {
         self.failures = self.failures.saturating_add(1);
+        let has_returned =
+            self.last_reason == reason && self.reported.last().is_some_and(|it| it != reason);
+        reason.clone_into(&mut self.last_reason);
         let is_new = self.failures >= FAILURES_MIN
             && self.reported.len() < REASONS_MAX
-            && self.reported.iter().all(|it| it != reason);
+            && (has_returned || self.reported.iter().all(|it| it != reason));
         if is_new {
             self.reported.push(reason.to_owned());
         }
@@ -139,6 +143,13 @@ mod tests {
         let reported = ["a", "b", "a", "b", "a", "b"].map(|reason| outage.record(reason));
         assert_eq!(reported, [false, false, true, true, false, false]);
         assert_eq!(outage.delay(), RETRY_MAX);
+    }
+
+    #[test]
+    fn a_transient_error_does_not_hide_the_lasting_reason() {
+        let mut outage = Outage::default();
+        let reported = ["a", "a", "a", "b", "a", "a", "a"].map(|reason| outage.record(reason));
+        assert_eq!(reported, [false, false, true, true, false, true, false]);
     }
 
     #[tokio::test]
