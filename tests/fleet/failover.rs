@@ -67,6 +67,7 @@ fn a_hiccup_restarts_nothing_and_the_heartbeat_period_delays_failover() {
     let replicas = "docker service ls --format '{{.Replicas}}' | xargs";
     project.await_output(replicas, "1/1 1/1");
     project.run(&format!("docker node update --availability active board{manager}"));
+    crate::prefetch::await_spare(&project, worker);
     let tasks = || project.run("docker service ps -q -f desired-state=running pinned slow | sort");
     let before = tasks();
     let period = "docker info --format '{{.Swarm.Cluster.Spec.Dispatcher.HeartbeatPeriod}}'";

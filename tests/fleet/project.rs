@@ -77,14 +77,10 @@ impl Project {
 
     /// Waits until a command prints a text.
     pub(crate) fn await_output(&self, line: &str, text: &str) {
-        let mut last = String::new();
+        let mut last = PrintOnPanic(String::new());
         self.lab.wait(&format!("`{line}` prints `{text}`"), || {
-            let output = both(&self.shell(line));
-            if output != last {
-                eprintln!("{line}: {output}");
-            }
-            last = output;
-            last.contains(text)
+            last.0 = both(&self.shell(line));
+            last.0.contains(text)
         });
     }
 
@@ -97,5 +93,15 @@ impl Project {
             .unwrap()
             .status
             .success()
+    }
+}
+
+struct PrintOnPanic(String);
+
+impl Drop for PrintOnPanic {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            println!("last output: {}", self.0);
+        }
     }
 }

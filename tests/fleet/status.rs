@@ -13,18 +13,23 @@ fn problems_appear_in_why_top_the_live_view_mqtt_and_metrics() {
     let _broker = Broker::with(lab, &format!("password_file {}\n", passwords.display()));
     // The leader publishes the problems, so it must be the node that reaches the broker.
     project.run("docker node demote board2");
-    lab.wait("one manager is left", || {
-        project.shell("test $(docker info -f '{{.Swarm.Managers}}') = 1").status.success()
-            && lab.leader(1).is_some_and(|node| node != 2)
+    let mut leader = 0;
+    lab.wait("the leader is the only manager", || {
+        leader = lab.leader(1).unwrap_or_default();
+        let managers = "docker node ls --format '{{if .ManagerStatus}}{{.Hostname}}{{end}}'";
+        leader != 2 && both(&project.shell(managers)).trim() == format!("board{leader}")
     });
-    let leader = lab.leader(1).unwrap();
     let refused = if leader == 1 { 3 } else { 1 };
     for (node, rest) in
         [(leader, "'"), (2, ":1884'"), (refused, "'\nusername = 'home'\npassword = 'mistyped'")]
     {
         lab.configure(node, |text| format!("{text}\n[mqtt]\nurl = 'mqtt://10.67.0.3{rest}\n"));
     }
-    project.await_output("docker node ls | grep -c Ready", "3");
+    // A restarted node can still be listed as ready, and a failed pull would use up an attempt.
+    lab.wait_until_whole();
+    project.run("docker service create -d --name everywhere --mode global busybox");
+    project.await_output("docker service ls", "3/3");
+    assert_eq!(lab.leader(1), Some(leader));
     let route = ["route", "add", "10.228.200.0/24", "via", "10.67.0.200"];
     assert!(lab.on_board(2, "ip").args(route).status().unwrap().success());
     for service in [
