@@ -19,6 +19,9 @@ pub const ADDRESS: &str = "10.77.0.8";
 pub const USER: &str = "root";
 pub const PASSWORD: &str = "open-sesame";
 
+/// Its mDNS name, which the DNS server does not know.
+pub const NAME: &str = "nas.local";
+
 /// A machine that shares a folder by the name `share`. NFS knows it in its fourth version alone.
 pub struct DiskStation {
     namespace: String,
@@ -38,6 +41,8 @@ impl DiskStation {
         let mut station = Self { namespace, folder, servers: Vec::new() };
         station.share_by_nfs();
         station.share_as_windows_does();
+        station.announce_name();
+        station.serve_time();
         station
     }
 
@@ -87,6 +92,24 @@ impl DiskStation {
         assert!(adding.wait().expect("it ends").success(), "the user is made");
         let arguments = ["-F".as_ref(), "-s".as_ref(), &*settings];
         self.start("smbd", &arguments);
+    }
+
+    fn announce_name(&mut self) {
+        let settings = self.folder.join("avahi.conf");
+        fs::write(&settings, "[server]\nhost-name=nas\nenable-dbus=no\nuse-ipv6=no\n").unwrap();
+        let script = "mkdir -p /run/avahi-daemon && mount -t tmpfs none /run/avahi-daemon && \
+                      exec avahi-daemon --no-drop-root --no-chroot -f \"$0\"";
+        let arguments = ["--mount", "sh", "-c", script, settings.to_str().unwrap()];
+        self.start("unshare", &arguments.map(Path::new));
+    }
+
+    /// `-x` keeps chrony from adjusting the host's clock.
+    fn serve_time(&mut self) {
+        let program = std::env::var("BRAMBLE_CHRONYD").expect("tests/run sets BRAMBLE_CHRONYD");
+        let pid = format!("pidfile {}/chrony.pid", self.folder.display());
+        let arguments =
+            [&program, "-xd", "-uroot", "cmdport 0", "bindcmdaddress /", "allow", "local", &pid];
+        self.start("env", &arguments.map(Path::new));
     }
 
     fn start(&mut self, program: &str, arguments: &[&Path]) {

@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use crate::{
     busybox,
-    disk_station::{ADDRESS, DiskStation, PASSWORD, USER},
+    disk_station::{DiskStation, NAME, PASSWORD, USER},
     machine::{BOOT, Machine},
     observer::Observer,
     one_board::FOUNDING,
@@ -33,9 +33,9 @@ fn services_keep_their_data_on_a_disk_station_and_backups_go_there() {
     let observer = Observer::join(&segment, 1);
     observer.load_busybox();
 
-    let address = format!("o=addr={ADDRESS}");
+    let address = format!("o=addr={NAME}");
     let windows = format!("o=username={USER},password={PASSWORD}");
-    let share = format!("device=//{ADDRESS}/share");
+    let share = format!("device=//{NAME}/share");
     for (kind, options) in [
         ("nfs", ["type=nfs", &address, "device=:/share"]),
         ("cifs", ["type=cifs", &windows, &share]),
@@ -75,4 +75,14 @@ fn services_keep_their_data_on_a_disk_station_and_backups_go_there() {
         let file = crate::command::run("tar", &["--zstd", "-xOf", &backup, "./file"]);
         assert_eq!(file, "mine\n", "{backup}");
     }
+}
+
+#[test]
+fn a_node_sets_its_clock_from_a_time_server_with_a_local_name() {
+    let segment = Segment::new();
+    let _station = DiskStation::new(&segment);
+    let mut board = Machine::parallel(&segment, 1);
+    board.set_clock("2020-01-01");
+    board.card().configure(&format!("[time]\nservers = ['{NAME}']\n"));
+    board.boot().wait_for("clock synchronized with NTP", BOOT);
 }
