@@ -1,0 +1,130 @@
+//! What a daemon remembers about one copy. Forgetting it is always safe.
+
+use std::time::Duration;
+
+use bramble_cluster::{CopyId, Replication, ReplicationStep};
+
+use super::{Link, Observed, Step};
+
+/// An operation is tried this often before it counts as failed: memory may have been short.
+const ATTEMPTS: u32 = 3;
+/// The pause before a failed copy is tried again. It doubles with each failure.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// The longest pause is 43 minutes, which gives the leader time to replace the copy.
+const RETRY_DOUBLINGS: u32 = 9;
+
+/// The outcomes of earlier steps. A new daemon starts with the default.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Memory {
+    /// Records before this epoch predate a step of this node.
+    pub(super) epoch: u64,
+    /// The epoch of a committed claim that no mount has used yet.
+    pub(super) claim: Option<u64>,
+    /// Whether the last step was a committed `Drop`.
+    pub(super) may_resume: bool,
+    /// The copy that the device was told to connect to.
+    pub(super) peer: Option<CopyId>,
+    /// The connection attempts since one succeeded or was cancelled.
+    pub(super) connects: u32,
+    /// When the device was attached, unless it has been connected since.
+    pub(super) unconnected_since: Option<Duration>,
+    /// A failure of the copy that has yet to be reported.
+    pub(super) error: Option<String>,
+    /// Until when a failed copy stays detached.
+    pub(super) retry_at: Duration,
+    /// The epoch in which a conversion or growth failed, and why.
+    pub(super) abort: Option<(u64, String)>,
+    /// The epoch in which the files were exported.
+    pub(super) exported: Option<u64>,
+    /// The size that the file system was grown to.
+    pub(super) resized: u64,
+    attempts: u32,
+    failures: u32,
+}
+
+impl Memory {
+    /// Records the outcome of a step that was decided from `basis`. A proposal whose outcome is
+    /// unknown is an error.
+    pub fn record(
+        &mut self,
+        step: &Step,
+        basis: &Replication,
+        outcome: Result<(), String>,
+        now: Duration,
+    ) {
+        self.may_resume = false;
+        if matches!(step, Step::Mount { .. } | Step::Connect { .. } | Step::Down) {
+            self.claim = None;
+        }
+        match outcome {
+            Ok(()) => self.succeeded(step, basis.epoch, now),
+            Err(reason) => self.failed(step, basis, reason, now),
+        }
+    }
+
+    /// Has the connection set up again once it is needed, because the peer's address has changed.
+    pub const fn forget_peer(&mut self) {
+        self.peer = None;
+    }
+
+    pub(super) fn observe(&mut self, observed: &Observed) {
+        let link = observed.device.unwrap_or_default().link;
+        if matches!(link, Link::Resyncing | Link::InSync) {
+            (self.connects, self.unconnected_since) = (0, None);
+        }
+        if link == Link::InSync {
+            self.failures = 0;
+        }
+    }
+
+    fn succeeded(&mut self, step: &Step, epoch: u64, now: Duration) {
+        match step {
+            Step::Propose(proposal) => {
+                self.epoch = epoch + 1;
+                match proposal {
+                    ReplicationStep::Claim(_) => self.claim = Some(self.epoch),
+                    ReplicationStep::Drop(_) => self.may_resume = true,
+                    ReplicationStep::Fail { .. } if self.error.is_none() => self.back_off(now),
+                    ReplicationStep::Fail { .. } => self.error = None,
+                    _ => {}
+                }
+            }
+            Step::Attach => (self.error, self.unconnected_since) = (None, Some(now)),
+            Step::Connect { peer, .. } => {
+                (self.peer, self.attempts) = (Some(*peer), 0);
+                self.connects = self.connects.saturating_add(1);
+            }
+            Step::Disconnect | Step::Resume | Step::Release | Step::Down | Step::Reset => {
+                (self.peer, self.connects) = (None, 0);
+            }
+            Step::Resize(size) => self.resized = *size,
+            Step::Export => self.exported = Some(epoch),
+            Step::Import | Step::Create | Step::Mount { .. } | Step::Enlarge(_) => {
+                self.attempts = 0
+            }
+        }
+    }
+
+    fn failed(&mut self, step: &Step, basis: &Replication, reason: String, now: Duration) {
+        match step {
+            Step::Import | Step::Export => self.abort = Some((basis.epoch, reason)),
+            Step::Enlarge(_) if basis.usable_size < basis.size => {
+                self.abort = Some((basis.epoch, reason));
+            }
+            Step::Create | Step::Attach | Step::Mount { .. } | Step::Enlarge(_) => {
+                self.attempts += 1;
+                if self.attempts >= ATTEMPTS {
+                    (self.error, self.attempts) = (Some(reason), 0);
+                    self.back_off(now);
+                }
+            }
+            // A resize is never aborted: the device may have grown already.
+            _ => {}
+        }
+    }
+
+    fn back_off(&mut self, now: Duration) {
+        self.retry_at = now + RETRY_DELAY * 2_u32.pow(self.failures);
+        self.failures = RETRY_DOUBLINGS.min(self.failures + 1);
+    }
+}

@@ -1,0 +1,191 @@
+use bramble_cluster::{ReplicaFailure, ReplicationStep as Proposal, Timestamp};
+
+use super::*;
+
+/// One node of a healthy pair, whose record changes only when the test says so.
+struct Node {
+    id: NodeId,
+    volume: Volume,
+    observed: Observed,
+    memory: Memory,
+}
+
+const PRIMARY: u128 = 1;
+const SECONDARY: u128 = 2;
+
+fn copy(number: u128) -> CopyId {
+    CopyId::from_random(number)
+}
+
+impl Node {
+    fn new(number: u128) -> Self {
+        let copies = [PRIMARY, SECONDARY].map(|it| {
+            let replica =
+                Replica { id: Some(copy(it)), size: 64, is_in_sync: true, ..Replica::default() };
+            (NodeId::from_random(it), replica)
+        });
+        let replication = Some(Replication {
+            epoch: 10,
+            claimed: 5,
+            phase: ReplicationPhase::Active,
+            size: 64,
+            usable_size: 64,
+            copies: copies.into(),
+            is_mounted: true,
+            ..Replication::default()
+        });
+        let is_primary = number == PRIMARY;
+        let device = Some(Device {
+            is_primary,
+            is_mounted: is_primary,
+            is_up_to_date: true,
+            link: Link::InSync,
+            ..Device::default()
+        });
+        Self {
+            id: NodeId::from_random(number),
+            volume: Volume { node: NodeId::from_random(PRIMARY), replication, ..Volume::default() },
+            observed: Observed {
+                image: Some(Image { id: copy(number), size: 64 }),
+                device,
+                ..Observed::default()
+            },
+            memory: Memory::default(),
+        }
+    }
+
+    fn rebooted(number: u128) -> Self {
+        let mut node = Self::new(number);
+        node.observed.device = None;
+        node.takes(&Step::Attach, true);
+        node.observed.device = Some(Device { is_up_to_date: true, ..Device::default() });
+        node
+    }
+
+    fn record(&mut self) -> &mut Replication {
+        self.volume.replication.as_mut().unwrap()
+    }
+
+    fn replica(&mut self, number: u128) -> &mut Replica {
+        self.record().copies.get_mut(&NodeId::from_random(number)).unwrap()
+    }
+
+    fn device(&mut self) -> &mut Device {
+        self.observed.device.as_mut().unwrap()
+    }
+
+    fn step(&mut self) -> Option<Step> {
+        next_step(self.id, &self.volume, &self.observed, &mut self.memory)
+    }
+
+    #[track_caller]
+    fn takes(&mut self, step: &Step, succeeds: bool) {
+        assert_eq!(self.step().as_ref(), Some(step));
+        let (basis, outcome) =
+            (self.record().clone(), if succeeds { Ok(()) } else { Err("full".to_owned()) });
+        self.memory.record(step, &basis, outcome, self.observed.now);
+    }
+}
+
+#[test]
+fn a_new_daemon_leaves_a_healthy_pair_alone() {
+    assert_eq!([PRIMARY, SECONDARY].map(|it| Node::new(it).step()), [None, None]);
+}
+
+#[test]
+fn every_freeze_needs_a_drop_that_is_known_to_have_committed() {
+    let (mut node, drop) = (Node::new(PRIMARY), Step::Propose(Proposal::Drop(copy(PRIMARY))));
+    node.observed.is_busy = true;
+    (node.device().is_frozen, node.device().link) = (true, Link::Connecting);
+    node.takes(&Step::Disconnect, true);
+    node.device().link = Link::StandAlone;
+    node.takes(&drop, false);
+    node.replica(SECONDARY).is_in_sync = false;
+    for _ in 0..2 {
+        node.record().epoch += 1;
+        node.takes(&drop, true);
+        node.takes(&Step::Resume, true);
+        assert_eq!(node.step(), None);
+    }
+}
+
+#[test]
+fn every_mount_needs_its_own_claim() {
+    let mut node = Node::rebooted(PRIMARY);
+    for epoch in [11, 12] {
+        node.takes(&Step::Propose(Proposal::Claim(copy(PRIMARY))), true);
+        (node.record().epoch, node.record().claimed) = (epoch, epoch);
+        node.takes(&Step::Mount { force: false }, true);
+    }
+}
+
+#[test]
+fn a_rebooted_secondary_does_not_connect_and_gives_the_primary_time() {
+    let mut node = Node::rebooted(SECONDARY);
+    assert_eq!(node.step(), None);
+    node.record().nominee = Some(node.id);
+    assert_eq!(node.step(), None);
+    node.observed.now += PRIMARY_GRACE;
+    node.takes(&Step::Propose(Proposal::Claim(copy(SECONDARY))), true);
+}
+
+#[test]
+fn a_connection_to_a_replaced_copy_does_not_add_the_new_one() {
+    let mut node = Node::new(PRIMARY);
+    (node.replica(SECONDARY).is_in_sync, node.device().link) = (false, Link::StandAlone);
+    node.takes(&Step::Connect { peer: copy(SECONDARY), discard: false }, true);
+    node.device().link = Link::InSync;
+    node.takes(&Step::Propose(Proposal::Add(copy(PRIMARY))), false);
+    node.replica(SECONDARY).id = Some(copy(3));
+    node.takes(&Step::Disconnect, true);
+}
+
+#[test]
+fn a_primary_with_a_failed_disk_never_drops_its_peer() {
+    let mut node = Node::new(PRIMARY);
+    (node.device().has_failed, node.device().is_frozen) = (true, true);
+    let reason = "disk error".to_owned();
+    node.takes(&Step::Propose(Proposal::Fail { node: node.id, reason: reason.clone() }), true);
+    node.record().epoch += 1;
+    node.replica(PRIMARY).failure = Some(ReplicaFailure { at: Timestamp::default(), reason });
+    node.takes(&Step::Down, true);
+    node.observed.device = None;
+    assert_eq!(node.step(), None);
+    node.observed.now += Duration::from_secs(60);
+    node.takes(&Step::Attach, true);
+}
+
+#[test]
+fn a_missing_image_is_replaced_only_once_it_is_out_of_sync() {
+    let mut node = Node::new(SECONDARY);
+    node.observed = Observed::default();
+    assert!(matches!(node.step(), Some(Step::Propose(Proposal::Fail { .. }))));
+    node.replica(SECONDARY).is_in_sync = false;
+    node.takes(&Step::Create, true);
+}
+
+#[test]
+fn a_secondary_without_room_aborts_growth_before_the_primary_grows() {
+    let [mut primary, mut secondary] = [PRIMARY, SECONDARY].map(Node::new);
+    (primary.record().size, secondary.record().size) = (128, 128);
+    assert_eq!(primary.step(), None);
+    secondary.takes(&Step::Enlarge(128), false);
+    secondary.takes(&Step::Propose(Proposal::Abort("full".to_owned())), true);
+}
+
+#[test]
+fn a_failed_primary_connects_only_to_a_successor_that_has_mounted() {
+    let mut node = Node::rebooted(PRIMARY);
+    (node.replica(PRIMARY).is_in_sync, node.record().is_mounted) = (false, false);
+    assert_eq!(node.step(), None);
+    (node.volume.node, node.record().is_mounted) = (NodeId::from_random(SECONDARY), true);
+    node.takes(&Step::Connect { peer: copy(SECONDARY), discard: true }, true);
+}
+
+#[test]
+fn consent_does_not_promote_a_partly_resynced_copy() {
+    let mut node = Node::rebooted(SECONDARY);
+    (node.record().nominee, node.record().forced) = (Some(node.id), Some(node.id));
+    (node.device().is_up_to_date, node.device().is_inconsistent) = (false, true);
+    assert!(matches!(node.step(), Some(Step::Propose(Proposal::Fail { .. }))));
+}
