@@ -24,6 +24,7 @@ mod routes;
 mod rules;
 mod secure;
 mod tunnel;
+mod volume_tunnel;
 
 use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
 
@@ -34,11 +35,11 @@ use nlink::{
 };
 use tokio::{sync::watch, time::sleep};
 
-pub use self::keys::TunnelKeys;
 use self::{
     deletions::Deletions, flushes::Flushes, plan::Plan, rules::Rules, secure::SecureTunnel,
     tunnel::Tunnel,
 };
+pub use self::{keys::TunnelKeys, volume_tunnel::VolumeTunnel};
 use crate::{
     blocking::blocking,
     linked::LinkedContainers,
@@ -124,6 +125,7 @@ pub async fn run(board: NodeId, mut inputs: MeshInputs) -> Infallible {
 /// # Errors
 /// If the kernel refuses.
 pub async fn remove() -> Result<(), KernelError> {
+    volume_tunnel::remove_all().await.map_err(explain("remove the volumes' tunnels"))?;
     let (mut kernel, nothing) = (None, Plan::default());
     apply(&mut kernel, &nothing, &nothing, &TunnelKeys::default()).await.map(drop)
 }

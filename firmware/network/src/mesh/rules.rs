@@ -145,7 +145,7 @@ fn without_tasks(plan: &Plan) -> Plan {
 fn table(plan: &Plan, own: Board, known: Option<&Plan>) -> NftablesConfig {
     NftablesConfig::new().table(TABLE, Family::Inet, |table| {
         let table = sets(table, plan);
-        let table = guard(table, plan);
+        let table = super::volume_tunnel::guard(guard(table, plan), LASTING_CHAIN);
         let table = remember_boards(table);
         let table = balance(table, plan, known);
         let table = rewrite_sources(table, plan, own);

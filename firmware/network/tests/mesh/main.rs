@@ -344,3 +344,22 @@ async fn a_namespace_that_outlives_its_link_has_no_interface() {
     let links = inside.get_links().await.unwrap();
     assert!(!links.iter().any(|link| matches!(link.kind(), Some("veth" | "macvlan"))));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_address_of_a_volume_tunnel_is_closed_to_the_lan_and_to_containers() {
+    let world = World::new(2, &TASKS).await;
+    let [open, closed] = [254, 255].map(|third| IpAddr::from([169, 254, third, 1]));
+    for ip in [open, closed].map(|ip| ip.to_string()) {
+        world.ip(1, &["address", "add", &ip, "dev", "eth0"]);
+        world.ip(CLIENT, &["route", "add", &ip, "via", &world.home(1).to_string()]);
+    }
+    serve(7, world.board(1));
+    eventually("the rules are in place", || {
+        ask(world.board(CLIENT), world.home(1), 8080, false).is_some()
+    });
+    for from in [world.board(CLIENT), world.task(&TASKS[0])] {
+        eventually("another address answers", || ask(from.clone(), open, 80, false).is_some());
+        assert_eq!(ask(from, closed, 80, false), None);
+    }
+    assert_eq!(world.end(), Vec::<String>::new());
+}
