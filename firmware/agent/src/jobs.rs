@@ -242,6 +242,8 @@ impl Tools {
             image = self.supply.get(&task) => image?,
             () = give_up.cancelled() => return Err("cancelled".to_owned()),
         };
+        let mounted = volumes::wait_for_mounts(&self.runtime.keeper, &task);
+        give_up.run_until_cancelled(mounted).await.ok_or("cancelled")?;
         volumes::verify(&self.runtime.keeper, &self.board, &task).await?;
         let mut spec = template::fill(&task, &self.board).map_err(|error| chain(&error))?;
         let content = Content {

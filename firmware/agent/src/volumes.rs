@@ -1,10 +1,28 @@
 //! The last check that a task starts on the data that the cluster has recorded for it.
 
+use std::time::Duration;
+
 use bramble_cluster::AssignedTask;
-use bramble_containers::{Keeper, probe_volume};
+use bramble_containers::{Backing, Keeper, probe_volume};
 use bramble_threads::blocking;
 
 use crate::template::BoardFacts;
+
+const MOUNT_POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Waits until the task's replicated volumes are mounted. After a reboot, the cluster may assign a
+/// task before the node has claimed them again.
+pub(crate) async fn wait_for_mounts(keeper: &Keeper, task: &AssignedTask) {
+    for volume in task.volumes.iter().filter(|volume| !volume.is_path()) {
+        loop {
+            let home = keeper.layout().volumes().join(&volume.name);
+            if blocking(move || Backing::of(&home)).await != Backing::Unmounted {
+                break;
+            }
+            tokio::time::sleep(MOUNT_POLL_INTERVAL).await;
+        }
+    }
+}
 
 /// Fails unless each of the task's volumes is on the disk with the expected identity.
 pub(crate) async fn verify(

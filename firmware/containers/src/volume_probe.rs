@@ -41,7 +41,7 @@ fn probe_named(layout: &Layout, copy: VolumeCopy) -> io::Result<VolumeCopy> {
     let home = layout.volumes().join(&copy.name);
     let About { mut labels, options, .. } = About::read(&home);
     // A mount is not touched: its server may be unreachable.
-    if options.is_empty() {
+    if options.is_empty() && volumes::replicated::mount_point(&home).is_none() {
         fs::metadata(volumes::data(&layout.volumes(), &copy.name))?;
     }
     let VolumeIdentity { id, epoch } = VolumeIdentity::of(&home)?;

@@ -14,7 +14,10 @@ use bramble_threads::blocking;
 use crate::{
     Bind, Layout, OptionError, VolumeError, bundle,
     runtime_spec::RuntimeSpec,
-    volumes::{self, ANONYMOUS_LABEL, About, BackupRecord, NewVolume, VolumeIdentity},
+    volumes::{
+        self, ANONYMOUS_LABEL, About, BackupRecord, NewVolume, VolumeIdentity,
+        replicated::{self, Backing},
+    },
 };
 
 /// A volume of this board.
@@ -122,11 +125,12 @@ impl VolumeStore {
         .await
     }
 
-    /// All volumes, by name.
+    /// All volumes, by name. A replicated volume counts only where it is mounted.
     pub async fn list(&self) -> Vec<Volume> {
         self.run(|layout| {
             let folder = layout.volumes();
             let mut names = volumes::names(&folder);
+            names.retain(|name| Backing::of(&folder.join(name)) != Backing::Unmounted);
             names.sort_unstable();
             names.iter().map(|name| read(&folder, name)).collect()
         })
@@ -138,7 +142,9 @@ impl VolumeStore {
         let name = name.to_owned();
         self.run(move |layout| {
             let folder = layout.volumes();
-            let is_there = volumes::is_name(&name) && folder.join(&name).exists();
+            let is_there = volumes::is_name(&name)
+                && folder.join(&name).exists()
+                && Backing::of(&folder.join(&name)) != Backing::Unmounted;
             is_there.then(|| read(&folder, &name))
         })
         .await
@@ -192,7 +198,15 @@ impl VolumeStore {
             return None;
         }
         let (path, began) = (volume.path.clone(), Instant::now());
-        self.run(move |_| size(path, || began.elapsed() <= time)).await
+        self.run(move |_| match path.parent().and_then(replicated::mount_point) {
+            // Reading directories would block while the volume is frozen.
+            Some(image) => {
+                let usage = rustix::fs::statvfs(image).ok()?;
+                Some(usage.f_blocks.saturating_sub(usage.f_bfree) * usage.f_frsize)
+            }
+            None => size(path, || began.elapsed() <= time),
+        })
+        .await
     }
 
     /// Remembers how a backup of a volume went, if the volume is still there.

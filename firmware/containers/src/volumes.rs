@@ -11,6 +11,7 @@ mod device;
 mod identity;
 pub(crate) mod relocation;
 pub(crate) mod replacement;
+pub(crate) mod replicated;
 mod subpath;
 
 use std::{
@@ -31,6 +32,7 @@ pub use delivery::DeliveryStatus;
 use device::{Device, is_mounted};
 pub use device::{MountError, OptionError};
 pub use identity::VolumeIdentity;
+use replicated::{Backing, state_directory};
 pub use subpath::prepare_subpath;
 
 /// The label of a volume that nobody gave a name, as Docker has it.
@@ -39,7 +41,7 @@ pub const ANONYMOUS_LABEL: &str = "com.docker.volume.anonymous";
 const NAME_BYTES: usize = 255;
 /// Names of volumes in the making, and of those that are being removed, begin with this: no name may.
 const UNFINISHED: char = '.';
-/// Where the previous release staged a restore.
+/// Where a restore is staged inside a replicated volume, and where the previous release staged all.
 const REPLACEMENT: &str = "replacement";
 /// The file that says: the image's files are being copied into the volume.
 const FILLING: &str = "filling";
@@ -74,6 +76,26 @@ pub enum VolumeError {
     /// It went to another board, where its tasks are to run.
     #[error("volume {name} has just moved to another node")]
     Gone {
+        /// Its name.
+        name: String,
+    },
+    /// It is replicated, and this node is not its primary.
+    #[error("replicated volume {name} is not mounted on this node: see `bramble volume ls`")]
+    Unmounted {
+        /// Its name.
+        name: String,
+    },
+    /// Its files have been copied into or out of an image, and later writes would be lost.
+    #[error("volume {name} is being converted; if this node has left its cluster, remove {marker}")]
+    Converting {
+        /// Its name.
+        name: String,
+        /// What marks the conversion.
+        marker: PathBuf,
+    },
+    /// It is replicated, so one node cannot remove it.
+    #[error("volume {name} is replicated, and only its cluster can remove it")]
+    Replicated {
         /// Its name.
         name: String,
     },
@@ -156,7 +178,7 @@ pub(crate) fn deliver(
     let (volumes, name) = (layout.volumes(), &volume.name);
     let _turn = taken(&volumes, volume)?;
     mount(layout, id, name)?;
-    let (home, files) = (volumes.join(name), data(&volumes, name));
+    let (home, files) = (state_directory(&volumes.join(name)), data(&volumes, name));
     if let Some(content) = content {
         delivery::deliver(&home, &files, image, content).map_err(fail(name, &files))?;
     }
@@ -207,6 +229,7 @@ fn taken(volumes: &Path, volume: &NewVolume) -> Result<File, VolumeError> {
 fn mount(layout: &Layout, id: ContainerId, name: &str) -> Result<(), VolumeError> {
     let home = layout.volumes().join(name);
     let files = data(&layout.volumes(), name);
+    replicated::check_usable(&home, name)?;
     let failed = |source| VolumeError::Mount { name: name.to_owned(), source };
     let options = About::options(&home).map_err(fail(name, &home))?;
     let device = Device::of(&options).map_err(|it| failed(it.into()))?;
@@ -277,7 +300,7 @@ fn users(layout: &Layout, name: &str) -> PathBuf {
 fn fill(rootfs: &Path, volume: &NewVolume, home: &Path, files: &Path) -> io::Result<()> {
     let Some(target) = &volume.fill_from else { return Ok(()) };
     // What is mounted may be somebody else's: nothing is ever cleared there.
-    let (is_ours, filling) = (!is_mounted(files)?, home.join(FILLING));
+    let (is_ours, filling) = (!is_mounted(files)?, state_directory(home).join(FILLING));
     if is_ours && filling.exists() {
         clear(files)?;
     } else if fs::read_dir(files)?.next().is_some() {
@@ -295,6 +318,10 @@ fn fill(rootfs: &Path, volume: &NewVolume, home: &Path, files: &Path) -> io::Res
         fs::write(&filling, "")?;
     }
     copy::tree(&source, &in_root::directory(files)?)?;
+    if Backing::of(home) == Backing::Mounted {
+        // After a failover, files that were not flushed would be empty.
+        rustix::fs::syncfs(File::open(files)?)?;
+    }
     if is_ours { fs::remove_file(&filling) } else { Ok(()) }
 }
 
@@ -336,6 +363,9 @@ pub(crate) fn remove(layout: &Layout, name: &str) -> Result<bool, VolumeError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
         locked => locked.map_err(fail(name, &home))?,
     };
+    if Backing::of(&home) != Backing::Plain {
+        return Err(VolumeError::Replicated { name: name.to_owned() });
+    }
     let files = data(&volumes, name);
     if is_mounted(&files).map_err(fail(name, &files))? {
         let unmounted = device::unmount(&files);

@@ -44,6 +44,6 @@ impl Keeper {
     /// The paths that the last delivery to a volume did not write.
     pub async fn skipped_files(&self, name: &str) -> Vec<PathBuf> {
         let home = self.layout().volumes().join(name);
-        blocking(move || Record::read(&home).skipped).await
+        blocking(move || Record::read(&volumes::replicated::state_directory(&home)).skipped).await
     }
 }

@@ -15,7 +15,11 @@ use bramble_cluster::{Labels, RESTORED_FROM_LABEL};
 use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use rustix::fs::{CWD, RenameFlags, XattrFlags, getxattr, renameat_with, setxattr, syncfs};
 
-use super::{About, FILLING, device, is_name, lock, unfinished_name};
+use super::{
+    About, FILLING, REPLACEMENT, device, is_name, lock,
+    replicated::{self, state_directory},
+    unfinished_name,
+};
 use crate::{Layout, mount_table::MountTable};
 
 const DATA: &str = "data";
@@ -44,6 +48,10 @@ impl Replacement {
         }
         let staging = layout.volumes().join(unfinished_name(name));
         let home = layout.volumes().join(name);
+        replicated::check_usable(&home, name).map_err(|it| unsuitable(&it.to_string()))?;
+        if let Some(image) = replicated::mount_point(&home) {
+            return Self::begin(image.join(REPLACEMENT), image.join(DATA), Some(home));
+        }
         if home.exists() {
             return Self::begin(staging, home.join(DATA), Some(home));
         }
@@ -123,7 +131,7 @@ impl Replacement {
         }
         self.sync()?;
         let _lock = self.home.as_deref().map(lock).transpose()?;
-        if let Some(home) = &self.home {
+        if let Some(home) = self.home.as_deref().map(state_directory) {
             // A remaining bind mount would keep showing the old directory.
             if self.target != home.join(DATA) {
                 device::unmount(&home.join(DATA)).map_err(io::Error::other)?;
@@ -133,7 +141,8 @@ impl Replacement {
         }
         let flags = if self.is_new { RenameFlags::NOREPLACE } else { RenameFlags::EXCHANGE };
         renameat_with(CWD, &self.source, CWD, &self.target, flags)?;
-        self.target.parent().map_or(Ok(()), bramble_durable::sync_directory)
+        self.target.parent().map_or(Ok(()), bramble_durable::sync_directory)?;
+        self.home.as_deref().map_or(Ok(()), replicated::confirm_writes)
     }
 }
 
