@@ -222,6 +222,7 @@ impl World {
             passwords: PasswordVerifier::default(),
             live: Live::default(),
             backups: bramble_storage::backup::BackupState::open(layout.data_dir()),
+            mirrors: bramble_storage::mirror::Mirrors::default(),
         });
         self.boards
             .lock()
@@ -245,6 +246,7 @@ impl World {
                 is_leader_here: leader == Some(*number),
                 term: 3,
                 voters: voters.clone(),
+                learners: BTreeSet::new(),
                 reachable: if leader.is_some() { voters.clone() } else { alone },
                 former_leader: None,
                 since: Timestamp::default(),

@@ -2,7 +2,7 @@
 //! child, this command again with `--kept`. On an appliance process 1 is the keeper.
 
 mod node;
-mod runtime;
+pub(crate) mod runtime;
 
 use std::{ffi::OsString, path::PathBuf};
 
@@ -79,6 +79,7 @@ impl Daemon {
         }
         let options = KeeperOptions::new(self.layout(), self.daemon_command()?);
         let end = keeper::run(options).context("the supervisor has stopped")?;
+        bramble_storage::mirror::detach_all(&self.layout());
         self.clean_network();
         match end {
             KeeperEnd::Signal | KeeperEnd::Daemon => Ok(()),

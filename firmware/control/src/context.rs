@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc};
 use bramble_build::Builder;
 use bramble_engine::Engine;
 use bramble_images::ImageStore;
-use bramble_storage::backup::BackupState;
+use bramble_storage::{backup::BackupState, mirror::Mirrors};
 
 use crate::{
     cluster::Cluster,
@@ -43,6 +43,8 @@ pub struct Control {
     pub live: Live,
     /// The history and status of this node's backups.
     pub backups: Arc<BackupState>,
+    /// The live state of this node's copies of replicated volumes.
+    pub mirrors: Mirrors,
 }
 
 impl fmt::Debug for Control {

@@ -1,4 +1,4 @@
-//! I/O on the data in a node's volumes: backups, restores and migration.
+//! I/O on the data in a node's volumes: backups, restores, migration and replication.
 //!
 //! `planner` decides what to do and when. This crate does it, and `api` only translates HTTP.
 //!
@@ -8,6 +8,7 @@
 #![forbid(unsafe_code)]
 
 pub mod backup;
+pub mod mirror;
 pub mod transfer;
 
 mod directory_watch;

@@ -15,7 +15,7 @@ use bramble_agent::{Agent, AgentConfig};
 use bramble_api::Socket;
 use bramble_api_types::swarm::JoinTokens;
 use bramble_build::Builder;
-use bramble_cluster::{NodeDescription, Timestamp, chain};
+use bramble_cluster::{NodeDescription, REPLICATION_LABEL, Timestamp, chain};
 use bramble_config::Config;
 use bramble_containers::Keeper;
 use bramble_control::{
@@ -39,7 +39,7 @@ use bramble_node::{
     registries, status_file, uplink,
 };
 use bramble_peering::{BoxedStream, ClusterKey, Discovery, PORT, Peering, PeeringConfig, Protocol};
-use bramble_storage::backup::BackupState;
+use bramble_storage::{backup::BackupState, mirror};
 use futures_util::{FutureExt, TryFutureExt};
 use tokio::{
     runtime::Handle,
@@ -202,9 +202,12 @@ async fn start(
     raft: &Handle,
 ) -> Result<Parts> {
     let mut description = describe(config)?;
+    description.engine_labels.insert(REPLICATION_LABEL.to_owned(), mirror::capability());
     let keeper = Keeper::connect(&daemon.layout().socket()).await?;
     if leave::is_in_progress(&daemon.data_dir) {
         leave::stop_tasks(&keeper).await;
+        let layout = daemon.layout();
+        bramble_threads::blocking(move || mirror::detach_all(&layout)).await;
     }
     leave::finish(&daemon.data_dir)
         .context("failed to remove the state of the cluster that this node left")?;
@@ -389,6 +392,7 @@ async fn control(
         passwords: PasswordVerifier::default(),
         live: Live::default(),
         backups: BackupState::open(keeper.layout().data_dir()),
+        mirrors: mirror::Mirrors::default(),
     })
 }
 

@@ -55,8 +55,15 @@ pub(super) fn start_controllers(
         move |texts| warnings.set(source, texts)
     };
     tasks.spawn(copy_logs(LogStore::new(&daemon.layout()), warner("logs")).map(Ok));
+    tasks.spawn(backups::offsite::run(Arc::clone(control), warner("offsite")).err_into());
     let (backups, warn) = (backups::local(control), warner("backups"));
     tasks.spawn(async move { Ok(backups.run(warn).await) });
+    let (context, current, warn) = (Arc::clone(control), agent.clone(), warner("replication"));
+    tasks.spawn(async move {
+        let maps = current.wait().await.storage_map();
+        let node = volumes::transport::reconciler(&context);
+        Ok(bramble_storage::mirror::run(node, context.mirrors.clone(), maps, warn).await)
+    });
     let (context, agent, warn) = (Arc::clone(control), agent.clone(), warner("volumes"));
     tasks.spawn(async move {
         let maps = agent.wait().await.storage_map();

@@ -1,0 +1,76 @@
+//! This node's copies of replicated volumes.
+//!
+//! Each volume has a loop that observes DRBD, asks [`bramble_planner::volumes::mirror`] for a step
+//! and runs it. The kernel keeps replicating without a daemon, and freezes if it loses its peer.
+//! Every blocking operation has a thread of its own: readers of a frozen volume could fill the
+//! shared pool, and nothing would be left to thaw it.
+
+mod files;
+mod local;
+mod status;
+mod worker;
+
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
+
+use bramble_cluster::{NetworkMap, REPLICATION_AVAILABLE, chain};
+use bramble_containers::Layout;
+use bramble_threads::JoinSet;
+use tokio::sync::watch;
+
+pub use self::status::{MirrorStatus, Mirrors};
+use self::worker::{Worker, minor_of};
+use crate::Reconciler;
+
+/// The value of this node's [`bramble_cluster::REPLICATION_LABEL`].
+pub fn capability() -> String {
+    bramble_drbd::probe().map_or_else(|it| chain(&it), |()| REPLICATION_AVAILABLE.to_owned())
+}
+
+/// Unmounts and detaches all copies of this node, and keeps their images. Blocks.
+pub fn detach_all(layout: &Layout) {
+    if let Err(error) = local::detach_all(layout) {
+        tracing::warn!(error = chain(&error), "failed to detach the replicated volumes");
+    }
+}
+
+/// Runs forever. `warn` receives the complete list of health warnings.
+pub async fn run(
+    node: Reconciler,
+    mirrors: Mirrors,
+    mut maps: watch::Receiver<Arc<NetworkMap>>,
+    warn: impl Fn(Vec<String>) + Send,
+) -> Infallible {
+    let (mut workers, mut names) = (JoinSet::new(), BTreeMap::new());
+    let mut statuses = mirrors.subscribe();
+    loop {
+        let map = Arc::clone(&maps.borrow_and_update());
+        let retired = map.survey.iter().flat_map(|it| &it.retired).map(|it| it.volume);
+        let replicated = map.volumes.values().filter(|it| it.replication.is_some());
+        for id in replicated.map(|it| it.copy.id).chain(retired) {
+            let Some(minor) = minor_of(&map, node.disk.node, id) else { continue };
+            names.entry(id).or_insert_with(|| {
+                let name =
+                    map.volumes.get(&id).map_or_else(|| id.to_string(), |it| it.copy.name.clone());
+                let worker = Worker::new(node.clone(), mirrors.clone(), id, name.clone(), minor);
+                workers.spawn(worker.run(maps.clone()));
+                name
+            });
+        }
+        drop(map);
+        let failed = mirrors.status().into_iter().filter(|(_, it)| !it.error.is_empty());
+        let warnings = failed.filter_map(|(id, status)| {
+            Some(format!("replicated volume {}: {}", names.get(&id)?, status.error))
+        });
+        warn(warnings.collect());
+        tokio::select! {
+            Ok(()) = maps.changed() => {}
+            _ = statuses.changed() => {}
+            Some(ended) = workers.join_next() => match ended {
+                Ok(id) => drop(names.remove(&id)),
+                Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                // The daemon is ending.
+                Err(_) => {}
+            },
+        }
+    }
+}

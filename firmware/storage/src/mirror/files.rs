@@ -1,0 +1,95 @@
+//! Copies a volume's files into or out of an image, through the archive that migrations use.
+
+use std::{
+    io::{self, BufReader, BufWriter, Write},
+    panic::resume_unwind,
+    path::Path,
+    thread,
+};
+
+use bramble_containers::directory_size;
+use bramble_images::{Files, FilesError, Unpacking};
+
+const DATA: &str = "data";
+
+/// Copies `from/data` into the empty `to/data`, with owners, links and extended attributes. Blocks.
+pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    let source = from.join(DATA);
+    let (bytes, space) = (directory_size(&source), rustix::fs::statvfs(to)?);
+    let (reader, writer) = io::pipe()?;
+    let pack = || {
+        let mut writer = BufWriter::new(writer);
+        Files::of_volume(&source)?.pack("/.", &mut writer)?;
+        writer.flush().map_err(FilesError::Write)
+    };
+    let unpack = || {
+        let (mut reader, whole) =
+            (BufReader::new(reader), Unpacking { is_whole: true, ..Unpacking::default() });
+        Files::of_volume(to)?.unpack(DATA, &mut reader, whole)?;
+        io::copy(&mut reader, &mut io::sink()).map(drop).map_err(FilesError::Write)
+    };
+    // Checked first, because Raft's log shares the disk that an export would fill.
+    let free = space.f_bavail.saturating_mul(space.f_frsize);
+    if bytes > free {
+        let (needed, free) = (bytes.div_ceil(1 << 20), free >> 20);
+        let text = format!(
+            "the files do not fit: they need {needed} MiB, and there is space for {free} MiB"
+        );
+        return Err(io::Error::new(io::ErrorKind::StorageFull, text));
+    }
+    thread::scope(|scope| {
+        let packer = thread::Builder::new().spawn_scoped(scope, pack)?;
+        let unpacked = unpack();
+        // When one side fails, the other sees a closed pipe.
+        match packer.join().unwrap_or_else(|panic| resume_unwind(panic)) {
+            packed @ Err(FilesError::Write(_)) => unpacked.and(packed),
+            packed => packed.and(unpacked),
+        }
+        .map_err(io::Error::other)
+    })?;
+    if directory_size(&to.join(DATA)) != bytes {
+        return Err(io::Error::other("the copy differs in size from the original"));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+#[cfg(feature = "system-tests")]
+mod tests {
+    use std::{
+        fs,
+        os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink},
+    };
+
+    use rustix::fs::{XattrFlags, getxattr, setxattr};
+
+    use super::*;
+
+    #[test]
+    fn owners_modes_links_and_attributes_are_kept() {
+        let [from, to] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let (old, new) = (from.path().join(DATA), to.path().join(DATA));
+        fs::create_dir(&old).and_then(|()| fs::create_dir(&new)).unwrap();
+        fs::write(old.join("file"), vec![7; 300_000]).unwrap();
+        fs::hard_link(old.join("file"), old.join("same")).unwrap();
+        symlink("/nowhere", old.join("link")).unwrap();
+        for path in [old.clone(), old.join("file")] {
+            chown(&path, Some(70), Some(71)).unwrap();
+            fs::set_permissions(&path, fs::Permissions::from_mode(0o2750)).unwrap();
+            setxattr(&path, "user.tag", b"x", XattrFlags::empty()).unwrap();
+        }
+        copy(from.path(), to.path()).unwrap();
+        for path in [new.clone(), new.join("file")] {
+            let stat = fs::metadata(&path).unwrap();
+            assert_eq!((stat.uid(), stat.gid(), stat.mode() & 0o7777), (70, 71, 0o2750));
+            assert_eq!(getxattr(&path, "user.tag", &mut [0_u8; 8][..]), Ok(1), "{path:?}");
+        }
+        assert_eq!(fs::metadata(new.join("same")).unwrap().nlink(), 2);
+        assert_eq!(fs::read_link(new.join("link")).unwrap(), Path::new("/nowhere"));
+
+        // A failure of either side ends the other.
+        fs::remove_dir_all(&new).unwrap();
+        copy(from.path(), to.path()).unwrap_err();
+        copy(to.path(), from.path()).unwrap_err();
+    }
+}

@@ -1,0 +1,153 @@
+//! One copy on this node's disk: `replicas/VOLUME/` holds the driver's files and `copy.json`.
+//!
+//! The record is written after the image and removed after it, so an image without one is unfinished.
+
+use std::{fs, io, path::PathBuf};
+
+use bramble_cluster::{CopyId, Version, VolumeCopy, VolumeId};
+use bramble_containers::{Layout, ReplicatedDirectory};
+use bramble_drbd::{Content, DriverError, Replica};
+use bramble_durable::if_exists;
+use serde::{Deserialize, Serialize};
+
+use super::files;
+
+const REPLICAS: &str = "replicas";
+const RECORD: &str = "copy.json";
+
+/// An operation on a copy failed.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CopyError {
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Driver(#[from] DriverError),
+}
+
+/// Describes a complete image.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Record {
+    pub(super) id: CopyId,
+    /// The volume's name, which the catalog forgets before the image is deleted.
+    pub(super) name: String,
+    pub(super) placed: Version,
+    pub(super) size: u64,
+}
+
+/// The files and the device of a copy. All methods block.
+#[derive(Debug, Clone)]
+pub(super) struct LocalCopy {
+    root: PathBuf,
+    pub(super) replica: Replica,
+    pub(super) directory: ReplicatedDirectory,
+}
+
+impl LocalCopy {
+    pub(super) fn new(layout: &Layout, id: VolumeId, minor: u16) -> Self {
+        let root = layout.data_dir().join(REPLICAS).join(id.to_string());
+        let replica = Replica { directory: root.join("drbd"), minor: minor.into() };
+        Self { root, replica, directory: ReplicatedDirectory::new(layout, id) }
+    }
+
+    /// A corrupt record counts as a missing image, which is replaced only if it is not in sync.
+    pub(super) fn record(&self) -> Result<Option<Record>, CopyError> {
+        let bytes = if_exists(fs::read(self.root.join(RECORD)))?;
+        Ok(bytes.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+    }
+
+    /// The record, if its image exists.
+    pub(super) fn image(&self) -> Result<Option<Record>, CopyError> {
+        if self.replica.exists()? { self.record() } else { Ok(None) }
+    }
+
+    pub(super) fn create(&self, record: &Record) -> Result<(), CopyError> {
+        self.allocate(record.size, Content::Blank)?;
+        self.save(record)
+    }
+
+    pub(super) fn import(&self, volume: &VolumeCopy, record: &Record) -> Result<(), CopyError> {
+        self.allocate(record.size, Content::FileSystem)?;
+        self.replica.attach()?;
+        self.replica.promote(false)?;
+        self.replica.mount(self.directory.mount_point())?;
+        let (copied, detached) = (self.directory.import(volume, files::copy), self.down());
+        copied?;
+        detached?;
+        self.save(record)
+    }
+
+    pub(super) fn attach(&self, volume: &VolumeCopy) -> Result<(), CopyError> {
+        self.replica.attach()?;
+        self.directory.link(volume).or_else(|error| self.down().and_then(|()| Err(error.into())))
+    }
+
+    pub(super) fn mount(&self, volume: &VolumeCopy, force: bool) -> Result<(), CopyError> {
+        self.directory.link(volume)?;
+        self.replica.promote(force)?;
+        self.replica.mount(self.directory.mount_point())?;
+        Ok(self.directory.clean()?)
+    }
+
+    pub(super) fn enlarge(&self, size: u64) -> Result<(), CopyError> {
+        self.replica.grow(size)?;
+        self.record()?.map_or(Ok(()), |record| self.save(&Record { size, ..record }))
+    }
+
+    /// Flushes first: a teardown discards pending writes if the peer is lost meanwhile.
+    pub(super) fn release(&self) -> Result<(), CopyError> {
+        if let Some(root) = if_exists(fs::File::open(self.directory.mount_point()))? {
+            // After an error there is nothing more to save, and the other copy should take over.
+            if let Err(error) = rustix::fs::syncfs(root) {
+                tracing::warn!(%error, "failed to flush a replicated volume");
+            }
+        }
+        self.down()
+    }
+
+    pub(super) fn down(&self) -> Result<(), CopyError> {
+        Ok(self.replica.down()?)
+    }
+
+    /// Deletes the image, unless it was placed later than the retired one.
+    pub(super) fn retire(
+        &self,
+        name: &str,
+        placed: Version,
+        continues_here: bool,
+    ) -> Result<(), CopyError> {
+        let record = self.record()?;
+        if record.as_ref().is_some_and(|it| it.placed > placed) {
+            return Ok(());
+        }
+        self.down()?;
+        self.directory.unlink(record.as_ref().map_or(name, |it| &it.name), continues_here)?;
+        self.replica.remove()?;
+        if if_exists(fs::remove_dir_all(&self.root))?.is_some() {
+            self.root.parent().map_or(Ok(()), bramble_durable::sync_directory)?;
+        }
+        Ok(())
+    }
+
+    fn allocate(&self, size: u64, content: Content) -> Result<(), CopyError> {
+        bramble_durable::create_dir_all(&self.root)?;
+        bramble_durable::remove_file(&self.root.join(RECORD))?;
+        self.replica.remove()?;
+        Ok(self.replica.create(size, content)?)
+    }
+
+    fn save(&self, record: &Record) -> Result<(), CopyError> {
+        let bytes = serde_json::to_vec(record).map_err(io::Error::from)?;
+        Ok(bramble_durable::write(&self.root.join(RECORD), &bytes)?)
+    }
+}
+
+pub(super) fn detach_all(layout: &Layout) -> Result<(), CopyError> {
+    let Some(root) = if_exists(layout.data_dir().join(REPLICAS).canonicalize())? else {
+        return Ok(());
+    };
+    let mut result = Ok(());
+    for replica in bramble_drbd::active()?.iter().filter(|it| it.directory.starts_with(&root)) {
+        result = replica.down().and(result);
+    }
+    Ok(result?)
+}

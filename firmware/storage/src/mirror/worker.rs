@@ -1,0 +1,318 @@
+//! The loop of one replicated volume: observe, decide, run one step.
+
+mod steps;
+
+use std::{
+    net::SocketAddr,
+    sync::Arc,
+    time::{Duration, Instant},
+};
+
+use bramble_cluster::{
+    NetworkMap, NodeId, Replication, ReplicationCommand, ReplicationSecret, ReplicationStep,
+    RetiredCopy, Volume, VolumeCommand, VolumeId, chain,
+};
+use bramble_containers::HeldVolume;
+use bramble_drbd::{Connection, Disk, Status};
+use bramble_network::mesh::VolumeTunnel;
+use bramble_planner::volumes::mirror::{Device, Image, Link, Memory, Observed, Step, next_step};
+use futures_util::{FutureExt, future::BoxFuture};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+use tracing::{info, warn};
+
+use super::{
+    local::{LocalCopy, Record},
+    status::{MirrorStatus, Mirrors},
+};
+use crate::Reconciler;
+
+/// How often the device is observed. A frozen writer waits this long for the daemon to notice.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The pause after a failure grows by [`POLL_INTERVAL`], up to this many times.
+const BACKOFF_STEPS: u32 = 10;
+/// After this, the outcome of a proposal is unknown and the step is decided again. It is short
+/// because the lost peer may have been the leader, and grows with each failure to suit slow disks.
+const PROPOSAL_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+/// The error is a message for the operator.
+type Outcome<T = ()> = Result<T, String>;
+
+/// A step that is running.
+struct Job {
+    step: Step,
+    basis: Replication,
+    started: Instant,
+    work: BoxFuture<'static, Outcome>,
+}
+
+pub(super) struct Worker {
+    node: Reconciler,
+    mirrors: Mirrors,
+    id: VolumeId,
+    name: String,
+    minor: u16,
+    local: LocalCopy,
+    started: Instant,
+    memory: Memory,
+    /// The image's record, cached so that a stalled disk does not stall the loop. `None` if unread.
+    record: Option<Option<Record>>,
+    device: Option<Device>,
+    endpoint: Option<SocketAddr>,
+    /// Keeps restores and new containers out during a conversion.
+    hold: Option<HeldVolume>,
+    /// Whether the result of an export may be on the disk.
+    may_have_export: bool,
+    deleted: Option<RetiredCopy>,
+    /// The number of failures in a row, and the last one.
+    failures: u32,
+    error: String,
+}
+
+/// The minor of a volume that a node has work for. Retired copies come first.
+pub(super) fn minor_of(map: &NetworkMap, node: NodeId, id: VolumeId) -> Option<u16> {
+    retired(map, node, id).map(|it| it.minor).or_else(|| {
+        let replication = map.volumes.get(&id)?.replication.as_ref()?;
+        // The image of a removed node may be here, if this node has joined again.
+        let may_be_here = |holder: &NodeId| *holder == node || !map.boards.contains_key(holder);
+        replication.copies.keys().any(may_be_here).then_some(replication.minor)
+    })
+}
+
+impl Worker {
+    pub(super) fn new(
+        node: Reconciler,
+        mirrors: Mirrors,
+        id: VolumeId,
+        name: String,
+        minor: u16,
+    ) -> Self {
+        Self {
+            local: LocalCopy::new(node.disk.engine.keeper().layout(), id, minor),
+            node,
+            mirrors,
+            id,
+            name,
+            minor,
+            started: Instant::now(),
+            memory: Memory::default(),
+            record: None,
+            device: None,
+            endpoint: None,
+            hold: None,
+            may_have_export: true,
+            deleted: None,
+            failures: 0,
+            error: String::new(),
+        }
+    }
+
+    /// Runs until the node has no more work for this minor.
+    pub(super) async fn run(mut self, mut maps: watch::Receiver<Arc<NetworkMap>>) -> VolumeId {
+        let mut job = None;
+        loop {
+            let map = Arc::clone(&maps.borrow_and_update());
+            let is_wanted = minor_of(&map, self.node.disk.node, self.id) == Some(self.minor);
+            if !is_wanted && self.device.is_none() && job.is_none() {
+                self.mirrors.set(self.id, None);
+                return self.id;
+            }
+            match self.round(&map, &mut job).await {
+                Ok(true) => continue,
+                Ok(false) if job.is_none() => self.failures = 0,
+                Ok(false) => {}
+                Err(error) => {
+                    if self.failures == 0 || error != self.error {
+                        warn!(volume = self.name, error, "replication: step failed");
+                    }
+                    (self.failures, self.error) = (BACKOFF_STEPS.min(self.failures + 1), error);
+                }
+            }
+            tokio::select! {
+                Ok(()) = maps.changed() => {}
+                () = sleep(POLL_INTERVAL * self.failures.max(1)) => {}
+            }
+        }
+    }
+
+    /// Returns whether a step was completed.
+    async fn round(&mut self, map: &NetworkMap, job: &mut Option<Job>) -> Outcome<bool> {
+        if let Some(outcome) = job.as_mut().and_then(|it| (&mut it.work).now_or_never()) {
+            return job.take().map_or(Ok(false), |done| self.finish(&done, outcome));
+        }
+        let node = self.node.disk.node;
+        self.observe_device()?;
+        let retired = retired(map, node, self.id).filter(|it| it.minor == self.minor);
+        if let Some(retired) = retired.filter(|_| job.is_none()) {
+            return self.retire(map, retired).await.map(|()| false);
+        }
+        let volume = map.volumes.get(&self.id).filter(|_| retired.is_none());
+        let Some((volume, replication)) =
+            volume.and_then(|it| Some((it, it.replication.as_ref()?)))
+        else {
+            self.kill_users().await;
+            return self.spawn(LocalCopy::down).await.map(|()| false);
+        };
+
+        let is_stuck = self.device.is_some_and(|it| it.is_frozen || it.has_failed);
+        if replication.is_serving() && job.is_none() && !is_stuck {
+            self.end_conversion(replication.epoch).await?;
+        }
+        let peer = replication.peer_of(node).and_then(|(peer, _)| map.boards.get(&peer));
+        let address = peer.and_then(|it| it.addresses.first());
+        let endpoint = address.map(|it| SocketAddr::new(it.ip(), replication.port()));
+        if endpoint.is_some() && std::mem::replace(&mut self.endpoint, endpoint) != endpoint {
+            self.memory.forget_peer();
+        }
+        let observed = Observed {
+            image: self.image(replication).await?,
+            now: self.started.elapsed(),
+            device: self.device,
+            is_busy: job.is_some(),
+            secret: ReplicationSecret(random()?),
+        };
+        let step = next_step(node, volume, &observed, &mut self.memory);
+        let step = step.filter(|it| endpoint.is_some() || !matches!(it, Step::Connect { .. }));
+        let Some(step) = step.filter(|it| job.is_none() || !it.is_slow()) else {
+            return self.adopt(replication, observed.image).await.map(|()| false);
+        };
+        let started = Instant::now();
+        let work = self.start(&step, volume, replication).await;
+        let work = work.unwrap_or_else(|error| std::future::ready(Err(error)).boxed());
+        let mut new = Job { step, basis: replication.clone(), started, work };
+        if new.step.is_slow() {
+            *job = Some(new);
+            return Ok(false);
+        }
+        let outcome = (&mut new.work).await;
+        self.finish(&new, outcome)
+    }
+
+    fn finish(
+        &mut self,
+        Job { step, basis, started, .. }: &Job,
+        outcome: Outcome,
+    ) -> Outcome<bool> {
+        self.memory.record(step, basis, outcome.clone(), self.started.elapsed());
+        if matches!(step, Step::Import | Step::Create | Step::Enlarge(_))
+            || (*step == Step::Attach && outcome.is_err())
+        {
+            self.record = None;
+        }
+        outcome.map_err(|error| format!("cannot {}: {error}", steps::describe(step)))?;
+        let (epoch, took) = (basis.epoch, started.elapsed());
+        info!(volume = self.name, epoch, ?took, "replication: {}", steps::describe(step));
+        Ok(true)
+    }
+
+    fn observe_device(&mut self) -> Outcome {
+        let status = self.local.replica.status().map_err(|error| chain(&error))?;
+        let device = status.as_ref().map(device);
+        if std::mem::replace(&mut self.device, device) != device {
+            info!(volume = self.name, "replication: the device is {}", summary(status.as_ref()));
+        }
+        let error = if self.failures == BACKOFF_STEPS { self.error.clone() } else { String::new() };
+        self.mirrors.set(self.id, Some(MirrorStatus::new(status.as_ref(), error)));
+        Ok(())
+    }
+
+    async fn image(&mut self, replication: &Replication) -> Outcome<Option<Image>> {
+        if self.record.is_none() {
+            self.record = Some(self.spawn(LocalCopy::image).await?);
+        }
+        let placed = replication.copies.get(&self.node.disk.node).map(|it| it.placed);
+        // The result of an earlier import lacks what was written since.
+        let is_valid = |it: &&Record| replication.is_imported() || Some(it.placed) == placed;
+        Ok(self.record.iter().flatten().find(is_valid).map(|it| Image { id: it.id, size: it.size }))
+    }
+
+    async fn end_conversion(&mut self, epoch: u64) -> Outcome {
+        if self.may_have_export {
+            let name = self.name.clone();
+            let is_gone = self.spawn(move |it| Ok(it.directory.cancel_export(&name, epoch)?));
+            self.may_have_export = !is_gone.await?;
+        }
+        self.hold = None;
+        Ok(())
+    }
+
+    /// Offers an image that the catalog lists under this node's previous id.
+    async fn adopt(&self, replication: &Replication, image: Option<Image>) -> Outcome {
+        let (node, copies) = (self.node.disk.node, &replication.copies);
+        let is_listed = |image: &Image| copies.values().any(|it| it.id == Some(image.id));
+        let Some(image) = image.filter(|it| is_listed(it) && !copies.contains_key(&node)) else {
+            return Ok(());
+        };
+        let step = ReplicationStep::Register { node, copy: image.id, size: image.size };
+        self.propose(step.at(self.id, replication.epoch)).await
+    }
+
+    async fn retire(&mut self, map: &NetworkMap, retired: RetiredCopy) -> Outcome {
+        if self.deleted == Some(retired) {
+            return Ok(());
+        }
+        let is_plain = |it: &Volume| !it.replication.as_ref().is_some_and(Replication::is_imported);
+        let volume = map.volumes.get(&self.id);
+        let continues_here = volume.is_some_and(|it| it.node == retired.node && is_plain(it));
+        self.kill_users().await;
+        (self.memory, self.record) = (Memory::default(), None);
+        let name = self.name.clone();
+        let deleted = self.spawn(move |it| it.retire(&name, retired.placed, continues_here)).await;
+        deleted.map_err(|error| format!("cannot delete the image: {error}"))?;
+        VolumeTunnel::close(self.minor).await.map_err(|error| chain(&error))?;
+        (self.hold, self.device) = (None, None);
+        self.node.disk.engine.keeper().recheck_volumes();
+        self.propose(VolumeCommand::Replication(ReplicationCommand::Deleted(retired))).await?;
+        info!(volume = self.name, "replication: deleted the image");
+        self.deleted = Some(retired);
+        Ok(())
+    }
+
+    fn propose(&self, command: VolumeCommand) -> BoxFuture<'static, Outcome> {
+        let response =
+            timeout(PROPOSAL_TIMEOUT * (self.failures + 1), (self.node.propose)(command));
+        response
+            .map(|it| it.unwrap_or_else(|_| Err("no response from a leader".to_owned())))
+            .boxed()
+    }
+}
+
+fn retired(map: &NetworkMap, node: NodeId, id: VolumeId) -> Option<RetiredCopy> {
+    map.survey.as_ref()?.retired.iter().find(|it| (it.node, it.volume) == (node, id)).copied()
+}
+
+fn device(status: &Status) -> Device {
+    Device {
+        is_primary: status.is_primary,
+        is_mounted: status.is_mounted,
+        is_frozen: status.is_frozen,
+        is_up_to_date: status.disk == Disk::UpToDate,
+        is_inconsistent: status.disk == Disk::Inconsistent,
+        has_failed: status.has_disk_failed,
+        link: match status.connection {
+            Connection::StandAlone => Link::StandAlone,
+            Connection::Connecting => Link::Connecting,
+            _ if status.is_in_sync() => Link::InSync,
+            Connection::Resyncing | Connection::Connected => Link::Resyncing,
+        },
+    }
+}
+
+fn summary(status: Option<&Status>) -> String {
+    let Some(it) = status else { return "detached".to_owned() };
+    let role = if it.is_primary { "primary" } else { "secondary" };
+    let flags = [
+        (it.is_mounted, ", mounted"),
+        (it.is_frozen, ", frozen"),
+        (it.has_disk_failed, ", failed"),
+    ];
+    let flags: String = flags.iter().filter(|flag| flag.0).map(|flag| flag.1).collect();
+    format!("{role}, {:?}, {:?}/{:?}{flags}", it.connection, it.disk, it.peer_disk)
+}
+
+fn random() -> Outcome<[u8; 16]> {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes).map(|()| bytes).map_err(|error| error.to_string())
+}
