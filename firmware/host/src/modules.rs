@@ -36,6 +36,8 @@ const COMPRESSED: ModuleInitFlags = ModuleInitFlags::from_bits_retain(4);
 /// first look into each folder with an error. A module ignores what it does not know.
 const PARAMETERS: &[(&str, &str)] = &[
     ("nfsv4", "directory_delegations=N"),
+    // This only sizes a memory pool, which by default takes 40 MiB.
+    ("drbd", "minor_count=1"),
     // Leaves roaming and the handshake to wpa_supplicant. The bits are those of brcmfmac's
     // feature.h: FWSUP (13) and SAE (19), the unreliable in-firmware supplicant; DUMP_OBSS (21),
     // which floods the kernel log; and SAE_EXT (25), which the driver advertises for a Pi's radio
@@ -177,7 +179,8 @@ pub fn modprobe_main(args: impl IntoIterator<Item = OsString>) -> ExitCode {
     let names: Vec<String> = args
         .into_iter()
         .filter_map(|arg| arg.into_string().ok())
-        .filter(|arg| !arg.starts_with('-'))
+        // Parameters come from `PARAMETERS`, whichever program loads the module.
+        .filter(|arg| !arg.starts_with('-') && !arg.contains('='))
         .collect();
     let Ok(modules) = Modules::of_this_kernel(&Places::default()) else {
         return ExitCode::FAILURE;

@@ -39,6 +39,9 @@ pub fn settle(places: &Places) {
         return;
     }
     end_all_processes();
+    if let Err(error) = bramble_drbd::shut_down() {
+        say(&format!("problem: failed to stop a replicated volume: {}", chain(&error)));
+    }
     if let Err(error) = clock::save(&places.bramble()) {
         say(&chain(&error));
     }
