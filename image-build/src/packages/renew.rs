@@ -72,6 +72,24 @@ const WANTED: &[Wanted] = &[
     plain("zlib1g", "arm64", "trixie"),
     plain("bluez-firmware", "arm64", "trixie"),
     plain("firmware-realtek", "arm64", "trixie"),
+    plain("libc6", "amd64", "trixie"),
+    plain("drbd-utils", "arm64", "trixie"),
+    plain("drbd-utils", "amd64", "trixie"),
+    plain("e2fsprogs", "arm64", "trixie"),
+    plain("e2fsprogs", "amd64", "trixie"),
+    plain("libext2fs2t64", "arm64", "trixie"),
+    plain("libext2fs2t64", "amd64", "trixie"),
+    plain("libcom-err2", "arm64", "trixie"),
+    plain("libcom-err2", "amd64", "trixie"),
+    plain("libblkid1", "arm64", "trixie"),
+    plain("libblkid1", "amd64", "trixie"),
+    plain("libuuid1", "arm64", "trixie"),
+    plain("libuuid1", "amd64", "trixie"),
+    // For the test container that writes to a replicated volume; not part of any OS image.
+    plain("sqlite3", "arm64", "trixie"),
+    plain("libsqlite3-0", "arm64", "trixie"),
+    plain("libreadline8t64", "arm64", "trixie"),
+    plain("libtinfo6", "arm64", "trixie"),
 ];
 
 /// The lines before the packages.

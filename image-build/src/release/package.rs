@@ -106,6 +106,7 @@ impl Package<'_> {
              Architecture: {}\n\
              Maintainer: Bramble <bramble@localhost>\n\
              Installed-Size: {}\n\
+             Recommends: drbd-utils, e2fsprogs, kmod\n\
              Section: admin\n\
              Priority: optional\n\
              Description: container orchestrator for Raspberry Pi and Linux clusters\n \

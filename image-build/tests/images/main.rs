@@ -91,6 +91,12 @@ mod tests {
         {
             assert!(!initramfs.file(path).is_empty(), "{path}");
         }
+        for path in ["usr/lib/drbd/drbdsetup-84", "usr/sbin/drbdmeta", "usr/sbin/mke2fs"] {
+            assert!(initramfs.file(path).starts_with(b"\x7fELF"), "{path}");
+        }
+        for package in ["drbd-utils", "e2fsprogs", "libc6"] {
+            assert!(!initramfs.file(&format!("usr/share/licenses/{package}/copyright")).is_empty());
+        }
         assert_eq!(initramfs.file("etc/bramble/version"), b"9.8.7\n");
         assert_eq!(initramfs.file("etc/bramble/trust/current.pub"), b"a key\n");
         let modules = initramfs.modules();

@@ -44,7 +44,11 @@ SUMMARY:${PN}-init = "Bramble as PID 1"
 RRECOMMENDS:${PN} += " \
     kernel-module-br-netfilter \
     kernel-module-bridge \
+    kernel-module-dm-multipath \
+    kernel-module-dm-round-robin \
+    kernel-module-drbd \
     kernel-module-ipvlan \
+    kernel-module-loop \
     kernel-module-macvlan \
     kernel-module-nf-tables \
     kernel-module-overlay \

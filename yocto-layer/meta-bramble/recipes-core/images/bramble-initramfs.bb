@@ -6,6 +6,9 @@ inherit image
 PACKAGE_INSTALL = "bramble-init bramble-card kernel-modules ${BRAMBLE_FIRMWARE}"
 # The daemon starts /usr/sbin/wpa_supplicant if bramble.toml has a [wifi] section.
 PACKAGE_INSTALL += "${@bb.utils.contains('COMBINED_FEATURES', 'wifi', 'wpa-supplicant wireless-regdb-static', '', d)}"
+# Replicated volumes need drbdsetup-84 and drbdmeta, whose recipe is outside OE-Core.
+BRAMBLE_DRBD_UTILS ?= ""
+PACKAGE_INSTALL += "${BRAMBLE_DRBD_UTILS} ${@'e2fsprogs-mke2fs' if d.getVar('BRAMBLE_DRBD_UTILS') else ''}"
 # Packages with the firmware that the board's devices ask for.
 BRAMBLE_FIRMWARE ?= ""
 
