@@ -7,8 +7,10 @@ mod guests;
 mod images;
 mod networks;
 mod nodes;
+mod offsite;
 mod os_rollout;
 mod prefetch;
+mod restore;
 mod services;
 mod stacks;
 mod tasks;
@@ -125,7 +127,9 @@ impl ClusterState {
             Command::DistrustAuthorities { digest } => self.distrust_authorities(*digest, stamp),
             Command::SetUnlockKey { key } => self.set_unlock_key(key.as_ref(), stamp),
             Command::Prefetch { node, command } => self.apply_prefetch(*node, command),
+            Command::Restore { id, step } => self.apply_restore(*id, step, stamp),
             Command::Volume(command) => self.apply_volume(command, stamp),
+            Command::Offsite(command) => self.apply_offsite(command, stamp),
             Command::OsRollout(command) => self.apply_os_rollout(command, stamp),
             Command::DeployStack(deployment) => self.deploy_stack(deployment, stamp),
             Command::SetStackStopped { name, is_stopped } => {

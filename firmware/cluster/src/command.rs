@@ -6,9 +6,9 @@ use crate::{
     Access, AccessId, Address, CertificateAuthority, Cluster, ClusterSpec, ContainerId,
     DesiredState, Digest, DocumentId, DocumentSpec, Endpoint, Guest, Image, JoinSecrets, NetworkId,
     NetworkSpec, Node, NodeDescription, NodeId, NodeSpec, NodeState, OsRolloutCommand,
-    PasswordHash, PrefetchCommand, Restarts, Role, ServiceId, ServiceSpec, Slot, StackDeployment,
-    Subnet, TaskCause, TaskId, TaskReport, Timestamp, UnlockKey, UpdateStatus, Version,
-    VolumeCommand,
+    PasswordHash, PrefetchCommand, Restarts, RestoreStep, Role, ServiceId, ServiceSpec, Slot,
+    StackDeployment, Subnet, TaskCause, TaskId, TaskReport, Timestamp, UnlockKey, UpdateStatus,
+    Version, VolumeCommand,
 };
 
 /// What the log holds: commands that were proposed together, and when.
@@ -338,6 +338,15 @@ pub enum Command {
         /// The change.
         command: PrefetchCommand,
     },
+    /// Restores a cluster backup.
+    Restore {
+        /// Identifies the restore; drawn by the proposer.
+        id: u64,
+        /// The step.
+        step: RestoreStep,
+    },
+    /// Changes the off-site backups.
+    Offsite(crate::OffsiteCommand),
 }
 
 /// A board that is let in.

@@ -99,6 +99,10 @@ id!(
     /// Identifies a volume across nodes, moves and redeployments.
     VolumeId
 );
+id!(
+    /// Identifies one image of a replicated volume. An image that is created again has a new id.
+    CopyId
+);
 
 impl VolumeId {
     /// An id for a volume that has none on disk: a provisional one made by entry `version`, or that

@@ -58,6 +58,7 @@ mod delta;
 mod devices;
 mod digest;
 mod document;
+mod export;
 mod guest;
 mod ids;
 mod image;
@@ -68,12 +69,15 @@ mod metric;
 mod network;
 mod network_map;
 mod node;
+mod offsite;
 mod os_rollout;
 mod own_registry;
 mod owner;
 mod prefetch;
 mod privileges;
 mod rejection;
+mod replication_queries;
+mod restore;
 mod running;
 #[cfg(test)]
 mod sample;
@@ -85,6 +89,7 @@ mod stack;
 mod stack_files;
 mod state;
 mod subnet;
+mod support;
 mod table;
 mod task;
 pub mod template;
@@ -93,6 +98,7 @@ mod tmpfs;
 mod vitals;
 mod volume;
 mod volume_queries;
+mod witness;
 
 pub use access::{Access, Accesses, MetricsDigests};
 pub use assignment::{
@@ -122,8 +128,8 @@ pub use document::{
 };
 pub use guest::{Guest, GuestPlace};
 pub use ids::{
-    AccessId, ClusterId, ContainerId, DocumentId, NetworkId, NodeId, ParseIdError, ServiceId,
-    TaskId, VolumeId,
+    AccessId, ClusterId, ContainerId, CopyId, DocumentId, NetworkId, NodeId, ParseIdError,
+    ServiceId, TaskId, VolumeId,
 };
 pub use image::{Image, ImageReference};
 pub use image_name::{ImageName, ParseImageNameError};
@@ -140,6 +146,7 @@ pub use node::{
     Availability, DRAINED_LABEL, Labels, Node, NodeDescription, NodeSpec, NodeState, NodeStatus,
     PROBLEMS_LABEL, Platform, Resources, Role, TunnelKey,
 };
+pub use offsite::{Offsite, OffsiteCommand, OffsiteReport, OffsiteRepository, OffsiteSettings};
 pub use os_rollout::{
     AvailabilityChange, OsRollout, OsRolloutCommand, OsRolloutState, OsStep, UpdatingNode,
 };
@@ -150,6 +157,7 @@ pub use prefetch::{
 };
 pub use privileges::TaskPrivileges;
 pub use rejection::{Applied, Kind, Outcome, Rejection};
+pub use restore::{ClusterBackup, ClusterContent, RestoreStep};
 pub use running::Replicas;
 pub use schedule::{SCHEDULE_LABEL, Schedule, TIME_ZONE_LABEL};
 pub use service::{
@@ -175,5 +183,11 @@ pub use volume::{
     VolumeUser,
     catalog::Volumes,
     command::{MigrationStep, VolumeCommand, VolumeReport},
+    replication::{
+        Handover, REPLICATION_AVAILABLE, REPLICATION_LABEL, Replica, ReplicaFailure, Replication,
+        ReplicationPhase, ReplicationSecret, RetiredCopy,
+        command::{ReplicationCommand, ReplicationStep},
+        options::{plain_options, replicated_size},
+    },
     source::{DataSource, has_shared_options, is_network_file_system, path_on_node},
 };

@@ -56,6 +56,8 @@ pub const REPLICAS: u32 = 1_000;
 pub const TASKS: usize = 200_000;
 /// Volumes in a cluster, counting each node's copy of a name.
 pub const VOLUMES: usize = 200_000;
+/// Replicated volumes in a cluster. Each has a DRBD minor and a tunnel.
+pub const REPLICATED_VOLUMES: u16 = 100;
 /// Images known to a cluster.
 pub const IMAGES: usize = 2_000;
 /// Names of one image.

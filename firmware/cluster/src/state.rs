@@ -8,6 +8,7 @@ use crate::{
     PasswordHash, Resources, Service, ServiceId, Slot, Stack, Task, TaskId, Timestamp, Version,
     Volumes,
     index::Index,
+    restore::RestoreState,
     table::{Objects, Table},
 };
 
@@ -32,6 +33,8 @@ pub struct ClusterState {
     pub(crate) volumes: Volumes,
     pub(crate) os_rollout: Option<Arc<OsRollout>>,
     pub(crate) stacks: Objects<String, Stack>,
+    pub(crate) restore: Option<Arc<RestoreState>>,
+    pub(crate) offsite: Option<Arc<crate::Offsite>>,
     pub(crate) index: Index,
     /// That of the task that was created last: the next one may share it.
     pub(crate) last_origin: Option<Arc<Origin>>,
@@ -55,6 +58,8 @@ impl PartialEq for ClusterState {
             && self.volumes == other.volumes
             && self.os_rollout == other.os_rollout
             && self.stacks == other.stacks
+            && self.offsite == other.offsite
+            && self.restore == other.restore
     }
 }
 

@@ -9,12 +9,14 @@
 
 pub(crate) mod catalog;
 pub(crate) mod command;
+pub(crate) mod replication;
 pub(crate) mod source;
 
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use self::replication::{Replication, RetiredCopy};
 use crate::{Labels, NodeId, Slot, Version, VolumeId};
 
 /// The label of a volume that holds a stack's relative directory. Its value is the relative path.
@@ -43,6 +45,10 @@ pub struct Volume {
     pub migration: Option<Migration>,
     /// Why the last migration was aborted; empty if it was not.
     pub migration_error: String,
+    /// Set if the volume is replicated or being converted. `node` is then its primary.
+    pub replication: Option<Replication>,
+    /// Why the last conversion or growth was aborted; empty if it was not.
+    pub replication_error: String,
 }
 
 /// One copy of a volume on a node's disk.
@@ -122,12 +128,15 @@ pub struct VolumeSurvey {
     pub version: Version,
     /// The volume names and writable bind paths that services mount.
     pub names: BTreeSet<String>,
+    /// The images of replicated volumes that nodes must delete and then report as deleted.
+    pub retired: BTreeSet<RetiredCopy>,
 }
 
 impl Volume {
     /// The nodes that hold a copy or are receiving one, the current copy first.
     pub fn nodes(&self) -> impl Iterator<Item = NodeId> + use<> {
-        [self.node].into_iter().chain(self.migration.map(|migration| migration.to))
+        let secondary = self.replication.as_ref().and_then(|it| Some(it.peer_of(self.node)?.0));
+        [self.node].into_iter().chain(self.migration.map(|migration| migration.to)).chain(secondary)
     }
 
     /// Whether the node has yet to create it.
@@ -137,7 +146,9 @@ impl Volume {
 
     /// Whether a task on its node may start on it.
     pub fn is_usable(&self) -> bool {
-        self.state == VolumeState::Ready && self.migration.is_none()
+        self.state == VolumeState::Ready
+            && self.migration.is_none()
+            && self.replication.as_ref().is_none_or(Replication::is_serving)
     }
 
     /// The commands that get its services running again if it cannot be recovered.
@@ -149,6 +160,13 @@ impl Volume {
             format!("restore it with `bramble volume restore {name} --latest`")
         };
         format!("{restore}, or start empty with `bramble volume discard {name} --node {host}`")
+    }
+}
+
+impl VolumeSurvey {
+    /// Whether a node has yet to delete an image of a volume.
+    pub fn is_retiring(&self, node: NodeId, volume: VolumeId) -> bool {
+        self.retired.iter().any(|it| (it.node, it.volume) == (node, volume))
     }
 }
 

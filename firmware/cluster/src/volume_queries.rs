@@ -33,8 +33,7 @@ impl ClusterState {
         if self.volumes.is_tracked() {
             return None;
         }
-        let mut members = self.nodes.values().map(Arc::as_ref).filter(|node| !node.has_left);
-        members.find(|node| node.description.understands.lacks(&USED).is_some())
+        self.members_lacking(&USED).next()
     }
 
     /// The services that are bound to a volume and still mount it, at any number of replicas.
@@ -80,7 +79,14 @@ impl ClusterState {
 
     /// The only node on which a slot may be filled, because its data is there.
     pub fn required_node(&self, service: &Service, slot: Slot) -> Option<&Node> {
-        self.member(self.data_node(service, slot).filter(|_| !service.spec.may_leave_volumes())?)
+        if !service.spec.may_leave_volumes() {
+            return self.member(self.data_node(service, slot)?);
+        }
+        // A replicated volume is never left behind.
+        let sources = self.volumes.sources(service, &service.spec.task, slot);
+        let mut bound =
+            sources.iter().filter_map(|it| self.volumes.bound(&it.name, &service.spec.name, slot));
+        self.member(bound.find(|volume| volume.replication.is_some())?.node)
     }
 
     /// Whether a task cannot be replaced on another node, even if its own node is lost.
@@ -92,7 +98,13 @@ impl ClusterState {
 
     /// Why a volume's data is out of reach and what to do about it; `None` if it is available.
     pub fn volume_outage(&self, volume: &Volume) -> Option<String> {
+        if let Some(replication) = volume.replication.as_ref().filter(|it| it.is_imported()) {
+            return self.replication_outage(volume, replication);
+        }
         let cause = match self.member(volume.node) {
+            None if self.awaits_restore(volume) => {
+                "the cluster was restored from a backup without it;"
+            }
             None => "the node is no longer in the cluster;",
             Some(_) if volume.state == VolumeState::Missing => "it is missing from the disk;",
             Some(node) if node.status.state == NodeState::Down => {

@@ -16,9 +16,7 @@ impl ClusterState {
     pub fn can_replicate_os_rollout(&self) -> bool {
         static USED: LazyLock<format::Used> =
             LazyLock::new(|| format::used(&Command::OsRollout(OsRolloutCommand::Cancel)));
-        let mut members = self.nodes.values().filter(|node| !node.has_left);
-        self.os_rollout.is_some()
-            || members.all(|node| node.description.understands.lacks(&USED).is_none())
+        self.os_rollout.is_some() || self.members_lacking(&USED).next().is_none()
     }
 
     pub(super) fn apply_os_rollout(&mut self, command: &OsRolloutCommand, stamp: Stamp) -> Outcome {

@@ -15,8 +15,7 @@ impl ClusterState {
             let command = PrefetchCommand::Set(ServiceId::from_random(0), None);
             format::used(&Command::Prefetch { node: NodeId::from_random(0), command })
         });
-        let mut members = self.nodes().values().filter(|node| !node.has_left);
-        members.all(|node| node.description.understands.lacks(&USED).is_none())
+        self.members_lacking(&USED).next().is_none()
     }
 
     pub(super) fn apply_prefetch(&mut self, node: NodeId, command: &PrefetchCommand) -> Outcome {

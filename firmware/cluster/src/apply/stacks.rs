@@ -28,11 +28,7 @@ impl ClusterState {
     pub fn node_without_stacks(&self) -> Option<&Node> {
         static USED: LazyLock<format::Used> =
             LazyLock::new(|| format::used(&Command::DeployStack(Box::default())));
-        let mut members = self.nodes.values().map(Arc::as_ref).filter(|node| !node.has_left);
-        members.find(|node| {
-            let understands = &node.description.understands;
-            !understands.is_empty() && understands.lacks(&USED).is_some()
-        })
+        self.members_lacking(&USED).find(|node| !node.description.understands.is_empty())
     }
 
     /// The pruned networks that nothing uses any more.

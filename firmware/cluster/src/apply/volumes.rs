@@ -2,8 +2,11 @@
 
 mod binding;
 mod migration;
+mod replication;
 mod report;
 mod untracked;
+
+use std::sync::Arc;
 
 use super::Stamp;
 use crate::{
@@ -19,8 +22,10 @@ impl ClusterState {
             VolumeCommand::Report(report) => self.report_volumes(report, stamp)?,
             VolumeCommand::Remove { id, version } => {
                 check_version(Kind::Volume, id, *version, self.idle_volume(*id)?.version)?;
+                self.retire_volume(*id)?;
                 self.volumes.remove(*id);
             }
+            VolumeCommand::Replication(command) => self.apply_replication(command, stamp)?,
             VolumeCommand::Use { id, replaces } => self.use_volume(*id, *replaces, stamp)?,
             VolumeCommand::Discard { id } => self.discard_volume(*id, stamp)?,
             VolumeCommand::StartMigration { ids, to } => self.start_migration(ids, *to, stamp)?,
@@ -34,12 +39,15 @@ impl ClusterState {
     /// Forgets the volumes of a departed node that no service could miss.
     pub(super) fn forget_spare_volumes(&mut self, node: NodeId) {
         let is_spare = |it: &&Volume| {
-            it.users.is_empty() && (it.is_superseded || it.copy.is_shared || it.copy.is_empty)
+            it.replication.is_none()
+                && it.users.is_empty()
+                && (it.is_superseded || it.copy.is_shared || it.copy.is_empty)
         };
         let spare: Vec<_> =
             self.volumes.on_node(node).filter(is_spare).map(|it| it.copy.id).collect();
         spare.into_iter().for_each(|id| self.volumes.remove(id));
         self.volumes.answers.remove(&node);
+        Arc::make_mut(&mut self.volumes.survey).retired.retain(|it| it.node != node);
     }
 
     /// A volume that exists and is not migrating.
@@ -91,7 +99,9 @@ impl ClusterState {
 
     fn discard_volume(&mut self, id: VolumeId, stamp: Stamp) -> Result<(), Rejection> {
         let volume = self.idle_volume(id)?.clone();
-        if self.volume_outage(&volume).is_none() && !volume.copy.is_path() {
+        let is_available =
+            self.volume_outage(&volume).is_none() || self.failover_node(&volume).is_some();
+        if is_available && !volume.copy.is_path() {
             return Err(refusal(&volume, "it is available; to delete it, use `bramble volume rm`"));
         }
         self.unbind(&volume, |_| true, stamp);
@@ -100,7 +110,8 @@ impl ClusterState {
 
     /// Removes users from a volume. With none left it is superseded, or forgotten if it is gone.
     fn unbind(&mut self, volume: &Volume, leaves: impl Fn(&VolumeUser) -> bool, stamp: Stamp) {
-        let is_gone = volume.state != VolumeState::Ready || self.member(volume.node).is_none();
+        let is_gone = volume.state != VolumeState::Ready
+            || volume.nodes().all(|node| self.member(node).is_none());
         if is_gone && volume.users.iter().all(&leaves) {
             return self.volumes.remove(volume.copy.id);
         }

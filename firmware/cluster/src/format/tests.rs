@@ -129,7 +129,7 @@ fn this_firmware_knows_its_own_words() {
         assert_eq!(Vocabulary::own().lacks(&used(&command)), None, "{command:?}");
     }
     let size = encode(Vocabulary::own()).len();
-    assert!(size < 1_000, "{size} bytes are much to say in every greeting");
+    assert!(size < 1_300, "{size} bytes are much to say in every greeting");
 }
 
 proptest! {

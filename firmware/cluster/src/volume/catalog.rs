@@ -7,8 +7,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::{Volume, VolumeCopy, VolumeState, VolumeSurvey, VolumeUser, source::DataSource};
 use crate::{
-    Labels, MountKind, NodeId, Objects, Service, ServiceId, Slot, Task, TaskSpec, Timestamp,
-    Version, VolumeId,
+    Labels, MountKind, NodeId, Objects, Replication, Service, ServiceId, Slot, Task, TaskSpec,
+    Timestamp, Version, VolumeId,
 };
 
 /// All volumes of a cluster. A clone shares its contents.
@@ -24,6 +24,7 @@ pub struct Volumes {
     by_node: OrdSet<(NodeId, VolumeId)>,
     /// The volumes that are new or migrating.
     unsettled: OrdSet<VolumeId>,
+    replicated: OrdSet<VolumeId>,
 }
 
 /// The volumes of one name.
@@ -113,6 +114,17 @@ impl Volumes {
     /// The volumes that are new or migrating.
     pub fn unsettled(&self) -> impl Iterator<Item = &Volume> {
         self.unsettled.iter().filter_map(|id| self.get(*id))
+    }
+
+    /// The volumes that are replicated or being converted.
+    pub fn replicated(&self) -> impl Iterator<Item = (&Volume, &Replication)> {
+        let volumes = self.replicated.iter().filter_map(|id| self.get(*id));
+        volumes.filter_map(|volume| Some((volume, volume.replication.as_ref()?)))
+    }
+
+    /// The replicated volume that a name means on every node.
+    pub fn replicated_named(&self, name: &str) -> Option<&Volume> {
+        self.replicated().map(|(it, _)| it).find(|it| it.copy.name == name && !it.is_superseded)
     }
 
     /// The data that a slot mounts when it runs `spec`.
@@ -222,6 +234,9 @@ impl Volumes {
         if volume.is_new() || volume.migration.is_some() {
             self.unsettled.insert(id);
         }
+        if volume.replication.is_some() {
+            self.replicated.insert(id);
+        }
         self.objects.insert(id, Arc::new(volume));
     }
 
@@ -230,6 +245,7 @@ impl Volumes {
         self.objects.remove(&id);
         self.by_node.remove(&(volume.node, id));
         self.unsettled.remove(&id);
+        self.replicated.remove(&id);
         let Some(index) = self.names.get_mut(&volume.copy.name) else { return };
         index.copies.remove(&(volume.node, id));
         for user in &volume.users {

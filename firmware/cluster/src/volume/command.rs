@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::VolumeCopy;
-use crate::{NodeId, Version, VolumeId};
+use crate::{NodeId, ReplicationCommand, Version, VolumeId};
 
 /// A change to volumes. Variants are only ever appended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +47,8 @@ pub enum VolumeCommand {
         /// The step.
         step: MigrationStep,
     },
+    /// Changes replicated volumes.
+    Replication(ReplicationCommand),
 }
 
 /// A step of a migration.

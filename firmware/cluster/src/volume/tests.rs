@@ -22,7 +22,11 @@ fn copy(number: u128) -> VolumeCopy {
 
 fn catalog() -> Volumes {
     let mut catalog = Volumes::default();
-    catalog.survey = Arc::new(VolumeSurvey { version: Version(7), names: ["v1".into()].into() });
+    catalog.survey = Arc::new(VolumeSurvey {
+        version: Version(7),
+        names: ["v1".into()].into(),
+        retired: [].into(),
+    });
     catalog.surveyed_at = at(8);
     catalog.answers.insert(node_id(1), Version(7));
     for (number, state, phase) in [
@@ -42,6 +46,7 @@ fn catalog() -> Volumes {
             last_epoch: 10,
             migration: phase.map(|phase| Migration { started: Version(11), to: node_id(2), phase }),
             migration_error: "e".to_owned(),
+            ..Volume::default()
         });
     }
     catalog

@@ -71,7 +71,8 @@ impl ClusterState {
 
     fn start_survey(&mut self, stamp: Stamp) {
         let names = self.services().values().flat_map(|service| written_names(service)).collect();
-        self.volumes.survey = Arc::new(VolumeSurvey { version: stamp.version, names });
+        let retired = self.volumes.survey.retired.clone();
+        self.volumes.survey = Arc::new(VolumeSurvey { version: stamp.version, names, retired });
         self.volumes.surveyed_at = stamp.at;
     }
 
@@ -90,7 +91,12 @@ impl ClusterState {
             return if is_allowed { Ok(()) } else { Err(misplaced()) };
         }
         for source in self.volumes.sources(service, spec, slot) {
-            let is_allowed = match self.volumes.bound(&source.name, &service.spec.name, slot) {
+            let bound = self.volumes.bound(&source.name, &service.spec.name, slot);
+            let meant = bound.or_else(|| self.volumes.replicated_named(&source.name));
+            if meant.is_some_and(|it| it.replication.is_some() && it.node != node) {
+                return Err(misplaced());
+            }
+            let is_allowed = match bound {
                 Some(bound) => bound.node == node && bound.state != VolumeState::Missing,
                 None if self.volumes.local(&source.name, node).is_some() => true,
                 None if self.volumes.all().len() >= limits::VOLUMES => {

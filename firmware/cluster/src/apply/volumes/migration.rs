@@ -19,6 +19,19 @@ impl ClusterState {
         self.member(to).ok_or_else(|| self.no_node(to))?;
         for id in ids {
             let volume = self.available_volume(*id)?;
+            if volume.replication.is_none()
+                && self
+                    .volumes
+                    .survey
+                    .retired
+                    .iter()
+                    .any(|it| it.volume == *id && [to, volume.node].contains(&it.node))
+            {
+                return Err(refusal(
+                    volume,
+                    "its former images are still being deleted; try again",
+                ));
+            }
             // The service may be deployed again, and would then start empty on the source.
             if let Some(user) = volume.users.first()
                 && volume.users.iter().all(|user| matches!(user.slot, Slot::Node(_)))
@@ -37,7 +50,10 @@ impl ClusterState {
         for id in ids {
             self.volumes.change(*id, stamp.version, |volume| {
                 volume.last_epoch = volume.last_epoch.saturating_add(1);
-                volume.migration = Some(migration);
+                match &mut volume.replication {
+                    Some(replication) => replication.move_to = Some(to),
+                    None => volume.migration = Some(migration),
+                }
                 volume.migration_error.clear();
             });
         }

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::super::Stamp;
 use crate::{
-    ClusterState, MigrationPhase, Rejection, TaskState, Volume, VolumeCopy, VolumeReport,
-    VolumeState, limits, task::words,
+    ClusterState, MigrationPhase, NodeId, Rejection, TaskState, Volume, VolumeCopy, VolumeId,
+    VolumeReport, VolumeState, limits, task::words,
 };
 
 impl ClusterState {
@@ -21,6 +21,7 @@ impl ClusterState {
         }
         self.track_volumes(stamp);
         let known = self.volumes.on_node(report.node).filter(|it| it.version <= report.seen);
+        let known = known.filter(|it| !self.has_image(report.node, it.copy.id));
         let (provisional, known): (Vec<_>, Vec<_>) =
             known.cloned().partition(|it| it.is_new() || it.state == VolumeState::Adopted);
         let found: BTreeMap<_, _> = report.copies.iter().map(|it| (&it.name, it)).collect();
@@ -43,6 +44,12 @@ impl ClusterState {
             self.volumes.answers.insert(report.node, self.volumes.survey.version);
         }
         Ok(())
+    }
+
+    /// Whether a volume's directory on a node says nothing about its data.
+    fn has_image(&self, node: NodeId, id: VolumeId) -> bool {
+        self.volumes.get(id).is_some_and(|it| it.replication.is_some())
+            || self.volumes.survey.is_retiring(node, id)
     }
 
     fn confirm_copy(&mut self, copy: &VolumeCopy, report: &VolumeReport, stamp: Stamp) {
@@ -69,6 +76,9 @@ impl ClusterState {
 
     /// Handles a copy that is unknown, or whose volume is recorded on another node.
     fn register_copy(&mut self, copy: &VolumeCopy, report: &VolumeReport, stamp: Stamp) {
+        if self.has_image(report.node, copy.id) {
+            return;
+        }
         let Some(known) = self.volumes.get(copy.id) else {
             return self.volumes.put(Volume {
                 copy: copy.clone(),
