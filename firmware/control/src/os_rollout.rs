@@ -159,6 +159,11 @@ impl OsRollouts<'_> {
         let (state, me) = (self.0.state(), self.0.node);
         let mut observed = Vec::new();
         for node in state.nodes().values().filter(|node| !node.has_left) {
+            // A witness has no OS to ask about or update. It only counts towards the quorum.
+            let is_witness = node.description.is_witness;
+            if is_witness && node.role != Role::Manager {
+                continue;
+            }
             observed.push(Node {
                 id: node.id,
                 name: node.description.hostname.clone(),
@@ -169,11 +174,13 @@ impl OsRollouts<'_> {
                 is_paused: node.spec.availability == Availability::Pause,
                 has_drained_label: node.spec.labels.contains_key(DRAINED_LABEL),
                 has_tasks: state.running_on(node.id) > 0,
+                system: is_witness.then(System::default),
+                degraded_volume: state.volume_depending_on(node.id).map(|it| it.copy.name.clone()),
                 ..Node::default()
             });
         }
         let mut requests = Vec::new();
-        for node in observed.iter_mut().filter(|node| node.is_ready) {
+        for node in observed.iter_mut().filter(|node| node.is_ready && node.system.is_none()) {
             requests.push(async {
                 node.system =
                     timeout(STATUS_TIMEOUT, system(control, node.id)).await.ok().flatten();

@@ -13,6 +13,7 @@ use bramble_cluster::{
 use crate::{
     orchestrator::update::is_going_on,
     view::{Group, host_ports},
+    volumes::replication::requests::dependents,
 };
 
 /// The services that are not at rest.
@@ -105,6 +106,10 @@ impl Agenda {
 
     /// Volumes may have changed between two states.
     pub(crate) fn note_volumes(&mut self, [before, after]: [&ClusterState; 2]) {
+        // These depend on the nodes of both copies, so they are never at rest.
+        for service in dependents(after) {
+            self.add(service);
+        }
         if before.volumes().survey() != after.volumes().survey() {
             self.balanced.clear();
             for service in after.services().keys() {

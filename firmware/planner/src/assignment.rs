@@ -6,8 +6,9 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use bramble_cluster::{
     AssignedDocument, AssignedTask, Assignment, Changes, ClusterState, DesiredState, Digest,
-    DocumentRevision, Generation, ImageReference, Labels, Node, NodeId, NodeState, OnPartition,
-    Peer, PinnedSlots, Task, TaskState, VolumeCopy, template::SERVICE_LABELS,
+    DocumentRevision, Generation, ImageReference, Labels, MountKind, Node, NodeId, NodeState,
+    OnPartition, Peer, PinnedSlots, Task, TaskSpec, TaskState, VolumeCopy, plain_options,
+    template::SERVICE_LABELS,
 };
 
 use crate::allocator::addresses::{attachments, home_places};
@@ -102,10 +103,32 @@ fn volumes(state: &ClusterState, task: &Task) -> Option<Vec<VolumeCopy>> {
     if !state.volumes().is_tracked() {
         return Some(Vec::new());
     }
-    let copies = state.volumes().of_task(task).map(|(_, volume)| {
-        volume.filter(|it| it.is_usable() && Some(it.node) == task.node).map(|it| it.copy.clone())
+    let copies = state.volumes().of_task(task).map(|(source, volume)| {
+        let volume = volume.filter(|it| it.is_usable() && Some(it.node) == task.node)?;
+        let is_converting = volume.replication.is_none()
+            && (source.mount.replicated_size().is_some()
+                || state.volumes().survey().is_retiring(volume.node, volume.copy.id));
+        (!is_converting).then(|| volume.copy.clone())
     });
     copies.collect()
+}
+
+/// A task's specification without the options that request replication, which are for the leader.
+/// Where no volume could be replicated they remain, and the node rejects them.
+fn node_spec(state: &ClusterState, task: &Task) -> Arc<TaskSpec> {
+    let mut spec = Arc::clone(&task.spec);
+    for (index, mount) in task.spec.container.mounts.iter().enumerate() {
+        if let MountKind::Volume { name, options, .. } = &mount.kind
+            && options.contains_key("replicas")
+            && !name.is_empty()
+            && state.volumes().is_tracked()
+            && let MountKind::Volume { options, .. } =
+                &mut Arc::make_mut(&mut spec).container.mounts[index].kind
+        {
+            *options = plain_options(options);
+        }
+    }
+    spec
 }
 
 fn assigned<'a>(task: &'a Task, images: &mut Images<'a>) -> AssignedTask {
@@ -122,7 +145,7 @@ fn assigned<'a>(task: &'a Task, images: &mut Images<'a>) -> AssignedTask {
         service: task.service,
         service_name: task.service_name.clone(),
         slot: task.slot,
-        spec: Arc::clone(&task.spec),
+        spec: node_spec(state, task),
         desired: task.desired,
         status: task.status.clone(),
         image_holders: if is_fetching { holders.clone() } else { Vec::new() },

@@ -38,6 +38,8 @@ pub struct Node {
     pub has_drained_label: bool,
     /// Whether tasks run on it.
     pub has_tasks: bool,
+    /// A replicated volume with a copy on it that lacks redundancy or is changing its primary.
+    pub degraded_volume: Option<String>,
     /// Its OS status; `None` while it does not respond.
     pub system: Option<System>,
     /// How long the other fields have been unchanged. The [`Driver`] sets this.
@@ -108,6 +110,9 @@ pub fn next_step(rollout: &OsRollout, nodes: &[Node], is_held: bool) -> Decision
         let reason = format!("{name} is the only node: its tasks stop while it reboots");
         return (OsStep::Try(node.id), reason);
     }
+    if let Some(wait) = node.wait_for_redundancy() {
+        return wait;
+    }
     let step = OsStep::Drain { node: node.id, is_paused: node.is_paused };
     (step, format!("{name} is next: moving its tasks to other nodes"))
 }
@@ -134,6 +139,14 @@ fn continue_with(rollout: &OsRollout, nodes: &[Node], node: &Node) -> Decision {
     }
     if !node.has_staged(target) {
         return (restore, format!("{name} does not have {target} staged and accepts tasks again"));
+    }
+    if let Some(wait) = node.wait_for_redundancy().filter(|_| nodes.len() > 1) {
+        // The drained node may now have the only copy on which a service can run.
+        let is_rebooting = rollout.current.is_some_and(|current| current.is_rebooting);
+        if let Some(away) = nodes.iter().find(|other| !other.is_ready && !is_rebooting) {
+            return (restore, format!("{name} accepts tasks again while {} is down", away.name));
+        }
+        return wait;
     }
     if node.has_tasks && nodes.len() > 1 {
         return node.wait(DRAIN_TIMEOUT, "is draining");
@@ -190,6 +203,12 @@ impl Node {
         let system = self.system.as_ref()?;
         let (version, reason) = system.failure.as_ref()?;
         (version == target && system.staged.is_none()).then_some(reason)
+    }
+
+    /// There is no timeout, because a resync can take hours.
+    fn wait_for_redundancy(&self) -> Option<Decision> {
+        let (name, volume) = (&self.name, self.degraded_volume.as_ref()?);
+        Some((OsStep::Wait, format!("{name} waits until volume {volume} has two copies in sync")))
     }
 
     fn wait(&self, timeout: Duration, status: &str) -> Decision {

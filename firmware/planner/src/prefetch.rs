@@ -16,6 +16,7 @@ use crate::{
     draft::Draft,
     scheduler::filter,
     view::{Board, View, host_ports},
+    volumes::replication::secondaries,
 };
 
 /// How many eligible nodes keep a service's images.
@@ -74,6 +75,14 @@ fn spares(
         current(service, node.id).is_some_and(|it| matches!(it.state, PrefetchState::Failed(_)))
     };
     let eligible = view.boards.iter().filter(|node| is_eligible(node, spec));
+    let is_pulled = image.named_at == Timestamp::default();
+    let purpose = if is_pulled { PrefetchPurpose::PulledSpare } else { PrefetchPurpose::UserSpare };
+    // A service with a replicated volume can fail over only to the node of the second copy.
+    let standby = secondaries(state, service);
+    if !standby.is_empty() {
+        let lacking = eligible.filter(|node| standby.contains(&node.id) && !has_copy(node));
+        return lacking.map(|node| (node.id, purpose)).collect();
+    }
     let copies = eligible.clone().filter(|node| has_copy(node)).take(COPIES).count();
     if copies == COPIES {
         return BTreeMap::new();
@@ -91,8 +100,6 @@ fn spares(
         (is_new, !has_room(node, service), needs_registry, node.tasks, rank)
     });
     candidates.truncate(COPIES - copies);
-    let is_pulled = image.named_at == Timestamp::default();
-    let purpose = if is_pulled { PrefetchPurpose::PulledSpare } else { PrefetchPurpose::UserSpare };
     failed.iter().chain(&candidates).map(|node| (node.id, purpose)).collect()
 }
 

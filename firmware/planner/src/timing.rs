@@ -92,3 +92,9 @@ pub const ORPHAN_AFTER: Duration = Duration::from_secs(24 * 3_600);
 pub const DEAD_AFTER: Duration = Duration::from_secs(3_600);
 
 const _: () = assert!(DOWN_AFTER.as_millis() <= LEADER_GRACE.as_millis());
+
+/// How long a secondary that has lost power too waits for the previous primary before it claims.
+pub const PRIMARY_GRACE: Duration = Duration::from_secs(30);
+
+/// How long a copy may be unusable before it is rebuilt elsewhere, so that a reboot costs no full copy.
+pub const REBUILD_AFTER: Duration = Duration::from_secs(600);

@@ -3,7 +3,9 @@
 
 pub(crate) mod location;
 mod migration;
+pub mod mirror;
 mod node;
+pub(crate) mod replication;
 mod retention;
 
 use bramble_cluster::{ClusterState, Command, NodeState, Task, VolumeCommand, VolumeState};
@@ -32,6 +34,7 @@ pub(crate) fn reconcile(view: &View<'_>, draft: &mut Draft<'_>) {
         }
     }
     migration::advance(state, draft);
+    replication::reconcile(view, draft);
 }
 
 /// Whether a task must stop because its node does not, or soon will not, hold its volumes.
@@ -40,9 +43,12 @@ pub(crate) fn must_stop(view: &View<'_>, task: &Task) -> bool {
     if !volumes.is_tracked() || !task.is_alive() {
         return false;
     }
-    let is_misplaced = volumes.of_task(task).any(|(_, volume)| {
+    let is_misplaced = volumes.of_task(task).any(|(source, volume)| {
         volume.is_none_or(|it| {
-            Some(it.node) != task.node || it.state == VolumeState::Missing || it.migration.is_some()
+            Some(it.node) != task.node
+                || it.state == VolumeState::Missing
+                || it.migration.is_some()
+                || replication::requests::blockage(view.state, &source, it).is_some()
         })
     });
     // A task on a node that is down is either lost or waits for that node.

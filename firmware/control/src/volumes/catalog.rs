@@ -127,7 +127,7 @@ pub(super) fn check_support(state: &ClusterState) -> Result<(), ControlError> {
     )))
 }
 
-fn by_id<'a>(state: &'a ClusterState, id: &str) -> Result<&'a Volume, ControlError> {
+pub(super) fn by_id<'a>(state: &'a ClusterState, id: &str) -> Result<&'a Volume, ControlError> {
     check_support(state)?;
     let volume = id.parse().ok().and_then(|id| state.volumes().get(id));
     volume.ok_or_else(|| ControlError::NotFound { kind: "volume", name: id.to_owned() })

@@ -103,9 +103,13 @@ async fn follow(
     }
     let mut sent = control.cluster.transfers.subscribe();
     let volume = loop {
-        match control.node.network_map().volumes.get(&id) {
+        let map = control.node.network_map();
+        let is_moving = plan.ids.iter().filter_map(|id| map.volumes.get(id)).any(|it| {
+            it.migration.is_some() || it.replication.as_ref().is_some_and(|it| it.move_to.is_some())
+        });
+        match map.volumes.get(&id) {
             None => return MoveProgress::Failed("the volume was removed".to_owned()),
-            Some(it) if it.last_epoch >= plan.epoch && it.migration.is_none() => break it.clone(),
+            Some(it) if it.last_epoch >= plan.epoch && !is_moving => break it.clone(),
             Some(_) => {}
         }
         if sent.has_changed().is_ok_and(|has_changed| has_changed) {
@@ -125,6 +129,9 @@ async fn follow(
             sleep(POLL_INTERVAL).await;
         }
     };
-    let _ = timeout(CLEANUP_TIMEOUT, deleted).await;
+    // The former primary of a replicated volume keeps its copy.
+    if volume.replication.is_none() {
+        let _ = timeout(CLEANUP_TIMEOUT, deleted).await;
+    }
     MoveProgress::Moved { hostname: plan.hostname.clone() }
 }

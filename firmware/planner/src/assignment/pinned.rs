@@ -65,7 +65,13 @@ fn pin(state: &ClusterState, node: &Node, tasks: &[&Task]) -> Option<PinnedSlot>
             && meets(node, spec)
             && (state.volumes().is_tracked() || !spec.writes_data())
     });
-    if is_finished || !is_allowed || service.is_stopped || service.spec.mode.is_job() {
+    // Every mount of a replicated volume takes a new claim, and therefore a quorum.
+    let needs_claim = state
+        .volumes()
+        .of_task(task)
+        .any(|(_, volume)| volume.is_some_and(|it| it.replication.is_some()));
+    if is_finished || !is_allowed || needs_claim || service.is_stopped || service.spec.mode.is_job()
+    {
         return None;
     }
     let owner = match task.spec.network_of.is_empty() {

@@ -12,6 +12,7 @@ use crate::{
     scheduler::filter,
     timing::{PATIENCE, ROOM_PATIENCE},
     view::View,
+    volumes::replication::delays_drain,
 };
 
 /// Why a task can not stay on its board.
@@ -200,7 +201,7 @@ fn departure(view: &View<'_>, service: &Service, task: &Task) -> Option<Departur
         return None;
     }
     let board = view.board_of(task)?;
-    if board.node.spec.availability == Availability::Drain {
+    if board.node.spec.availability == Availability::Drain && !delays_drain(view.state, task) {
         return Some(Departure::Drained);
     }
     if board.is_leaving {

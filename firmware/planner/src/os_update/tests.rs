@@ -119,3 +119,18 @@ fn another_update_or_the_removal_of_the_current_node_stops_the_rollout() {
     assert_eq!(next_step(&rollout, &nodes, false), decision(OsStep::Stop, reason));
     assert_eq!(next_step(&rollout, &nodes[..1], false).0, OsStep::Stop);
 }
+
+#[test]
+fn a_node_is_neither_drained_nor_rebooted_while_its_volume_lacks_redundancy() {
+    let (rollout, mut nodes) = cluster(4);
+    let wait = decision(OsStep::Wait, "pi-4 waits until volume data has two copies in sync");
+    nodes[3].degraded_volume = Some("data".to_owned());
+    nodes[3].unchanged_for = Duration::from_secs(10_000);
+    assert_eq!(next_step(&rollout, &nodes, false), wait);
+    (nodes[3].has_drained_label, nodes[3].has_tasks) = (true, false);
+    assert_eq!(next_step(&rollout, &nodes, false), wait);
+    nodes[1].is_ready = false;
+    assert_eq!(next_step(&rollout, &nodes, false).0, OsStep::Restore(nodes[3].id));
+    (nodes[1].is_ready, nodes[3].degraded_volume) = (true, None);
+    assert_eq!(next_step(&rollout, &nodes, false).0, OsStep::Try(nodes[3].id));
+}

@@ -7,6 +7,7 @@ use bramble_cluster::{
     VOLUME_LABEL, Volume, VolumeState, Volumes,
 };
 
+use super::replication::requests::blockage;
 use crate::scheduler::filter::meets;
 
 /// `docker stack deploy` creates services one by one. New data of a stack is placed once no service
@@ -53,8 +54,12 @@ impl<'a> Locator<'a> {
         }
         let (mut location, mut unbound) = (Location::default(), Vec::new());
         for source in &sources {
-            match self.volumes.bound(&source.name, &self.service.spec.name, self.slot) {
-                Some(volume) => self.require(&mut location, &[volume])?,
+            let bound = self.volumes.bound(&source.name, &self.service.spec.name, self.slot);
+            match bound.or_else(|| self.volumes.replicated_named(&source.name)) {
+                Some(volume) => {
+                    self.check_replication(source, volume)?;
+                    self.require(&mut location, &[volume])?;
+                }
                 None => unbound.push(source),
             }
         }
@@ -66,6 +71,11 @@ impl<'a> Locator<'a> {
                 Slot::Replica(_) => self.choose(source, &mut location, now)?,
             }
         }
+        if unbound.iter().any(|source| source.mount.replicated_size().is_some()) {
+            let capable =
+                self.state.nodes().values().filter(|it| it.replication_obstacle().is_none());
+            location.preferred.push(capable.map(|node| node.id).collect());
+        }
         let has_choice = !unbound.is_empty() || self.service.spec.may_leave_volumes();
         if has_choice && !self.service.spec.has_copy_per_node() {
             location.preferred.extend(self.nodes_for_sharers(&sources));
@@ -76,11 +86,25 @@ impl<'a> Locator<'a> {
         Ok(location)
     }
 
+    fn check_replication(&self, source: &DataSource<'_>, volume: &Volume) -> Result<(), Wait> {
+        if volume.replication.is_some() && matches!(self.slot, Slot::Node(_)) {
+            return Err(Wait::Blocked(format!(
+                "a global service cannot mount replicated volume {}",
+                source.name
+            )));
+        }
+        blockage(self.state, source, volume).map_or(Ok(()), |reason| Err(Wait::Blocked(reason)))
+    }
+
     /// A node has one volume per name, so a new one avoids the nodes that keep an outdated copy.
     fn nodes_without_superseded(&self, source: &DataSource<'_>) -> Option<BTreeSet<NodeId>> {
         let (name, volumes) = (&source.name, self.volumes);
         volumes.named(name).next()?;
-        let free = self.state.nodes().keys().filter(|node| volumes.local(name, **node).is_none());
+        let free = self
+            .state
+            .task_nodes()
+            .map(|node| &node.id)
+            .filter(|node| volumes.local(name, **node).is_none());
         volumes.named(name).all(|it| it.is_superseded).then(|| free.copied().collect())
     }
 
@@ -114,7 +138,7 @@ impl<'a> Locator<'a> {
         }
         let available = volumes.iter().filter(|it| self.state.volume_outage(it).is_none());
         let mut nodes: BTreeSet<NodeId> = available.map(|volume| volume.node).collect();
-        if self.service.spec.may_leave_volumes() {
+        if self.service.spec.may_leave_volumes() && first.replication.is_none() {
             location.preferred.push(nodes);
             return Ok(());
         }
@@ -126,6 +150,15 @@ impl<'a> Locator<'a> {
         }
         if let Some((others, other)) = &location.required {
             nodes = &nodes & others;
+            let is_following = first.replication.is_some()
+                && self.volumes.bound(name, &self.service.spec.name, self.slot).is_some()
+                && self.volumes.bound(other, &self.service.spec.name, self.slot).is_some()
+                && first.nodes().any(|node| others.contains(&node));
+            if nodes.is_empty() && is_following {
+                return Err(Wait::Blocked(format!(
+                    "waits for volumes {other} and {name} to have the same primary"
+                )));
+            }
             if nodes.is_empty() {
                 let remedy = if other.starts_with('/') && first.copy.is_path() {
                     format!("copy the files and run `bramble volume use {other} --node {host}`")
@@ -151,11 +184,18 @@ impl<'a> Locator<'a> {
             return self.require(&mut Location::default(), local.as_slice());
         }
         let Some(node) = self.state.node(node) else { return Ok(()) };
+        // After a cluster restore, data whose hostname is gone may belong on any node without a copy.
+        let is_unplaced = |it: &Volume| {
+            local.is_none_or(|local| local.copy.is_empty)
+                && self.state.awaits_restore(it)
+                && self.state.nodes().values().all(|node| node.description.hostname != it.hostname)
+        };
         let mut former = self.volumes.named(&source.name).filter(|it| {
-            it.hostname == node.description.hostname
+            let is_used = it.users.iter().any(|user| user.service == self.service.spec.name);
+            (it.hostname == node.description.hostname || is_unplaced(it))
                 && it.node != node.id
                 && !it.is_new()
-                && it.users.iter().any(|user| user.service == self.service.spec.name)
+                && (is_used || (it.copy.is_shared && self.state.awaits_restore(it)))
         });
         match former.find_map(|volume| self.state.volume_outage(volume)) {
             Some(outage) if !self.service.spec.may_leave_volumes() => Err(Wait::Blocked(outage)),
@@ -171,7 +211,9 @@ impl<'a> Locator<'a> {
         now: Timestamp,
     ) -> Result<(), Wait> {
         let (name, service) = (&source.name, &self.service.spec.name);
-        let is_per_node = self.service.spec.has_copy_per_node() && !source.is_per_slot;
+        let is_per_node = self.service.spec.has_copy_per_node()
+            && !source.is_per_slot
+            && source.mount.replicated_size().is_none();
         let (copies, bound) = self.volumes.counts(name, service);
         if is_per_node && bound > 0 {
             if bound < copies {
@@ -208,8 +250,7 @@ impl<'a> Locator<'a> {
     }
 
     fn await_survey(&self, name: &str, now: Timestamp) -> Result<(), Wait> {
-        let mut ready =
-            self.state.nodes().values().filter(|it| it.status.state == NodeState::Ready);
+        let mut ready = self.state.task_nodes().filter(|it| it.status.state == NodeState::Ready);
         if let Some(node) = ready.find(|node| !self.volumes.has_answered(node.id)) {
             let host = &node.description.hostname;
             return Err(Wait::Brief(format!("waits for {host} to report whether it has {name}")));
@@ -280,7 +321,7 @@ impl<'a> Locator<'a> {
         let mut rest: Vec<_> = single
             .map(|it| (it, self.volumes.sources(it, &it.spec.task, Slot::Replica(1))))
             .collect();
-        let mut nodes: Vec<_> = self.state.nodes().values().collect();
+        let mut nodes: Vec<_> = self.state.task_nodes().collect();
         let is_local = |name: &str| !self.volumes.named(name).any(|it| it.copy.is_shared);
         while let Some(index) = rest.iter().position(|(_, theirs)| {
             theirs.iter().any(|it| names.iter().any(|name| it.overlaps(name)) && is_local(&it.name))

@@ -30,6 +30,9 @@ pub enum MoveError {
     /// The name is taken on the node.
     #[error("node {1} already has a volume {0}: remove it first if it is not needed")]
     Taken(String, String),
+    /// The node cannot hold a replicated volume.
+    #[error("DRBD is unavailable on {0}: {1}")]
+    NoReplication(String, String),
 }
 
 /// The volumes that must move together with `volume`, including itself.
@@ -55,6 +58,9 @@ pub fn plan_move<'a>(
         if volume.copy.is_path() {
             return Err(MoveError::Bind(name));
         }
+        if let Some(reason) = to.replication_obstacle().filter(|_| volume.replication.is_some()) {
+            return Err(MoveError::NoReplication(host, reason.to_owned()));
+        }
         for service in state.services_using(volume) {
             if service.spec.mode.is_global() {
                 return Err(MoveError::Global(service.spec.name.clone(), name));
@@ -77,7 +83,7 @@ pub fn best_node_for(state: &ClusterState, volume: &Volume) -> Option<NodeId> {
     let services: Vec<_> = group.iter().flat_map(|it| state.services_using(it)).collect();
     let is_free = |node: &Node| {
         let local = state.volumes().local(&volume.copy.name, node.id);
-        local.is_none_or(|local| local.copy.id == volume.copy.id)
+        local.is_none_or(|local| local.copy.id == volume.copy.id && local.replication.is_none())
     };
     let is_suitable = |node: &Node| services.iter().all(|it| meets(node, &it.spec.task));
     let nodes = state.nodes().values().filter(|it| is_active(it) && is_free(it) && is_suitable(it));
@@ -122,7 +128,7 @@ fn next_step(state: &ClusterState, group: &[(&Volume, Migration)]) -> Option<Mig
 }
 
 /// A volume and all that must be on the same node, because some slot mounts them together.
-fn companions<'a>(state: &'a ClusterState, volume: &'a Volume) -> Vec<&'a Volume> {
+pub(super) fn companions<'a>(state: &'a ClusterState, volume: &'a Volume) -> Vec<&'a Volume> {
     let volumes = state.volumes();
     let (mut group, mut next) = (vec![volume], 0);
     let mut seen = BTreeSet::<VolumeId>::from([volume.copy.id]);

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
     Labels, MigrationPhase, NetworkMap, NodeId, Version, Volume, VolumeCopy, VolumeId, VolumeState,
+    plain_options,
 };
 
 /// A copy on this node's disk.
@@ -60,6 +61,9 @@ impl ReportBasis {
         let Some(survey) = &map.survey else { return Self::default() };
         let ids: BTreeSet<VolumeId> = disk.iter().map(|local| local.copy.id).collect();
         let known = map.volumes.values().filter(|it| it.node == node || ids.contains(&it.copy.id));
+        // A report has no effect on a volume while the node has an image of it.
+        let known =
+            known.filter(|it| it.replication.is_none() && !survey.is_retiring(node, it.copy.id));
         let known = known.map(|it| (it.copy.id, it.version, map.boards.contains_key(&it.node)));
         let copies = disk.iter().map(|local| local.copy.clone()).collect();
         Self { survey: survey.version, copies, known: known.collect() }
@@ -82,7 +86,7 @@ pub fn plan_storage(node: NodeId, map: &NetworkMap, disk: &[LocalCopy]) -> Vec<S
     for volume in map.volumes.values().filter(|volume| volume.node == node) {
         match (&volume.state, by_name.get(&volume.copy.name), volume.migration) {
             (VolumeState::New { options }, None, _) => {
-                let (copy, options) = (volume.copy.clone(), options.clone());
+                let (copy, options) = (volume.copy.clone(), plain_options(options));
                 steps.push(StorageStep::Create { copy, options });
             }
             (VolumeState::New { .. }, Some(local), _) if is_clone(node, map, local) => {
@@ -118,6 +122,7 @@ fn is_obsolete(map: &NetworkMap, volume: &Volume, local: &LocalCopy) -> bool {
     let is_arriving = volume.migration.is_some() && epoch == volume.last_epoch;
     let is_aborted = epoch > volume.copy.epoch && epoch <= volume.last_epoch && !is_arriving;
     let is_safe = volume.state == VolumeState::Ready
+        && volume.replication.is_none()
         && volume.copy.name == local.copy.name
         && map.boards.get(&volume.node).is_some_and(|holder| holder.is_ready);
     is_safe && (epoch < volume.copy.epoch || (is_aborted && local.is_untouched))

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bramble_cluster::{BackupRule, BackupTarget, ClusterState, Labels, MountKind};
 
 /// The names, possibly with templates, that services mount or would mount after a rollback, that
-/// receive backups, or that are being moved.
+/// receive backups, or that are replicated or being moved.
 pub fn needed_names(state: &ClusterState) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for service in state.services().values() {
@@ -20,7 +20,9 @@ pub fn needed_names(state: &ClusterState) -> BTreeSet<String> {
     }
     for volume in state.volumes().all().values() {
         names.extend(backup_target(&volume.copy.labels));
-        names.extend(volume.migration.map(|_| volume.copy.name.clone()));
+        if volume.migration.is_some() || volume.replication.is_some() {
+            names.insert(volume.copy.name.clone());
+        }
     }
     names
 }

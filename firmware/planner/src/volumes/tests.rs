@@ -1,3 +1,7 @@
+mod replication;
+
+mod restore;
+
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bramble_cluster::{

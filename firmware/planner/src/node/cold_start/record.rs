@@ -32,7 +32,10 @@ pub(super) fn update(
     }
     let is_usable = |copy: &VolumeCopy| match map {
         Some(map) => map.volumes.get(&copy.id).is_some_and(|volume| {
-            volume.is_usable() && volume.node == node && volume.copy.epoch == copy.epoch
+            volume.is_usable()
+                && volume.replication.is_none()
+                && volume.node == node
+                && volume.copy.epoch == copy.epoch
         }),
         None => before.tasks.iter().any(|it| it.task.volumes.contains(copy)),
     };

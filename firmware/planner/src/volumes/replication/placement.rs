@@ -1,0 +1,176 @@
+//! The two nodes of a replicated volume. Volumes that are used together share both.
+
+use bramble_cluster::{
+    Availability, DRAINED_LABEL, NodeId, NodeState, Replica, Replication, ReplicationPhase,
+    Service, Timestamp, Volume,
+};
+
+use crate::{
+    draft::Draft,
+    scheduler::filter::meets,
+    timing::REBUILD_AFTER,
+    view::{Board, View},
+    volumes::migration::companions,
+};
+
+/// A replicated volume and what it must stay with.
+pub(super) struct Placement<'a> {
+    view: &'a View<'a>,
+    volume: &'a Volume,
+    replication: &'a Replication,
+    /// The volume and its companions, replicated or not.
+    group: Vec<&'a Volume>,
+    /// The services that use any of them.
+    services: Vec<&'a Service>,
+}
+
+impl<'a> Placement<'a> {
+    pub(super) fn new(
+        view: &'a View<'a>,
+        volume: &'a Volume,
+        replication: &'a Replication,
+    ) -> Self {
+        let group = companions(view.state, volume);
+        let services = group.iter().flat_map(|it| view.state.services_using(it)).collect();
+        Self { view, volume, replication, group, services }
+    }
+
+    /// The node that takes over from an unavailable primary. One that is merely down keeps the volume
+    /// if no service could follow, because its tasks may still be running.
+    pub(super) fn successor(&self) -> Option<NodeId> {
+        let (state, primary) = (self.view.state, self.volume.node);
+        if !self.replication.is_in_sync(primary) && !self.replication.needs_consent {
+            // The last current copy may try again even if it has failed too.
+            let (node, _) = self.replication.peer_of(primary)?;
+            return state.member(node).map(|it| it.id);
+        }
+        let node = state.member(state.failover_node(self.volume)?)?;
+        let can_follow = |service: &&Service| {
+            let mut left =
+                self.group.iter().filter(|it| it.replication.is_none() && it.node != node.id);
+            let is_tied =
+                left.any(|it| state.services_using(it).iter().any(|user| user.id == service.id));
+            meets(node, &service.spec.task) && (!is_tied || service.spec.may_leave_volumes())
+        };
+        let users = state.services_using(self.volume);
+        let is_lost = state.member(primary).is_none();
+        (is_lost || users.is_empty() || users.iter().any(can_follow)).then_some(node.id)
+    }
+
+    /// The node that should be the primary of the whole group; `None` if none suits it.
+    pub(super) fn home(&self) -> Option<NodeId> {
+        let requested = self.group.iter().filter_map(|it| it.replication.as_ref()?.move_to).min();
+        let primaries = |node: NodeId| self.group.iter().filter(|it| it.node == node).count();
+        let suits = |node: &&Board<'_>| {
+            let mut plain = self.group.iter().filter(|it| it.replication.is_none());
+            let keeps_tasks =
+                node.state == NodeState::Ready && !node.is_leaving && primaries(node.id) > 0;
+            let mut copies =
+                self.group.iter().filter_map(|it| it.replication.as_ref()?.copies.get(&node.id));
+            (node.is_open() || keeps_tasks)
+                && copies.all(|copy| copy.failure.is_none())
+                && self.can_run(node)
+                && plain.all(|it| it.migration.map_or(it.node, |migration| migration.to) == node.id)
+        };
+        let holders =
+            self.group.iter().flat_map(|it| it.nodes()).filter_map(|it| self.view.board(it));
+        requested.or_else(|| {
+            holders.filter(suits).map(|it| it.id).max_by_key(|it| (primaries(*it), *it))
+        })
+    }
+
+    /// Whether every replicated volume of the group is current on a node.
+    pub(super) fn can_hand_over(&self, node: NodeId) -> bool {
+        self.group.iter().all(|volume| {
+            volume.replication.as_ref().is_none_or(|it| {
+                it.phase == ReplicationPhase::Active
+                    && (volume.node == node || self.view.state.failover_node(volume) == Some(node))
+            })
+        })
+    }
+
+    /// Why a requested move cannot be completed.
+    pub(super) fn move_obstacle(&self) -> Option<String> {
+        let to = self.replication.move_to?;
+        let mut copies =
+            self.group.iter().filter_map(|it| it.replication.as_ref()?.copies.get(&to));
+        if let Some(failure) = copies.find_map(|copy| copy.failure.as_ref()) {
+            return Some(failure.reason.clone());
+        }
+        let is_possible = self.view.board(to).is_some_and(|node| self.can_hold(node));
+        (!is_possible).then(|| "the destination node became unavailable".to_owned())
+    }
+
+    /// The node that should get the second copy in place of the current one, if any.
+    pub(super) fn new_secondary(
+        &self,
+        home: Option<NodeId>,
+        draft: &mut Draft<'_>,
+    ) -> Option<NodeId> {
+        if !self.replication.is_serving() || self.volume.is_superseded {
+            return None;
+        }
+        let volumes = self.view.state.volumes();
+        let is_free = |node: &&Board<'_>| {
+            self.can_hold(node)
+                && !self.replication.copies.contains_key(&node.id)
+                && !volumes.survey().is_retiring(node.id, self.volume.copy.id)
+        };
+        let free = |node: NodeId| self.view.board(node).filter(is_free).map(|it| it.id);
+        if let Some(node) = home.and_then(free) {
+            return Some(node);
+        }
+        let best = || {
+            self.view.boards.iter().filter(is_free).min_by_key(|node| {
+                let has_companion = self.second_copies().any(|(holder, _)| holder == node.id);
+                let copies =
+                    volumes.replicated().filter(|(_, it)| it.copies.contains_key(&node.id));
+                (!self.can_run(node), !has_companion, copies.count())
+            })
+        };
+        let current = self.replication.peer_of(self.volume.node);
+        let current = current.and_then(|(node, copy)| Some((self.view.board(node)?, copy)));
+        let Some((node, copy)) = current.filter(|(it, _)| !it.node.has_left) else {
+            return best().map(|it| it.id);
+        };
+        if let Some(since) = unusable_since(node, copy) {
+            return best().filter(|_| draft.is_due(since + REBUILD_AFTER)).map(|it| it.id);
+        }
+        if home == Some(node.id) {
+            return None;
+        }
+        if !self.can_run(node) && !node.node.spec.labels.contains_key(DRAINED_LABEL) {
+            let better = best().filter(|it| self.can_run(it))?;
+            return draft.is_due(node.node.updated_at + REBUILD_AFTER).then_some(better.id);
+        }
+        // The group follows its newest copy, which may have replaced one that failed.
+        let (newest, copy) =
+            self.second_copies().max_by_key(|(holder, it)| (it.placed, *holder))?;
+        free(newest).filter(|_| {
+            copy.is_in_sync && self.view.board(newest).is_some_and(|it| self.can_run(it))
+        })
+    }
+
+    fn second_copies(&self) -> impl Iterator<Item = (NodeId, &Replica)> {
+        let beside = self.group.iter().filter(|it| it.node == self.volume.node);
+        beside.filter_map(|it| it.replication.as_ref()?.peer_of(it.node))
+    }
+
+    fn can_hold(&self, node: &Board<'_>) -> bool {
+        let local = self.view.state.volumes().local(&self.volume.copy.name, node.id);
+        node.is_open()
+            && node.node.replication_obstacle().is_none()
+            && local.is_none_or(|it| it.copy.id == self.volume.copy.id)
+    }
+
+    fn can_run(&self, node: &Board<'_>) -> bool {
+        node.node.spec.availability != Availability::Drain
+            && self.services.iter().all(|service| meets(node.node, &service.spec.task))
+    }
+}
+
+fn unusable_since(node: &Board<'_>, copy: &Replica) -> Option<Timestamp> {
+    let down = (node.state == NodeState::Down).then_some(node.node.status.since);
+    let incapable = node.node.replication_obstacle().map(|_| node.node.updated_at);
+    [down, incapable, copy.failure.as_ref().map(|it| it.at)].into_iter().flatten().min()
+}
