@@ -15,6 +15,8 @@
 //! Time jumps from event to event. Heartbeats are no events: what they would have told follows from
 //! who heard whom since when.
 
+pub mod replication;
+
 mod behaviour;
 mod board;
 mod chaos;

@@ -7,7 +7,11 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-use bramble_simulation::{MIGRATION_FAULTS, Options, Summary, simulate};
+use bramble_simulation::{
+    MIGRATION_FAULTS, Options, Summary,
+    replication::{self, Weakening},
+    simulate,
+};
 
 #[global_allocator]
 static ALLOCATOR: bramble_allocator::Allocator = bramble_allocator::Allocator;
@@ -72,6 +76,38 @@ fn a_start_on_another_volume_without_consent_is_detected() {
     let failure =
         (1..20).find_map(|seed| simulate(seed, 1, options).err()).expect("a world breaks");
     assert_eq!(failure.breach.invariant, "task_finds_its_data", "{failure}");
+}
+
+/// `BRAMBLE_REPLICATION_SEEDS=FIRST..END` runs other worlds, and traces a single one.
+#[test]
+fn a_replicated_volume_has_one_writer_loses_nothing_and_recovers() {
+    let range = std::env::var("BRAMBLE_REPLICATION_SEEDS").unwrap_or_else(|_| "1..41".to_owned());
+    let (first, end) = range.split_once("..").expect("FIRST..END");
+    let [first, end] = [first, end].map(|it| it.parse::<u64>().expect("a seed"));
+    let counts = replication::simulate(first..end, None, end == first + 1)
+        .unwrap_or_else(|it| panic!("{it}"));
+    println!("{counts:?}");
+    for step in ["Claim", "Drop", "Add", "Fail", "Released", "Resized", "Exported", "Promote"] {
+        assert!(end - first < 40 || counts.contains_key(step), "no {step} was committed");
+    }
+}
+
+#[test]
+fn each_weakening_of_the_replication_protocol_is_detected() {
+    for (weakening, invariants) in [
+        (Weakening::StaleClaim, &["no_stale_promotion", "one_writer"][..]),
+        (Weakening::NoFence, &["one_writer"]),
+        (Weakening::EarlyDrop, &["no_stale_promotion", "one_writer"]),
+        (Weakening::LateWaiting, &["no_stale_promotion"]),
+        (Weakening::ResumeAfterRestart, &["no_stale_promotion", "one_writer"]),
+        (Weakening::UncheckedEpoch, &["no_stale_promotion"]),
+    ] {
+        let mut failures = (1..99)
+            .filter_map(|seed| replication::simulate(seed..=seed, Some(weakening), false).err());
+        let found = failures.find(|it| invariants.contains(&it.breach.invariant));
+        let found = found.unwrap_or_else(|| panic!("{weakening:?} went unnoticed"));
+        println!("{weakening:?}: {} in world {}", found.breach.invariant, found.seed);
+    }
 }
 
 /// The same seed is the same world: a failure can be replayed.

@@ -1,0 +1,178 @@
+//! A model of DRBD with a writer on top, and the safety checks.
+//!
+//! Like DRBD, it knows nothing of Raft: it reconnects and resynchronizes by itself, considers a stale
+//! copy up to date, and continues alone if it loses a peer that is inconsistent.
+
+use bramble_cluster::TaskState;
+use bramble_planner::volumes::mirror::Link;
+
+use super::{
+    Weakening,
+    history::Contents,
+    site::{Device, Host, Image, Site, VOLUME},
+};
+use crate::{Breach, invariants::Verdict};
+
+impl Device {
+    pub(super) fn is_frozen(&self) -> bool {
+        self.is_primary && self.needs_peer && self.link != Link::InSync
+    }
+
+    const fn is_connected(&self) -> bool {
+        matches!(self.link, Link::Resyncing | Link::InSync)
+    }
+}
+
+impl Host {
+    /// Kills the writer, and loses the unflushed writes.
+    pub(super) fn detach(&mut self) {
+        self.device = None;
+        if let Some(image) = &mut self.image {
+            image.cached = image.flushed;
+        }
+        for state in self.tasks.values_mut().filter(|it| **it == TaskState::Running) {
+            *state = TaskState::Failed;
+        }
+    }
+
+    fn attached(&self) -> Option<(Device, Image)> {
+        self.device.zip(self.image)
+    }
+}
+
+impl Site {
+    /// Every copy that both Raft and DRBD would promote has every acknowledged write on its disk.
+    pub(super) fn check_copies(&self) -> Verdict {
+        let Some(replication) = &self.volume().replication else { return Ok(()) };
+        for host in self.hosts.iter().filter(|host| replication.is_in_sync(host.id)) {
+            if host.image.is_some_and(|it| it.is_consistent && !self.history.is_current(it.flushed))
+            {
+                let text = format!("{} is listed as in sync, but is stale", host.id);
+                return Err(Breach { invariant: "no_stale_promotion", text });
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn run_kernel(&mut self, host: usize) -> Verdict {
+        let has_writer = self.hosts[host].tasks.values().any(|it| *it == TaskState::Running);
+        let Some((mut device, mut image)) = self.hosts[host].attached() else {
+            let Some(plain) = self.hosts[host].plain.filter(|_| has_writer) else { return Ok(()) };
+            let written = self.write(host, plain)?;
+            self.hosts[host].plain = Some(written);
+            return self.acknowledge(host, written);
+        };
+        device.has_failed |= self.now < self.hosts[host].failing_until;
+        if !device.has_failed && self.random.percent(60) {
+            image.flushed = image.cached;
+        }
+        let is_replicated = self.exchange(host, &mut device, &mut image);
+        if self.weakening == Some(Weakening::LateWaiting) && device.link == Link::InSync {
+            let known = self.hosts[host].daemon.known.as_ref();
+            let record = known.and_then(|it| it.0.volumes().get(VOLUME)?.replication.as_ref());
+            device.needs_peer = record.is_none_or(|it| it.is_redundant());
+        }
+        if device.is_primary && !device.has_failed && !device.is_frozen() && has_writer {
+            if !device.is_writing {
+                (image.cached, device.is_writing) = (self.write(host, image.cached)?, true);
+            } else if image.flushed == image.cached && (is_replicated || !device.needs_peer) {
+                device.is_writing = false;
+                self.acknowledge(host, image.flushed)?;
+            }
+        }
+        (self.hosts[host].device, self.hosts[host].image) = (Some(device), Some(image));
+        Ok(())
+    }
+
+    /// Talks to the peer, and returns whether it has flushed everything.
+    fn exchange(&mut self, host: usize, device: &mut Device, image: &mut Image) -> bool {
+        let is_linked = |it: &Host| it.unlinked_until <= self.now;
+        let place = self
+            .hosts
+            .iter()
+            .position(|it| it.id == device.peer && is_linked(it) && is_linked(&self.hosts[host]));
+        let found = place.and_then(|place| Some((place, self.hosts[place].attached()?)));
+        let found = found.filter(|(_, (peer, _))| {
+            let is_paired = match device.link {
+                Link::StandAlone => false,
+                Link::Connecting => peer.link == Link::Connecting,
+                Link::Resyncing | Link::InSync => {
+                    peer.is_connected() && peer.session == device.session
+                }
+            };
+            is_paired && peer.peer == self.hosts[host].id && !peer.has_failed && !device.has_failed
+        });
+        let Some((place, (mut peer, mut theirs))) = found else {
+            if device.is_connected() && self.random.percent(20) {
+                device.link = Link::Connecting;
+            }
+            return false;
+        };
+        let rank =
+            |device: &Device, image: &Image| (device.is_primary, image.is_consistent, image.cached);
+        let is_source = image.is_consistent && rank(device, image) >= rank(&peer, &theirs);
+        match device.link {
+            Link::Connecting if is_source => {
+                self.shake_hands((device, image), (&mut peer, &mut theirs))
+            }
+            Link::Resyncing if is_source && self.random.percent(15) => {
+                (theirs.cached, theirs.flushed, theirs.is_consistent) =
+                    (image.cached, image.cached, true);
+                (device.link, peer.link, device.needs_peer) = (Link::InSync, Link::InSync, true);
+            }
+            Link::InSync if device.is_primary => theirs.cached = image.cached,
+            _ => {}
+        }
+        (self.hosts[place].device, self.hosts[place].image) = (Some(peer), Some(theirs));
+        device.link == Link::InSync && theirs.flushed == image.cached
+    }
+
+    fn shake_hands(
+        &mut self,
+        (source, ours): (&mut Device, &Image),
+        (target, theirs): (&mut Device, &mut Image),
+    ) {
+        let is_split = theirs.is_consistent && !self.history.contains(ours.cached, theirs.cached);
+        if target.is_primary || (is_split && !target.may_discard) {
+            (source.link, target.link) = (Link::StandAlone, Link::StandAlone);
+            return;
+        }
+        theirs.is_consistent &= theirs.flushed == ours.cached && theirs.cached == ours.cached;
+        source.needs_peer = theirs.is_consistent;
+        let link = if theirs.is_consistent { Link::InSync } else { Link::Resyncing };
+        let session = self.random.draw();
+        for device in [source, target] {
+            (device.link, device.session, device.may_discard) = (link, session, false);
+        }
+    }
+
+    fn write(&mut self, host: usize, onto: Contents) -> Result<Contents, Breach> {
+        // A fenced primary may still read old data, but cannot complete a write.
+        if self.hosts[host].id == self.volume().node {
+            self.check_contents(host, onto)?;
+        }
+        Ok(self.history.write(onto))
+    }
+
+    fn acknowledge(&mut self, host: usize, write: Contents) -> Verdict {
+        let (writer, primary) = (self.hosts[host].id, self.volume().node);
+        if writer != primary {
+            let text = format!("{writer} completed a write after the claim of {primary}");
+            return Err(Breach { invariant: "one_writer", text });
+        }
+        self.check_contents(host, write)?;
+        self.history.acknowledged = write;
+        Ok(())
+    }
+
+    fn check_contents(&self, host: usize, contents: Contents) -> Verdict {
+        if self.history.is_current(contents) {
+            return Ok(());
+        }
+        let text = format!(
+            "the task on {} lacks write {}",
+            self.hosts[host].id, self.history.acknowledged
+        );
+        Err(Breach { invariant: "no_lost_write", text })
+    }
+}

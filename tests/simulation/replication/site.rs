@@ -1,0 +1,282 @@
+//! The simulated nodes and their leader.
+
+use std::{collections::BTreeMap, fmt::Debug, sync::Arc};
+
+use bramble_cluster::{
+    Assignment, ClusterState, Command, CopyId, Entry, Labels, Mount, MountKind, NodeAdmission,
+    NodeDescription, NodeId, REPLICATION_AVAILABLE, REPLICATION_LABEL, Replication,
+    ReplicationCommand, ServiceId, ServiceMode, ServiceSpec, TaskId, TaskSpec, TaskState,
+    Timestamp, Version, Volume, VolumeCommand, VolumeCopy, VolumeId, VolumeReport,
+    format::Vocabulary,
+};
+use bramble_planner::{
+    Contact, Heard, Planner,
+    volumes::mirror::{Link, Memory, Step},
+};
+
+use super::{
+    Counts, Weakening,
+    history::{Contents, History},
+};
+use crate::{Options, Random, invariants::Verdict, world::World};
+
+pub(super) const VOLUME: VolumeId = VolumeId::from_random(1);
+
+/// A node that can hold a copy. Each fault lasts until the time in its field.
+#[derive(Debug, Default)]
+pub(super) struct Host {
+    pub(super) id: NodeId,
+    pub(super) off_until: u64,
+    pub(super) crashed_until: u64,
+    pub(super) leaderless_until: u64,
+    pub(super) unlinked_until: u64,
+    pub(super) failing_until: u64,
+    pub(super) plain: Option<Contents>,
+    pub(super) image: Option<Image>,
+    pub(super) device: Option<Device>,
+    pub(super) tasks: BTreeMap<TaskId, TaskState>,
+    pub(super) daemon: Daemon,
+}
+
+/// What a crash of the daemon erases.
+#[derive(Debug, Default)]
+pub(super) struct Daemon {
+    pub(super) known: Option<Arc<(ClusterState, Assignment)>>,
+    pub(super) memory: Memory,
+    pub(super) request: Option<Request>,
+}
+
+/// A proposal whose response a daemon awaits.
+#[derive(Debug)]
+pub(super) struct Request {
+    pub(super) ticket: u64,
+    pub(super) step: Step,
+    pub(super) basis: Replication,
+    pub(super) deadline: u64,
+    pub(super) is_accepted: bool,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Image {
+    pub(super) id: CopyId,
+    pub(super) placed: Version,
+    pub(super) size: u64,
+    pub(super) cached: Contents,
+    /// What survives a power cut.
+    pub(super) flushed: Contents,
+    /// False for a blank image and during a resync. A stale image is consistent.
+    pub(super) is_consistent: bool,
+}
+
+/// DRBD's state in the kernel.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Device {
+    pub(super) is_primary: bool,
+    pub(super) has_failed: bool,
+    pub(super) link: Link,
+    pub(super) peer: NodeId,
+    /// Equal on both ends of a connection.
+    pub(super) session: u64,
+    pub(super) may_discard: bool,
+    /// Whether the peer counts as up to date, so that no write completes without it.
+    pub(super) needs_peer: bool,
+    pub(super) is_writing: bool,
+}
+
+pub(super) struct Site {
+    pub(super) random: Random,
+    pub(super) weakening: Option<Weakening>,
+    pub(super) counts: Counts,
+    /// In milliseconds.
+    pub(super) now: u64,
+    pub(super) state: ClusterState,
+    pub(super) hosts: Vec<Host>,
+    pub(super) history: History,
+    pub(super) no_quorum_until: u64,
+    pub(super) is_healing: bool,
+    /// Whether a disk has failed or been destroyed since the last recovery.
+    pub(super) has_lost_disk: bool,
+    is_traced: bool,
+    heard: Heard,
+    planner: Planner,
+    /// By commit time and ticket.
+    proposals: BTreeMap<(u64, u64), Vec<Command>>,
+}
+
+impl Site {
+    /// A leader without DRBD, two or three hosts, and a service with a plain volume.
+    pub(super) fn new(seed: u64, weakening: Option<Weakening>, is_traced: bool) -> Self {
+        let mut world = World::new(seed, Options { tracks_volumes: true, ..Options::default() });
+        let leader = world.boards[0].id;
+        let mut site = Self {
+            random: Random::new(!seed),
+            weakening,
+            counts: Counts::new(),
+            now: 1_000,
+            state: ClusterState::default(),
+            hosts: Vec::new(),
+            history: History::default(),
+            no_quorum_until: 0,
+            is_healing: true,
+            has_lost_disk: false,
+            is_traced,
+            heard: Heard { leader, voters: [leader].into(), ..Heard::default() },
+            planner: Planner::default(),
+            proposals: BTreeMap::new(),
+        };
+        site.commit(vec![world.founding(), service(), Command::Volume(VolumeCommand::Track)]);
+        site.hosts = (0..site.random.between(2, 3)).map(|_| site.admit()).collect();
+        site.hosts[0].plain = Some(0);
+        for node in Vec::from_iter(site.state.nodes().keys().copied()) {
+            let copy = VolumeCopy { id: VOLUME, name: "data".to_owned(), ..VolumeCopy::default() };
+            let copies = Vec::from_iter((node == site.hosts[0].id).then_some(copy));
+            let report =
+                VolumeReport { node, seen: site.state.version(), copies, failures: [].into() };
+            site.commit(vec![Command::Volume(VolumeCommand::Report(report))]);
+        }
+        site
+    }
+
+    pub(super) fn admit(&mut self) -> Host {
+        let id = NodeId::from_random(self.state.version().0.into());
+        let description = NodeDescription {
+            hostname: format!("pi-{}", id.bits()),
+            understands: Vocabulary::own().clone(),
+            engine_labels: [(REPLICATION_LABEL.into(), REPLICATION_AVAILABLE.into())].into(),
+            ..NodeDescription::default()
+        };
+        let node =
+            NodeAdmission { id, description, spec: Default::default(), key: Default::default() };
+        self.commit(vec![Command::AdmitNode(Box::new(node))]);
+        Host { id, ..Host::default() }
+    }
+
+    pub(super) fn volume(&self) -> &Volume {
+        self.state.volumes().get(VOLUME).expect("the volume is never forgotten")
+    }
+
+    /// Advances the clock, and lets the leader, the daemons and the kernels act in a random order.
+    pub(super) fn tick(&mut self, milliseconds: u64) -> Verdict {
+        self.now += milliseconds;
+        self.lead();
+        for _ in 0..4 * self.hosts.len() {
+            self.check_copies()?;
+            let host = self.random.index(self.hosts.len());
+            if self.random.percent(40) {
+                self.run_daemon(host);
+            } else {
+                self.run_kernel(host)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn reaches_leader(&self, host: usize) -> bool {
+        let it = &self.hosts[host];
+        [self.no_quorum_until, it.off_until, it.crashed_until, it.leaderless_until]
+            .iter()
+            .all(|until| *until <= self.now)
+    }
+
+    /// Returns the proposal's ticket.
+    pub(super) fn propose(&mut self, commands: Vec<Command>) -> u64 {
+        let ticket = self.random.draw();
+        let delay = match self.random.between(0, 19) {
+            _ if self.is_healing => 0,
+            0 => return ticket,
+            1 | 2 => self.random.wait(8_000),
+            _ => self.random.between(0, 300),
+        };
+        self.proposals.insert((self.now + delay, ticket), commands);
+        ticket
+    }
+
+    /// Returns whether all commands were accepted.
+    pub(super) fn commit(&mut self, mut commands: Vec<Command>) -> bool {
+        for command in &mut commands {
+            if self.weakening == Some(Weakening::UncheckedEpoch)
+                && let Command::Volume(VolumeCommand::Replication(ReplicationCommand::Step {
+                    epoch,
+                    ..
+                })) = command
+                && let Some(replication) = &self.volume().replication
+            {
+                *epoch = replication.epoch;
+            }
+        }
+        let entry = Entry { at: Timestamp::from_millis(self.now), commands };
+        let outcomes = self.state.apply(&entry);
+        for (command, outcome) in entry.commands.iter().zip(&outcomes) {
+            self.trace(&(command, outcome));
+            match command {
+                _ if outcome.is_err() => {}
+                Command::Volume(VolumeCommand::Replication(ReplicationCommand::Step {
+                    step,
+                    ..
+                })) => self.count(step),
+                Command::Volume(VolumeCommand::Replication(other)) => self.count(other),
+                _ => {}
+            }
+        }
+        outcomes.iter().all(Result::is_ok)
+    }
+
+    /// Counts an enum's value under the name of its variant.
+    pub(super) fn count(&mut self, event: &impl Debug) {
+        let name = format!("{event:?}").chars().take_while(char::is_ascii_alphabetic).collect();
+        *self.counts.entry(name).or_default() += 1;
+    }
+
+    pub(super) fn trace(&self, event: &impl Debug) {
+        if self.is_traced {
+            println!("{:>9} {event:?}", self.now);
+        }
+    }
+
+    fn lead(&mut self) {
+        let now = Timestamp::from_millis(self.now);
+        if self.now < self.no_quorum_until {
+            self.heard.leading_since = now;
+            return self.heard.contacts.clear();
+        }
+        while let Some(due) = self.proposals.first_entry().filter(|it| it.key().0 <= self.now) {
+            let ((_, ticket), commands) = due.remove_entry();
+            let is_accepted = self.commit(commands);
+            let is_answered = self.is_healing || self.random.percent(90);
+            let mut requests = self.hosts.iter_mut().filter_map(|it| it.daemon.request.as_mut());
+            if let Some(request) = requests.find(|it| it.ticket == ticket && is_answered) {
+                (request.is_accepted, request.deadline) = (is_accepted, self.now);
+            }
+        }
+        let present =
+            (0..self.hosts.len()).filter(|it| self.reaches_leader(*it)).map(|it| self.hosts[it].id);
+        for node in Vec::from_iter(present.chain([self.heard.leader])) {
+            self.heard
+                .contacts
+                .insert(node, Contact { last_heard: now, is_connected: true, is_leaving: false });
+        }
+        let commands = self.planner.plan(&self.state, &self.heard, now).commands;
+        if !commands.is_empty() {
+            self.propose(commands);
+        }
+    }
+}
+
+fn service() -> Command {
+    let (labels, options) = (Labels::new(), Labels::new());
+    let kind = MountKind::Volume { name: "data".to_owned(), labels, is_not_filled: false, options };
+    let mut task = TaskSpec::default();
+    task.container.image.name = "docker.io/library/postgres:latest".into();
+    task.container.mounts.push(Mount { kind, target: "/data".to_owned(), is_read_only: false });
+    let spec = ServiceSpec {
+        name: "db".to_owned(),
+        labels: Labels::new(),
+        mode: ServiceMode::Replicated { replicas: 1 },
+        task: Arc::new(task),
+        update: Default::default(),
+        rollback: Default::default(),
+        endpoint: Default::default(),
+        registry_login: Default::default(),
+    };
+    Command::CreateService { id: ServiceId::from_random(1), spec: Box::new(spec) }
+}
