@@ -7,14 +7,15 @@
 //! Texts contain no durations, so that an unchanged problem is not published again.
 
 mod crash_loop;
+mod volume;
 
 use bramble_cluster::{
     ClusterState, DesiredState, Node, NodeId, NodeState, PROBLEMS_LABEL, RestartCondition, Service,
-    ServiceId, Task, TaskState, Timestamp, UpdateState, counted,
+    ServiceId, Task, TaskState, Timestamp, UpdateState, Volume, VolumeId, counted,
 };
 
-pub use self::crash_loop::CrashLoop;
 pub(crate) use self::crash_loop::crash_loop;
+pub use self::{crash_loop::CrashLoop, volume::Condition};
 use crate::{orchestrator::restart, why::words::because};
 
 /// A condition that needs attention. An object has at most one of each kind.
@@ -37,6 +38,8 @@ pub enum Object {
     Node(NodeId),
     /// A service.
     Service(ServiceId),
+    /// A replicated volume.
+    Volume(VolumeId),
 }
 
 /// The kinds of problems, most urgent first.
@@ -44,6 +47,8 @@ pub enum Object {
 pub enum Kind {
     /// A node sends no heartbeats.
     NodeDown,
+    /// No copy of a replicated volume can serve it.
+    VolumeUnavailable,
     /// A task has used up `max_attempts`.
     RestartsExhausted,
     /// The tasks of a slot keep exiting.
@@ -54,6 +59,8 @@ pub enum Kind {
     UpdatePaused,
     /// Tasks are missing for another reason.
     Degraded,
+    /// A replicated volume has only one current copy.
+    VolumeDegraded,
     /// A node reports health warnings.
     NodeWarning,
 }
@@ -68,6 +75,8 @@ impl Kind {
             Self::TaskFailed => ("task_failed", "failed"),
             Self::UpdatePaused => ("update_paused", "update paused"),
             Self::Degraded => ("degraded", "degraded"),
+            Self::VolumeUnavailable => ("volume_unavailable", "unavailable"),
+            Self::VolumeDegraded => ("volume_degraded", "without redundancy"),
             Self::NodeWarning => ("node_warning", "with warnings"),
         }
     }
@@ -77,7 +86,8 @@ impl Kind {
 pub fn of_cluster(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
     let nodes = state.nodes().values().filter_map(|node| of_node(node));
     let services = state.services().values().flat_map(|service| of_service(state, now, service));
-    let mut problems: Vec<_> = nodes.chain(services).collect();
+    let volumes = state.volumes().replicated().filter_map(|(volume, _)| of_volume(state, volume));
+    let mut problems: Vec<_> = nodes.chain(services).chain(volumes).collect();
     problems.sort_by(|one, other| (one.kind, &one.name).cmp(&(other.kind, &other.name)));
     problems
 }
@@ -92,6 +102,22 @@ pub fn of_node(node: &Node) -> Option<Problem> {
     };
     let name = node.description.hostname.clone();
     Some(Problem { kind, object: Object::Node(node.id), name, text })
+}
+
+/// The problem of a replicated volume. A conversion or a planned handover is not one.
+fn of_volume(state: &ClusterState, volume: &Volume) -> Option<Problem> {
+    let (condition, text) = Condition::of(state, volume).filter(|_| !volume.is_superseded)?;
+    let kind = match condition {
+        Condition::Syncing | Condition::Degraded => Kind::VolumeDegraded,
+        _ if state.volume_outage(volume).is_some() => Kind::VolumeUnavailable,
+        _ => return None,
+    };
+    Some(Problem {
+        kind,
+        object: Object::Volume(volume.copy.id),
+        name: volume.copy.name.clone(),
+        text,
+    })
 }
 
 /// Describes the health warnings that a node last reported.

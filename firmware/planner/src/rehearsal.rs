@@ -1,14 +1,17 @@
 //! What would become of the cluster if boards were lost: it is planned on, on a copy of the state, while
 //! the boards that are left do at once what they are told.
 
+mod replicated;
 pub(crate) mod stage;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
     ClusterState, DesiredState, NodeId, NodeState, ServiceId, Slot, Task, TaskCause, Timestamp,
+    VolumeId,
 };
 
+pub use self::replicated::VolumeOutcome;
 use self::stage::Stage;
 use crate::{
     prefetch::{has_source_for, sources},
@@ -36,6 +39,8 @@ pub struct Rehearsal {
     pub volumes: Vec<LostVolume>,
     /// Images of tasks that move, which no other board has, as their services name them.
     pub images: Vec<String>,
+    /// The replicated volumes that lose a copy.
+    pub replicated: BTreeMap<VolumeId, VolumeOutcome>,
 }
 
 /// A task, and the board that it was on.
@@ -109,6 +114,7 @@ pub fn rehearse(
             Some(Wait { place: place(state, task)?, reason: reason.to_owned() })
         };
         rehearsal.waits = affected.filter_map(wait).collect();
+        rehearsal.replicated = replicated::outcomes(state, None, lost);
         return rehearsal;
     };
     let mut stage = Stage::new(state, voters, leader, now, lost);
@@ -116,6 +122,7 @@ pub fn rehearse(
     let voters = stage.heard.voters.len();
     rehearsal.spare_managers = voters.saturating_sub(1) / 2;
     rehearsal.compare(state, &stage.state, lost);
+    rehearsal.replicated = replicated::outcomes(state, Some(&stage.state), lost);
     rehearsal
 }
 
@@ -144,7 +151,7 @@ impl Rehearsal {
                     }
                 },
                 (Some(to), Some(claim)) if was_lost || claim.cause != TaskCause::Balanced => {
-                    let without = data_name(before, task);
+                    let without = left_behind(before, task);
                     self.moves.push(Move { place, to, without });
                     self.images.extend(missing_image(after, task, claim));
                 }
@@ -162,6 +169,19 @@ impl Rehearsal {
         self.images.sort();
         self.images.dedup();
     }
+}
+
+/// The data that a task does not find on another node.
+fn left_behind(state: &ClusterState, task: &Task) -> Option<String> {
+    let (replicated, plain): (Vec<_>, Vec<_>) = state
+        .volumes()
+        .of_task(task)
+        .filter_map(|(_, it)| it)
+        .partition(|it| it.replication.is_some());
+    if replicated.is_empty() {
+        return data_name(state, task);
+    }
+    plain.iter().find(|it| !it.copy.is_shared).map(|it| it.copy.name.clone())
 }
 
 /// The newest task that claims each slot.
@@ -200,7 +220,10 @@ fn place(state: &ClusterState, task: &Task) -> Option<Place> {
 /// The local volumes of services on the boards that are lost.
 fn lost_volumes(state: &ClusterState, lost: &BTreeSet<NodeId>) -> Vec<LostVolume> {
     let mut volumes = BTreeSet::new();
-    for volume in lost.iter().flat_map(|node| state.volumes().on_node(*node)) {
+    let on_lost = lost.iter().flat_map(|node| state.volumes().on_node(*node));
+    for volume in
+        on_lost.filter(|volume| volume.replication.as_ref().is_none_or(|it| !it.is_imported()))
+    {
         volumes.extend(state.services_using(volume).iter().map(|service| LostVolume {
             node: volume.node,
             name: volume.copy.name.clone(),

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use bramble_cluster::{
-    ClusterState, Command, DesiredState, Entry, NodeId, NodeState, TaskReport, TaskState,
-    TaskStatus, Timestamp,
+    ClusterState, Command, DesiredState, Entry, Handover, NodeId, NodeState, ReplicationStep,
+    TaskReport, TaskState, TaskStatus, Timestamp, Volume,
 };
 
 use crate::{
@@ -62,13 +62,34 @@ impl Stage {
                 continue;
             }
             let there = self.heard.contacts.keys();
+            let steps = self.state.volumes().replicated().filter_map(|(it, _)| self.take_over(it));
             let reports: Vec<Command> =
-                there.filter_map(|node| obey(&self.state, *node, self.now)).collect();
+                there.filter_map(|node| obey(&self.state, *node, self.now)).chain(steps).collect();
             if reports.is_empty() {
                 return;
             }
             self.apply(reports);
         }
+    }
+
+    /// The next step of a change of primary. A resync takes time, so none ends in a rehearsal.
+    fn take_over(&self, volume: &Volume) -> Option<Command> {
+        let replication = volume.replication.as_ref()?;
+        let node = replication.nominee.unwrap_or(volume.node);
+        let copy = replication.copies.get(&node).filter(|it| it.failure.is_none())?.id?;
+        let step = match replication.is_mounted {
+            _ if !self.heard.contacts.contains_key(&node) => return None,
+            true if replication.handover == Some(Handover::Releasing) && node == volume.node => {
+                ReplicationStep::Released(copy)
+            }
+            _ if !volume.may_claim(node) => return None,
+            _ if replication.nominee.is_some() || replication.claimed == 0 => {
+                ReplicationStep::Claim(copy)
+            }
+            false => ReplicationStep::Mounted(copy),
+            true => return None,
+        };
+        Some(Command::Volume(step.at(volume.copy.id, replication.epoch)))
     }
 
     fn apply(&mut self, commands: Vec<Command>) {

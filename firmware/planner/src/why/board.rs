@@ -31,6 +31,12 @@ pub fn why_board(state: &ClusterState, now: Timestamp, node: &Node) -> Explanati
         (NodeState::Unknown, _) => {
             (false, format!("{name} has joined but has not sent a heartbeat yet."))
         }
+        _ if node.description.is_witness => (
+            true,
+            format!(
+                "{name} is a witness: it runs no tasks, and votes when two or more nodes need another voter."
+            ),
+        ),
         (_, Availability::Drain) if node.spec.labels.contains_key(DRAINED_LABEL) => {
             (true, format!("{name} is drained for an OS update and runs {tasks}."))
         }

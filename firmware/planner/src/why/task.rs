@@ -73,7 +73,9 @@ pub(super) fn standing(view: &View<'_>, task: &Task) -> Standing {
                 "starting" => "has been starting",
                 _ => "has not been ready",
             };
-            (false, format!("{what} on {on} for {span}{error}"))
+            let mut volumes = view.state.volumes().of_task(task).filter_map(|(_, volume)| volume);
+            let wait = volumes.find_map(|volume| view.state.replication_wait(volume));
+            (false, wait.unwrap_or_else(|| format!("{what} on {on} for {span}{error}")))
         }
     };
     Standing { is_fine, text }
@@ -190,7 +192,12 @@ fn places(view: &View<'_>, service: &Service, task: &Task) -> Vec<Fact> {
     let Some(board) = own else { return facts };
     let volume = data_name(view.state, task);
     let preferences = &service.spec.task.placement.preferences;
+    let is_replicated =
+        state.volumes().of_task(task).all(|(_, it)| it.is_some_and(|it| it.replication.is_some()));
     let text = match (volume, preferences.first()) {
+        (Some(volume), _) if is_replicated => {
+            format!("has the primary copy of its volume {volume}")
+        }
         (Some(volume), _) if view.state.is_kept_by_volume(task) => {
             format!("has its volume {volume}, so the task stays there")
         }
