@@ -30,6 +30,24 @@ pub struct Rehearsal {
     pub volumes: Vec<Volume>,
     /// Images that moved tasks would have to pull, because no other node has them.
     pub images: Vec<String>,
+    /// Replicated volumes that would lose a copy.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub replicated: Vec<ReplicatedVolume>,
+}
+
+/// A replicated volume that would lose a copy.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReplicatedVolume {
+    /// Its name.
+    pub name: String,
+    /// Whether services could still write to it.
+    pub is_available: bool,
+    /// What would happen: `fails over to pi-2`.
+    pub outcome: String,
+    /// The progress of a running resync.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sync_percent: Option<u8>,
 }
 
 /// A task that would move to another node.

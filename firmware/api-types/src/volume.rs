@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::json::nullable;
+use crate::{json::nullable, replication::Replication};
 
 /// A volume and its node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -37,10 +37,14 @@ pub struct ListedVolume {
     /// Its ID in the cluster; empty if the cluster does not track it.
     #[serde(rename = "ID")]
     pub id: String,
-    /// `ready`, `creating`, `moving`, `superseded`, `unreachable`, `lost` or `missing`.
+    /// `ready`, `creating`, `moving`, `superseded`, `unreachable`, `lost` or `missing`. A replicated
+    /// volume can also be `converting`, `mounting` or `unavailable`.
     pub status: String,
     /// The existing services that are bound to it, at any number of replicas.
     pub services: Vec<String>,
+    /// Present if it is replicated, or if its last conversion failed. Its node is the primary.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replication: Option<Replication>,
 }
 
 /// The backup status of a volume.
@@ -196,7 +200,7 @@ pub struct NewVolume {
     /// The volume driver.
     #[serde(deserialize_with = "nullable")]
     pub driver: String,
-    /// The file system to mount, if any.
+    /// The file system to mount, or `replicas` and `size`.
     #[serde(deserialize_with = "nullable")]
     pub driver_opts: BTreeMap<String, String>,
     /// Its labels.

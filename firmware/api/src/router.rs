@@ -12,10 +12,10 @@ use axum::{
 use bramble_control::Control;
 
 use crate::{
-    absent, access, admission, backups, build, certificate, containers, diagnostics, documents,
-    events, exec, images, live, logs, metrics, networks, nodes, os, overview, owner,
-    prefix::API_VERSION, rehearsal, routes::Routes, services, stacks, swarm, system, tasks, trace,
-    volumes, why,
+    absent, access, admission, backups, build, certificate, cluster_backup, containers,
+    diagnostics, documents, events, exec, images, live, logs, metrics, networks, nodes, os,
+    overview, owner, prefix::API_VERSION, rehearsal, routes::Routes, services, stacks, swarm,
+    system, tasks, trace, volumes, why,
 };
 
 /// Every resource that has routes.
@@ -46,6 +46,7 @@ const RESOURCES: &[fn() -> Routes] = &[
     trace::routes,
     volumes::routes,
     backups::routes,
+    cluster_backup::routes,
     why::routes,
 ];
 

@@ -1,5 +1,7 @@
 //! `/volumes`: this node's volumes. `/bramble/volumes`: those of any node, their files and migrations.
 
+mod replication;
+
 use std::{collections::BTreeSet, sync::Arc};
 
 use axum::{
@@ -23,6 +25,8 @@ use bramble_control::{
         self, catalog, files,
         listing::{self, Scope},
         migration::{self, MigrationPlan},
+        replication::CHECK_ROUTE,
+        status,
         transport::{self, Received},
     },
 };
@@ -48,6 +52,7 @@ pub(crate) fn routes() -> Routes {
         .change("/volumes/prune", post(prune))
         .read("/volumes/{name}", get(inspect))
         .change("/volumes/{name}", delete(remove))
+        .read(status::LOCAL_ROUTE, get(replication::local))
         .and_on(Target::NamedNode)
         .read("/bramble/volumes", get(list_with_records))
         .change("/bramble/volumes", post(create))
@@ -64,6 +69,11 @@ pub(crate) fn routes() -> Routes {
         .change("/bramble/volumes/{name}/use", post(choose))
         .change("/bramble/volumes/{name}/discard", post(discard))
         .read("/bramble/needed-volumes", get(needed))
+        .read(status::ROUTE, get(replication::list))
+        .read(CHECK_ROUTE, get(replication::check))
+        .read("/bramble/volumes/{name}/replication", get(replication::inspect))
+        .change("/bramble/volumes/{name}/replicate", post(replication::replicate))
+        .change("/bramble/volumes/{name}/promote", post(replication::promote))
 }
 
 async fn list(

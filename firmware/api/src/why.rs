@@ -22,8 +22,8 @@ async fn explain(
     parameters: Parameters,
 ) -> Result<Json<Why>, ApiError> {
     Ok(Json(match parameters.non_empty("of") {
-        Some(name) => why::explain(&control, name)?,
-        None => why::explain_cluster(&control),
+        Some(name) => why::explain(&control, name).await?,
+        None => why::explain_cluster(&control).await,
     }))
 }
 

@@ -11,6 +11,7 @@ pub fn problems(state: &ClusterState, now: Timestamp) -> Vec<Problem> {
         let (object, id) = match object {
             Object::Node(id) => ("node", id.to_string()),
             Object::Service(id) => ("service", id.to_string()),
+            Object::Volume(id) => ("volume", id.to_string()),
         };
         Problem { kind: kind.into(), label: label.into(), object: object.into(), id, name, text }
     };
@@ -22,7 +23,8 @@ pub(crate) fn metrics(state: &ClusterState, now: Timestamp) -> [Metric; 4] {
     let problems = problems(state, now);
     let total = Metric::gauge("bramble_problems", "Number of problems in the cluster.")
         .with(&[], whole(problems.len() as u64));
-    let mut active = Metric::gauge("bramble_problem", "An active problem of a node or service.");
+    let mut active =
+        Metric::gauge("bramble_problem", "An active problem of a node, service or volume.");
     for Problem { kind, object, id, name, .. } in &problems {
         active.add(&[("kind", kind), ("object", object), ("id", id), ("name", name)], 1.0);
     }

@@ -1,6 +1,7 @@
 //! Collects the metrics of this node and of the cluster. They are read on request, not sampled.
 
 mod cluster;
+mod volumes;
 
 use bramble_cluster::Metric;
 use tokio::sync::Semaphore;
@@ -46,10 +47,13 @@ pub async fn local(
     metrics.extend(traffic);
     metrics.extend(control.backups.metrics());
     metrics.extend(cluster::of_member(control));
+    metrics.extend(volumes::of_node(control));
     if control.cluster.leadership.borrow().is_leader_here {
         let state = control.cluster.state();
         metrics.extend(cluster::of_leader(&state));
+        metrics.extend(volumes::of_leader(&state));
         metrics.extend(health::metrics(&state, (control.cluster.now)()));
+        metrics.extend(crate::backups::offsite::metrics(&state, (control.cluster.now)()));
     }
     metrics
 }

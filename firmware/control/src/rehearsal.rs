@@ -6,15 +6,19 @@ use std::{
 };
 
 use bramble_api_types::{
-    rehearsal::{Move, Rehearsal, Volume, Wait},
+    rehearsal::{Move, Rehearsal, ReplicatedVolume, Volume, Wait},
+    replication::Replication,
     volume::ListedVolume,
 };
-use bramble_cluster::{ClusterState, NodeId, Role, counted};
-use bramble_planner::rehearsal::{Rehearsal as Rehearsed, rehearse};
+use bramble_cluster::{ClusterState, NodeId, Role, VolumeId, counted};
+use bramble_planner::rehearsal::{Rehearsal as Rehearsed, VolumeOutcome, rehearse};
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 
-use crate::{Control, ControlError, leader, lookup, volumes::listing};
+use crate::{
+    Control, ControlError, leader, lookup,
+    volumes::{listing, status},
+};
 
 /// One simulation runs at a time, because each occupies a CPU and a thread of the shared pool.
 static SIMULATIONS: Semaphore = Semaphore::const_new(1);
@@ -31,6 +35,7 @@ pub async fn simulate(control: &Control, names: &[String]) -> Result<Rehearsal, 
         return Err(ControlError::BadRequest(message.to_owned()));
     }
     let leadership = control.cluster.leadership.borrow().clone();
+    let copies = &leadership.voters | &leadership.learners;
     let mut voters = leadership.voters;
     if voters.is_empty() {
         let managers = state.nodes().values().filter(|node| node.role == Role::Manager);
@@ -46,10 +51,35 @@ pub async fn simulate(control: &Control, names: &[String]) -> Result<Rehearsal, 
         rehearse(&copy, &voters, leader, now, &without)
     });
     let volumes = join_all(lost.iter().map(|node| listing::of_node(control, *node)));
-    let (rehearsed, volumes) = tokio::join!(rehearsed, volumes);
+    let (rehearsed, volumes, statuses) = tokio::join!(rehearsed, volumes, status::list(control));
     let rehearsed = rehearsed.map_err(|error| ControlError::internal(&error))?;
     let volumes: Vec<ListedVolume> = volumes.into_iter().flatten().flatten().collect();
-    Ok(describe(&state, &lost, rehearsed, volumes))
+    let mut rehearsal = describe(&state, &lost, rehearsed, volumes, &statuses);
+    if !rehearsal.has_quorum {
+        rehearsal.answer += &recovery(&state, &(&copies - &lost));
+    }
+    Ok(rehearsal)
+}
+
+/// How to recover from a lost quorum. `copies` are the remaining nodes that have the state.
+fn recovery(state: &ClusterState, copies: &BTreeSet<NodeId>) -> String {
+    let survivors = state.task_nodes().filter(|node| copies.contains(&node.id));
+    let mut text = match survivors
+        .min_by_key(|node| node.status.state != bramble_cluster::NodeState::Ready)
+    {
+        Some(node) => format!(
+            " After a permanent loss, run `docker swarm init --force-new-cluster` on {}, which has a \
+             copy of the cluster state.",
+            node.description.hostname
+        ),
+        None => " No other node has a copy of the cluster state: a permanent loss would need \
+                 `bramble cluster restore`."
+            .to_owned(),
+    };
+    if state.nodes().len() == 2 && state.task_nodes().count() == 2 {
+        text += " With `bramble witness` on a third machine, either node could take over automatically.";
+    }
+    text
 }
 
 /// Combines the simulation with the volumes that the nodes list.
@@ -58,6 +88,7 @@ fn describe(
     lost: &BTreeSet<NodeId>,
     rehearsed: Rehearsed,
     listed: Vec<ListedVolume>,
+    statuses: &[Replication],
 ) -> Rehearsal {
     let name = |node: NodeId| match state.node(node) {
         Some(node) => node.description.hostname.clone(),
@@ -76,6 +107,7 @@ fn describe(
         let known = known.or_insert_with(|| Volume { name, board, ..Volume::default() });
         known.services.push(volume.service);
     }
+    let replicated = replicated(state, &rehearsed.replicated, statuses, &mut volumes);
     let moves = rehearsed.moves.into_iter().map(|it| Move {
         task: it.place.task,
         from: name(it.place.node),
@@ -95,6 +127,7 @@ fn describe(
         ends: rehearsed.ends.into_iter().map(|place| place.task).collect(),
         volumes: volumes.into_values().collect(),
         images: rehearsed.images,
+        replicated,
         ..Rehearsal::default()
     };
     rehearsal.is_fine = rehearsal.has_quorum
@@ -103,6 +136,37 @@ fn describe(
         && rehearsal.images.is_empty();
     rehearsal.answer = summary(&rehearsal);
     rehearsal
+}
+
+/// Describes the replicated volumes, and leaves only the unavailable ones in `volumes`.
+fn replicated(
+    state: &ClusterState,
+    outcomes: &BTreeMap<VolumeId, VolumeOutcome>,
+    statuses: &[Replication],
+    volumes: &mut BTreeMap<(String, String), Volume>,
+) -> Vec<ReplicatedVolume> {
+    let mut all = Vec::new();
+    for (id, VolumeOutcome { is_available, text }) in outcomes {
+        let Some(volume) = state.volumes().get(*id) else { continue };
+        let (board, name) = (volume.hostname.clone(), volume.copy.name.clone());
+        let key = (board.clone(), name.clone());
+        let listed = volumes.remove(&key).unwrap_or_default();
+        if !is_available {
+            let services =
+                state.services_using(volume).iter().map(|it| it.spec.name.clone()).collect();
+            volumes.insert(key, Volume { name: name.clone(), board, services, ..listed });
+        }
+        let sync_percent =
+            statuses.iter().find(|it| it.id == id.to_string()).and_then(|it| it.sync_percent);
+        all.push(ReplicatedVolume {
+            name,
+            is_available: *is_available,
+            outcome: text.clone(),
+            sync_percent,
+        });
+    }
+    all.sort_by(|one, other| one.name.cmp(&other.name));
+    all
 }
 
 fn summary(rehearsal: &Rehearsal) -> String {
@@ -127,6 +191,11 @@ fn summary(rehearsal: &Rehearsal) -> String {
     add(rehearsal.moves.len(), "task", "would be rescheduled");
     add(rehearsal.waits.len(), "task", "could not be rescheduled");
     add(rehearsal.volumes.len(), "volume", "would be unavailable");
+    add(
+        rehearsal.replicated.iter().filter(|it| it.is_available).count(),
+        "volume",
+        "would continue with one copy",
+    );
     add(rehearsal.images.len(), "image", "would be missing");
     let what = if parts.is_empty() {
         "no workload would be affected".to_owned()

@@ -3,6 +3,7 @@
 pub mod data;
 pub mod edit;
 mod preflight;
+mod replicated_mounts;
 pub(crate) mod request;
 
 use bramble_api_types::{

@@ -4,6 +4,9 @@ pub mod catalog;
 pub mod files;
 pub mod listing;
 pub mod migration;
+mod primary;
+pub mod replication;
+pub mod status;
 pub mod transport;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +17,7 @@ use bramble_api_types::{
     task::name_in_service,
     volume::{NewVolume, UsageData, Volume, VolumesPruned},
 };
-use bramble_cluster::Labels;
+use bramble_cluster::{Labels, plain_options, replicated_size};
 use bramble_containers::{ANONYMOUS_LABEL, CreateVolumeError, VolumeError};
 use bramble_engine::Event;
 use bramble_planner::volumes::is_needed;
@@ -37,12 +40,12 @@ pub async fn list(control: &Control, filters: &Filters) -> Vec<Volume> {
             && filters.admits("name", |value| volume.name.contains(value))
             && filters.admits_labels("label", &volume.labels)
     });
-    volumes.into_iter().map(describe).collect()
+    volumes.into_iter().map(|volume| with_replication(control, describe(volume))).collect()
 }
 
 /// Describes a volume.
 pub async fn inspect(control: &Control, name: &str) -> Result<Volume, ControlError> {
-    find(control, name).await.map(describe)
+    Ok(with_replication(control, describe(find(control, name).await?)))
 }
 
 /// Creates a volume, or returns the existing one of that name.
@@ -61,7 +64,14 @@ pub async fn create(
         return Err(ControlError::Unsupported(message));
     }
     let NewVolume { name, labels, driver_opts, .. } = request.value;
-    create_local(control, &name, labels, driver_opts).await.map(describe)
+    let size = replicated_size(&driver_opts)?;
+    primary::check_name(control, &name)?;
+    if let Some(size) = size {
+        primary::create(control, &name, labels, size).await?;
+        return inspect(control, &name).await;
+    }
+    let volume = create_local(control, &name, labels, plain_options(&driver_opts)).await?;
+    Ok(with_replication(control, describe(volume)))
 }
 
 /// Removes an unused volume. With `force`, a missing volume is not an error.
@@ -75,6 +85,10 @@ pub async fn remove(control: &Control, name: &str, force: bool) -> Result<(), Co
         map.volumes.values().filter(|it| it.migration.is_some() && it.copy.name == name);
     if moving.any(|volume| volume.nodes().any(|node| node == control.cluster.node)) {
         return Err(ControlError::Conflict(format!("remove {name}: volume is being moved")));
+    }
+
+    if primary::remove(control, name).await? {
+        return Ok(());
     }
     match delete(control, name).await {
         Ok(false) if !force => Err(missing(name)),
@@ -203,6 +217,10 @@ fn describe(mut volume: bramble_containers::Volume) -> Volume {
         scope: "local".to_owned(),
         usage_data: None,
     }
+}
+
+fn with_replication(control: &Control, volume: Volume) -> Volume {
+    Volume { options: primary::options(control, &volume.name).or(volume.options), ..volume }
 }
 
 /// Emits a volume event on this node.

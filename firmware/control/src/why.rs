@@ -1,26 +1,34 @@
-//! Explains the state of a stack, a service, a task or a node.
+//! Explains the state of a stack, a service, a task, a node or a replicated volume.
 
 use bramble_api_types::{
     json::rfc3339,
+    replication::{Replication, ReplicationState},
     service::STACK_LABEL,
     why::{Decision, Fact, Why},
 };
-use bramble_cluster::{ClusterState, Node, Service, Task, counted};
+use bramble_cluster::{ClusterState, Node, Service, Task, Volume, counted};
 use bramble_planner::{
     Subject, health,
     why::{self, Explanation},
 };
 
-use crate::{Control, ControlError, leader, lookup};
+use crate::{
+    Control, ControlError, leader, lookup,
+    volumes::{replication, status},
+};
 
 /// How many of the latest decisions are shown.
 const DECISIONS: usize = 12;
 
-/// Explains the stack, service, task or node with this name.
-pub fn explain(control: &Control, name: &str) -> Result<Why, ControlError> {
+/// Explains the stack, service, task, node or replicated volume with this name.
+pub async fn explain(control: &Control, name: &str) -> Result<Why, ControlError> {
     let (state, now) = (control.cluster.state(), (control.cluster.now)());
     let named = Named::find(&state, name)?;
+    let volumes = status::select(control, &state, |it| named.involves(&state, it)).await;
     let (subjects, mut why) = match named {
+        Named::Volume(it) => {
+            (Vec::new(), of_volume(replication::inspect(control, &it.copy.id.to_string()).await?))
+        }
         Named::Stack(services) => (
             services.iter().map(|it| Subject::Service(it.id)).collect::<Vec<_>>(),
             of_stack(name, services.iter().map(|it| why::why_service(&state, now, it)).collect()),
@@ -38,6 +46,7 @@ pub fn explain(control: &Control, name: &str) -> Result<Why, ControlError> {
             of_object("board", it.id.to_string(), why::why_board(&state, now, it)),
         ),
     };
+    why.facts.extend(volumes.into_iter().map(|it| Fact { about: it.name, text: it.message }));
     let decisions = (control.cluster.decisions)();
     let mut decisions: Vec<Decision> = decisions
         .into_iter()
@@ -50,9 +59,15 @@ pub fn explain(control: &Control, name: &str) -> Result<Why, ControlError> {
 }
 
 /// Lists all problems of the cluster.
-pub fn explain_cluster(control: &Control) -> Why {
+pub async fn explain_cluster(control: &Control) -> Why {
     let state = control.cluster.state();
-    let problems = health::of_cluster(&state, (control.cluster.now)());
+    let mut problems = health::of_cluster(&state, (control.cluster.now)());
+    for volume in status::select(control, &state, |it| state.redundancy_gap(it).is_some()).await {
+        let object = volume.id.parse().ok().map(health::Object::Volume);
+        if let Some(problem) = problems.iter_mut().find(|it| Some(it.object) == object) {
+            problem.text = volume.message;
+        }
+    }
     let answer = match problems.len() {
         0 => "The cluster is healthy.".to_owned(),
         count => format!("The cluster has {}.", counted(count, "problem")),
@@ -81,9 +96,23 @@ enum Named<'a> {
     Service(&'a Service),
     Task(&'a Task),
     Node(&'a Node),
+    Volume(&'a Volume),
 }
 
 impl<'a> Named<'a> {
+    /// Whether a replicated volume belongs among the facts.
+    fn involves(&self, state: &ClusterState, volume: &Volume) -> bool {
+        let is_user =
+            |service: &Service| state.services_using(volume).iter().any(|it| it.id == service.id);
+        match self {
+            Self::Stack(services) => services.iter().copied().any(is_user),
+            Self::Service(service) => is_user(service),
+            Self::Task(task) => state.volumes().of_task(task).any(|(_, it)| it == Some(volume)),
+            Self::Node(node) => volume.nodes().any(|it| it == node.id),
+            Self::Volume(_) => false,
+        }
+    }
+
     /// Services take precedence, because a node can also be named by its ID.
     fn find(state: &'a ClusterState, name: &str) -> Result<Self, ControlError> {
         let is_unknown = |error: &ControlError| matches!(error, ControlError::NotFound { .. });
@@ -99,6 +128,9 @@ impl<'a> Named<'a> {
         let is_hostname = state.nodes().values().any(|node| node.description.hostname == name);
         if !services.is_empty() && !is_hostname {
             return Ok(Self::Stack(services));
+        }
+        if let Some(volume) = state.volumes().replicated_named(name).filter(|_| !is_hostname) {
+            return Ok(Self::Volume(volume));
         }
         match lookup::node(state, name) {
             Err(error) if is_unknown(&error) => {}
@@ -132,6 +164,30 @@ fn of_object(kind: &str, id: String, explanation: Explanation) -> Why {
     let Explanation { name, answer, is_fine, facts } = explanation;
     let facts = facts.into_iter().map(|it| Fact { about: it.about, text: it.text }).collect();
     Why { kind: kind.to_owned(), id, name, answer, is_fine, facts, decisions: Vec::new() }
+}
+
+fn of_volume(volume: Replication) -> Why {
+    let Replication { id, name, state, message, copies, error, .. } = volume;
+    let mut facts = Vec::new();
+    for copy in copies {
+        let role = if copy.is_primary { "primary" } else { "secondary" };
+        let sync = if copy.is_in_sync { "in sync" } else { "not in sync" };
+        let reach = if copy.is_reachable { "" } else { " and unreachable" };
+        let cause = if copy.error.is_empty() { String::new() } else { format!(": {}", copy.error) };
+        facts.push(why::Fact {
+            about: copy.hostname,
+            text: format!("has the {role} copy, which is {sync}{reach}{cause}"),
+        });
+    }
+    if !error.is_empty() {
+        facts.push(why::Fact {
+            about: name.clone(),
+            text: format!("could not be converted or grown: {error}"),
+        });
+    }
+    let (answer, is_fine) =
+        (format!("Volume {name} {message}."), state == ReplicationState::Healthy);
+    of_object("volume", id, Explanation { name, answer, is_fine, facts })
 }
 
 /// Summarizes the services of a stack. Those that need attention come first, with their facts.

@@ -143,6 +143,11 @@ fn at_length(layout: &Layout, asked: &MountRequest) -> Result<MountPoint, Engine
             }
             (mount.is_not_filled, mount.labels) = (options.no_copy, options.labels);
             mount.options = options.driver_config.and_then(|it| it.options).unwrap_or_default();
+            if ["replicas", "size"].iter().any(|key| mount.options.contains_key(*key)) {
+                let reason = "`replicas` and `size` work only in a service or `volume create`: \
+                              create the volume first, and mount it by name";
+                return Err(EngineError::invalid(reason));
+            }
             if let Some(path) = options.subpath.filter(|path| !path.is_empty()) {
                 mount.labels.insert(SUBPATH_LABEL.to_owned(), subpath(path)?);
                 mount.is_not_filled = true;

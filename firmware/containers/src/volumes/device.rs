@@ -68,7 +68,10 @@ pub(crate) struct Device {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum OptionError {
     /// Nobody knows it.
-    #[error("invalid option: {name:?}: the `local` driver supports `type`, `device` and `o`")]
+    #[error(
+        "invalid option: {name:?}: the `local` driver supports `type`, `device` and `o`; \
+         `replicas` and `size` work only together, in a service or `volume create`"
+    )]
     Unknown {
         /// Its name.
         name: String,

@@ -8,6 +8,7 @@ use bramble_cluster::{
 };
 use bramble_compose::stack::STACK_LABEL;
 
+use super::replicated_mounts;
 use crate::{
     Control, ControlError,
     volume_survey::{Query, Survey},
@@ -24,8 +25,9 @@ pub async fn protect(
     spec: &mut ServiceSpec,
     previous: Option<&ServiceSpec>,
 ) -> Result<(), ControlError> {
-    keep_anonymous_volumes(spec, previous);
     let state = control.cluster.state();
+    replicated_mounts::check(&state, spec, previous).map_err(ControlError::BadRequest)?;
+    keep_anonymous_volumes(spec, previous);
     check_binds(&state, spec, previous).map_err(ControlError::Conflict)?;
     // On an update, an external volume looks like one from `--mount-add`, which is created.
     let has_external = previous.is_none() && external_volumes(spec).next().is_some();
@@ -207,6 +209,7 @@ fn changed_options<'a>(
     volumes(spec).filter_map(move |(name, labels, options)| {
         let is_declared = !options.is_empty()
             || (labels.contains_key(STACK_LABEL) && !labels.contains_key(DIRECTORY_LABEL));
+        let options = mount_options(options);
         let is_changed = previous.and_then(|it| options_of(it, name)) != Some(options);
         (is_declared && is_changed).then_some((name, options))
     })
@@ -214,7 +217,9 @@ fn changed_options<'a>(
 
 /// Says which data a service with several tasks does not share between nodes.
 pub fn copy_warning(spec: &ServiceSpec) -> Option<String> {
-    let names = mounts(spec).filter(|mount| holds_data(mount)).map(source_of);
+    let names = mounts(spec)
+        .filter(|mount| holds_data(mount) && mount.replicated_size().is_none())
+        .map(source_of);
     let names: Vec<&str> = names.filter(|name| !name.contains(".Task.")).collect();
     (spec.has_copy_per_node() && !names.is_empty()).then(|| {
         let names = names.join(", ");
@@ -261,5 +266,11 @@ fn volumes(spec: &ServiceSpec) -> impl Iterator<Item = (&str, &Labels, &Labels)>
 }
 
 fn options_of<'a>(spec: &'a ServiceSpec, name: &str) -> Option<&'a Labels> {
-    volumes(spec).find(|volume| volume.0 == name).map(|volume| volume.2)
+    volumes(spec).find(|volume| volume.0 == name).map(|volume| mount_options(volume.2))
+}
+
+/// The options that a node stores. Replication is in the catalog, and a deployment never undoes it.
+fn mount_options(options: &Labels) -> &Labels {
+    static NONE: Labels = Labels::new();
+    if options.contains_key("replicas") { &NONE } else { options }
 }

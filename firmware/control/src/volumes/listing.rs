@@ -7,12 +7,16 @@ use std::{
 
 use bramble_api_types::{
     json::rfc3339,
+    replication::{Replication, ReplicationState},
     volume::{ListedBackup, ListedVolume},
 };
-use bramble_cluster::{NetworkMap, NodeId, Timestamp, VolumeState};
+use bramble_cluster::{NetworkMap, NodeId, ReplicationPhase, Timestamp, VolumeState};
 
-use super::{catalog, describe, users};
-use crate::{Control, peer};
+use super::{catalog, describe, status, users};
+use crate::{
+    Control, leader,
+    peer::{self, Call},
+};
 
 /// How long a node spends measuring its volumes. The remaining ones are listed without a size.
 const SIZE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -45,25 +49,62 @@ pub async fn list(control: &Control, Scope { is_local, has_unlisted }: Scope) ->
         let unlisted = records.filter(|it| !listed.contains(&it.copy.id.to_string()));
         // The map of this node may still have a volume that another has just deleted.
         let is_deleted = |it: &ListedVolume| {
-            it.status == "ready" && it.services.is_empty() && !it.name.starts_with('/')
+            it.replication.is_none()
+                && it.status == "ready"
+                && it.services.is_empty()
+                && !it.name.starts_with('/')
         };
         all.extend(unlisted.map(|record| recorded(&map, record)).filter(|it| !is_deleted(it)));
+    }
+    // Other nodes ask for the local list, and add the status themselves.
+    if has_unlisted || !is_local {
+        add_replication(control, &mut all).await;
     }
     all.sort_by(|one, other| (&one.name, &one.hostname).cmp(&(&other.name, &other.hostname)));
     all
 }
 
+/// Replaces what the records say about replication by the leader's status, if there is a leader.
+async fn add_replication(control: &Control, volumes: &mut [ListedVolume]) {
+    let mut records: Vec<_> = volumes.iter_mut().filter_map(|it| it.replication.as_mut()).collect();
+    records.retain(|it| it.state != ReplicationState::Plain);
+    if records.is_empty() {
+        return;
+    }
+    let all =
+        leader::run(control, Call::get(status::ROUTE), async { Ok(status::list(control).await) });
+    let all: Vec<Replication> = all.await.unwrap_or_default();
+    for record in records {
+        if let Some(current) = all.iter().find(|it| it.id == record.id) {
+            record.clone_from(current);
+        }
+    }
+}
+
 /// A volume as the catalog has it.
 fn recorded(map: &NetworkMap, volume: &bramble_cluster::Volume) -> ListedVolume {
+    let replication = volume.replication.as_ref();
+    let has_failed = replication
+        .and_then(|it| it.copies.get(&volume.node))
+        .is_some_and(|it| it.failure.is_some());
     let status = match map.boards.get(&volume.node) {
         _ if volume.is_superseded => "superseded",
+        _ if replication.is_some_and(|it| it.nominee.is_some()) => "moving",
         None => "lost",
         Some(node) if !node.is_ready => "unreachable",
         _ if volume.state == VolumeState::Missing => "missing",
         _ if volume.migration.is_some() => "moving",
         _ if volume.is_usable() => "ready",
-        _ => "creating",
+        _ => match replication {
+            Some(it) if it.needs_consent || has_failed => "unavailable",
+            Some(it) if it.phase != ReplicationPhase::Active => "converting",
+            Some(it) if it.handover.is_some() => "moving",
+            Some(_) => "mounting",
+            None => "creating",
+        },
     };
+    let is_ready = |node| map.boards.get(&node).is_some_and(|it| it.is_ready);
+    let has_status = replication.is_some() || !volume.replication_error.is_empty();
     let is_user = |name: &&String| volume.users.iter().any(|user| user.service == **name);
     let services: BTreeSet<String> = map.services.values().filter(is_user).cloned().collect();
     ListedVolume {
@@ -74,6 +115,7 @@ fn recorded(map: &NetworkMap, volume: &bramble_cluster::Volume) -> ListedVolume 
         id: volume.copy.id.to_string(),
         status: status.to_owned(),
         services: services.into_iter().collect(),
+        replication: has_status.then(|| status::recorded(volume, is_ready)),
         ..ListedVolume::default()
     }
 }

@@ -1,0 +1,53 @@
+//! Metrics of replicated volumes.
+
+use bramble_api_types::replication::ReplicationState;
+use bramble_cluster::{ClusterState, Metric, whole};
+
+use crate::{
+    Control,
+    volumes::status::{self, Observations},
+};
+
+/// What the catalog records. Only the leader reports these.
+pub(super) fn of_leader(state: &ClusterState) -> [Metric; 3] {
+    let mut states =
+        Metric::gauge("bramble_volume_state", "1 for the state of a replicated volume.");
+    let mut copies =
+        Metric::gauge("bramble_volume_copies_in_sync", "Reachable copies that are in sync.");
+    let mut sizes = Metric::gauge("bramble_volume_size_bytes", "Size of a replicated volume.");
+    for (volume, _) in state.volumes().replicated().filter(|(it, _)| !it.is_superseded) {
+        let status = status::describe(state, volume, &Observations::new());
+        let (name, id) = (("volume", &*status.name), ("id", &*status.id));
+        for it in ReplicationState::REPLICATED {
+            states.add(&[name, id, ("state", &it.name())], f64::from(it == status.state));
+        }
+        copies.add(&[name, id], whole(status.copies_in_sync() as u64));
+        sizes.add(&[name, id], whole(status.size));
+    }
+    [states, copies, sizes]
+}
+
+/// What this node observes of its copies, which needs no leader.
+pub(super) fn of_node(control: &Control) -> [Metric; 4] {
+    let mut connected =
+        Metric::gauge("bramble_volume_connected", "Whether the other copy is connected.");
+    let mut blocked =
+        Metric::gauge("bramble_volume_writes_blocked", "Whether writes wait for a quorum.");
+    let mut behind =
+        Metric::gauge("bramble_volume_out_of_sync_bytes", "Data that a resync must compare.");
+    let mut progress =
+        Metric::gauge("bramble_volume_resync_ratio", "Progress of a running resync.");
+    let map = control.node.network_map();
+    for (id, status) in status::local(control) {
+        let Some(volume) = map.volumes.get(&id) else { continue };
+        let id = id.to_string();
+        let labels = [("volume", &*volume.copy.name), ("id", &*id)];
+        connected.add(&labels, f64::from(status.is_connected));
+        blocked.add(&labels, f64::from(status.is_frozen));
+        behind.add(&labels, whole(status.out_of_sync_bytes));
+        if let Some(percent) = status.resync_percent {
+            progress.add(&labels, f64::from(percent) / 100.0);
+        }
+    }
+    [connected, blocked, behind, progress]
+}
