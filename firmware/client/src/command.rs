@@ -18,6 +18,7 @@ mod network;
 mod no_cards;
 mod node;
 mod node_logs;
+mod offsite;
 mod os;
 mod output;
 mod printable;
@@ -124,6 +125,8 @@ pub enum Command {
     /// Manage volumes
     #[command(subcommand)]
     Volume(volume::Volume),
+    /// Manage encrypted off-site backups of the whole cluster
+    Offsite(offsite::Offsite),
     /// Manage secrets
     #[command(subcommand)]
     Secret(document::Document),
@@ -147,7 +150,7 @@ pub enum Command {
     Exec(exec::Exec),
     /// Show the logs of a service, task or stack
     Logs(logs::Logs),
-    /// Explain the state of a stack, service, task or node
+    /// Explain the state of a stack, service, task, node or replicated volume
     Why(why::Why),
     /// Simulate the loss of nodes without changing anything
     Rehearse(rehearse::Rehearse),
@@ -189,6 +192,7 @@ pub fn run(command: Command, connection: &Connection) -> Result<()> {
             Command::Task(verb) => verb.run(&client).await,
             Command::Network(verb) => verb.run(&client).await,
             Command::Volume(verb) => verb.run(&client).await,
+            Command::Offsite(verb) => verb.run(&client).await,
             Command::Secret(verb) => verb.run(&client, ObjectKind::Secret).await,
             Command::Config(verb) => verb.run(&client, ObjectKind::Config).await,
             Command::Image(verb) => verb.run(&client).await,
@@ -288,6 +292,8 @@ mod tests {
             "volume restore db db.dump.gz",
             "volume cp db:/dump.sql .",
             "volume move db pi-2",
+            "volume replicate db --size 4g --detach",
+            "volume promote db --node pi-2 --accept-loss",
             "volume cp films: pi-2/films:",
             "swarm join-token --rotate -q worker",
             "swarm leave --force",

@@ -51,6 +51,10 @@ fn describe(rehearsal: &Rehearsal, now: Timestamp) -> String {
     for volume in &rehearsal.volumes {
         lines.push(("data", &volume.name, data(volume, now)));
     }
+    for volume in &rehearsal.replicated {
+        let progress = volume.sync_percent.map(|it| format!(" ({it}% synced)")).unwrap_or_default();
+        lines.push(("copy", &volume.name, format!("{}{progress}", volume.outcome)));
+    }
     for image in &rehearsal.images {
         lines.push((
             "image",
@@ -81,9 +85,24 @@ fn data(volume: &Volume, now: Timestamp) -> String {
 
 #[cfg(test)]
 mod tests {
-    use bramble_api_types::rehearsal::{Move, Wait};
+    use bramble_api_types::rehearsal::{Move, ReplicatedVolume, Wait};
 
     use super::*;
+
+    #[test]
+    fn a_replicated_volume_shows_its_outcome_and_progress() {
+        let volume = ReplicatedVolume {
+            name: "db".into(),
+            is_available: false,
+            outcome: "cannot fail over".into(),
+            sync_percent: Some(42),
+        };
+        let rehearsal = Rehearsal { replicated: vec![volume], ..Rehearsal::default() };
+        assert_eq!(
+            describe(&rehearsal, Timestamp::UNIX_EPOCH),
+            "\n  copy   db  cannot fail over (42% synced)\n"
+        );
+    }
 
     #[test]
     fn a_line_tells_of_each_task_and_of_all_data() {

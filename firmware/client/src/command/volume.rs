@@ -4,6 +4,7 @@ mod backup;
 mod copy;
 mod list;
 mod place;
+mod replicate;
 mod restore;
 mod stored;
 mod subject;
@@ -55,7 +56,7 @@ pub enum Volume {
         /// Set a label
         #[arg(long, value_name = "KEY=VALUE")]
         label: Vec<String>,
-        /// Set a driver option: type, device or o
+        /// Set a driver option: type, device and o, or replicas and size
         #[arg(short, long, value_name = "KEY=VALUE")]
         opt: Vec<String>,
     },
@@ -82,6 +83,10 @@ pub enum Volume {
         #[command(flatten)]
         on: OnNode,
     },
+    /// Keep a volume on two nodes, grow it, or convert it back; a conversion restarts its services
+    Replicate(replicate::Replicate),
+    /// Continue with a stale copy of a replicated volume whose current copy is lost
+    Promote(replicate::Promote),
     /// Back up a volume to a local file, or to its configured target with --now
     Backup(backup::Backup),
     /// List stored backups
@@ -138,7 +143,7 @@ impl Volume {
             }
             Self::Rm { volumes, on } => {
                 for name in &volumes {
-                    let place = Place::find(client, name, on.node.as_deref()).await?;
+                    let place = Place::find_removable(client, name, on.node.as_deref()).await?;
                     client.delete(&place.path(""), &place.query()).await?;
                     print(&format!("{name}\n"))?;
                 }
@@ -146,6 +151,8 @@ impl Volume {
             }
             Self::Use { volume, on } => switch(client, &volume, on.node.as_deref()).await,
             Self::Discard { volume, on } => discard(client, &volume, on.node.as_deref()).await,
+            Self::Replicate(replicate) => replicate.run(client).await,
+            Self::Promote(promote) => promote.run(client).await,
             Self::Backup(backup) => backup.run(client).await,
             Self::Backups(backups) => backups.run(client).await,
             Self::Restore(restore) => restore.run(client).await,

@@ -15,8 +15,8 @@ use crate::api::{Client, Query};
 /// Say why a service, a task or a board is as it is: why it runs there, waits or has failed.
 #[derive(Debug, Args)]
 pub struct Why {
-    /// Stack, service, task or node, such as shop, web, web.2, pi-1 or self. Omit it to list all problems
-    #[arg(value_name = "STACK|SERVICE|TASK|NODE")]
+    /// Stack, service, task, node or replicated volume, such as shop, web, web.2, pi-1 or self. Omit it to list all problems
+    #[arg(value_name = "STACK|SERVICE|TASK|NODE|VOLUME")]
     name: Option<String>,
     #[command(flatten)]
     format: InspectFormat,

@@ -31,8 +31,19 @@ pub(in crate::command) fn mount(text: &str) -> Result<Mount> {
             "bind-propagation" => {
                 mount.bind_options = Some(BindOptions { propagation: value.to_owned() });
             }
-            "volume-driver" | "volume-opt" | "volume-subpath" | "consistency"
-            | "bind-nonrecursive" | "bind-recursive" => {
+            "volume-driver" if value == "local" => {}
+            "volume-opt" => {
+                let (name, value) = value
+                    .split_once('=')
+                    .with_context(|| format!("invalid `{part}`: expected volume-opt=KEY=VALUE"))?;
+                volume
+                    .driver_config
+                    .get_or_insert_default()
+                    .options
+                    .insert(name.to_owned(), value.to_owned());
+            }
+            "volume-driver" | "volume-subpath" | "consistency" | "bind-nonrecursive"
+            | "bind-recursive" => {
                 bail!("mount option `{key}` is not supported by Bramble");
             }
             _ => bail!("invalid mount `{text}`: unknown option `{key}`"),
@@ -73,6 +84,11 @@ mod tests {
         assert_eq!((&*read.kind, &*read.source, &*read.target), ("volume", "v", "/x"));
         assert!(read.read_only);
         assert_eq!(read.volume_options.unwrap_or_default().labels["a"], "b");
+        let read =
+            mount("src=v,dst=/x,volume-driver=local,volume-opt=replicas=2,volume-opt=size=4g")?;
+        let options =
+            read.volume_options.and_then(|it| it.driver_config).unwrap_or_default().options;
+        assert_eq!((&*options["replicas"], &*options["size"]), ("2", "4g"));
         let read = mount("type=tmpfs,dst=/t,tmpfs-size=64k,tmpfs-mode=1770")?;
         let options = read.tmpfs_options.unwrap_or_default();
         assert_eq!((options.size_bytes, options.mode), (65_536, 0o1770));
@@ -89,6 +105,7 @@ mod tests {
             "type=tmpfs,dst=/b,volume-nocopy",
             "dst=/b,colour=red",
             "dst=/b,ro=maybe",
+            "dst=/b,volume-opt=replicas",
             "dst=/b,volume-driver=nfs",
         ] {
             assert!(mount(text).is_err(), "{text}");

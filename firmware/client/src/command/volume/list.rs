@@ -7,7 +7,7 @@ use super::place;
 use crate::{
     api::Client,
     command::{
-        human::{ago, decimal_size, short_id},
+        human::{ago, binary_size, decimal_size, short_id},
         output::{ListFormat, Table},
     },
 };
@@ -15,19 +15,25 @@ use crate::{
 /// The length of the task id at the end of a container's name.
 const TASK_ID_LENGTH: usize = 25;
 
+/// The last column appears only if a volume is replicated.
+const COLUMNS: &[(&str, &str)] = &[
+    ("VOLUME NAME", "Name"),
+    ("ID", "VolumeID"),
+    ("NODE", "Hostname"),
+    ("STATUS", "Status"),
+    ("SIZE", "Size"),
+    ("USED BY", "UsedBy"),
+    ("LAST BACKUP", "Backup"),
+    ("REPLICATION", "Replication"),
+];
+
 pub(super) async fn list(client: &Client, node: Option<&str>, format: &ListFormat) -> Result<()> {
-    let mut table = Table::new(&[
-        ("VOLUME NAME", "Name"),
-        ("ID", "VolumeID"),
-        ("NODE", "Hostname"),
-        ("STATUS", "Status"),
-        ("SIZE", "Size"),
-        ("USED BY", "UsedBy"),
-        ("LAST BACKUP", "Backup"),
-    ]);
+    let volumes = place::all(client, node).await?;
+    let are_plain = volumes.iter().all(|it| it.replication.is_none());
+    let mut table = Table::new(&COLUMNS[..COLUMNS.len() - usize::from(are_plain)]);
     let now = jiff::Timestamp::now();
     let shorten = |id: &str| if format.no_trunc { id } else { short_id(id) }.to_owned();
-    for volume in place::all(client, node).await? {
+    for volume in volumes {
         let name = &volume.name;
         // Scripts pass the output of --quiet to commands that need a named volume to work on.
         if format.quiet && (name.starts_with('/') || !place::is_available(&volume)) {
@@ -47,6 +53,7 @@ pub(super) async fn list(client: &Client, node: Option<&str>, format: &ListForma
             ("Services", volume.services.join(", ")),
             ("UsedBy", users(&volume, format.no_trunc)),
             ("Backup", last_backup(&volume, now)),
+            ("Replication", replication(&volume)),
             ("Labels", labels.collect::<Vec<_>>().join(",")),
             ("Mountpoint", volume.mountpoint.clone()),
             ("CreatedAt", volume.created_at.clone()),
@@ -73,6 +80,24 @@ fn users(volume: &ListedVolume, with_ids: bool) -> String {
     }
 }
 
+fn replication(volume: &ListedVolume) -> String {
+    let Some(status) = place::replication(volume) else {
+        return volume
+            .replication
+            .as_ref()
+            .map(|it| format!("failed: {}", it.error))
+            .unwrap_or_default();
+    };
+    let progress = status.sync_percent.map(|it| format!(" {it}%")).unwrap_or_default();
+    let hosts: Vec<&str> = status.copies.iter().map(|it| it.hostname.as_str()).collect();
+    format!(
+        "{}{progress} ({} on {})",
+        status.state.name(),
+        binary_size(status.requested_size),
+        hosts.join(", ")
+    )
+}
+
 fn last_backup(volume: &ListedVolume, now: jiff::Timestamp) -> String {
     let Some(backup) = &volume.backup else { return String::new() };
     let age = ago(&backup.made_at, now);
@@ -85,7 +110,31 @@ fn last_backup(volume: &ListedVolume, now: jiff::Timestamp) -> String {
 
 #[cfg(test)]
 mod tests {
+    use bramble_api_types::replication::{ReplicaStatus, Replication, ReplicationState};
+
     use super::*;
+
+    #[test]
+    fn replication_shows_the_state_progress_and_nodes() {
+        let cell = |it| replication(&ListedVolume { replication: it, ..ListedVolume::default() });
+        let copies = ["pi-1", "pi-2"]
+            .map(|it| ReplicaStatus { hostname: it.into(), ..ReplicaStatus::default() })
+            .into();
+        let syncing = Replication {
+            state: ReplicationState::Syncing,
+            sync_percent: Some(42),
+            requested_size: 4 << 30,
+            copies,
+            ..Replication::default()
+        };
+        assert_eq!(cell(Some(syncing)), "syncing 42% (4GiB on pi-1, pi-2)");
+        let failed = Replication {
+            state: ReplicationState::Plain,
+            error: "no space".into(),
+            ..Replication::default()
+        };
+        assert_eq!([cell(Some(failed)), cell(None)], ["failed: no space", ""]);
+    }
 
     #[test]
     fn users_are_containers_and_the_services_without_one() {

@@ -3,7 +3,10 @@
 use std::path::Path;
 
 use anyhow::{Result, bail};
-use bramble_api_types::volume::ListedVolume;
+use bramble_api_types::{
+    replication::{Replication, ReplicationState},
+    volume::ListedVolume,
+};
 use hyper::{Method, Response, body::Incoming};
 
 use crate::{
@@ -39,7 +42,25 @@ impl Place {
 
     /// An existing, available volume.
     pub(super) async fn find(client: &Client, name: &str, node: Option<&str>) -> Result<Self> {
-        let mut found = named(client, name, node).await?;
+        Self::among(named(client, name, node).await?, node)
+    }
+
+    /// Like [`Self::find`], but also a discarded replicated volume whose primary is unavailable.
+    pub(super) async fn find_removable(
+        client: &Client,
+        name: &str,
+        node: Option<&str>,
+    ) -> Result<Self> {
+        let found = named(client, name, node).await?;
+        match found.as_slice() {
+            [it] if it.status == "superseded" && replication(it).is_some() && !is_available(it) => {
+                Self::new(client, &it.id, None).await
+            }
+            _ => Self::among(found, node),
+        }
+    }
+
+    fn among(mut found: Vec<ListedVolume>, node: Option<&str>) -> Result<Self> {
         // A new node can have the host name of a lost one.
         if node.is_some() && found.iter().any(is_available) {
             found.retain(is_available);
@@ -115,9 +136,14 @@ pub(super) fn is_on(volume: &ListedVolume, node: &str) -> bool {
     volume.hostname == node || volume.node == node
 }
 
+/// The status of a volume that is replicated.
+pub(super) fn replication(volume: &ListedVolume) -> Option<&Replication> {
+    volume.replication.as_ref().filter(|it| it.state != ReplicationState::Plain)
+}
+
 pub(super) fn is_available(volume: &ListedVolume) -> bool {
     match volume.status.as_str() {
-        "unreachable" | "lost" | "missing" => false,
+        "unreachable" | "lost" | "missing" | "unavailable" => false,
         // Only a volume that its node has listed has a mount point.
         "superseded" => !volume.mountpoint.is_empty() || volume.name.starts_with('/'),
         _ => true,
@@ -131,6 +157,9 @@ pub(super) fn choose(found: &[ListedVolume]) -> Result<&ListedVolume> {
     let chosen = only(&prefer(current, |it| !it.users.is_empty() || !it.services.is_empty()))?;
     if !is_available(chosen) {
         let ListedVolume { name, hostname, status, .. } = chosen;
+        if let Some(replication) = replication(chosen) {
+            bail!("volume {name} {}", replication.message);
+        }
         bail!(
             "volume {name} on {hostname} is {status}: restore it with `bramble volume restore \
              {name} --latest`, or give it up with `bramble volume discard {name}`"
