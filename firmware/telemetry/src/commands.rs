@@ -74,6 +74,7 @@ pub(crate) fn parse(
         Subject::HomeAssistant
         | Subject::Availability(_)
         | Subject::Member(..)
+        | Subject::Volume(..)
         | Subject::Service(..) => return None,
     };
     Some(if is_retained { Err(CommandError::Retained) } else { command })

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use bramble_cluster::{ClusterId, NodeId, Service, ServiceMode, limits};
+use bramble_api_types::replication::ReplicationState;
+use bramble_cluster::{ClusterId, NodeId, Service, ServiceMode, Volume, limits};
 use serde_json::{Map, Value, json};
 
 use crate::{
@@ -11,7 +12,8 @@ use crate::{
     events::Event,
     report::{BoardReport, CONDITIONS, STANDINGS, bounded},
     topics::{
-        board_device, cluster_device, of_board, of_cluster, of_member, of_service, service_device,
+        board_device, cluster_device, of_board, of_cluster, of_member, of_service, of_volume,
+        service_device, volume_device,
     },
 };
 
@@ -254,6 +256,27 @@ pub(crate) fn service(
         "sw_version": bounded(&service.spec.task.container.image.name),
         "via_device": cluster_device(id),
     });
+    it.message(device, managers.iter().copied())
+}
+
+/// A replicated volume.
+pub(crate) fn volume(id: ClusterId, managers: &BTreeSet<NodeId>, volume: &Volume) -> Value {
+    let mut it = Device::new(volume_device(volume.copy.id), of_volume(id, volume.copy.id));
+    it.sensor(
+        "state",
+        "State",
+        json!({"device_class": "enum", "options": ReplicationState::REPLICATED}),
+    );
+    it.problems();
+    it.sensor("primary", "Primary", json!({}));
+    it.sensor("copies_in_sync", "Copies in sync", json!({"state_class": "measurement"}));
+    it.sensor(
+        "sync_percent",
+        "Sync",
+        json!({"state_class": "measurement", "unit_of_measurement": "%"}),
+    );
+    let device =
+        json!({"name": volume.copy.name, "model": "Volume", "via_device": cluster_device(id)});
     it.message(device, managers.iter().copied())
 }
 

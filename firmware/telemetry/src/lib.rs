@@ -8,7 +8,7 @@
 //!   or `offline` by last will or by the leader, who knows first) and `state`, every 10 s. To it:
 //!   `set/reboot`.
 //! - **cluster topics** `bramble/cluster/<cluster id>/…`: what the leader says: `state`, `event` for what
-//!   happened, `board/<node id>/state`, `service/<service id>/state`. To it: `set/updates`,
+//!   happened, `board/<node id>/state`, `service/<service id>/state`, `volume/<volume id>/state`. To it: `set/updates`,
 //!   `board/<node id>/set/tasks`, `service/<service id>/set/replicas`, `…/set/restart`, and `…/set/update`
 //!   for both.
 //! - **discovery** `homeassistant/device/…/config`: what makes Home Assistant show a board, a service or the
@@ -43,6 +43,7 @@ mod sources;
 mod tasks;
 mod topics;
 mod updates;
+mod volumes;
 
 pub use sources::Sources;
 pub use tasks::run;

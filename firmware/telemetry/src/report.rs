@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use bramble_api_types::{json::rfc3339, live::Problem};
+use bramble_api_types::{json::rfc3339, live::Problem, replication::Replication};
 use bramble_cluster::{
     Availability, ClusterId, ClusterState, Node, NodeState, Role, Service, Timestamp, UpdateState,
     Vitals,
@@ -176,6 +176,21 @@ pub(crate) fn service_state(
         "update": offers.of_service(service),
     });
     with_problems(payload, &problems)
+}
+
+/// The payload of `bramble/cluster/<id>/volume/<id>/state`.
+pub(crate) fn volume_state(volume: &Replication, problems: &[Problem]) -> Value {
+    let hostname = |index: usize| volume.copies.get(index).map(|copy| &copy.hostname);
+    let payload = json!({
+        "name": volume.name,
+        "state": volume.state,
+        "primary": hostname(0),
+        "secondary": hostname(1),
+        "size": volume.size,
+        "copies_in_sync": volume.copies_in_sync(),
+        "sync_percent": if volume.copies_in_sync() > 1 { Some(100) } else { volume.sync_percent },
+    });
+    with_problems(payload, &problems_of(problems, "volume", &volume.id))
 }
 
 /// One of [`CONDITIONS`].

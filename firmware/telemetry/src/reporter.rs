@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration}
 
 use bramble_cluster::{ClusterState, NodeId};
 use bramble_config::MqttConfig;
-use bramble_control::health;
+use bramble_control::{health, volumes::status::Observations};
 use tokio::{
     sync::{mpsc, watch},
     time::{Instant, sleep_until},
@@ -23,6 +23,7 @@ use crate::{
     report,
     sources::Sources,
     topics::{self, Subject},
+    volumes,
 };
 
 /// Until a board that starts knows how it is: its sensors, and whose member it is.
@@ -44,6 +45,7 @@ pub(crate) struct Reporter<'a> {
     node: NodeId,
     states: watch::Receiver<Arc<ClusterState>>,
     offers: watch::Receiver<Offers>,
+    observed: watch::Receiver<Observations>,
     commands: mpsc::Sender<Command>,
     outbox: Outbox,
     /// What was last told of the cluster, while this board leads.
@@ -74,6 +76,7 @@ impl<'a> Reporter<'a> {
         config: &'a MqttConfig,
         sources: &'a Sources,
         offers: watch::Receiver<Offers>,
+        observed: watch::Receiver<Observations>,
         commands: mpsc::Sender<Command>,
     ) -> Self {
         Self {
@@ -82,6 +85,7 @@ impl<'a> Reporter<'a> {
             node: sources.control.cluster.node,
             states: sources.control.cluster.states.clone(),
             offers,
+            observed,
             commands,
             outbox: Outbox::default(),
             told: None,
@@ -136,6 +140,7 @@ impl<'a> Reporter<'a> {
                     }
                 }
                 Ok(()) = self.offers.changed() => self.look_at_cluster(),
+                Ok(()) = self.observed.changed() => self.look_at_cluster(),
             }
         }
     }
@@ -227,7 +232,12 @@ impl<'a> Reporter<'a> {
     fn take_back(&mut self, topic: &str) {
         let Some(Told { state, .. }) = &self.told else { return };
         let Some(cluster) = state.cluster() else { return };
-        for topic in leading::leftovers(cluster, state, topic) {
+        for topic in [
+            leading::leftovers(cluster, state, topic),
+            volumes::leftovers(cluster.id, state, topic),
+        ]
+        .concat()
+        {
             self.outbox.clear_state(&topic);
         }
     }
@@ -286,8 +296,9 @@ impl<'a> Reporter<'a> {
             self.outbox.put_event(topics::of_cluster(cluster.id, "event"), payload);
         }
         let problems = health::problems(&state, (self.sources.control.cluster.now)());
-        let kept =
+        let mut kept =
             leading::kept(cluster, &state, me, is_commanded, &self.offers.borrow(), &problems);
+        kept.extend(volumes::retained(cluster.id, &state, me, &self.observed.borrow(), &problems));
         let topics: BTreeSet<String> = kept.keys().cloned().collect();
         for (topic, payload) in kept {
             self.outbox.put_state(topic, payload);

@@ -63,7 +63,7 @@ pub(crate) fn lost_board(number: u8) -> Command {
     }
 }
 
-fn admission(number: u8) -> NodeAdmission {
+pub(crate) fn admission(number: u8) -> NodeAdmission {
     let hostname = format!("pi-{number}");
     NodeAdmission {
         id: node(number),

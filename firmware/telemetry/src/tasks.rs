@@ -4,12 +4,13 @@ use std::convert::Infallible;
 
 use bramble_cluster::chain;
 use bramble_config::MqttConfig;
+use bramble_control::volumes::status::Observations;
 use bramble_node::Stopped;
 use tokio::sync::{mpsc, watch};
 
 use crate::{
     builtin_broker, commands, offers::Offers, reporter::Reporter, sources::Sources,
-    updates::Updates,
+    updates::Updates, volumes,
 };
 
 /// The number of commands that may be pending.
@@ -20,22 +21,24 @@ const COMMANDS_MAX: usize = 16;
 /// # Errors
 /// If the manager stops.
 pub async fn run(config: MqttConfig, sources: Sources) -> Result<Infallible, Stopped> {
-    let offers = watch::Sender::default();
+    let (offers, observed) = (watch::Sender::default(), watch::Sender::default());
     let (sender, queue) = mpsc::channel(COMMANDS_MAX);
-    let reporter = Reporter::new(&config, &sources, offers.subscribe(), sender);
+    let reporter =
+        Reporter::new(&config, &sources, offers.subscribe(), observed.subscribe(), sender);
     tokio::select! {
         Err(error) = reporter.run() => sources.warnings.add("telemetry", chain(&error)),
         never = commands::run(&sources.control, &offers, queue) => match never {},
-        ended = lead(&config, &sources, &offers) => return ended,
+        ended = lead(&config, &sources, &offers, &observed) => return ended,
     }
     std::future::pending().await
 }
 
-/// Checks for updates and deploys the built-in broker whenever this node is the leader.
+/// On the leader, checks for updates, polls resyncs and deploys the built-in broker.
 async fn lead(
     config: &MqttConfig,
     Sources { control, warnings, .. }: &Sources,
     offers: &watch::Sender<Offers>,
+    observed: &watch::Sender<Observations>,
 ) -> Result<Infallible, Stopped> {
     let (mut leadership, me) = (control.cluster.leadership.clone(), control.cluster.node);
     let updates = Updates { control, url: config.updates.as_deref(), offers, warnings };
@@ -43,6 +46,7 @@ async fn lead(
         leadership.wait_for(|it| it.is_leader_here).await.map_err(|_| Stopped("the manager"))?;
         tokio::select! {
             ended = updates.run() => return ended,
+            ended = volumes::poll(control, observed) => return ended,
             never = builtin_broker::deploy(config, control, warnings) => match never {},
             _ = leadership.wait_for(|it| it.leader.is_some_and(|leader| leader != me)) => {}
         }

@@ -1,6 +1,6 @@
 //! Topics, both ways: what we call something, and what a topic means to us.
 
-use bramble_cluster::{ClusterId, NodeId, ServiceId};
+use bramble_cluster::{ClusterId, NodeId, ServiceId, VolumeId};
 
 /// Where Home Assistant says that it has started, unless somebody told it otherwise.
 pub(crate) const STATUS: &str = "homeassistant/status";
@@ -25,6 +25,16 @@ pub(crate) fn of_member(cluster: ClusterId, node: NodeId, what: &str) -> String 
 /// What the leader says of a service, and what it is told.
 pub(crate) fn of_service(cluster: ClusterId, service: ServiceId, what: &str) -> String {
     of_cluster(cluster, &format!("service/{service}/{what}"))
+}
+
+/// The state of a replicated volume.
+pub(crate) fn of_volume(cluster: ClusterId, volume: VolumeId) -> String {
+    of_cluster(cluster, &format!("volume/{volume}/state"))
+}
+
+/// The device identifier of a replicated volume.
+pub(crate) fn volume_device(volume: VolumeId) -> String {
+    format!("bramble_volume_{volume}")
 }
 
 /// Where Home Assistant looks for a device, unless somebody told it otherwise.
@@ -58,6 +68,8 @@ pub(crate) enum Subject {
     Member(ClusterId, NodeId),
     /// What a leader says of a service.
     Service(ClusterId, ServiceId),
+    /// The state of a replicated volume.
+    Volume(ClusterId, VolumeId),
     /// A board is to start again.
     Reboot(NodeId),
     /// Whether a member is to take tasks.
@@ -81,6 +93,7 @@ impl Subject {
             Self::HomeAssistant | Self::Availability(_) | Self::Reboot(_) => None,
             Self::Member(cluster, _)
             | Self::Service(cluster, _)
+            | Self::Volume(cluster, _)
             | Self::TakeTasks(cluster, _)
             | Self::Updates(cluster)
             | Self::Replicas(cluster, _)
@@ -102,6 +115,9 @@ impl Subject {
                     ["set", "reboot"] => Self::Reboot(node),
                     _ => return None,
                 }
+            }
+            ["bramble", "cluster", cluster, "volume", volume, "state"] => {
+                Self::Volume(cluster.parse().ok()?, volume.parse().ok()?)
             }
             ["bramble", "cluster", cluster, "set", "updates"] => {
                 Self::Updates(cluster.parse().ok()?)
@@ -143,7 +159,10 @@ pub(crate) fn for_board(node: NodeId, is_commanded: bool) -> Vec<String> {
 /// is left of what has gone meanwhile.
 pub(crate) fn for_leader(cluster: ClusterId, is_commanded: bool) -> Vec<String> {
     let mut filters = vec!["bramble/board/+/availability".to_owned()];
-    filters.extend(["board/+/state", "service/+/state"].map(|what| of_cluster(cluster, what)));
+    filters.extend(
+        ["board/+/state", "service/+/state", "volume/+/state"]
+            .map(|what| of_cluster(cluster, what)),
+    );
     if is_commanded {
         let commands = [
             "set/updates",
