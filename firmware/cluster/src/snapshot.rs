@@ -2,7 +2,7 @@
 //!
 //! Tasks share their specifications in a table, since most tasks of a service run the same.
 
-mod written_task;
+pub(crate) mod written_task;
 
 use std::{
     collections::BTreeMap,
@@ -17,6 +17,7 @@ use crate::{
     OsRollout, PasswordHash, Service, ServiceId, Stack, Task, TaskId, TaskSpec, Timestamp, Version,
     Volumes,
     format::{self, FormatError, Used, Vocabulary},
+    restore::RestoreState,
     table::Table,
 };
 
@@ -54,6 +55,8 @@ struct Snapshot {
     volumes: Volumes,
     os_rollout: Option<Arc<OsRollout>>,
     stacks: Vec<Arc<Stack>>,
+    restore: Option<Arc<RestoreState>>,
+    offsite: Option<Arc<crate::Offsite>>,
 }
 
 impl Vocabulary {
@@ -95,7 +98,9 @@ fn snapshot(state: &ClusterState) -> Snapshot {
         guests: state.guests.values().cloned().collect(),
         volumes: state.volumes.clone(),
         os_rollout: state.os_rollout.clone(),
+        offsite: state.offsite.clone(),
         stacks: state.stacks.values().cloned().collect(),
+        restore: state.restore.clone(),
     }
 }
 
@@ -117,6 +122,8 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         documents: held.documents,
         volumes: held.volumes,
         os_rollout: held.os_rollout,
+        offsite: held.offsite,
+        restore: held.restore,
         stacks: held.stacks.into_iter().map(|stack| (stack.name.clone(), stack)).collect(),
         ..ClusterState::default()
     };

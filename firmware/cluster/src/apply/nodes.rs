@@ -29,12 +29,17 @@ impl ClusterState {
         }
         validate::node_spec(&admission.spec)?;
         validate::node_description(&admission.description)?;
+        let mut spec = admission.spec.clone();
+        if admission.description.is_witness {
+            // Its manager token pins no role: it votes only where that adds fault tolerance.
+            (spec.availability, spec.role) = (Availability::Drain, None);
+        }
         let node = Node {
             id,
             version: stamp.version,
             created_at: stamp.at,
             updated_at: stamp.at,
-            spec: admission.spec.clone(),
+            spec,
             description: admission.description.clone(),
             role: Role::Worker,
             status: NodeStatus { since: stamp.at, ..NodeStatus::default() },
@@ -44,7 +49,7 @@ impl ClusterState {
             wanted_since: Version::default(),
         };
         self.nodes.insert(id, Arc::new(node));
-        Ok(Applied::Done)
+        self.restore_labels(id, stamp)
     }
 
     pub(super) fn update_node(
@@ -59,6 +64,17 @@ impl ClusterState {
             check_version(Kind::Node, id, version, current.version)?;
         }
         validate::node_spec(spec)?;
+        if current.description.is_witness {
+            if spec.availability != Availability::Drain {
+                return Err(Rejection::invalid("Availability", "a witness cannot run tasks"));
+            }
+            if spec.role.is_some() {
+                return Err(Rejection::invalid(
+                    "Role",
+                    "the role of a witness is chosen automatically",
+                ));
+            }
+        }
         self.change_node(id, stamp, |node| {
             let is_changed = node.spec != *spec;
             if is_changed {
@@ -80,6 +96,10 @@ impl ClusterState {
             return Ok(Applied::Unchanged);
         }
         validate::node_description(description)?;
+        if current.description.is_witness != description.is_witness {
+            let reason = "a node cannot become a witness, nor a witness a node";
+            return Err(Rejection::invalid("Description", reason));
+        }
         self.change_node(id, stamp, |node| {
             node.description.clone_from(description);
             true

@@ -10,33 +10,33 @@ use crate::{
 };
 
 /// The origin that was read last, for each service and entry.
-pub(super) type Origins = BTreeMap<(ServiceId, Version), Option<Arc<Origin>>>;
+pub(crate) type Origins = BTreeMap<(ServiceId, Version), Option<Arc<Origin>>>;
 
-#[derive(Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename = "Task")]
-pub(super) struct WrittenTask {
-    pub(super) id: TaskId,
-    pub(super) version: Version,
-    pub(super) created_at: Timestamp,
-    pub(super) updated_at: Timestamp,
-    pub(super) service: ServiceId,
-    pub(super) service_name: String,
-    pub(super) slot: Slot,
-    pub(super) node: Option<NodeId>,
-    pub(super) spec: Arc<TaskSpec>,
-    pub(super) spec_version: Version,
-    pub(super) desired: DesiredState,
-    pub(super) status: TaskStatus,
-    pub(super) created: Version,
-    pub(super) started_at: Option<Timestamp>,
-    pub(super) cause: TaskCause,
-    pub(super) restarts: Restarts,
-    pub(super) addresses: Box<[Address]>,
+pub(crate) struct WrittenTask {
+    pub(crate) id: TaskId,
+    pub(crate) version: Version,
+    pub(crate) created_at: Timestamp,
+    pub(crate) updated_at: Timestamp,
+    pub(crate) service: ServiceId,
+    pub(crate) service_name: String,
+    pub(crate) slot: Slot,
+    pub(crate) node: Option<NodeId>,
+    pub(crate) spec: Arc<TaskSpec>,
+    pub(crate) spec_version: Version,
+    pub(crate) desired: DesiredState,
+    pub(crate) status: TaskStatus,
+    pub(crate) created: Version,
+    pub(crate) started_at: Option<Timestamp>,
+    pub(crate) cause: TaskCause,
+    pub(crate) restarts: Restarts,
+    pub(crate) addresses: Box<[Address]>,
 }
 
 impl WrittenTask {
     /// A task with another specification in the place of its own.
-    pub(super) fn of(task: &Task, spec: Arc<TaskSpec>) -> Self {
+    pub(crate) fn of(task: &Task, spec: Arc<TaskSpec>) -> Self {
         Self {
             id: task.id,
             version: task.version,
@@ -59,7 +59,7 @@ impl WrittenTask {
     }
 
     /// The task, which shares with others what it did before it was written.
-    pub(super) fn read(self, origins: &mut Origins) -> Task {
+    pub(crate) fn read(self, origins: &mut Origins) -> Task {
         let Self { created, created_at, service, service_name, spec_version, spec, .. } = self;
         let Self { id, version, updated_at, slot, node, desired, started_at, .. } = self;
         let Self { cause, restarts, status, addresses, .. } = self;

@@ -1,0 +1,100 @@
+//! Selects the part of the state that a cluster backup holds.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use crate::{
+    ClusterBackup, ClusterContent, ClusterSpec, ClusterState, Command, DRAINED_LABEL, Entry,
+    Labels, Objects, Service, ServiceMode, Task, Timestamp, Volume, VolumeCommand, VolumeState,
+    snapshot::written_task::WrittenTask,
+};
+
+impl ClusterState {
+    /// A backup of this state; `None` before the cluster exists.
+    pub fn backup(&self, taken_at: Timestamp) -> Option<ClusterBackup> {
+        let cluster = self.cluster()?;
+        let mut state = self.clone();
+        // A cluster with older nodes has data too, although it does not track volumes yet.
+        if !state.volumes.is_tracked() {
+            state.apply(&Entry {
+                at: taken_at,
+                commands: vec![Command::Volume(VolumeCommand::Track)],
+            });
+        }
+        let services = copies(state.services()).into_iter();
+        let content = ClusterContent {
+            settings: Some(ClusterSpec { key: None, ..cluster.spec.clone() }),
+            password: state.owner_password.clone(),
+            accesses: copies(state.accesses()),
+            networks: copies(state.networks()),
+            documents: copies(state.documents()),
+            services: services.map(|it| Service { prefetches: BTreeMap::new(), ..it }).collect(),
+            stacks: copies(&state.stacks),
+            volumes: state
+                .volumes
+                .all()
+                .values()
+                .filter_map(|it| state.volume_definition(it))
+                .collect(),
+            node_labels: state.labels_by_hostname(),
+            finished_tasks: state.finished_job_tasks(),
+        };
+        let (version, images) = (state.version, copies(&state.images));
+        let replicated = state.volumes.replicated().filter(|(it, _)| !it.is_superseded);
+        let replicated =
+            replicated.map(|(volume, it)| (volume.copy.name.clone(), it.size)).collect();
+        Some(ClusterBackup { cluster: cluster.id, version, taken_at, content, images, replicated })
+    }
+
+    /// A volume without its operations in progress; `None` if there is nothing to wait for.
+    fn volume_definition(&self, volume: &Volume) -> Option<Volume> {
+        let Volume { mut copy, version, node, hostname, users, mut last_epoch, .. } =
+            volume.clone();
+        if volume.replication.is_some() {
+            // What a surviving disk has under this id may be stale, or an empty mount point.
+            last_epoch = last_epoch.saturating_add(1);
+            copy.epoch = last_epoch;
+        }
+        let is_needed = if copy.is_shared {
+            // A service that mounts a share only by name would get an empty local volume.
+            self.volumes.survey.names.contains(&copy.name)
+        } else {
+            !copy.is_empty || !users.is_empty()
+        };
+        let state = VolumeState::Ready;
+        (is_needed && !volume.is_new() && !volume.is_superseded).then(|| Volume {
+            copy,
+            version,
+            node,
+            hostname,
+            state,
+            users,
+            last_epoch,
+            ..Volume::default()
+        })
+    }
+
+    /// Of several nodes with one hostname, the member that joined last counts.
+    fn labels_by_hostname(&self) -> BTreeMap<String, Labels> {
+        let mut all = self.restore.as_ref().map(|it| it.node_labels.clone()).unwrap_or_default();
+        let mut members: Vec<_> = self.nodes.values().filter(|node| !node.has_left).collect();
+        members.sort_by_key(|node| node.created_at);
+        for node in members {
+            let mut labels = node.spec.labels.clone();
+            labels.remove(DRAINED_LABEL);
+            all.insert(node.description.hostname.clone(), labels);
+        }
+        all.retain(|_, labels| !labels.is_empty());
+        all
+    }
+
+    fn finished_job_tasks(&self) -> Vec<WrittenTask> {
+        let is_job = |it: &&Arc<Service>| matches!(it.spec.mode, ServiceMode::ReplicatedJob { .. });
+        let tasks = self.services().values().filter(is_job).flat_map(|job| self.tasks_of(job.id));
+        let finished = tasks.filter(|task| task.status.state.is_terminal());
+        finished.map(|task: &Arc<Task>| WrittenTask::of(task, Arc::clone(&task.spec))).collect()
+    }
+}
+
+fn copies<Id: Ord, T: Clone>(objects: &Objects<Id, T>) -> Vec<T> {
+    objects.values().map(|object| T::clone(object)).collect()
+}
