@@ -31,15 +31,12 @@ pub(crate) async fn serve(
     warnings: HealthWarnings,
 ) -> Result<Infallible> {
     let agent = agent.wait().await;
-    let member = peering.membership().borrow().member().cloned();
-    let member = member.context("this node is no longer a cluster member")?;
     let (maps, clock) = (watch::Sender::new(Arc::default()), peering.clock());
     let certificate = Arc::new(ServerCertificate::default());
-    let config = server_config(&member, clock.clone(), maps.subscribe(), certificate.clone())
+    let config = server_config(clock.clone(), maps.subscribe(), certificate.clone())
         .context("failed to serve the API over TLS")?;
-    let open =
-        optional_server_config(&member, clock.clone(), maps.subscribe(), certificate.clone())
-            .context("failed to serve the registry over TLS")?;
+    let open = optional_server_config(clock.clone(), maps.subscribe(), certificate.clone())
+        .context("failed to serve the registry over TLS")?;
     let is_trusted = Arc::new(|peer, own| is_of_the_machine(peer, own, &Sources::default()));
     let registry = RegistryServer::new(
         Arc::new(open),

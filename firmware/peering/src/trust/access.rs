@@ -5,7 +5,8 @@
 //! browsers want it, and other names; and each is marked for one side of a connection alone.
 //!
 //! An access is known by its key, which is in the map: its certificate is as good as on the first day when
-//! another authority has taken the place of the one that signed it.
+//! another authority has taken the place of the one that signed it, or when a backup has been restored
+//! into another cluster.
 
 use std::{fmt, net::IpAddr, sync::Arc, time::Duration};
 
@@ -35,7 +36,6 @@ use x509_parser::{
 };
 
 use crate::trust::{
-    Member,
     authority::{Authority, AuthorityError, named},
     chain,
     clock::Clock,
@@ -170,7 +170,6 @@ fn subject_name(cluster: ClusterId, access: AccessId) -> String {
 /// What a computer's certificate says.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AccessCertificate {
-    cluster: ClusterId,
     access: AccessId,
     key: Digest,
 }
@@ -180,15 +179,15 @@ impl AccessCertificate {
     pub fn read(certificate: &[u8]) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
         let names = parsed.subject_alternative_name().ok()??;
-        let (cluster, access) = names.value.general_names.iter().find_map(|name| {
+        let access = names.value.general_names.iter().find_map(|name| {
             let GeneralName::URI(uri) = name else { return None };
-            let (cluster, access) = uri.strip_prefix("bramble-access://")?.split_once('/')?;
-            Some((cluster.parse().ok()?, access.parse().ok()?))
+            let (_cluster, access) = uri.strip_prefix("bramble-access://")?.split_once('/')?;
+            access.parse().ok()
         })?;
         // The very key by which the connection's signatures are judged.
         let certificate = CertificateDer::from(certificate);
         let key = ParsedCertificate::try_from(&certificate).ok()?.subject_public_key_info();
-        Some(Self { cluster, access, key: sha256(&key) })
+        Some(Self { access, key: sha256(&key) })
     }
 
     /// The access that it is for, if there is one and it has not run out.
@@ -202,36 +201,32 @@ impl AccessCertificate {
 /// How a board serves its API to computers that are no boards: none gets further than the handshake
 /// without the certificate of an access that is in the map.
 pub fn server_config(
-    member: &Member,
     clock: Clock,
     maps: watch::Receiver<Arc<NetworkMap>>,
     certificate: Arc<dyn ResolvesServerCert>,
 ) -> Result<ServerConfig, TlsError> {
-    config(member, clock, maps, certificate, true)
+    config(clock, maps, certificate, true)
 }
 
 /// The same for what can be reached by other means, too, such as a password: a computer may show no
 /// certificate, but no wrong one.
 pub fn optional_server_config(
-    member: &Member,
     clock: Clock,
     maps: watch::Receiver<Arc<NetworkMap>>,
     certificate: Arc<dyn ResolvesServerCert>,
 ) -> Result<ServerConfig, TlsError> {
-    config(member, clock, maps, certificate, false)
+    config(clock, maps, certificate, false)
 }
 
 fn config(
-    member: &Member,
     clock: Clock,
     maps: watch::Receiver<Arc<NetworkMap>>,
     certificate: Arc<dyn ResolvesServerCert>,
     is_needed: bool,
 ) -> Result<ServerConfig, TlsError> {
     let provider = Arc::new(ring::default_provider());
-    let (cluster, now) = (member.cluster, clock.clone());
     let verifier =
-        AccessVerifier { provider: provider.clone(), clock: now, cluster, maps, is_needed };
+        AccessVerifier { provider: provider.clone(), clock: clock.clone(), maps, is_needed };
     let mut config = ServerConfig::builder_with_details(provider, Arc::new(clock))
         .with_protocol_versions(&[&TLS13, &TLS12])?
         .with_client_cert_verifier(Arc::new(verifier))
@@ -248,7 +243,6 @@ fn config(
 struct AccessVerifier {
     provider: Arc<CryptoProvider>,
     clock: Clock,
-    cluster: ClusterId,
     maps: watch::Receiver<Arc<NetworkMap>>,
     /// Whether nobody gets in without.
     is_needed: bool,
@@ -270,7 +264,7 @@ impl ClientCertVerifier for AccessVerifier {
         _intermediates: &[CertificateDer<'_>],
         _now: UnixTime,
     ) -> Result<ClientCertVerified, TlsError> {
-        let read = AccessCertificate::read(certificate).filter(|it| it.cluster == self.cluster);
+        let read = AccessCertificate::read(certificate);
         let read = read.ok_or(TlsCertificateError::ApplicationVerificationFailure)?;
         match read.find(&self.maps.borrow().accesses, self.clock.now()) {
             Some(_) => Ok(ClientCertVerified::assertion()),

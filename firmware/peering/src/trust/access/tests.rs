@@ -94,16 +94,9 @@ impl Scene {
         shown: Option<(&str, &str)>,
         version: &'static rustls::SupportedProtocolVersion,
     ) -> anyhow::Result<()> {
-        let member = Member {
-            cluster: self.cluster,
-            founded_at: NOW,
-            authority: self.authority.certificate.clone(),
-            certificate: Vec::new(),
-            managers: Vec::new(),
-        };
         let certificate = Always(Arc::new(self.certified(&["10.0.0.1".parse()?])?));
         let maps = self.maps.subscribe();
-        let config = server_config(&member, self.clock()?, maps, Arc::new(certificate))?;
+        let config = server_config(self.clock()?, maps, Arc::new(certificate))?;
         let mut server = ServerConnection::new(Arc::new(config))?;
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from(self.known.clone()))?;
