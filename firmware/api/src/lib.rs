@@ -34,6 +34,7 @@ mod access;
 mod backups;
 mod build;
 mod certificate;
+mod cluster_backup;
 mod containers;
 mod diagnostics;
 mod documents;

@@ -235,6 +235,19 @@ impl Client {
         self.exchange(request(method, path, query, body)?).await
     }
 
+    /// Posts a body, with a secret in a header.
+    pub(crate) async fn post_with_secret(
+        &self,
+        path: &str,
+        query: &Query,
+        (name, secret): (&'static str, String),
+        body: Body,
+    ) -> Result<Response<Incoming>> {
+        let mut request = request(Method::POST, path, query, body)?;
+        request.headers_mut().insert(name, HeaderValue::try_from(secret)?);
+        self.exchange(request).await
+    }
+
     /// Posts JSON and upgrades the connection to a bidirectional stream.
     pub(crate) async fn upgrade(
         &self,

@@ -18,6 +18,7 @@ pub mod admin;
 pub mod backups;
 pub mod certificate;
 pub mod cluster;
+pub mod cluster_backup;
 pub mod containers;
 pub mod credentials;
 pub mod diagnostics;

@@ -132,7 +132,10 @@ pub async fn offer_floating_ip(
 }
 
 /// A floating IP must be on a subnet of some node, and must not be a node's own address.
-fn check_shared_address(state: &ClusterState, address: IpAddr) -> Result<(), ControlError> {
+pub(crate) fn check_shared_address(
+    state: &ClusterState,
+    address: IpAddr,
+) -> Result<(), ControlError> {
     let nodes = || state.nodes().values().map(|node| &node.description);
     if let Some(own) = nodes().find(|it| it.addresses.iter().any(|it| it.ip() == address)) {
         let message = format!("{address} is already used by node {}", own.hostname);

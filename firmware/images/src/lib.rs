@@ -77,6 +77,7 @@ mod rootfs;
 mod save;
 mod source;
 mod space;
+mod staging;
 mod steps;
 mod store;
 mod tar_stream;
@@ -119,6 +120,7 @@ pub use rootfs::RootfsError;
 pub use save::SaveError;
 pub use source::{BlobSource, OpenBlob, SourceError, Wanted};
 pub use space::DiskFull;
+pub use staging::StagedBlobs;
 pub use steps::ForgottenSteps;
 pub use store::{
     ChangeImageError, ConfigError, FoundManifest, ImageStore, ImageStoreOptions, OpenStoreError,

@@ -1,6 +1,10 @@
 //! `bramble cluster …`
 
 mod access;
+mod backup;
+pub(super) mod recovery_key;
+
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, anyhow};
 use bramble_api_types::{
@@ -54,6 +58,15 @@ pub enum Cluster {
     /// Manage client credentials
     #[command(subcommand)]
     Access(access::Access),
+    /// Generate the recovery key that encrypts backups
+    RecoveryKey {
+        /// File to create (default: print the key)
+        file: Option<PathBuf>,
+    },
+    /// Write the cluster's state and own images to an encrypted file
+    Backup(backup::Backup),
+    /// Restore a cluster backup into an empty cluster
+    Restore(backup::Restore),
     /// Remove this node from its cluster
     Leave {
         /// Leave even if this node is a manager
@@ -127,6 +140,9 @@ impl Cluster {
                 print("Cluster updated.\n")
             }
             Self::Access(verb) => verb.run(client).await,
+            Self::RecoveryKey { file } => recovery_key::create(file.as_deref()),
+            Self::Backup(verb) => verb.run(client).await,
+            Self::Restore(verb) => verb.run(client).await,
             Self::Leave { force } => {
                 let query = Query::new().with_flag("force", force);
                 client.submit("/swarm/leave", &query, &()).await?;

@@ -162,7 +162,7 @@ pub(super) fn find<'a>(
 }
 
 /// Whether a fully qualified name has a tag. A name without one only records the repository.
-pub(super) fn is_tagged(name: &str) -> bool {
+pub(crate) fn is_tagged(name: &str) -> bool {
     name.rsplit('/').next().is_some_and(|last| last.contains(':'))
 }
 

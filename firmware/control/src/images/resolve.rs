@@ -33,7 +33,7 @@ fn in_cluster(control: &Control, image: &Image) -> Resolved {
 
 /// Whether a user gave the image this name by loading, building or tagging it. The replicated state
 /// does not distinguish that from `docker pull`, so the image's holders are queried.
-pub(super) async fn overrides_registry(
+pub(crate) async fn overrides_registry(
     control: &Control,
     image: Option<&Image>,
     name: &str,
@@ -177,7 +177,7 @@ pub async fn pin(
         // 64-bit ARM nodes run most 32-bit images.
         let is_32_bit = resolved.platforms.iter().any(|platform| platform.architecture == "arm");
         let state = control.cluster.state();
-        let mut platforms = state.nodes().values().map(|node| &node.description.platform);
+        let mut platforms = state.task_nodes().map(|node| &node.description.platform);
         // No restriction is added if every node can run the image, or the user has set one.
         let excludes_a_node = platforms.any(|platform| !resolved.platforms.contains(platform));
         if !resolved.platforms.is_empty() && task.placement.platforms.is_empty() && excludes_a_node
