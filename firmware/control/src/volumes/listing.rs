@@ -84,26 +84,27 @@ async fn add_replication(control: &Control, volumes: &mut [ListedVolume]) {
 /// A volume as the catalog has it.
 fn recorded(map: &NetworkMap, volume: &bramble_cluster::Volume) -> ListedVolume {
     let replication = volume.replication.as_ref();
-    let has_failed = replication
-        .and_then(|it| it.copies.get(&volume.node))
-        .is_some_and(|it| it.failure.is_some());
+    let is_ready = |node: NodeId| map.boards.get(&node).is_some_and(|it| it.is_ready);
+    let has_failed = |node: NodeId| {
+        replication.and_then(|it| it.copies.get(&node)).is_some_and(|it| it.failure.is_some())
+    };
+    let nominee = replication.and_then(|it| it.nominee);
     let status = match map.boards.get(&volume.node) {
         _ if volume.is_superseded => "superseded",
-        _ if replication.is_some_and(|it| it.nominee.is_some()) => "moving",
+        _ if nominee.is_some_and(|node| is_ready(node) && !has_failed(node)) => "moving",
         None => "lost",
         Some(node) if !node.is_ready => "unreachable",
         _ if volume.state == VolumeState::Missing => "missing",
         _ if volume.migration.is_some() => "moving",
         _ if volume.is_usable() => "ready",
         _ => match replication {
-            Some(it) if it.needs_consent || has_failed => "unavailable",
+            Some(it) if it.needs_consent || has_failed(volume.node) => "unavailable",
             Some(it) if it.phase != ReplicationPhase::Active => "converting",
             Some(it) if it.handover.is_some() => "moving",
             Some(_) => "mounting",
             None => "creating",
         },
     };
-    let is_ready = |node| map.boards.get(&node).is_some_and(|it| it.is_ready);
     let has_status = replication.is_some() || !volume.replication_error.is_empty();
     let is_user = |name: &&String| volume.users.iter().any(|user| user.service == **name);
     let services: BTreeSet<String> = map.services.values().filter(is_user).cloned().collect();

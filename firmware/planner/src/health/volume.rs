@@ -30,7 +30,11 @@ impl Condition {
     pub fn of(state: &ClusterState, volume: &Volume) -> Option<(Self, String)> {
         let replication = volume.replication.as_ref()?;
         let primary = &volume.hostname;
-        if let Some(copy) = replication.nominee.and_then(|node| replication.copies.get(&node)) {
+        // The last current copy stays nominated while it is down or failed.
+        let nominee = replication.nominee.filter(|node| works(state, *node));
+        if let Some(copy) = nominee.and_then(|node| replication.copies.get(&node))
+            && copy.failure.is_none()
+        {
             return Some((Self::FailingOver, format!("is failing over to {}", copy.hostname)));
         }
         if let Some(outage) = state.volume_outage(volume) {
@@ -57,17 +61,12 @@ impl Condition {
         replication: &Replication,
     ) -> (Self, String) {
         let primary = &volume.hostname;
-        let works = |node: NodeId| {
-            state.member(node).is_some_and(|it| {
-                it.status.state != NodeState::Down && it.replication_obstacle().is_none()
-            })
-        };
         match (replication.peer_of(volume.node), state.redundancy_gap(volume)) {
             (Some((_, copy)), None) => {
                 (Self::Healthy, format!("is in sync on {primary} (primary) and {}", copy.hostname))
             }
             (Some((node, copy)), _)
-                if works(node) && !copy.is_in_sync && copy.failure.is_none() =>
+                if works(state, node) && !copy.is_in_sync && copy.failure.is_none() =>
             {
                 (Self::Syncing, format!("is syncing from {primary} to {}", copy.hostname))
             }
@@ -76,6 +75,12 @@ impl Condition {
             }
         }
     }
+}
+
+fn works(state: &ClusterState, node: NodeId) -> bool {
+    state
+        .member(node)
+        .is_some_and(|it| it.status.state != NodeState::Down && it.replication_obstacle().is_none())
 }
 
 #[cfg(test)]

@@ -152,3 +152,14 @@ fn a_rehearsal_fails_over_only_to_a_current_copy_with_a_quorum() {
     world.live();
     check(&without(&world, &[1, 2, 3], 2), false, "cannot run on pi-3");
 }
+
+#[test]
+fn a_volume_whose_copies_have_both_failed_is_unavailable() {
+    let (mut world, _) = syncing();
+    step(&mut world, Step::Add(FIRST));
+    for node in [2, 3].map(id) {
+        step(&mut world, Step::Fail { node, reason: "disk error".into() });
+    }
+    step(&mut world, Step::Nominate(Some(id(3))));
+    expect(&world, Condition::Unavailable, Some(Kind::VolumeUnavailable), "disk error");
+}
