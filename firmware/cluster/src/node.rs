@@ -119,6 +119,8 @@ pub struct NodeDescription {
     /// The SHA-256 of the certificate of the authority that signed its own; `None` as long as the cluster
     /// has had one alone.
     pub authority: Option<Digest>,
+    /// Whether it is a witness, which votes and does nothing else. This never changes.
+    pub is_witness: bool,
 }
 
 /// The public key (Curve25519) of a board's end of encrypted networks.

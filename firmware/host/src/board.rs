@@ -77,6 +77,7 @@ pub fn description(
         tunnel_key: None,
         authority: None,
         devices: Vec::new(),
+        is_witness: false,
     })
 }
 

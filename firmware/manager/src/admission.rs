@@ -1,6 +1,8 @@
 //! Lets boards in: commits what peering has checked, and signs.
 
-use bramble_cluster::{Command, Rejection};
+use std::net::SocketAddr;
+
+use bramble_cluster::{ClusterState, Command, Rejection, Role};
 use bramble_peering::{AdmissionRequest, JoinMethod, JoinRefusal, Peering};
 use bramble_threads::JoinSet;
 use tokio::sync::mpsc;
@@ -52,6 +54,9 @@ async fn admit(consensus: Consensus, peering: Peering, request: AdmissionRequest
 /// Makes the board a member. One that is a member, and only needs its next certificate, is.
 async fn commit(consensus: &Consensus, request: &AdmissionRequest) -> Result<(), JoinRefusal> {
     if request.method != JoinMethod::Certificate {
+        if request.node.description.is_witness {
+            check_witness(&consensus.state().borrow(), request).map_err(JoinRefusal::Failed)?;
+        }
         return change(consensus, Command::AdmitNode(Box::new(request.node.clone()))).await;
     }
     // Whoever has the authority's key can sign certificates for any node. That makes a member of none, and he
@@ -68,6 +73,32 @@ async fn commit(consensus: &Consensus, request: &AdmissionRequest) -> Result<(),
         Some(_) => Err(JoinRefusal::SameIdentity),
         None => Err(JoinRefusal::Busy),
     }
+}
+
+fn check_witness(state: &ClusterState, request: &AdmissionRequest) -> Result<(), String> {
+    if request.method == JoinMethod::Token(Role::Worker) {
+        return Err("a witness needs the manager token: run `docker swarm join-token -q manager`"
+            .to_owned());
+    }
+    check_witness_host(state, &[request.from])?;
+    check_witness_host(state, &request.node.description.addresses)
+}
+
+/// Rejects a witness that the cluster hosts itself: the loss of that node would cost two votes.
+/// The firewall already keeps containers on local networks from the cluster port.
+pub(crate) fn check_witness_host(
+    state: &ClusterState,
+    addresses: &[SocketAddr],
+) -> Result<(), String> {
+    for ip in addresses.iter().map(|address| address.ip().to_canonical()) {
+        let local = || ip.is_loopback().then(|| "a manager".to_owned());
+        if let Some(owner) = state.address_owner(ip).or_else(local) {
+            return Err(format!(
+                "a witness must run outside the cluster, but {ip} belongs to {owner}"
+            ));
+        }
+    }
+    Ok(())
 }
 
 async fn change(consensus: &Consensus, command: Command) -> Result<(), JoinRefusal> {

@@ -1,7 +1,8 @@
 //! The consensus of the managers: one log, agreed by a quorum, applied everywhere in the same
 //! order. The only place that names openraft.
 //!
-//! A board takes part only while it votes, or is about to. Until then it is *dormant*: no log, no
+//! A board takes part only while it votes, is about to, or is the [`standby`].
+//! Until then it is *dormant*: no log, no
 //! timers, nothing on the disk. It wakes when a leader first sends it something ([`server`]), or
 //! when it founds a cluster; it goes back to sleep when the managers agreed to go on without it
 //! ([`voters`]), and then forgets its log but never its vote.
@@ -14,6 +15,7 @@
 
 mod alone;
 mod config;
+mod era;
 mod error;
 mod folder;
 mod full_disk;
@@ -32,6 +34,7 @@ mod runtime;
 mod server;
 mod snapshot;
 mod space;
+mod standby;
 mod state_machine;
 mod store;
 mod timing;
@@ -39,6 +42,7 @@ mod transport;
 mod types;
 mod voters;
 mod wire;
+mod witness;
 
 use std::{
     collections::BTreeMap,
@@ -150,6 +154,8 @@ struct Inner {
     leadership: watch::Sender<Leadership>,
     failure: watch::Sender<Option<String>>,
     outdated: OnceLock<String>,
+    /// A member of the forced new cluster for which this node discarded its log.
+    successor: watch::Sender<Option<NodeId>>,
     running: RwLock<Option<Arc<Running>>>,
     /// Held while the consensus begins or ends; `false` once it must not begin again.
     lifecycle: tokio::sync::Mutex<bool>,
@@ -224,6 +230,7 @@ impl Consensus {
                 leadership: watch::Sender::new(Leadership::default()),
                 failure: watch::Sender::new(None),
                 outdated: OnceLock::new(),
+                successor: watch::Sender::new(None),
                 running: RwLock::new(None),
                 lifecycle: tokio::sync::Mutex::new(true),
                 voting: tokio::sync::Mutex::new(()),
@@ -403,6 +410,7 @@ impl Consensus {
         let restore = |reason: String| StartError::Restore { reason };
         let folder::Opened { log, snapshots, image, is_filling } =
             opened.map_err(|error| restore(error.to_string()))??;
+        era::enter(&log, node, image.as_ref()).await.map_err(|error| restore(error.to_string()))?;
         let space = Arc::new(Space::new(self.inner.folder.clone()));
         let machine = StateMachine::new(
             snapshots,

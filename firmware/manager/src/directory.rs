@@ -1,11 +1,14 @@
 //! Tells peering's directory what the state says: who is where, who manages, who leads.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use bramble_cluster::ClusterState;
 use bramble_peering::Peering;
 
 use crate::{Leadership, consensus::Consensus, dispatcher::managers};
+
+/// Long enough for a stopping log and its session to end.
+const REDIRECT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Repeats it whenever either changes. A board without a log has nothing to tell: there its
 /// session does.
@@ -21,6 +24,25 @@ pub(crate) async fn run(consensus: Consensus, peering: Peering) {
         tokio::select! {
             changed = state.changed() => if changed.is_err() { return },
             changed = leadership.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+/// Points a former manager at the cluster that was forced without it. It knows only the voters of
+/// its discarded log, which may be itself alone.
+pub(crate) async fn follow_successor(consensus: Consensus, peering: Peering) {
+    let (mut successors, directory) = (consensus.successor(), peering.directory());
+    while let Ok(Some(successor)) = successors.wait_for(Option::is_some).await.map(|it| *it) {
+        // The log and the ending session can each still write the old list.
+        loop {
+            directory.set_managers(&[directory.peer(successor)]);
+            tokio::time::sleep(REDIRECT_INTERVAL).await;
+            if directory.managers().iter().any(|manager| manager.id != peering.node_id()) {
+                break;
+            }
+        }
+        if successors.changed().await.is_err() {
+            return;
         }
     }
 }

@@ -82,6 +82,7 @@ impl Manager {
             tasks.spawn(admission::run(consensus.clone(), peering.clone(), admissions));
         }
         tasks.spawn(directory::run(consensus.clone(), peering.clone()));
+        tasks.spawn(directory::follow_successor(consensus.clone(), peering.clone()));
         tasks.spawn(locking::run(consensus.clone()));
         let contacts = Contacts::new();
         let leader = Leader::new(ConsensusHandle::of(&consensus), contacts.clone());

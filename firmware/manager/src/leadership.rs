@@ -21,6 +21,8 @@ pub struct Leadership {
     pub term: u64,
     /// The managers.
     pub voters: BTreeSet<NodeId>,
+    /// The workers that have a copy of the log.
+    pub learners: BTreeSet<NodeId>,
     /// The managers that were heard of lately, this one included.
     pub reachable: BTreeSet<NodeId>,
     /// Who led before the leader, or before there was none.

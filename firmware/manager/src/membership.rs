@@ -28,6 +28,7 @@ async fn reconcile_within(
 ) -> Result<(), StartError> {
     let member = peering.membership().borrow().member().cloned();
     match member {
+        _ if consensus.successor().borrow().is_some() => {}
         Some(member) if consensus.is_dormant() && is_alone(&member, consensus.node()) => {
             return Err(StartError::Lost);
         }

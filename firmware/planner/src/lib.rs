@@ -86,6 +86,7 @@ mod world;
 pub use assignment::{assignment, may_alter_assignment};
 pub use cluster::{Planner, plan_cluster};
 pub use heard::{Contact, Heard};
+pub use membership::standby;
 pub use network_map::{may_alter_map, network_map};
 pub use node::plan_node;
 pub use plan::{Plan, Reason, Subject};

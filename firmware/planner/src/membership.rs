@@ -5,10 +5,14 @@
 //! or worker; a pinned manager that is down counts as any other. The number of voters stays odd
 //! unless the pins leave no choice. Boards that are dead make nobody a voter beyond the third: among five voters
 //! of which two are dead, the next loss is the end, among three live ones it is none.
+//!
+//! At most one witness votes, and only beside two nodes or more. A sole voter gets a [`standby`].
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::LazyLock};
 
-use bramble_cluster::{Command, Node, NodeId, NodeState, Role};
+use bramble_cluster::{
+    ClusterState, Command, Node, NodeDescription, NodeId, NodeState, Role, format,
+};
 
 use crate::{
     draft::Draft,
@@ -24,6 +28,32 @@ const fn target(nodes: usize) -> usize {
         3..=6 => 3,
         _ => 5,
     }
+}
+
+/// The worker that should receive the log of a sole voter, so that the state survives the loss of
+/// either. `learners` receive it now.
+pub fn standby(
+    state: &ClusterState,
+    voters: &BTreeSet<NodeId>,
+    learners: &BTreeSet<NodeId>,
+) -> Option<NodeId> {
+    // Releases without witnesses can neither lock a learner's log nor recover from it.
+    static USED: LazyLock<format::Used> = LazyLock::new(|| {
+        format::used(&NodeDescription { is_witness: true, ..NodeDescription::default() })
+    });
+    if voters.len() != 1 {
+        return None;
+    }
+    let others = || state.task_nodes().filter(|node| !node.has_left && !voters.contains(&node.id));
+    // A pinned worker must never need the unlock key.
+    let accepts_pinned = others().count() == 1 && state.cluster()?.unlock_key.is_none();
+    let is_ready = |node: &Node| node.status.state == NodeState::Ready;
+    others()
+        .filter(|node| may_vote(node) || accepts_pinned)
+        .filter(|node| node.description.understands.lacks(&USED).is_none())
+        .filter(|node| is_ready(node) || learners.contains(&node.id))
+        .min_by_key(|node| (!is_ready(node), !learners.contains(&node.id), node.id))
+        .map(|node| node.id)
 }
 
 /// Writes down who votes now.
@@ -70,7 +100,13 @@ pub(crate) fn choose_voters(view: &View<'_>, draft: &mut Draft<'_>) -> Option<BT
 
 fn choose(view: &View<'_>, draft: &mut Draft<'_>) -> BTreeSet<NodeId> {
     let current = &view.heard.voters;
-    let mut candidates: Vec<&Board<'_>> = view.boards.iter().collect();
+    let (mut witnesses, mut candidates): (Vec<_>, Vec<_>) =
+        view.boards.iter().partition(|board| board.node.description.is_witness);
+    witnesses.retain(|board| is_eligible(board, current.contains(&board.id)));
+    let nodes = candidates.iter().filter(|board| is_eligible(board, current.contains(&board.id)));
+    if nodes.count() >= 2 {
+        candidates.extend(witnesses.into_iter().min_by_key(|board| preference(view, board)));
+    }
     let managers = candidates.iter().filter(|board| is_pinned_manager(board)).count();
     let could = candidates.iter().filter(|board| may_vote(board.node));
     let (could, alive) = (could.clone().count(), could.filter(|it| !is_dead(it, draft)).count());
@@ -140,3 +176,5 @@ fn is_safe(view: &View<'_>, current: &BTreeSet<NodeId>, chosen: &BTreeSet<NodeId
 
 #[cfg(test)]
 mod tests;
+#[cfg(test)]
+mod two_nodes;

@@ -33,7 +33,7 @@ pub fn network_map(state: &ClusterState, term: u64) -> NetworkMap {
         (network.id, mapped)
     });
     // Who left may be back as another node, at the same address.
-    let boards = state.nodes().values().filter(|node| !node.has_left);
+    let boards = state.task_nodes().filter(|node| !node.has_left);
     NetworkMap {
         generation: Generation { term, version: state.version() },
         boards: boards.map(|node| (node.id, board(state, node))).collect(),

@@ -129,7 +129,7 @@ fn suitable_nodes(view: &View<'_>, service: &Service) -> Result<BTreeSet<NodeId>
     let (state, spec) = (view.state, &service.spec.task);
     let locator = Locator { state, volumes: &view.volumes, service, spec, slot: Slot::Replica(1) };
     let Location { required, .. } = locator.locate(view.now)?;
-    let nodes = state.nodes().values().filter(|node| meets(node, spec)).map(|node| node.id);
+    let nodes = state.task_nodes().filter(|node| meets(node, spec)).map(|node| node.id);
     Ok(nodes.filter(|id| required.as_ref().is_none_or(|(nodes, _)| nodes.contains(id))).collect())
 }
 

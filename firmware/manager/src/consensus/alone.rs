@@ -1,26 +1,36 @@
 //! Going on alone: a person has decided that the other managers are lost for good.
 //!
-//! What this node has applied becomes a snapshot in which it alone votes, and the log is emptied. The
-//! snapshot lies behind everything that the others can know. So one of them that returns by itself hears
-//! that it is no manager any more, forgets its log, and comes back as a node like any other. But a majority
-//! of them that returns together goes on without this one: nobody can tell them apart then.
+//! This node's whole log becomes a snapshot in which it alone votes, in a new [`era`]. Entries that it
+//! does not know to be committed are included, because they may have been acknowledged.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
+
+use bramble_cluster::{
+    ClusterState, Command, Entry, NodeId, NodeSpec, ReplicationCommand, Role, Version,
+};
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use openraft::{RaftLogReader as _, storage::RaftStateMachine as _};
+use tokio::{sync::watch, time::timeout};
 
 use super::{
-    Consensus, END_PATIENCE, StartError, folder,
+    Consensus, END_PATIENCE, StartError, era,
+    folder::{self, Opened},
     snapshot::{Head, Image},
+    space::Space,
+    state_machine::{LastInstant, StateMachine},
+    store::LogStore,
     types::{Position, VoterSets},
 };
+
+/// How long there must have been no leader. It outlasts an election and the first connection
+/// after a restart.
+const LEADERLESS: Duration = Duration::from_secs(3);
 
 /// Why a node cannot go on alone.
 #[derive(Debug, thiserror::Error)]
 pub enum AloneError {
     /// It holds no log.
-    #[error(
-        "this node is not a voter and has no copy of the cluster state: run the command on a \
-         manager"
-    )]
+    #[error("this node has no copy of the cluster state: run the command on a manager")]
     NoLog,
     /// There is a leader: nothing is lost.
     #[error("the cluster still has a leader and a quorum")]
@@ -31,36 +41,91 @@ pub enum AloneError {
 }
 
 impl Consensus {
-    /// Makes this node the only one that votes, with all that it has applied.
+    /// Makes this node the only voter, with everything in its log. A sole voter stays as it is.
     ///
     /// # Errors
     /// If it holds no log, or nothing is lost.
     pub async fn go_on_alone(&self) -> Result<(), AloneError> {
-        let running = self.running().ok_or(AloneError::NoLog)?;
-        if self.inner.leadership.borrow().leader.is_some() {
+        let is_filling = self.running().ok_or(AloneError::NoLog)?.is_filling();
+        if !is_filling && self.is_sole_voter().await {
+            return Ok(());
+        }
+        if !self.is_leaderless().await {
             return Err(AloneError::Led);
         }
-        let last = running.log.ends().1.unwrap_or_default();
-        let applied = Position { term: last.term, index: last.index + 1 };
-        drop(running);
         tracing::warn!(node = %self.inner.node, "forcing a new cluster with this node as its only manager");
-        self.rewrite(applied).await.map_err(AloneError::Log)?;
-        self.begin(false).await.map(drop).map_err(AloneError::Log)
+        let rewritten = self.rewrite().await;
+        self.begin(false).await.map_err(AloneError::Log)?;
+        rewritten.map_err(AloneError::Log)?.then_some(()).ok_or(AloneError::NoLog)
     }
 
-    async fn rewrite(&self, applied: Position) -> Result<(), StartError> {
+    async fn is_leaderless(&self) -> bool {
+        let mut leadership = self.leadership();
+        if timeout(LEADERLESS, leadership.wait_for(|it| it.leader.is_none())).await.is_err() {
+            return false;
+        }
+        let rest = LEADERLESS.saturating_sub(leadership.borrow().state_age());
+        timeout(rest, leadership.wait_for(|it| it.leader.is_some())).await.is_err()
+    }
+
+    /// Returns `false` and changes nothing if the log never received enough of the state.
+    async fn rewrite(&self) -> Result<bool, StartError> {
         let _lifecycle = self.inner.lifecycle.lock().await;
         if !self.end(END_PATIENCE).await {
             return Err(StartError::Restore { reason: "the Raft log is still in use".to_owned() });
         }
-        let voters =
-            VoterSets { sets: vec![BTreeSet::from([self.inner.node])], learners: BTreeSet::new() };
-        let at = self.inner.last_instant.get();
-        let head = Head { applied: Some(applied), voters_since: Some(applied), voters, at };
-        let image = Image { head, state: self.inner.state.borrow().clone() };
-        let (folder, node, key) = self.inner.disk();
-        let rewritten =
-            bramble_threads::spawn_blocking(move || folder::restart(&folder, node, &key, &image));
-        rewritten.await.map_err(|error| StartError::Restore { reason: error.to_string() })?
+        let failed = |error: io::Error| StartError::Restore { reason: error.to_string() };
+        let (directory, node, key) = self.inner.disk();
+        let mut opened =
+            bramble_threads::blocking(move || folder::open(&directory, node, &key)).await?;
+        let Image { head, mut state } = self.replay(&mut opened).await.map_err(failed)?;
+        if state.cluster().is_none() || (opened.is_filling && state.node(node).is_none()) {
+            return Ok(false);
+        }
+        let entry = Entry { at: head.at, commands: recovery_commands(&state, node) };
+        if let Some(rejection) =
+            Arc::make_mut(&mut state).apply(&entry).into_iter().find_map(Result::err)
+        {
+            return Err(StartError::Restore { reason: rejection.to_string() });
+        }
+        let last = head.applied.unwrap_or_default();
+        let term = era::next(opened.log.vote().map_or(0, |vote| vote.term).max(last.term));
+        let applied = Some(Position { term, index: last.index + 1 });
+        let voters = VoterSets { sets: vec![BTreeSet::from([node])], learners: BTreeSet::new() };
+        let image =
+            Image { head: Head { applied, voters_since: applied, voters, at: head.at }, state };
+        let directory = self.inner.folder.clone();
+        bramble_threads::blocking(move || folder::restart(&directory, opened, &image)).await?;
+        Ok(true)
     }
+
+    /// The state after the last entry of the log.
+    async fn replay(&self, opened: &mut Opened) -> io::Result<Image> {
+        let image = opened.image.take();
+        let after = |position: Option<Position>| position.map_or(0, |it| it.index + 1);
+        let range =
+            after(image.as_ref().and_then(|it| it.head.applied))..after(opened.log.ends().1);
+        let space = Arc::new(Space::new(self.inner.folder.clone()));
+        let (snapshots, unpublished) = (Arc::clone(&opened.snapshots), watch::Sender::default());
+        let mut machine =
+            StateMachine::new(snapshots, space, image, unpublished, LastInstant::default())?;
+        let mut store = LogStore::new(Arc::clone(&opened.log));
+        let entries = store.entries_stream(range).await;
+        machine.apply(entries.map_ok(|entry| (entry, None)).boxed()).await?;
+        Ok(machine.image())
+    }
+}
+
+/// What must hold before the recovered cluster makes its first decision.
+fn recovery_commands(state: &ClusterState, id: NodeId) -> Vec<Command> {
+    let mut commands = Vec::new();
+    // The log may lack the entry that marked this node's copy of a volume as stale.
+    if state.volumes().replicated().next().is_some() {
+        commands.push(ReplicationCommand::RequireConsent.into());
+    }
+    if let Some(node) = state.node(id).filter(|node| node.spec.role == Some(Role::Worker)) {
+        let spec = NodeSpec { role: None, ..node.spec.clone() };
+        commands.push(Command::UpdateNode { id, version: Version(0), spec });
+    }
+    commands
 }

@@ -129,16 +129,19 @@ pub(super) fn forget_log(folder: &Path, node: NodeId, key: &DiskKey) -> Result<(
     remove(&folder.join(SNAPSHOT_FOLDER))
 }
 
-/// Puts a snapshot in the place of the whole log, but for the vote. Nobody else may have them open.
+/// Saves a snapshot that lies beyond the whole log, and closes the log. The next start purges it.
 pub(super) fn restart(
     folder: &Path,
-    node: NodeId,
-    key: &DiskKey,
+    opened: Opened,
     image: &snapshot::Image,
 ) -> Result<(), StartError> {
-    let (snapshots, _) = SnapshotFolder::open(&folder.join(SNAPSHOT_FOLDER), key)?;
-    snapshots.save(image)?;
-    Ok(Log::forget_items(&folder.join(LOG_FOLDER), node, key)?)
+    opened.snapshots.save(image)?;
+    if opened.is_filling {
+        let path = folder.join(FILLING_FILE);
+        end_filling(folder).map_err(|source| LogError::File { action: "remove", path, source })?;
+    }
+    // The mark must not return after a power cut: it would keep the only voter from campaigning.
+    Ok(sync_folder(folder)?)
 }
 
 /// Notes, for good, that a leader begins to fill the log.

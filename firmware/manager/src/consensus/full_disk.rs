@@ -144,7 +144,9 @@ impl Consensus {
         if leader != Some(self.inner.node) {
             return Refusal::NotLeader(leader);
         }
-        let has_room = |(_, free): &(NodeId, u64)| std::future::ready(*free >= SUCCESSORS_ROOM);
+        let has_room = |(voter, free): &(NodeId, u64)| {
+            std::future::ready(*free >= SUCCESSORS_ROOM && !self.inner.is_witness(*voter))
+        };
         let successor = match last.is_over() {
             true => self.ask_for_room().filter(has_room).next().await,
             false => None,

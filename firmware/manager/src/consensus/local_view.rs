@@ -17,8 +17,8 @@ pub(crate) const EVENTS: usize = 16;
 /// Something a peer said that concerns the consensus as a whole.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Event {
-    /// This node is not a voter any more.
-    Dismissed(Dismissal),
+    /// A peer reports that this node is not a voter any more.
+    Dismissed(NodeId, Dismissal),
     /// A voter has lost its log.
     LogLost(NodeId),
 }
@@ -35,6 +35,7 @@ struct Known {
     voters: BTreeSet<NodeId>,
     last_quorum: Option<Instant>,
     followed: Option<Followed>,
+    is_yielding: bool,
 }
 
 /// The leader that this node last accepted something from.
@@ -62,6 +63,15 @@ impl LocalView {
         let mut known = self.lock();
         known.voters = voters;
         known.last_quorum = last_quorum;
+    }
+
+    /// Whether this node leaves the next election to the other voters.
+    pub(crate) fn is_yielding(&self) -> bool {
+        self.lock().is_yielding
+    }
+
+    pub(crate) fn set_yielding(&self, is_yielding: bool) {
+        self.lock().is_yielding = is_yielding;
     }
 
     /// Whether a node votes.

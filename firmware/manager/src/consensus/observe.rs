@@ -16,8 +16,10 @@ use crate::{
         Inner, Raft,
         log::Log,
         reachability::{LEADERS_PATIENCE, OTHERS_PATIENCE},
+        standby,
         timing::QUORUM_TIMEOUT,
         types::Types,
+        witness::Deference,
     },
 };
 
@@ -29,7 +31,7 @@ const LOG_BYTES: usize = 8 * 1024 * 1024;
 /// Runs until openraft ends.
 pub(crate) async fn run(inner: Weak<Inner>, raft: Raft, log: Arc<Log>) {
     let mut metrics = raft.metrics();
-    let mut observer = Observer::new();
+    let (mut observer, mut deference) = (Observer::new(), Deference::default());
     loop {
         tokio::select! {
             changed = metrics.changed() => if changed.is_err() { return },
@@ -49,6 +51,7 @@ pub(crate) async fn run(inner: Weak<Inner>, raft: Raft, log: Arc<Log>) {
             }
             return;
         }
+        deference.update(&inner);
         if observer.should_snapshot(&log)
             && let Err(error) = raft.trigger().snapshot().await
         {
@@ -126,6 +129,7 @@ impl Observer {
             is_leader_here: leader == Some(me) && has_applied_its_own,
             term: metrics.current_term,
             voters,
+            learners: standby::learners(metrics),
             reachable,
             former_leader: self.former_leader(&former, leader),
             since: former.since,
@@ -147,7 +151,8 @@ impl Observer {
                 None => tracing::warn!(term = seen.term, "no leader"),
             }
         }
-        self.last_leader = seen.leader.or(self.last_leader);
+        // A witness only bridges the gap after a lost leader, which stays the suspect.
+        self.last_leader = seen.leader.filter(|it| !inner.is_witness(*it)).or(self.last_leader);
         if seen != former {
             inner.leadership.send_replace(seen);
         }

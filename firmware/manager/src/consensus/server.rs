@@ -31,7 +31,7 @@ use crate::consensus::{
     outdated,
     snapshot::{SNAPSHOT_BYTES, SnapshotFile},
     space::FOLLOWERS_ROOM,
-    types::{LogId, RaftEntry, Vote, Voter},
+    types::{Ballot, LogId, RaftEntry, Vote, Voter},
     wire::{
         Answer, Append, Appended, Ask, Candidacy, Dismissal, Handover, HandoverRefusal, Offer,
         Receiver, Reply, Request, Sender, Voted,
@@ -113,7 +113,7 @@ impl Consensus {
             }),
             Request::Dismiss(dismissal) => {
                 if (self.inner.trusts)(peer) {
-                    self.inner.view.report(Event::Dismissed(dismissal));
+                    self.inner.view.report(Event::Dismissed(peer, dismissal));
                 }
                 Reply::Done
             }
@@ -128,20 +128,19 @@ impl Consensus {
     /// The consensus of this node, begun now if a leader wants it to take part.
     async fn wake(
         &self,
-        leader: NodeId,
+        ballot: Ballot,
         peer: NodeId,
         is_voter: bool,
     ) -> Result<Arc<Running>, Reply> {
-        if leader != peer || !(self.inner.trusts)(peer) {
+        if ballot.candidate != peer || !(self.inner.trusts)(peer) {
             return Err(Reply::Refused(format!("{peer} is not the leader named in its request")));
         }
-        if let Some(running) = self.running() {
-            return Ok(running);
-        }
-        if is_voter {
-            return Err(self.why_no_log().await);
-        }
-        self.begin(true).await.map_err(|error| Reply::Refused(error.to_string()))
+        let running = match self.running() {
+            Some(running) => running,
+            None if is_voter => return Err(self.why_no_log().await),
+            None => self.begin(true).await.map_err(|error| Reply::Refused(error.to_string()))?,
+        };
+        self.reject_other_era(&running, ballot).map_or(Ok(running), Err)
     }
 
     /// What to tell a leader that counts the vote of this node, which has no log open: that it is
@@ -163,7 +162,7 @@ impl Consensus {
 
     async fn append(&self, peer: NodeId, append: Append) -> Reply {
         let received = Instant::now();
-        let running = match self.wake(append.ballot.candidate, peer, append.is_voter).await {
+        let running = match self.wake(append.ballot, peer, append.is_voter).await {
             Ok(running) => running,
             Err(refusal) => return refusal,
         };
@@ -193,7 +192,11 @@ impl Consensus {
             Ok(Handled::Response(response)) => {
                 self.inner.view.follow(peer, received, append.quorum_age);
                 if matches!(response, AppendEntriesResponse::Success) {
-                    self.fill(&running, append.is_voter, append.committed);
+                    // The leader's commit index is current once it is of its own term.
+                    let is_current =
+                        append.committed.is_some_and(|it| it.term == append.ballot.term);
+                    let counts = append.is_voter || (is_current && self.is_standby());
+                    self.fill(&running, counts, append.committed);
                 }
                 Reply::Appended(match response {
                     AppendEntriesResponse::PartialSuccess(id) => Appended::UpTo(id.map(Into::into)),
@@ -210,6 +213,9 @@ impl Consensus {
             return Reply::Refused(format!("{peer} is not the candidate named in its request"));
         }
         let Some(running) = self.running() else { return Reply::Dormant };
+        if let Some(reply) = self.reject_other_era(&running, candidacy.ballot) {
+            return reply;
+        }
         if let Some(dismissal) = self.not_a_voter(&running, peer) {
             return Reply::NotAVoter(dismissal);
         }
@@ -282,7 +288,7 @@ impl Consensus {
         receiver: &mut Receiver<ReadHalf<BoxedStream>>,
         answers: &Answers,
     ) -> io::Result<Reply> {
-        let running = match self.wake(offer.ballot.candidate, peer, offer.is_voter).await {
+        let running = match self.wake(offer.ballot, peer, offer.is_voter).await {
             Ok(running) => running,
             Err(refusal) => return Ok(refusal),
         };

@@ -104,7 +104,7 @@ impl StateMachine {
         outcomes
     }
 
-    fn image(&self) -> Image {
+    pub(super) fn image(&self) -> Image {
         Image {
             head: Head {
                 applied: self.applied.map(Into::into),

@@ -100,7 +100,7 @@ impl Client {
         };
         match reply {
             Reply::NotAVoter(dismissal) => {
-                self.view.report(Event::Dismissed(dismissal));
+                self.view.report(Event::Dismissed(self.peer, dismissal));
                 Err(unreachable("the peer reports that this node is not a voter"))
             }
             Reply::LogLost => {
@@ -152,6 +152,11 @@ impl Client {
             Ok(Reply::LogLost) => {
                 self.view.report(Event::LogLost(self.peer));
                 Err(Unreachable::from_string("the peer has lost its Raft log").into())
+            }
+            Ok(Reply::NotAVoter(dismissal)) => {
+                self.view.report(Event::Dismissed(self.peer, dismissal));
+                Err(Unreachable::from_string("the peer reports that this node is not a voter")
+                    .into())
             }
             Ok(other) => Err(NetworkError::from_string(format!("{other:?}")).into()),
             Err(error) => Err(NetworkError::new(&error).into()),
@@ -212,6 +217,9 @@ impl RaftNetworkV2<Types> for Client {
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         if self.latency.is_voting(Instant::now()) {
             return Err(unreachable("an election is in progress"));
+        }
+        if self.view.is_yielding() {
+            return Err(unreachable("a witness lets the nodes campaign first"));
         }
         self.candidacy(rpc, false, RESPONSE_TIMEOUT).await
     }

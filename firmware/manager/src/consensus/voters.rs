@@ -3,7 +3,8 @@
 //! New voters first receive the log as learners, at least up to the item that names them: by less they would
 //! believe that they are out, and forget it. Then the old and the new voters agree, with a
 //! quorum of each, and from there on the new ones alone. Whoever leads finishes a change that was
-//! left between the two, and takes back one that was given up before: the log is for managers alone.
+//! left between the two, and takes back one that was given up before: the log is for managers
+//! and the [`standby`](super::standby) alone.
 //!
 //! A node that is left out is told so; if it was not there to be told, it learns it when it next asks
 //! for votes, or from its own log. It then closes its log and forgets it, but keeps its vote: should
@@ -113,7 +114,9 @@ impl Consensus {
             let goal: BTreeSet<Voter> = voters.iter().copied().map(Voter).collect();
             self.agree(running.raft.change_membership(goal, false)).await?;
         }
-        let leftover: BTreeSet<NodeId> = learners.difference(&voters).copied().collect();
+        let mut leftover: BTreeSet<NodeId> = learners.difference(&voters).copied().collect();
+        let standby = self.choose_standby(&voters, &learners);
+        leftover.retain(|node| Some(*node) != standby);
         if !leftover.is_empty() {
             let gone = ChangeMembers::RemoveNodes(leftover.iter().copied().map(Voter).collect());
             self.agree(running.raft.change_membership(gone, false)).await?;
@@ -142,7 +145,7 @@ impl Consensus {
                 .filter(|(voter, _)| voter.0 != self.inner.node)
                 .filter(|(voter, _)| leadership.voters.contains(&voter.0))
                 .filter(|(voter, _)| leadership.reachable.contains(&voter.0))
-                .max_by_key(|(_, matched)| **matched)
+                .max_by_key(|(voter, matched)| (!self.inner.is_witness(voter.0), **matched))
                 .map(|(voter, _)| voter.0)
         };
         if let Some(successor) = successor {
@@ -163,7 +166,7 @@ impl Consensus {
         }
     }
 
-    async fn agree<T>(
+    pub(super) async fn agree<T>(
         &self,
         change: impl Future<Output = Result<T, RaftError<Types, ClientWriteError<Types>>>>,
     ) -> Result<(), VotersError> {
@@ -266,13 +269,13 @@ impl Consensus {
         running.raft.runtime_config().elect(true);
     }
 
-    /// A node whose log was being filled stands for no election, and so would never be told that
+    /// A learner, or a node whose log was being filled, stands for no election, and so would never be told that
     /// the managers go on without it. If no leader fills its log any more it asks, without a
     /// campaign.
     fn ask_whether_out(&self, running: &Running) {
-        let is_filling = running.is_filling();
+        let is_voter = self.inner.view.is_voter(self.inner.node) && !running.is_filling();
         let followed = self.inner.view.followed();
-        if !is_filling || followed.is_some_and(|it| it.heard.elapsed() < SILENCE) {
+        if is_voter || followed.is_some_and(|it| it.heard.elapsed() < SILENCE) {
             return;
         }
         let ballot = Ballot { term: 0, candidate: self.inner.node, is_won: false };
@@ -285,7 +288,7 @@ impl Consensus {
                 let asked = links.ask(voter, Lane::Control, Request::PreVote(question));
                 if let Ok(Ok(Reply::NotAVoter(dismissal))) = timeout(DISMISS_PATIENCE, asked).await
                 {
-                    view.report(Event::Dismissed(dismissal));
+                    view.report(Event::Dismissed(voter, dismissal));
                 }
             });
         }
@@ -357,14 +360,21 @@ pub(crate) async fn handle_events(inner: Weak<Inner>, mut events: Events) {
         consensus.look_for_room(&running);
         consensus.finish_change(&running);
         consensus.dismiss_learners(&running, &mut wanted_at);
-        let judged = running.raft.metrics().borrow_watched().last_log_index;
+        consensus.add_standby(&running);
+        let mut judged = running.raft.metrics().borrow_watched().last_log_index;
         let is_out = match event {
             Ok(None) => return,
             Ok(Some(Event::LogLost(node))) => {
                 consensus.replace(&running, node);
                 false
             }
-            Ok(Some(Event::Dismissed(dismissal))) => consensus.is_out(&running, Some(dismissal)),
+            Ok(Some(Event::Dismissed(peer, it))) if running.is_superseded_by(it.since.term) => {
+                tracing::warn!(%peer, "a new cluster was forced without this node; rejoining it");
+                consensus.inner.successor.send_replace(Some(peer));
+                judged = Some(u64::MAX);
+                true
+            }
+            Ok(Some(Event::Dismissed(_, dismissal))) => consensus.is_out(&running, Some(dismissal)),
             Err(_) => {
                 consensus.ask_whether_out(&running);
                 consensus.is_out(&running, None)
@@ -405,7 +415,8 @@ impl Consensus {
     fn dismiss_learners(&self, running: &Running, wanted_at: &mut Instant) {
         let (voters, learners) = members(running).unwrap_or_default();
         let is_changing = unfinished(running).is_some() || self.inner.voting.try_lock().is_err();
-        if learners.is_empty() || is_changing {
+        let standby = self.choose_standby(&voters, &learners);
+        if learners.iter().all(|node| Some(*node) == standby) || is_changing {
             *wanted_at = Instant::now();
         } else if wanted_at.elapsed() >= GIVEN_UP {
             tracing::info!(?learners, "abandoning a voter change");
@@ -424,7 +435,9 @@ impl Consensus {
 }
 
 /// The voters and the learners, if this node leads.
-fn members(running: &Running) -> Result<(BTreeSet<NodeId>, BTreeSet<NodeId>), VotersError> {
+pub(super) fn members(
+    running: &Running,
+) -> Result<(BTreeSet<NodeId>, BTreeSet<NodeId>), VotersError> {
     let metrics = running.raft.metrics();
     let metrics = metrics.borrow_watched();
     if !metrics.state.is_leader() {

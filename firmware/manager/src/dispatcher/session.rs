@@ -19,7 +19,7 @@ use tokio::{
 };
 
 use super::{Batch, Caller, Context, Taken, managers, orders::Orders, peer};
-use crate::{consensus::outdated::refusals, contacts::OpenContact};
+use crate::{admission::check_witness_host, consensus::outdated::refusals, contacts::OpenContact};
 
 /// A node says hello within this time of its connection.
 const HELLO: Duration = Duration::from_secs(2);
@@ -144,6 +144,9 @@ async fn admit(
              uses: update this node"
         );
         return Err(refused(reason));
+    }
+    if hello.description.is_witness {
+        check_witness_host(&state, &hello.description.addresses).map_err(refused)?;
     }
     let term = context.consensus.leadership().term;
     let (contact, replaced) = context

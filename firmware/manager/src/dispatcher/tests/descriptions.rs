@@ -18,7 +18,8 @@ fn older() -> Vocabulary {
     let number = "NodeDescription\0"
         .bytes()
         .fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
-    *types.get_mut(&number).expect("it is a type") -= 3;
+    // The fields before `tunnel_key`.
+    *types.get_mut(&number).expect("it is a type") = 8;
     decode(&encode(&types)).expect("a vocabulary")
 }
 

@@ -1,0 +1,75 @@
+//! Separates a forced new cluster from the one that it replaces.
+//!
+//! Raft cannot reconcile the two logs, and a former sole voter elects itself when it returns. A
+//! forced new cluster therefore starts an *era*: a range of terms that elections never leave. No
+//! request crosses eras. The node of the earlier one discards its log and rejoins as a worker.
+
+use std::{io, time::Instant};
+
+use bramble_cluster::NodeId;
+use tokio::sync::watch;
+
+use super::{
+    Consensus, Running,
+    local_view::Event,
+    log::Log,
+    snapshot::Image,
+    types::{Ballot, Position},
+    wire::{Dismissal, Reply},
+};
+
+/// The terms of one era: thirty years of one election per second.
+const TERMS: u64 = 1_000_000_000;
+
+/// The first term of the era of `term`.
+const fn start(term: u64) -> u64 {
+    term / TERMS * TERMS
+}
+
+/// The first term of the era after that of `term`.
+pub(super) const fn next(term: u64) -> u64 {
+    start(term).saturating_add(TERMS)
+}
+
+/// Moves the vote into the snapshot's era. Saving the snapshot is the atomic step that forces a new
+/// cluster, so this runs at every start.
+pub(super) async fn enter(log: &Log, node: NodeId, image: Option<&Image>) -> io::Result<()> {
+    let term = image.and_then(|image| image.head.applied).map_or(0, |it| start(it.term));
+    if log.vote().map_or(0, |vote| vote.term) >= term {
+        return Ok(());
+    }
+    log.save_vote(Ballot { term, candidate: node, is_won: false }).await
+}
+
+impl Running {
+    /// Whether the log is of an earlier era than `term`.
+    pub(super) fn is_superseded_by(&self, term: u64) -> bool {
+        self.log.ends().1.is_some_and(|last| last.term < start(term))
+    }
+}
+
+impl Consensus {
+    /// A member of the forced new cluster for which this node discarded its log, if it did.
+    pub(crate) fn successor(&self) -> watch::Receiver<Option<NodeId>> {
+        self.inner.successor.subscribe()
+    }
+
+    /// The reply to a leader or candidate of another era.
+    pub(super) fn reject_other_era(&self, running: &Running, ballot: Ballot) -> Option<Reply> {
+        let dismissal = |term| Dismissal { since: Position { term: start(term), index: 0 } };
+        if running.is_superseded_by(ballot.term) {
+            self.inner.view.report(Event::Dismissed(ballot.candidate, dismissal(ballot.term)));
+            return Some(Reply::Refused("the peer is discarding a superseded log".to_owned()));
+        }
+        let own = running.log.vote()?.term;
+        // Term 0 is no campaign: a learner asks whether it is still a member.
+        if ballot.term == 0 || ballot.term >= start(own) {
+            return None;
+        }
+        if running.log.is_empty() {
+            // The request woke this node. It becomes dormant once that leader falls silent.
+            self.inner.view.follow(ballot.candidate, Instant::now(), None);
+        }
+        Some(Reply::NotAVoter(dismissal(own)))
+    }
+}

@@ -1,0 +1,71 @@
+//! The standby's copy of the log, and the return of a replaced manager.
+
+use bramble_cluster::{
+    Command, Digest, NodeAdmission, NodeDescription, NodeSpec, NodeState, Version,
+    format::Vocabulary,
+};
+
+use crate::board::{Boards, missing, node, wait_until};
+
+/// Node 0 is the only voter, and node 1 is its standby.
+fn pair() -> Boards {
+    let boards = Boards::started(2);
+    boards.found(0);
+    let (id, hostname, understands) = (node(1), "standby".to_owned(), Vocabulary::own().clone());
+    let description = NodeDescription { hostname, understands, ..NodeDescription::default() };
+    let admission =
+        NodeAdmission { id, spec: NodeSpec::default(), description, key: Digest::default() };
+    let ready = Command::SetNodeState {
+        id,
+        version: Version(0),
+        state: NodeState::Ready,
+        message: String::new(),
+    };
+    for command in [Command::AdmitNode(Box::new(admission)), ready] {
+        boards.propose(0, command).unwrap().unwrap();
+    }
+    wait_until("the standby has a copy", || boards.leadership(0).learners.contains(&id));
+    boards
+}
+
+#[test]
+fn a_restarted_standby_recovers_the_last_entry_and_supersedes_the_former_manager() {
+    let mut boards = pair();
+    boards.create(0, 1);
+    boards.await_agreement([0, 1]);
+    boards.shut_down(1);
+    // The former manager gets the longer log and the later term.
+    for service in 10..14 {
+        boards.create(0, service);
+        boards.kill(0);
+        boards.start(0);
+        boards.await_leader();
+    }
+    boards.kill(0);
+    boards.start(1);
+    boards.go_on_alone(1);
+    boards.kill(1);
+    boards.start(1);
+    assert_eq!(boards.await_leader(), 1);
+    boards.create(1, 2);
+    let term = boards.leadership(1).term;
+
+    boards.start(0);
+    wait_until("the former manager discards its log", || {
+        boards.consensus(0).is_dormant() && boards.state(0).cluster().is_none()
+    });
+    assert_eq!(boards.leadership(1).term, term);
+    boards.change_voters(1, [0, 1]).unwrap();
+    assert_eq!(missing(&boards.await_agreement([0, 1]), [1, 2, 10]), [10].into());
+}
+
+#[test]
+fn a_standby_that_lost_its_log_gets_another_copy() {
+    let mut boards = pair();
+    boards.kill(1);
+    std::fs::remove_dir_all(boards.folder(1)).unwrap();
+    boards.start(1);
+    boards.await_agreement([0, 1]);
+    wait_until("the copy is complete", || !boards.folder(1).join("filling").exists());
+    assert_eq!(boards.leadership(0).voters, [node(0)].into());
+}
