@@ -52,5 +52,5 @@ pub use clock::LoadClockError;
 pub use cold_start::COLD_START_FILE;
 pub use error::{AgentError, StartError};
 pub use handle::{Agent, AgentConfig, LINKS, LocalContainer, RESOLV_CONF};
-pub use session::{Describe, Managers};
+pub use session::{Describe, Managers, witness::keep_witness_session};
 pub use surroundings::{OwnSession, Surroundings};

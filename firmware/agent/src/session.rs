@@ -6,6 +6,7 @@
 
 mod open;
 mod search;
+pub(crate) mod witness;
 
 use std::{convert::Infallible, sync::Arc};
 

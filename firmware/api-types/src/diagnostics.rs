@@ -181,7 +181,7 @@ pub struct NodeSummary {
     pub version: String,
     /// Its addresses.
     pub addresses: Vec<String>,
-    /// `manager` or `worker`.
+    /// `manager`, `worker` or `witness`.
     pub role: String,
     /// `active`, `pause` or `drain`.
     pub availability: String,
@@ -293,7 +293,7 @@ impl NodeSummary {
             hostname: description.hostname.clone(),
             version: description.engine_version.clone(),
             addresses: description.addresses.iter().map(ToString::to_string).collect(),
-            role: word(node.role).to_owned(),
+            role: crate::node::role_name(node).to_owned(),
             availability: word(spec.availability).to_owned(),
             state: word(status.state).to_owned(),
             message: status.message.clone(),

@@ -36,6 +36,9 @@ pub struct Node {
     /// Its Raft status, if it is a manager.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub manager_status: Option<ManagerStatus>,
+    /// Whether it is a witness. Bramble's addition.
+    #[serde(skip_serializing_if = "is_default")]
+    pub witness: bool,
 }
 
 /// The specification of a node.
@@ -194,6 +197,7 @@ impl Node {
                 message: status.message.clone(),
                 addr: address.map(|address| address.ip().to_string()).unwrap_or_default(),
             },
+            witness: description.is_witness,
             manager_status: (is_leader || is_manager(node)).then(|| ManagerStatus {
                 leader: is_leader,
                 reachability: if is_reachable { "reachable" } else { "unreachable" }.to_owned(),
@@ -239,6 +243,11 @@ fn machine(architecture: &str) -> &str {
         "arm" => "armv7l",
         other => other,
     }
+}
+
+/// The role in Bramble's own views: `manager`, `worker` or `witness`.
+pub fn role_name(node: &ClusterNode) -> &'static str {
+    if node.description.is_witness { "witness" } else { word(node.role) }
 }
 
 /// Whether clients see a node as a manager.

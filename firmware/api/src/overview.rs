@@ -100,7 +100,12 @@ fn overview(control: &Control) -> ClusterOverview {
         id: node.id.to_string(),
         hostname: node.description.hostname.clone(),
         addresses: node.description.addresses.iter().map(ToString::to_string).collect(),
-        role: if leader == Some(node.id) { "leader" } else { word(node.role) }.to_owned(),
+        role: if leader == Some(node.id) {
+            "leader"
+        } else {
+            bramble_api_types::node::role_name(node)
+        }
+        .to_owned(),
         pinned_role: node.spec.role.map(word).map(str::to_owned),
         availability: word(node.spec.availability).to_owned(),
         state: word(node.status.state).to_owned(),

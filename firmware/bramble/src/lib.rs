@@ -19,12 +19,14 @@ mod backtrace;
 mod daemon;
 mod log;
 mod remote;
+mod witness;
 
 use std::{path::PathBuf, process::ExitCode};
 
 use bramble_host::consoles::Consoles;
 
 pub use daemon::Daemon;
+pub use witness::Witness;
 
 #[global_allocator]
 static ALLOCATOR: bramble_allocator::Allocator = bramble_allocator::Allocator;

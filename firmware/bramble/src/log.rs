@@ -34,16 +34,25 @@ pub(crate) fn start() {
 
 /// Starts logging; `BRAMBLE_LOG` selects the messages (`debug`, `info,bramble_peering=debug`).
 pub(crate) fn start_in(run_dir: &Path) {
-    let wanted = std::env::var("BRAMBLE_LOG").unwrap_or_else(|_| LOG.to_owned());
-    let targets = wanted.parse::<Targets>().unwrap_or_else(|error| {
-        eprintln!("bramble: BRAMBLE_LOG: {error}; using `{LOG}`");
-        Targets::new().with_default(tracing::Level::INFO)
-    });
     let console = fmt::layer().with_writer(|| Consoles).compact();
     let file = Mutex::new(RunLog(daemon_log::Writer::new(run_dir)));
     let file = fmt::layer().with_writer(file).compact().without_time();
-    tracing_subscriber::registry().with(console.and_then(file).with_filter(targets)).init();
+    tracing_subscriber::registry().with(console.and_then(file).with_filter(targets())).init();
     record_panics(run_dir);
+}
+
+/// Starts logging to standard error only.
+pub(crate) fn start_on_stderr() {
+    let console = fmt::layer().with_writer(io::stderr).compact();
+    tracing_subscriber::registry().with(console.with_filter(targets())).init();
+}
+
+fn targets() -> Targets {
+    let wanted = std::env::var("BRAMBLE_LOG").unwrap_or_else(|_| LOG.to_owned());
+    wanted.parse::<Targets>().unwrap_or_else(|error| {
+        eprintln!("bramble: BRAMBLE_LOG: {error}; using `{LOG}`");
+        Targets::new().with_default(tracing::Level::INFO)
+    })
 }
 
 /// Saves a message that reaches the console by another way.

@@ -52,7 +52,7 @@ pub async fn update(
     let spec = spec.into_cluster(node)?;
     let manages = |other: &bramble_cluster::Node| other.id != node.id && is_manager(other);
     let is_demoted = spec.role == Some(Role::Worker) && is_manager(node);
-    if is_demoted && !state.nodes().values().any(|other| manages(other)) {
+    if is_demoted && !state.task_nodes().any(|other| manages(other)) {
         let message = "attempting to demote the last manager of the swarm";
         return Err(ControlError::BadRequest(message.to_owned()));
     }

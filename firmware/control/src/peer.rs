@@ -59,6 +59,9 @@ pub fn find_node(control: &Control, name: &str) -> Result<NodeId, ControlError> 
     if let Some(node) = name.parse().ok().or_else(by_hostname).or_else(own) {
         return Ok(node);
     }
+    if lookup::node(&control.cluster.state(), name).is_ok_and(|it| it.description.is_witness) {
+        return Err(witness(name));
+    }
     let mut nodes: BTreeSet<_> = map.boards.keys().copied().chain([control.cluster.node]).collect();
     nodes.retain(|node| name.len() >= ID_PREFIX_MIN && lookup::begins(node, name));
     lookup::only("node", name, nodes.into_iter().collect())
@@ -116,10 +119,18 @@ pub async fn send(
     try_send(control, node, request, down).await.map_err(|_| unavailable(control, node))
 }
 
+fn witness(name: &str) -> ControlError {
+    ControlError::BadRequest(format!("{name} is a witness: it only votes and serves no requests"))
+}
+
 /// The error for a node that is down or does not respond.
 pub(crate) fn unavailable(control: &Control, node: NodeId) -> ControlError {
-    let hostname = control.cluster.state().node(node).map(|it| it.description.hostname.clone());
-    let name = hostname.unwrap_or_else(|| node.to_string());
+    let state = control.cluster.state();
+    let description = state.node(node).map(|it| &it.description);
+    let name = description.map_or_else(|| node.to_string(), |it| it.hostname.clone());
+    if description.is_some_and(|it| it.is_witness) {
+        return witness(&name);
+    }
     ControlError::Unavailable(format!("node {name} is not available"))
 }
 

@@ -84,7 +84,7 @@ impl Survey {
     /// Runs on the leader.
     pub async fn take(control: &Control, query: &Query) -> Self {
         let state = control.cluster.state();
-        let nodes: Vec<_> = state.nodes().values().filter(|node| !node.has_left).collect();
+        let nodes: Vec<_> = state.task_nodes().filter(|node| !node.has_left).collect();
         let mut requests = Vec::new();
         for node in &nodes {
             requests

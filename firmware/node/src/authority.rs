@@ -1,8 +1,10 @@
 //! Follows rotations of the certificate authority and the cluster key, which the network map carries.
 
-use std::convert::Infallible;
+use std::{convert::Infallible, sync::Arc};
 
+use bramble_cluster::NetworkMap;
 use bramble_peering::{ClusterKey, Peering};
+use tokio::sync::watch;
 
 use crate::{CurrentAgent, Stopped};
 
@@ -11,7 +13,13 @@ use crate::{CurrentAgent, Stopped};
 /// # Errors
 /// If a component that it depends on stops.
 pub async fn follow(agent: CurrentAgent, peering: Peering) -> Result<Infallible, Stopped> {
-    let mut maps = agent.wait().await.network_map();
+    follow_maps(agent.wait().await.network_map(), peering).await
+}
+
+pub(crate) async fn follow_maps(
+    mut maps: watch::Receiver<Arc<NetworkMap>>,
+    peering: Peering,
+) -> Result<Infallible, Stopped> {
     loop {
         let (authority, key) = {
             let map = maps.borrow_and_update();

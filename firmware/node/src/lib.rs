@@ -24,6 +24,7 @@ pub mod overlay_containers;
 pub mod registries;
 pub mod status_file;
 pub mod uplink;
+pub mod witness;
 
 mod current_agent;
 mod diagnostics;

@@ -1,6 +1,6 @@
 //! The cluster's member list, from the Raft log or the network map, whichever is newer.
 
-use std::{convert::Infallible, sync::Arc};
+use std::{convert::Infallible, pin::pin, sync::Arc};
 
 use bramble_cluster::{ClusterId, ClusterState, NetworkMap};
 use bramble_manager::Manager;
@@ -18,7 +18,15 @@ pub async fn follow(
     manager: Manager,
     peering: Peering,
 ) -> Result<Infallible, Stopped> {
-    let mut states = manager.state();
+    follow_maps(async { agent.wait().await.network_map() }, manager, peering).await
+}
+
+pub(crate) async fn follow_maps(
+    source: impl Future<Output = watch::Receiver<Arc<NetworkMap>>>,
+    manager: Manager,
+    peering: Peering,
+) -> Result<Infallible, Stopped> {
+    let (mut states, mut source) = (manager.state(), pin!(source));
     // The agent exists only once this node is a member.
     let (_sender, mut maps) = watch::channel(Arc::default());
     let (mut has_agent, mut published) = (false, None::<MemberList>);
@@ -34,7 +42,7 @@ pub async fn follow(
         tokio::select! {
             changed = states.changed() => changed.map_err(|_| Stopped("the manager"))?,
             changed = maps.changed(), if has_agent => changed.map_err(|_| Stopped("the agent"))?,
-            agent = agent.wait(), if !has_agent => (maps, has_agent) = (agent.network_map(), true),
+            receiver = &mut source, if !has_agent => (maps, has_agent) = (receiver, true),
         }
     }
 }

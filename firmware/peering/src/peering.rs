@@ -149,6 +149,11 @@ impl Peering {
         self.0.description.set_vocabulary(understands);
     }
 
+    /// Sets the addresses that a witness advertises. Other nodes detect theirs.
+    pub fn set_witness_addresses(&self, addresses: Vec<SocketAddr>) {
+        self.0.description.set_witness_addresses(addresses);
+    }
+
     /// What the cluster says that nodes should have certificates of: this board gets one if it has another.
     pub fn set_authority(&self, authority: Option<MappedAuthority>) {
         self.0.dialer.trust.set_authority(authority);

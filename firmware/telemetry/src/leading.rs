@@ -34,7 +34,7 @@ pub(crate) fn kept(
         (of_cluster(id, "state"), cluster_state(state, &board_name(state, Some(me)), problems)),
         (discovered(&cluster_device(id)), discovery::cluster(id, &managers, is_commanded)),
     ];
-    for node in state.nodes().values() {
+    for node in state.task_nodes() {
         kept.push((of_member(id, node.id, "state"), member_state(state, node, offers, problems)));
     }
     for service in state.services().values() {
@@ -51,14 +51,14 @@ pub(crate) fn kept(
 
 /// Lost boards cannot say that they are gone, and the broker notices late.
 fn lost(state: &ClusterState, me: NodeId) -> impl Iterator<Item = String> {
-    let nodes = state.nodes().values();
+    let nodes = state.task_nodes();
     let lost = nodes.filter(move |node| node.status.state == NodeState::Down && node.id != me);
     lost.map(|node| of_board(node.id, "availability"))
 }
 
 /// Who may lead, and so tell of the cluster.
-fn managers(state: &ClusterState, me: NodeId) -> BTreeSet<NodeId> {
-    let managers = state.nodes().values().filter(|node| node.role == Role::Manager);
+pub(crate) fn managers(state: &ClusterState, me: NodeId) -> BTreeSet<NodeId> {
+    let managers = state.task_nodes().filter(|node| node.role == Role::Manager);
     managers.map(|node| node.id).chain([me]).collect()
 }
 

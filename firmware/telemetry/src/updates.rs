@@ -189,6 +189,6 @@ impl Updates<'_> {
 
 /// The version of each Ready node.
 fn versions(state: &ClusterState) -> BTreeMap<NodeId, String> {
-    let ready = state.nodes().values().filter(|node| node.status.state == NodeState::Ready);
+    let ready = state.task_nodes().filter(|node| node.status.state == NodeState::Ready);
     ready.map(|node| (node.id, node.description.engine_version.clone())).collect()
 }

@@ -15,12 +15,12 @@ const RAFT_BLOCKING_THREADS: usize = 8;
 const BLOCKING_KEEP_ALIVE: Duration = Duration::from_secs(2);
 
 /// Starts the runtime for everything but Raft.
-pub(super) fn general() -> io::Result<Runtime> {
+pub(crate) fn general() -> io::Result<Runtime> {
     builder(WORKERS, BLOCKING_THREADS).build()
 }
 
 /// Starts the runtime for Raft and its connections. Its tasks are short, so one worker is enough.
-pub(super) fn raft() -> io::Result<Runtime> {
+pub(crate) fn raft() -> io::Result<Runtime> {
     builder(1, RAFT_BLOCKING_THREADS).thread_name("raft").build()
 }
 

@@ -270,6 +270,7 @@ async fn list(client: &Client, filters: &[String], format: &ListFormat) -> Resul
             .as_ref()
             .map(|status| if status.leader { "leader" } else { status.reachability.as_str() });
         let is_own = node.id == own;
+        let availability = if node.witness { "witness" } else { node.spec.availability.as_str() };
         let id = if format.no_trunc { node.id.as_str() } else { short_id(&node.id) };
         table.row([
             ("Mark", format!("{id}{}", if is_own { " *" } else { "" })),
@@ -277,7 +278,7 @@ async fn list(client: &Client, filters: &[String], format: &ListFormat) -> Resul
             ("Self", is_own.to_string()),
             ("Hostname", node.description.hostname),
             ("Status", super::human::capitalized(&node.status.state)),
-            ("Availability", super::human::capitalized(&node.spec.availability)),
+            ("Availability", super::human::capitalized(availability)),
             ("ManagerStatus", super::human::capitalized(manager.unwrap_or_default())),
             ("Address", node.status.addr),
             ("EngineVersion", node.description.engine.engine_version),

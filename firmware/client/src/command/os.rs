@@ -85,6 +85,7 @@ impl Entry {
 /// All boards, by name.
 async fn entries(client: &Client) -> Result<Vec<Entry>> {
     let mut nodes: Vec<Node> = client.get("/nodes", &Query::new()).await?;
+    nodes.retain(|node| !node.witness);
     nodes.sort_by(|one, other| {
         (&one.description.hostname, &one.id).cmp(&(&other.description.hostname, &other.id))
     });

@@ -27,7 +27,7 @@ pub async fn load(
     let images = images.map_err(|error| ControlError::invalid(&error))?;
     control.node.images_listed().await;
     let state = control.cluster.state();
-    let platforms = state.nodes().values().map(|node| node.description.platform.clone());
+    let platforms = state.task_nodes().map(|node| node.description.platform.clone());
     let mut platforms: Vec<Platform> = platforms.collect();
     if platforms.is_empty() {
         platforms.push(native_platform());

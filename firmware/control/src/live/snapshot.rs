@@ -55,7 +55,12 @@ fn of_node(node: &Node, leader: Option<NodeId>) -> json::Node {
     json::Node {
         id: node.id.to_string(),
         name: description.hostname.clone(),
-        role: if leader == Some(node.id) { "leader" } else { word(node.role) }.to_owned(),
+        role: if leader == Some(node.id) {
+            "leader"
+        } else {
+            bramble_api_types::node::role_name(node)
+        }
+        .to_owned(),
         availability: word(node.spec.availability).to_owned(),
         state: word(node.status.state).to_owned(),
         since: node.status.since.as_millis(),

@@ -25,7 +25,7 @@ pub async fn local(control: &Control, facts: &Facts) -> SwarmInfo {
     let local = async { Ok(of_cluster(&control.cluster.state(), control.cluster.node)) };
     let known = leader::run(control, call, local).await.unwrap_or_else(|error| SwarmInfo {
         error: error.to_string(),
-        control_available: !control.cluster.leadership.borrow().voters.is_empty(),
+        control_available: control.cluster.leadership.borrow().is_voter(control.cluster.node),
         ..SwarmInfo::default()
     });
     SwarmInfo { node_id, node_addr, local_node_state, ..known }

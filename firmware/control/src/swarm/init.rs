@@ -59,6 +59,7 @@ impl InitRequest {
 /// Makes this node a manager of a new or claimed cluster.
 pub async fn init(control: &Control, request: InitRequest) -> Result<(), ControlError> {
     if request.force_new_cluster && control.membership.state() == MembershipState::Member {
+        leader::require_unlocked(control)?;
         control.membership.force_new_cluster().await?;
         members::settle(control).await;
         return Ok(());

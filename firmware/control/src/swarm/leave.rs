@@ -40,8 +40,8 @@ fn check(control: &Control, nodes: &[Node]) -> Result<(), ControlError> {
     let own = nodes.iter().find(|node| node.id == control.cluster.node.to_string());
     let is_manager = match own {
         Some(own) => own.manager_status.is_some(),
-        // Without a node list, a node that has a Raft log is a manager.
-        None => !control.cluster.leadership.borrow().voters.is_empty(),
+        // Without a node list, the Raft log tells.
+        None => control.cluster.leadership.borrow().is_voter(control.cluster.node),
     };
     if !is_manager {
         return Ok(());
@@ -82,7 +82,7 @@ async fn notify(control: &Control) {
         let is_there = other.status.state == NodeState::Ready;
         other.id != node && is_there && other.spec.role != Some(Role::Worker)
     };
-    if !state.nodes().values().any(|other| can_vote(&other)) {
+    if !state.task_nodes().any(|other| can_vote(&other)) {
         return;
     }
     let started = Instant::now();

@@ -111,7 +111,8 @@ fn write(key: &UnlockKey) -> String {
     format!("{PREFIX}{}", STANDARD_NO_PAD.encode(key.0))
 }
 
-fn read(text: &str) -> Option<UnlockKey> {
+/// Parses an unlock key in Docker's format.
+pub fn read(text: &str) -> Option<UnlockKey> {
     let bytes = STANDARD_NO_PAD.decode(text.trim().strip_prefix(PREFIX)?).ok()?;
     bytes.try_into().ok().map(UnlockKey)
 }

@@ -134,8 +134,16 @@ impl OwnDescription {
         self.description.send_modify(|description| description.understands = understands);
     }
 
+    pub(crate) fn set_witness_addresses(&self, addresses: Vec<SocketAddr>) {
+        self.description.send_modify(|description| description.addresses = addresses);
+    }
+
     /// With the addresses and networks that it has now.
     pub(crate) fn current(&self) -> NodeDescription {
+        // A witness may be behind a port mapping, and its host's subnets do not concern the mesh.
+        if self.description.borrow().is_witness {
+            return self.description.borrow().clone();
+        }
         let addresses = if self.listen.ip().is_unspecified() {
             let mut addresses = self.interfaces.addresses(self.listen.port());
             // [::] takes IPv4 as well, 0.0.0.0 takes nothing else.

@@ -1,6 +1,7 @@
 //! The whole program: the firmware of a board, and what people type.
 //!
 //! - `bramble daemon` runs this machine as a board.
+//! - `bramble witness` votes in a cluster and runs nothing.
 //! - `bramble lab` and `bramble demo` are a cluster of virtual boards on one machine.
 //! - `bramble whoami` is the built-in service.
 //! - Everything else is a client of a board's API.
@@ -45,6 +46,8 @@ enum Verb {
 enum Server {
     /// Run this host as a cluster node
     Daemon(bramble::Daemon),
+    /// Run an unprivileged third voter for a cluster of two nodes
+    Witness(bramble::Witness),
     /// Run a test HTTP server that responds with its hostname
     Whoami(whoami::Whoami),
 }
@@ -53,6 +56,7 @@ impl Server {
     fn run(self) -> Result<()> {
         match self {
             Self::Daemon(daemon) => daemon.run(),
+            Self::Witness(witness) => witness.run(),
             Self::Whoami(whoami) => whoami.run(),
         }
     }

@@ -83,7 +83,7 @@ fn node_states(survey: &Survey) -> Vec<Finding> {
         if node.state != "ready" {
             let problem = format!("node {name} is {}", node.state);
             findings.push(finding(problem, format!("run `bramble why {name}`")));
-        } else if node.availability != "active" {
+        } else if node.availability != "active" && node.role != "witness" {
             findings.push(finding(
                 format!("node {name} accepts no tasks: its availability is {}", node.availability),
                 format!("if that is not intended, run `bramble node update --availability active {name}`"),

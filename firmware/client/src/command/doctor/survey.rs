@@ -56,7 +56,12 @@ impl Survey {
             ),
             fetched => fetched?,
         };
-        let recorded = own.cluster.iter().flat_map(|it| &it.nodes).map(|it| (&it.id, &it.hostname));
+        let recorded = own
+            .cluster
+            .iter()
+            .flat_map(|it| &it.nodes)
+            .filter(|it| it.role != "witness")
+            .map(|it| (&it.id, &it.hostname));
         let mapped = own.peers.iter().map(|it| (&it.id, &it.hostname));
         let others = mapped.chain(recorded).filter(|(id, _)| **id != own.id);
         let others: BTreeMap<_, _> = others.map(|(id, name)| (id.clone(), name.clone())).collect();
