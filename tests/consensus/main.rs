@@ -12,5 +12,6 @@ mod quorum;
 mod slow_disks;
 mod snapshots;
 mod space;
+mod two_nodes;
 mod versions;
 mod voters;

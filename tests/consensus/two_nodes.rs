@@ -69,3 +69,22 @@ fn a_standby_that_lost_its_log_gets_another_copy() {
     wait_until("the copy is complete", || !boards.folder(1).join("filling").exists());
     assert_eq!(boards.leadership(0).voters, [node(0)].into());
 }
+
+#[test]
+fn a_working_majority_keeps_its_log_when_one_manager_forces_a_new_cluster() {
+    let mut boards = Boards::started(3);
+    boards.found(0);
+    boards.change_voters(0, [0, 1, 2]).unwrap();
+    boards.await_agreement([0, 1, 2]);
+    boards.kill(2);
+    boards.create(boards.await_leader(), 1);
+    boards.kill(0);
+    boards.kill(1);
+    boards.start(2);
+    boards.go_on_alone(2);
+    boards.start(0);
+    boards.start(1);
+    // Longer than a former manager waits for its quorum.
+    std::thread::sleep(std::time::Duration::from_secs(12));
+    assert!(missing(&boards.await_agreement([0, 1]), [1]).is_empty());
+}

@@ -2,9 +2,13 @@
 //!
 //! Raft cannot reconcile the two logs, and a former sole voter elects itself when it returns. A
 //! forced new cluster therefore starts an *era*: a range of terms that elections never leave. No
-//! request crosses eras. The node of the earlier one discards its log and rejoins as a worker.
+//! request crosses eras. The node of the earlier one discards its log and rejoins as a worker,
+//! unless it is part of a working majority.
 
-use std::{io, time::Instant};
+use std::{
+    io,
+    time::{Duration, Instant},
+};
 
 use bramble_cluster::NodeId;
 use tokio::sync::watch;
@@ -20,6 +24,9 @@ use super::{
 
 /// The terms of one era: thirty years of one election per second.
 const TERMS: u64 = 1_000_000_000;
+
+/// How long a former manager waits for its own quorum. It covers an election on slow cards.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The first term of the era of `term`.
 const fn start(term: u64) -> u64 {
@@ -52,6 +59,21 @@ impl Consensus {
     /// A member of the forced new cluster for which this node discarded its log, if it did.
     pub(crate) fn successor(&self) -> watch::Receiver<Option<NodeId>> {
         self.inner.successor.subscribe()
+    }
+
+    /// Whether to discard the log for the cluster that `peer` forced. A majority keeps its log:
+    /// it may have acknowledged writes while `peer` was merely disconnected.
+    pub(super) fn yield_to(&self, peer: NodeId, has_warned: &mut bool) -> bool {
+        let leadership = self.inner.leadership.borrow().clone();
+        if leadership.voters.len() != 1 && leadership.state_age() < QUORUM_TIMEOUT {
+            if leadership.leader.is_some() && !std::mem::replace(has_warned, true) {
+                tracing::warn!(%peer, "a node forced a new cluster while this one has a quorum: remove and erase that node");
+            }
+            return false;
+        }
+        tracing::warn!(%peer, "a new cluster was forced without this node; rejoining it");
+        self.inner.successor.send_replace(Some(peer));
+        true
     }
 
     /// The reply to a leader or candidate of another era.

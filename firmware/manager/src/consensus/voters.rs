@@ -350,7 +350,7 @@ impl Consensus {
 
 /// Handles what peers report about the consensus as a whole, until it is dropped.
 pub(crate) async fn handle_events(inner: Weak<Inner>, mut events: Events) {
-    let mut wanted_at = Instant::now();
+    let (mut wanted_at, mut has_warned) = (Instant::now(), false);
     loop {
         let event = timeout(LOOK, events.recv()).await;
         let Some(inner) = inner.upgrade() else { return };
@@ -369,10 +369,8 @@ pub(crate) async fn handle_events(inner: Weak<Inner>, mut events: Events) {
                 false
             }
             Ok(Some(Event::Dismissed(peer, it))) if running.is_superseded_by(it.since.term) => {
-                tracing::warn!(%peer, "a new cluster was forced without this node; rejoining it");
-                consensus.inner.successor.send_replace(Some(peer));
                 judged = Some(u64::MAX);
-                true
+                consensus.yield_to(peer, &mut has_warned)
             }
             Ok(Some(Event::Dismissed(_, dismissal))) => consensus.is_out(&running, Some(dismissal)),
             Err(_) => {
