@@ -62,7 +62,7 @@ pub async fn create(
     credentials: Option<Credentials>,
 ) -> Result<ServiceCreated, ControlError> {
     let id = ServiceId::from_random(u128::from_le_bytes(random()?));
-    let (mut spec, mut warnings) = request::translate(spec, None)?;
+    let (mut spec, mut warnings) = request::translate(&control.cluster.state(), spec, None)?;
     if spec.name.is_empty() {
         spec.name = format!("service-{:.8}", id.to_string());
     }
@@ -92,7 +92,7 @@ pub async fn update(
 ) -> Result<Vec<String>, ControlError> {
     let state = control.cluster.state();
     let service = lookup::service(&state, name)?;
-    let (mut spec, mut warnings) = request::translate(spec, Some(&service.spec))?;
+    let (mut spec, mut warnings) = request::translate(&state, spec, Some(&service.spec))?;
     if spec.name != service.spec.name {
         let reason = format!("a service cannot be renamed: its name is `{}`", service.spec.name);
         return Err(InvalidField::new("Name", reason).into());

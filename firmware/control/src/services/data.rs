@@ -216,11 +216,15 @@ fn changed_options<'a>(
 }
 
 /// Says which data a service with several tasks does not share between nodes.
-pub fn copy_warning(spec: &ServiceSpec) -> Option<String> {
+pub fn copy_warning(state: &ClusterState, spec: &ServiceSpec) -> Option<String> {
+    let is_replicated = |name: &str| {
+        state.volumes().replicated().any(|(it, _)| !it.is_superseded && it.copy.name == name)
+    };
     let names = mounts(spec)
         .filter(|mount| holds_data(mount) && mount.replicated_size().is_none())
         .map(source_of);
-    let names: Vec<&str> = names.filter(|name| !name.contains(".Task.")).collect();
+    let names: Vec<&str> =
+        names.filter(|name| !name.contains(".Task.") && !is_replicated(name)).collect();
     (spec.has_copy_per_node() && !names.is_empty()).then(|| {
         let names = names.join(", ");
         format!("the service gets one copy per node of {names}: the copies are not synchronized")

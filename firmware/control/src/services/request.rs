@@ -29,6 +29,7 @@ const REFUSED: [&str; 6] = [
 
 /// Converts a specification and returns warnings. `previous` is the one that it replaces.
 pub(crate) fn translate(
+    state: &ClusterState,
     request: Submitted<json::ServiceSpec>,
     previous: Option<&ServiceSpec>,
 ) -> Result<(ServiceSpec, Vec<String>), ControlError> {
@@ -56,7 +57,7 @@ pub(crate) fn translate(
     warnings.extend(port_warnings(&spec));
     warnings.extend(log_warning(&spec));
     warnings.extend(bramble_api_types::service_label_warnings(&spec));
-    warnings.extend(data::copy_warning(&spec));
+    warnings.extend(data::copy_warning(state, &spec));
     Ok((spec, warnings))
 }
 

@@ -124,7 +124,7 @@ fn decide(facts: &Facts) -> Result<Layout, Refusal> {
             .and_then(|()| data::check_external(state, survey, spec))
             .and_then(|()| data::check_options(state, survey, spec, previous))
             .map_err(|reason| (spec.name.clone(), reason))?;
-        warnings.extend(data::copy_warning(spec));
+        warnings.extend(data::copy_warning(state, spec));
         warnings.extend(bramble_api_types::service_label_warnings(spec));
         layout.warnings.extend(warnings.iter().map(|it| format!("{}: {it}", spec.name)));
     }

@@ -218,7 +218,8 @@ impl<'a> Transaction<'a> {
         let existing =
             state.service_by_name(&submitted.name).filter(|it| self.owns(&it.spec.labels));
         let previous = existing.map(|service| &service.spec);
-        let (mut spec, mut warnings) = request::translate(submitted.clone().into(), previous)?;
+        let (mut spec, mut warnings) =
+            request::translate(state, submitted.clone().into(), previous)?;
         spec.labels.insert(STACK_LABEL.to_owned(), self.deployment.name.clone());
         spec.registry_login = login.unwrap_or_else(|| request::stored_login(&spec, previous));
         Arc::make_mut(&mut spec.task).force_update = previous.map_or(0, |it| it.task.force_update);
