@@ -1,4 +1,4 @@
-//! Programs for test containers on emulated boards: a static BusyBox, iptables and hostapd.
+//! Programs for test containers on emulated boards: a static BusyBox, iptables, hostapd and SQLite.
 
 use std::{
     fs::{self, Permissions},
@@ -34,6 +34,12 @@ pub(crate) fn hostapd() -> Result<PathBuf> {
     archive("hostapd", packages.as_flattened(), &["usr/sbin/hostapd", "usr/sbin/iw"], None)
 }
 
+/// Writes a tar archive of the arm64 SQLite shell, and returns its path.
+pub(crate) fn sqlite() -> Result<PathBuf> {
+    let packages = ["sqlite3", "libsqlite3-0", "libreadline8t64", "libtinfo6", "zlib1g", "libc6"];
+    archive("sqlite", &packages, &["usr/bin/sqlite3"], None)
+}
+
 /// Writes `NAME.tar` in the build directory, to be unpacked in a container's root directory. It has
 /// the programs at `paths` in `/bin`, their libraries, and the files of the directory `plugins`.
 fn archive(
@@ -56,7 +62,8 @@ fn archive(
         header.set_entry_type(tar::EntryType::Regular);
         header.set_size(content.len() as u64);
         header.set_mode(0o755);
-        archive.append_data(&mut header, path.replace("usr/sbin/", "bin/"), content)?;
+        let path = path.replace("usr/sbin/", "bin/").replace("usr/bin/", "bin/");
+        archive.append_data(&mut header, path, content)?;
     }
     let folder = firmware::target_folder().join("busybox");
     fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;

@@ -96,6 +96,8 @@ enum ImageVerb {
     Iptables,
     /// Print the path of a tar archive of hostapd and iw for use in arm64 test containers
     Hostapd,
+    /// Print the path of a tar archive of SQLite for use in arm64 test containers
+    Sqlite,
     /// Print the path of a static BusyBox binary for use in test containers
     Busybox {
         /// Target board
@@ -175,6 +177,10 @@ fn image(arguments: ImageArguments) -> Result<()> {
         }
         Some(ImageVerb::Hostapd) => {
             println!("{}", busybox::hostapd()?.display());
+            Ok(())
+        }
+        Some(ImageVerb::Sqlite) => {
+            println!("{}", busybox::sqlite()?.display());
             Ok(())
         }
         Some(ImageVerb::Busybox { board }) => {
