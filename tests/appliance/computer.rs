@@ -17,6 +17,10 @@ use crate::{
 pub const ADDRESS: &str = "10.77.0.9";
 const PATIENCE: Duration = Duration::from_secs(200);
 const PASSWORD: &str = "open sesame";
+/// Sets that password in `bramble.toml` with one hash round. The usual number takes an emulated
+/// board 10 s or more.
+pub const OWNER: &str = "[owner]\npassword = 'pbkdf2-sha256:1:00000000000000000000000000000000:\
+    ca016e1dffd0632e6362accfdf8e64b21db6196765f35005529045e40ad0a7ed'\n";
 
 /// A computer with a stock resolver for `.local` names.
 pub struct Computer {
@@ -87,6 +91,11 @@ impl Computer {
             let (status, _) = self.browse(&format!("{page}/password"), &["--data", &choice]);
             ["303", "409"].contains(&status.as_str())
         });
+        self.log_in(page);
+    }
+
+    /// Downloads client credentials from a cluster that already has the password.
+    pub fn log_in(&self, page: &str) {
         let archive = self.folder.join("access.tar");
         let archive = archive.to_str().expect("a path");
         let wanted = format!("name=laptop&password={PASSWORD}");

@@ -17,7 +17,7 @@ use bramble_tests::{figures, registry};
 
 use crate::{
     command::{both, given, in_namespace, run, try_run, wait_for},
-    computer::Computer,
+    computer::{Computer, OWNER},
     dice::{Dice, fresh_seed},
     machine::{BOOT, Machine},
     one_board::FOUNDING,
@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// A campaign has a hundred: `tests/run power-cuts`.
-const CUTS: u32 = 3;
+const CUTS: u32 = 1;
 /// Cuts come within this time: an emulated board has such an image after about three seconds.
 const BUSY: Duration = Duration::from_secs(4);
 /// Bytes of an image that cannot be compressed.
@@ -58,18 +58,19 @@ fn every_image_is_whole_after_the_plug_was_pulled_while_one_came() {
     let registry = Registry::start(&segment);
     let mut board = Machine::parallel(&segment, 1);
     board.card().configure(&format!(
-        "[cluster]\nkey = \"{}\"\n[images]\ninsecure_registries = [\"{REGISTRY}\"]\n",
+        "[cluster]\nkey = \"{}\"\n[images]\ninsecure_registries = [\"{REGISTRY}\"]\n{OWNER}",
         segment.key()
     ));
     board.boot().wait_for(FOUNDING, BOOT);
     let computer = Computer::new(&segment);
     let user = User { computer, board: board.address() };
-    user.computer.get_in(&format!("https://{}", user.board));
+    user.computer.log_in(&format!("https://{}", user.board));
     registry.take(&user.write("base"), "base");
     user.insist(&["pull", "--quiet", &format!("{REGISTRY}/base:1")]);
 
+    let first = usize::try_from(dice.below(3)).expect("a small number");
     for cut in 1..=cuts {
-        let way = [Way::Pull, Way::Push, Way::Build][cut as usize % 3];
+        let way = [Way::Pull, Way::Push, Way::Build][(first + cut as usize) % 3];
         let name = format!("image{cut}");
         let archive = user.write(&name);
         if matches!(way, Way::Pull) {

@@ -23,7 +23,7 @@ use crate::{
 };
 
 /// A campaign has five hundred: `tests/run power-cuts`.
-const CUTS: u32 = 4;
+const CUTS: u32 = 2;
 /// Cuts while the board boots come within this time of power-on.
 const BOOTING: Duration = Duration::from_secs(8);
 /// The others come within this time of load.

@@ -210,14 +210,24 @@ fn refuses(bench: &Bench, file: &std::path::Path, reason: &str) {
 }
 
 #[test]
+fn an_update_that_stays_unhealthy_is_rolled_back() {
+    stays_unhealthy(&mut Bench::new(Settings::default()));
+}
+
+/// In the `rollbacks` suite. By default, `boot_settings` covers a panic during a trial boot.
+#[test]
 fn a_system_that_panics_or_stays_sick_is_given_up_and_the_roll_out_says_why() {
     let mut bench = Bench::new(Settings::default());
     // No program to begin with and no disk to find one on.
     let words = "console=ttyAMA0 panic=1 quiet rdinit=/none";
     given_up(&mut bench, words, "Kernel panic", "fell back");
+    stays_unhealthy(&mut bench);
+}
+
+fn stays_unhealthy(bench: &mut Bench) {
     // Its daemon runs, and nobody can reach it.
     let words = format!("{WORDS} module_blacklist=virtio_net bramble.trial=20");
-    given_up(&mut bench, &words, API_READY, "the network was unavailable");
+    given_up(bench, &words, API_READY, "the network was unavailable");
 }
 
 /// The roll-out of a system with these words for its kernel fails after `sign` stood on the console,

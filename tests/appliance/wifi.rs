@@ -40,6 +40,16 @@ echo setup done
 exec busybox udhcpd -f /tmp/udhcpd.conf";
 
 #[test]
+fn a_node_joins_a_wpa2_network_and_explains_a_wrong_password() {
+    let segment = Segment::new();
+    let lab = Lab::start(&segment);
+    lab.expect_warning(0, "network not found");
+    wpa2(&lab);
+    assert_no_secret(&lab.board.console().lines_with("").concat());
+}
+
+/// In the `wifi` suite.
+#[test]
 fn a_node_joins_wpa2_wpa3_and_open_networks_and_explains_each_failure() {
     let segment = Segment::new();
     let lab = Lab::start(&segment);
