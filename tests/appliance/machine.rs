@@ -15,6 +15,8 @@ use crate::{
     command::{given, in_namespace, wait_for},
     console::Console,
     dhcp::{address, mac},
+    dice::{Dice, fresh_seed},
+    faulty_card::{Disk, FaultyCard},
     qmp::{End, Qmp},
     segment::Segment,
 };
@@ -107,6 +109,10 @@ pub struct Settings {
     pub card_bytes: Option<u64>,
     /// Whether the card's lock is set.
     pub card_is_read_only: bool,
+    /// Whether the card is a [`FaultyCard`].
+    pub has_faulty_card: bool,
+    /// Selects the unflushed writes that such a card loses.
+    pub seed: u64,
     /// What is added to the kernel's command line.
     pub words: String,
     /// What is added to QEMU's.
@@ -124,6 +130,8 @@ impl Default for Settings {
             counts_instructions: false,
             card_bytes: Some(2048 * MIB),
             card_is_read_only: false,
+            has_faulty_card: false,
+            seed: fresh_seed(),
             words: String::new(),
             arguments: Vec::new(),
             has_no_flag: false,
@@ -151,6 +159,7 @@ pub struct Machine {
 struct Running {
     qemu: Child,
     qmp: Qmp,
+    card: Option<FaultyCard>,
 }
 
 impl Machine {
@@ -236,6 +245,9 @@ impl Machine {
             command.arg("-dtb").arg(tree);
         }
         self.boot = Some(boot);
+        self.settings.seed = Dice(self.settings.seed).below(u64::MAX);
+        let serve = || FaultyCard::serve(self.card.path(), self.card_socket(), self.settings.seed);
+        let card = self.settings.has_faulty_card.then(serve);
         command.args(self.devices()).args(&self.settings.arguments);
         let log = std::fs::File::options()
             .create(true)
@@ -250,7 +262,7 @@ impl Machine {
             .expect("nsenter is installed");
         let output = qemu.stdout.take().expect("its output is a pipe");
         let console = Console::read(&name, output, &self.folder.join(format!("{name}.console")));
-        self.running = Some(Running { qemu, qmp: Qmp::connect(&socket) });
+        self.running = Some(Running { qemu, qmp: Qmp::connect(&socket), card });
         self.last_console = Some(console.clone());
         console
     }
@@ -296,6 +308,17 @@ impl Machine {
         }
     }
 
+    /// Changes how its faulty card behaves, until the next power cut.
+    pub fn set_disk(&self, disk: Disk) {
+        let running = self.running.as_ref().expect("the machine has power");
+        running.card.as_ref().expect("the machine has a faulty card").set(disk);
+    }
+
+    /// Whether it was started and its power has not been cut since.
+    pub fn has_power(&self) -> bool {
+        self.running.is_some()
+    }
+
     /// Pulls its plug.
     pub fn cut_power(&mut self) {
         self.reset = Reset::Power;
@@ -315,6 +338,10 @@ impl Machine {
         self.last_console.as_ref().map(Console::tail).unwrap_or_default()
     }
 
+    fn card_socket(&self) -> PathBuf {
+        self.folder.join(format!("board{}.nbd", self.number))
+    }
+
     fn slot_folder(&self) -> PathBuf {
         let folder = self.folder.join(format!("slot{}", self.number));
         std::fs::create_dir_all(&folder).expect("a folder");
@@ -323,7 +350,11 @@ impl Machine {
 
     fn devices(&self) -> Vec<String> {
         let read_only = if self.settings.card_is_read_only { ",readonly=on" } else { "" };
-        let card = self.card.path().display();
+        let card = if self.settings.has_faulty_card {
+            format!("nbd:unix:{}", self.card_socket().display())
+        } else {
+            self.card.path().display().to_string()
+        };
         let net = format!("tap,id=net,ifname={},script=no,downscript=no", self.cable);
         let mac = mac(self.number);
         let processors = self.settings.processors.to_string();

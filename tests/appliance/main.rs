@@ -19,8 +19,10 @@ mod console;
 mod dhcp;
 mod dice;
 mod disk_station;
+mod drbd;
 mod encrypted;
 mod facts;
+mod faulty_card;
 mod home;
 mod image_cuts;
 
@@ -37,6 +39,7 @@ mod power_cuts;
 mod previous_release;
 mod qmp;
 mod raspi4b_tree;
+mod replication;
 mod secrets;
 mod segment;
 mod shares;

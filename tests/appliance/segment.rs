@@ -59,6 +59,11 @@ impl Segment {
         &self.namespace
     }
 
+    /// The path of that namespace.
+    pub fn network(&self) -> PathBuf {
+        Path::new("/run/netns").join(&self.namespace)
+    }
+
     /// Where the disks of this test lie.
     pub fn folder(&self) -> &Path {
         &self.folder
@@ -100,6 +105,24 @@ impl Segment {
         }
         run("ip", &["-n", namespace, "link", "set", "lo", "up"]);
         run("ip", &["-n", namespace, "link", "set", "eth0", "up"]);
+    }
+
+    /// Drops the frames from one port of the switch to another. The links stay up.
+    pub fn block(&self, from: &str, to: &str) {
+        self.nft(&format!(
+            "add chain bridge faults blocked {{ type filter hook forward priority 0; }}; \
+             add rule bridge faults blocked iifname {from} oifname {to} drop"
+        ));
+    }
+
+    /// Undoes every [`Self::block`].
+    pub fn unblock(&self) {
+        self.nft("flush table bridge faults");
+    }
+
+    fn nft(&self, commands: &str) {
+        let commands = format!("add table bridge faults; {commands}");
+        run("ip", &["netns", "exec", &self.namespace, "nft", &commands]);
     }
 
     fn ip(&self, arguments: &[&str]) {

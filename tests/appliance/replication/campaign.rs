@@ -1,0 +1,83 @@
+//! Seeded faults while SQLite writes. A seed repeats the faults and their delays, not the nodes' timing.
+
+use std::{env, iter, time::Instant};
+
+use bramble_tests::figures;
+
+use super::{
+    cluster::Cluster,
+    faults::{FAULTS, Fault, Round},
+    workload::REPLICATED,
+};
+use crate::dice::{Dice, fresh_seed};
+
+const DEFAULT: &str = "isolate-primary,split,cut-primary";
+/// How often in a row a fault may miss the state that it aims at.
+const ATTEMPTS: u32 = 5;
+
+#[test]
+fn no_acknowledged_row_is_lost() {
+    let seed = figures::length("BRAMBLE_REPLICATION_SEED", fresh_seed());
+    let mut dice = Dice(seed);
+    let faults = env::var("BRAMBLE_REPLICATION_FAULTS").unwrap_or_else(|_| DEFAULT.to_owned());
+    let faults = schedule(&faults, &mut dice);
+    println!("{} faults, BRAMBLE_REPLICATION_SEED={seed}", faults.len());
+    let mut cluster = Cluster::start(seed);
+    cluster.deploy_database(REPLICATED);
+    cluster.settle();
+    let mut missed = 0;
+    for (number, fault) in (1..).zip(&faults) {
+        let seed = dice.below(u64::MAX);
+        let misses = (0..ATTEMPTS).position(|_| run(&mut cluster, number, fault, seed));
+        missed += misses.unwrap_or_else(|| panic!("{} missed {ATTEMPTS} times", fault.name));
+    }
+    let (faults, rows) = (faults.len(), cluster.rows());
+    println!("{faults} faults and {missed} uncounted ones, {rows} acknowledged rows, none lost");
+}
+
+fn run(cluster: &mut Cluster, number: u32, fault: &Fault, seed: u64) -> bool {
+    println!("{:.0} round {number}: {}", jiff::Timestamp::now(), fault.name);
+    let began = Instant::now();
+    cluster.ledger.state().is_busy = true;
+    let has_hit = (fault.inject)(&mut Round::new(cluster, seed));
+    cluster.ledger.state().is_busy = false;
+    let lasted = began.elapsed();
+    cluster.repair();
+    let primary = cluster.settle();
+    let healthy = began.elapsed();
+    cluster.audit_copies();
+    cluster.wait_for_voters();
+    println!(
+        "  repaired after {lasted:.1?}, healthy after {healthy:.1?} on board{primary}, {} rows intact{}",
+        cluster.rows(),
+        if has_hit { "" } else { "; not counted" }
+    );
+    has_hit
+}
+
+/// The faults for a list of names or for a count. Every kind occurs before any is repeated.
+fn schedule(request: &str, dice: &mut Dice) -> Vec<&'static Fault> {
+    let Ok(count) = request.parse::<usize>() else {
+        let names: Vec<_> = FAULTS.iter().map(|fault| fault.name).collect();
+        let find = |name| {
+            let fault = FAULTS.iter().find(|fault| fault.name == name);
+            fault.unwrap_or_else(|| panic!("unknown fault `{name}`: expected one of {names:?}"))
+        };
+        return request.split(',').map(find).collect();
+    };
+    let repeats = FAULTS.iter().flat_map(|fault| iter::repeat_n(fault, fault.weight - 1));
+    let decks: [Vec<_>; 2] = [FAULTS.iter().collect(), repeats.collect()];
+    let shuffled = decks.into_iter().cycle().flat_map(|mut deck| {
+        deck.sort_by_cached_key(|_| dice.below(u64::MAX));
+        deck
+    });
+    shuffled.take(count).collect()
+}
+
+#[test]
+fn a_hundred_rounds_have_every_fault_by_its_weight() {
+    let faults = schedule("100", &mut Dice(7));
+    for fault in FAULTS {
+        assert_eq!(faults.iter().filter(|it| it.name == fault.name).count(), fault.weight * 2);
+    }
+}

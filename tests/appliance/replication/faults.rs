@@ -1,0 +1,187 @@
+//! The faults of the campaign. Each starts from a healthy volume and leaves the repair to its caller.
+
+use std::{thread, time::Duration};
+
+use super::{
+    cluster::{Cluster, name},
+    witness,
+};
+use crate::{dice::Dice, faulty_card::Disk};
+
+pub struct Fault {
+    pub name: &'static str,
+    /// How often it occurs in 50 rounds. Those that need a boot take longer, and are rarer.
+    pub weight: usize,
+    /// Returns false if it missed the state that it aims at. Such a round is checked but not counted.
+    pub inject: fn(&mut Round<'_>) -> bool,
+}
+
+const fn fault(name: &'static str, weight: usize, inject: fn(&mut Round<'_>) -> bool) -> Fault {
+    Fault { name, weight, inject }
+}
+
+pub const FAULTS: &[Fault] = &[
+    fault("cut-primary", 3, |it| it.cut(it.primary)),
+    fault("cut-secondary", 1, |it| it.cut(it.secondary)),
+    fault("cut-both", 2, |it| it.cut_both()),
+    fault("cut-both-slow-secondary", 1, |it| it.cut_both_with_slow_secondary()),
+    fault("isolate-primary", 6, |it| it.isolate(it.primary)),
+    fault("isolate-secondary", 4, |it| it.isolate(it.secondary)),
+    fault("split", 4, |it| it.split()),
+    fault("one-way", 3, |it| it.one_way()),
+    fault("flap", 4, |it| it.flap()),
+    fault("crash-primary", 3, |it| it.crash(it.primary)),
+    fault("crash-secondary", 3, |it| it.crash(it.secondary)),
+    fault("crash-witness", 2, |it| it.crash_witness()),
+    fault("slow-primary", 3, |it| it.slow_down(it.primary)),
+    fault("slow-secondary", 3, |it| it.slow_down(it.secondary)),
+    fault("fail-primary", 1, |it| it.fail_disk(it.primary)),
+    fault("fail-secondary", 1, |it| it.fail_disk(it.secondary)),
+    fault("resync-cut-source", 1, |it| it.begin_resync() && it.cut_briefly(it.primary)),
+    fault("resync-cut-target", 1, |it| it.begin_resync() && it.cut(it.secondary)),
+    fault("resync-split", 1, |it| it.begin_resync() && it.split()),
+    fault("resync-crash", 1, |it| it.begin_resync() && it.crash(it.primary)),
+    fault("memory-primary", 1, |it| it.exhaust_memory(it.primary)),
+    fault("memory-secondary", 1, |it| it.exhaust_memory(it.secondary)),
+];
+
+pub struct Round<'a> {
+    cluster: &'a mut Cluster,
+    dice: Dice,
+    primary: u8,
+    secondary: u8,
+}
+
+impl<'a> Round<'a> {
+    pub fn new(cluster: &'a mut Cluster, seed: u64) -> Self {
+        let primary = cluster.wait_for_write();
+        let mut round =
+            Self { secondary: cluster.other(primary), cluster, dice: Dice(seed), primary };
+        round.sleep(0, 1);
+        round
+    }
+
+    fn cut(&mut self, node: u8) -> bool {
+        self.cluster.cut_power(node);
+        self.cluster.continues_on(self.cluster.other(node))
+    }
+
+    fn cut_briefly(&mut self, node: u8) -> bool {
+        self.cluster.cut_power(node);
+        self.sleep(0, 2);
+        true
+    }
+
+    fn cut_both(&mut self) -> bool {
+        self.cluster.kill_witness();
+        self.cluster.cut_power(self.secondary);
+        self.cut_briefly(self.primary)
+    }
+
+    /// Only the secondary returns, so its card must have every acknowledged row.
+    fn cut_both_with_slow_secondary(&mut self) -> bool {
+        self.cluster.boards[&self.secondary].set_disk(Disk::Slow(10));
+        self.sleep(2, 4);
+        self.cluster.cut_power(self.secondary);
+        self.cluster.cut_power(self.primary);
+        self.cluster.power_on(self.secondary);
+        self.cluster.continues_on(self.secondary)
+    }
+
+    fn isolate(&self, node: u8) -> bool {
+        self.disconnect(node);
+        self.cluster.continues_on(self.cluster.other(node))
+    }
+
+    /// Both nodes still reach the witness, so either may win.
+    fn split(&self) -> bool {
+        self.separate(&name(self.primary), &name(self.secondary));
+        self.cluster.wait_for_write();
+        true
+    }
+
+    fn one_way(&mut self) -> bool {
+        let node = self.either();
+        self.cluster.segment.block(&name(node), &name(self.cluster.other(node)));
+        self.sleep(2, 5);
+        true
+    }
+
+    /// The outages end at about the time when they are detected.
+    fn flap(&mut self) -> bool {
+        for _ in 0..2 {
+            let node = self.either();
+            self.disconnect(node);
+            self.sleep(1, 3);
+            self.cluster.segment.unblock();
+            self.sleep(0, 1);
+        }
+        true
+    }
+
+    fn crash(&self, node: u8) -> bool {
+        self.cluster.shell(node, "kill_daemon");
+        true
+    }
+
+    fn crash_witness(&mut self) -> bool {
+        self.cluster.kill_witness();
+        self.sleep(1, 3);
+        self.cluster.wait_for_write();
+        true
+    }
+
+    fn slow_down(&mut self, node: u8) -> bool {
+        self.cluster.boards[&node].set_disk(Disk::Slow(1 << self.dice.below(4)));
+        self.sleep(2, 7);
+        true
+    }
+
+    /// The whole card fails, so the node cannot record the failure. It works again after a power cycle.
+    fn fail_disk(&mut self, node: u8) -> bool {
+        self.cluster.boards[&node].set_disk(Disk::Failing);
+        let has_continued = self.cluster.continues_on(self.cluster.other(node));
+        self.cut_briefly(node) && has_continued
+    }
+
+    fn exhaust_memory(&self, node: u8) -> bool {
+        self.cluster.shell(node, "exhaust_memory");
+        true
+    }
+
+    /// Returns whether a resync to the secondary is running.
+    fn begin_resync(&self) -> bool {
+        let cluster = &*self.cluster;
+        if !self.isolate(self.secondary)
+            || cluster.try_shell(self.primary, "write_ballast").is_none()
+        {
+            return false;
+        }
+        cluster.boards[&self.secondary].set_disk(Disk::Slow(25));
+        cluster.segment.unblock();
+        cluster.until("the resync begins", || {
+            let state = cluster.try_shell(self.primary, "cat /proc/drbd")?;
+            let is_running = state.contains("SyncSource");
+            (is_running || state.contains("UpToDate/UpToDate")).then_some(is_running)
+        })
+    }
+
+    fn disconnect(&self, node: u8) {
+        self.separate(&name(node), witness::NAME);
+        self.separate(&name(node), &name(self.cluster.other(node)));
+    }
+
+    fn separate(&self, one: &str, other: &str) {
+        self.cluster.segment.block(one, other);
+        self.cluster.segment.block(other, one);
+    }
+
+    fn either(&mut self) -> u8 {
+        if self.dice.below(2) == 0 { self.primary } else { self.secondary }
+    }
+
+    /// Sleeps for a random time between two numbers of seconds.
+    fn sleep(&mut self, min: u64, max: u64) {
+        thread::sleep(Duration::from_secs(min) + self.dice.within(Duration::from_secs(max - min)));
+    }
+}

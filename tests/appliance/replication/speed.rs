@@ -1,0 +1,77 @@
+//! The benchmarks of replicated volumes.
+
+use std::{thread, time::Duration};
+
+use bramble_tests::figures;
+
+use super::{
+    cluster::Cluster,
+    workload::{PLAIN, VOLUME},
+};
+use crate::{dice::fresh_seed, facts::written};
+
+/// Long enough for the volume's file system, and then the card's, to write back.
+const REST: Duration = Duration::from_secs(45);
+const IDLE: Duration = Duration::from_secs(60);
+
+#[test]
+fn the_costs_of_replication_and_failover() {
+    let mut cluster = Cluster::start(fresh_seed());
+    cluster.deploy_database(PLAIN);
+    cluster.ledger.state().is_busy = true;
+    cluster.wait_for_write();
+    let (plain, memory) = (bytes_per_row(&cluster), pinned_memory(&cluster));
+    cluster.bramble(&format!("volume replicate {VOLUME} --size 32m"));
+    cluster.settle();
+    figures::tell("replication-wear", bytes_per_row(&cluster) / plain, "times");
+    figures::tell("replication-memory", growth(&memory, &pinned_memory(&cluster)) / 1024.0, "MiB");
+
+    cluster.ledger.state().is_paused = true;
+    cluster.audit();
+    cluster.on_both(|node| cluster.shell(node, "sync"));
+    thread::sleep(REST);
+    let before = bytes_written(&cluster);
+    thread::sleep(IDLE);
+    figures::tell("replication-idle-writes", growth(&before, &bytes_written(&cluster)), "bytes");
+    cluster.ledger.state().is_paused = false;
+
+    for _ in 0..figures::rounds(3) {
+        let primary = cluster.settle();
+        figures::tell("replication-failover", outage(&mut cluster, primary), "s");
+        let secondary = cluster.other(cluster.settle());
+        figures::tell("replication-stall", outage(&mut cluster, secondary), "s");
+    }
+}
+
+/// Cuts a node's power, and returns the longest time between two commits.
+fn outage(cluster: &mut Cluster, node: u8) -> f64 {
+    cluster.wait_for_voters();
+    let first = cluster.rows() - 1;
+    cluster.cut_power(node);
+    assert!(cluster.continues_on(cluster.other(node)), "the surviving copy was stale");
+    let times: Vec<_> = cluster.ledger.state().acknowledged.values().map(|it| it.1).collect();
+    cluster.audit();
+    cluster.repair();
+    times[first..].windows(2).map(|pair| (pair[1] - pair[0]).as_secs_f64()).fold(0.0, f64::max)
+}
+
+/// On the card that is written most.
+fn bytes_per_row(cluster: &Cluster) -> f64 {
+    cluster.on_both(|node| cluster.shell(node, "sync"));
+    let (before, rows) = (bytes_written(cluster), cluster.rows());
+    cluster.wait("200 rows are written", || cluster.rows() >= rows + 200);
+    growth(&before, &bytes_written(cluster)) / (cluster.rows() - rows) as f64
+}
+
+fn bytes_written(cluster: &Cluster) -> Vec<u64> {
+    cluster.on_both(|node| written(&cluster.shell(node, "cat /proc/diskstats"), "vda").unwrap())
+}
+
+fn pinned_memory(cluster: &Cluster) -> Vec<u64> {
+    cluster.on_both(|node| cluster.shell(node, "pinned_memory").parse().expect("a number"))
+}
+
+/// The largest increase on any node.
+fn growth(before: &[u64], after: &[u64]) -> f64 {
+    before.iter().zip(after).map(|(old, new)| new.saturating_sub(*old) as f64).fold(0.0, f64::max)
+}
