@@ -58,7 +58,8 @@ pub enum BackupTarget {
     },
 }
 
-/// The outcome of a volume's backups. Its node stores this; it never enters the Raft log.
+/// The outcome of a series of backups. A volume's node stores its own. That of the off-site backups
+/// is replicated, so fields are only appended.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BackupHistory {

@@ -1,5 +1,6 @@
 //! Backup decisions: which volumes to back up, when, which files to delete and which to restore.
 
+pub mod offsite;
 mod retention;
 mod rules;
 mod schedule;

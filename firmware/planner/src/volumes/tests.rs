@@ -1,3 +1,4 @@
+mod offsite;
 mod replication;
 
 mod restore;

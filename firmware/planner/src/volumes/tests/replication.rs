@@ -23,7 +23,7 @@ impl Site {
     }
 
     /// A service whose volumes have node 2 as their primary and node 1 as their secondary.
-    fn mirrored(names: &[&str]) -> (Self, ServiceId) {
+    pub(super) fn mirrored(names: &[&str]) -> (Self, ServiceId) {
         let mut site = Self::capable();
         for name in names {
             site.put(2, name);

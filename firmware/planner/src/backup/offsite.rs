@@ -1,0 +1,72 @@
+//! Off-site backup decisions: when to run, what to save together, what to keep and where to restore.
+
+mod contents;
+mod placement;
+mod snapshots;
+
+use bramble_cluster::{BackupRule, BackupTarget, Offsite, OffsiteReport, Timestamp};
+
+pub use self::{
+    contents::{Contents, Group, contents},
+    placement::{Placement, current_volume, descends_from, is_imported, lost_volume, placement},
+    snapshots::{Backup, Snapshot, backups, expired, select},
+};
+use super::schedule;
+
+/// Bounds what a report adds to the log.
+const WARNINGS_MAX: usize = 10;
+
+/// A backup whose manifest is written.
+#[derive(Debug, Clone, Default)]
+pub struct Finished {
+    /// Its ID.
+    pub id: String,
+    /// The bytes that it added to the repository, before compression.
+    pub added_bytes: u64,
+    /// What it left undone.
+    pub warnings: Vec<String>,
+}
+
+/// Whether to start a backup. It stays due until it is reported, so a new leader repeats it.
+pub fn is_due(offsite: &Offsite, now: Timestamp) -> bool {
+    offsite.requested > offsite.report.answered
+        || rule(offsite).is_some_and(|rule| schedule::is_due(&rule, &offsite.report.history, now))
+}
+
+/// The report of an attempt that started from `offsite` and ended at `now`.
+pub fn report(
+    offsite: &Offsite,
+    outcome: Result<Finished, String>,
+    now: Timestamp,
+) -> OffsiteReport {
+    let mut report = OffsiteReport { answered: offsite.requested, ..offsite.report.clone() };
+    if let Ok(finished) = &outcome {
+        report.warnings = finished.warnings.iter().take(WARNINGS_MAX).cloned().collect();
+    }
+    if let Some(rule) = rule(offsite) {
+        let outcome = outcome.map(|finished| (finished.id, finished.added_bytes));
+        schedule::record_attempt(&mut report.history, &rule, outcome, now);
+    }
+    report
+}
+
+/// The health warnings.
+pub fn warnings(offsite: &Offsite, now: Timestamp) -> Vec<String> {
+    let OffsiteReport { history, warnings, .. } = &offsite.report;
+    if let Some(error) = &history.error {
+        return vec![format!("the off-site backup failed: {error}")];
+    }
+    let is_overdue = rule(offsite).is_none_or(|rule| schedule::is_overdue(&rule, history, now));
+    let overdue = is_overdue.then(|| "the off-site backup is overdue".to_owned());
+    overdue.into_iter().chain(warnings.iter().map(|it| format!("off-site backup: {it}"))).collect()
+}
+
+/// Off-site backups are timed and retried like those of a single volume.
+fn rule(Offsite { settings, .. }: &Offsite) -> Option<BackupRule> {
+    let target = BackupTarget::Folder(settings.repository.public_address());
+    let schedule = settings.parse_schedule().ok()?;
+    Some(BackupRule { schedule, target, keep: settings.keep as usize })
+}
+
+#[cfg(test)]
+mod tests;
