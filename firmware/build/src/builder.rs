@@ -15,12 +15,13 @@ use bramble_engine::Engine;
 use bramble_images::{DocumentError, Draft, ImageStore, StoredImage, Workbench, native_platform};
 use bramble_threads::blocking;
 use bramble_units::Ignore;
+use bramble_workload::BUILD_ROOTFS;
 use rustix::fs::OFlags;
 use tokio::io::AsyncRead;
 
 use crate::{
     arguments::Arguments,
-    building::{Building, FindImage, ROOTFS, platform_of, short, shown},
+    building::{Building, FindImage, platform_of, short, shown},
     dependencies::required,
     dockerfile::{DOCKERFILE_BYTES, Dockerfile, Instruction, Stage, Step},
     download::{fetch, is_address},
@@ -72,7 +73,7 @@ impl Builder {
         }
         runtime.remove_unstarted(|owner| owner == Owner::Build).await;
         let mut names = self.images.containers();
-        names.retain(|name| name.starts_with(ROOTFS));
+        names.retain(|name| name.starts_with(BUILD_ROOTFS));
         runtime.remove_rootfs(names).await;
     }
 

@@ -10,6 +10,7 @@ use std::{
 use bramble_cluster::{ContainerId, Digest, Platform};
 use bramble_engine::Engine;
 use bramble_images::{DocumentError, Draft, ImageConfig, Workbench, native_platform};
+use bramble_workload::BUILD_ROOTFS;
 use futures_util::future::BoxFuture;
 
 use crate::{
@@ -17,8 +18,6 @@ use crate::{
     request::BuildRequest,
 };
 
-/// The names of builds' root file systems begin with this.
-pub(crate) const ROOTFS: &str = "build-";
 /// Brings an image here by its name, anew if that is wished, and says which it is.
 pub type FindImage =
     Arc<dyn Fn(String, bool, Output) -> BoxFuture<'static, Result<Digest, String>> + Send + Sync>;
@@ -137,5 +136,5 @@ pub(crate) fn draw() -> Result<ContainerId, BuildError> {
 
 /// What a build's root file system is called in the store. Others there are not this crate's.
 pub(crate) fn rootfs_name(id: ContainerId) -> String {
-    format!("{}{id}", ROOTFS)
+    format!("{BUILD_ROOTFS}{id}")
 }

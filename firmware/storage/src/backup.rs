@@ -11,6 +11,7 @@ mod capture;
 mod context;
 mod dump;
 mod error;
+pub mod offsite;
 mod repository;
 mod restore;
 mod scheduler;

@@ -33,5 +33,5 @@ pub use host_config::{
 };
 pub use json::Passthrough;
 pub use request::{Workload, check_task};
-pub use runtime::{PrepareError, Runtime, TASK_ROOTFS, own_network};
+pub use runtime::{BUILD_ROOTFS, PrepareError, Runtime, TASK_ROOTFS, own_network};
 pub use spec::{EffectiveSpec, clean_target};

@@ -17,6 +17,8 @@ use crate::{
 
 /// The prefix of a task's root file system in the image store.
 pub const TASK_ROOTFS: &str = "task-";
+/// The prefix for containers of [`Owner::Build`], which a new daemon removes.
+pub const BUILD_ROOTFS: &str = "build-";
 
 /// A container could not be prepared.
 #[derive(Debug, thiserror::Error)]

@@ -23,7 +23,7 @@ use tokio::{
 
 use super::{CallError, Keeper, Shared, mounted::Mounted};
 use crate::{
-    Layout, VolumeError,
+    Layout, Owner, VolumeError,
     cgroups::Hierarchies,
     in_root,
     mount_table::MountTable,
@@ -195,7 +195,9 @@ impl Keeper {
     pub async fn volume_users(&self, name: &str, directory: Option<PathBuf>) -> Vec<ContainerId> {
         let mut running: Vec<ContainerId> = {
             let all = self.shared.containers.borrow();
-            all.values().filter(|it| it.state.is_live()).map(|it| it.id).collect()
+            // The container of an off-site backup must keep running while the users are paused.
+            let users = all.values().filter(|it| it.state.is_live() && it.owner != Owner::Build);
+            users.map(|it| it.id).collect()
         };
         let (layout, name) = (self.layout().clone(), name.to_owned());
         let using = move || {

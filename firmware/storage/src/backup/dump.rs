@@ -134,7 +134,7 @@ impl Backups {
     }
 
     /// A running container that uses the volume, of the labelled service if there is one.
-    async fn container(&self, source: &Source) -> Option<ContainerId> {
+    pub(super) async fn container(&self, source: &Source) -> Option<ContainerId> {
         let users = self.engine.keeper().volume_users(&source.name, source.directory.clone()).await;
         let Some(service) = source.labels.get(SERVICE_KEY) else { return users.first().copied() };
         let tasks = self.cluster.tasks().into_iter().filter(|task| task.service == *service);

@@ -3,7 +3,7 @@
 use std::{
     fs,
     io::{self, Read},
-    path::PathBuf,
+    path::{Path, PathBuf},
     time::{Duration, SystemTime},
 };
 
@@ -50,6 +50,23 @@ impl Backups {
         options: &RestoreOptions,
         input: impl Read + Send + 'static,
     ) -> Result<bool> {
+        let unpack = move |parent: &Path, directory: &str| {
+            let whole = Unpacking { is_whole: true, ..Unpacking::default() };
+            let unpacked =
+                Files::of_volume(parent).and_then(|it| it.unpack(directory, input, whole));
+            unpacked.map(drop).map_err(not_unpacked)
+        };
+        self.replace_files(name, options, unpack).await
+    }
+
+    /// [`Self::restore_files`] with the files that `fill` writes. It gets the parent and the name of
+    /// the staging directory, and may block.
+    pub(super) async fn replace_files(
+        &self,
+        name: &str,
+        options: &RestoreOptions,
+        fill: impl FnOnce(&Path, &str) -> Result<()> + Send + 'static,
+    ) -> Result<bool> {
         let Destination { directory, labels, is_new } = self.destination(name, options).await?;
         let held = self.engine.keeper().reserve_volume(name, directory).await?;
         if !options.may_stop {
@@ -58,10 +75,7 @@ impl Backups {
         let staged = on_thread(move || {
             let replacement = begin(&held, labels)?;
             let (parent, directory) = replacement.place();
-            let whole = Unpacking { is_whole: true, ..Unpacking::default() };
-            let unpacked =
-                Files::of_volume(parent).and_then(|it| it.unpack(directory, input, whole));
-            unpacked.map_err(not_unpacked)?;
+            fill(parent, directory)?;
             replacement.sync().map_err(cannot("write the restored files"))?;
             Ok((held, replacement))
         });
@@ -179,7 +193,7 @@ impl Backups {
     }
 }
 
-fn has_files(directory: &std::path::Path) -> bool {
+fn has_files(directory: &Path) -> bool {
     fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_some())
 }
 

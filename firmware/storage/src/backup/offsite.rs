@@ -1,0 +1,73 @@
+//! One node's part of off-site backups: running restic, and saving and restoring volumes with it.
+
+mod container;
+mod restic;
+mod restore;
+mod save;
+
+use std::time::Duration;
+
+use bramble_cluster::VolumeId;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use tokio::time::{sleep, timeout};
+
+pub use self::{
+    container::ResticSetup,
+    restic::{Download, Restic, Summary},
+    restore::RestoreMode,
+    save::SavedGroup,
+};
+
+/// The name of a dump in its snapshot.
+const DUMP_FILE: &str = "/dump";
+const MAP_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A volume's entry in a manifest.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct SavedVolume {
+    /// Its ID when it was saved.
+    #[serde(serialize_with = "write_id", deserialize_with = "read_id")]
+    pub id: VolumeId,
+    /// Its name, or the path of a bind mount.
+    pub name: String,
+    /// The snapshot with its data, which other volumes may share.
+    pub snapshot: String,
+    /// The form of that data.
+    pub form: Form,
+}
+
+/// How a volume is stored in its snapshot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Form {
+    /// The directory `/volumes/ID`.
+    Directory,
+    /// The file `/volumes/ID`, for a bind mount of one file.
+    File,
+    /// The output of its service's backup command.
+    Dump,
+}
+
+/// A job can arrive before the map that the leader planned it from. After a timeout, the job goes
+/// ahead and reports its own error.
+async fn wait_for_map(is_current: impl Fn() -> bool) {
+    let current = async {
+        while !is_current() {
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    let _ = timeout(MAP_TIMEOUT, current).await;
+}
+
+fn snapshot_path(volume: VolumeId) -> String {
+    format!("/volumes/{volume}")
+}
+
+fn write_id<S: Serializer>(id: &VolumeId, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(id)
+}
+
+fn read_id<'de, D: Deserializer<'de>>(deserializer: D) -> Result<VolumeId, D::Error> {
+    String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
+}

@@ -1,0 +1,148 @@
+//! The container that restic runs in.
+//!
+//! It only sleeps, and each command is an exec, whose pipes bypass the supervisor and the logs. It
+//! is registered like a build step, so no list shows it and the next daemon removes it after a crash.
+
+use std::path::{Path, PathBuf};
+
+use bramble_cluster::{
+    ContainerId, ContainerSpec, Digest, Labels, LogDriver, Mount, MountKind, OffsiteRepository,
+    Propagation, ResourceLimits,
+};
+use bramble_containers::{ContainerFile, Owner};
+use bramble_engine::Engine;
+use bramble_threads::blocking;
+use bramble_workload::{BUILD_ROOTFS, EffectiveSpec, Workload};
+
+use crate::backup::error::{BackupError, Result, cannot};
+
+pub(super) const CA_FILE: &str = "/run/secrets/ca.pem";
+const KEY_FILE: &str = "/run/secrets/recovery-key";
+const SSH_CONFIG: &str = "IdentityFile /run/secrets/ssh-key
+UserKnownHostsFile /run/secrets/known-hosts
+StrictHostKeyChecking yes
+UpdateHostKeys no
+BatchMode yes
+ConnectTimeout 30
+ServerAliveInterval 30
+ServerAliveCountMax 10
+";
+
+/// What restic needs to run on this node.
+#[derive(Debug, Clone)]
+pub struct ResticSetup {
+    /// The node's container engine.
+    pub engine: Engine,
+    /// The repository.
+    pub repository: OffsiteRepository,
+    /// The repository's image, which this node has.
+    pub image: Digest,
+    /// The host of new snapshots.
+    pub host: String,
+}
+
+/// A running container. Dropping it kills its commands and removes it.
+#[derive(Debug)]
+pub(super) struct Container {
+    pub(super) id: ContainerId,
+    pub(super) rootfs: PathBuf,
+    pub(super) setup: ResticSetup,
+    runtime: tokio::runtime::Handle,
+}
+
+impl Container {
+    /// Not cancel-safe: the removal could overtake the creation.
+    pub(super) async fn start(setup: ResticSetup, mut mounts: Vec<Mount>) -> Result<Self> {
+        let mut bits = [0; 16];
+        getrandom::fill(&mut bits).map_err(|error| BackupError::Failed(error.to_string()))?;
+        let id = ContainerId::from_random(u128::from_le_bytes(bits));
+        let engine = setup.engine.clone();
+        let cache = engine.keeper().layout().data_dir().join("restic-cache");
+        mounts.push(bind(&cache, "/cache".to_owned(), false));
+        let created = blocking(move || std::fs::create_dir_all(cache)).await;
+        created.map_err(cannot("create restic's cache"))?;
+        let rootfs = engine.runtime().mount(&rootfs_name(id), setup.image, false).await;
+        let rootfs = rootfs.map_err(cannot("mount restic's image"))?;
+        let container = Self { id, rootfs, setup, runtime: tokio::runtime::Handle::current() };
+
+        let network = engine.lend_network(id, "default").await;
+        let network = network.map_err(cannot("connect restic's container"))?;
+        let repository = &container.setup.repository;
+        let spec = spec(id, repository, mounts);
+        let mut workload = Workload::new(id, Owner::Build, spec, container.rootfs.clone(), network);
+        workload.files = files(repository);
+        engine.runtime().create(workload).await.map_err(cannot("create restic's container"))?;
+        engine.keeper().start(id).await.map_err(cannot("start restic's container"))?;
+        Ok(container)
+    }
+}
+
+impl Drop for Container {
+    fn drop(&mut self) {
+        let (engine, id) = (self.setup.engine.clone(), self.id);
+        let _context = self.runtime.enter();
+        bramble_threads::spawn(async move {
+            engine.release(id).await;
+            engine.runtime().remove_rootfs(vec![rootfs_name(id)]).await;
+        });
+    }
+}
+
+pub(super) fn bind(source: &Path, target: String, is_read_only: bool) -> Mount {
+    let source = source.to_string_lossy().into_owned();
+    let kind = MountKind::Bind { source, propagation: Propagation::default() };
+    Mount { kind, target, is_read_only }
+}
+
+fn rootfs_name(id: ContainerId) -> String {
+    format!("{BUILD_ROOTFS}{id}")
+}
+
+fn spec(id: ContainerId, repository: &OffsiteRepository, mut mounts: Vec<Mount>) -> EffectiveSpec {
+    // restic stages each pack in a temporary file. Small packs in memory spare the SD card.
+    let memory = repository.memory_bytes;
+    let kind = MountKind::Tmpfs { size_bytes: memory, mode: 0o700, options: Vec::new() };
+    mounts.push(Mount { kind, target: "/tmp".to_owned(), is_read_only: false });
+    let defaults = [
+        ("PATH", "/usr/local/bin:/usr/bin:/bin"),
+        ("GOGC", "20"),
+        ("GOMAXPROCS", "1"),
+        ("RESTIC_PACK_SIZE", "8"),
+        ("RESTIC_CACHE_DIR", "/cache"),
+        ("RESTIC_PASSWORD_FILE", KEY_FILE),
+        ("RESTIC_REPOSITORY", &repository.address),
+    ];
+    let mut environment: Labels = defaults.map(|(name, it)| (name.into(), it.into())).into();
+    environment.extend(repository.environment.clone());
+    let spec = ContainerSpec {
+        entrypoint: vec!["sleep".to_owned(), i32::MAX.to_string()],
+        // restic judges the locks of its own host name by PID, which means nothing across containers.
+        hostname: format!("bramble-{id}"),
+        environment: environment.iter().map(|(name, value)| format!("{name}={value}")).collect(),
+        mounts,
+        oom_score_adjustment: 1_000,
+        ..ContainerSpec::default()
+    };
+    let limits = ResourceLimits { limit_memory_bytes: memory, ..ResourceLimits::default() };
+    let log = LogDriver { name: "none".to_owned(), ..LogDriver::default() };
+    EffectiveSpec::new(spec, &limits, Some(log))
+}
+
+fn files(repository: &OffsiteRepository) -> Vec<ContainerFile> {
+    let files = [
+        ("/etc/ssh/ssh_config", SSH_CONFIG),
+        ("/run/secrets/ssh-key", &repository.ssh_key),
+        ("/run/secrets/known-hosts", &repository.known_hosts),
+        (CA_FILE, &repository.ca_certificate),
+        (KEY_FILE, &repository.recovery_key),
+    ];
+    let file = |(target, text): (&str, &str)| ContainerFile {
+        target: target.to_owned(),
+        // OpenSSH rejects a key without a final newline.
+        content: format!("{}\n", text.trim_end()).into_bytes().into(),
+        user: 0,
+        group: 0,
+        mode: 0o400,
+    };
+    files.map(file).into()
+}
