@@ -2,6 +2,8 @@
 //!
 //! Routes that return a volume's data need write access, because volumes hold keys and databases.
 
+mod offsite;
+
 use std::{collections::BTreeSet, str::FromStr, sync::Arc, time::Duration};
 
 use axum::{
@@ -35,7 +37,8 @@ use crate::{
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(1_800);
 
 pub(crate) fn routes() -> Routes {
-    Routes::on(Target::NamedNode)
+    offsite::routes()
+        .and_on(Target::NamedNode)
         .change("/bramble/volumes/{name}/restore", post(restore))
         .change("/bramble/volumes/{name}/backups", put(receive_legacy).post(back_up_now))
         .read("/bramble/backups/local", get(list_local))

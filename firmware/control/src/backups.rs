@@ -1,6 +1,7 @@
 //! Backups and restores. The `storage` crate does the work; this module connects it to the other nodes.
 
 mod cluster_access;
+pub mod offsite;
 pub mod restore;
 pub mod stored;
 

@@ -1,0 +1,76 @@
+//! `/bramble/offsite`: off-site backups.
+
+pub use bramble_cluster::{OffsiteRepository, OffsiteSettings};
+use serde::{Deserialize, Serialize};
+
+/// The settings and the outcome of off-site backups, without credentials.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct OffsiteStatus {
+    /// The settings; `None` if off-site backups are disabled.
+    pub settings: Option<OffsiteSettings>,
+    /// Whether a backup is running or about to start.
+    pub running: bool,
+    /// The number of the last request for a backup.
+    pub requested: u64,
+    /// The number of the last request whose attempt has ended.
+    pub answered: u64,
+    /// The ID of the last successful backup.
+    pub last_backup: String,
+    /// When it ended, in RFC 3339 format.
+    pub succeeded_at: Option<String>,
+    /// The bytes that it added to the repository, before compression.
+    pub added_bytes: u64,
+    /// Why the last attempt failed, if it did.
+    pub error: Option<String>,
+    /// The health warnings.
+    pub warnings: Vec<String>,
+}
+
+/// A backup in a repository.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct OffsiteBackup {
+    /// Its ID.
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// The cluster that made it.
+    pub cluster: String,
+    /// When it started, in RFC 3339 format.
+    pub created_at: String,
+    /// The number of volumes.
+    pub volumes: u64,
+    /// Whether one of its snapshots is missing.
+    pub damaged: bool,
+}
+
+/// A request to list, verify or restore backups.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct OffsiteRequest {
+    /// The repository; `None` is the configured one.
+    pub repository: Option<OffsiteRepository>,
+    /// A prefix of the backup's ID; empty is the newest.
+    pub backup: String,
+    /// The names of the volumes to restore; empty is all.
+    pub volumes: Vec<String>,
+    /// Whether to replace the data of those volumes even if they are available.
+    pub overwrite: bool,
+    /// The node for the lost volumes; `None` chooses one for each.
+    pub node: Option<String>,
+    /// Whether to start without reading the backup first.
+    pub skip_verification: bool,
+}
+
+/// One line of a streamed response. The last is `Done` or `Error`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum OffsiteEvent {
+    /// A message for the user.
+    Progress(String),
+    /// An entry of a list.
+    Backup(OffsiteBackup),
+    /// The operation failed.
+    Error(String),
+    /// The operation succeeded.
+    Done {},
+}

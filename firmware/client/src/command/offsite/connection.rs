@@ -1,0 +1,61 @@
+//! The options that open a repository. Credentials come from files, never from the command line.
+
+use std::{fs, path::PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use bramble_api_types::offsite::OffsiteRepository;
+use clap::Args;
+
+use crate::command::{cluster::recovery_key::KeySource, values};
+
+#[derive(Debug, Args)]
+pub(super) struct Connection {
+    /// restic repository, such as s3:HOST/BUCKET or sftp:USER@HOST:PATH (default: the enabled one)
+    repository: Option<String>,
+    #[command(flatten)]
+    key: KeySource,
+    /// File with restic's environment variables, such as AWS_ACCESS_KEY_ID
+    #[arg(long, value_name = "FILE", requires = "repository")]
+    env_file: Option<PathBuf>,
+    /// Private key for SFTP, without a passphrase
+    #[arg(long, value_name = "FILE", requires = "repository")]
+    ssh_key: Option<PathBuf>,
+    /// Public keys of the SFTP server, as ssh-keyscan prints them
+    #[arg(long, value_name = "FILE", requires = "repository")]
+    known_hosts: Option<PathBuf>,
+    /// Certificate authority of an HTTPS server
+    #[arg(long, value_name = "FILE", requires = "repository")]
+    ca_file: Option<PathBuf>,
+    /// Image with restic (default: the official one, pinned by digest)
+    #[arg(long, requires = "repository")]
+    image: Option<String>,
+    /// Memory limit of restic's container
+    #[arg(long, value_name = "SIZE", default_value = "256m", value_parser = values::bytes, requires = "repository")]
+    memory: i64,
+}
+
+impl Connection {
+    /// Reads the files; `None` if no repository is named.
+    pub(super) fn read(self) -> Result<Option<OffsiteRepository>> {
+        let Some(address) = self.repository else {
+            ensure!(!self.key.has_file(), "--key-file needs a repository");
+            return Ok(None);
+        };
+        let variables = self.env_file.as_deref().map(values::environment_file).transpose()?;
+        Ok(Some(OffsiteRepository {
+            address,
+            environment: values::labels(&variables.unwrap_or_default()),
+            ssh_key: text(self.ssh_key)?,
+            known_hosts: text(self.known_hosts)?,
+            ca_certificate: text(self.ca_file)?,
+            image: self.image.unwrap_or_default(),
+            memory_bytes: self.memory.try_into().context("invalid --memory")?,
+            recovery_key: self.key.read()?.expose(),
+        }))
+    }
+}
+
+fn text(file: Option<PathBuf>) -> Result<String> {
+    let Some(file) = file else { return Ok(String::new()) };
+    fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))
+}

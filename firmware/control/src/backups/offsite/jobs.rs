@@ -1,0 +1,135 @@
+//! The work that the leader gives to a volume's node. Each job carries the credentials, so workers
+//! store none.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use bramble_cluster::{ImageName, NodeId, OffsiteRepository, VolumeId};
+use bramble_images::Progress;
+use bramble_recovery::RecoveryKey;
+use bramble_storage::backup::offsite::{Restic, ResticSetup, RestoreMode, SavedGroup, SavedVolume};
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    Control, ControlError,
+    backups::local,
+    images::{bring, pull},
+    peer::{self, Call},
+};
+
+/// A repository and the cluster that uses it.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Remote {
+    pub(super) repository: OffsiteRepository,
+    pub(super) cluster: String,
+}
+
+/// Saves volumes that services use together.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct SaveJob {
+    pub(super) remote: Remote,
+    /// Their IDs.
+    pub(super) volumes: Vec<String>,
+    pub(super) max_pause: Duration,
+}
+
+/// Restores one volume.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct RestoreJob {
+    pub(super) remote: Remote,
+    pub(super) volume: SavedVolume,
+    pub(super) mode: RestoreMode,
+    /// The ID of the volume that a new one replaces, which may descend from the saved one.
+    pub(super) lost: String,
+}
+
+impl Remote {
+    /// The given repository, or else the configured one.
+    pub(super) fn new(
+        control: &Control,
+        given: Option<OffsiteRepository>,
+    ) -> Result<Self, ControlError> {
+        let state = control.cluster.state();
+        let configured = || Some(state.offsite()?.settings.repository.clone());
+        let mut repository = given.or_else(configured).ok_or_else(|| {
+            ControlError::Conflict("off-site backups are disabled: specify a repository".to_owned())
+        })?;
+        repository.validate()?;
+        let key = repository.recovery_key.parse::<RecoveryKey>();
+        repository.recovery_key = key.map_err(|error| ControlError::invalid(&error))?.expose();
+        let cluster = state.cluster().ok_or(ControlError::Standalone)?.id.to_string();
+        Ok(Self { repository, cluster })
+    }
+
+    /// Starts restic on this node, without access to any volume.
+    pub(super) async fn open(&self, control: &Control) -> Result<Restic, ControlError> {
+        Ok(Restic::start(&self.setup(control).await?, Vec::new()).await?)
+    }
+
+    /// Gets restic's image from this node, another node or its registry.
+    async fn setup(&self, control: &Control) -> Result<ResticSetup, ControlError> {
+        self.repository.validate()?;
+        let name = self.repository.image_name();
+        let image = match Box::pin(bring(control, name)).await {
+            Some(digest) => digest,
+            None => {
+                let parsed = name.parse::<ImageName>().map_err(|it| ControlError::invalid(&it))?;
+                let pulled = Box::pin(pull::image(control, &parsed, "", None, || |_: Progress| {}));
+                let failed = |error| {
+                    ControlError::Unavailable(format!(
+                        "cannot pull {name}: {error}; load an image with restic and pass --image"
+                    ))
+                };
+                pulled.await.map_err(failed)?.digest
+            }
+        };
+        let Self { repository, cluster: host } = self.clone();
+        Ok(ResticSetup { engine: control.engine.clone(), repository, image, host })
+    }
+}
+
+impl SaveJob {
+    /// Runs the job on this node. Cancelling it resumes the services.
+    pub async fn run(self, control: &Arc<Control>) -> Result<SavedGroup, ControlError> {
+        let setup = self.remote.setup(control).await?;
+        let volumes: Result<BTreeSet<VolumeId>, _> =
+            self.volumes.iter().map(|id| id.parse()).collect();
+        let volumes = volumes.map_err(|error| ControlError::invalid(&error))?;
+        Ok(local(control).save_offsite(&setup, &volumes, self.max_pause).await?)
+    }
+
+    pub(super) async fn run_on(
+        self,
+        control: &Arc<Control>,
+        node: NodeId,
+    ) -> Result<SavedGroup, ControlError> {
+        if node == control.cluster.node {
+            return self.run(control).await;
+        }
+        peer::call(control, node, &Call::post("/bramble/offsite/jobs/save", &self)).await
+    }
+}
+
+impl RestoreJob {
+    /// Runs the job on this node and returns the volume's new ID. It continues if the caller is
+    /// dropped, so that stopped containers are restarted.
+    pub async fn run(self, control: &Arc<Control>) -> Result<VolumeId, ControlError> {
+        let (setup, backups) = (self.remote.setup(control).await?, local(control));
+        let lost = self.lost.parse::<VolumeId>().map_err(|it| ControlError::invalid(&it))?;
+        let task = bramble_threads::spawn(async move {
+            backups.restore_offsite(&setup, &self.volume, self.mode, lost).await?;
+            backups.wait_until_recorded(&self.volume.name).await
+        });
+        Ok(task.await.map_err(|error| ControlError::internal(&error))??)
+    }
+
+    pub(super) async fn run_on(
+        self,
+        control: &Arc<Control>,
+        node: NodeId,
+    ) -> Result<VolumeId, ControlError> {
+        if node == control.cluster.node {
+            return self.run(control).await;
+        }
+        peer::call(control, node, &Call::post("/bramble/offsite/jobs/restore", &self)).await
+    }
+}

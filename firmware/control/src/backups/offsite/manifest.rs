@@ -1,0 +1,53 @@
+//! The manifest: the snapshots that make up one backup.
+
+use std::collections::BTreeSet;
+
+use bramble_storage::backup::offsite::{Restic, SavedVolume};
+use serde::{Deserialize, Serialize};
+
+use crate::{ControlError, cluster_backup::OwnImage};
+
+pub(super) const MANIFEST_FILE: &str = "/manifest.json";
+pub(super) const STATE_FILE: &str = "/state";
+pub(super) const IMAGE_FILE: &str = "/image.tar";
+/// Changes when an older release would restore a backup incorrectly.
+pub(super) const FORMAT: u32 = 1;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(super) struct Manifest {
+    pub(super) format: u32,
+    /// The snapshot with the cluster state.
+    pub(super) state: String,
+    pub(super) images: Vec<SavedImage>,
+    pub(super) volumes: Vec<SavedVolume>,
+    /// What is missing or older than the backup.
+    pub(super) warnings: Vec<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct SavedImage {
+    pub(super) image: OwnImage,
+    pub(super) snapshot: String,
+}
+
+impl Manifest {
+    pub(super) async fn read(restic: &Restic, backup: &str) -> Result<Self, ControlError> {
+        #[derive(Deserialize)]
+        struct Header {
+            format: u32,
+        }
+        let bytes = restic.read(backup, MANIFEST_FILE).await?;
+        if serde_json::from_slice::<Header>(&bytes).is_ok_and(|it| it.format > FORMAT) {
+            let message = "the backup was made by a newer release: update the nodes first";
+            return Err(ControlError::Conflict(message.to_owned()));
+        }
+        serde_json::from_slice(&bytes)
+            .map_err(|error| ControlError::BadRequest(format!("invalid manifest: {error}")))
+    }
+
+    pub(super) fn snapshots(&self) -> BTreeSet<String> {
+        let images = self.images.iter().map(|it| &it.snapshot);
+        let volumes = self.volumes.iter().map(|it| &it.snapshot);
+        images.chain(volumes).chain([&self.state]).cloned().collect()
+    }
+}
