@@ -37,8 +37,12 @@ fn a_fenced_primary_acknowledges_nothing_and_goes_down_without_an_oops() {
     let [mut first, mut second] = replicated(Model::Virt);
     for round in 2..=4 {
         first.run("ip link set eth0 down");
-        // This write reaches the local disk before the copy freezes.
+        // These reach the local disk before the copy freezes. No flush follows the second.
         start_write(&first, 99);
+        first.run(
+            "(dd if=/dev/zero of=/volume/record bs=4k count=1 oflag=direct conv=notrunc \
+             && echo direct >>/acknowledged) 2>/dev/null &",
+        );
         first.wait_for(FROZEN);
         first.run("(echo late | dd of=/volume/late conv=fsync && echo late >>/acknowledged) 2>/dev/null &");
         second.run(CLAIM);
