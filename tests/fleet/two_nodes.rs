@@ -156,6 +156,22 @@ fn the_second_node_recovers_after_a_reboot_and_the_first_rejoins() {
 }
 
 #[test]
+fn the_standby_waits_for_a_manager_that_is_briefly_busy() {
+    let mut project = Project::new(2);
+    let manager = leader(&project.lab, 1);
+    project.node = 3 - manager;
+    project.await_output(
+        &format!("bramble rehearse --lose board{manager}"),
+        &format!("`{FORCE}` on board{}", project.node),
+    );
+    let daemon = project.lab.daemon(manager).unwrap();
+    project.run(&format!(
+        "kill -STOP {daemon}; (sleep 2; kill -CONT {daemon}) & echo x | docker secret create late -"
+    ));
+    project.run("docker secret inspect late");
+}
+
+#[test]
 fn a_witness_lets_either_node_take_over() {
     let mut project = Project::new(2);
     let mut witness = Witness::new(&project);

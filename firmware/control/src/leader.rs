@@ -28,6 +28,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(25);
 /// How long a deposed leader may still respond. One that hands over finishes its requests, and a
 /// node that was just promoted does not know the leader at first.
 pub const DEPOSED_GRACE: Duration = Duration::from_millis(500);
+/// How long a standby keeps forwarding to a manager whose heartbeats are late.
+const STANDBY_GRACE: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Runs `local` if this node is the one to answer, and otherwise sends `call`, the route of the same
@@ -65,7 +67,7 @@ pub async fn forward(
     require_forwardable(control, &call.headers)?;
     let started = Instant::now();
     loop {
-        match (cluster.leader)() {
+        match presumed_leader(control) {
             Some(leader) if leader != cluster.node => {
                 let deposed = until_deposed(control, leader);
                 match peer::try_send(control, leader, call.to_request()?, deposed).await {
@@ -97,6 +99,17 @@ pub async fn forward(
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// The node to forward to. No election can replace a sole voter, so its standby does not give up on
+/// it after a few missed heartbeats.
+fn presumed_leader(control: &Control) -> Option<NodeId> {
+    (control.cluster.leader)().or_else(|| {
+        let leadership = control.cluster.leadership.borrow();
+        let is_standby = leadership.voters.len() == 1 && !leadership.is_voter(control.cluster.node);
+        let is_recent = leadership.state_age() < STANDBY_GRACE;
+        leadership.voters.first().copied().filter(|_| is_standby && is_recent)
+    })
 }
 
 /// Fails if a request with these headers was already forwarded, or this node is in no cluster.
@@ -135,7 +148,7 @@ pub async fn until_deposed(control: &Control, leader: NodeId) {
     let sent = Instant::now();
     let mut led = sent;
     while sent.elapsed() < RESPONSE_TIMEOUT {
-        if (control.cluster.leader)() == Some(leader) {
+        if presumed_leader(control) == Some(leader) {
             led = Instant::now();
         } else if led.elapsed() >= DEPOSED_GRACE {
             return;
