@@ -96,6 +96,8 @@ impl Computer {
 
     /// Downloads client credentials from a cluster that already has the password.
     pub fn log_in(&self, page: &str) {
+        // Earlier attempts would count as failed logins.
+        self.wait("the password is set", || self.browse(page, &[]).1.contains(r#"id="sign-in""#));
         let archive = self.folder.join("access.tar");
         let archive = archive.to_str().expect("a path");
         let wanted = format!("name=laptop&password={PASSWORD}");
