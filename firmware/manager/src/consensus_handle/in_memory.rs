@@ -39,6 +39,8 @@ pub(crate) struct InMemoryConsensus {
 impl InMemoryConsensus {
     /// A cluster of `count` nodes, 1 to `count`, of which node 1 founded it and leads, alone.
     pub(crate) fn new(count: u128) -> Self {
+        // A daemon builds this at startup. Built later, it would block a test past its heartbeats.
+        bramble_cluster::format::Vocabulary::own();
         let started = Instant::now();
         let now = move || Timestamp::from_millis(EPOCH) + started.elapsed();
         let state = watch::Sender::new(Arc::new(ClusterState::default()));
