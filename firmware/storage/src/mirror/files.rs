@@ -66,6 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
     fn owners_modes_links_and_attributes_are_kept() {
         let [from, to] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let (old, new) = (from.path().join(DATA), to.path().join(DATA));
