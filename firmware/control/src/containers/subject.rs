@@ -193,7 +193,7 @@ fn latest_of_task(control: &Control, name: &str) -> Option<LocalContainer> {
     };
     control.containers.list().into_iter().filter(is_named).max_by_key(|container| {
         let state = task_state(container);
-        (state.phase == Phase::Running, state.finished_at.or(state.started_at))
+        (state.phase != Phase::Exited, state.finished_at.or(state.started_at))
     })
 }
 
@@ -207,7 +207,7 @@ pub fn task_state(container: &LocalContainer) -> State {
     let mut state = State::default();
     (state.run, state.phase) = (container.id.into(), Phase::Running);
     match &container.status.state {
-        ContainerState::Starting => {}
+        ContainerState::Starting => state.phase = Phase::Created,
         ContainerState::Running { pid, since } => {
             (state.pid, state.started_at) = (*pid, Some(*since))
         }
@@ -252,4 +252,23 @@ fn task_mounts(id: ContainerId, mounts: &[Mount]) -> Vec<MountPoint> {
         }
     };
     mounts.iter().map(point).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use bramble_cluster::TaskId;
+    use bramble_containers::{ContainerStatus, Owner};
+
+    use super::*;
+
+    #[test]
+    fn a_task_without_a_process_is_not_listed_as_running() {
+        let id = TaskId::from_random(1);
+        let status = ContainerStatus {
+            id: id.into(),
+            owner: Owner::Task(id),
+            state: ContainerState::Starting,
+        };
+        assert_eq!(task_state(&LocalContainer { id, status, task: None }).phase, Phase::Created);
+    }
 }
