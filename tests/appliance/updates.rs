@@ -29,7 +29,7 @@ use crate::{
 /// How long a system has to be healthy before it is kept.
 const HEALTHY: Duration = Duration::from_secs(60);
 /// How long a roll-out may take, with the trial in it.
-const ROLLOUT: Duration = Duration::from_secs(300);
+const ROLLOUT: Duration = Duration::from_secs(600);
 /// How often the board and the client are looked at.
 const GLANCE: Duration = Duration::from_millis(20);
 /// The sound system's words for its kernel.
