@@ -47,9 +47,9 @@ pub(crate) fn mount(minor: u32, target: &Path) -> Result {
     let device = format!("/dev/drbd{minor}");
     check(&device)?;
     // Dirty pages of a frozen volume cannot be reclaimed, and the daemon needs memory to thaw it.
-    let writeback = format!("/sys/class/bdi/{DRBD_MAJOR}:{minor}");
-    tune(&format!("{writeback}/max_ratio"), "25")?;
-    tune(&format!("{writeback}/strict_limit"), "1")?;
+    // Not `strict_limit`: after a sync it allows no dirty page at all, so a write to a mapped file
+    // faults again and again while its page is written out.
+    tune(&format!("/sys/class/bdi/{DRBD_MAJOR}:{minor}/max_ratio"), "25")?;
     let options = c"noinit_itable,errors=remount-ro";
     rustix::mount::mount(&device, &target, "ext4", MountFlags::NOATIME, options)
         .context("mount", &target)?;

@@ -31,8 +31,21 @@ fn no_acknowledged_row_is_lost() {
         let misses = (0..ATTEMPTS).position(|_| run(&mut cluster, number, fault, seed));
         missed += misses.unwrap_or_else(|| panic!("{} missed {ATTEMPTS} times", fault.name));
     }
+    expect_cheap_commit_after_sync(&cluster);
     let (faults, rows) = (faults.len(), cluster.rows());
     println!("{faults} faults and {missed} uncounted ones, {rows} acknowledged rows, none lost");
+}
+
+/// SQLite maps its index file. Dirty-page throttling must not write that page out over and over.
+fn expect_cheap_commit_after_sync(cluster: &Cluster) {
+    let writes = || -> usize {
+        let counts = cluster.on_both(|node| cluster.shell(node, "sync; count_writes"));
+        counts.iter().map(|count| count.parse::<usize>().expect("a number")).sum()
+    };
+    let (rows, before) = (cluster.rows(), writes());
+    cluster.wait_for_write();
+    let (writes, rows) = (writes().saturating_sub(before), cluster.rows() - rows);
+    assert!(writes < 100 + 20 * rows, "{rows} rows took {writes} write requests");
 }
 
 fn run(cluster: &mut Cluster, number: u32, fault: &Fault, seed: u64) -> bool {

@@ -36,6 +36,11 @@ count_leftovers() {
     find /sys/block/loop*/loop /sys/block/drbd* /proc/1/root/data/bramble/replicas/* -maxdepth 0 2>/dev/null | wc -l
 }
 
+# The write requests that the file systems have sent to DRBD.
+count_writes() {
+    awk '$3 ~ /^drbd/ { sum += $8 } END { print sum + 0 }' /proc/diskstats
+}
+
 report() {
     cat /proc/drbd
     grep drbd /proc/1/mounts
