@@ -81,6 +81,7 @@ pub fn run() -> Boot {
     });
     boot.phase("memory", |found| {
         sysctls::write_all(&places, found);
+        sysctls::prioritize_session(&places, found);
         memory::swap_to_memory(&places, &modules, found);
     });
     boot.phase("log", |found| panics::keep(&places, found));

@@ -63,6 +63,15 @@ pub(crate) fn write_all(places: &Places, findings: &mut Findings) {
     }
 }
 
+/// Raises the CPU share of this session, which the daemon inherits. By default all its threads
+/// together weigh as much as one kernel worker, so busy DRBD and WireGuard workers cause elections.
+pub(crate) fn prioritize_session(places: &Places, findings: &mut Findings) {
+    let written = fs::write(places.sources.proc.join("self/autogroup"), "-10");
+    if let Err(error) = bramble_durable::if_exists(written) {
+        findings.problem(format!("failed to raise the daemon's priority: {error}"));
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

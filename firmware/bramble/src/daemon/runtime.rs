@@ -3,6 +3,7 @@
 
 use std::{io, time::Duration};
 
+use rustix::{process::setpriority_process, thread::gettid};
 use tokio::runtime::{Builder, Runtime};
 
 /// Threads that run the daemon's tasks.
@@ -11,6 +12,8 @@ const WORKERS: usize = 2;
 const BLOCKING_THREADS: usize = 16;
 /// Threads that apply entries, read the log, and save and send snapshots.
 const RAFT_BLOCKING_THREADS: usize = 8;
+/// Gives Raft three times the CPU share of the daemon's other threads.
+const RAFT_NICE: i32 = -5;
 /// An idle board keeps no idle threads.
 const BLOCKING_KEEP_ALIVE: Duration = Duration::from_secs(2);
 
@@ -21,7 +24,11 @@ pub(crate) fn general() -> io::Result<Runtime> {
 
 /// Starts the runtime for Raft and its connections. Its tasks are short, so one worker is enough.
 pub(crate) fn raft() -> io::Result<Runtime> {
-    builder(1, RAFT_BLOCKING_THREADS).thread_name("raft").build()
+    // An unprivileged witness keeps the default priority.
+    let prioritize = || {
+        setpriority_process(Some(gettid()), RAFT_NICE).ok();
+    };
+    builder(1, RAFT_BLOCKING_THREADS).thread_name("raft").on_thread_start(prioritize).build()
 }
 
 fn builder(workers: usize, blocking_threads: usize) -> Builder {
