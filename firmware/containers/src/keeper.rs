@@ -70,7 +70,7 @@ impl KeeperOptions {
             layout,
             daemon,
             helper: vec!["/proc/self/exe".into(), "oci".into()],
-            daemon_grace: Duration::from_secs(10),
+            daemon_grace: Duration::from_secs(45),
             longest_restart_delay: Duration::from_secs(10),
             helpers: cores + 2,
             daemon_patience: Duration::from_secs(20),

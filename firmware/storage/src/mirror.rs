@@ -10,16 +10,21 @@ mod local;
 mod status;
 mod worker;
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
-use bramble_cluster::{NetworkMap, REPLICATION_AVAILABLE, chain};
+use bramble_cluster::{NetworkMap, NodeId, REPLICATION_AVAILABLE, Replication, chain};
 use bramble_containers::Layout;
 use bramble_threads::JoinSet;
-use tokio::sync::watch;
+use tokio::{sync::watch, time::timeout};
 
 pub use self::status::{MirrorStatus, Mirrors};
 use self::worker::{Worker, minor_of};
 use crate::Reconciler;
+
+/// How long the leader may take to begin a handover for a node that is shutting down.
+const HANDOVER_START_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long the tasks may then take to stop. The supervisor's grace period for the daemon is longer.
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The value of this node's [`bramble_cluster::REPLICATION_LABEL`].
 pub fn capability() -> String {
@@ -30,6 +35,22 @@ pub fn capability() -> String {
 pub fn detach_all(layout: &Layout) {
     if let Err(error) = local::detach_all(layout) {
         tracing::warn!(error = chain(&error), "failed to detach the replicated volumes");
+    }
+}
+
+/// Waits while a node that is shutting down hands its volumes over. Without its daemon, the other
+/// node would take them by force, and what the tasks write as they stop would be lost.
+pub async fn wait_for_handover(node: NodeId, mut maps: watch::Receiver<Arc<NetworkMap>>) {
+    let serves = |map: &NetworkMap, matches: fn(&Replication) -> bool| {
+        map.volumes
+            .values()
+            .any(|it| it.node == node && it.replication.as_ref().is_some_and(matches))
+    };
+    // A volume that cannot move stays, and is unmounted after its tasks have stopped.
+    let _ = timeout(HANDOVER_START_TIMEOUT, maps.wait_for(|map| !serves(map, |_| true))).await;
+    let finished = maps.wait_for(|map| !serves(map, |it| it.handover.is_some()));
+    if timeout(HANDOVER_TIMEOUT, finished).await.is_err() {
+        tracing::warn!("timed out handing over the replicated volumes");
     }
 }
 

@@ -10,7 +10,7 @@ use super::{
     ledger::MARKER,
     workload::{PLAIN, REPLICATED, VOLUME, service},
 };
-use crate::dice::fresh_seed;
+use crate::{dice::fresh_seed, qmp::End};
 
 /// The volume of `./files` in the stack `site`.
 const DIRECTORY: &str = "site.files";
@@ -104,7 +104,7 @@ fn deploy_directory(cluster: &Cluster, node: u8) -> String {
 
 #[test]
 fn a_stack_directory_is_converted_moved_restored_and_removed() {
-    let cluster = Cluster::start(fresh_seed());
+    let mut cluster = Cluster::start(fresh_seed());
     let files = deploy_directory(&cluster, 1);
     let edit = |script| cluster.shell(list_files(&cluster).0, &format!("enter_files && {script}"));
     let convert = format!("volume replicate {DIRECTORY} --size 32m");
@@ -124,10 +124,28 @@ fn a_stack_directory_is_converted_moved_restored_and_removed() {
     println!("{}", cluster.bramble(&format!("volume restore --stop {DIRECTORY} {backup}")));
     assert_eq!(list_files(&cluster).1, files);
     cluster.until("it is still replicated", || cluster.healthy_epoch(DIRECTORY));
+    reboot_primary(&mut cluster);
 
     cluster.bramble("stack rm site");
     cluster.until("it is removed", || cluster.try_bramble(&format!("volume rm {DIRECTORY}")).ok());
     expect_no_copies(&cluster);
+}
+
+/// A graceful reboot keeps what a task writes while it stops, even without a flush.
+fn reboot_primary(cluster: &mut Cluster) {
+    let command = r#"trap "busybox sleep 8; echo stopped cleanly >/files/deployed; exit" TERM; echo ready to stop >>/files/deployed; busybox httpd -f -h /files & wait"#;
+    let service = service("./files:/files", command).replace("period: 1s", "period: 25s");
+    cluster.deploy("site", &format!("services:\n  web:\n{service}"));
+    cluster.wait("the task is updated", || list_files(cluster).1.contains("ready to stop"));
+    cluster.until("it is healthy before the reboot", || cluster.healthy_epoch(DIRECTORY));
+    let (node, _) = list_files(cluster);
+    println!("{}", cluster.bramble(&format!("node reboot {}", name(node))));
+    let board = cluster.boards.get_mut(&node).expect("a node");
+    assert_eq!(board.wait_for_end(Duration::from_secs(180)), End::Reset);
+    let (_, files) = list_files(cluster);
+    assert!(files.contains("stopped cleanly"), "{files}");
+    cluster.power_on(node);
+    cluster.until("it is healthy after the reboot", || cluster.healthy_epoch(DIRECTORY));
 }
 
 fn expect_no_copies(cluster: &Cluster) {

@@ -8,6 +8,7 @@ use std::{
 use anyhow::{Result, anyhow};
 use bramble_api::Socket;
 use bramble_node::leave;
+use bramble_storage::mirror;
 use bramble_threads::JoinSet;
 use tokio::time::sleep;
 use tracing::{info, warn};
@@ -33,6 +34,7 @@ pub(super) async fn end(
         sleep(FAREWELL).await;
     } else if let Some(agent) = parts.agent.get() {
         agent.leave(LEAVE_TIMEOUT).await;
+        mirror::wait_for_handover(parts.peering.node_id(), agent.storage_map()).await;
     }
     tasks.shutdown().await;
     parts.manager.shutdown().await;
