@@ -102,7 +102,7 @@ pub use usage::{Traffic, Usage};
 pub use volume_probe::probe_volume;
 pub use volume_store::{CreateVolumeError, Volume, VolumeStore, directory_size};
 pub use volumes::replacement::Replacement;
-pub use volumes::replicated::{Backing, ReplicatedDirectory};
+pub use volumes::replicated::{Backing, ReplicatedDirectory, dump_marker};
 pub use volumes::{
     ANONYMOUS_LABEL, BackupRecord, DeliveryStatus, MountError, OptionError, VolumeError,
     VolumeIdentity, anonymous_name, prepare_subpath,

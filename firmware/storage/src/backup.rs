@@ -12,6 +12,7 @@ mod context;
 mod dump;
 mod error;
 pub mod offsite;
+mod pending_dump;
 mod repository;
 mod restore;
 mod scheduler;

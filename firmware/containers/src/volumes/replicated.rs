@@ -30,8 +30,10 @@ const IMPORTED: &str = "imported";
 const EXPORTED: &str = "exported";
 /// The epoch of an export, inside its result.
 const EPOCH: &str = "epoch";
+/// Marks a volume that was created for a dump that is not loaded yet.
+const AWAITING_DUMP: &str = "awaiting-dump";
 /// Files that describe the data, and so stay beside it.
-const STATE_FILES: [&str; 2] = [FILLING, "delivery.json"];
+const STATE_FILES: [&str; 3] = [FILLING, AWAITING_DUMP, "delivery.json"];
 
 /// Where a replicated volume appears on this node. All methods block.
 #[derive(Debug, Clone)]
@@ -192,6 +194,13 @@ impl ReplicatedDirectory {
         let (done, removed) = (work(&staging), remove_tree(&staging));
         done.and(removed)
     }
+}
+
+/// The path of the file that marks a volume as waiting for its dump; `None` while its image is not
+/// mounted. The file follows the data through conversions and failovers.
+pub fn dump_marker(home: &Path) -> Option<PathBuf> {
+    let directory = state_directory(home);
+    (Backing::of(home) != Backing::Unmounted).then(|| directory.join(AWAITING_DUMP))
 }
 
 /// Fails if the files are inaccessible, or if a finished copy is about to replace them.

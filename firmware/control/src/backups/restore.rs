@@ -67,7 +67,7 @@ async fn run(
     Restore { name, source, may_stop, replaces, is_pending }: Restore<impl Read + Send + 'static>,
 ) -> Result<Option<VolumeId>, ControlError> {
     let backups = local(control);
-    if is_pending && !backups.is_awaiting_dump(&name) {
+    if is_pending && !backups.is_awaiting_dump(&name).await? {
         return Ok(None);
     }
     let (input, is_dump, backup): (Box<dyn Read + Send>, _, _) = match source {

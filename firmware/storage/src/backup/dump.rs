@@ -59,14 +59,19 @@ impl Backups {
     pub async fn restore_dump(&self, name: &str, input: impl Read + Send + 'static) -> Result<()> {
         let scratch = self.scratch();
         let staged = on_thread(move || stage(&scratch, input)).await?;
-        let source = self.current_source(name).await?;
+        let is_awaiting = self.is_awaiting_dump(name).await?;
+        let source = match self.current_source(name).await {
+            // Its service may have begun to convert it to a replicated volume.
+            Err(_) if self.is_awaiting_dump(name).await? => self.current_source(name).await?,
+            source => source?,
+        };
         let command = source.command(BACKUP_RESTORE_LABEL).ok_or_else(|| {
             BackupError::Conflict(format!(
                 "cannot restore a dump into volume {name}: set the label {BACKUP_RESTORE_LABEL} \
                  on its service to the command that reads it"
             ))
         })?;
-        if self.is_awaiting_dump(name) {
+        if is_awaiting {
             self.wait_until_ready(&source).await;
         }
         let (process, stdin, mut stdout) = self.exec(&source, command).await?;
@@ -81,19 +86,13 @@ impl Backups {
         exited.and(fed)?;
         // One dump stands for all volumes of its service.
         let service = source.labels.get(SERVICE_KEY);
-        let loaded = self.state.update(|saved| {
-            let service_of = |volume: &String| saved.rules.get(volume)?.get(SERVICE_KEY);
-            let is_loaded =
-                |it: &String| it == name || (service.is_some() && service_of(it) == service);
-            saved.awaiting_dump.retain(|volume| !is_loaded(volume));
-        });
-        loaded.await;
-        Ok(())
-    }
-
-    /// Whether a volume was created for a dump that has not been loaded yet.
-    pub fn is_awaiting_dump(&self, name: &str) -> bool {
-        self.state.saved().awaiting_dump.contains(name)
+        let rules = self.state.saved().rules.clone();
+        for (volume, rule) in &rules {
+            if volume != name && service.is_some() && rule.get(SERVICE_KEY) == service {
+                self.set_awaiting_dump(volume, false).await?;
+            }
+        }
+        self.set_awaiting_dump(name, false).await
     }
 
     /// Starts the backup command. One that writes nothing is an error.

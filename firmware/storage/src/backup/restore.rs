@@ -94,7 +94,7 @@ impl Backups {
         let committed = committed.await;
         containers.restart(self).await;
         committed?;
-        self.state.update(|saved| saved.awaiting_dump.retain(|it| it != name)).await;
+        self.set_awaiting_dump(name, false).await?;
         Ok(is_new)
     }
 
@@ -118,6 +118,7 @@ impl Backups {
                 held.commit(&begin(&held, labels)?).map_err(cannot("create the volume"))
             })
             .await?;
+            self.set_awaiting_dump(name, true).await?;
         }
         Ok(is_new)
     }

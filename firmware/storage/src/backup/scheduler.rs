@@ -137,7 +137,7 @@ impl Backups {
         if !is_current || (name.starts_with('/') && source.is_file_system) {
             return Ok(None);
         }
-        if self.is_awaiting_dump(name) {
+        if self.is_awaiting_dump(name).await? {
             return Err(BackupError::Conflict(format!(
                 "its restore is unfinished: repeat `bramble volume restore {name}`, or accept its \
                  contents with `bramble volume backup {name} --now`"
@@ -151,7 +151,9 @@ impl Backups {
         let outcome = stored.map(|stored| (rule.target.join(&stored.name), stored.bytes));
         if let Ok((file, bytes)) = &outcome {
             tracing::info!(volume = source.name, file, bytes, "backup finished");
-            self.state.update(|saved| saved.awaiting_dump.retain(|it| *it != source.name)).await;
+            if let Err(error) = self.set_awaiting_dump(&source.name, false).await {
+                tracing::warn!(volume = source.name, %error, "failed to mark the restore as finished");
+            }
         }
         let recorded = outcome.clone().map_err(|error| error.to_string());
         let history = self.update_history(source, |it| record_attempt(it, rule, recorded, now()));

@@ -108,3 +108,17 @@ fn a_stale_record_does_not_cancel_an_export() {
         assert_eq!(layout.volumes().join("db").join(EXPORTED).exists(), !is_gone);
     }
 }
+
+#[test]
+fn the_dump_marker_moves_into_the_image_and_does_not_return_once_cleared() {
+    let Node { layout, volume, directory, .. } = &node();
+    let home = layout.volumes().join("db");
+    fs::write(dump_marker(&home).unwrap(), "").unwrap();
+    directory.import(volume, copy).unwrap();
+    directory.link(volume).unwrap();
+    assert_eq!(dump_marker(&home), None);
+    fs::remove_file(directory.mount_point().join(AWAITING_DUMP)).expect("the image has it");
+    directory.export("db", 7, copy).unwrap();
+    directory.unlink("db", true).unwrap();
+    assert!(!dump_marker(&home).unwrap().exists());
+}

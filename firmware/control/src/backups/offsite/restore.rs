@@ -1,11 +1,11 @@
 //! Verifies and restores a backup: all of it in a blank cluster, and otherwise the lost volumes.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bramble_api_types::{json::rfc3339, offsite::OffsiteRequest};
 use bramble_cluster::{Command, NodeId, VolumeCommand, VolumeId};
 use bramble_planner::backup::offsite::{
-    Placement, backups, current_volume, is_imported, lost_volume, placement, select,
+    Placement, backups, current_volume, descends_from, is_imported, lost_volume, placement, select,
 };
 use bramble_recovery::decode_state;
 use bramble_storage::backup::offsite::{Form, Restic, RestoreMode, SavedVolume};
@@ -16,6 +16,9 @@ use super::{
     manifest::{IMAGE_FILE, Manifest, STATE_FILE},
 };
 use crate::{Control, ControlError, cluster_backup, lookup};
+
+/// How long an empty volume may take to become a replicated one.
+const CONVERSION_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// An open backup.
 struct Reader {
@@ -213,8 +216,22 @@ impl Reader {
     }
 
     async fn load_dump(&self, volume: &SavedVolume) -> Result<(), ControlError> {
-        let node = current_volume(&self.control.cluster.state(), volume.id).map(|it| it.node);
-        let Some(node) = node.filter(|_| volume.form == Form::Dump) else { return Ok(()) };
+        if volume.form != Form::Dump {
+            return Ok(());
+        }
+        // A service with `replicas: 2` converts its new volume first.
+        let mut states = self.control.cluster.states.clone();
+        let settled = states.wait_for(|state| {
+            !state.volumes().replicated().any(|(it, replication)| {
+                let is_current = !it.is_superseded && state.volume_outage(it).is_none();
+                descends_from(it, volume.id) && is_current && !replication.is_serving()
+            })
+        });
+        let node = match tokio::time::timeout(CONVERSION_TIMEOUT, settled).await {
+            Ok(Ok(state)) => current_volume(&state, volume.id).map(|it| it.node),
+            _ => return Err(ControlError::Unavailable("it is not mounted yet".to_owned())),
+        };
+        let Some(node) = node else { return Ok(()) };
         self.run(volume, RestoreMode::LoadDump, node).await.map(drop)
     }
 

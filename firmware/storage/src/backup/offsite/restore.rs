@@ -54,7 +54,7 @@ impl Backups {
         let options = RestoreOptions { may_stop: !is_new, replaces, backup: None };
         match (mode, volume.form) {
             (RestoreMode::Adopt, _) => Ok(()),
-            (RestoreMode::LoadDump, _) if !self.is_awaiting_dump(name) => Ok(()),
+            (RestoreMode::LoadDump, _) if !self.is_awaiting_dump(name).await? => Ok(()),
             (_, Form::File) => self.restore_single_file(setup, volume).await,
             (_, Form::Dump) => {
                 let restic = Restic::start(setup, Vec::new()).await?;

@@ -93,7 +93,7 @@ impl Backups {
             if source.id != *id {
                 return Err(replaced());
             }
-            if self.is_awaiting_dump(&name) {
+            if self.is_awaiting_dump(&name).await? {
                 return Err(BackupError::Conflict(format!("the restore of {name} is unfinished")));
             }
             // A dump without a restore command could not bring the service back.
