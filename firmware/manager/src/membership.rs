@@ -30,7 +30,7 @@ async fn reconcile_within(
     match member {
         _ if consensus.successor().borrow().is_some() => {}
         Some(member) if consensus.is_dormant() && is_alone(&member, consensus.node()) => {
-            return Err(StartError::Lost);
+            return consensus.load_successor().then_some(()).ok_or(StartError::Lost);
         }
         Some(member) if consensus.is_sole_voter().await => {
             let own = cluster_in_log(patience, consensus).await;
@@ -148,5 +148,28 @@ mod tests {
         }
         reconcile(&consensus, &peering).await.expect("now it knows");
         assert_eq!(peering.membership().borrow().member().map(|it| it.cluster), Some(id));
+    }
+
+    #[tokio::test]
+    async fn a_missing_log_is_lost_unless_it_was_discarded_for_a_successor() {
+        for successor in [None, Some(NodeId::from_random(2))] {
+            let folder = tempfile::tempdir().unwrap();
+            let (consensus, peering) = board(folder.path()).await;
+            let Founding { cluster, node } = peering.draft_founding().unwrap();
+            let command = Command::Found { cluster: Box::new(cluster), node: Box::new(node) };
+            consensus.found(vec![command]).await.unwrap();
+            reconcile(&consensus, &peering).await.unwrap();
+            consensus.leadership().wait_for(|it| it.voters.len() == 1).await.unwrap();
+            assert!(successor.is_none_or(|peer| consensus.yield_to(peer, &mut false)));
+            consensus.shutdown().await;
+            drop(consensus);
+            peering.shut_down().await;
+            std::fs::remove_dir_all(folder.path().join("consensus/log")).unwrap();
+
+            let (consensus, peering) = board(folder.path()).await;
+            let result = reconcile(&consensus, &peering).await;
+            assert_eq!(matches!(result, Err(StartError::Lost)), successor.is_none());
+            assert_eq!(*consensus.successor().borrow(), successor);
+        }
     }
 }

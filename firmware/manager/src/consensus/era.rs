@@ -6,7 +6,7 @@
 //! unless it is part of a working majority.
 
 use std::{
-    io,
+    fs, io,
     time::{Duration, Instant},
 };
 
@@ -15,6 +15,7 @@ use tokio::sync::watch;
 
 use super::{
     Consensus, Running,
+    folder::SUCCESSOR_FILE,
     local_view::Event,
     log::Log,
     snapshot::Image,
@@ -61,15 +62,28 @@ impl Consensus {
         self.inner.successor.subscribe()
     }
 
+    /// Restores the successor after a restart, and returns whether there is one.
+    pub(crate) fn load_successor(&self) -> bool {
+        let text = fs::read_to_string(self.inner.folder.join(SUCCESSOR_FILE));
+        let successor = text.ok().and_then(|text| text.parse().ok());
+        self.inner.successor.send_replace(successor);
+        successor.is_some()
+    }
+
     /// Whether to discard the log for the cluster that `peer` forced. A majority keeps its log:
     /// it may have acknowledged writes while `peer` was merely disconnected.
-    pub(super) fn yield_to(&self, peer: NodeId, has_warned: &mut bool) -> bool {
+    pub(crate) fn yield_to(&self, peer: NodeId, has_warned: &mut bool) -> bool {
         let leadership = self.inner.leadership.borrow().clone();
         if leadership.voters.len() != 1 && leadership.state_age() < QUORUM_TIMEOUT {
             if leadership.leader.is_some() && !std::mem::replace(has_warned, true) {
                 tracing::warn!(%peer, "a node forced a new cluster while this one has a quorum: remove and erase that node");
             }
             return false;
+        }
+        let path = self.inner.folder.join(SUCCESSOR_FILE);
+        if let Err(error) = bramble_durable::write(&path, peer.to_string().as_bytes()) {
+            // Keeping the log would leave two leaders, which is worse.
+            tracing::error!(%error, "failed to record the successor of this manager");
         }
         tracing::warn!(%peer, "a new cluster was forced without this node; rejoining it");
         self.inner.successor.send_replace(Some(peer));

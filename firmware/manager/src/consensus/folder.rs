@@ -22,6 +22,9 @@ pub(super) const LOG_FOLDER: &str = "log";
 pub(super) const SNAPSHOT_FOLDER: &str = "snapshot";
 /// A file that is there while a leader fills the log of this node from its beginning.
 pub(super) const FILLING_FILE: &str = "filling";
+/// Names a member of the forced new cluster for which the log was discarded. Without it, a former
+/// sole voter that restarts before it has rejoined would conclude that its log is lost.
+pub(super) const SUCCESSOR_FILE: &str = "successor";
 
 /// What the folder's name ends with while it is written anew.
 const ANEW: &str = "anew";
@@ -42,6 +45,11 @@ pub(super) fn open(folder: &Path, node: NodeId, key: &DiskKey) -> Result<Opened,
     let (purged, last) = log.ends();
     if !fit(purged, last, image.as_ref().and_then(|image| image.head.applied)) {
         return Err(StartError::Apart);
+    }
+    let path = folder.join(SUCCESSOR_FILE);
+    if last.is_some() && is_there(&path)? {
+        let removed = bramble_durable::remove_file(&path);
+        removed.map_err(|source| LogError::File { action: "remove", path, source })?;
     }
     let is_filling = is_there(&folder.join(FILLING_FILE))?;
     Ok(Opened { log: Arc::new(log), snapshots: Arc::new(snapshots), image, is_filling })
