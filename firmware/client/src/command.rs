@@ -29,6 +29,7 @@ mod service;
 mod stack;
 mod system;
 mod task;
+mod text_file;
 mod top;
 mod transfer;
 mod values;

@@ -61,7 +61,7 @@ pub(super) fn environment(texts: &[String]) -> Vec<String> {
 
 /// The lines of an environment file; blank ones and comments do not count.
 pub(super) fn environment_file(path: &Path) -> Result<Vec<String>> {
-    let text = std::fs::read_to_string(path)
+    let text = super::text_file::read(path)
         .with_context(|| format!("cannot read the environment file {}", path.display()))?;
     let lines = text.lines().map(str::trim_start);
     let lines: Vec<String> = lines

@@ -1,12 +1,12 @@
 //! The options that open a repository. Credentials come from files, never from the command line.
 
-use std::{fs, path::PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use bramble_api_types::offsite::OffsiteRepository;
 use clap::Args;
 
-use crate::command::{cluster::recovery_key::KeySource, values};
+use crate::command::{cluster::recovery_key::KeySource, text_file, values};
 
 #[derive(Debug, Args)]
 pub(super) struct Connection {
@@ -57,5 +57,5 @@ impl Connection {
 
 fn text(file: Option<PathBuf>) -> Result<String> {
     let Some(file) = file else { return Ok(String::new()) };
-    fs::read_to_string(&file).with_context(|| format!("cannot read {}", file.display()))
+    text_file::read(&file).with_context(|| format!("cannot read {}", file.display()))
 }
