@@ -84,8 +84,7 @@ impl Bench {
             let client = scope.spawn(|| observer.try_bramble(&["os", "update", file]));
             while !client.is_finished() {
                 if begun.elapsed() > ROLLOUT {
-                    // Without it the client ends, too.
-                    board.cut_power();
+                    observer.interrupt();
                     let said = client.join().expect("the client runs");
                     panic!("the roll-out does not end: {}", both(&said));
                 }

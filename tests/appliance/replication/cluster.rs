@@ -22,7 +22,7 @@ use crate::{
     faulty_card::Disk,
     machine::{Machine, Settings},
     segment::Segment,
-    three_boards::{JOINED, start_together},
+    three_boards::start_together,
 };
 
 /// BusyBox and SQLite.
@@ -31,6 +31,8 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 /// For requests that are repeated if they fail.
 const POLL_TIMEOUT: Duration = Duration::from_secs(10);
 const PACE: Duration = Duration::from_millis(400);
+/// The leader logs this whether the second node joined or merged a cluster of its own.
+const HAS_STANDBY: &str = "replicating the cluster state to a standby";
 const CRASHES: [&str; 4] = ["Internal error: Oops", "kernel BUG", "Kernel panic", "panicked at"];
 
 pub struct Cluster {
@@ -48,8 +50,7 @@ impl Cluster {
         println!("console logs: {}", segment.folder().display());
         write_image(segment.folder());
         let boards = start_together([1, 2].map(|node| board(&segment, node, seed)).into());
-        // If both have bootstrapped a cluster, one gives its own up.
-        let has_joined = || boards.iter().any(|board| board.console().says(JOINED));
+        let has_joined = || boards.iter().any(|board| board.console().says(HAS_STANDBY));
         wait_at(PACE, "the nodes form one cluster", TIMEOUT, String::new, has_joined);
         let (computer, ledger) = (Computer::new(&segment), Ledger::listen(&segment));
         computer.log_in(&format!("https://{}", dhcp::address(1)));
