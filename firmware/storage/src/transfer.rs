@@ -6,7 +6,9 @@ use std::{
 };
 
 use bramble_cluster::{DIRECTORY_LABEL, Labels, Timestamp};
-use bramble_containers::{ArrivingVolume, Volume, VolumeError, VolumeIdentity, directory_size};
+use bramble_containers::{
+    ArrivingVolume, Volume, VolumeError, VolumeIdentity, directory_size, dump_marker,
+};
 use bramble_images::{Files, FilesError, Unpacking};
 use serde::{Deserialize, Serialize};
 
@@ -42,6 +44,7 @@ struct Header {
     created_at: Timestamp,
     identity: Option<VolumeIdentity>,
     bytes: Option<u64>,
+    is_awaiting_dump: bool,
 }
 
 /// A locked volume that is ready to be sent.
@@ -61,7 +64,15 @@ impl Outgoing {
             options.clear();
         }
         let bytes = options.is_empty().then(|| directory_size(&path));
-        let header = Header { labels, options, created_at, identity: Some(identity), bytes };
+        let is_awaiting_dump = path.parent().and_then(dump_marker).is_some_and(|it| it.exists());
+        let header = Header {
+            labels,
+            options,
+            created_at,
+            identity: Some(identity),
+            bytes,
+            is_awaiting_dump,
+        };
         Self { name, header, path }
     }
 
@@ -109,6 +120,11 @@ pub fn receive(arriving: ArrivingVolume, stream: impl Read) -> Result<(), Receiv
             return Err(ReceiveError::Size);
         }
     }
+    if header.is_awaiting_dump
+        && let Some(marker) = dump_marker(&arriving.place().0)
+    {
+        bramble_durable::write(&marker, b"")?;
+    }
     if let Some(identity) = header.identity {
         arriving.identify(identity)?;
     }
@@ -148,5 +164,20 @@ mod tests {
             let copy = VolumeStore::new(to.clone()).find("db").await.unwrap();
             assert_eq!(fs::read_to_string(copy.path.join("row")).unwrap(), kept);
         }
+    }
+
+    #[tokio::test]
+    async fn a_moved_volume_still_waits_for_its_dump() {
+        let base = tempfile::tempdir().unwrap();
+        let [from, to] = ["a", "b"].map(|it| Layout::new(base.path(), base.path().join(it), "/"));
+        let [sent, received] =
+            [&from, &to].map(|it| dump_marker(&it.volumes().join("db")).unwrap());
+        let (source, mut stream) = (VolumeStore::new(from), Vec::new());
+        let volume = source.create("db", Labels::new(), Labels::new()).await.unwrap();
+        fs::write(sent, "").unwrap();
+        Outgoing::new(volume, source.identity("db").await.unwrap()).write(&mut stream).unwrap();
+        let arriving = Keeper::absent(to).begin_migration("db").await.unwrap().unwrap();
+        receive(arriving, &stream[..]).unwrap();
+        assert!(received.exists());
     }
 }
