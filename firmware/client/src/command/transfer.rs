@@ -81,6 +81,15 @@ pub(super) async fn save(response: Response<Incoming>, file: &Path) -> Result<()
     if file == Path::new("-") {
         return receive(response, tokio::io::stdout()).await;
     }
+    save_verified(response, file, |_| Ok(())).await
+}
+
+/// Writes a response to a file, which it replaces only after `verify` has accepted the download.
+pub(super) async fn save_verified<T>(
+    response: Response<Incoming>,
+    file: &Path,
+    verify: impl FnOnce(&Path) -> Result<T>,
+) -> Result<T> {
     let name = file.file_name().context("expected a file, not a directory")?;
     let unfinished = [OsString::from("."), name.to_owned(), ".unfinished".into()];
     let unfinished = file.with_file_name(unfinished.into_iter().collect::<OsString>());
@@ -89,7 +98,8 @@ pub(super) async fn save(response: Response<Incoming>, file: &Path) -> Result<()
     let written = async {
         receive(response, opened.try_clone().await?).await?;
         opened.sync_all().await.with_context(failed)?;
-        tokio::fs::rename(&unfinished, file).await.with_context(failed)
+        let verified = verify(&unfinished)?;
+        tokio::fs::rename(&unfinished, file).await.with_context(failed).map(|()| verified)
     };
     let written = written.await;
     if written.is_err() {

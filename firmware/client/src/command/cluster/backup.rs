@@ -20,7 +20,7 @@ use crate::{
     api::{Client, Query, collect, no_body},
     command::{
         output::{print, warn},
-        transfer::{body, check_output, open, progress, save},
+        transfer::{body, check_output, open, progress, save, save_verified},
     },
 };
 
@@ -62,9 +62,11 @@ impl Backup {
         let secret = (RECOVERY_KEY_HEADER, key.expose());
         let response =
             client.post_with_secret("/bramble/cluster/backup", &query, secret, no_body()).await?;
-        save(response, file).await?;
-        if file != Path::new("-") {
-            let images = counted(verify(&key, file)?.manifest.images.len(), "image");
+        if file == Path::new("-") {
+            save(response, file).await?;
+        } else {
+            let contents = save_verified(response, file, |new| verify(&key, new)).await?;
+            let images = counted(contents.manifest.images.len(), "image");
             eprintln!("Backed up the cluster state and {images} to {}.", file.display());
         }
         eprintln!(
