@@ -119,8 +119,9 @@ impl Witness {
     async fn unlock(&self, manager: &Manager) -> Result<()> {
         let path = self.unlock_key_file.as_ref();
         let path = path.context("the cluster uses autolock: specify --unlock-key-file")?;
-        let text =
-            fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+        // The message omits the argument, which may be the key itself by mistake.
+        let text = fs::read_to_string(path)
+            .context("cannot read the file that --unlock-key-file names")?;
         Ok(manager.unlock(&lock::read(&text).context("invalid unlock key")?).await?)
     }
 

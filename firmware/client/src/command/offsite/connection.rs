@@ -45,9 +45,9 @@ impl Connection {
         Ok(Some(OffsiteRepository {
             address,
             environment: values::labels(&variables.unwrap_or_default()),
-            ssh_key: text(self.ssh_key)?,
-            known_hosts: text(self.known_hosts)?,
-            ca_certificate: text(self.ca_file)?,
+            ssh_key: text(self.ssh_key, "--ssh-key")?,
+            known_hosts: text(self.known_hosts, "--known-hosts")?,
+            ca_certificate: text(self.ca_file, "--ca-file")?,
             image: self.image.unwrap_or_default(),
             memory_bytes: self.memory.try_into().context("invalid --memory")?,
             recovery_key: self.key.read()?.expose(),
@@ -55,7 +55,8 @@ impl Connection {
     }
 }
 
-fn text(file: Option<PathBuf>) -> Result<String> {
+/// An error omits the argument, which may be the secret itself by mistake.
+fn text(file: Option<PathBuf>, option: &str) -> Result<String> {
     let Some(file) = file else { return Ok(String::new()) };
-    text_file::read(&file).with_context(|| format!("cannot read {}", file.display()))
+    text_file::read(&file).with_context(|| format!("cannot read the file that {option} names"))
 }
