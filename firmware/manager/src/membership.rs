@@ -107,7 +107,7 @@ async fn cluster_in_log(
 mod tests {
     use std::{net::Ipv4Addr, path::Path};
 
-    use bramble_cluster::{Command, NodeDescription, Timestamp};
+    use bramble_cluster::{Command, NodeDescription, Peer, Timestamp};
     use bramble_peering::{ClusterKey, Discovery, Founding, PeeringConfig};
 
     use super::*;
@@ -159,6 +159,11 @@ mod tests {
             let command = Command::Found { cluster: Box::new(cluster), node: Box::new(node) };
             consensus.found(vec![command]).await.unwrap();
             reconcile(&consensus, &peering).await.unwrap();
+            let addresses = vec![(Ipv4Addr::LOCALHOST, 1).into()];
+            peering.directory().set_managers(&[Peer { id: consensus.node(), addresses }]);
+            while !is_alone(peering.membership().borrow().member().unwrap(), consensus.node()) {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
             consensus.leadership().wait_for(|it| it.voters.len() == 1).await.unwrap();
             assert!(successor.is_none_or(|peer| consensus.yield_to(peer, &mut false)));
             consensus.shutdown().await;
