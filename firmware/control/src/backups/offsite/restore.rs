@@ -71,7 +71,8 @@ pub async fn restore(
     match state {
         Some(state) => Box::pin(reader.import(state)).await?,
         None if pending.is_empty() => {
-            let message = "no volume is lost; to roll one back, pass --volume NAME --overwrite";
+            let message = "none of this backup's volumes is lost; choose another backup with \
+                           --backup, or roll a volume back with --volume NAME --overwrite";
             reader.events.progress(message).await;
         }
         None => {}
