@@ -11,6 +11,7 @@ use std::{
     path::{Path, PathBuf},
     sync::Arc,
     thread,
+    time::Duration,
 };
 
 use bramble_cluster::ContainerId;
@@ -37,6 +38,8 @@ const ID_DIGITS: usize = 11;
 const INTERFACE: &str = "eth0";
 /// The hardware address of the board's side of every link.
 const BOARD: [u8; 6] = [0xee; 6];
+/// How long a container waits for the node's first rules, whose kernel modules load after a boot.
+const RULES_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A container could not be linked, or its link not removed.
 #[derive(Debug, thiserror::Error)]
@@ -80,19 +83,31 @@ static REMOVING: Semaphore = Semaphore::const_new(4);
 pub struct ContainerLinks {
     folder: PathBuf,
     links: watch::Sender<LinkedContainers>,
+    are_rules_pending: watch::Sender<bool>,
 }
 
 impl ContainerLinks {
     /// The links whose namespaces are in a folder, which must be on memory.
     pub fn new(folder: PathBuf) -> Self {
-        Self { folder, links: watch::Sender::new(LinkedContainers::default()) }
+        Self {
+            folder,
+            links: watch::Sender::new(LinkedContainers::default()),
+            are_rules_pending: watch::Sender::new(false),
+        }
     }
 
     /// The same containers, with the namespaces of further ones in another folder: who has one folder cleans
     /// nothing of the others.
     #[must_use]
     pub fn beside(&self, folder: PathBuf) -> Self {
-        Self { folder, links: self.links.clone() }
+        Self { folder, ..self.clone() }
+    }
+
+    /// Holds new containers back until the mesh clears the returned flag. Without its rules they
+    /// would have no NAT, DNS or isolation.
+    pub fn expect_rules(&self) -> watch::Sender<bool> {
+        self.are_rules_pending.send_replace(true);
+        self.are_rules_pending.clone()
     }
 
     /// Who is linked, and each change of that.
@@ -146,6 +161,10 @@ impl ContainerLinks {
         }
         if !container.places.is_empty() {
             self.keep(id, container);
+            let mut pending = self.are_rules_pending.subscribe();
+            if tokio::time::timeout(RULES_TIMEOUT, pending.wait_for(|it| !it)).await.is_err() {
+                tracing::warn!(container = %id, "timed out waiting for the container network");
+            }
         }
         Ok(path)
     }

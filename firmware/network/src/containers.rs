@@ -74,7 +74,13 @@ async fn keep_mesh(
     loop {
         let (sender, silent) = watch::channel(std::collections::BTreeSet::new());
         let (map, containers) = (map.clone(), links.subscribe());
-        let inputs = MeshInputs { map: map.clone(), containers, silent, keys: keys.clone() };
+        let inputs = MeshInputs {
+            map: map.clone(),
+            containers,
+            silent,
+            keys: keys.clone(),
+            are_rules_pending: links.expect_rules(),
+        };
         let work = async move {
             tokio::select! {
                 never = silence::listen(board, map, sender) => never,
@@ -92,7 +98,13 @@ pub async fn serve_containers_alone(links: &ContainerLinks, resolv_conf: PathBuf
     let (_map, map) = watch::channel(Arc::default());
     let (_silent, silent) = watch::channel(std::collections::BTreeSet::new());
     let (containers, keys) = (links.subscribe(), TunnelKeys::default());
-    let inputs = MeshInputs { map: map.clone(), containers, silent, keys };
+    let inputs = MeshInputs {
+        map: map.clone(),
+        containers,
+        silent,
+        keys,
+        are_rules_pending: links.expect_rules(),
+    };
     tokio::select! {
         never = mesh::run(NodeId::default(), inputs) => never,
         never = answer_names(links.clone(), map, resolv_conf) => never,

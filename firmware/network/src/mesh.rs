@@ -69,6 +69,8 @@ pub struct MeshInputs {
     pub silent: watch::Receiver<BTreeSet<NodeId>>,
     /// What encrypts for this board.
     pub keys: TunnelKeys,
+    /// Set while the node has no rules, unless installing them has failed.
+    pub are_rules_pending: watch::Sender<bool>,
 }
 
 /// The kernel's side of the mesh.
@@ -96,7 +98,9 @@ pub async fn run(board: NodeId, mut inputs: MeshInputs) -> Infallible {
             let silent = inputs.silent.borrow_and_update().clone();
             Plan::new(&map.of_mesh(), board, &containers, &silent, &applied)
         };
-        let done = match blocking(apply(&mut kernel, &plan, &applied, &inputs.keys)).await {
+        let result = blocking(apply(&mut kernel, &plan, &applied, &inputs.keys)).await;
+        inputs.are_rules_pending.send_replace(result.is_ok() && plan.own.is_none());
+        let done = match result {
             Ok(kernel) => {
                 applied = plan;
                 complaint.clear();

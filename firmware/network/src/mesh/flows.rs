@@ -30,9 +30,21 @@ pub(super) async fn forget(
             }
         }
     }
+    let led = ConntrackStatus::SEEN_REPLY | ConntrackStatus::SRC_NAT | ConntrackStatus::DST_NAT;
+    // A connection that a container began before the first rules would never be masqueraded.
+    if before.own.is_none() && !plan.containers.is_empty() {
+        let unanswered = ConntrackFilter::new().status(ConntrackStatus::empty(), led);
+        for flow in kernel.get_conntrack_matching(&unanswered).await? {
+            if plan.containers.iter().any(|ip| ConntrackFilter::new().orig_src(*ip).matches(&flow))
+                && let Err(error) = kernel.del_conntrack_entry(&flow).await
+                && !error.is_not_found()
+            {
+                return Err(error);
+            }
+        }
+    }
     // Who sent datagrams while nobody was behind a port was led to nobody.
     for port in plan.udp_ports().difference(&before.udp_ports()) {
-        let led = ConntrackStatus::SEEN_REPLY | ConntrackStatus::SRC_NAT | ConntrackStatus::DST_NAT;
         let waiting = ConntrackFilter::new().proto(IpProtocol::Udp).orig_dst_port(*port);
         kernel.del_conntrack_matching(&waiting.status(ConntrackStatus::empty(), led)).await?;
     }

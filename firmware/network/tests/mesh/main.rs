@@ -2,6 +2,7 @@
 
 #![expect(clippy::tests_outside_test_module, reason = "this file is nothing but tests")]
 
+mod first_rules;
 mod world;
 
 use std::{

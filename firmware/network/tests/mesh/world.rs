@@ -179,7 +179,13 @@ impl World {
                 ready.send(()).expect("somebody waits");
                 let shared = share_address(node(board), map.clone(), problem);
                 let (containers, keys) = (links.subscribe(), TunnelKeys::default());
-                let inputs = MeshInputs { map, containers, silent, keys };
+                let inputs = MeshInputs {
+                    map,
+                    containers,
+                    silent,
+                    keys,
+                    are_rules_pending: links.expect_rules(),
+                };
                 tokio::select! {
                     never = mesh::run(node(board), inputs) => match never {},
                     never = shared => match never {},
@@ -260,7 +266,7 @@ fn container(number: u8) -> ContainerId {
     ContainerId::from_random(1_000_000_007 * u128::from(number))
 }
 
-fn places(task: &Placed) -> Vec<Attachment> {
+pub(crate) fn places(task: &Placed) -> Vec<Attachment> {
     let place = |network| {
         let (ip, subnet) = (address(network, task.number).ip, subnet(network));
         let has_way_out = network == INGRESS && task.network != AT_HOME;

@@ -1,0 +1,26 @@
+//! A node's first container must not start before the node has its rules.
+
+use std::process::Command;
+
+use bramble_cluster::ContainerId;
+use bramble_network::{ContainerLinks, LinkedContainer, serve_containers_alone};
+use nix::sched::{CloneFlags, unshare};
+
+use crate::{TASKS, world::places};
+
+#[tokio::test]
+async fn the_first_container_is_masqueraded_from_its_first_packet() {
+    unshare(CloneFlags::CLONE_NEWNET).expect("this test needs root");
+    let folder = tempfile::tempdir().unwrap();
+    let (links, id) =
+        (ContainerLinks::new(folder.path().join("links")), ContainerId::from_random(1));
+    let container = LinkedContainer { places: places(&TASKS[0]), ..LinkedContainer::default() };
+    tokio::select! {
+        biased;
+        never = serve_containers_alone(&links, folder.path().join("resolv.conf")) => match never {},
+        linked = links.link(id, container) => drop(linked.unwrap()),
+    }
+    let rules = Command::new("nft").args(["list", "ruleset"]).output().unwrap();
+    links.cut(id).await.unwrap();
+    assert!(String::from_utf8_lossy(&rules.stdout).contains("masquerade"), "{rules:?}");
+}
