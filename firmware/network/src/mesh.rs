@@ -24,6 +24,7 @@ mod routes;
 mod rules;
 mod secure;
 mod tunnel;
+mod volume_tunnel;
 
 use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
 
@@ -34,11 +35,11 @@ use nlink::{
 };
 use tokio::{sync::watch, time::sleep};
 
-pub use self::keys::TunnelKeys;
 use self::{
     deletions::Deletions, flushes::Flushes, plan::Plan, rules::Rules, secure::SecureTunnel,
     tunnel::Tunnel,
 };
+pub use self::{keys::TunnelKeys, volume_tunnel::VolumeTunnel};
 use crate::{
     blocking::blocking,
     linked::LinkedContainers,
@@ -68,6 +69,8 @@ pub struct MeshInputs {
     pub silent: watch::Receiver<BTreeSet<NodeId>>,
     /// What encrypts for this board.
     pub keys: TunnelKeys,
+    /// Set while the node has no rules, unless installing them has failed.
+    pub are_rules_pending: watch::Sender<bool>,
 }
 
 /// The kernel's side of the mesh.
@@ -95,7 +98,9 @@ pub async fn run(board: NodeId, mut inputs: MeshInputs) -> Infallible {
             let silent = inputs.silent.borrow_and_update().clone();
             Plan::new(&map.of_mesh(), board, &containers, &silent, &applied)
         };
-        let done = match blocking(apply(&mut kernel, &plan, &applied, &inputs.keys)).await {
+        let result = blocking(apply(&mut kernel, &plan, &applied, &inputs.keys)).await;
+        inputs.are_rules_pending.send_replace(result.is_ok() && plan.own.is_none());
+        let done = match result {
             Ok(kernel) => {
                 applied = plan;
                 complaint.clear();
@@ -124,6 +129,7 @@ pub async fn run(board: NodeId, mut inputs: MeshInputs) -> Infallible {
 /// # Errors
 /// If the kernel refuses.
 pub async fn remove() -> Result<(), KernelError> {
+    volume_tunnel::remove_all().await.map_err(explain("remove the volumes' tunnels"))?;
     let (mut kernel, nothing) = (None, Plan::default());
     apply(&mut kernel, &nothing, &nothing, &TunnelKeys::default()).await.map(drop)
 }

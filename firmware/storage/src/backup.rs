@@ -11,6 +11,8 @@ mod capture;
 mod context;
 mod dump;
 mod error;
+pub mod offsite;
+mod pending_dump;
 mod repository;
 mod restore;
 mod scheduler;

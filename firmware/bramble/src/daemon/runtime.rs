@@ -3,6 +3,7 @@
 
 use std::{io, time::Duration};
 
+use rustix::{process::setpriority_process, thread::gettid};
 use tokio::runtime::{Builder, Runtime};
 
 /// Threads that run the daemon's tasks.
@@ -11,17 +12,23 @@ const WORKERS: usize = 2;
 const BLOCKING_THREADS: usize = 16;
 /// Threads that apply entries, read the log, and save and send snapshots.
 const RAFT_BLOCKING_THREADS: usize = 8;
+/// Gives Raft three times the CPU share of the daemon's other threads.
+const RAFT_NICE: i32 = -5;
 /// An idle board keeps no idle threads.
 const BLOCKING_KEEP_ALIVE: Duration = Duration::from_secs(2);
 
 /// Starts the runtime for everything but Raft.
-pub(super) fn general() -> io::Result<Runtime> {
+pub(crate) fn general() -> io::Result<Runtime> {
     builder(WORKERS, BLOCKING_THREADS).build()
 }
 
 /// Starts the runtime for Raft and its connections. Its tasks are short, so one worker is enough.
-pub(super) fn raft() -> io::Result<Runtime> {
-    builder(1, RAFT_BLOCKING_THREADS).thread_name("raft").build()
+pub(crate) fn raft() -> io::Result<Runtime> {
+    // An unprivileged witness keeps the default priority.
+    let prioritize = || {
+        setpriority_process(Some(gettid()), RAFT_NICE).ok();
+    };
+    builder(1, RAFT_BLOCKING_THREADS).thread_name("raft").on_thread_start(prioritize).build()
 }
 
 fn builder(workers: usize, blocking_threads: usize) -> Builder {

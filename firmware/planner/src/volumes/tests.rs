@@ -1,3 +1,8 @@
+mod offsite;
+mod replication;
+
+mod restore;
+
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bramble_cluster::{
