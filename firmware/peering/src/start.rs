@@ -15,7 +15,7 @@ use tokio::{
     net::TcpListener,
     runtime::Handle,
     sync::{mpsc, watch},
-    time::sleep,
+    time::timeout,
 };
 
 use crate::{
@@ -247,10 +247,16 @@ fn discover(
 /// reach.
 async fn keep_managers(trust: Trust, directory: Directory) -> Infallible {
     let mut changes = directory.changes();
+    changes.mark_changed();
     loop {
         // The sender lives as long as the directory that this loop holds.
         let _ = changes.changed().await;
-        sleep(MANAGERS_SETTLED_AFTER).await;
+        let urgent = async {
+            while !trust.has_unsaved_manager(&directory.managers()) {
+                let _ = changes.changed().await;
+            }
+        };
+        let _ = timeout(MANAGERS_SETTLED_AFTER, urgent).await;
         changes.mark_unchanged();
         if let Err(error) = trust.remember_managers(directory.managers()) {
             tracing::warn!(%error, "failed to save the manager list");

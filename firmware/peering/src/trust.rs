@@ -232,6 +232,15 @@ impl Trust {
         self.install(member)
     }
 
+    /// Whether the saved list lacks one of the other `managers`. That one may soon be the only
+    /// manager, and after a restart this node would then have no way to the leader.
+    pub(crate) fn has_unsaved_manager(&self, managers: &[Peer]) -> bool {
+        self.member().is_some_and(|member| {
+            let mut others = managers.iter().filter(|peer| peer.id != self.0.identity.id());
+            others.any(|peer| member.managers.iter().all(|saved| saved.id != peer.id))
+        })
+    }
+
     /// Keeps who manages, for the next start. Writes only if one came or went, or is nowhere where
     /// it was: the order in which addresses answer changes all the time.
     pub(crate) fn remember_managers(&self, managers: Vec<Peer>) -> Result<(), MembershipError> {

@@ -122,3 +122,17 @@ async fn boards_that_were_away_for_long_are_one_cluster_at_once() -> anyhow::Res
     one.peering.connect(&other.peer(), Protocol::Raft).await?;
     Ok(())
 }
+
+#[tokio::test]
+async fn a_new_manager_is_saved_without_delay() -> anyhow::Result<()> {
+    let first = Manager::found(Some(KEY)).await?;
+    let successor = first.joined_by(KEY).await?;
+    first.peering().directory().set_managers(&[successor.peer()]);
+    // No timer may be involved: a demoted node can lose power at any moment.
+    for _ in 0..10 {
+        tokio::task::yield_now().await;
+    }
+    let saved = Vec::from_iter(member(&first.board).managers.iter().map(|peer| peer.id));
+    assert_eq!(saved, [successor.id()]);
+    Ok(())
+}
