@@ -84,15 +84,17 @@ impl Backups {
         let (fed, exited) = (fed.await, process.wait().await);
         draining.abort();
         exited.and(fed)?;
+        // First, so that a repeated restore does not load the dump again.
+        let mut cleared = self.set_awaiting_dump(name, false).await;
         // One dump stands for all volumes of its service.
         let service = source.labels.get(SERVICE_KEY);
         let rules = self.state.saved().rules.clone();
         for (volume, rule) in &rules {
             if volume != name && service.is_some() && rule.get(SERVICE_KEY) == service {
-                self.set_awaiting_dump(volume, false).await?;
+                cleared = cleared.and(self.set_awaiting_dump(volume, false).await);
             }
         }
-        self.set_awaiting_dump(name, false).await
+        cleared
     }
 
     /// Starts the backup command. One that writes nothing is an error.
