@@ -81,4 +81,19 @@ pub struct ListedAccess {
     pub expires_at: String,
     /// Whether it has expired by the cluster's clock.
     pub has_expired: bool,
+    /// Set if it was issued to a browser that signed in to the dashboard.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub session: Option<BrowserSession>,
+}
+
+/// What is known about a signed-in browser.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct BrowserSession {
+    /// Such as `Firefox`.
+    pub browser: Option<String>,
+    /// Such as `Android`.
+    pub system: Option<String>,
+    /// The address from which it signed in.
+    pub address: Option<String>,
 }

@@ -15,7 +15,7 @@ use bramble_api_types::{
     access::{Bundle, NewAccess, NewMetricsAccess},
     json::rfc3339,
 };
-use bramble_control::{Control, credentials};
+use bramble_control::{Control, credentials, sessions};
 
 use crate::{
     body::JsonBody,
@@ -56,6 +56,7 @@ async fn list(State(control): State<Arc<Control>>) -> Json<Vec<ListedAccess>> {
         created_at: rfc3339(access.created_at),
         expires_at: rfc3339(access.expires_at),
         has_expired: access.has_expired(now),
+        session: sessions::describe(&access.name),
     });
     Json(accesses.collect())
 }

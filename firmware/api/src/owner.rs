@@ -11,7 +11,7 @@ use axum::{
 use bramble_api_types::access::Bundle;
 use bramble_control::{
     Control,
-    admin::{self, Attempt, PasswordStatus},
+    admin::{self, Attempt, PasswordChange, PasswordStatus},
 };
 
 use crate::{
@@ -24,6 +24,7 @@ pub(crate) fn routes() -> Routes {
     Routes::on(Target::Leader)
         .read("/bramble/owner", get(status))
         .change("/bramble/owner/password", post(choose).put(set))
+        .change("/bramble/owner/password/change", post(change))
         .change("/bramble/owner/check", post(check))
         .change("/bramble/owner/access", post(issue))
 }
@@ -45,6 +46,13 @@ async fn set(
     JsonBody(text): JsonBody<String>,
 ) -> Result<Json<String>, ApiError> {
     Ok(Json(admin::set_on_leader(&control, text).await?))
+}
+
+async fn change(
+    State(control): State<Arc<Control>>,
+    JsonBody(request): JsonBody<PasswordChange>,
+) -> Result<(), ApiError> {
+    Ok(admin::change_on_leader(&control, &request).await?)
 }
 
 async fn check(

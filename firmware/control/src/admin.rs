@@ -5,10 +5,10 @@
 
 use bramble_api_types::access::{Bundle, NewAccess};
 use bramble_cluster::Command;
-use hyper::Method;
+use hyper::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 
-use crate::{Control, ControlError, credentials, leader, password::hash, peer::Call};
+use crate::{Control, ControlError, credentials, leader, password::hash, peer::Call, sessions};
 
 /// The default validity of credentials that are issued for the password, in days.
 const VALIDITY_DAYS: u32 = 365;
@@ -36,6 +36,25 @@ pub struct Attempt {
     /// Their validity.
     #[serde(default)]
     pub days: Option<u32>,
+}
+
+/// A request to replace the password.
+#[derive(Serialize, Deserialize)]
+#[expect(missing_debug_implementations, reason = "holds passwords")]
+pub struct PasswordChange {
+    /// The current password, which is checked like a login attempt.
+    pub current: Attempt,
+    /// Its replacement.
+    pub new_password: String,
+    /// If set, revokes every dashboard session except the one with this credential ID.
+    pub sign_out_except: Option<String>,
+}
+
+impl PasswordChange {
+    /// Checks the length of the new password.
+    pub fn validate(&self) -> Result<(), ControlError> {
+        Ok(hash::check(&self.new_password)?)
+    }
 }
 
 /// Whether the password is set, or can be set.
@@ -100,6 +119,47 @@ pub async fn set_on_leader(control: &Control, text: String) -> Result<String, Co
     Ok(text)
 }
 
+/// Replaces the password if the current one is correct.
+pub async fn change_password(
+    control: &Control,
+    change: &PasswordChange,
+) -> Result<(), ControlError> {
+    let call = Call::post("/bramble/owner/password/change", change);
+    let result = leader::run_unlocked(control, call, change_on_leader(control, change)).await;
+    result.map_err(|error| match error.status() {
+        StatusCode::NOT_FOUND => ControlError::Conflict(
+            "the leader's version cannot change the password: update every node first".to_owned(),
+        ),
+        _ => error,
+    })
+}
+
+pub async fn change_on_leader(
+    control: &Control,
+    change: &PasswordChange,
+) -> Result<(), ControlError> {
+    change.validate()?;
+    check_on_leader(control, &change.current).await?;
+    let password = control.passwords.hash(change.new_password.clone()).await?;
+    // One log entry, so that a leader change cannot leave the other sessions signed in.
+    let mut commands = vec![Command::SetOwnerPassword { password, is_visitors: false }];
+    if let Some(kept) = &change.sign_out_except {
+        let state = control.cluster.state();
+        let others = state.accesses().values().filter(|access| {
+            sessions::describe(&access.name).is_some() && access.id.to_string() != *kept
+        });
+        commands.extend(others.map(|access| Command::RemoveAccess { id: access.id }));
+    }
+    // A removal fails only if that session has already ended.
+    let outcomes = (control.cluster.propose)(commands).await?;
+    if let Some(Err(rejection)) = outcomes.into_iter().next() {
+        return Err(rejection.into());
+    }
+    let client = &change.current.client;
+    tracing::warn!(%client, "the admin password was changed from the dashboard");
+    Ok(())
+}
+
 /// Checks the password.
 pub async fn check_password(control: &Control, attempt: &Attempt) -> Result<(), ControlError> {
     let call = Call::post("/bramble/owner/check", attempt);
@@ -111,7 +171,12 @@ pub async fn check_on_leader(control: &Control, attempt: &Attempt) -> Result<(),
     let expected = state
         .owner_password()
         .ok_or_else(|| ControlError::Conflict("no admin password is set yet".to_owned()))?;
-    control.passwords.verify(expected, attempt.password.clone(), &attempt.client).await
+    control.passwords.verify(expected, attempt.password.clone(), &attempt.client).await?;
+    // Hashing is slow, and the previous password must not open a session after a change.
+    if control.cluster.state().owner_password() != Some(expected) {
+        return Err(ControlError::Conflict("the admin password was just changed".to_owned()));
+    }
+    Ok(())
 }
 
 /// Issues client credentials if the password is correct.

@@ -89,11 +89,15 @@ pub fn find<'a>(accesses: &'a Accesses, token: &str, now: Timestamp) -> Option<&
     accesses.values().find(|access| access.token == Some(token) && !access.has_expired(now))
 }
 
-/// Whether a bearer token belongs to unexpired metrics-only credentials.
-pub fn is_metrics_token(accesses: &Accesses, token: &str, now: Timestamp) -> bool {
+/// The unexpired metrics-only credentials that a bearer token belongs to.
+pub fn find_for_metrics<'a>(
+    accesses: &'a Accesses,
+    token: &str,
+    now: Timestamp,
+) -> Option<&'a Access> {
     let token = token_digest(token);
-    let valid = accesses.values().filter(|access| !access.has_expired(now));
-    valid.filter_map(|access| access.metrics_only).any(|digests| digests.token == token)
+    let mut valid = accesses.values().filter(|access| !access.has_expired(now));
+    valid.find(|access| access.metrics_only.is_some_and(|digests| digests.token == token))
 }
 
 /// Only the digest of a token is stored.

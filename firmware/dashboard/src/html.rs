@@ -9,12 +9,12 @@ const HEAD: &str = r#"<!doctype html>
 <meta charset="utf-8">
 <meta name="viewport" content="width=device-width, initial-scale=1">
 <title>Bramble</title>
+<link rel="icon" href="/favicon.svg">
 <link rel="stylesheet" href="/style.css">
-<script type="module" src="/main.js"></script>
-</head>
-<body>
-<main class="page">
+<link rel="stylesheet" href="/pages/sign-in.css">
 "#;
+const BRAND: &str =
+    r#"<p class="brand"><img src="/favicon.svg" alt="" width="32" height="32">Bramble</p>"#;
 
 /// What the page shows.
 pub(super) struct View<'a> {
@@ -33,28 +33,41 @@ pub(super) struct View<'a> {
 /// The whole page.
 pub(super) fn page(view: &View<'_>) -> String {
     let error = view.error.as_deref().map(|error| notice("The request failed", error));
-    let can_sign_in = view.password.as_ref().is_ok_and(|it| it.has_password);
-    let form = match &view.password {
-        Ok(PasswordStatus { has_password: true, .. }) => DOWNLOAD.to_owned() + &commands(view),
-        Ok(PasswordStatus { is_first_visit: true, .. }) => CHOOSE.to_owned(),
-        Ok(_) => LATE.to_owned(),
-        Err(error) => notice("The cluster is not responding", error),
+    let (card, credentials) = match &view.password {
+        Ok(PasswordStatus { has_password: true, .. }) => {
+            (SIGN_IN.to_owned(), format!("<details>\n{DOWNLOAD}{}</details>\n", commands(view)))
+        }
+        Ok(PasswordStatus { is_first_visit: true, .. }) => (CHOOSE.to_owned(), String::new()),
+        Ok(_) => (format!("{LATE}{CONFIGURE}"), String::new()),
+        Err(error) => (format!("{WAITING}{}", notice("Reason", error)), String::new()),
+    };
+    let reset = if credentials.is_empty() {
+        String::new()
+    } else {
+        format!("<details>\n<summary>Forgot the password?</summary>\n{CONFIGURE}</details>\n")
     };
     format!(
-        r#"{HEAD}{error}{sign_in}<h1>Use this cluster from your computer</h1>
-<p class="quiet">With client credentials, the <code>docker</code> command on your computer works with every node.</p>
-{form}
-<h2>Why does the browser show a warning?</h2>
+        r#"{HEAD}<script type="module" src="/main.js"></script>
+</head>
+<body>
+<main class="page welcome">
+{BRAND}
+{error}<div class="card"><div class="card-body">
+{card}</div></div>
+<div class="welcome-help">
+<details>
+<summary>Why did the browser show a warning?</summary>
 <p>This node's certificate is self-signed. It must have this SHA-256 fingerprint:</p>
 <pre class="fingerprint">{fingerprint}</pre>
-<p>Compare it with the fingerprint on the node's console at boot, in its log or in MQTT.
+<p>Compare the fingerprint in your browser's certificate viewer with the one on the node's console at boot, in its log or in MQTT.
 If they differ, the connection may be intercepted: do not enter your password.</p>
+</details>
+{reset}{credentials}</div>
 </main>
 </body>
 </html>
 "#,
         error = error.unwrap_or_default(),
-        sign_in = if can_sign_in { SIGN_IN } else { "" },
         fingerprint = escaped(view.fingerprint),
     )
 }
@@ -82,7 +95,18 @@ pub(super) fn tables(nodes: &[Node], services: &[Service]) -> String {
     });
     let services = table(["Service", "Running", "Wanted", "Update"], services);
     format!(
-        "{HEAD}<h1>Bramble</h1>\n<h2>Boards</h2>\n{nodes}<h2>Services</h2>\n{services}</main>\n</body>\n</html>\n"
+        r#"{HEAD}</head>
+<body>
+<main class="page welcome-tables">
+{BRAND}
+<h1>Cluster status</h1>
+<p class="muted">The <a href="/">full dashboard</a> needs JavaScript.</p>
+<h2>Nodes</h2>
+{nodes}<h2>Services</h2>
+{services}</main>
+</body>
+</html>
+"#
     )
 }
 
@@ -96,50 +120,67 @@ fn table(titles: [&str; 4], rows: impl Iterator<Item = [String; 4]>) -> String {
 
 /// With JavaScript, the dashboard takes this form over.
 const SIGN_IN: &str = r#"<form id="sign-in" method="post" action="/look">
-<h1>Sign in to your cluster</h1>
-<label>Admin password
-<input name="password" type="password" required autocomplete="current-password">
-</label>
-<button>Open the dashboard</button>
-<p class="error" role="alert"></p>
-</form>
-"#;
-
-const DOWNLOAD: &str = r#"<form method="post" action="/access">
-<label>A name for your computer
-<small>Letters, digits and hyphens. Use one name per computer, so that you can revoke each separately.</small>
-<input name="name" required maxlength="63" pattern="[A-Za-z0-9]([A-Za-z0-9_\-]*[A-Za-z0-9])?" autocapitalize="none" autocomplete="off" spellcheck="false">
-</label>
-<label>Admin password
-<input name="password" type="password" required autocomplete="current-password">
-</label>
-<button>Download credentials</button>
-</form>
-<p class="quiet">The file grants full access to this cluster. Keep it private.</p>
-"#;
-
-const CHOOSE: &str = r#"<div class="notice">
-<p>This cluster has no admin password yet. Set one now: this form works only during the cluster's first hour.</p>
+<h1>Sign in</h1>
+<p class="muted">Manage your cluster's applications, nodes and storage.</p>
+<input name="username" value="admin" autocomplete="username" hidden>
+<div class="field">
+<label for="password">Admin password</label>
+<input id="password" name="password" type="password" required autocomplete="current-password" autofocus>
 </div>
-<form method="post" action="/password">
-<label>Admin password
-<small>At least 8 characters. You need it to sign in and to download client credentials.</small>
-<input name="password" type="password" required minlength="8" autocomplete="new-password">
-</label>
-<label>Confirm password
-<input name="again" type="password" required minlength="8" autocomplete="new-password">
-</label>
-<button>Set password</button>
+<p class="notice bad" role="alert" hidden></p>
+<button class="button primary">Sign in</button>
 </form>
 "#;
 
-const LATE: &str = r#"<div class="notice">
-<p>This cluster has no admin password. This page can set one only during
+const DOWNLOAD: &str = r#"<summary>Use the command line instead</summary>
+<form method="post" action="/access">
+<p>With client credentials, the <code>docker</code> command on your computer works with every node.
+They grant full access to this cluster, so keep them private.</p>
+<div class="field">
+<label for="computer">A name for your computer</label>
+<input id="computer" name="name" required maxlength="63" pattern="[A-Za-z0-9]([A-Za-z0-9_\-]*[A-Za-z0-9])?" autocapitalize="none" autocomplete="off" spellcheck="false" aria-describedby="computer-hint">
+<p class="hint" id="computer-hint">Letters, digits and hyphens. Use one name per computer, so that you can revoke each separately.</p>
+</div>
+<div class="field">
+<label for="computer-password">Admin password</label>
+<input id="computer-password" name="password" type="password" required autocomplete="current-password">
+</div>
+<button class="button">Download credentials</button>
+</form>
+"#;
+
+const CHOOSE: &str = r#"<form id="first-visit" method="post" action="/password">
+<h1>Welcome to Bramble</h1>
+<p class="muted">Your cluster is running. Choose its admin password to get started.</p>
+<input name="username" value="admin" autocomplete="username" hidden>
+<div class="field">
+<label for="password">Admin password</label>
+<input id="password" name="password" type="password" required minlength="8" autocomplete="new-password" aria-describedby="password-hint" autofocus>
+<p class="hint" id="password-hint">At least 8 characters. It gives full control of every node.</p>
+</div>
+<div class="field">
+<label for="again">Confirm password</label>
+<input id="again" name="again" type="password" required minlength="8" autocomplete="new-password">
+</div>
+<p class="notice bad" role="alert" hidden></p>
+<button class="button primary">Set password and continue</button>
+<p class="muted small">This form works only during the cluster's first hour.</p>
+</form>
+"#;
+
+const LATE: &str = r#"<h1>Set an admin password</h1>
+<p class="muted">This cluster has no admin password. This page can set one only during
 the cluster's first hour.</p>
-<p>Add one to <code>bramble.toml</code> on the SD card of any node, then reboot that node:</p>
+"#;
+
+const CONFIGURE: &str = r#"<p>Put a new password in <code>bramble.toml</code> on the SD card of any node, then reboot that node:</p>
 <pre>[owner]
 password = "at least 8 characters"</pre>
-</div>
+"#;
+
+/// With JavaScript, the page reloads when the cluster responds.
+const WAITING: &str = r#"<h1 id="waiting">Waiting for the cluster</h1>
+<p class="muted">The cluster is not responding. This is normal just after its nodes start.</p>
 "#;
 
 /// The commands to run after the download.
@@ -166,7 +207,7 @@ docker --context bramble node ls</pre>
 <pre>mkdir -Force $HOME\.bramble; tar -xf $HOME\Downloads\bramble-access.tar -C $HOME\.bramble
 {windows}
 docker --context bramble node ls</pre>
-<p class="quiet">You need only the Docker CLI, not Docker Desktop. To use this cluster without
+<p class="muted">You need only the Docker CLI, not Docker Desktop. To use this cluster without
 <code>--context</code>: <code>docker context use bramble</code>.
 To build images, set <code>DOCKER_BUILDKIT=0</code>.</p>
 "#
@@ -176,7 +217,7 @@ To build images, set <code>DOCKER_BUILDKIT=0</code>.</p>
 fn notice(title: &str, text: &str) -> String {
     let text = escaped(text);
     format!(
-        "<div class=\"notice\" role=\"alert\">\n<p><strong>{title}:</strong> {text}</p>\n</div>\n"
+        "<div class=\"notice bad\" role=\"alert\">\n<p><strong>{title}:</strong> {text}</p>\n</div>\n"
     )
 }
 

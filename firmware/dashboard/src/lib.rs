@@ -1,17 +1,19 @@
 //! The web dashboard, and the page that issues client credentials for the admin password.
 //!
-//! It keeps no sessions and sets no cookies. A browser that signs in gets its own client credentials
-//! and sends their token with each request. Every download requires the password again.
+//! It sets no cookies. A browser that signs in gets its own client credentials
+//! and sends their token with each request. Forms without JavaScript send the password instead.
 //! Apart from the API proxy that browsers use, it calls `bramble_control` directly.
 
 #![forbid(unsafe_code)]
 
 mod certificate;
+mod downloads;
 mod files;
 mod html;
 mod origin;
 mod proxy;
 mod server;
+mod session;
 
 use std::{sync::Arc, time::Duration};
 
@@ -37,16 +39,18 @@ use bramble_control::{
 
 pub use self::{
     certificate::{DashboardCertificate, DashboardCertificateError},
-    server::serve,
+    server::{AddressFilter, Listeners, serve},
 };
 
+const TAR: &str = "application/x-tar";
 /// The size limit of a submitted form.
 const FORM_BYTES: usize = 4 * 1_024;
 /// How long a browser may take to send one.
 const FORM_TIMEOUT: Duration = Duration::from_secs(10);
 /// Allows only the dashboard's own scripts and requests to this node. The terminal is WebAssembly.
 const POLICY: &str = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; style-src 'self'; \
-                      connect-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'";
+                      img-src 'self' data:; connect-src 'self'; form-action 'self'; \
+                      frame-ancestors 'none'; base-uri 'none'";
 
 #[derive(Debug, Clone)]
 struct Dashboard {
@@ -56,6 +60,7 @@ struct Dashboard {
     port: u16,
     /// Failed login attempts on this node. The leader counts those of the cluster.
     attempts: Arc<AttemptCounter>,
+    downloads: downloads::Downloads,
 }
 
 /// The dashboard's routes. Requests below `/api` are proxied to `api`. The page shows `fingerprint`,
@@ -66,14 +71,24 @@ pub fn router(control: Arc<Control>, api: Router, fingerprint: String, port: u16
         .route("/password", post(choose))
         .route("/access", post(download))
         .route("/look", post(look))
-        .route("/sign-in", post(proxy::sign_in))
+        .route("/sign-in", post(session::sign_in))
+        .route("/api/dashboard/session", get(session::inspect))
+        .route("/api/dashboard/password", post(session::change_password))
+        .route("/downloads/{ticket}", get(downloads::collect))
         // Not a route, whose path parameters would be mistaken for the API's.
         .fallback(proxy::pass);
     for path in files::paths() {
         let file = move |headers: HeaderMap| async move { files::respond(path, &headers) };
         router = router.route(path, get(file));
     }
-    let dashboard = Dashboard { control, api, fingerprint, port, attempts: Arc::default() };
+    let dashboard = Dashboard {
+        control,
+        api,
+        fingerprint,
+        port,
+        attempts: Arc::default(),
+        downloads: downloads::Downloads::default(),
+    };
     router.layer(middleware::from_fn(protect)).with_state(dashboard)
 }
 
@@ -109,7 +124,8 @@ async fn choose(
     headers: HeaderMap,
     body: Body,
 ) -> Response {
-    match dashboard.choose(&client, body).await {
+    let chosen = async { dashboard.choose(&client, &Form::read(body).await?).await };
+    match chosen.await {
         Ok(()) => (StatusCode::SEE_OTHER, [(header::LOCATION, "/")]).into_response(),
         Err(error) => dashboard.show(&headers, Some(error)).await,
     }
@@ -125,7 +141,7 @@ async fn download(
     match dashboard.download(&client, body).await {
         Ok(archive) => {
             let headers = [
-                (header::CONTENT_TYPE, "application/x-tar"),
+                (header::CONTENT_TYPE, TAR),
                 (header::CONTENT_DISPOSITION, "attachment; filename=\"bramble-access.tar\""),
             ];
             (headers, archive).into_response()
@@ -165,11 +181,8 @@ impl Dashboard {
         (status, Html(html)).into_response()
     }
 
-    async fn choose(&self, client: &Client, body: Body) -> Result<(), ControlError> {
-        let form = Form::read(body).await?;
-        if form.field("password") != form.field("again") {
-            return Err(ControlError::BadRequest("the passwords do not match".to_owned()));
-        }
+    async fn choose(&self, client: &Client, form: &Form) -> Result<(), ControlError> {
+        form.confirmed("password")?;
         admin::choose_password(&self.control, form.attempt(client)).await
     }
 
@@ -221,6 +234,14 @@ impl Form {
     fn field(&self, name: &str) -> &str {
         let field = self.0.iter().find(|(field, _)| field == name);
         field.map_or("", |(_, value)| value)
+    }
+
+    /// A new password, which the field `again` must repeat.
+    fn confirmed(&self, name: &str) -> Result<&str, ControlError> {
+        if self.field(name) != self.field("again") {
+            return Err(ControlError::BadRequest("the passwords do not match".to_owned()));
+        }
+        Ok(self.field(name))
     }
 
     fn attempt(&self, client: &Client) -> Attempt {

@@ -3,57 +3,47 @@
 //! The token is not a cookie: a browser sends a host's cookies to all of its ports, including those
 //! that containers publish.
 
-use std::{convert::Infallible, time::Duration};
+use std::{convert::Infallible, io, task::Poll, time::Duration};
 
 use axum::{
     body::{Body, HttpBody},
     extract::{Request, State},
-    http::{HeaderMap, HeaderValue, StatusCode, header},
+    http::{HeaderMap, HeaderValue, Method, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use bramble_api::{ApiError, Client, Hold, Prefix, bearer_token, restrict, restrict_to_metrics};
-use bramble_control::{ControlError, admin::Attempt, credentials, peer::FORWARDED, random::random};
-use futures_util::StreamExt;
-use serde_json::json;
+use bramble_api::{ApiError, Hold, Prefix, bearer_token, restrict, restrict_to_metrics};
+use bramble_api_types::access::Bundle;
+use bramble_cluster::AccessId;
+use bramble_control::{
+    ControlError, credentials,
+    peer::{FORWARDED, JSON_BYTES},
+};
+use futures_util::{StreamExt, stream};
 use tower::ServiceExt;
 
-use crate::{Dashboard, Form};
+use crate::{Dashboard, TAR, archive, downloads};
 
 /// Where the dashboard finds the API.
 const PREFIX: &str = "/api";
-/// How long a browser stays signed in, in days.
-const DAYS: u32 = 30;
+/// The routes that issue credentials. With `Accept: application/x-tar`, they return the files.
+const CREDENTIAL_PATHS: [&str; 2] = ["/bramble/accesses", "/bramble/metrics/credentials"];
 /// Browsers cannot set headers on a WebSocket, so the token is sent as a second protocol after this one.
 const PROTOCOL: &str = "bramble";
 /// How long a stream or a terminal can outlive its credentials.
 const REVOCATION_INTERVAL: Duration = Duration::from_secs(1);
 
-/// `POST /sign-in`: issues revocable client credentials for this browser.
-pub(super) async fn sign_in(
+/// `/api/…`: the API. Bodies stream in both directions.
+pub(super) async fn pass(
     State(dashboard): State<Dashboard>,
-    axum::Extension(client): axum::Extension<Client>,
-    body: Body,
+    mut request: Request,
 ) -> Result<Response, ApiError> {
-    let form = Form::read(body).await?;
-    let name = format!("browser-{}", hex::encode(random::<4>()?));
-    let attempt = Attempt { name: name.clone(), days: Some(DAYS), ..form.attempt(&client) };
-    let bundle = dashboard.issue(&attempt).await?;
-    Ok(axum::Json(json!({"name": name, "token": bundle.token})).into_response())
-}
-
-/// `/api/…`: the API.
-pub(super) async fn pass(State(dashboard): State<Dashboard>, mut request: Request) -> Response {
     let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
     let path = path.strip_prefix(PREFIX).filter(|path| path.starts_with('/'));
     let Some(Ok(uri)) = path.map(str::parse) else {
-        return StatusCode::NOT_FOUND.into_response();
+        return Ok(StatusCode::NOT_FOUND.into_response());
     };
-    let token = take_token(request.headers_mut());
-    let Some((scope, token)) = token.and_then(|it| Some((dashboard.scope(&it)?, it))) else {
-        let message = "this session has ended: sign in again".to_owned();
-        let status = StatusCode::UNAUTHORIZED;
-        return ApiError(ControlError::Refused { status, message }).into_response();
-    };
+    let token = take_token(request.headers_mut()).unwrap_or_default();
+    let (id, scope) = dashboard.authenticate(&token)?;
     *request.uri_mut() = uri;
     request.extensions_mut().insert(Prefix(PREFIX));
     let headers = request.headers_mut();
@@ -61,20 +51,36 @@ pub(super) async fn pass(State(dashboard): State<Dashboard>, mut request: Reques
     for name in [header::AUTHORIZATION, header::ORIGIN, FORWARDED] {
         headers.remove(name);
     }
+    let disposition = downloads::disposition(request.headers())?;
+    let wants_archive = request.method() == Method::POST
+        && CREDENTIAL_PATHS.contains(&request.uri().path())
+        && request.headers().get(header::ACCEPT).is_some_and(|accept| accept == TAR);
     let request = match scope {
         Scope::Full => request,
         Scope::ReadOnly => restrict(request).await,
-        Scope::Metrics => match restrict_to_metrics(request).await {
-            Ok(request) => request,
-            Err(error) => return error.into_response(),
-        },
+        Scope::Metrics => restrict_to_metrics(request).await?,
     };
+    let mut response = call_until_revoked(dashboard.clone(), request, token).await;
+    if !response.status().is_success() {
+        return Ok(response);
+    }
+    if wants_archive {
+        response = credential_archive(response.into_body()).await?;
+    }
+    match disposition {
+        Some(disposition) => Ok(dashboard.downloads.offer(response, disposition, id)?),
+        None => Ok(response),
+    }
+}
+
+/// Calls the API. A stream or a terminal ends when `token` becomes invalid.
+async fn call_until_revoked(dashboard: Dashboard, request: Request, token: String) -> Response {
     let end = request.extensions().get::<Hold>().map(Hold::end);
     let result = dashboard.api.clone().oneshot(request).await;
     let response = result.unwrap_or_else(|never: Infallible| match never {});
     let revoked = async move {
         tokio::time::sleep(REVOCATION_INTERVAL).await;
-        while dashboard.scope(&token).is_some() {
+        while dashboard.authenticate(&token).is_ok() {
             tokio::time::sleep(REVOCATION_INTERVAL).await;
         }
     };
@@ -85,10 +91,30 @@ pub(super) async fn pass(State(dashboard): State<Dashboard>, mut request: Reques
         });
         return response;
     }
-    response.map(|body| match body.size_hint().exact() {
-        Some(_) => body,
-        None => Body::from_stream(body.into_data_stream().take_until(revoked)),
+    if response.body().size_hint().exact().is_some() {
+        return response;
+    }
+    response.map(|body| {
+        let mut chunks = body.into_data_stream().take_until(Box::pin(revoked));
+        Body::from_stream(stream::poll_fn(move |context| match chunks.poll_next_unpin(context) {
+            // An error, because a truncated backup must not look complete.
+            Poll::Ready(None) if chunks.take_result().is_some() => {
+                let error = io::Error::other("the client credential was revoked");
+                Poll::Ready(Some(Err(axum::Error::new(error))))
+            }
+            next => next,
+        }))
     })
+}
+
+/// Converts newly issued credentials from JSON to a tar archive.
+async fn credential_archive(body: Body) -> Result<Response, ControlError> {
+    let json = axum::body::to_bytes(body, JSON_BYTES).await;
+    let json = json.map_err(|error| ControlError::internal(&error))?;
+    let bundle: Bundle =
+        serde_json::from_slice(&json).map_err(|error| ControlError::internal(&error))?;
+    let files = archive(&bundle).map_err(|error| ControlError::internal(&error))?;
+    Ok(([(header::CONTENT_TYPE, TAR)], files).into_response())
 }
 
 /// Takes a request's token, removing it from the WebSocket protocols.
@@ -101,22 +127,30 @@ fn take_token(headers: &mut HeaderMap) -> Option<String> {
 }
 
 /// What a token permits.
-enum Scope {
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
     Full,
     ReadOnly,
     Metrics,
 }
 
 impl Dashboard {
-    /// What a token permits; `None` if it is invalid.
-    fn scope(&self, token: &str) -> Option<Scope> {
+    /// The credentials that a token belongs to, and what they permit.
+    pub(super) fn authenticate(&self, token: &str) -> Result<(AccessId, Scope), ControlError> {
         let (map, now) = (self.control.node.network_map(), (self.control.cluster.now)());
-        match credentials::find(&map.accesses, token, now) {
-            Some(access) if access.is_read_only => Some(Scope::ReadOnly),
-            Some(_) => Some(Scope::Full),
-            None => {
-                credentials::is_metrics_token(&map.accesses, token, now).then_some(Scope::Metrics)
-            }
+        if let Some(access) = credentials::find(&map.accesses, token, now) {
+            let scope = if access.is_read_only { Scope::ReadOnly } else { Scope::Full };
+            return Ok((access.id, scope));
         }
+        if let Some(access) = credentials::find_for_metrics(&map.accesses, token, now) {
+            return Ok((access.id, Scope::Metrics));
+        }
+        // A node that has just started knows no tokens, and a 401 would sign the browser out.
+        if map.boards.is_empty() {
+            let message = "this node is not connected to a cluster yet";
+            return Err(ControlError::Unavailable(message.to_owned()));
+        }
+        let message = "this session has ended: sign in again".to_owned();
+        Err(ControlError::Refused { status: StatusCode::UNAUTHORIZED, message })
     }
 }

@@ -1,5 +1,8 @@
 //! A browser's way over the page, by TLS.
 
+mod downloads;
+mod sessions;
+
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
     sync::Arc,
@@ -39,6 +42,14 @@ impl Answer {
     fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
+
+    fn json(&self) -> Value {
+        serde_json::from_slice(&self.body).unwrap_or_else(|_| panic!("{}", self.text()))
+    }
+
+    fn field(&self, name: &str) -> String {
+        self.json()[name].as_str().unwrap_or_else(|| panic!("{}", self.text())).to_owned()
+    }
 }
 
 /// An address of this machine that the page does not serve.
@@ -46,6 +57,10 @@ const SHUT_OUT: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
 
 impl Visit {
     async fn begin(world: &World, board: u8) -> Self {
+        Self::with_api(world, board, world.router(board)).await
+    }
+
+    async fn with_api(world: &World, board: u8, api: axum::Router) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let certificate = DashboardCertificate::kept_in(&folder.path().join("page"), "pi-1");
         let certificate = certificate.expect("a certificate");
@@ -58,8 +73,7 @@ impl Visit {
             .with_no_client_auth();
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
-        let router =
-            router(world.control(board), world.router(board), certificate.fingerprint(), 2_376);
+        let router = router(world.control(board), api, certificate.fingerprint(), 2_376);
         let connections = Connections::default();
         let serving =
             serve_tls(listener, certificate.config(), connections, router, |ip| ip != SHUT_OUT);
@@ -67,11 +81,32 @@ impl Visit {
         Self { address, browser: TlsConnector::from(Arc::new(browser)), serving }
     }
 
-    async fn send(&self, request: String) -> Answer {
+    async fn open(&self, request: &str) -> tokio_rustls::client::TlsStream<TcpStream> {
         let name = ServerName::try_from(HOST).expect("a name");
         let stream = TcpStream::connect(self.address).await.expect("it listens");
         let mut stream = self.browser.connect(name, stream).await.expect("a handshake");
         stream.write_all(request.as_bytes()).await.expect("it is sent");
+        stream
+    }
+
+    /// Sets the first password, and returns the session's token.
+    async fn set_up(&self) -> String {
+        self.post("/sign-in", "password=open+sesame&again=open+sesame").await.field("token")
+    }
+
+    /// Sends `target`, such as `GET /api/info`, with a token. Each of `headers` ends with CRLF.
+    /// HTTP/1.0 avoids chunked responses.
+    async fn call(&self, token: &str, target: &str, headers: &str, body: &str) -> Answer {
+        self.send(format!(
+            "{target} HTTP/1.0\r\nHost: {HOST}\r\nAuthorization: Bearer {token}\r\n{headers}\
+             Content-Length: {}\r\n\r\n{body}",
+            body.len()
+        ))
+        .await
+    }
+
+    async fn send(&self, request: String) -> Answer {
+        let mut stream = self.open(&request).await;
         let mut answer = Vec::new();
         // The board need not say goodbye.
         let _ = stream.read_to_end(&mut answer).await;

@@ -95,7 +95,8 @@ async fn metrics_credentials_match_nothing_that_an_older_node_checks() {
         bramble_cluster::Access::clone(state.access_by_name("prometheus").expect("issued"));
     assert_eq!((access.key, access.token), (bramble_cluster::Digest::default(), None));
     let all = [(access.id, access.clone())].into();
-    let is_valid = |token, at| bramble_control::credentials::is_metrics_token(&all, token, at);
+    let is_valid =
+        |token, at| bramble_control::credentials::find_for_metrics(&all, token, at).is_some();
     assert!(is_valid(token, access.created_at));
     assert!(!is_valid(token, access.expires_at) && !is_valid("other", access.created_at));
 }
