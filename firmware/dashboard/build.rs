@@ -1,48 +1,56 @@
 //! Compresses the dashboard's assets at build time, and lists them for `files.rs`.
 
-use std::{env, fs, io, io::Write, path::PathBuf};
+use std::{
+    env, fs,
+    io::{self, Write},
+    path::{Path, PathBuf},
+};
 
-use brotli::{BrotliCompress, enc::BrotliEncoderParams};
 use flate2::{Compression, Crc, write::GzEncoder};
 
 const ASSETS: &str = "assets";
 
 fn main() -> io::Result<()> {
     println!("cargo:rerun-if-changed={ASSETS}");
-    let mut files = Vec::new();
-    for folder in ["", "/vendor"] {
-        for entry in fs::read_dir(format!("{ASSETS}{folder}"))? {
-            let path = format!("{folder}/{}", entry?.file_name().display());
-            let kind = match path.rsplit('.').next() {
-                Some("js" | "mjs") => "text/javascript; charset=utf-8",
-                Some("css") => "text/css; charset=utf-8",
-                Some("wasm") => "application/wasm",
-                _ => continue,
-            };
-            files.push(file(&path, kind)?);
+    let out = PathBuf::from(env::var("OUT_DIR").map_err(io::Error::other)?);
+    let (mut files, mut directories) = (Vec::new(), vec![String::new()]);
+    while let Some(directory) = directories.pop() {
+        fs::create_dir_all(out.join(format!("{ASSETS}{directory}")))?;
+        for entry in fs::read_dir(format!("{ASSETS}{directory}"))? {
+            let entry = entry?;
+            let path = format!("{directory}/{}", entry.file_name().display());
+            if entry.file_type()?.is_dir() {
+                directories.push(path);
+            } else if let Some(kind) = media_type(&path) {
+                files.push(compress(&path, kind, &out)?);
+            }
         }
     }
     files.sort();
-    let out = PathBuf::from(env::var("OUT_DIR").map_err(io::Error::other)?);
     fs::write(out.join("dashboard.rs"), format!("&[{}]", files.join(",\n")))
 }
 
-/// A `File`, as source.
-fn file(path: &str, kind: &str) -> io::Result<String> {
+/// `None` for files that are not served, such as licences and type declarations.
+fn media_type(path: &str) -> Option<&'static str> {
+    match path.rsplit('.').next()? {
+        "js" | "mjs" => Some("text/javascript; charset=utf-8"),
+        "css" => Some("text/css; charset=utf-8"),
+        "svg" => Some("image/svg+xml"),
+        "wasm" => Some("application/wasm"),
+        _ => None,
+    }
+}
+
+/// Writes the compressed asset below `out`, and returns the source of its `File`.
+fn compress(path: &str, kind: &str, out: &Path) -> io::Result<String> {
     let content = fs::read(format!("{ASSETS}{path}"))?;
-    let (mut brotli, mut gzip, mut sum) =
-        (Vec::new(), GzEncoder::new(Vec::new(), Compression::best()), Crc::new());
-    BrotliCompress(
-        &mut &content[..],
-        &mut brotli,
-        &BrotliEncoderParams { lgwin: 18, ..Default::default() },
-    )?;
+    let (mut gzip, mut sum) = (GzEncoder::new(Vec::new(), Compression::best()), Crc::new());
     gzip.write_all(&content)?;
     sum.update(&content);
+    let name = format!("{ASSETS}{path}.gz");
+    fs::write(out.join(&name), gzip.finish()?)?;
     let tag = format!("W/\"{:x}-{:x}\"", sum.amount(), sum.sum());
     Ok(format!(
-        "File {{ path: {path:?}, kind: {kind:?}, tag: {tag:?}, brotli: b\"{}\", gzip: b\"{}\" }}",
-        brotli.escape_ascii(),
-        gzip.finish()?.escape_ascii()
+        "File {{ path: {path:?}, kind: {kind:?}, tag: {tag:?}, gzip: include_bytes!({name:?}) }}"
     ))
 }

@@ -136,6 +136,20 @@ pub struct Service {
     pub update: Option<Update>,
     /// Whether it has a previous specification.
     pub can_roll_back: bool,
+    /// The state version that last changed it.
+    pub version: u64,
+    /// The current revision of its stack, if that is stored.
+    pub stack_revision: Option<u64>,
+    /// Whether its stack is stopped.
+    pub is_stopped: bool,
+    /// The schedule of a job.
+    pub schedule: Option<String>,
+    /// The published ports that are open only on the nodes of its tasks.
+    pub host_ports: Vec<u16>,
+    /// The URLs of its ingress routes.
+    pub urls: Vec<String>,
+    /// Whether it is the cluster's own ingress proxy.
+    pub is_proxy: bool,
 }
 
 /// A published port.

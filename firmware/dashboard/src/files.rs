@@ -1,4 +1,7 @@
 //! Serves the dashboard's compressed assets with cache validators.
+//!
+//! Only gzip is embedded: every browser accepts it, and a second encoding would nearly double the
+//! assets' share of the binary.
 
 use axum::{
     http::{HeaderMap, StatusCode, header},
@@ -10,7 +13,6 @@ struct File {
     path: &'static str,
     kind: &'static str,
     tag: &'static str,
-    brotli: &'static [u8],
     gzip: &'static [u8],
 }
 
@@ -27,20 +29,11 @@ pub(super) fn respond(path: &str, headers: &HeaderMap) -> Response {
         return StatusCode::NOT_FOUND.into_response();
     };
     let value = |name| headers.get(name).and_then(|it| it.to_str().ok()).unwrap_or_default();
-    let known = [
-        (header::CACHE_CONTROL, "no-cache"),
-        (header::ETAG, file.tag),
-        (header::VARY, "accept-encoding"),
-    ];
+    let known = [(header::CACHE_CONTROL, "no-cache"), (header::ETAG, file.tag)];
     if value(header::IF_NONE_MATCH) == file.tag {
         return (StatusCode::NOT_MODIFIED, known).into_response();
     }
-    let (encoding, bytes) =
-        match value(header::ACCEPT_ENCODING).split(',').any(|it| it.trim() == "br") {
-            true => ("br", file.brotli),
-            false => ("gzip", file.gzip),
-        };
-    (known, [(header::CONTENT_TYPE, file.kind), (header::CONTENT_ENCODING, encoding)], bytes)
+    (known, [(header::CONTENT_TYPE, file.kind), (header::CONTENT_ENCODING, "gzip")], file.gzip)
         .into_response()
 }
 
@@ -49,13 +42,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn brotli_is_for_those_who_ask_for_it() {
-        for (asked, sent) in
-            [("gzip, deflate, br, zstd", "br"), ("gzip", "gzip"), ("br;q=0, gzip", "gzip")]
-        {
-            let headers = HeaderMap::from_iter([(header::ACCEPT_ENCODING, asked.parse().unwrap())]);
-            assert_eq!(respond("/main.js", &headers).headers()[header::CONTENT_ENCODING], sent);
+    fn assets_in_subdirectories_are_served_with_their_media_type() {
+        for (path, kind) in [
+            ("/pages/overview/applications.js", "text/javascript; charset=utf-8"),
+            ("/favicon.svg", "image/svg+xml"),
+        ] {
+            assert_eq!(respond(path, &HeaderMap::new()).headers()[header::CONTENT_TYPE], kind);
         }
+        assert!(paths().all(|path| path != "/vendor/README.md"));
     }
 
     #[test]

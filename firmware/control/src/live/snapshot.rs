@@ -7,7 +7,10 @@ use bramble_api_types::{
     service::STACK_LABEL,
     words::word,
 };
-use bramble_cluster::{ClusterState, Node, NodeId, PROBLEMS_LABEL, Service, Slot, Task, TaskCause};
+use bramble_cluster::{
+    ClusterState, Node, NodeId, PROBLEMS_LABEL, PublishMode, SCHEDULE_LABEL, Service, Slot, Task,
+    TaskCause,
+};
 use serde::Serialize;
 
 use crate::{
@@ -37,8 +40,10 @@ pub(super) fn render(before: &View, control: &Control) -> View {
     for (node, vitals) in (control.cluster.vitals)() {
         put(format!("readings {node}"), text(&readings(&vitals)));
     }
+    let mut urls = bramble_planner::ingress::urls(&state);
     for service in state.services().values() {
-        put(format!("service {}", service.id), text(&of_service(&state, service)));
+        let urls = urls.remove(&service.id).unwrap_or_default();
+        put(format!("service {}", service.id), text(&of_service(&state, service, urls)));
     }
     for task in state.tasks().values() {
         put(format!("task {}", task.id), text(&of_task(task)));
@@ -73,13 +78,15 @@ fn of_node(node: &Node, leader: Option<NodeId>) -> json::Node {
     }
 }
 
-fn of_service(state: &ClusterState, service: &Service) -> json::Service {
+fn of_service(state: &ClusterState, service: &Service, urls: Vec<String>) -> json::Service {
     let (spec, replicas) = (&service.spec, state.replicas(service));
     let ports = service.endpoint.ports.iter().map(|port| Port {
         published: port.published,
         target: port.target,
         protocol: word(port.protocol).to_owned(),
     });
+    let host_ports = service.endpoint.ports.iter().filter(|port| port.mode == PublishMode::Host);
+    let stack = spec.stack().and_then(|name| state.stacks().get(name));
     json::Service {
         id: service.id.to_string(),
         name: spec.name.clone(),
@@ -95,6 +102,13 @@ fn of_service(state: &ClusterState, service: &Service) -> json::Service {
             message: update.message.clone(),
         }),
         can_roll_back: service.previous_spec.is_some(),
+        version: service.version.0,
+        stack_revision: stack.and_then(|stack| stack.revisions.last()).map(|it| it.number),
+        is_stopped: service.is_stopped,
+        schedule: spec.labels.get(SCHEDULE_LABEL).cloned(),
+        host_ports: host_ports.map(|port| port.published).collect(),
+        urls,
+        is_proxy: service.id == bramble_cluster::ingress::PROXY_SERVICE,
     }
 }
 

@@ -1,0 +1,49 @@
+// Tells the user when the state on screen cannot be trusted.
+
+import { count, sentence, urlHost } from '../lib/format.js';
+import { cluster, connection, hasSnapshot, nodes, problems, refusal } from '../lib/live.js';
+import { byUrgency, openProblems, problemStatus } from '../lib/status.js';
+import { Button, html, Notice } from '../ui.js';
+
+/** @import {Status, View} from '../lib/types.js' */
+
+const DASHBOARD_PORT = 7443;
+
+/** @type {() => Status} */
+export function clusterStatus() {
+  if (connection.value === 'lost') return { tone: 'bad', label: 'Offline' };
+  if (connection.value === 'connecting') return { tone: 'neutral', label: 'Connecting…' };
+  if (!cluster().has_quorum) return { tone: 'bad', label: 'No quorum' };
+  const open = openProblems().map(problemStatus).sort(byUrgency);
+  if (open.length > 0) return { tone: open[0].tone, label: count(open.length, 'problem') };
+  return problems().length > 0 ? { tone: 'busy', label: 'Starting services' } : { tone: 'good', label: 'Healthy' };
+}
+
+/** Links to the current page on the other nodes. @type {() => View[]} */
+function otherNodes() {
+  return nodes()
+    .filter((it) => it.role !== 'witness' && it.state === 'ready')
+    .map(({ name, addresses }) => ({ name, hosts: addresses.map(urlHost) }))
+    .filter(({ hosts }) => hosts.length > 0 && !hosts.includes(location.hostname))
+    .map(({ name, hosts: [host] }) => html`
+      <${Button} key=${host} small href="https://${host}:${DASHBOARD_PORT}/${location.hash}">${name} · ${host}<//>`);
+}
+
+/** @type {() => View} */
+export function ConnectionBanner() {
+  const isLost = connection.value === 'lost';
+  if (!isLost && (!hasSnapshot() || cluster().has_quorum)) return null;
+  const others = otherNodes();
+  const text = [
+    isLost
+      ? `${sentence(refusal.value || 'this node is not responding')} Retrying.`
+      : 'This node reaches too few managers. Running tasks continue, but changes are blocked until more are online.',
+    hasSnapshot() && 'This page shows the last known state.',
+    others.length > 0 && 'You can also sign in on another node.',
+  ];
+  return html`<div class="banner">
+    <${Notice} tone="bad" title=${isLost ? 'Connection lost' : 'No quorum'} actions=${others}>
+      ${text.filter(Boolean).join(' ')}
+    <//>
+  </div>`;
+}

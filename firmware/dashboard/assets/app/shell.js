@@ -1,0 +1,100 @@
+// The frame around every page: navigation, the connection banner and the page that the route names.
+
+import { follow, hasSnapshot, isCurrent } from '../lib/live.js';
+import { href, route } from '../lib/router.js';
+import { signOut } from '../lib/session.js';
+import Overview from '../pages/overview.js';
+import { Confirmations } from '../ui/dialogs.js';
+import { Toasts } from '../ui/toasts.js';
+import { Button, classes, Empty, ErrorState, html, Icon, Loading, PageHeader, Resource, useModule } from '../ui.js';
+import { useErrorBoundary, useLayoutEffect } from '../vendor/hooks.mjs';
+import { render } from '../vendor/preact.mjs';
+import { ConnectionBanner, clusterStatus } from './connection.js';
+
+/** @import {PageProps} from '../lib/router.js' */
+/** @import {View} from '../lib/types.js' */
+/** @typedef {() => Promise<{default: (props: PageProps) => View}>} Loader */
+
+/**
+ * A page has either its own entry in the navigation, or a `parent`.
+ * @type {{id: string, label?: string, icon?: string, parent?: string, load?: Loader}[]}
+ */
+const PAGES = [
+  { id: 'overview', label: 'Overview', icon: 'layout-dashboard' },
+  { id: 'stacks', label: 'Stacks', icon: 'layers', load: () => import('../pages/stacks.js') },
+  { id: 'services', parent: 'stacks', load: () => import('../pages/services.js') },
+  { id: 'nodes', label: 'Nodes', icon: 'server', load: () => import('../pages/nodes.js') },
+  { id: 'storage', label: 'Storage', icon: 'hard-drive', load: () => import('../pages/storage.js') },
+  { id: 'images', label: 'Images', icon: 'package', load: () => import('../pages/images.js') },
+  { id: 'secrets', label: 'Secrets', icon: 'key-round', load: () => import('../pages/secrets.js') },
+  { id: 'settings', label: 'Settings', icon: 'settings', load: () => import('../pages/settings.js') },
+];
+
+/** Pages that render at once, also without a connection. @type {Map<string, (props: PageProps) => View>} */
+const loadedPages = new Map([['overview', Overview]]);
+
+/** Replaces the sign-in page with the dashboard. @type {() => void} */
+export function start() {
+  const root = Object.assign(document.createElement('div'), { id: 'dashboard' });
+  document.body.replaceChildren(root);
+  follow();
+  render(html`<${App} />`, root);
+}
+
+/** @type {() => View} */
+function App() {
+  const { page, path } = route.value;
+  const key = href(page, path[0] ?? '');
+  useLayoutEffect(() => {
+    scrollTo(0, 0);
+    document.querySelector('main')?.focus({ preventScroll: true });
+  }, [key]);
+  return html`
+    <${Sidebar} />
+    <main tabindex="-1">
+      <${ConnectionBanner} />
+      <div class=${classes('content', !isCurrent() && 'stale')}>
+        ${hasSnapshot() ? html`<${Page} key=${key} ...${route.value} />` : html`<${Loading} label="Connecting…" />`}
+      </div>
+    </main>
+    <${Confirmations} />
+    <${Toasts} />`;
+}
+
+/** @type {() => View} */
+function Sidebar() {
+  const current = PAGES.find((it) => it.id === route.value.page);
+  const { tone, label } = clusterStatus();
+  return html`<header class="sidebar">
+    <a class="brand" href=${href()}><img src="/favicon.svg" alt="" />Bramble</a>
+    <nav aria-label="Main">
+      ${PAGES.filter((it) => !it.parent).map(({ id, label, icon }) => html`
+        <a key=${id} href=${href(id)} aria-current=${id === (current?.parent ?? current?.id) && 'page'}>
+          <${Icon} name=${icon} />${label}
+        </a>`)}
+    </nav>
+    <div class="sidebar-footer">
+      <a class="badge ${tone}" href=${href()} aria-live="polite">${label}</a>
+      <${Button} kind="ghost" icon="log-out" label="Sign out" onClick=${() => signOut()} />
+    </div>
+  </header>`;
+}
+
+/** An error in a page leaves the navigation usable. @type {(props: PageProps & {page: string}) => View} */
+function Page({ page, ...props }) {
+  const [error, retry] = useErrorBoundary((error) => console.error(error));
+  const load = PAGES.find((it) => it.id === page)?.load;
+  const loading = useModule(async () => {
+    if (load) loadedPages.set(page, (await load()).default);
+  });
+  const component = loadedPages.get(page);
+  if (error) {
+    return html`<${PageHeader} title="Something went wrong" />
+      <${ErrorState} title="This page could not be displayed" error=${error} onRetry=${retry} />`;
+  }
+  if (component) return html`<${component} ...${props} />`;
+  if (load) return html`<${Resource} of=${loading} />`;
+  return html`<${PageHeader} title="Page not found" />
+    <${Empty} icon="search" title="There is no page at this address"
+      actions=${html`<${Button} href=${href()}>Go to the overview<//>`} />`;
+}

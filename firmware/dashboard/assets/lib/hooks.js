@@ -1,0 +1,96 @@
+// Hooks for asynchronous work: loading data and modules, and running actions.
+
+import { useEffect, useMemo, useRef, useState } from '../vendor/hooks.mjs';
+import { computed } from '../vendor/signals.mjs';
+import { errorText } from './format.js';
+import { cluster, connection, isVisible } from './live.js';
+
+/**
+ * @template T
+ * @typedef {{data: T | undefined, error: Error | undefined, isLoading: boolean, reload: () => Promise<void>}} Resource
+ */
+
+const hasQuorum = computed(() => cluster().has_quorum);
+const isLost = computed(() => connection.value === 'lost');
+
+/**
+ * Loads data when `inputs` change, after an outage, and every `interval` milliseconds while the tab is visible.
+ * A reload keeps the previous data until it succeeds; new inputs discard it.
+ * @template T
+ * @param {(signal: AbortSignal) => Promise<T>} load
+ * @param {unknown[]} [inputs]
+ * @param {{interval?: number}} [options]
+ * @returns {Resource<T>}
+ */
+export function useResource(load, inputs = [], { interval } = {}) {
+  /** @type {Omit<Resource<T>, 'reload'>} */
+  const state = useMemo(() => ({ data: undefined, error: undefined, isLoading: true }), inputs);
+  const [, setRevision] = useState(0);
+  const latest = useRef({ load, state });
+  latest.current = { load, state };
+  const pending = useRef(new AbortController());
+
+  const reload = useMemo(() => async () => {
+    pending.current.abort();
+    pending.current = new AbortController();
+    const [{ signal }, { load, state }] = [pending.current, latest.current];
+    state.isLoading = true;
+    const outcome = await Promise.resolve(signal).then(load)
+      .then((data) => ({ data, error: undefined }), (error) => ({ error }));
+    if (signal.aborted) return;
+    Object.assign(state, outcome, { isLoading: false });
+    setRevision((revision) => revision + 1);
+  }, []);
+
+  // Requests to a lost node would hang, and occupy the connections that the live view needs to recover.
+  useEffect(() => {
+    if (!isLost.value) reload();
+    return () => pending.current.abort();
+  }, [state, isLost.value, hasQuorum.value]);
+
+  useEffect(() => {
+    if (!interval) return;
+    const timer = setInterval(() => isVisible.value && !isLost.value && !state.isLoading && reload(), interval);
+    return () => clearInterval(timer);
+  }, [state, interval]);
+
+  return { ...state, reload };
+}
+
+/**
+ * Imports a module on demand. Browsers remember a failed import until the document is loaded again, so that is
+ * what a retry does, and what happens if an import still fails after an outage.
+ * @type {<T>(load: () => Promise<T>) => Resource<T>}
+ */
+export function useModule(load) {
+  const sawOutage = useRef(false);
+  sawOutage.current ||= isLost.value;
+  const resource = useResource((signal) => load().catch((cause) => {
+    // Browsers report a failed download as a TypeError.
+    if (!(cause instanceof TypeError)) throw cause;
+    if (sawOutage.current && !signal.aborted) location.reload();
+    throw new Error(`a part of the dashboard could not be downloaded (${cause.message})`);
+  }));
+  return { ...resource, reload: async () => location.reload() };
+}
+
+/**
+ * Tracks an action. `run` never rejects: a failure appears in `error`.
+ * @template {unknown[]} A
+ * @param {(...parameters: A) => unknown} action
+ * @returns {{run: (...parameters: A) => Promise<void>, isBusy: boolean, error: string}}
+ */
+export function useAction(action) {
+  const [state, setState] = useState({ isBusy: false, error: '' });
+  /** @type {(...parameters: A) => Promise<void>} */
+  const run = async (...parameters) => {
+    setState({ isBusy: true, error: '' });
+    try {
+      await action(...parameters);
+      setState({ isBusy: false, error: '' });
+    } catch (error) {
+      setState({ isBusy: false, error: errorText(error) });
+    }
+  };
+  return { ...state, run };
+}

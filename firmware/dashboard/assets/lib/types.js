@@ -1,0 +1,44 @@
+// Shared types. The live objects mirror firmware/api-types/src/live.rs; an older leader omits the optional fields.
+
+/** @typedef {object | string | number | boolean | null | undefined} View Anything that Preact renders. */
+/** @typedef {'good' | 'warning' | 'bad' | 'busy' | 'neutral'} Tone */
+/** @typedef {{tone: Tone, label: string}} Status */
+
+/** @typedef {{has_quorum: boolean, problems?: Problem[] | null}} Cluster */
+/** @typedef {{kind: string, label: string, object: string, id: string, name: string, text: string}} Problem */
+/** @typedef {{id: string, name: string, address: string, is_admitted: boolean}} PendingNode */
+/** @typedef {{name: string, revision: number | null, is_stopped: boolean}} Stack */
+/** @typedef {{published: number, target: number, protocol: string}} Port */
+
+/**
+ * @typedef {{
+ *   id: string, name: string, role: string, availability: string, state: string, since: number, message: string,
+ *   has_left: boolean, addresses: string[], architecture: string, version: string, problems: string | null,
+ * }} Node
+ */
+
+/**
+ * @typedef {{
+ *   cpu_percent: number, memory_used_bytes: number, memory_total_bytes: number, temperature_celsius: number | null,
+ *   disk_used_bytes: number, disk_total_bytes: number, uptime_seconds: number,
+ * }} Readings
+ */
+
+/**
+ * @typedef {{
+ *   id: string, name: string, stack: string | null, image: string, mode: string, running: number, desired: number,
+ *   completed: number, ports: Port[], update: {state: string, message: string} | null, can_roll_back: boolean,
+ *   version?: number, stack_revision?: number | null, is_stopped?: boolean, schedule?: string | null,
+ *   host_ports?: number[], urls?: string[], is_proxy?: boolean,
+ * }} Service
+ */
+
+/**
+ * @typedef {{
+ *   id: string, service: string, name: string, slot: string, board: string | null, state: string, desired: string,
+ *   since: number, message: string, error: string, exit_code: number | null, created: number, created_at: number,
+ *   cause: string,
+ * }} Task
+ */
+
+export {};

@@ -1,0 +1,103 @@
+// The applications: each stack, and each service that belongs to none.
+
+import { post } from '../../lib/api.js';
+import { byName, count, imageName, matches } from '../../lib/format.js';
+import { services, servicesOf, stacks } from '../../lib/live.js';
+import { href } from '../../lib/router.js';
+import { serviceStatus, stackStatus } from '../../lib/status.js';
+import { Badge, Button, Card, Empty, html, Links, SearchField, Survival, useState } from '../../ui.js';
+
+/** @import {Service, Status, View} from '../../lib/types.js' */
+/** @typedef {{name: string, link: string, detail: string, status: Status, services: Service[]}} Application */
+
+export const NEW_STACK = '#/stacks?new=1';
+
+const EXAMPLE = `services:
+  web:
+    image: nginx
+    ports:
+      - "8080:80"
+`;
+
+/** @type {() => Application[]} */
+export function applications() {
+  const ofStacks = stacks().map(({ name }) => ({
+    name,
+    link: href('stacks', name),
+    detail: count(servicesOf(name).length, 'service'),
+    status: stackStatus(name),
+    services: servicesOf(name),
+  }));
+  const ofServices = services().filter((it) => !it.stack && !it.is_proxy).map((service) => ({
+    name: service.name,
+    link: href('services', service.name),
+    detail: imageName(service.image),
+    status: serviceStatus(service),
+    services: [service],
+  }));
+  return [...ofStacks, ...ofServices].sort(byName);
+}
+
+/** @type {(service: Service) => string} */
+const searchText = ({ name, image, urls = [], ports }) =>
+  [name, imageName(image), ...urls, ...ports.map((it) => it.published)].join(' ');
+
+/** @type {() => View} */
+export function Applications() {
+  const [search, setSearch] = useState('');
+  const shown = applications()
+    .filter((it) => matches(search, it.name, it.status.label, ...it.services.map(searchText)));
+  return html`<section class="column" aria-labelledby="applications">
+    <div class="row between">
+      <h2 id="applications">Applications</h2>
+      <${SearchField} label="Search applications" value=${search} onInput=${setSearch} />
+    </div>
+    ${shown.length > 0
+      ? html`<ul class="applications">${shown.map((it) => html`<${ApplicationCard} key=${it.link} ...${it} />`)}</ul>`
+      : html`<${Card}><${Empty} icon="search" title="No application matches “${search}”">
+          Search by name, service, image, address or state.
+        <//><//>`}
+  </section>`;
+}
+
+/** @type {(props: Application) => View} */
+function ApplicationCard({ name, link, detail, status, services }) {
+  const isIdle = status.tone === 'neutral';
+  const isPublished = services.some((it) => it.urls?.length || it.ports.length);
+  return html`<li class="card application">
+    <div class="application-header">
+      <span class="tile" aria-hidden="true">${name[0]}</span>
+      <div class="grow">
+        <h3 class="truncate"><a class="name" href=${link} title=${name}>${name}</a></h3>
+        <p class="muted small truncate">${detail}</p>
+      </div>
+      <${Badge} ...${status} />
+    </div>
+    <div class="row between small">
+      ${isPublished && !isIdle
+        ? html`<${Links} services=${services} />`
+        : html`<span class="muted">${isIdle ? 'Not running' : 'No published port'}</span>`}
+      ${!isIdle && html`<${Survival} services=${services} />`}
+    </div>
+  </li>`;
+}
+
+/** @type {() => View} */
+export function FirstSteps() {
+  const actions = html`<${Button} kind="primary" icon="plus" href=${NEW_STACK}>New stack<//>`;
+  return html`<div class="column">
+    <${Card}><${Empty} icon="layers" title="Deploy your first application" actions=${actions}>
+      Paste the Compose file from an application’s documentation. You see a plan before anything changes.
+    <//><//>
+    <div class="split">
+      <${Card} title="Try an example">
+        <p class="muted">Start the nginx web server on port 8080 of every node, as a stack named hello.</p>
+        <${Button} icon="play" onClick=${() => post('/bramble/stacks/hello', { Compose: EXAMPLE })}>Run the example<//>
+      <//>
+      <${Card} title="Use your terminal">
+        <p class="muted">With client credentials, the docker command on your computer manages this cluster.</p>
+        <${Button} icon="key-round" href=${href('settings')}>Get credentials<//>
+      <//>
+    </div>
+  </div>`;
+}
