@@ -223,6 +223,8 @@ impl World {
             live: Live::default(),
             backups: bramble_storage::backup::BackupState::open(layout.data_dir()),
             mirrors: bramble_storage::mirror::Mirrors::default(),
+            usage: Default::default(),
+            os_offer: watch::Sender::default(),
         });
         self.boards
             .lock()

@@ -98,7 +98,7 @@ pub use runtime_spec::Bind;
 pub use spec::{LEAST_MEMORY, SpecError, check_request, file_owner, identity, signal_number};
 pub use status::{ContainerExit, ContainerState, ContainerStatus, ExecId, KeeperEvent};
 pub use terminal_size::TerminalSize;
-pub use usage::{Traffic, Usage};
+pub use usage::{Counters, Traffic, Usage};
 pub use volume_probe::probe_volume;
 pub use volume_store::{CreateVolumeError, Volume, VolumeStore, directory_size};
 pub use volumes::replacement::Replacement;

@@ -75,6 +75,26 @@ pub struct Traffic {
     pub writes: u64,
 }
 
+/// The part of [`Usage`] that is cheap enough to sample continuously.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Counters {
+    /// The CPU time since the container started.
+    pub cpu: Duration,
+    /// Memory in use, without inactive page cache.
+    pub working_set_bytes: u64,
+}
+
+/// Reads three files per container. Containers without a cgroup are left out.
+pub(crate) fn counters(layout: &Layout, ids: &[ContainerId]) -> BTreeMap<ContainerId, Counters> {
+    let Ok(hierarchies) = Hierarchies::find() else { return BTreeMap::new() };
+    let is_unified = cgroups::is_unified();
+    let read = |id: &ContainerId| {
+        let files = Files(hierarchies.folders(&layout.container_cgroup(*id)));
+        Some((*id, files.counters(is_unified)?))
+    };
+    ids.iter().filter_map(read).collect()
+}
+
 /// Looks at a container, whose first process is `pid`.
 pub(crate) fn look(layout: &Layout, id: ContainerId, pid: u32) -> Usage {
     let cgroup = layout.container_cgroup(id);
@@ -112,6 +132,22 @@ impl Files {
 
     fn usage(&self, is_unified: bool) -> Usage {
         if is_unified { self.unified() } else { self.legacy() }
+    }
+
+    fn counters(&self, is_unified: bool) -> Option<Counters> {
+        let field = |file: &str, name: &str| {
+            self.read(file).lines().find_map(|line| line.strip_prefix(name)?.parse::<u64>().ok())
+        };
+        let (cpu, memory, inactive) = if is_unified {
+            let cpu = Duration::from_micros(field("cpu.stat", "usage_usec ")?);
+            (cpu, "memory.current", "inactive_file ")
+        } else {
+            let cpu = Duration::from_nanos(self.number("cpuacct.usage")?);
+            (cpu, "memory.usage_in_bytes", "total_inactive_file ")
+        };
+        let inactive = field("memory.stat", inactive).unwrap_or(0);
+        let working_set_bytes = self.number(memory).unwrap_or(0).saturating_sub(inactive);
+        Some(Counters { cpu, working_set_bytes })
     }
 
     fn unified(&self) -> Usage {
@@ -303,6 +339,24 @@ mod tests {
         }
         assert_eq!((unified.pids_limit, legacy.pids_limit), (None, Some(100)));
         assert_eq!((unified.memory["inactive_file"], legacy.cpu_by_processor.len()), (2, 2));
+    }
+
+    #[test]
+    fn counters_exclude_inactive_cache_in_both_cgroup_versions() {
+        let directory = tempfile::tempdir().unwrap();
+        let files = Files(vec![directory.path().to_owned()]);
+        assert_eq!((files.counters(true), files.counters(false)), (None, None));
+        for (name, text) in [
+            ("cpu.stat", "usage_usec 3000\n"),
+            ("cpuacct.usage", "3000000\n"),
+            ("memory.current", "50\n"),
+            ("memory.usage_in_bytes", "60\n"),
+            ("memory.stat", "inactive_file 10\ntotal_inactive_file 20\n"),
+        ] {
+            fs::write(directory.path().join(name), text).unwrap();
+        }
+        let expected = Some(Counters { cpu: Duration::from_millis(3), working_set_bytes: 40 });
+        assert_eq!((files.counters(true), files.counters(false)), (expected, expected));
     }
 
     #[test]

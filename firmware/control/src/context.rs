@@ -6,6 +6,7 @@ use bramble_build::Builder;
 use bramble_engine::Engine;
 use bramble_images::ImageStore;
 use bramble_storage::{backup::BackupState, mirror::Mirrors};
+use tokio::sync::watch;
 
 use crate::{
     cluster::Cluster,
@@ -13,8 +14,9 @@ use crate::{
     live_view::viewers::Live,
     local_node::{Containers, LocalNode},
     membership::Membership,
-    operating_system::OperatingSystem,
+    operating_system::{OperatingSystem, OsOffer},
     password::PasswordVerifier,
+    usage_history::UsageHistory,
 };
 
 /// The cluster and the local node.
@@ -45,6 +47,10 @@ pub struct Control {
     pub backups: Arc<BackupState>,
     /// The live state of this node's copies of replicated volumes.
     pub mirrors: Mirrors,
+    /// The last hour of this node's readings and of its services' usage.
+    pub usage: UsageHistory,
+    /// The OS update that this node last found as the leader.
+    pub os_offer: watch::Sender<OsOffer>,
 }
 
 impl fmt::Debug for Control {

@@ -1,12 +1,12 @@
 //! Looking into containers, from the daemon's side. None of it disturbs the keeper.
 
-use std::{io, path::PathBuf};
+use std::{collections::BTreeMap, io, path::PathBuf};
 
 use bramble_cluster::ContainerId;
 
 use super::Keeper;
 use crate::{
-    ContainerRoot, ContainerState, Layout, Process, Usage, processes, root,
+    ContainerRoot, ContainerState, Counters, Layout, Process, Usage, processes, root,
     runtime_spec::RuntimeSpec, usage,
 };
 
@@ -40,6 +40,14 @@ impl Keeper {
         let id = id.into();
         let Some(pid) = self.pid(id) else { return Usage::default() };
         self.blocking(move |layout| usage::look(layout, id, pid)).await
+    }
+
+    /// The CPU time and memory of several containers.
+    pub async fn counters(&self, ids: Vec<ContainerId>) -> BTreeMap<ContainerId, Counters> {
+        if ids.is_empty() {
+            return BTreeMap::new();
+        }
+        self.blocking(move |layout| usage::counters(layout, &ids)).await
     }
 
     /// Waits until a container exits or fails to start; `None` if it or the supervisor is gone.
