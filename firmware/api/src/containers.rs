@@ -38,8 +38,9 @@ use crate::{
 };
 
 pub(crate) fn routes() -> Routes {
-    Routes::on(Target::Local)
+    Routes::on(Target::NamedNode)
         .read("/containers/json", get(list))
+        .and_on(Target::Local)
         .change("/containers/create", post(create::create))
         .change("/containers/prune", post(change::prune))
         .and_on(Target::Container)

@@ -2,7 +2,7 @@
 
 mod line;
 
-use std::{convert::Infallible, sync::Arc};
+use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
 
 use axum::{
     body::{Body, Bytes},
@@ -18,7 +18,10 @@ use bramble_control::{
     logs::{self, Item, Subject, relay},
     lookup,
 };
-use futures_util::StreamExt;
+use futures_util::{
+    StreamExt,
+    stream::{self, BoxStream},
+};
 
 use crate::{
     error::ApiError,
@@ -29,10 +32,14 @@ use crate::{
 
 pub(crate) use self::line::Style;
 
+/// The most services in one request.
+const SERVICES: usize = 64;
+
 pub(crate) fn routes() -> Routes {
     Routes::on(Target::Leader)
         .read("/services/{id}/logs", get(of_service))
         .read("/tasks/{id}/logs", get(of_task))
+        .read("/bramble/service-logs", get(of_services))
         .and_on(Target::Local)
         .read("/bramble/log", get(of_this_node))
 }
@@ -49,6 +56,26 @@ async fn of_service(
     Ok(answer(&control, Subject::Service(service.id), style, query(&parameters)?))
 }
 
+/// `GET /bramble/service-logs?service=A&service=B`: several logs on one connection, because browsers
+/// open only six. The client orders the lines.
+async fn of_services(
+    State(control): State<Arc<Control>>,
+    parameters: Parameters,
+) -> Result<Response, ApiError> {
+    let (state, names) = (control.cluster.state(), parameters.all("service"));
+    if !(1..=SERVICES).contains(&names.len()) {
+        let message = format!("invalid `service` parameters: expected 1 to {SERVICES} services");
+        return Err(ControlError::BadRequest(message).into());
+    }
+    let (style, query) = (Style::parse(&parameters, false)?, query(&parameters)?);
+    let mut ids = BTreeSet::new();
+    for name in &names {
+        ids.insert(lookup::service(&state, name)?.id);
+    }
+    let all = ids.into_iter().map(|id| encoded(&control, Subject::Service(id), style, query));
+    Ok(streams::respond(style.shape.content_type(), stream::select_all(all)))
+}
+
 /// `GET /tasks/{id}/logs`
 async fn of_task(
     State(control): State<Arc<Control>>,
@@ -62,13 +89,22 @@ async fn of_task(
 }
 
 fn answer(control: &Arc<Control>, subject: Subject, style: Style, query: LogQuery) -> Response {
+    streams::respond(style.shape.content_type(), encoded(control, subject, style, query))
+}
+
+fn encoded(
+    control: &Arc<Control>,
+    subject: Subject,
+    style: Style,
+    query: LogQuery,
+) -> BoxStream<'static, Vec<u8>> {
     let frames = logs::read(Arc::clone(control), subject, query).filter_map(move |item| {
         std::future::ready(match item {
             Item::Line(source, line) => style.write(Some(&source), &line),
             Item::Incomplete(message) => Some(style.complain(&message)),
         })
     });
-    streams::respond(style.shape.content_type(), frames)
+    frames.boxed()
 }
 
 /// `GET /bramble/log?tasks=…`: the logs of this node's tasks, in the [`relay`] format.

@@ -9,7 +9,11 @@ use axum::{
     routing::{delete, get, post},
 };
 use bramble_api_types::node::{Node, NodeSpec};
-use bramble_control::{Control, nodes, peer::FORWARDED};
+use bramble_control::{
+    Control, nodes,
+    peer::FORWARDED,
+    rehearsal::drain::{self, DrainPlan},
+};
 
 use crate::{
     body::JsonBody,
@@ -27,6 +31,7 @@ pub(crate) fn routes() -> Routes {
         .read("/nodes/{id}", get(inspect))
         .change("/nodes/{id}", delete(remove))
         .change("/nodes/{id}/update", post(update))
+        .read("/bramble/nodes/{id}/drain-plan", get(drain_plan))
         .read(
             "/bramble/applicants",
             get(async |State(it): State<Arc<Control>>| Json(nodes::pending(&it))),
@@ -61,6 +66,13 @@ async fn update(
     JsonBody(spec): JsonBody<NodeSpec>,
 ) -> Result<(), ApiError> {
     Ok(nodes::update(&control, &id, parameters.version()?, spec).await?)
+}
+
+async fn drain_plan(
+    State(control): State<Arc<Control>>,
+    Path(id): Path<String>,
+) -> Result<Json<DrainPlan>, ApiError> {
+    Ok(Json(drain::plan(&control, &id).await?))
 }
 
 async fn remove(

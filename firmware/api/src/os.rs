@@ -1,12 +1,12 @@
 //! `/bramble/os` and `/bramble/power`: the operating system and the power of this board, or of
 //! another one by `?node=`.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 use axum::{
     Json,
     body::Body,
-    extract::State,
+    extract::{Path, State},
     http::StatusCode,
     response::Response,
     routing::{get, post},
@@ -34,6 +34,8 @@ pub(crate) fn routes() -> Routes {
         .change("/bramble/power/reboot", post(reboot))
         .change("/bramble/power/off", post(power_off))
         .and_on(Target::Leader)
+        .read("/bramble/os/offers", get(offers))
+        .change("/bramble/os/offers/{id}/stage", post(stage_offer))
         .read("/bramble/os/rollout", get(rollout))
         .change("/bramble/os/rollout", post(start_rollout))
         .change("/bramble/os/rollout/cancel", post(cancel_rollout))
@@ -59,6 +61,20 @@ async fn try_once(State(control): State<Arc<Control>>) -> Result<StatusCode, Api
 async fn commit(State(control): State<Arc<Control>>) -> Result<StatusCode, ApiError> {
     control.system.commit().await?;
     Ok(StatusCode::OK)
+}
+
+/// `GET /bramble/os/offers`: the offered version by node ID.
+async fn offers(State(control): State<Arc<Control>>) -> Json<BTreeMap<String, String>> {
+    let versions = control.os_offer.borrow().versions.clone();
+    Json(versions.into_iter().map(|(node, version)| (node.to_string(), version)).collect())
+}
+
+/// `POST /bramble/os/offers/{id}/stage`
+async fn stage_offer(
+    State(control): State<Arc<Control>>,
+    Path(id): Path<String>,
+) -> Result<Response, ApiError> {
+    Ok(streams::progress(os::stage_offer(control, &id)?))
 }
 
 /// `GET /bramble/os/rollout`

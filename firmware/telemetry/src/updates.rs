@@ -12,7 +12,7 @@ use bramble_cluster::{ClusterState, NodeId, NodeState, OsRolloutCommand, chain};
 use bramble_control::{
     Control,
     images::resolve::newest_image,
-    operating_system::Archive,
+    operating_system::{Archive, OsOffer},
     os,
     os_rollout::{OsRollouts, WARNING_SOURCE},
 };
@@ -98,6 +98,8 @@ impl Updates<'_> {
             let nodes = versions(&states.borrow());
             let pause = match self.newer_systems(nodes.keys()).await {
                 Ok(systems) => {
+                    let offer = OsOffer { url: url.to_owned(), versions: systems.clone() };
+                    self.control.os_offer.send_replace(offer);
                     self.offers.send_modify(|offers| offers.systems = systems);
                     CHECK_INTERVAL
                 }

@@ -62,3 +62,23 @@ async fn a_followed_log_ends_with_its_service_and_takes_new_tasks_in() {
     world.apply(vec![Command::RemoveService { id }]);
     assert_eq!(log.line().await, None);
 }
+
+#[tokio::test]
+async fn several_service_logs_share_one_response() {
+    let world = World::new(2);
+    for (number, name) in [(1, "shop"), (2, "blog")] {
+        let service = create(&world.board(1), &crate::fixture::with("/Name", name.into())).await;
+        let task = world.run_task(service, 1, number);
+        let (stream, line) = (LogStream::Output, name.as_bytes().to_vec());
+        let entry = LogEntry { at_nanoseconds: 1, stream, line, is_partial: false };
+        let logs = [(task, vec![entry])].into();
+        world.add_board(number, FakeBoard { logs, ..FakeBoard::new(number) });
+    }
+    let (client, path) = (world.board(1), "/bramble/service-logs?stdout=1");
+    let response = client.get(&format!("{path}&service=shop&service=blog&service=shop")).await;
+    let text = String::from_utf8_lossy(&response.body);
+    assert_eq!((text.matches("shop\n").count(), text.matches("blog\n").count()), (1, 1), "{text}");
+    assert_eq!(client.get(path).await.status, 400);
+    assert_eq!(client.get(&format!("{path}{}", "&service=shop".repeat(65))).await.status, 400);
+    assert_eq!(client.get(&format!("{path}&service=none")).await.status, 404);
+}

@@ -168,3 +168,20 @@ fn a_node_looks_as_docker_expects() {
         })
     );
 }
+
+#[tokio::test]
+async fn a_drain_plan_keeps_the_quorum_and_changes_nothing() {
+    use crate::fixture::{create, with};
+
+    for (nodes, outcome, other) in [(2, "moves", "waits"), (1, "waits", "moves")] {
+        let world = World::new(nodes);
+        let service = create(&world.board(1), &with("/Mode/Replicated/Replicas", json!(1))).await;
+        world.run_task(service, 1, 1);
+        let before = world.state();
+        let plan = world.board(nodes).get("/bramble/nodes/board1/drain-plan").await.json();
+        assert_eq!(plan[outcome][0]["task"], "web.1", "{plan}");
+        assert_eq!(plan[other], json!([]), "{plan}");
+        assert_eq!(world.board(1).get("/bramble/nodes/board9/drain-plan").await.status, 404);
+        assert_eq!(*world.state(), *before);
+    }
+}

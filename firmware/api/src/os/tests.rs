@@ -68,3 +68,36 @@ async fn staging_on_a_linux_host_is_refused_from_any_node() {
         assert_eq!(staged.expect_err("not an appliance").status(), 501, "from node {number}");
     }
 }
+
+#[tokio::test]
+async fn an_offered_update_is_staged_without_revealing_its_url() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    let world = World::new(2);
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let url = format!("http://{}/os.bup?token=hidden", listener.local_addr().expect("an address"));
+    tokio::spawn(async move {
+        for status in ["200 OK", "404 Not Found"] {
+            let (mut stream, _) = listener.accept().await.expect("a client");
+            let mut head = Vec::new();
+            while !head.ends_with(b"\r\n\r\n") {
+                head.push(stream.read_u8().await.expect("a request"));
+            }
+            let response = format!("HTTP/1.1 {status}\r\nContent-Length: 9\r\n\r\nan update");
+            stream.write_all(response.as_bytes()).await.expect("the client waits");
+        }
+    });
+    world.control(1).os_offer.send_modify(|offer| {
+        offer.url = url;
+        offer.versions.insert(node_id(2), "9.2.0".to_owned());
+    });
+    let (client, id) = (world.board(2), node_id(2).to_string());
+    assert_eq!(client.get("/bramble/os/offers").await.json(), serde_json::json!({id: "9.2.0"}));
+    let refused = client.send("POST", "/bramble/os/offers/board1/stage", Vec::new()).await;
+    assert_eq!(refused.status, 409);
+    let staged = client.send("POST", "/bramble/os/offers/board2/stage", Vec::new()).await;
+    assert_eq!(lines(&staged.body), [OsProgress::Staged { version: "9.2.0".to_owned() }]);
+    let failed = client.send("POST", "/bramble/os/offers/board2/stage", Vec::new()).await;
+    let text = String::from_utf8_lossy(&failed.body);
+    assert!(text.contains("failed to download") && !text.contains("hidden"), "{text}");
+}

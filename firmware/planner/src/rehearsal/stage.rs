@@ -92,7 +92,7 @@ impl Stage {
         Some(Command::Volume(step.at(volume.copy.id, replication.epoch)))
     }
 
-    fn apply(&mut self, commands: Vec<Command>) {
+    pub(super) fn apply(&mut self, commands: Vec<Command>) {
         // What is refused is planned anew.
         let _ = self.state.apply(&Entry { at: self.now, commands });
     }
