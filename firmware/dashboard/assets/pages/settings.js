@@ -1,0 +1,23 @@
+// Settings: the cluster, ingress, and who has access.
+
+import { href } from '../lib/router.js';
+import { html, PageHeader, Tabs } from '../ui.js';
+import { Access } from './settings/access.js';
+import { General } from './settings/general.js';
+import { Ingress } from './settings/ingress.js';
+
+const SECTIONS = [
+  { id: 'general', label: 'General', Content: General },
+  { id: 'ingress', label: 'Ingress', Content: Ingress },
+  { id: 'access', label: 'Password and access', Content: Access },
+];
+
+/** @type {(props: import('../lib/router.js').PageProps) => import('../lib/types.js').View} */
+export default function Settings({ path }) {
+  const current = SECTIONS.find(({ id }) => id === path[0]) ?? SECTIONS[0];
+  const tabs = SECTIONS.map(({ id, label }) => ({ id, label, href: href('settings', id) }));
+  return html`
+    <${PageHeader} title="Settings" subtitle="These apply to the whole cluster." />
+    <${Tabs} label="Settings sections" current=${current.id} tabs=${tabs} />
+    <${current.Content} />`;
+}
