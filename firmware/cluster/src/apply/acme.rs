@@ -1,0 +1,110 @@
+//! Commands about the certificates of ingress routes.
+
+use std::sync::Arc;
+
+use super::Stamp;
+use crate::{
+    Applied, ClusterState, Outcome, Rejection,
+    acme::{Acme, AcmeChallenge, AcmeChange, AcmeCommand, AcmeEntry, AcmeSettings, Certificate},
+};
+
+impl ClusterState {
+    /// The state of the ACME client, if it was ever configured.
+    pub fn acme(&self) -> Option<&Acme> {
+        self.acme.as_deref()
+    }
+
+    /// The certificate to serve for a host name.
+    pub fn certificate_for(&self, host: &str) -> Option<&Certificate> {
+        self.acme()?.certificate_for(host)
+    }
+
+    /// The host name, token and key authorization of each HTTP-01 challenge.
+    pub fn http_challenges(&self) -> impl Iterator<Item = (&str, &str, &str)> {
+        let entries = self.acme.iter().flat_map(|acme| &acme.entries);
+        entries.filter_map(|(name, entry)| match entry.challenge.as_ref()? {
+            AcmeChallenge::Http { token, key_authorization } => {
+                Some((name.as_str(), token.as_str(), key_authorization.as_str()))
+            }
+            AcmeChallenge::Dns { .. } => None,
+        })
+    }
+
+    pub(super) fn apply_acme(&mut self, command: &AcmeCommand, _: Stamp) -> Outcome {
+        let mut acme = self.acme().cloned().unwrap_or_default();
+        let applied = acme.apply(command)?;
+        self.acme = Some(Arc::new(acme));
+        Ok(applied)
+    }
+}
+
+impl Acme {
+    /// Applies a command, unless what it was planned against has changed.
+    pub fn apply(&mut self, command: &AcmeCommand) -> Outcome {
+        require_current(command.generation == self.generation)?;
+        match &command.change {
+            AcmeChange::Configure(settings) if *settings == self.settings => {
+                return Ok(Applied::Unchanged);
+            }
+            AcmeChange::Configure(settings) => self.configure(settings),
+            AcmeChange::SetAccount { previous, account } => {
+                require_current(self.account.as_ref().map(|it| &it.url) == previous.as_ref())?;
+                self.account.clone_from(account);
+            }
+            AcmeChange::Put { name, entry } => {
+                require_current(self.revision(name) == entry.revision)?;
+                let revision = entry.revision.saturating_add(1);
+                let entry = AcmeEntry { revision, ..AcmeEntry::clone(entry) };
+                self.entries.insert(name.clone(), Arc::new(entry));
+            }
+            AcmeChange::Forget { name, revision } => {
+                require_current(self.revision(name) == *revision)?;
+                self.entries.remove(name);
+            }
+            AcmeChange::Renew(name) => {
+                let entry = Arc::make_mut(self.entries.entry(name.clone()).or_default());
+                if entry.failure.is_none() && (entry.is_requested || entry.order.is_some()) {
+                    return Ok(Applied::Unchanged);
+                }
+                entry.revision = entry.revision.saturating_add(1);
+                entry.is_requested = true;
+                end_backoff(entry);
+            }
+        }
+        Ok(Applied::Done)
+    }
+
+    fn revision(&self, name: &str) -> u64 {
+        self.entries.get(name).map_or(0, |entry| entry.revision)
+    }
+
+    fn configure(&mut self, settings: &AcmeSettings) {
+        let is_other_ca = settings.directory != self.settings.directory;
+        self.settings = settings.clone();
+        self.generation = self.generation.saturating_add(1);
+        if is_other_ca {
+            self.account = None;
+        }
+        for entry in self.entries.values_mut().map(Arc::make_mut) {
+            end_backoff(entry);
+            if is_other_ca {
+                (entry.order, entry.failure, entry.issued) = (None, None, Vec::new());
+            }
+        }
+    }
+}
+
+/// A delay that a server demanded stays.
+fn end_backoff(entry: &mut AcmeEntry) {
+    match &mut entry.failure {
+        Some(failure) if failure.retry_after.is_some() => failure.count = 0,
+        failure => *failure = None,
+    }
+}
+
+fn require_current(is_current: bool) -> Result<(), Rejection> {
+    match is_current {
+        true => Ok(()),
+        false => Err(Rejection::invalid("certificate update", "the state has changed; try again")),
+    }
+}
