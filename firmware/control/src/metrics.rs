@@ -51,6 +51,7 @@ pub async fn local(
     if control.cluster.leadership.borrow().is_leader_here {
         let state = control.cluster.state();
         metrics.extend(cluster::of_leader(&state));
+        metrics.extend(crate::acme::metrics(&state));
         metrics.extend(volumes::of_leader(&state));
         metrics.extend(health::metrics(&state, (control.cluster.now)()));
         metrics.extend(crate::backups::offsite::metrics(&state, (control.cluster.now)()));

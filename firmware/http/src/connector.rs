@@ -56,6 +56,13 @@ impl Connector {
         }
     }
 
+    /// A connector with the same proxies that also trusts `authorities`.
+    #[must_use]
+    pub fn with_authorities(&self, authorities: &[CertificateDer<'static>]) -> Self {
+        let authorities = self.authorities.iter().chain(authorities).cloned().collect();
+        Self { authorities, tls: Arc::default(), ..self.clone() }
+    }
+
     /// Accepts any certificate from loopback and from `hosts`, each `host` or `host:port`.
     #[must_use]
     pub fn with_insecure(self, hosts: &[String]) -> Self {

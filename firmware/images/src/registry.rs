@@ -148,6 +148,11 @@ impl Registries {
         Self(Arc::new(Inner { options, connector }))
     }
 
+    /// The registries' proxies and CAs, for other outgoing requests.
+    pub fn connector(&self) -> &Connector {
+        &self.0.connector
+    }
+
     /// Requests the file at a URL, with the registries' proxies and CAs but no credentials.
     pub async fn download(&self, address: &str) -> Result<Answer, DownloadError> {
         let (server, response) =

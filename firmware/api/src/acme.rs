@@ -1,0 +1,47 @@
+//! `/bramble/ingress/acme`: the certificates of ingress routes.
+
+use std::sync::Arc;
+
+use axum::{
+    Json,
+    extract::State,
+    routing::{get, post},
+};
+use bramble_api_types::acme::{AcmeStatus, AcmeUpdate, RenewRequest};
+use bramble_control::{Control, acme};
+
+use crate::{
+    body::JsonBody,
+    error::ApiError,
+    routes::{Routes, Target},
+};
+
+pub(crate) fn routes() -> Routes {
+    Routes::on(Target::Leader)
+        .read("/bramble/ingress/acme", get(status))
+        .change("/bramble/ingress/acme", post(configure))
+        .change("/bramble/ingress/acme/renew", post(renew))
+}
+
+/// `GET /bramble/ingress/acme`
+async fn status(State(control): State<Arc<Control>>) -> Json<AcmeStatus> {
+    Json(acme::list(&control.cluster.state()))
+}
+
+/// `POST /bramble/ingress/acme`
+async fn configure(
+    State(control): State<Arc<Control>>,
+    JsonBody(update): JsonBody<AcmeUpdate>,
+) -> Result<Json<AcmeStatus>, ApiError> {
+    acme::configure(&control.cluster, update).await?;
+    Ok(status(State(control)).await)
+}
+
+/// `POST /bramble/ingress/acme/renew`
+async fn renew(
+    State(control): State<Arc<Control>>,
+    JsonBody(request): JsonBody<RenewRequest>,
+) -> Result<Json<AcmeStatus>, ApiError> {
+    acme::renew(&control.cluster, &request.name).await?;
+    Ok(status(State(control)).await)
+}
