@@ -210,9 +210,16 @@ impl Dashboard {
         operation: impl Future<Output = Result<T, ControlError>>,
     ) -> Result<T, ControlError> {
         self.attempts.begin(&attempt.client)?;
-        let result = operation.await?;
-        self.attempts.forget(&attempt.client);
-        Ok(result)
+        let result = operation.await;
+        match &result {
+            Ok(_) => self.attempts.forget(&attempt.client),
+            // Retrying during an outage must not lock the owner out.
+            Err(error) if error.status() == StatusCode::SERVICE_UNAVAILABLE => {
+                self.attempts.cancel(&attempt.client);
+            }
+            Err(_) => {}
+        }
+        result
     }
 }
 

@@ -40,6 +40,14 @@ impl AttemptCounter {
         })
     }
 
+    /// Takes back a client's latest attempt, which revealed nothing about the password.
+    pub fn cancel(&self, client: &str) {
+        let mut failures = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(index) = failures.0.iter().rposition(|(_, other)| other == client) {
+            failures.0.remove(index);
+        }
+    }
+
     /// Clears a client's failures after a successful login.
     pub fn forget(&self, client: &str) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).forget(client);

@@ -107,3 +107,16 @@ async fn credentials_can_be_issued_as_an_archive() {
     let duplicate = visit.call(&own, target, &headers, body).await;
     assert!(duplicate.field("message").contains("already"), "{}", duplicate.text());
 }
+
+#[tokio::test]
+async fn attempts_during_an_outage_do_not_count_as_failures() {
+    let world = World::new(3);
+    let visit = Visit::begin(&world, 2).await;
+    visit.set_up().await;
+    world.lead(None);
+    for _ in 0..6 {
+        assert_eq!(visit.post("/sign-in", "password=open+sesame").await.status, 503);
+    }
+    world.lead(Some(1));
+    assert_eq!(visit.post("/sign-in", "password=open+sesame").await.status, 200);
+}

@@ -128,7 +128,7 @@ function HttpsDialog({ settings, onSaved, onClose }) {
 /** @type {(props: {bind: Bind, hasToken: boolean}) => View} */
 const DnsFields = ({ bind, hasToken }) => html`
   <${TextField} label="API token" type="password" autocomplete="new-password" required=${!hasToken} ...${bind('token')}
-    hint=${hasToken ? 'Leave empty to keep the stored token.' : 'It needs permission to read the zone and edit its records.'} />
+    hint=${hasToken ? 'Leave empty to keep the stored token.' : 'It must be able to read and edit the DNS zone.'} />
   <${TextField} label="Wildcard domains (optional)" placeholder="home.example.org" ...${bind('wildcards')}
     hint="One certificate covers the names directly below each domain, and keeps them out of public logs." />`;
 
