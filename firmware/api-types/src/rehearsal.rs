@@ -1,6 +1,17 @@
-//! The response of `GET /bramble/rehearsal`.
+//! The responses of `GET /bramble/rehearsal` and `GET /bramble/survival`.
 
 use serde::{Deserialize, Serialize};
+
+/// The worst effect that the loss of one node has on a service.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Survival {
+    /// The service's ID.
+    pub service: String,
+    /// `survives`, `needs_image`, `stops` or `loses_data`.
+    pub verdict: &'static str,
+    /// A sentence that names the node and the cause.
+    pub reason: String,
+}
 
 /// The simulated effect of losing nodes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,9 +1,9 @@
-//! `/bramble/rehearsal`: simulates the loss of nodes.
+//! `/bramble/rehearsal` and `/bramble/survival`: simulate the loss of nodes.
 
 use std::sync::Arc;
 
 use axum::{Json, extract::State, routing::get};
-use bramble_api_types::rehearsal::Rehearsal;
+use bramble_api_types::rehearsal::{Rehearsal, Survival};
 use bramble_control::{Control, rehearsal};
 
 use crate::{
@@ -13,7 +13,9 @@ use crate::{
 };
 
 pub(crate) fn routes() -> Routes {
-    Routes::on(Target::Leader).read("/bramble/rehearsal", get(simulate))
+    Routes::on(Target::Leader)
+        .read("/bramble/rehearsal", get(simulate))
+        .read("/bramble/survival", get(survival))
 }
 
 /// `GET /bramble/rehearsal?lose=NODE&lose=NODE`
@@ -22,6 +24,11 @@ async fn simulate(
     parameters: Parameters,
 ) -> Result<Json<Rehearsal>, ApiError> {
     Ok(Json(rehearsal::simulate(&control, &parameters.all("lose")).await?))
+}
+
+/// `GET /bramble/survival`
+async fn survival(State(control): State<Arc<Control>>) -> Result<Json<Vec<Survival>>, ApiError> {
+    Ok(Json(rehearsal::survival(&control).await?))
 }
 
 #[cfg(test)]

@@ -1,17 +1,22 @@
 //! Simulates the loss of nodes. Nothing is changed.
 
+pub mod drain;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
 
 use bramble_api_types::{
-    rehearsal::{Move, Rehearsal, ReplicatedVolume, Volume, Wait},
+    rehearsal::{Move, Rehearsal, ReplicatedVolume, Survival, Volume, Wait},
     replication::Replication,
     volume::ListedVolume,
 };
 use bramble_cluster::{ClusterState, NodeId, Role, VolumeId, counted};
-use bramble_planner::rehearsal::{Rehearsal as Rehearsed, VolumeOutcome, rehearse};
+use bramble_planner::rehearsal::{
+    Rehearsal as Rehearsed, VolumeOutcome, rehearse,
+    survival::{self, Verdict},
+};
 use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 
@@ -36,11 +41,7 @@ pub async fn simulate(control: &Control, names: &[String]) -> Result<Rehearsal, 
     }
     let leadership = control.cluster.leadership.borrow().clone();
     let copies = &leadership.voters | &leadership.learners;
-    let mut voters = leadership.voters;
-    if voters.is_empty() {
-        let managers = state.nodes().values().filter(|node| node.role == Role::Manager);
-        voters = managers.map(|node| node.id).collect();
-    }
+    let voters = voters_or_managers(&state, leadership.voters);
     let (leader, now) =
         (leadership.leader.unwrap_or(control.cluster.node), (control.cluster.now)());
     let (copy, without) = (Arc::clone(&state), lost.clone());
@@ -59,6 +60,38 @@ pub async fn simulate(control: &Control, names: &[String]) -> Result<Rehearsal, 
         rehearsal.answer += &recovery(&state, &(&copies - &lost));
     }
     Ok(rehearsal)
+}
+
+/// Reports whether each service would survive the loss of any one node.
+pub async fn survival(control: &Control) -> Result<Vec<Survival>, ControlError> {
+    leader::require_quorum(control)?;
+    let permit = SIMULATIONS.acquire().await.map_err(|error| ControlError::internal(&error))?;
+    let (state, now) = (control.cluster.state(), (control.cluster.now)());
+    let leadership = control.cluster.leadership.borrow().clone();
+    let leader = leadership.leader.unwrap_or(control.cluster.node);
+    let voters = voters_or_managers(&state, leadership.voters);
+    let found = bramble_threads::blocking(move || {
+        let _permit = permit;
+        survival::survival(&state, &voters, leader, now)
+    });
+    let described = found.await.into_iter().map(|(service, it)| Survival {
+        service: service.to_string(),
+        verdict: match it.verdict {
+            Verdict::Survives => "survives",
+            Verdict::NeedsImage => "needs_image",
+            Verdict::Stops => "stops",
+            Verdict::LosesData => "loses_data",
+        },
+        reason: it.reason,
+    });
+    Ok(described.collect())
+}
+
+fn voters_or_managers(state: &ClusterState, voters: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+    if !voters.is_empty() {
+        return voters;
+    }
+    state.nodes().values().filter(|node| node.role == Role::Manager).map(|node| node.id).collect()
 }
 
 /// How to recover from a lost quorum. `copies` are the remaining nodes that have the state.

@@ -1,8 +1,10 @@
 //! What would become of the cluster if boards were lost: it is planned on, on a copy of the state, while
 //! the boards that are left do at once what they are told.
 
+pub mod drain;
 mod replicated;
 pub(crate) mod stage;
+pub mod survival;
 
 use std::collections::{BTreeMap, BTreeSet};
 

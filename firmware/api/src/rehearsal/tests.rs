@@ -28,3 +28,15 @@ async fn a_loss_is_rehearsed_and_changes_nothing() {
     assert_eq!(ask("?lose=board9").await.status, 404);
     assert_eq!(*world.state(), *before);
 }
+
+#[tokio::test]
+async fn no_service_survives_the_loss_of_the_only_node() {
+    let world = World::new(1);
+    let service = create(&world.board(1), &with("/Name", json!("web"))).await;
+    world.run_task(service, 1, 1);
+    let reason = "Without board1, no node is left to run it.";
+    assert_eq!(
+        world.board(1).get("/bramble/survival").await.json(),
+        json!([{"service": service.to_string(), "verdict": "stops", "reason": reason}])
+    );
+}

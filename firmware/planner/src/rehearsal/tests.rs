@@ -2,11 +2,14 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bramble_cluster::{
     Command, Digest, Image, ImageReference, Labels, Mount, MountKind, NodeId, ServiceMode,
-    ServiceSpec, VOLUME_LABEL,
+    ServiceSpec, TaskState, VOLUME_LABEL,
 };
 use proptest::prelude::*;
 
-use super::{Rehearsal, rehearse};
+use super::{
+    Rehearsal, rehearse,
+    survival::{Verdict, survival},
+};
 use crate::world::{MIB, World, id, spec};
 
 fn without(world: &World, numbers: &[u128]) -> Rehearsal {
@@ -121,7 +124,65 @@ fn an_image_that_only_a_lost_board_has_is_named() {
     assert_eq!(without(&world, &[2]).images, ["whoami"]);
 }
 
+#[test]
+fn survival_accounts_for_data_and_quorum() {
+    let mut world = World::new(3);
+    let mut cache = with_volume("cache");
+    cache.labels.insert(VOLUME_LABEL.to_owned(), "leave".to_owned());
+    let [single, spread, cache, idle] =
+        [spec("single", 1), spec("spread", 3), cache, spec("idle", 0)].map(|it| world.create(it));
+    world.live();
+    let found = survival(&world.state, &world.heard.voters, id(1), world.now);
+    assert_eq!(found[&single].verdict, Verdict::Survives, "{found:?}");
+    assert_eq!(found[&cache].verdict, Verdict::LosesData, "{found:?}");
+    assert!(!found.contains_key(&idle));
+
+    world.change(cache, |spec| spec.labels.clear());
+    world.live();
+    let found = survival(&world.state, &world.heard.voters, id(1), world.now);
+    assert!(found[&cache].reason.ends_with("the only copy of data is unavailable."), "{found:?}");
+
+    world.lose(3);
+    world.live();
+    let found = survival(&world.state, &world.heard.voters, id(1), world.now);
+    assert!(found[&single].reason.ends_with("without a quorum."), "{found:?}");
+    assert_eq!(found[&spread].verdict, Verdict::Survives, "{found:?}");
+}
+
+#[test]
+fn a_crashed_service_still_depends_on_the_node_with_its_data() {
+    let mut world = World::new(3);
+    let service = world.create(with_volume("db"));
+    world.live();
+    let claims = world.claims(service);
+    world.report(&claims[0], TaskState::Failed);
+    let found = survival(&world.state, &world.heard.voters, id(1), world.now);
+    assert_eq!(found[&service].verdict, Verdict::Stops, "{found:?}");
+}
+
 proptest! {
+    #[test]
+    fn a_service_that_is_said_to_survive_runs_after_the_loss(
+        services in prop::collection::vec((1u32..4, 0u64..900, any::<bool>()), 1..5),
+        lost in 2u128..4,
+    ) {
+        let mut world = World::new(3);
+        for (number, (replicas, memory, has_volume)) in services.into_iter().enumerate() {
+            let name = format!("service-{number}");
+            let mut spec = if has_volume { with_volume(&name) } else { spec(&name, replicas) };
+            Arc::make_mut(&mut spec.task).resources.reserved_memory_bytes = memory * MIB;
+            world.create(spec);
+        }
+        world.live();
+        let found = survival(&world.state, &world.heard.voters, world.heard.leader, world.now);
+        world.lose(lost);
+        world.live();
+        for (service, survival) in found.iter().filter(|(_, it)| it.verdict == Verdict::Survives) {
+            let runs = world.state.tasks_of(*service).any(|task| world.state.runs(task));
+            prop_assert!(runs, "{}", survival.reason);
+        }
+    }
+
     /// Whatever runs wherever, each task of a lost board is told of once, and nothing moves to one.
     #[test]
     fn every_task_of_a_lost_board_is_accounted_for(
