@@ -36,6 +36,19 @@ pub struct ImageSummary {
     pub holders: Vec<String>,
 }
 
+/// An image in the response of `GET /bramble/images/usage`.
+#[derive(Debug, Clone, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ImageUsage {
+    /// The image.
+    #[serde(flatten)]
+    pub image: ImageSummary,
+    /// Whether a prune of all images would remove it.
+    pub is_unused: bool,
+    /// Whether no registry is known to have it.
+    pub is_local_only: bool,
+}
+
 /// The response of `POST /images/prune`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

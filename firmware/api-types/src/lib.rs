@@ -7,6 +7,7 @@
 #![forbid(unsafe_code)]
 
 pub mod access;
+pub mod acme;
 pub mod attachment;
 pub mod builtin;
 pub mod cluster_backup;
@@ -18,6 +19,7 @@ pub mod endpoint;
 pub mod exec;
 pub mod frames;
 pub mod image;
+pub mod ingress;
 pub mod json;
 pub mod live;
 pub mod mount;
@@ -32,6 +34,7 @@ pub mod rehearsal;
 pub mod replication;
 pub mod service;
 pub mod stack;
+pub mod storage;
 pub mod submitted;
 pub mod swarm;
 pub mod system;

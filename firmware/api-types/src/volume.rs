@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
+use bramble_cluster::RESTORED_FROM_LABEL;
 use serde::{Deserialize, Serialize};
 
 use crate::{json::nullable, replication::Replication};
@@ -45,6 +46,31 @@ pub struct ListedVolume {
     /// Present if it is replicated, or if its last conversion failed. Its node is the primary.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replication: Option<Replication>,
+}
+
+impl ListedVolume {
+    /// Whether its files can be read now.
+    pub fn is_available(&self) -> bool {
+        match self.status.as_str() {
+            "unreachable" | "lost" | "missing" | "unavailable" => false,
+            // Only a volume that its node has listed has a mount point.
+            "superseded" => !self.mountpoint.is_empty() || self.name.starts_with('/'),
+            _ => true,
+        }
+    }
+
+    /// Whether it is unavailable and none of `all` has taken its place.
+    pub fn needs_restore(&self, all: &[Self]) -> bool {
+        let is_successor = |other: &Self| {
+            let origins = other.labels.get(RESTORED_FROM_LABEL);
+            other.name == self.name
+                && (!other.services.is_empty()
+                    || origins.is_some_and(|it| it.split(',').any(|origin| origin == self.id)))
+        };
+        !self.is_available()
+            && self.status != "superseded"
+            && (!self.services.is_empty() || !all.iter().any(is_successor))
+    }
 }
 
 /// The backup status of a volume.

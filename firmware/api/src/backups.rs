@@ -14,12 +14,16 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, post, put},
 };
-use bramble_api_types::volume::{BackupList, FinishedBackup, VOLUME_ID_HEADER};
-use bramble_cluster::ParseIdError;
+use bramble_api_types::{
+    storage::Storage,
+    volume::{BackupList, FinishedBackup, VOLUME_ID_HEADER},
+};
+use bramble_cluster::{BackupRule, Labels, ParseIdError};
 use bramble_control::{
     Control, ControlError,
     backups::{
         self, file_name, location,
+        report::{self, LocalReport},
         restore::{self, Restore, Source},
         stored,
     },
@@ -28,6 +32,7 @@ use bramble_control::{
 use bramble_storage::backup::{Deposit, ServiceRules, StoredBackup};
 
 use crate::{
+    body::JsonBody,
     error::ApiError,
     parameters::Parameters,
     routes::{Routes, Target},
@@ -45,6 +50,9 @@ pub(crate) fn routes() -> Routes {
         .change("/bramble/backups/files/{file}", get(download).put(receive))
         .and_on(Target::Local)
         .read("/bramble/backups/files", get(list))
+        .change("/bramble/backups/check", post(check_rule))
+        .read("/bramble/storage", get(storage))
+        .read(report::LOCAL_ROUTE, get(local_storage))
         .and_on(Target::Leader)
         .read("/bramble/backups", get(rules))
         .read("/bramble/backups/targets", get(targets))
@@ -75,9 +83,33 @@ async fn restore(
         None => Source::Upload { data: reader(body), is_dump: parameters.flag("dump") },
     };
     let (may_stop, is_pending) = (parameters.flag("stop"), parameters.flag("pending"));
-    let id = restore::restore(control, Restore { name, source, may_stop, replaces, is_pending });
+    let request = Restore { name, source, may_stop, replaces, is_pending };
+    if parameters.flag("switch") {
+        let replaced = restore::replace(control, request, parameters.flag("load")).await?;
+        return Ok(Json(replaced).into_response());
+    }
+    let id = restore::restore(control, request);
     let header = id.await?.map(|id| [(VOLUME_ID_HEADER, id.to_string())]);
     Ok((StatusCode::NO_CONTENT, header, ()).into_response())
+}
+
+/// `GET /bramble/storage[?location=]`
+async fn storage(
+    State(control): State<Arc<Control>>,
+    parameters: Parameters,
+) -> Result<Json<Storage>, ApiError> {
+    let only = parameters.get("location").map(location).transpose()?;
+    Ok(Json(report::all(&control, only).await))
+}
+
+/// A deployment accepts any backup labels, because those of a volume may complete them.
+async fn check_rule(JsonBody(labels): JsonBody<Labels>) -> Result<StatusCode, ApiError> {
+    BackupRule::of(&labels)?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn local_storage(State(control): State<Arc<Control>>) -> Json<LocalReport> {
+    Json(report::local(&control).await)
 }
 
 /// `GET /bramble/backups?of=NODE`

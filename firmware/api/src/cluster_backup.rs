@@ -28,6 +28,8 @@ pub(crate) fn routes() -> Routes {
     Routes::on(Target::Local)
         .change("/bramble/cluster/backup", post(back_up))
         .change("/bramble/cluster/restore", post(restore))
+        .change("/bramble/cluster/recovery-key", post(generate_key))
+        .change("/bramble/cluster/recovery-key/check", post(check_key))
         .change("/bramble/cluster/state/import", post(import_state))
         .and_on(Target::Leader)
         .change(STATE_ROUTE, get(export_state))
@@ -54,6 +56,21 @@ async fn restore(
     body: Body,
 ) -> Result<Json<Restored>, ApiError> {
     Ok(Json(cluster_backup::restore(control, key(&headers)?, reader(body)).await?))
+}
+
+/// The node does not store the key.
+async fn generate_key() -> Result<Response, ApiError> {
+    Ok(reveal(&RecoveryKey::generate().map_err(|error| ControlError::internal(&error))?))
+}
+
+/// Finds the key in a text or file, and returns it in the form that fits a header.
+async fn check_key(body: Body) -> Result<Response, ApiError> {
+    let key = RecoveryKey::from_file_contents(&body::bytes(body, RecoveryKey::TEXT_BYTES).await?);
+    Ok(reveal(&key.map_err(|error| ControlError::invalid(&error))?))
+}
+
+fn reveal(key: &RecoveryKey) -> Response {
+    ([(header::CACHE_CONTROL, "no-store")], Json(key.expose())).into_response()
 }
 
 async fn export_state(State(control): State<Arc<Control>>) -> Result<Response, ApiError> {

@@ -22,7 +22,7 @@ use axum::{
     routing::{delete, get, post},
 };
 use bramble_api_types::{
-    image::{DeletedImage, Distribution, ImageSummary, ImagesPruned},
+    image::{DeletedImage, Distribution, ImageSummary, ImageUsage, ImagesPruned},
     system::DiskUsage,
 };
 use bramble_control::{
@@ -35,6 +35,7 @@ use bramble_control::{
         removal::{self, NEEDED_ROUTE},
         resolve, save,
         selection::{self, FILTERS},
+        usage,
     },
 };
 use serde_json::{Value, json};
@@ -67,6 +68,8 @@ pub(crate) fn routes() -> Routes {
         .read("/bramble/images/archive", get(save_local))
         .read("/bramble/images/{digest}/config", get(local_config))
         .read("/bramble/images/{digest}/pulled", get(pulled_tags))
+        .and_on(Target::Local)
+        .read("/bramble/images/usage", get(list_usage))
         .and_on(Target::Leader)
         .read(NEEDED_ROUTE, get(needed))
         .and_on(Target::LeaderIfAny)
@@ -167,7 +170,14 @@ async fn prune(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<ImagesPruned>, ApiError> {
-    Ok(Json(removal::prune(&control, scope(&parameters), parameters.filters(&FILTERS)?).await?))
+    let (filters, only) = (parameters.filters(&FILTERS)?, parameters.all("only"));
+    Ok(Json(removal::prune(&control, scope(&parameters), filters, &only).await?))
+}
+
+async fn list_usage(
+    State(control): State<Arc<Control>>,
+) -> Result<Json<Vec<ImageUsage>>, ApiError> {
+    Ok(Json(usage::list(&control).await?))
 }
 
 /// `GET /images/get?names=a&names=b`

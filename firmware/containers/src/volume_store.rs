@@ -209,6 +209,11 @@ impl VolumeStore {
         .await
     }
 
+    /// The size of the files in any directory; `None` if counting passes the deadline. Blocks.
+    pub fn measure(directory: PathBuf, deadline: Instant) -> Option<u64> {
+        size(directory, || Instant::now() <= deadline)
+    }
+
     /// Remembers how a backup of a volume went, if the volume is still there.
     ///
     /// # Errors

@@ -2,6 +2,7 @@
 
 mod cluster_access;
 pub mod offsite;
+pub mod report;
 pub mod restore;
 pub mod stored;
 

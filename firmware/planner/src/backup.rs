@@ -9,7 +9,7 @@ mod selection;
 pub use retention::{expired, next_sequence};
 pub use rules::{SERVICE_KEY, ServiceRules, effective_labels, service_rules, targets};
 pub use schedule::{is_due, is_overdue, record_attempt};
-pub use selection::{Candidate, Lineage, latest};
+pub use selection::{Candidate, Lineage, latest, latest_of};
 
 #[cfg(test)]
 mod tests;

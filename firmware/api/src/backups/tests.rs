@@ -1,9 +1,12 @@
 use std::{collections::BTreeMap, fs};
 
+use bramble_cluster::{
+    Command, NodeState, Version, VolumeCommand, VolumeCopy, VolumeReport, format::Vocabulary,
+};
 use bramble_control::backups;
 use serde_json::json;
 
-use crate::fixture::World;
+use crate::fixture::{World, admission, node_id};
 
 #[tokio::test]
 async fn due_backups_run_once_and_a_failure_is_reported_until_it_is_fixed() {
@@ -35,6 +38,8 @@ async fn due_backups_run_once_and_a_failure_is_reported_until_it_is_fixed() {
     let listed =
         world.board(1).get("/bramble/backups/files?location=board2/backups:of/songs").await;
     assert!(listed.json()["Backups"][0]["File"].as_str().unwrap().starts_with("songs-"));
+    let storage = world.board(2).get("/bramble/storage").await.json();
+    assert!(storage["Volumes"].to_string().contains("volume mail is not backed up"), "{storage}");
     fs::create_dir(unmounted).unwrap();
     assert_eq!(world.board(1).post("/bramble/volumes/mail/backups", &json!({})).await.status, 200);
     assert_eq!(control.backups.warnings(), [""; 0]);
@@ -50,4 +55,47 @@ async fn backups_from_the_previous_release_do_not_replace_each_other() {
     }
     let listed = world.board(1).get("/bramble/backups/files").await.json();
     assert_eq!(listed["Backups"].as_array().unwrap().len(), 2, "{listed}");
+}
+
+#[tokio::test]
+async fn a_volume_is_replaced_only_while_it_is_unavailable() {
+    let world = World::new(2);
+    for mut node in [1, 2].map(admission) {
+        node.description.understands = Vocabulary::own().clone();
+        world.apply(vec![Command::AdmitNode(Box::new(node))]);
+    }
+    let (holder, other) = (world.board(2), world.board(1));
+    let labels = json!({"bramble.backup": "@yearly", "bramble.backup.to": "board1/saved:"});
+    holder.post("/volumes/create", &json!({"Name": "db", "Labels": labels})).await;
+    let id = world.control(2).engine.volumes().identity("db").await.unwrap().id;
+    let copies = vec![VolumeCopy { id, name: "db".to_owned(), ..VolumeCopy::default() }];
+    let report = VolumeReport { node: node_id(2), copies, ..VolumeReport::default() };
+    world.apply(vec![Command::Volume(VolumeCommand::Report(report))]);
+    assert_eq!(holder.post("/bramble/volumes/db/backups", &json!({})).await.status, 200);
+    let listed = other.get("/bramble/storage").await.json()["Volumes"][0].clone();
+    assert_eq!(listed["Schedule"]["Target"], "board1/saved:");
+    assert_eq!(listed["NeedsRestore"], false);
+
+    let path = format!("/bramble/volumes/db/restore?replaces={id}&switch=1");
+    assert!(other.send("POST", &path, Vec::new()).await.message().contains("is now ready"));
+
+    let (version, state, message) = (Version(0), NodeState::Down, String::new());
+    world.apply(vec![Command::SetNodeState { id: node_id(2), version, state, message }]);
+    assert!(other.send("POST", &path, Vec::new()).await.message().contains("invalid backup"));
+    let dump = other.send("POST", &format!("{path}&dump=1"), b"rows".to_vec()).await;
+    assert!(dump.message().contains("deploy the service"));
+    let listed = other.get("/bramble/storage").await.json()["Volumes"][0].clone();
+    assert_eq!(listed["NeedsRestore"], true);
+    assert_eq!(listed["LatestBackup"]["VolumeID"], id.to_string());
+}
+
+#[tokio::test]
+async fn a_generated_recovery_key_is_found_in_a_file_that_windows_saved() {
+    let world = World::new(1);
+    let (node, path) = (world.board(1), "/bramble/cluster/recovery-key/check");
+    let key = node.post("/bramble/cluster/recovery-key", &json!({})).await.json();
+    let text = format!("\u{feff}# home\r\n{}\r\n", key.as_str().unwrap().to_lowercase());
+    let file: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    assert_eq!(node.send("POST", path, file[..40].to_vec()).await.status, 400);
+    assert_eq!(node.send("POST", path, file).await.json(), key);
 }

@@ -95,6 +95,10 @@ async fn an_image_on_another_node_is_inspected_saved_tagged_and_pruned() {
     let pruned = other.post("/images/prune", &Value::Null).await.json();
     assert_eq!(pruned, json!({"ImagesDeleted": null, "SpaceReclaimed": 0}));
     let all = bramble_api_types::escape(r#"{"dangling":["false"]}"#);
+    let usage = other.get("/bramble/images/usage").await.json();
+    assert!(usage[0]["IsUnused"] == true && usage[0]["IsLocalOnly"] == true, "{usage}");
+    let path = format!("/images/prune?filters={all}&only=sha256:0");
+    assert_eq!(other.post(&path, &Value::Null).await.json()["ImagesDeleted"], Value::Null);
     let pruned = other.post(&format!("/images/prune?filters={all}"), &Value::Null).await.json();
     let expected = json!([{"Untagged": "whoami:latest"}, {"Deleted": inspected["Id"]}]);
     assert_eq!(pruned["ImagesDeleted"], expected);

@@ -12,7 +12,7 @@ mod subject;
 use anyhow::{Context, Result, anyhow, bail};
 use bramble_api_types::{
     LabelTarget, label_warnings,
-    volume::{MoveProgress, NewVolume, Volume as CreatedVolume},
+    volume::{ListedVolume, MoveProgress, NewVolume, Volume as CreatedVolume},
 };
 use clap::{Args, Subcommand};
 use hyper::body::Incoming;
@@ -172,7 +172,7 @@ impl Volume {
 
 async fn switch(client: &Client, name: &str, node: Option<&str>) -> Result<()> {
     let found = place::named(client, name, node).await?;
-    let chosen = place::only(&place::prefer(found.iter().collect(), place::is_available))?;
+    let chosen = place::only(&place::prefer(found.iter().collect(), ListedVolume::is_available))?;
     post(client, &chosen.id, "use").await?;
     eprintln!("services now use volume {} on {}", chosen.name, chosen.hostname);
     Ok(())
@@ -180,9 +180,8 @@ async fn switch(client: &Client, name: &str, node: Option<&str>) -> Result<()> {
 
 async fn discard(client: &Client, name: &str, node: Option<&str>) -> Result<()> {
     let found = place::named(client, name, node).await?;
-    let chosen = place::only(&place::prefer(found.iter().collect(), |it| {
-        subject::needs_restore(it, &found)
-    }))?;
+    let chosen =
+        place::only(&place::prefer(found.iter().collect(), |it| it.needs_restore(&found)))?;
     post(client, &chosen.id, "discard").await?;
     let (name, hostname) = (&chosen.name, &chosen.hostname);
     eprintln!("discarded volume {name} on {hostname}: its services will start without its data");

@@ -33,33 +33,45 @@ pub async fn remove(
 }
 
 /// Removes the images that no container or service uses. Tagged images are kept unless the filters
-/// include `dangling=false`, which Docker's client sends for `--all`.
+/// include `dangling=false`, which Docker's client sends for `--all`. Unless `only` is empty, it lists
+/// the digests that may be removed.
 pub async fn prune(
     control: &Control,
     scope: Scope,
     filters: Filters,
+    only: &[String],
 ) -> Result<ImagesPruned, ControlError> {
     let images = catalog::list(control, scope).await;
     let selection = Selection::new(control, filters, &images)?;
     let is_all = selection.is_dangling() == Some(false);
-    let mut needed = BTreeSet::new();
-    if control.membership.state() == MembershipState::Member {
-        let local = async { Ok(needed_by_services(&control.cluster.state())) };
-        needed = leader::run(control, Call::get(NEEDED_ROUTE), local).await?;
-    }
-    let is_unused = |entry: &&CatalogImage| {
-        entry.users.is_empty()
-            && !needed.contains(&entry.image.digest)
+    let needed = fetch_needed(control).await?;
+    let is_selected = |entry: &&CatalogImage| {
+        is_unused(entry, &needed)
+            && (only.is_empty() || only.contains(&entry.image.digest))
             && (is_all || entry.tags().count() == 0)
             && selection.fits(entry)
     };
     let mut pruned = ImagesPruned::default();
-    for image in images.iter().filter(is_unused) {
+    for image in images.iter().filter(is_selected) {
         let edit = Edit::remove(image);
         pruned.space_reclaimed += edit::apply(control, image, &edit).await?;
         pruned.images_deleted.extend(report(&edit));
     }
     Ok(pruned)
+}
+
+/// Whether no container uses an image, and it is not among those from [`fetch_needed`].
+pub(super) fn is_unused(entry: &CatalogImage, needed: &BTreeSet<String>) -> bool {
+    entry.users.is_empty() && !needed.contains(&entry.image.digest)
+}
+
+/// [`needed_by_services`] from any node.
+pub(super) async fn fetch_needed(control: &Control) -> Result<BTreeSet<String>, ControlError> {
+    if control.membership.state() != MembershipState::Member {
+        return Ok(BTreeSet::new());
+    }
+    let local = async { Ok(needed_by_services(&control.cluster.state())) };
+    leader::run(control, Call::get(NEEDED_ROUTE), local).await
 }
 
 /// The digests of the images in the current and previous specifications of all services.

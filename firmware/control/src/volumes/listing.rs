@@ -82,7 +82,7 @@ async fn add_replication(control: &Control, volumes: &mut [ListedVolume]) {
 }
 
 /// A volume as the catalog has it.
-fn recorded(map: &NetworkMap, volume: &bramble_cluster::Volume) -> ListedVolume {
+pub(crate) fn recorded(map: &NetworkMap, volume: &bramble_cluster::Volume) -> ListedVolume {
     let replication = volume.replication.as_ref();
     let is_ready = |node: NodeId| map.boards.get(&node).is_some_and(|it| it.is_ready);
     let has_failed = |node: NodeId| {

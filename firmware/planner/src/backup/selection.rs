@@ -58,6 +58,19 @@ pub fn latest(stored: &[Candidate], volume: VolumeId, lineage: &Lineage) -> Opti
     })
 }
 
+/// [`latest`] for a volume or bind mount. The names of a bind mount's backups carry another id, which
+/// changes with its directory, so `is_own` says which indexes the cluster attributes to the volume.
+pub fn latest_of(
+    stored: &[Candidate],
+    volume: Option<VolumeId>,
+    lineage: &Lineage,
+    is_own: &dyn Fn(usize) -> bool,
+) -> Option<usize> {
+    let own = stored.iter().enumerate().filter(|(index, _)| is_own(*index));
+    let series = own.filter_map(|(_, it)| it.name.volume).rfind(|series| Some(*series) != volume);
+    latest(stored, series.or(volume)?, lineage)
+}
+
 fn newest(stored: &[Candidate], volume: VolumeId) -> Option<usize> {
     let mut by_location = BTreeMap::new();
     for (index, Candidate { name, location }) in stored.iter().enumerate() {

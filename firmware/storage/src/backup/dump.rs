@@ -57,8 +57,19 @@ struct Process {
 impl Backups {
     /// Verifies a dump and pipes it to the restore command in the volume's container.
     pub async fn restore_dump(&self, name: &str, input: impl Read + Send + 'static) -> Result<()> {
+        let staged = self.stage_dump(input).await?;
+        self.load_dump(name, staged).await
+    }
+
+    /// Receives a dump into an unnamed file and verifies it.
+    pub async fn stage_dump(&self, input: impl Read + Send + 'static) -> Result<File> {
         let scratch = self.scratch();
-        let staged = on_thread(move || stage(&scratch, input)).await?;
+        on_thread(move || stage(&scratch, input)).await
+    }
+
+    /// Pipes a file from [`Self::stage_dump`] to the restore command.
+    pub async fn load_dump(&self, name: &str, mut staged: File) -> Result<()> {
+        staged.rewind().map_err(cannot("read the dump"))?;
         let is_awaiting = self.is_awaiting_dump(name).await?;
         let source = match self.current_source(name).await {
             // Its service may have begun to convert it to a replicated volume.

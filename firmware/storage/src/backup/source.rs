@@ -1,15 +1,25 @@
 //! The data on this node that can be backed up: named volumes and bind mounts.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
 
 use bramble_cluster::{Labels, NodeId, VolumeCopy, VolumeId, VolumeState, path_on_node};
-use bramble_containers::{HeldVolume, host_path, probe_volume};
+use bramble_containers::{HeldVolume, VolumeStore, host_path, probe_volume};
 use bramble_planner::backup::effective_labels;
+use tokio::{sync::Mutex, time::timeout};
 
 use super::{
     context::{Backups, on_thread},
     error::{BackupError, Result, cannot},
 };
+
+/// How long a node spends measuring its bind mounts.
+const SIZE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Held while they are measured, so that a hung disk occupies only one thread.
+static MEASURING: Mutex<()> = Mutex::const_new(());
 
 #[derive(Debug, Clone)]
 pub(super) struct Source {
@@ -42,6 +52,32 @@ impl Source {
 }
 
 impl Backups {
+    /// The sizes of this node's bind mounts, except for shares and those that take too long to count.
+    pub async fn bind_sizes(&self) -> BTreeMap<String, u64> {
+        let mut binds = BTreeMap::new();
+        for volume in self.cluster.map().volumes.values() {
+            if volume.copy.is_path()
+                && let Ok(source) = self.bind_source(&volume.copy.name)
+                && !source.is_file_system
+            {
+                binds.insert(source.name, source.directory);
+            }
+        }
+        let measured = timeout(2 * SIZE_TIMEOUT, async move {
+            let turn = MEASURING.lock().await;
+            on_thread(move || {
+                let _turn = turn;
+                let share = SIZE_TIMEOUT / u32::try_from(binds.len().max(1)).unwrap_or(u32::MAX);
+                let sizes = binds.into_iter().filter_map(|(name, directory)| {
+                    Some((name, VolumeStore::measure(directory?, Instant::now() + share)?))
+                });
+                Ok(sizes.collect::<BTreeMap<_, _>>())
+            })
+            .await
+        });
+        measured.await.ok().and_then(Result::ok).unwrap_or_default()
+    }
+
     /// Fetches the services' rules. If that fails, the last known rules stay in effect.
     pub(super) async fn refresh_rules(&self) -> Result<()> {
         let rules = self.cluster.rules().await?;

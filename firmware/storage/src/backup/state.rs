@@ -68,6 +68,12 @@ impl BackupState {
         lock(&self.statuses).iter().filter_map(Status::warning).collect()
     }
 
+    /// [`Self::warnings`] by volume name.
+    pub fn warnings_by_volume(&self) -> BTreeMap<String, String> {
+        let statuses = lock(&self.statuses);
+        statuses.iter().filter_map(|it| Some((it.volume.clone(), it.warning()?))).collect()
+    }
+
     /// When each volume that has a schedule was last backed up, by name.
     pub fn last_successes(&self) -> BTreeMap<String, Option<Timestamp>> {
         lock(&self.statuses).iter().map(|it| (it.volume.clone(), it.history.succeeded_at)).collect()

@@ -36,7 +36,7 @@ pub(super) async fn list(client: &Client, node: Option<&str>, format: &ListForma
     for volume in volumes {
         let name = &volume.name;
         // Scripts pass the output of --quiet to commands that need a named volume to work on.
-        if format.quiet && (name.starts_with('/') || !place::is_available(&volume)) {
+        if format.quiet && (name.starts_with('/') || !volume.is_available()) {
             continue;
         }
         let is_anonymous = name.len() == 64 && name.bytes().all(|it| it.is_ascii_hexdigit());

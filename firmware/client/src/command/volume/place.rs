@@ -53,7 +53,10 @@ impl Place {
     ) -> Result<Self> {
         let found = named(client, name, node).await?;
         match found.as_slice() {
-            [it] if it.status == "superseded" && replication(it).is_some() && !is_available(it) => {
+            [it] if it.status == "superseded"
+                && replication(it).is_some()
+                && !it.is_available() =>
+            {
                 Self::new(client, &it.id, None).await
             }
             _ => Self::among(found, node),
@@ -62,8 +65,8 @@ impl Place {
 
     fn among(mut found: Vec<ListedVolume>, node: Option<&str>) -> Result<Self> {
         // A new node can have the host name of a lost one.
-        if node.is_some() && found.iter().any(is_available) {
-            found.retain(is_available);
+        if node.is_some() && found.iter().any(ListedVolume::is_available) {
+            found.retain(ListedVolume::is_available);
         }
         choose(&found).map(Self::of)
     }
@@ -75,7 +78,7 @@ impl Place {
         node: Option<&str>,
     ) -> Result<Self> {
         let mut found = matching(all(client, node).await?, name);
-        found.retain(|volume| node.is_none() || is_available(volume));
+        found.retain(|volume| node.is_none() || volume.is_available());
         match found.is_empty() {
             true => Self::new(client, name, node).await,
             false => choose(&found).map(Self::of),
@@ -141,21 +144,12 @@ pub(super) fn replication(volume: &ListedVolume) -> Option<&Replication> {
     volume.replication.as_ref().filter(|it| it.state != ReplicationState::Plain)
 }
 
-pub(super) fn is_available(volume: &ListedVolume) -> bool {
-    match volume.status.as_str() {
-        "unreachable" | "lost" | "missing" | "unavailable" => false,
-        // Only a volume that its node has listed has a mount point.
-        "superseded" => !volume.mountpoint.is_empty() || volume.name.starts_with('/'),
-        _ => true,
-    }
-}
-
 /// Among volumes with one name, the one in use. It must be available.
 pub(super) fn choose(found: &[ListedVolume]) -> Result<&ListedVolume> {
     let used = prefer(found.iter().collect(), |it| !it.services.is_empty());
     let current = prefer(used, |it| !it.is_unused_copy && it.status != "superseded");
     let chosen = only(&prefer(current, |it| !it.users.is_empty() || !it.services.is_empty()))?;
-    if !is_available(chosen) {
+    if !chosen.is_available() {
         let ListedVolume { name, hostname, status, .. } = chosen;
         if let Some(replication) = replication(chosen) {
             bail!("volume {name} {}", replication.message);

@@ -19,7 +19,7 @@ use super::{
     backup::{compression, is_dump},
     place::{self, Place, upload},
     stored::Stored,
-    subject::{Subject, needs_restore},
+    subject::Subject,
 };
 use crate::{
     api::{Client, Query},
@@ -115,7 +115,7 @@ impl Restore {
         stored: &Stored,
     ) -> Result<()> {
         let mut waiting = volumes_of(client, stack, all).await?;
-        waiting.retain(|volume| needs_restore(volume, all));
+        waiting.retain(|volume| volume.needs_restore(all));
         if waiting.is_empty() {
             eprintln!("all volumes of stack {stack} are available: nothing to restore");
         }
@@ -160,16 +160,18 @@ impl Restore {
         }
         let place = self.destination(client, old).await?;
         let hostname = &place.hostname;
-        let response = input.send(client, &place, place.query().with("replaces", &old.id)).await;
+        let query = place.query().with("replaces", &old.id).with_flag("switch", true);
+        let response = input.send(client, &place, query).await;
         let response = response.with_context(|| format!("cannot restore on {hostname}"))?;
-        let id = response.headers().get(VOLUME_ID_HEADER).and_then(|id| id.to_str().ok());
-        let path = format!("/bramble/volumes/{}/use", id.context("the node sent no volume ID")?);
         let relation = if input.is_dump() { "for" } else { "from" };
         eprintln!("created new volume {name} on {hostname} {relation} {}", input.describe());
-        let query = Query::new().with("replaces", &old.id);
-        client.trigger(&path, &query).await.with_context(|| {
-            format!("cannot switch the services: run `bramble volume use {name} --node {hostname}`")
-        })?;
+        // A node of an earlier release ignores `switch`, and sends this header instead.
+        if let Some(id) = response.headers().get(VOLUME_ID_HEADER).and_then(|id| id.to_str().ok()) {
+            let path = format!("/bramble/volumes/{id}/use");
+            let advice = format!("run `bramble volume use {name} --node {hostname}`");
+            let switched = client.trigger(&path, &Query::new().with("replaces", &old.id)).await;
+            switched.with_context(|| format!("cannot switch the services: {advice}"))?;
+        }
         if !old.services.is_empty() {
             let ListedVolume { services, status, hostname, .. } = old;
             eprintln!("switched {} from the {status} volume on {hostname}", services.join(", "));

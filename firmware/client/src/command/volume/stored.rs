@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context, Result, bail};
 use bramble_api_types::volume::{BackupFile, BackupList, ListedVolume};
 use bramble_cluster::{BackupName, BackupTarget};
-use bramble_planner::backup::{Candidate, Lineage, latest};
+use bramble_planner::backup::{Candidate, Lineage, latest_of};
 use clap::Args;
 
 use super::place::is_id;
@@ -115,11 +115,8 @@ impl Stored {
             (None, [only]) if copies == 0 => (only.parse().ok(), Lineage::default()),
             (None, _) => (None, Lineage::default()),
         };
-        // The names of a bind mount's backups carry another id, which changes with its directory.
-        let own = self.files.iter().zip(&self.candidates);
-        let own = own.filter(|(file, _)| volume.is_some_and(|volume| volume.id == file.volume_id));
-        let series = own.filter_map(|(_, it)| it.name.volume).rfind(|series| Some(*series) != id);
-        if let Some(index) = series.or(id).and_then(|id| latest(&self.candidates, id, &lineage)) {
+        let is_own = |index: usize| volume.is_some_and(|it| it.id == self.files[index].volume_id);
+        if let Some(index) = latest_of(&self.candidates, id, &lineage, &is_own) {
             return Ok(&self.files[index]);
         }
         let Some(newest) = named.last() else {

@@ -4,7 +4,7 @@ use anyhow::Result;
 use bramble_api_types::volume::ListedVolume;
 use bramble_planner::backup::Lineage;
 
-use super::place::{choose, is_available, is_on, only, prefer};
+use super::place::{choose, is_on, only, prefer};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Subject<'a> {
@@ -18,9 +18,9 @@ pub(super) enum Subject<'a> {
 
 impl<'a> Subject<'a> {
     pub(super) fn of(copies: &'a [ListedVolume], node: Option<&str>) -> Result<Self> {
-        let unavailable: Vec<_> = copies.iter().filter(|it| needs_restore(it, copies)).collect();
+        let unavailable: Vec<_> = copies.iter().filter(|it| it.needs_restore(copies)).collect();
         if let Some(node) = node
-            && let Some(here) = copies.iter().find(|it| is_available(it) && is_on(it, node))
+            && let Some(here) = copies.iter().find(|it| it.is_available() && is_on(it, node))
         {
             // An interrupted restore leaves a volume that the services have not switched to.
             let lineage = Lineage::of(&here.labels);
@@ -33,7 +33,7 @@ impl<'a> Subject<'a> {
             let selected = prefer(unavailable, |it| node.is_some_and(|node| is_on(it, node)));
             return only(&selected).map(Self::Unavailable);
         }
-        if node.is_some() || !copies.iter().any(is_available) {
+        if node.is_some() || !copies.iter().any(ListedVolume::is_available) {
             return Ok(Self::New(choose(copies).ok()));
         }
         choose(copies).map(Self::Existing)
@@ -46,18 +46,6 @@ impl<'a> Subject<'a> {
             Self::New(volume) => volume,
         }
     }
-}
-
-/// Whether a volume is unavailable and no other has taken its place.
-pub(super) fn needs_restore(volume: &ListedVolume, all: &[ListedVolume]) -> bool {
-    let is_successor = |other: &ListedVolume| {
-        other.name == volume.name
-            && (!other.services.is_empty()
-                || volume.id.parse().is_ok_and(|id| Lineage::of(&other.labels).includes(id)))
-    };
-    !is_available(volume)
-        && volume.status != "superseded"
-        && (!volume.services.is_empty() || !all.iter().any(is_successor))
 }
 
 #[cfg(test)]

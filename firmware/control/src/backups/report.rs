@@ -1,0 +1,113 @@
+//! Joins the lists of volumes, backup rules and stored backups.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use bramble_api_types::{
+    storage::{BackupSchedule, Storage, VolumeReport},
+    volume::{BackupFile, BackupList, ListedVolume},
+};
+use bramble_cluster::{
+    BACKUP_COMMAND_LABEL, BACKUP_LABEL, BackupName, BackupRule, BackupTarget, Labels, NodeId,
+    TIME_ZONE_LABEL,
+};
+use bramble_planner::backup::{
+    Candidate, Lineage, SERVICE_KEY, ServiceRules, effective_labels, latest_of, service_rules,
+};
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+
+use super::stored;
+use crate::{
+    Control, ControlError, leader,
+    peer::{self, Call},
+    volumes::listing::{self, Scope},
+};
+
+/// The route of [`local`].
+pub const LOCAL_ROUTE: &str = "/bramble/storage/local";
+
+/// What only a volume's own node knows, by volume name.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LocalReport {
+    bind_sizes: BTreeMap<String, u64>,
+    warnings: BTreeMap<String, String>,
+}
+
+/// This node's part of the report.
+pub async fn local(control: &Arc<Control>) -> LocalReport {
+    let bind_sizes = super::local(control).bind_sizes().await;
+    LocalReport { bind_sizes, warnings: control.backups.warnings_by_volume() }
+}
+
+/// Reports on all volumes, from any node. `only` restricts the backups to one location.
+pub async fn all(control: &Arc<Control>, only: Option<BackupTarget>) -> Storage {
+    let (listed, BackupList { mut backups, mut warnings }, own, others) = tokio::join!(
+        listing::list(control, Scope { is_local: false, has_unlisted: true }),
+        stored::list(control, only),
+        local(control),
+        peer::query_all::<LocalReport>(control, LOCAL_ROUTE),
+    );
+    let nodes = others.into_iter().chain([(control.cluster.node, own)]);
+    let nodes: BTreeMap<_, _> = nodes.map(|(node, report)| (node.to_string(), report)).collect();
+    let rules = rules(control).await.unwrap_or_else(|error| {
+        warnings.push(format!("cannot read the backup schedules: {error}"));
+        BTreeMap::new()
+    });
+    backups.retain(|file| candidate(file).is_some());
+    let candidates: Vec<_> = backups.iter().filter_map(candidate).collect();
+    let no_rules = ServiceRules::new();
+    let describe = |volume: &ListedVolume| {
+        let (name, node) = (&volume.name, nodes.get(&volume.node));
+        let rules = rules.get(&volume.node).unwrap_or(&no_rules);
+        let labels = effective_labels(rules, name, &volume.labels);
+        let is_own = |index: usize| backups[index].volume_id == volume.id;
+        let lineage = Lineage::of(&volume.labels);
+        let latest = latest_of(&candidates, volume.id.parse().ok(), &lineage, &is_own);
+        let named = backups.iter().zip(&candidates).filter(|(_, it)| it.name.is_named(name));
+        let size = volume.size.or_else(|| node?.bind_sizes.get(name).copied());
+        VolumeReport {
+            volume: ListedVolume { size, ..volume.clone() },
+            is_available: volume.is_available(),
+            needs_restore: volume.needs_restore(&listed),
+            schedule: schedule(volume, &labels),
+            is_dumped: labels.get(BACKUP_COMMAND_LABEL).is_some_and(|it| !it.is_empty()),
+            latest_backup: latest.map(|index| backups[index].clone()),
+            backup_files: named.map(|(file, _)| file.file.clone()).collect(),
+            backup_warning: node.and_then(|it| it.warnings.get(name).cloned()),
+        }
+    };
+    let volumes = listed.iter().map(describe).collect();
+    Storage { volumes, backups, warnings }
+}
+
+fn candidate(file: &BackupFile) -> Option<Candidate> {
+    let location = format!("{}/{}", file.hostname, file.location);
+    Some(Candidate { name: BackupName::parse(&file.file)?, location })
+}
+
+fn schedule(volume: &ListedVolume, labels: &Labels) -> Option<BackupSchedule> {
+    let rule = BackupRule::of(labels).ok()?.filter(|_| volume.status != "superseded")?;
+    let is_inherited = !volume.labels.contains_key(BACKUP_LABEL);
+    Some(BackupSchedule {
+        when: labels.get(BACKUP_LABEL)?.clone(),
+        time_zone: labels.get(TIME_ZONE_LABEL).cloned(),
+        target: rule.target.to_string(),
+        keep: rule.keep,
+        service: labels.get(SERVICE_KEY).filter(|_| is_inherited).cloned(),
+    })
+}
+
+/// The rules of each member, by node ID.
+async fn rules(control: &Control) -> Result<BTreeMap<String, ServiceRules>, ControlError> {
+    let nodes: BTreeSet<NodeId> = control.node.network_map().boards.keys().copied().collect();
+    let of_node = |node: NodeId| async move {
+        let local = async { Ok(service_rules(&control.cluster.state(), node)) };
+        let rules = leader::run(control, Call::get(format!("/bramble/backups?of={node}")), local);
+        rules.await.map(|rules| (node.to_string(), rules))
+    };
+    join_all(nodes.into_iter().map(of_node)).await.into_iter().collect()
+}

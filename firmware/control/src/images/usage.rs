@@ -1,0 +1,55 @@
+//! Which images are in use, and which could not be pulled again.
+
+use std::collections::BTreeSet;
+
+use bramble_api_types::image::ImageUsage;
+use bramble_cluster::{Image, ImageName, Timestamp};
+use futures_util::future::join_all;
+
+use super::{
+    catalog::{self, CatalogImage, Scope},
+    removal,
+    resolve::overrides_registry,
+    selection::summary,
+};
+use crate::{Control, ControlError};
+
+/// Lists the images of all nodes that respond, from any node.
+pub async fn list(control: &Control) -> Result<Vec<ImageUsage>, ControlError> {
+    let needed = removal::fetch_needed(control).await?;
+    let images = catalog::list(control, Scope::Cluster).await;
+    let mut described = Vec::new();
+    for entry in &images {
+        described.push(describe(control, entry, &needed));
+    }
+    join_all(described).await.into_iter().collect()
+}
+
+async fn describe(
+    control: &Control,
+    entry: &CatalogImage,
+    needed: &BTreeSet<String>,
+) -> Result<ImageUsage, ControlError> {
+    let image = Image {
+        digest: entry.digest()?,
+        names: entry.image.names.iter().cloned().collect(),
+        size: entry.image.size,
+        holders: entry.holders.iter().copied().collect(),
+        named_at: entry.image.named_at,
+    };
+    let tags: Vec<String> = entry.tags().cloned().collect();
+    let is_pushed =
+        |name: &String| name.parse::<ImageName>().is_ok_and(|it| it.own_path().is_some());
+    // The origin of an image that has lost its tag is unknown, so it counts as irreplaceable.
+    let mut is_local_only = image.names.is_empty()
+        || image.names.iter().any(is_pushed)
+        || (tags.is_empty() && image.named_at != Timestamp::default());
+    for tag in &tags {
+        is_local_only = is_local_only || overrides_registry(control, Some(&image), tag).await;
+    }
+    Ok(ImageUsage {
+        image: summary(entry, false),
+        is_unused: removal::is_unused(entry, needed),
+        is_local_only,
+    })
+}
