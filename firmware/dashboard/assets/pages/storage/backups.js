@@ -1,0 +1,67 @@
+// The list of stored backups.
+
+import { download, url } from '../../lib/api.js';
+import { bytes, dateTime } from '../../lib/format.js';
+import { Ago, Button, Empty, html, Menu, Table, Tag, useState } from '../../ui.js';
+import { volumeActions } from './actions.js';
+import { backupKey, backupLocation } from './model.js';
+import { RestoreCopyDialog, RestoreDialog } from './restore.js';
+
+/**
+ * @typedef {import('../../lib/types.js').View} View
+ * @typedef {import('./model.js').Backup} Backup
+ * @typedef {import('./model.js').Volume} Volume
+ * @typedef {import('./actions.js').Controls} Controls
+ */
+
+const PAGE_ROWS = 50;
+
+/** @type {(backup: Backup) => boolean} */
+const isDump = (backup) => /\.dump\.\w+$/.test(backup.File);
+
+/** @type {(props: {backup: Backup, volume?: Volume, controls: Controls}) => View} */
+function BackupMenu({ backup, volume, controls }) {
+  const query = { node: backup.NodeID, location: backup.Location };
+  const save = () => download(url`/bramble/backups/files/${backup.File}`, backup.File, { query });
+  const restore = volume && volumeActions(volume, controls).restore;
+  const copy = () => controls.open(RestoreCopyDialog, { backup });
+  return html`<${Menu} label="Actions for ${backup.File}" items=${[
+    restore && { ...restore, onSelect: () => controls.open(RestoreDialog, { volume, backup }) },
+    !isDump(backup) && { label: 'Restore into a new volume', icon: 'copy', onSelect: copy },
+    { label: 'Download', icon: 'download', onSelect: save },
+  ]} />`;
+}
+
+/**
+ * `volume` is the one to restore into; by default, each backup's own.
+ * @type {(props: {backups: Backup[], volume?: Volume, controls: Controls}) => View}
+ */
+export function BackupTable({ backups, volume, controls }) {
+  const [limit, setLimit] = useState(PAGE_ROWS);
+  /** @type {(backup: Backup) => Volume | undefined} */
+  const ownerOf = (backup) => controls.storage.Volumes.find(({ ID }) => ID && ID === backup.VolumeID);
+  /** @type {(backup: Backup) => View} */
+  const source = (backup) => html`<span class="row">
+    <span class="strong">${ownerOf(backup)?.Name ?? backup.File.replace(/-\d{8}T\d+Z.*$/, '')}</span>
+    ${isDump(backup) && html`<${Tag}>Dump<//>`}
+    ${volume?.ID && volume.ID !== backup.VolumeID && html`<${Tag}>Another copy<//>`}
+  </span>`;
+  /** @type {(backup: Backup) => View} */
+  const menu = (backup) =>
+    html`<${BackupMenu} backup=${backup} volume=${volume ?? ownerOf(backup)} controls=${controls} />`;
+  const columns = [
+    { title: 'Volume', cell: source },
+    { title: 'Created', cell: (backup) => dateTime(backup.CreatedAt) },
+    { title: 'Age', wide: true, cell: (backup) => html`<${Ago} time=${backup.CreatedAt} />` },
+    { title: 'Location', cell: backupLocation },
+    { title: 'Size', align: 'end', cell: (backup) => bytes(backup.Bytes) },
+    { title: 'Actions', actions: true, cell: menu },
+  ];
+  const empty = html`<${Empty} icon="archive" title="No backups found">Scheduled backups appear here.<//>`;
+  return html`
+    <${Table} label="Stored backups" rows=${backups.slice(0, limit)} rowKey=${backupKey} columns=${columns}
+      empty=${empty} />
+    ${backups.length > limit && html`<div class="card-body">
+      <${Button} onClick=${() => setLimit(limit + PAGE_ROWS)}>Show older backups<//>
+    </div>`}`;
+}

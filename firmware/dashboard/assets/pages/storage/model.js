@@ -1,0 +1,126 @@
+// The data of the Storage page, and how its states are named.
+
+import { get } from '../../lib/api.js';
+import { node, nodes, problems, services } from '../../lib/live.js';
+import { useEffect, useRef, useResource } from '../../ui.js';
+
+/**
+ * @typedef {{tone: import('../../lib/types.js').Tone, label: string}} Status
+ * @typedef {{File: string, VolumeID: string, CreatedAt: string, Bytes: number, Location: string, NodeID: string,
+ *   Hostname: string}} Backup
+ * @typedef {{NodeID: string, Hostname: string, IsPrimary: boolean, IsInSync: boolean, IsReachable: boolean,
+ *   Error: string}} Copy
+ * @typedef {{State: string, Message: string, Size: number, RequestedSize: number, SyncPercent?: number,
+ *   Copies: Copy[], Error: string}} Replication
+ * @typedef {{When: string, TimeZone: ?string, Target: string, Keep: number, Service: ?string}} Schedule
+ * @typedef {{ID: string, Name: string, NodeID: string, Hostname: string, Status: string, Size: ?number,
+ *   CreatedAt: string, Options: Record<string, string>, Users: string[], Services: string[],
+ *   Replication?: Replication, IsAvailable: boolean, NeedsRestore: boolean, Schedule: ?Schedule, IsDumped: boolean,
+ *   LatestBackup: ?Backup, BackupFiles: string[], BackupWarning: ?string}} Volume
+ * @typedef {{Volumes: Volume[], Backups: Backup[], Warnings: string[]}} Storage
+ * @typedef {{volume: Volume, storage: Storage, reload: () => unknown, onClose: () => void}} VolumeDialogProps
+ */
+
+// Each request measures the volumes and reads the backup targets, so an idle page polls rarely.
+const IDLE_INTERVAL = 60_000;
+const BUSY_INTERVAL = 2000;
+
+/** @type {Record<string, Status>} */
+const STATUSES = {
+  ready: { tone: 'good', label: 'Ready' },
+  creating: { tone: 'busy', label: 'Creating' },
+  moving: { tone: 'busy', label: 'Moving' },
+  converting: { tone: 'busy', label: 'Converting' },
+  mounting: { tone: 'busy', label: 'Mounting' },
+  superseded: { tone: 'neutral', label: 'Superseded' },
+  unreachable: { tone: 'bad', label: 'Node down' },
+  lost: { tone: 'bad', label: 'Node removed' },
+  missing: { tone: 'bad', label: 'Missing' },
+  unavailable: { tone: 'bad', label: 'Unavailable' },
+  healthy: { tone: 'good', label: 'In sync' },
+  reverting: { tone: 'busy', label: 'Converting back' },
+  syncing: { tone: 'busy', label: 'Syncing' },
+  degraded: { tone: 'warning', label: 'Degraded' },
+  failing_over: { tone: 'busy', label: 'Failing over' },
+};
+
+/** @type {(state: string) => Status} */
+export const statusOf = (state) => STATUSES[state] ?? { tone: 'neutral', label: 'Unknown' };
+
+/** @type {(volume: Volume) => Replication | undefined} */
+export const replicationOf = (volume) => (volume.Replication?.State === 'plain' ? undefined : volume.Replication);
+
+/** @type {(volume: Volume) => boolean} */
+export const isBind = (volume) => volume.Name.startsWith('/');
+
+/**
+ * A volume that the cluster does not track has no ID.
+ * @type {(volume: Volume) => string}
+ */
+export const volumeKey = (volume) => volume.ID || `${volume.NodeID}:${volume.Name}`;
+
+/** @type {(volume: Volume) => string} */
+export const displayName = ({ Name }) => (/^[0-9a-f]{64}$/.test(Name) ? Name.slice(0, 12) : Name);
+
+/** @type {(backup: Backup) => string} */
+export const backupKey = (backup) => JSON.stringify([backup.NodeID, backup.Location, backup.File]);
+
+/** @type {(backup: Backup) => string} */
+export const backupLocation = ({ Hostname, Location }) =>
+  Location.startsWith('/') ? `${Location} on ${Hostname}` : `${Hostname}/${Location}`;
+
+/**
+ * The backups of all volumes with this one's name, newest first.
+ * @type {(volume: Volume, storage: Storage) => Backup[]}
+ */
+export const backupsOf = (volume, storage) =>
+  storage.Backups.filter((backup) => volume.BackupFiles.includes(backup.File)).reverse();
+
+/** @type {(volume: Volume, storage: Storage) => Backup[]} */
+export const backupsStoredIn = (volume, storage) =>
+  storage.Backups.filter((backup) => backup.NodeID === volume.NodeID && backup.Location.startsWith(`${volume.Name}:`));
+
+/**
+ * The services and standalone containers that use a volume.
+ * @type {(volume: Volume) => string[]}
+ */
+export const usersOf = ({ Services, Users }) => [
+  ...Services,
+  ...Users.filter((user) => !Services.some((name) => user.startsWith(`${name}.`))),
+];
+
+/**
+ * The nodes that can receive data, as options of a select field.
+ * @type {(except?: string) => {value: string, label: string}[]}
+ */
+export const nodeOptions = (except) =>
+  nodes()
+    .filter(({ id, state, role }) => state === 'ready' && role !== 'witness' && id !== except)
+    .map(({ id, name }) => ({ value: id, label: name }));
+
+/** @type {(volume: Volume) => boolean} */
+function isChanging(volume) {
+  const replication = replicationOf(volume);
+  const isStale = volume.Status === (node(volume.NodeID)?.state === 'ready' ? 'unreachable' : 'ready');
+  const isGrowing = replication !== undefined && replication.RequestedSize > replication.Size;
+  const states = [volume.Status, replication?.State ?? ''];
+  return isStale || isGrowing || states.some((state) => statusOf(state).tone === 'busy');
+}
+
+/**
+ * Loads the storage report, and again whenever the cluster changes in a way that affects it.
+ * @returns {import('../../lib/hooks.js').Resource<Storage>}
+ */
+export function useStorage() {
+  const resource = useResource((signal) => get('/bramble/storage', { signal }), [], { interval: IDLE_INTERVAL });
+  const version = JSON.stringify([nodes().map(({ state }) => state), services().length, problems().length]);
+  const loadedVersion = useRef(version);
+  useEffect(() => {
+    const isOutdated = loadedVersion.current !== version;
+    loadedVersion.current = version;
+    if (!isOutdated && !resource.data?.Volumes.some(isChanging)) return undefined;
+    const timer = setTimeout(resource.reload, isOutdated ? 0 : BUSY_INTERVAL);
+    return () => clearTimeout(timer);
+  }, [version, resource.data]);
+  return resource;
+}
