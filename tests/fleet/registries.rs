@@ -8,7 +8,10 @@ use std::{
 
 use bramble_tests::registry;
 
-use crate::lab::{Lab, both};
+use crate::{
+    lab::{Lab, both},
+    project::Project,
+};
 
 /// Who may use the registry, `me` by the password `secret`, as its file has it.
 const USERS: &str = "me:$2y$05$bramblebramblebrambleOydK3OTYkCRItGyMvoTK21eltV1cjzxy\n";
@@ -126,4 +129,32 @@ fn an_image_is_pulled_and_a_service_brings_it_to_all_boards_by_one_copy() {
     let remove = ["image", "rm", "localhost:5001/whoami:1"];
     lab.wait("no container uses it", || lab.try_docker(3, &remove).status.success());
     assert_eq!([1, 2, 3].map(held), [0; 3]);
+}
+
+#[test]
+fn a_stack_follows_its_tag_in_a_private_registry() {
+    let project = Project::new(1);
+    let registry = Registry::start(&project.lab);
+    let image = "localhost:5001/app:1";
+    registry.fill(&project.lab, "127.0.0.1:5001/app:1");
+    let docker = "docker --config client";
+    project.write("app.yaml", &format!("services: {{web: {{image: '{image}'}}}}"));
+    project.run(&format!("{docker} login -u me -p secret localhost:5001"));
+    project.run(&format!("{docker} stack deploy --with-registry-auth -c app.yaml app"));
+    let check = || project.lab.get(1, "/bramble/stacks/app/updates").expect("a list")[0].clone();
+    assert_eq!(check()["State"], "current");
+
+    project.run(&format!("docker tag busybox {image} && {docker} push {image}"));
+    project.run(&format!("docker image rm --force {image}"));
+    let found = check();
+    assert_eq!(found["State"], "outdated");
+    let update = "curl -s --fail-with-body --unix-socket ${DOCKER_HOST#unix://} -X POST \
+                  localhost/bramble/stacks/app/update";
+    project.run(update);
+    assert_eq!(check()["Running"], found["Latest"]);
+    project.await_output("bramble exec app_web ls /bin", "busybox");
+
+    drop(registry);
+    assert_eq!(check()["State"], "unknown");
+    project.refused(update, "failed to look up");
 }

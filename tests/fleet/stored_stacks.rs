@@ -1,5 +1,7 @@
 //! The cluster stores stacks, and deploys each one whole or not at all.
 
+use serde_json::{Value, json};
+
 use crate::project::Project;
 
 const COMPOSE: &str = "# My blog
@@ -93,6 +95,54 @@ fn a_refused_deployment_changes_nothing_and_a_dry_run_finds_the_same_error() {
         }
         assert_eq!(project.run(objects), before, "{setting}");
     }
+}
+
+/// Posts the export of the stack `site`, as the dashboard does, and returns the changes.
+fn redeploy(project: &Project, query: &str, edit: fn(&mut Value)) -> Value {
+    let curl = "curl -s --fail-with-body --unix-socket ${DOCKER_HOST#unix://}";
+    let call = |arguments: String| -> Value {
+        serde_json::from_str(&project.run(&format!("{curl} {arguments}"))).unwrap()
+    };
+    let mut sources = call("localhost/bramble/stacks/site/export".to_owned());
+    edit(&mut sources);
+    project.write("body.json", &sources.to_string());
+    call(format!("--json @body.json 'localhost/bramble/stacks/site?prune=1&{query}'"))["Changes"]
+        .clone()
+}
+
+#[test]
+fn a_stack_from_the_cli_is_edited_without_its_directory() {
+    let project = Project::new(1);
+    let compose = "services:
+  app:
+    image: localhost:5001/site
+    pull_policy: build
+    build: .
+    env_file: large/app.env
+    secrets: [key]
+    volumes:
+      - ./large:/large:ro
+      - ./pages:/pages:ro
+      - ./table.bin:/table.bin:ro
+      - ${PWD}/site.conf:/site.conf:ro
+    deploy: {update_config: {monitor: 100ms}}
+secrets:
+  key: {file: '${PWD}/key.txt'}
+";
+    project.write("site/compose.yaml", compose);
+    project.run(
+        "cd site && mkdir -p large pages/empty && echo FROM busybox >Dockerfile && \
+         echo A=1 >large/app.env && echo old | tee key.txt site.conf pages/index large/page && \
+         truncate -s 2M large/video && truncate -s 800K pages/photo && truncate -s 300K table.bin && \
+         chown -R 1000:1001 . && chmod 750 pages && chmod 600 pages/index site.conf && \
+         bramble stack deploy && cd .. && rm -r site",
+    );
+    assert_eq!(redeploy(&project, "base=1&dry-run=1", |_| {}), json!([]));
+    redeploy(&project, "base=1", |sources| sources["Files"]["pages/index"] = json!("bmV3Cg=="));
+    let show = "bramble exec site_app sh -c 'echo $(cat /pages/index /large/page /site.conf \
+                /run/secrets/key; stat -c %u:%a /pages /pages/index; ls /pages; wc -c </table.bin)'";
+    project.await_output(show, "new old old old 1000:750 1000:600 empty index photo 307200");
+    assert_eq!(redeploy(&project, "base=2&dry-run=1", |_| {}), json!([]));
 }
 
 #[test]

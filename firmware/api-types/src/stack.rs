@@ -14,7 +14,7 @@ use crate::{
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
 pub struct StackSources {
-    /// The text of the Compose file.
+    /// The text of the Compose file. If it is empty, `files` may have the file instead.
     pub compose: String,
     /// The variables that it uses.
     #[serde(default)]
@@ -61,6 +61,92 @@ pub struct StackSpec {
     pub services: Vec<ServiceSpec>,
     /// The files and variables that they came from.
     pub sources: StackSources,
+    /// The metadata of those files.
+    pub tree: SourceTree,
+}
+
+/// What is needed beside [`StackSources`] to deploy the same objects again without the client's
+/// disk. It is separate because earlier releases reject unknown fields there.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct SourceTree {
+    /// The project's directory on the client, which absolute paths and `${PWD}` refer to.
+    pub directory: String,
+    /// The mounted files and directories, by relative path.
+    pub entries: BTreeMap<String, SourceEntry>,
+}
+
+/// A file or directory in a [`SourceTree`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct SourceEntry {
+    /// The permission bits.
+    pub mode: u32,
+    /// The user ID.
+    pub user: u32,
+    /// The group ID.
+    pub group: u32,
+    /// The modification time of a file, in seconds since the Unix epoch.
+    pub modified: u64,
+    /// Whether it is a directory.
+    pub is_directory: bool,
+    /// The config that holds the file's content.
+    pub config: Option<String>,
+}
+
+/// The state of a stack that a change was prepared for. The change is refused in any other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Base {
+    /// The stack does not exist.
+    New,
+    /// It has this revision; 0 if it has no stored files.
+    Revision(u64),
+}
+
+/// The `location` in the error response of a deployment.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ErrorLocation {
+    /// The relative path of the file; empty if unknown.
+    pub file: String,
+    /// The line, from 1; 0 if unknown.
+    pub line: usize,
+    /// The Compose key, such as `services.web.ports`; may be empty.
+    pub key: String,
+    /// The message without the location.
+    pub reason: String,
+    /// A file that is referenced there and was not sent.
+    pub missing: Option<String>,
+}
+
+/// An entry of `GET /bramble/stacks/{name}/updates`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct ImageUpdate {
+    /// The service's name.
+    pub service: String,
+    /// Its image, without a digest.
+    pub image: String,
+    /// The digest that it runs.
+    pub running: Option<String>,
+    /// The digest that the tag has now.
+    pub latest: Option<String>,
+    /// The result of the comparison.
+    pub state: ImageState,
+}
+
+/// Whether a service runs the current image of its tag.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ImageState {
+    /// It does.
+    Current,
+    /// The tag has another digest.
+    Outdated,
+    /// The Compose file specifies a digest.
+    Pinned,
+    /// The registry is unreachable, denies access or lacks the tag.
+    Unknown,
 }
 
 /// The body of `POST /bramble/stacks/{name}/check` and `/apply`.
@@ -73,6 +159,8 @@ pub struct DeployRequest {
     pub prune: bool,
     /// For a check: the images that will be built, and need not exist yet.
     pub unbuilt: Vec<String>,
+    /// The state that the stack must be in.
+    pub base: Option<Base>,
 }
 
 /// The response to a [`DeployRequest`] or a rollback.

@@ -23,6 +23,10 @@ impl<E: Into<ControlError>> From<E> for ApiError {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
+        if let ControlError::Located { status, message, location } = &self.0 {
+            let body = serde_json::json!({"message": message, "location": location});
+            return (*status, Json(body)).into_response();
+        }
         let uncertain =
             matches!(self.0, ControlError::Uncertain(_)).then_some([(UNCERTAIN, "true")]);
         (self.0.status(), uncertain, Json(ErrorResponse { message: self.0.to_string() }))

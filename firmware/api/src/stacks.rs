@@ -10,12 +10,13 @@ use axum::{
     routing::{get, post},
 };
 use bramble_api_types::stack::{
-    Accepted, Layout, LayoutRequest, ListedStack, Revision, StackPlan, StackSources,
+    Accepted, Base, ImageUpdate, Layout, LayoutRequest, ListedStack, Revision, StackPlan,
+    StackSources, StackSpec,
 };
 use bramble_control::{
     Control, ControlError,
     images::bring,
-    stacks::{self, DeployOptions, layout, stored, transaction, upload},
+    stacks::{self, DeployOptions, layout, stored, transaction, updates, upload},
     transfers::async_reader,
     volume_survey,
 };
@@ -47,6 +48,10 @@ pub(crate) fn routes() -> Routes {
         .change("/bramble/stacks/{name}/start", post(set_stopped::<false>))
         .read("/bramble/stacks/{name}/layout", post(plan_layout))
         .read("/bramble/stacks/{name}/skipped-files", get(skipped_files))
+        .change("/bramble/stacks/{name}/spec", get(spec))
+        .change("/bramble/stacks/{name}/rollback-plan", get(preview_rollback))
+        .read("/bramble/stacks/{name}/updates", get(check_updates))
+        .change("/bramble/stacks/{name}/update", post(install_updates))
 }
 
 async fn list(State(control): State<Arc<Control>>) -> Result<Json<Vec<ListedStack>>, ApiError> {
@@ -65,6 +70,7 @@ async fn deploy(
         prunes: parameters.flag("prune"),
         is_dry_run: parameters.flag("dry-run"),
         credentials: credentials::of_request(&headers),
+        base: base(&parameters)?,
     };
     Ok(Json(stacks::deploy(&control, name, sources, options).await?))
 }
@@ -109,7 +115,39 @@ async fn roll_back(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Json<Accepted>, ApiError> {
-    Ok(Json(stored::roll_back(&control, &name, revision(&parameters)?).await?))
+    Ok(Json(stored::roll_back(&control, &name, revision(&parameters)?, base(&parameters)?).await?))
+}
+
+async fn preview_rollback(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+    parameters: Parameters,
+) -> Result<Json<StackPlan>, ApiError> {
+    Ok(Json(stacks::preview_rollback(&control, name, revision(&parameters)?).await?))
+}
+
+async fn spec(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+    parameters: Parameters,
+) -> Result<Json<StackSpec>, ApiError> {
+    Ok(Json(stored::spec(&control, &name, revision(&parameters)?)?))
+}
+
+async fn check_updates(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+) -> Result<Json<Vec<ImageUpdate>>, ApiError> {
+    Ok(Json(updates::check(&control, &name).await?))
+}
+
+async fn install_updates(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+    parameters: Parameters,
+) -> Result<Json<Vec<ImageUpdate>>, ApiError> {
+    let selected = parameters.all("service");
+    Ok(Json(updates::install(&control, &name, &selected).await?))
 }
 
 async fn set_stopped<const IS_STOPPED: bool>(
@@ -122,6 +160,16 @@ async fn set_stopped<const IS_STOPPED: bool>(
 fn revision(parameters: &Parameters) -> Result<Option<u64>, ControlError> {
     let invalid = |_| ControlError::BadRequest("invalid revision: expected a number".to_owned());
     parameters.get("revision").map(|text| text.parse().map_err(invalid)).transpose()
+}
+
+fn base(parameters: &Parameters) -> Result<Option<Base>, ControlError> {
+    match parameters.get("base") {
+        None => Ok(None),
+        Some("new") => Ok(Some(Base::New)),
+        Some(text) => text.parse().map(|number| Some(Base::Revision(number))).map_err(|_| {
+            ControlError::BadRequest("invalid base: expected a revision number or `new`".to_owned())
+        }),
+    }
 }
 
 /// Fetches a content image from another node. Responds with whether this node has it now.

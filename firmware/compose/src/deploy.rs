@@ -23,7 +23,7 @@ pub use self::content::inode_identity;
 pub use self::{
     content::{ContentImage, FileData, FileEntry, FileTree},
     preparation::prepare,
-    sources::load_stack,
+    sources::{load_stack, relative},
     submission::{check, commit, needed_builds},
 };
 use crate::{

@@ -22,7 +22,10 @@ use std::{
 };
 
 use bramble_api_types::{
-    document::DocumentSpec, network::NewNetwork, service::ServiceSpec, stack::StackSources,
+    document::DocumentSpec,
+    network::NewNetwork,
+    service::ServiceSpec,
+    stack::{SourceTree, StackSources, StackSpec},
     volume::NewVolume,
 };
 use serde_json::Value;
@@ -48,7 +51,7 @@ pub(crate) use preview::changes;
 pub use preview::remarks;
 
 /// The label that keeps the image as the file names it. Docker's.
-const IMAGE_LABEL: &str = "com.docker.stack.image";
+pub const IMAGE_LABEL: &str = "com.docker.stack.image";
 /// The label that says what a service waits for before its first task starts: `db=healthy job=done`.
 pub const DEPENDS_LABEL: &str = "bramble.depends-on";
 
@@ -77,6 +80,8 @@ pub struct Stack {
     pub optional_builds: BTreeSet<String>,
     /// The files and variables to store with it.
     pub sources: StackSources,
+    /// The metadata of those files.
+    pub tree: SourceTree,
     /// See [`bramble_api_types::stack::LayoutRequest::volumes_from`].
     pub(crate) volumes_from: BTreeMap<String, Vec<(String, bool)>>,
     /// The directory that relative paths start from.
@@ -86,6 +91,20 @@ pub struct Stack {
 }
 
 impl Stack {
+    /// The stack of a stored revision.
+    #[must_use]
+    pub fn stored(name: String, spec: StackSpec) -> Self {
+        let StackSpec { networks, secrets, configs, services, sources, tree } = spec;
+        Self { name, networks, secrets, configs, services, sources, tree, ..Self::default() }
+    }
+
+    /// The file and line of a key such as `services.web.ports`, or else of its nearest parent.
+    #[must_use]
+    pub fn line_of(&self, key: &str) -> Option<(String, usize)> {
+        let found = self.origins.locate(ComposeError::at(&[key.to_owned()], ""));
+        (found.line > 0).then_some((found.file, found.line))
+    }
+
     /// Why one of its services cannot be, with the line that names it.
     pub fn refuse(&self, service: &str, reason: impl Into<String>) -> ComposeError {
         let own = service.strip_prefix(&format!("{}_", self.name)).unwrap_or(service);

@@ -1,6 +1,6 @@
 //! The errors of operations. Docker clients match on some of the messages and on the status codes.
 
-use bramble_api_types::InvalidField;
+use bramble_api_types::{InvalidField, stack::ErrorLocation};
 use bramble_cluster::{Kind, Rejection, chain};
 use bramble_compose::ComposeError;
 use bramble_engine::{CreateNetworkError, EngineError, JoinError, RemoveNetworkError};
@@ -85,6 +85,16 @@ pub enum ControlError {
         /// The reason.
         message: String,
     },
+    /// A deployment is refused because of something in its files.
+    #[error("{message}")]
+    Located {
+        /// The HTTP status.
+        status: StatusCode,
+        /// The complete message.
+        message: String,
+        /// Where the cause is.
+        location: Box<ErrorLocation>,
+    },
     /// Read-only credentials attempted a change.
     #[error(
         "permission denied: this client credential is read-only; issue another with `bramble \
@@ -112,7 +122,7 @@ impl ControlError {
             }
             Self::Conflict(_) => StatusCode::CONFLICT,
             Self::Unsupported(_) => StatusCode::NOT_IMPLEMENTED,
-            Self::Refused { status, .. } => *status,
+            Self::Refused { status, .. } | Self::Located { status, .. } => *status,
             Self::Unavailable(_) | Self::Uncertain(_) | Self::Standalone | Self::Discovering => {
                 StatusCode::SERVICE_UNAVAILABLE
             }
@@ -259,7 +269,10 @@ impl From<BackupError> for ControlError {
 
 impl From<ComposeError> for ControlError {
     fn from(error: ComposeError) -> Self {
-        Self::BadRequest(error.to_string())
+        let message = error.to_string();
+        let ComposeError { file, line, place: key, reason } = error;
+        let location = Box::new(ErrorLocation { file, line, key, reason, missing: None });
+        Self::Located { status: StatusCode::BAD_REQUEST, message, location }
     }
 }
 

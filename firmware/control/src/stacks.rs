@@ -1,24 +1,27 @@
 //! Stacks, from any node. A deployment takes the same steps as `bramble stack deploy`.
 
+mod base;
 mod build;
 mod deployer;
 pub mod layout;
+mod location;
 mod review;
 mod sources;
 pub mod stored;
 pub mod transaction;
+pub mod updates;
 pub mod upload;
 
 use std::sync::Arc;
 
-use bramble_api_types::stack::{StackPlan, StackSources};
+use bramble_api_types::stack::{Base, StackPlan, StackSources, StackSpec};
 use bramble_compose::{
     deploy::{Cluster, check, commit, existing, needed_builds, prepare, preview},
     stack::{Stack, Step, plan, removal},
 };
 use bramble_images::Credentials;
 
-use self::deployer::Deployer;
+use self::{deployer::Deployer, sources::Directory};
 use crate::{Control, ControlError};
 
 /// The options of a deployment.
@@ -30,6 +33,9 @@ pub struct DeployOptions {
     pub is_dry_run: bool,
     /// The registry credentials for the images of all services.
     pub credentials: Option<Credentials>,
+    /// The state that the stack must be in. The files of a revision lend their owners to those with
+    /// the same paths, and its omitted paths keep their content.
+    pub base: Option<Base>,
 }
 
 /// Creates or updates a stack, and returns the changes.
@@ -37,24 +43,63 @@ pub async fn deploy(
     control: &Arc<Control>,
     name: String,
     sources: StackSources,
-    DeployOptions { prunes, is_dry_run, credentials }: DeployOptions,
+    options: DeployOptions,
 ) -> Result<StackPlan, ControlError> {
-    let loaded = bramble_threads::spawn_blocking(move || sources::load_stack(sources, &name));
+    let previous = base::fetch(control, &name, options.base).await?;
+    let loaded = bramble_threads::spawn_blocking(move || load(&name, sources, previous));
     let (stack, files) = loaded.await.map_err(|error| ControlError::internal(&error))??;
-    let deployer = Deployer::new(control, credentials);
+    let result = deploy_loaded(control, stack.clone(), &files, options).await;
+    result.map_err(|error| location::locate(error, Some(&stack), &files))
+}
+
+/// The changes that [`stored::roll_back`] would make. Runs on the leader.
+pub async fn preview_rollback(
+    control: &Arc<Control>,
+    name: String,
+    number: Option<u64>,
+) -> Result<StackPlan, ControlError> {
+    let (number, transaction) = stored::plan_rollback(control, &name, number, None).await?;
+    let stack = Stack::stored(name.clone(), stored::spec(control, &name, Some(number))?);
+    let deployer = Deployer::new(control, None);
+    let existing = existing(&deployer, &name).await?;
+    let preview = preview(&deployer, &stack, &existing, true).await?;
+    let warnings = [transaction.accepted.warnings, preview.remarks].concat();
+    Ok(StackPlan { name, changes: preview.changes, warnings })
+}
+
+fn load(
+    name: &str,
+    sources: StackSources,
+    previous: Option<StackSpec>,
+) -> Result<(Stack, Directory), ControlError> {
+    let omitted = if previous.is_some() { sources.omitted.clone() } else { Vec::new() };
+    let mut files = Directory::new(name, &sources, &previous.unwrap_or_default())?;
+    let loaded = files.load_stack(name, sources);
+    let mut stack = loaded.map_err(|error| location::locate(error, None, &files))?;
+    base::keep_omitted(&mut stack, &mut files, omitted);
+    Ok((stack, files))
+}
+
+async fn deploy_loaded(
+    control: &Arc<Control>,
+    stack: Stack,
+    files: &Directory,
+    DeployOptions { prunes, is_dry_run, credentials, base }: DeployOptions,
+) -> Result<StackPlan, ControlError> {
+    let deployer = Deployer::new(control, credentials).expecting(base);
     let mut builds = needed_builds(&deployer, &stack, false).await;
     let contexts = builds.iter().map(|it| {
-        build::Context::new(it, &files).map_err(|reason| stack.refuse(&it.service, reason))
+        build::Context::new(it, files).map_err(|reason| stack.refuse(&it.service, reason))
     });
     let contexts = contexts.collect::<Result<Vec<_>, _>>()?;
     if !is_dry_run && !builds.is_empty() {
-        let (prepared, _) = prepare(&deployer, stack.clone(), &files).await?;
+        let (prepared, _) = prepare(&deployer, stack.clone(), files).await?;
         check(&deployer, &prepared, prunes, &builds).await?;
         for (context, build) in contexts.into_iter().zip(builds.drain(..)) {
             context.build(control).await.map_err(|reason| stack.refuse(&build.service, reason))?;
         }
     }
-    let (stack, images) = prepare(&deployer, stack, &files).await?;
+    let (stack, images) = prepare(&deployer, stack, files).await?;
     let existing = existing(&deployer, &stack.name).await?;
     let preview = preview(&deployer, &stack, &existing, prunes).await?;
     let checked = check(&deployer, &stack, prunes, &builds).await?;

@@ -1,5 +1,6 @@
 //! Stacks that a dashboard sends.
 
+mod editing;
 mod layout;
 
 use serde_json::{Value, json};
@@ -147,6 +148,10 @@ fn an_access_that_may_only_read_sees_stacks_and_changes_none() {
         ("/bramble/stacks/{name}/start", Permission::Change),
         ("/bramble/stacks/{name}/layout", Permission::Read),
         ("/bramble/stacks/{name}/skipped-files", Permission::Read),
+        ("/bramble/stacks/{name}/spec", Permission::Change),
+        ("/bramble/stacks/{name}/rollback-plan", Permission::Change),
+        ("/bramble/stacks/{name}/updates", Permission::Read),
+        ("/bramble/stacks/{name}/update", Permission::Change),
     ];
     assert_eq!(rights, expected);
 }

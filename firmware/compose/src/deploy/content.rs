@@ -64,6 +64,12 @@ impl FileEntry {
         Self { data: FileData::Directory, access, modified: 0, identity: String::new() }
     }
 
+    /// Whether it is a regular file.
+    #[must_use]
+    pub const fn is_file(&self) -> bool {
+        matches!(self.data, FileData::OnDisk(..) | FileData::InMemory(_))
+    }
+
     pub(crate) const fn size(&self) -> u64 {
         match &self.data {
             FileData::OnDisk(_, size) => *size,

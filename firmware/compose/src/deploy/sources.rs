@@ -8,14 +8,14 @@ use std::{
 };
 
 use base64::{Engine, prelude::BASE64_STANDARD};
-use bramble_api_types::stack::{FileAttributes, StackSources};
+use bramble_api_types::stack::{FileAttributes, SourceEntry, StackSources};
 
 use super::content::{FileData, FileTree};
 use crate::{
     ComposeError, Environment, Files, Request,
     files::text,
     load,
-    stack::{Stack, stack},
+    stack::{Access, Stack, stack},
     volume::clean,
 };
 
@@ -39,6 +39,13 @@ impl<F: Files> Files for Recorder<'_, F> {
         self.read.borrow_mut().insert(path.to_owned(), content.clone());
         Ok(content)
     }
+}
+
+/// The result of [`small_tree`].
+struct SmallTree {
+    contents: BTreeMap<PathBuf, Vec<u8>>,
+    entries: Vec<(PathBuf, SourceEntry)>,
+    left: u64,
 }
 
 /// Loads a stack together with its sources.
@@ -69,10 +76,16 @@ pub fn load_stack(
     let roots: BTreeSet<PathBuf> =
         stack.relative_paths.keys().chain(contexts).map(PathBuf::from).collect();
     for root in roots {
+        // It was stored with a directory that contains it.
+        if stack.tree.entries.contains_key(&name(&root)) {
+            continue;
+        }
         match small_tree(files, &root, left) {
-            Some((found, rest)) => {
-                read.extend(found);
-                left = rest;
+            Some(tree) => {
+                read.extend(tree.contents);
+                let entries = tree.entries.into_iter();
+                stack.tree.entries.extend(entries.map(|(path, entry)| (name(&path), entry)));
+                left = tree.left;
             }
             None => sources.omitted.push(name(&root)),
         }
@@ -88,20 +101,21 @@ pub fn load_stack(
         sources.files.insert(name(&path), BASE64_STANDARD.encode(content));
     }
     stack.sources = sources;
+    stack.tree.directory = clean(&request.folder.to_string_lossy());
     Ok(stack)
 }
 
 /// The files at or below a path, and the rest of the budget. `None` if they exceed it, cannot be
 /// read, or include a symbolic link.
-fn small_tree(
-    files: &(impl Files + FileTree),
-    root: &Path,
-    mut left: u64,
-) -> Option<(BTreeMap<PathBuf, Vec<u8>>, u64)> {
-    let mut found = BTreeMap::new();
+fn small_tree(files: &(impl Files + FileTree), root: &Path, mut left: u64) -> Option<SmallTree> {
+    let (mut contents, mut entries) = (BTreeMap::new(), Vec::new());
     let mut pending = Vec::from_iter(files.entry(root).ok()?.map(|it| (root.to_owned(), it)));
     while let Some((path, entry)) = pending.pop() {
         left = left.checked_sub(entry.size() + ENTRY_BYTES)?;
+        let (Access { mode, user, group }, is_directory) = (entry.access, !entry.is_file());
+        let modified = if is_directory { 0 } else { entry.modified };
+        let stored = SourceEntry { mode, user, group, modified, is_directory, config: None };
+        entries.push((path.clone(), stored));
         match entry.data {
             FileData::Link(_) => return None,
             FileData::Directory => {
@@ -109,10 +123,10 @@ fn small_tree(
                     files.children(&path, usize::try_from(left / ENTRY_BYTES + 1).ok()?).ok()?;
                 pending.extend(children.into_iter().map(|(name, child)| (path.join(name), child)));
             }
-            _ => drop(found.insert(path.clone(), files.read(&path).ok()?)),
+            _ => drop(contents.insert(path.clone(), files.read(&path).ok()?)),
         }
     }
-    Some((found, left))
+    Some(SmallTree { contents, entries, left })
 }
 
 /// The variables that a text interpolates or names without a value. The rest of the user's shell
@@ -143,7 +157,8 @@ fn used_variables(text: &str, environment: &Environment) -> Environment {
 }
 
 /// The path of a file from the project's directory, with slashes.
-fn relative(directory: &Path, file: &Path) -> String {
+#[must_use]
+pub fn relative(directory: &Path, file: &Path) -> String {
     if file.ends_with("-") {
         return "compose.yaml".to_owned();
     }

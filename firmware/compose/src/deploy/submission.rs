@@ -33,7 +33,7 @@ pub async fn check<C: Cluster>(
     builds: &[ImageBuild],
 ) -> Result<Accepted, C::Error> {
     let unbuilt = builds.iter().flat_map(|build| &build.tags).cloned().collect();
-    let request = DeployRequest { spec: spec(stack), prune, unbuilt };
+    let request = DeployRequest { spec: spec(stack), prune, unbuilt, base: None };
     let mut accepted = cluster.submit(&stack.name, &request, true).await?.unwrap_or_else(|| {
         Accepted { outdated_node: Some("the leader".to_owned()), ..Accepted::default() }
     });
@@ -69,7 +69,7 @@ pub async fn commit<C: Cluster>(
     for step in adoptions {
         cluster.apply(step).await?;
     }
-    let request = DeployRequest { spec: spec(stack), prune, unbuilt: Vec::new() };
+    let request = DeployRequest { spec: spec(stack), prune, unbuilt: Vec::new(), base: None };
     if checked.outdated_node.is_some()
         || cluster.submit(&stack.name, &request, false).await?.is_none()
     {
@@ -81,6 +81,6 @@ pub async fn commit<C: Cluster>(
 }
 
 fn spec(stack: &Stack) -> StackSpec {
-    let Stack { networks, secrets, configs, services, sources, .. } = stack.clone();
-    StackSpec { networks, secrets, configs, services, sources }
+    let Stack { networks, secrets, configs, services, sources, tree, .. } = stack.clone();
+    StackSpec { networks, secrets, configs, services, sources, tree }
 }

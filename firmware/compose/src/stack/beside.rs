@@ -6,6 +6,7 @@ use bramble_api_types::{
     document::DocumentSpec,
     document_reference::{ConfigReference, FileTarget},
     mount::Mount,
+    stack::SourceEntry,
 };
 
 use super::{STACK_LABEL, Stack};
@@ -53,6 +54,8 @@ impl Stack {
                 }
                 let Access { mode, user, group } = access(Path::new(&mount.source))
                     .unwrap_or(Access { mode: 0o444, user: 0, group: 0 });
+                let relative = self.relative_paths.get(&mount.source).unwrap_or(&path);
+                let entry = self.tree.entries.entry(relative.trim_start_matches("./").to_owned());
                 let config_name = known.entry(mount.source).or_insert_with(|| {
                     let name = free_name(&self.name, &path, &self.configs);
                     let labels = [(STACK_LABEL.to_owned(), self.name.clone())].into();
@@ -60,6 +63,9 @@ impl Stack {
                     self.configs.push(config.with_content(&content));
                     name
                 });
+                let config = Some(config_name.clone());
+                *entry.or_default() =
+                    SourceEntry { mode, user, group, config, ..SourceEntry::default() };
                 let (uid, gid) = (user.to_string(), group.to_string());
                 container.configs.push(ConfigReference {
                     file: FileTarget { name: mount.target, uid, gid, mode: Some(mode) },

@@ -130,6 +130,16 @@ pub async fn distribution(
 
 /// The current digest of a service's image name, if it can be resolved.
 pub async fn newest_image(control: &Control, spec: &ServiceSpec) -> Option<Digest> {
+    if let Some(digest) = published_digest(control, spec).await {
+        return Some(digest);
+    }
+    let (name, state) = (&spec.task.container.image.name, control.cluster.state());
+    let (known, parsed) = (lookup::image(&state, name).ok()?, name.parse::<ImageName>().ok()?);
+    Some(newer_in_use(&state, &parsed, known).unwrap_or(known).digest)
+}
+
+/// [`newest_image`] without the fallback to a pulled copy when the registry does not respond.
+pub(crate) async fn published_digest(control: &Control, spec: &ServiceSpec) -> Option<Digest> {
     let name = &spec.task.container.image.name;
     let state = control.cluster.state();
     let known = lookup::image(&state, name).ok();
@@ -141,8 +151,7 @@ pub async fn newest_image(control: &Control, spec: &ServiceSpec) -> Option<Diges
     let credentials = Credentials::read(&spec.registry_login);
     let response =
         timeout(REGISTRY_TIMEOUT, control.images.registries().digest(&parsed, credentials)).await;
-    let running = known.and_then(|image| newer_in_use(&state, &parsed, image));
-    response.ok().flatten().or_else(|| running.map(|image| image.digest)).or(own)
+    response.ok().flatten()
 }
 
 /// Pins a specification's image to its current digest, and restricts placement to the image's

@@ -4,7 +4,7 @@ use std::{io, path::Path, sync::Arc};
 
 use bramble_build::{BuildRequest, Output, RunNetwork};
 use bramble_cluster::chain;
-use bramble_compose::{Files, deploy::FileTree, stack::ImageBuild};
+use bramble_compose::{Files, stack::ImageBuild};
 
 use super::sources::Directory;
 use crate::{Control, images};
@@ -68,8 +68,12 @@ impl Context {
 
 fn archive(build: &ImageBuild, files: &Directory, dockerfile: &mut String) -> io::Result<Vec<u8>> {
     let (root, mut archive) = (Path::new(&build.context), tar::Builder::new(Vec::new()));
-    let mut append = |path: &Path, mode: u32, content: &[u8]| {
+    let mut append = |path: &Path, mode: u32, content: Option<&[u8]>| {
         let mut header = tar::Header::new_gnu();
+        if content.is_none() {
+            header.set_entry_type(tar::EntryType::Directory);
+        }
+        let content = content.unwrap_or_default();
         header.set_mode(mode);
         header.set_uid(0);
         header.set_gid(0);
@@ -77,13 +81,15 @@ fn archive(build: &ImageBuild, files: &Directory, dockerfile: &mut String) -> io
         archive.append_data(&mut header, path, content)
     };
     for path in files.below(root) {
-        let mode = files.entry(&root.join(path))?.map_or(0o644, |entry| entry.access.mode);
-        append(path, mode, &files.read(&root.join(path))?)?;
+        let source = root.join(path);
+        let Some(entry) = files.stored(&source) else { continue };
+        let content = entry.is_file().then(|| files.read(&source)).transpose()?;
+        append(path, entry.access.mode, content.as_deref())?;
     }
     if !files.below(root).any(|path| path == Path::new(dockerfile.trim_start_matches("./"))) {
         let inline = build.inline.clone().map(|text| Ok(text.into_bytes()));
         let text = inline.unwrap_or_else(|| files.read(&root.join(&*dockerfile)))?;
-        append(Path::new(ADDED_DOCKERFILE), 0o644, &text)?;
+        append(Path::new(ADDED_DOCKERFILE), 0o644, Some(text.as_slice()))?;
         ADDED_DOCKERFILE.clone_into(dockerfile);
     }
     archive.into_inner()

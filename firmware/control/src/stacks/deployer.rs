@@ -8,7 +8,7 @@ use bramble_api_types::{
     image::Distribution,
     network::Network,
     service::Service,
-    stack::{Accepted, DeployRequest, Layout, LayoutRequest, ObjectKind},
+    stack::{Accepted, Base, DeployRequest, Layout, LayoutRequest, ObjectKind},
 };
 use bramble_cluster::{DocumentKind, Version};
 use bramble_compose::{
@@ -34,11 +34,17 @@ use crate::{
 pub(super) struct Deployer {
     control: Arc<Control>,
     credentials: Option<Credentials>,
+    base: Option<Base>,
 }
 
 impl Deployer {
     pub(super) fn new(control: &Arc<Control>, credentials: Option<Credentials>) -> Self {
-        Self { control: Arc::clone(control), credentials }
+        Self { control: Arc::clone(control), credentials, base: None }
+    }
+
+    /// Has the leader refuse the deployment unless the stack is in the state `base`.
+    pub(super) fn expecting(self, base: Option<Base>) -> Self {
+        Self { base, ..self }
     }
 
     /// Runs `local` on the leader, or sends it `call` with the registry credentials.
@@ -145,6 +151,7 @@ impl Cluster for Deployer {
         request: &DeployRequest,
         is_check: bool,
     ) -> Result<Option<Accepted>, ControlError> {
+        let request = &DeployRequest { base: self.base, ..request.clone() };
         match transaction::submit(
             &self.control,
             stack,

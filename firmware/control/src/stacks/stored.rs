@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bramble_api_types::{
     json::rfc3339,
-    stack::{Accepted, DeployRequest, ListedStack, Revision, StackSources, StackSpec},
+    stack::{Accepted, Base, DeployRequest, ListedStack, Revision, StackSources, StackSpec},
 };
 use bramble_cluster::{CONTENT_LABEL, ClusterState, Command, StackRevision};
 use bramble_images::Credentials;
@@ -55,7 +55,12 @@ pub fn export(
     name: &str,
     number: Option<u64>,
 ) -> Result<StackSources, ControlError> {
-    Ok(decode(find(&control.cluster.state(), name, number, 0)?)?.sources)
+    Ok(spec(control, name, number)?.sources)
+}
+
+/// All that is stored of a revision, by default the current one. It may hold secrets.
+pub fn spec(control: &Control, name: &str, number: Option<u64>) -> Result<StackSpec, ControlError> {
+    decode(find(&control.cluster.state(), name, number, 0)?)
 }
 
 /// Deploys a revision again as a new one, by default the previous revision. Volumes are not changed.
@@ -63,7 +68,19 @@ pub async fn roll_back(
     control: &Control,
     name: &str,
     number: Option<u64>,
+    base: Option<Base>,
 ) -> Result<Accepted, ControlError> {
+    let (number, transaction) = plan_rollback(control, name, number, base).await?;
+    transaction.commit(Some(number)).await
+}
+
+/// Validates a rollback. Also returns the number of the revision that it restores.
+pub(super) async fn plan_rollback<'a>(
+    control: &'a Control,
+    name: &str,
+    number: Option<u64>,
+    base: Option<Base>,
+) -> Result<(u64, Transaction<'a>), ControlError> {
     let state = control.cluster.state();
     let revision = find(&state, name, number, 1)?;
     let spec = decode(revision)?;
@@ -82,8 +99,8 @@ pub async fn roll_back(
             revision.number
         ))
     })?;
-    let request = DeployRequest { spec, prune: true, unbuilt: Vec::new() };
-    Transaction::plan(control, name, request, None).await?.commit(Some(revision.number)).await
+    let request = DeployRequest { spec, prune: true, unbuilt: Vec::new(), base };
+    Ok((revision.number, Transaction::plan(control, name, request, None).await?))
 }
 
 /// Stops or starts all services of a stack. They keep their specifications, ports and addresses.
@@ -129,7 +146,7 @@ fn find<'a>(
     })
 }
 
-fn decode(revision: &StackRevision) -> Result<StackSpec, ControlError> {
+pub(super) fn decode(revision: &StackRevision) -> Result<StackSpec, ControlError> {
     // The parser's message could quote a secret.
     serde_json::from_slice(&revision.content).map_err(|_| {
         let cause =

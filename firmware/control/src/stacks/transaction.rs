@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bramble_api_types::{
     container::write_image,
-    stack::{Accepted, DeployRequest, StackSpec},
+    stack::{Accepted, Base, DeployRequest, StackSpec},
 };
 use bramble_cluster::{
     ClusterState, Command, Content, DocumentId, DocumentKind, ImageName, Kind, Labels, NetworkId,
@@ -49,7 +49,7 @@ pub(super) struct Transaction<'a> {
     control: &'a Control,
     state: Arc<ClusterState>,
     deployment: StackDeployment,
-    accepted: Accepted,
+    pub(super) accepted: Accepted,
     is_unchanged: bool,
 }
 
@@ -58,10 +58,15 @@ impl<'a> Transaction<'a> {
     pub(super) async fn plan(
         control: &'a Control,
         name: &str,
-        DeployRequest { mut spec, prune, unbuilt }: DeployRequest,
+        DeployRequest { mut spec, prune, unbuilt, base }: DeployRequest,
         credentials: Option<Credentials>,
     ) -> Result<Self, ControlError> {
         let state = control.cluster.state();
+        if let Some(base) = base {
+            let revision = state.stacks().get(name).and_then(|stack| stack.revisions.last());
+            let exists = state.services_of(name).next().is_some();
+            require_base(name, base, exists.then(|| revision.map_or(0, |it| it.number)))?;
+        }
         let outdated_node = state.node_without_stacks().map(|it| it.description.hostname.clone());
         let deployment = StackDeployment {
             name: name.to_owned(),
@@ -103,6 +108,9 @@ impl<'a> Transaction<'a> {
     pub(super) async fn commit(self, restores: Option<u64>) -> Result<Accepted, ControlError> {
         let Self { control, state, deployment, accepted, is_unchanged } = self;
         require_stacks(&state)?;
+        if deployment.services.iter().any(|(_, spec)| spec.has_route_labels()) {
+            crate::ingress::enable(control).await?;
+        }
         let (name, retired) = (deployment.name.clone(), deployment.retired_networks.clone());
         if !is_unchanged {
             let command =
@@ -259,6 +267,24 @@ impl<'a> Transaction<'a> {
         });
         self.deployment.retired_networks = networks.map(|network| network.id).collect();
     }
+}
+
+/// Fails unless a stack is in the state `base`. `current` is its revision, if it exists.
+pub(super) fn require_base(
+    name: &str,
+    base: Base,
+    current: Option<u64>,
+) -> Result<(), ControlError> {
+    let message = match (base, current) {
+        (Base::New, None) => return Ok(()),
+        (Base::Revision(expected), Some(current)) if expected == current => return Ok(()),
+        (Base::New, Some(_)) => format!("stack {name} already exists"),
+        (Base::Revision(_), None) => format!("stack {name} was removed in the meantime"),
+        (Base::Revision(_), Some(current)) => {
+            format!("stack {name} was deployed in the meantime and is now at revision {current}")
+        }
+    };
+    Err(ControlError::Refused { status: StatusCode::PRECONDITION_FAILED, message })
 }
 
 /// Fails while a node could not read a command about stacks.

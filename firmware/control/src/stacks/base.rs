@@ -1,0 +1,63 @@
+//! The revision that an edit started from. It detects concurrent deployments, and supplies what an
+//! export cannot express: owners, directories and the files that were not stored.
+
+use std::path::Path;
+
+use bramble_api_types::stack::{Base, ListedStack, StackSpec};
+use bramble_compose::{clean_path, deploy::FileTree, stack::Stack};
+use hyper::StatusCode;
+
+use super::{sources::Directory, stored, transaction::require_base};
+use crate::{
+    Control, ControlError, leader,
+    peer::{Call, escape},
+};
+
+/// Checks that `base` is current, and returns its stored content if there is any. Runs from any node.
+pub(super) async fn fetch(
+    control: &Control,
+    name: &str,
+    base: Option<Base>,
+) -> Result<Option<StackSpec>, ControlError> {
+    let Some(base) = base else { return Ok(None) };
+    // The transaction checks this again, but a leader of an earlier release does not.
+    let local = async { stored::list(control) };
+    let stacks: Vec<ListedStack> =
+        leader::run_unlocked(control, Call::get("/bramble/stacks"), local).await?;
+    let listed = stacks.into_iter().find(|stack| stack.name == name);
+    require_base(name, base, listed.map(|stack| stack.revision.unwrap_or(0)))?;
+    let Base::Revision(number @ 1..) = base else { return Ok(None) };
+    let call = Call::get(format!("/bramble/stacks/{}/spec?revision={number}", escape(name)));
+    let local = async { stored::spec(control, name, Some(number)) };
+    match leader::run_unlocked(control, call, local).await {
+        // The leader lacks the route, or the revision was too large to store.
+        Err(error) if [StatusCode::NOT_FOUND, StatusCode::CONFLICT].contains(&error.status()) => {
+            Ok(Some(StackSpec::default()))
+        }
+        spec => spec.map(Some),
+    }
+}
+
+/// Keeps the deployed content of mounts and build contexts that were not stored. A request can have
+/// some of their files, such as an `env_file`, which must not replace the whole directory.
+pub(super) fn keep_omitted(stack: &mut Stack, files: &mut Directory, omitted: Vec<String>) {
+    for path in omitted {
+        let source = clean_path(&files.root().join(&path).to_string_lossy());
+        let entry = files.entry(Path::new(&source)).ok().flatten();
+        if entry.is_some_and(|entry| entry.is_file()) {
+            continue;
+        }
+        let is_built = stack.builds.iter().any(|build| build.context == source);
+        if is_built {
+            stack.builds.retain(|build| build.context != source);
+            stack.warnings.push(format!("build context {path} is not stored: keeping its image"));
+        }
+        let is_mounted = stack.relative_paths.contains_key(&source);
+        if is_mounted {
+            files.hide(source.into());
+        }
+        if (is_built || is_mounted) && !stack.sources.omitted.contains(&path) {
+            stack.sources.omitted.push(path);
+        }
+    }
+}

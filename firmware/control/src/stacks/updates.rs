@@ -1,0 +1,125 @@
+//! Finds and installs newer images for the tags that a stack uses. Runs on the leader.
+
+use std::sync::Arc;
+
+use bramble_api_types::{
+    container::write_image,
+    stack::{ImageState, ImageUpdate},
+};
+use bramble_cluster::{ClusterState, Command, Digest, Service, ServiceId, StackDeployment};
+use bramble_compose::stack::IMAGE_LABEL;
+use futures_util::future::join_all;
+
+use super::stored;
+use crate::{Control, ControlError, images::resolve, services::edit};
+
+/// Compares the image of each service with the current digest of its tag.
+pub async fn check(control: &Control, name: &str) -> Result<Vec<ImageUpdate>, ControlError> {
+    let services = services_of(&control.cluster.state(), name)?;
+    let checks = services.iter().map(|service| compare(control, service));
+    Ok(join_all(checks).await.into_iter().map(|(update, _)| update).collect())
+}
+
+/// Updates the `selected` services, or all if there are none, and returns those that changed.
+/// Nothing else about them changes. A stored stack gets a new revision, so it can be rolled back.
+pub async fn install(
+    control: &Control,
+    name: &str,
+    selected: &[String],
+) -> Result<Vec<ImageUpdate>, ControlError> {
+    let mut services = services_of(&control.cluster.state(), name)?;
+    for wanted in selected {
+        if services.iter().all(|service| service.spec.name != *wanted) {
+            return Err(ControlError::NotFound { kind: "service", name: wanted.clone() });
+        }
+    }
+    services.retain(|service| selected.is_empty() || selected.contains(&service.spec.name));
+    let results = join_all(services.iter().map(|service| compare(control, service))).await;
+    let state = control.cluster.state();
+    if state.services_of(name).any(|service| service.is_stopped) {
+        return Err(ControlError::Conflict(format!("stack {name} is stopped: start it first")));
+    }
+    let (mut installed, mut targets) = (Vec::new(), Vec::new());
+    for ((update, latest), checked) in results.into_iter().zip(&services) {
+        if update.state == ImageState::Unknown {
+            let message = format!("failed to look up {} in its registry", update.image);
+            return Err(ControlError::Unavailable(message));
+        }
+        let Some(digest) = latest.filter(|_| update.state == ImageState::Outdated) else {
+            continue;
+        };
+        let Some(service) = state.service(checked.id).filter(|it| it.spec == checked.spec) else {
+            let message = format!("service {} changed during the check: retry", update.service);
+            return Err(ControlError::Conflict(message));
+        };
+        targets.push((service, digest));
+        installed.push(update);
+    }
+    match as_revision(&state, name, &targets) {
+        Some(deployment) => {
+            control.cluster.change(Command::DeployStack(Box::new(deployment))).await?;
+        }
+        None => {
+            for (service, digest) in targets {
+                edit::set_image(control, service, digest).await?;
+            }
+        }
+    }
+    Ok(installed)
+}
+
+/// The current revision with other digests; `None` if there is no change or nothing is stored.
+fn as_revision(
+    state: &ClusterState,
+    name: &str,
+    targets: &[(&Service, Digest)],
+) -> Option<StackDeployment> {
+    let stack = state.stacks().get(name).filter(|_| !targets.is_empty())?;
+    let mut content = stored::decode(stack.revisions.last()?).ok()?;
+    let mut services: Vec<(ServiceId, _)> = Vec::new();
+    for (service, digest) in targets {
+        let mut spec = service.spec.clone();
+        Arc::make_mut(&mut spec.task).container.image.digest = Some(*digest);
+        if let Some(stored) = content.services.iter_mut().find(|it| it.name == spec.name) {
+            stored.task_template.container_spec.image = write_image(&spec.task.container.image);
+        }
+        services.push((service.id, spec));
+    }
+    Some(StackDeployment {
+        name: name.to_owned(),
+        planned_at: state.version(),
+        services,
+        retired_networks: stack.retired_networks.clone(),
+        content: serde_json::to_vec(&content).ok()?.into(),
+        ..StackDeployment::default()
+    })
+}
+
+fn services_of(state: &ClusterState, name: &str) -> Result<Vec<Arc<Service>>, ControlError> {
+    let mut services: Vec<_> = state.services_of(name).cloned().collect();
+    if services.is_empty() {
+        return Err(ControlError::NotFound { kind: "stack", name: name.to_owned() });
+    }
+    services.sort_by(|one, other| one.spec.name.cmp(&other.spec.name));
+    Ok(services)
+}
+
+async fn compare(control: &Control, service: &Service) -> (ImageUpdate, Option<Digest>) {
+    let (spec, image) = (&service.spec, &service.spec.task.container.image);
+    let is_pinned = spec.labels.get(IMAGE_LABEL).is_some_and(|written| written.contains('@'));
+    let latest = if is_pinned { None } else { resolve::published_digest(control, spec).await };
+    let state = match latest {
+        None if is_pinned => ImageState::Pinned,
+        None => ImageState::Unknown,
+        Some(_) if latest == image.digest => ImageState::Current,
+        Some(_) => ImageState::Outdated,
+    };
+    let update = ImageUpdate {
+        service: spec.name.clone(),
+        image: image.name.clone(),
+        running: image.digest.map(|digest| digest.to_string()),
+        latest: latest.map(|digest| digest.to_string()),
+        state,
+    };
+    (update, latest)
+}
