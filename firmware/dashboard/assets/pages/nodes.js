@@ -1,0 +1,27 @@
+// Routes between the list of nodes, one node, and the replacement of a dead one.
+
+import { node as findNode } from '../lib/live.js';
+import { href } from '../lib/router.js';
+import { Button, Card, Empty, html, PageHeader, Resource, useModule } from '../ui.js';
+import { NodeList } from './nodes/list.js';
+import { NodePage } from './nodes/node.js';
+
+/** @import {Node, View} from '../lib/types.js' */
+
+/** @param {{node: Node}} props @returns {View} */
+function LazyReplacement({ node }) {
+  const module = useModule(() => import('./nodes/replace.js'));
+  return html`<${Resource} of=${module}>${({ Replacement }) => html`<${Replacement} node=${node} />`}<//>`;
+}
+
+/** @param {import('../lib/router.js').PageProps} props @returns {View} */
+export default function Nodes({ path: [id, tab], query }) {
+  if (!id) return html`<${NodeList} tab=${query.get('tab') === 'os' ? 'os' : 'nodes'} />`;
+  const node = findNode(id);
+  if (node) return html`<${tab === 'replace' ? LazyReplacement : NodePage} key=${node.id} node=${node} tab=${tab} />`;
+  return html`
+    <${PageHeader} title="Node" parents=${[{ label: 'Nodes', href: href('nodes') }]} />
+    <${Card}><${Empty} title="Node not found" actions=${html`<${Button} href=${href('nodes')}>Show nodes<//>`}>
+      It may have been removed.
+    <//><//>`;
+}

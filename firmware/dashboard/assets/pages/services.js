@@ -1,0 +1,99 @@
+// The page of one service.
+
+import { get, url } from '../lib/api.js';
+import { bytes, imageName, sentence } from '../lib/format.js';
+import { service as findService, node, tasksOf } from '../lib/live.js';
+import { href } from '../lib/router.js';
+import { replicas, serviceStatus } from '../lib/status.js';
+import {
+  Activity, Ago, Button, Card, Empty, Facts, html, Links, Notice, PageHeader, Resource, Survival, Tabs, useResource,
+} from '../ui.js';
+import { ServiceActions } from './services/actions.js';
+import { CPU, MEMORY, UsageCharts } from './services/charts.js';
+import { Configuration } from './services/configuration.js';
+import { ServiceLogs } from './services/logs.js';
+import { Exits, Tasks } from './services/tasks.js';
+import { TerminalTab } from './services/terminal-tab.js';
+import { Why } from './services/why.js';
+
+/** @import {Service, View} from '../lib/types.js' */
+
+const TABS = { overview: 'Overview', logs: 'Logs', terminal: 'Terminal', configuration: 'Configuration' };
+const UPDATES = {
+  updating: { tone: 'busy', title: 'Updating' },
+  paused: { tone: 'bad', title: 'The update is paused' },
+  rollback_started: { tone: 'busy', title: 'Rolling back' },
+  rollback_paused: { tone: 'bad', title: 'The rollback is paused' },
+  rollback_completed: { tone: 'neutral', title: 'The last update was rolled back' },
+};
+const STACKS = { label: 'Stacks', href: href('stacks') };
+
+/** @param {{service: Service}} props @returns {View} */
+function NextSteps({ service }) {
+  const current = tasksOf(service.id).filter((task) => task.desired === 'running');
+  const down = current.map((task) => node(task.board)).find((it) => it?.state === 'down');
+  return ['bad', 'warning'].includes(serviceStatus(service).tone) && html`<div class="row">
+    ${down && html`<${Button} small href=${href('nodes', down.id)}>View ${down.name}<//>`}
+    <${Button} small href=${href('services', service.name, 'logs')}>View logs<//>
+    ${service.stack && html`<${Button} small href=${href('stacks', service.stack, 'edit')}>Edit stack<//>`}
+  </div>`;
+}
+
+/** @param {{service: Service, details?: Record<string, any>}} props @returns {View} */
+function Overview({ service, details }) {
+  const limit = details?.Spec.TaskTemplate.Resources?.Limits?.MemoryBytes;
+  const measures = [
+    { ...CPU, detail: 'of one core' },
+    { ...MEMORY, detail: limit && `limit ${bytes(limit)} per task` },
+  ];
+  const update = UPDATES[service.update?.state ?? ''];
+  return html`
+    ${update && html`<${Notice} ...${update}>${sentence(service.update?.message ?? '')}<//>`}
+    <div class="split">
+      <${Card} title="Status">
+        <div class="column"><${Why} id=${service.id} /><${NextSteps} service=${service} /></div>
+      <//>
+      <${Card} title="Details"><${Facts} items=${[
+        ['Replicas', `${replicas(service)}${service.mode.startsWith('global') ? ', one per node' : ''}`],
+        ['Address', html`<span class="or-dash"><${Links} services=${[service]} /></span>`],
+        ['If a node fails', html`<${Survival} services=${[service]} />`],
+        ['Last change', details && html`<${Ago} time=${details.UpdatedAt} />`],
+      ]} /><//>
+    </div>
+    <${UsageCharts} path=${url`/bramble/services/${service.id}/usage`} measures=${measures} />
+    <${Tasks} service=${service} />
+    <${Exits} service=${service} />
+    <${Card} title="Activity"><${Activity} serviceIds=${[service.id]} limit=${6} /><//>`;
+}
+
+/** @param {{service: Service, tab: string}} props @returns {View} */
+function ServicePage({ service, tab }) {
+  const details = useResource((signal) => get(url`/services/${service.id}`, { signal }), [], { interval: 5000 });
+  const parents = service.stack ? [STACKS, { label: service.stack, href: href('stacks', service.stack) }] : [STACKS];
+  const tabs = Object.entries(TABS).map(([id, label]) => ({ id, label, href: href('services', service.name, id) }));
+  return html`
+    <${PageHeader} title=${service.name} subtitle=${imageName(service.image)} parents=${parents}
+      status=${serviceStatus(service)}>
+      <${ServiceActions} service=${service} />
+    <//>
+    <${Tabs} label="Service" current=${tab} tabs=${tabs} />
+    ${tab === 'overview' && html`<${Overview} service=${service} details=${details.data} />`}
+    ${tab === 'logs' && html`<${ServiceLogs} services=${[service]} name=${service.name} />`}
+    ${tab === 'terminal' && html`<${TerminalTab} service=${service} />`}
+    ${tab === 'configuration' && html`
+      <${Resource} of=${details}>${(data) => html`<${Configuration} service=${service} details=${data} />`}<//>`}`;
+}
+
+/** @param {import('../lib/router.js').PageProps} props @returns {View} */
+export default function Services({ path: [name, tab] }) {
+  const service = findService(name);
+  if (service) {
+    return html`<${ServicePage} key=${service.id} service=${service}
+      tab=${Object.hasOwn(TABS, tab) ? tab : 'overview'} />`;
+  }
+  return html`
+    <${PageHeader} title=${name ?? 'Service'} parents=${[STACKS]} />
+    <${Card}><${Empty} title="Service not found" actions=${html`<${Button} href=${STACKS.href}>Show stacks<//>`}>
+      It may have been removed.
+    <//><//>`;
+}
