@@ -1,10 +1,12 @@
 //! Applying entries: the only thing that changes a [`ClusterState`].
 
 mod accesses;
+mod acme;
 mod authority;
 mod documents;
 mod guests;
 mod images;
+mod ingress;
 mod networks;
 mod nodes;
 mod offsite;
@@ -64,8 +66,12 @@ impl ClusterState {
                 self.set_node_state(*id, *version, (*state, message), stamp)
             }
             Command::SetNodeRole { id, role } => self.set_node_role(*id, *role, stamp),
-            Command::CreateService { id, spec } => self.create_service(*id, spec, stamp),
+            Command::CreateService { id, spec } => {
+                self.enforce_routes(*id, spec)?;
+                self.create_service(*id, spec, stamp)
+            }
             Command::UpdateService { id, version, spec } => {
+                self.enforce_routes(*id, spec)?;
                 self.update_service(*id, *version, spec, stamp)
             }
             Command::RollbackService { id, version, message } => {
@@ -130,6 +136,8 @@ impl ClusterState {
             Command::Restore { id, step } => self.apply_restore(*id, step, stamp),
             Command::Volume(command) => self.apply_volume(command, stamp),
             Command::Offsite(command) => self.apply_offsite(command, stamp),
+            Command::Ingress(command) => self.apply_ingress(command, stamp),
+            Command::Acme(command) => self.apply_acme(command, stamp),
             Command::OsRollout(command) => self.apply_os_rollout(command, stamp),
             Command::DeployStack(deployment) => self.deploy_stack(deployment, stamp),
             Command::SetStackStopped { name, is_stopped } => {

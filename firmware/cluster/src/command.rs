@@ -347,6 +347,10 @@ pub enum Command {
     },
     /// Changes the off-site backups.
     Offsite(crate::OffsiteCommand),
+    /// Changes ingress. See [`crate::ClusterState::node_without_ingress`].
+    Ingress(crate::ingress::IngressCommand),
+    /// Changes the certificates of routes.
+    Acme(Box<crate::acme::AcmeCommand>),
 }
 
 /// A board that is let in.

@@ -37,6 +37,8 @@ impl ClusterState {
                 .collect(),
             node_labels: state.labels_by_hostname(),
             finished_tasks: state.finished_job_tasks(),
+            ingress_settings: state.ingress_settings.clone(),
+            acme: state.acme.clone(),
         };
         let (version, images) = (state.version, copies(&state.images));
         let replicated = state.volumes.replicated().filter(|(it, _)| !it.is_superseded);

@@ -38,8 +38,10 @@
 
 #![forbid(unsafe_code)]
 
+pub mod acme;
 pub mod format;
 pub mod format1;
+pub mod ingress;
 pub mod limits;
 pub mod snapshot;
 pub mod validate;
@@ -64,7 +66,9 @@ mod ids;
 mod image;
 mod image_name;
 mod index;
+mod lan;
 mod local_volume;
+mod mapped_ingress;
 mod metric;
 mod network;
 mod network_map;
@@ -133,7 +137,9 @@ pub use ids::{
 };
 pub use image::{Image, ImageReference};
 pub use image_name::{ImageName, ParseImageNameError};
+pub use lan::Lan;
 pub use local_volume::{VOLUME_LABEL, VolumePlace};
+pub use mapped_ingress::MappedIngress;
 pub use metric::{Metric, MetricKind, Sample, whole};
 pub use network::{
     Address, ENCRYPTED_OPTION, INGRESS, Network, NetworkDriver, NetworkSpec, SubnetSpec,

@@ -13,6 +13,12 @@ pub const NODE_DEVICES: usize = 512;
 pub const DEVICES: usize = 64;
 /// Services in a cluster.
 pub const SERVICES: usize = 1_000;
+/// Ingress routes in a cluster.
+pub const ROUTES: usize = 200;
+/// Subnets that an administrator adds to the LAN.
+pub const TRUSTED_SUBNETS: usize = 32;
+/// The shortest prefix of such a subnet.
+pub const TRUSTED_PREFIX: u8 = 7;
 /// Secrets and configs in a cluster, together.
 pub const DOCUMENTS: usize = 1_000;
 /// Bytes in the name of a secret or a config (Docker's limit).

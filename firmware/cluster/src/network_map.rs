@@ -52,6 +52,8 @@ pub struct NetworkMap {
     pub volumes: BTreeMap<VolumeId, Arc<Volume>>,
     /// The current survey of volumes; `None` while some node does not support them.
     pub survey: Option<Arc<VolumeSurvey>>,
+    /// The ingress routes; `None` if ingress is unused.
+    pub ingress: Option<Arc<crate::MappedIngress>>,
 }
 
 /// Where a board is.
@@ -175,6 +177,8 @@ pub struct NetworkMapChange {
     pub volumes: Delta<VolumeId, Arc<Volume>>,
     /// The new survey; `None` if it is unchanged.
     pub survey: Option<Option<Arc<VolumeSurvey>>>,
+    /// The new ingress routes; `None` if they are unchanged.
+    pub ingress: Option<Option<Arc<crate::MappedIngress>>>,
 }
 
 impl NetworkMap {
@@ -201,6 +205,7 @@ impl NetworkMap {
             key: self.key.filter(|_| before.key != self.key),
             volumes: Delta::between(&before.volumes, &self.volumes),
             survey: (before.survey != self.survey).then(|| self.survey.clone()),
+            ingress: (before.ingress != self.ingress).then(|| self.ingress.clone()),
         }
     }
 
@@ -227,6 +232,7 @@ impl NetworkMap {
         map.key = change.key.or(map.key);
         change.volumes.apply(&mut map.volumes);
         map.survey = change.survey.clone().unwrap_or(map.survey);
+        map.ingress = change.ingress.clone().unwrap_or(map.ingress);
         Some(map)
     }
 

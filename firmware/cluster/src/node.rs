@@ -1,6 +1,9 @@
 //! Nodes: the boards that are members.
 
-use std::{collections::BTreeMap, net::SocketAddr};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+};
 
 use serde::{Deserialize, Serialize};
 
@@ -121,6 +124,16 @@ pub struct NodeDescription {
     pub authority: Option<Digest>,
     /// Whether it is a witness, which votes and does nothing else. This never changes.
     pub is_witness: bool,
+    /// Its default gateways. They enter the log only once ingress is enabled.
+    pub gateways: Vec<IpAddr>,
+}
+
+impl NodeDescription {
+    /// The description without the gateways, which only a node's session reports.
+    #[must_use]
+    pub fn for_admission(self) -> Self {
+        Self { gateways: Vec::new(), ..self }
+    }
 }
 
 /// The public key (Curve25519) of a board's end of encrypted networks.

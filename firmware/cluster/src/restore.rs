@@ -3,13 +3,17 @@
 //! Content can exceed the size of a log entry. It is therefore staged in parts, which have no effect
 //! until one command installs them all.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
     Access, ClusterId, ClusterSpec, Document, Image, Labels, Network, NodeId, PasswordHash,
-    Service, Stack, Timestamp, Version, Volume, snapshot::written_task::WrittenTask,
+    Service, Stack, Timestamp, Version, Volume, acme::Acme, ingress::IngressSettings,
+    snapshot::written_task::WrittenTask,
 };
 
 /// The state at one log entry, without the cluster's members and keys.
@@ -52,6 +56,10 @@ pub struct ClusterContent {
     pub node_labels: BTreeMap<String, Labels>,
     /// The finished tasks of jobs, which keep them from running again.
     pub(crate) finished_tasks: Vec<WrittenTask>,
+    /// The ingress settings.
+    pub(crate) ingress_settings: Option<Arc<IngressSettings>>,
+    /// The ACME settings, account and certificates.
+    pub(crate) acme: Option<Arc<Acme>>,
 }
 
 /// A step of a restore. Variants are only ever appended.
@@ -105,9 +113,12 @@ impl ClusterContent {
             volumes,
             node_labels,
             finished_tasks,
+            ingress_settings,
+            acme,
         } = self;
         let empty = Self::default;
-        let mut parts = vec![Self { settings, password, accesses, ..empty() }];
+        let mut parts = vec![Self { settings, password, accesses, ingress_settings, ..empty() }];
+        parts.extend(acme.map(|it| Self { acme: Some(it), ..empty() }));
         parts.extend(networks.into_iter().map(|it| Self { networks: vec![it], ..empty() }));
         parts.extend(documents.into_iter().map(|it| Self { documents: vec![it], ..empty() }));
         parts.extend(services.into_iter().map(|it| Self { services: vec![it], ..empty() }));

@@ -57,6 +57,8 @@ struct Snapshot {
     stacks: Vec<Arc<Stack>>,
     restore: Option<Arc<RestoreState>>,
     offsite: Option<Arc<crate::Offsite>>,
+    ingress_settings: Option<Arc<crate::ingress::IngressSettings>>,
+    acme: Option<Arc<crate::acme::Acme>>,
 }
 
 impl Vocabulary {
@@ -101,6 +103,8 @@ fn snapshot(state: &ClusterState) -> Snapshot {
         offsite: state.offsite.clone(),
         stacks: state.stacks.values().cloned().collect(),
         restore: state.restore.clone(),
+        ingress_settings: state.ingress_settings.clone(),
+        acme: state.acme.clone(),
     }
 }
 
@@ -124,6 +128,8 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         os_rollout: held.os_rollout,
         offsite: held.offsite,
         restore: held.restore,
+        ingress_settings: held.ingress_settings,
+        acme: held.acme,
         stacks: held.stacks.into_iter().map(|stack| (stack.name.clone(), stack)).collect(),
         ..ClusterState::default()
     };

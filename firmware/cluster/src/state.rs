@@ -35,6 +35,8 @@ pub struct ClusterState {
     pub(crate) stacks: Objects<String, Stack>,
     pub(crate) restore: Option<Arc<RestoreState>>,
     pub(crate) offsite: Option<Arc<crate::Offsite>>,
+    pub(crate) ingress_settings: Option<Arc<crate::ingress::IngressSettings>>,
+    pub(crate) acme: Option<Arc<crate::acme::Acme>>,
     pub(crate) index: Index,
     /// That of the task that was created last: the next one may share it.
     pub(crate) last_origin: Option<Arc<Origin>>,
@@ -60,6 +62,8 @@ impl PartialEq for ClusterState {
             && self.stacks == other.stacks
             && self.offsite == other.offsite
             && self.restore == other.restore
+            && self.ingress_settings == other.ingress_settings
+            && self.acme == other.acme
     }
 }
 

@@ -83,6 +83,7 @@ pub fn node_description(description: &NodeDescription) -> Result<(), Rejection> 
     short("engine version", &description.engine_version)?;
     labels("engine labels", &description.engine_labels)?;
     list("networks", description.networks.len(), limits::NODE_ADDRESSES)?;
+    list("gateways", description.gateways.len(), limits::NODE_ADDRESSES)?;
     list("devices", description.devices.len(), limits::NODE_DEVICES)?;
     for device in &description.devices {
         list("device names", device.names.len(), limits::DEVICES)?;

@@ -78,6 +78,7 @@ pub fn description(
         authority: None,
         devices: Vec::new(),
         is_witness: false,
+        gateways: Vec::new(),
     })
 }
 

@@ -275,7 +275,7 @@ impl Peering {
         let node = NodeAdmission {
             id: self.node_id(),
             spec: NodeSpec::default(),
-            description: self.description(),
+            description: self.description().for_admission(),
             key: self.0.dialer.trust.identity().public_key().digest(),
         };
         Ok(Founding { cluster, node })

@@ -84,7 +84,7 @@ impl ClusterState {
         Ok(())
     }
 
-    fn put_document(&mut self, document: Document) -> Outcome {
+    pub(super) fn put_document(&mut self, document: Document) -> Outcome {
         let others = self.documents.all().values().filter(|other| other.id != document.id);
         let bytes: usize = others.map(|other| other.size()).sum();
         if bytes + document.size() > limits::DOCUMENTS_BYTES {

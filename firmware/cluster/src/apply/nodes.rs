@@ -22,7 +22,9 @@ impl ClusterState {
                     hostname: known.description.hostname.clone(),
                 });
             }
-            return self.describe_node(id, &admission.description, stamp);
+            let gateways = known.description.gateways.clone();
+            let description = NodeDescription { gateways, ..admission.description.clone() };
+            return self.describe_node(id, &description, stamp);
         }
         if self.nodes.len() >= limits::NODES {
             return Err(Rejection::over("nodes", limits::NODES));

@@ -132,6 +132,8 @@ impl ClusterState {
             let spec = ClusterSpec { key, shared_address, is_by_hand: true, ..settings };
             self.update_cluster(Version(0), &spec, stamp)?;
         }
+        self.ingress_settings = part.ingress_settings.or_else(|| self.ingress_settings.take());
+        self.acme = part.acme.or_else(|| self.acme.take());
         // The password and credentials of the person who restores must keep working.
         self.owner_password = self.owner_password.take().or(part.password);
         for access in part.accesses {

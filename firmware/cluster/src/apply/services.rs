@@ -5,7 +5,8 @@ use std::{collections::BTreeMap, mem};
 use super::Stamp;
 use crate::{
     Applied, ClusterState, Endpoint, Outcome, PortConfig, PublishMode, Rejection, Service,
-    ServiceId, ServiceMode, ServiceSpec, UpdateState, UpdateStatus, Version, limits, validate,
+    ServiceId, ServiceMode, ServiceSpec, UpdateState, UpdateStatus, Version,
+    ingress::PROXY_SERVICE, limits, validate,
 };
 
 impl ClusterState {
@@ -87,6 +88,7 @@ impl ClusterState {
         self.check_networks(&previous)?;
         self.check_documents(&previous)?;
         self.check_ports(id, &previous.endpoint.ports)?;
+        self.enforce_routes(id, &previous)?;
         let is_same_task = previous.task == service.spec.task;
         let old = mem::replace(&mut service.spec, *previous);
         service.previous_spec = Some(Box::new(old));
@@ -148,7 +150,8 @@ impl ClusterState {
         if wanted.is_empty() {
             return Ok(());
         }
-        for other in self.services.all().values().filter(|other| other.id != id) {
+        // The ingress proxy yields its ports.
+        for other in self.services().values().filter(|it| it.id != id && it.id != PROXY_SERVICE) {
             // What it asks for, and what was chosen for it.
             let theirs = other.spec.endpoint.ports.iter().chain(&other.endpoint.ports);
             let clash = theirs

@@ -41,11 +41,12 @@ impl ClusterState {
     pub fn after_deployment(&self, deployment: &StackDeployment) -> Result<Self, Refusal> {
         let stamp =
             Stamp { at: Timestamp::default(), version: Version(self.version.0.saturating_add(1)) };
-        self.deployed(deployment, stamp)
+        self.deployed(deployment, true, stamp)
     }
 
     pub(super) fn deploy_stack(&mut self, deployment: &StackDeployment, stamp: Stamp) -> Outcome {
-        *self = self.deployed(deployment, stamp).map_err(|refusal| refusal.2)?;
+        let checks_routes = self.is_ingress_enabled();
+        *self = self.deployed(deployment, checks_routes, stamp).map_err(|refusal| refusal.2)?;
         Ok(Applied::Done)
     }
 
@@ -73,7 +74,12 @@ impl ClusterState {
         }
     }
 
-    fn deployed(&self, deployment: &StackDeployment, stamp: Stamp) -> Result<Self, Refusal> {
+    fn deployed(
+        &self,
+        deployment: &StackDeployment,
+        checks_routes: bool,
+        stamp: Stamp,
+    ) -> Result<Self, Refusal> {
         let (name, planned) = (&deployment.name, deployment.planned_at);
         let stack = self.stacks.get(name).map(|it| Stack::clone(it)).unwrap_or_default();
         if stack.version > planned {
@@ -106,6 +112,12 @@ impl ClusterState {
         for (id, spec) in &deployment.services {
             next.deploy_service(self.service(*id), (*id, spec), planned, stamp)
                 .map_err(about(Kind::Service, &spec.name))?;
+        }
+        // Routes are checked last, so that host names can move between the stack's services.
+        for (id, spec) in &deployment.services {
+            if checks_routes && self.changes_routes(*id, spec) {
+                next.check_routes(*id, spec).map_err(about(Kind::Service, &spec.name))?;
+            }
         }
         for id in &deployment.removed_documents {
             next.remove_document(*id).map_err(about(Kind::Stack, name))?;

@@ -59,6 +59,8 @@ struct Session {
     is_leaving: bool,
     /// What it says of itself and older boards would not understand yet.
     unsaid: Option<NodeDescription>,
+    /// Its description with the gateways, which earlier releases cannot read.
+    awaiting_ingress: Option<NodeDescription>,
     silent_at: Instant,
 }
 
@@ -105,6 +107,7 @@ where
                 managers: Vec::new(),
                 is_leaving: false,
                 unsaid: None,
+                awaiting_ingress: None,
                 silent_at: Instant::now() + SILENCE,
             };
             let Over(reason) = session.run(hello.description).await;
@@ -310,7 +313,9 @@ impl Session {
         }
         self.assign(&state).await?;
         self.let_leave(&state).await?;
-        if let Some(description) = self.unsaid.take() {
+        let is_due = state.is_ingress_enabled() || self.unsaid.is_some();
+        let whole = self.awaiting_ingress.take_if(|_| is_due);
+        if let Some(description) = whole.or_else(|| self.unsaid.take()) {
             self.describe(&state, description).await?;
         }
         self.tell_managers(&state).await
@@ -378,8 +383,13 @@ impl Session {
     async fn describe(
         &mut self,
         state: &ClusterState,
-        description: NodeDescription,
+        mut description: NodeDescription,
     ) -> Result<(), Over> {
+        self.awaiting_ingress = None;
+        if !state.is_ingress_enabled() && !description.gateways.is_empty() {
+            self.awaiting_ingress = Some(description.clone());
+            description.gateways.clear();
+        }
         let id = self.node;
         let mut command = Command::DescribeNode { id, description };
         self.unsaid = None;

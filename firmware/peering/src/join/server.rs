@@ -352,7 +352,7 @@ fn admission(
         JoinMethod::Key | JoinMethod::Certificate | JoinMethod::Consent => None,
     };
     let spec = NodeSpec { role, ..NodeSpec::default() };
-    NodeAdmission { id, spec, description, key: public_key.digest() }
+    NodeAdmission { id, spec, description: description.for_admission(), key: public_key.digest() }
 }
 
 /// A conversation with a board that wants in came to nothing.

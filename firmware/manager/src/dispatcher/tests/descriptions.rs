@@ -3,8 +3,9 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bramble_cluster::{
-    ClusterState, Image, NodeDescription, NodeState, Timestamp,
+    ClusterState, Command, Image, NodeDescription, NodeState, Timestamp,
     format::{Vocabulary, decode, encode},
+    ingress::IngressCommand,
 };
 use bramble_peering::session::{LeaderMessage, NodeMessage};
 
@@ -45,6 +46,22 @@ async fn what_an_older_board_has_no_word_for_is_said_once_it_is_updated() {
     board.cluster.until("described without its key", says(short)).await;
     old.send(NodeMessage::Describe(description(2))).await;
     board.cluster.until("described", says(whole)).await;
+}
+
+#[tokio::test]
+async fn gateways_enter_the_log_only_once_ingress_is_enabled() {
+    let board = board(1);
+    let (hostname, gateways) = ("new".to_owned(), vec![[10, 0, 0, 1].into()]);
+    let _session = board.call(1, 1, NodeDescription { hostname, gateways, ..description(1) }).await;
+    let has_gateways = |count: usize| {
+        move |state: &Arc<ClusterState>| {
+            let description = &state.node(id(1)).expect("a node").description;
+            description.hostname == "new" && description.gateways.len() == count
+        }
+    };
+    board.cluster.until("described without gateways", has_gateways(0)).await;
+    board.cluster.apply(vec![Command::Ingress(IngressCommand::Enable(Box::default()))]);
+    board.cluster.until("described with gateways", has_gateways(1)).await;
 }
 
 #[tokio::test]

@@ -1,0 +1,120 @@
+//! Commands about ingress, and the rule that a host name belongs to one service.
+
+use std::sync::Arc;
+
+use super::Stamp;
+use crate::{
+    Applied, ClusterState, Content, Document, DocumentKind, DocumentSpec, ImageName, Outcome,
+    REGISTRY_PORT, REGISTRY_PORT_ALWAYS, Rejection, ServiceId, ServiceSpec,
+    ingress::{
+        IngressCommand, IngressSettings, PROXY_SECRET, ROUTE_LABEL, proxy_labels, proxy_name,
+    },
+    limits,
+};
+
+/// The remote API, the cluster port, the dashboard and the registry.
+const RESERVED_PORTS: [u16; 5] = [2376, 7420, 7443, REGISTRY_PORT, REGISTRY_PORT_ALWAYS];
+
+impl ClusterState {
+    /// Checks the routes that `spec` would give a service, unless it already has the same.
+    pub fn check_route_change(&self, id: ServiceId, spec: &ServiceSpec) -> Result<(), Rejection> {
+        if self.changes_routes(id, spec) { self.check_routes(id, spec) } else { Ok(()) }
+    }
+
+    pub(super) fn changes_routes(&self, id: ServiceId, spec: &ServiceSpec) -> bool {
+        spec.has_route_labels()
+            && self.service(id).is_none_or(|service| service.spec.routes(id) != spec.routes(id))
+    }
+
+    /// [`Self::check_route_change`] for a log entry.
+    pub(super) fn enforce_routes(
+        &self,
+        id: ServiceId,
+        spec: &ServiceSpec,
+    ) -> Result<(), Rejection> {
+        if self.is_ingress_enabled() { self.check_route_change(id, spec) } else { Ok(()) }
+    }
+
+    pub(super) fn check_routes(&self, id: ServiceId, spec: &ServiceSpec) -> Result<(), Rejection> {
+        let refuse = |reason| Err(Rejection::invalid(format!("label {ROUTE_LABEL}"), reason));
+        let wanted = spec.routes(id)?;
+        let is_wanted = |host: &str| wanted.iter().any(|it| it.host.eq_ignore_ascii_case(host));
+        let mut total = wanted.len();
+        for other in self.routed_services().filter(|other| other.id != id) {
+            let routes = other.spec.routes(other.id).unwrap_or_default();
+            if let Some(route) = routes.iter().find(|route| is_wanted(&route.host)) {
+                let (host, owner) = (&route.host, &other.spec.name);
+                return refuse(format!("host name {host} is already routed to service {owner}"));
+            }
+            total += routes.len();
+        }
+        for node in self.nodes.values().filter(|node| !node.has_left) {
+            let name = &node.description.hostname;
+            if is_wanted(&format!("{name}.local")) {
+                return refuse(format!("host name {name}.local belongs to node {name}"));
+            }
+        }
+        if total > limits::ROUTES {
+            return Err(Rejection::over("ingress routes", limits::ROUTES));
+        }
+        Ok(())
+    }
+
+    pub(super) fn apply_ingress(&mut self, command: &IngressCommand, stamp: Stamp) -> Outcome {
+        match command {
+            IngressCommand::Enable(_) if self.is_ingress_enabled() => Ok(Applied::Unchanged),
+            IngressCommand::Enable(settings) | IngressCommand::Configure(settings) => {
+                check_settings(settings)?;
+                self.ingress_settings = Some(Arc::new(IngressSettings::clone(settings)));
+                Ok(Applied::Done)
+            }
+            IngressCommand::Publish(content) => self.publish_proxy_secret(content, stamp),
+        }
+    }
+
+    /// Keeps no previous revision, because the proxy always gets the newest.
+    fn publish_proxy_secret(&mut self, content: &Content, stamp: Stamp) -> Outcome {
+        let kind = DocumentKind::Secret;
+        let (name, created_at) = match self.documents().get(&PROXY_SECRET) {
+            Some(secret) => (secret.spec.name.clone(), secret.created_at),
+            None => (proxy_name(|name| self.document_by_name(kind, name).is_some()), stamp.at),
+        };
+        let (labels, content) = (proxy_labels(), content.clone());
+        self.put_document(Document {
+            id: PROXY_SECRET,
+            version: stamp.version,
+            created_at,
+            updated_at: stamp.at,
+            spec: DocumentSpec { kind, name, labels, content, has_templates: false },
+            revision: stamp.version,
+            previous: None,
+        })
+    }
+}
+
+fn check_settings(settings: &IngressSettings) -> Result<(), Rejection> {
+    let IngressSettings { image, http_port, https_port, trusted } = settings;
+    image.parse::<ImageName>().map_err(|error| Rejection::invalid("image", error.to_string()))?;
+    for (field, port) in [("HTTP port", http_port), ("HTTPS port", https_port)] {
+        if *port == 0 {
+            return Err(Rejection::invalid(field, "it must be between 1 and 65535"));
+        }
+        if RESERVED_PORTS.contains(port) {
+            return Err(Rejection::invalid(field, format!("Bramble itself uses port {port}")));
+        }
+    }
+    if http_port == https_port {
+        return Err(Rejection::invalid("HTTPS port", "it must differ from the HTTP port"));
+    }
+    if trusted.len() > limits::TRUSTED_SUBNETS {
+        return Err(Rejection::over("trusted subnets", limits::TRUSTED_SUBNETS));
+    }
+    if let Some(subnet) = trusted.iter().find(|subnet| subnet.prefix() < limits::TRUSTED_PREFIX) {
+        let reason = format!(
+            "{subnet} is too large to be a LAN: to open a route to the internet, use the label \
+             bramble.ingress.public"
+        );
+        return Err(Rejection::invalid("trusted subnet", reason));
+    }
+    Ok(())
+}

@@ -1,0 +1,171 @@
+//! Ingress: host names that the cluster's reverse proxy routes to services.
+//!
+//! Routes are not stored: they follow from the services' labels. The ingress *network*, which
+//! carries published ports, is unrelated.
+
+mod label;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, LazyLock},
+};
+
+use serde::{Deserialize, Serialize};
+
+pub use self::label::{PUBLIC_LABEL, ROUTE_LABEL};
+use crate::{
+    ClusterState, Command, Content, DesiredState, DocumentId, Labels, Lan, Node, NodeId, Service,
+    ServiceId, Subnet, format,
+};
+
+/// The proxy's service. Its ID identifies it, because a user's service can have any name or label.
+pub const PROXY_SERVICE: ServiceId =
+    ServiceId::from_random(u128::from_be_bytes(*b"ingress: service"));
+/// The secret with the proxy's configuration.
+pub const PROXY_SECRET: DocumentId =
+    DocumentId::from_random(u128::from_be_bytes(*b"secret: ingress."));
+/// The proxy's HTTP and HTTPS ports inside its container.
+pub const PROXY_TARGET_PORTS: [u16; 2] = [80, 443];
+
+/// A host name and the service that answers it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Route {
+    /// A valid DNS name in lower case, without a trailing dot.
+    pub host: String,
+    /// The port on which the service's containers serve HTTP.
+    pub port: u16,
+    /// The service.
+    pub service: ServiceId,
+    /// Whether clients outside the LAN may use it.
+    pub is_public: bool,
+}
+
+/// The cluster-wide settings.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IngressSettings {
+    /// An image with `caddy` in its `PATH`.
+    pub image: String,
+    /// The published HTTP port.
+    pub http_port: u16,
+    /// The published HTTPS port.
+    pub https_port: u16,
+    /// Subnets that also count as the [`Lan`].
+    pub trusted: Vec<Subnet>,
+}
+
+/// A change to ingress. Variants are only ever appended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum IngressCommand {
+    /// Enables ingress with these settings, unless it is enabled. Only later entries have their
+    /// labels checked, so that earlier ones replay as an earlier release applied them.
+    Enable(Box<IngressSettings>),
+    /// Enables ingress and replaces its settings.
+    Configure(Box<IngressSettings>),
+    /// Creates or replaces [`PROXY_SECRET`], which may exceed the size limit of users' secrets.
+    Publish(Content),
+}
+
+impl Route {
+    /// Whether the name is announced by mDNS.
+    pub fn is_local(&self) -> bool {
+        self.host.ends_with(".local")
+    }
+}
+
+impl Default for IngressSettings {
+    fn default() -> Self {
+        let [http_port, https_port] = PROXY_TARGET_PORTS;
+        Self { image: "caddy:2".to_owned(), http_port, https_port, trusted: Vec::new() }
+    }
+}
+
+/// The name for the proxy's service or secret: the first that is not in use.
+pub fn proxy_name(is_taken: impl Fn(&str) -> bool) -> String {
+    let (mut name, mut number) = ("bramble-ingress".to_owned(), 1);
+    while is_taken(&name) {
+        number += 1;
+        name = format!("bramble-ingress-{number}");
+    }
+    name
+}
+
+/// The labels by which clients recognize the proxy's service and secret.
+pub fn proxy_labels() -> Labels {
+    [("bramble.managed".to_owned(), "ingress".to_owned())].into()
+}
+
+impl ClusterState {
+    /// Whether ingress was ever used. If so, every member supports it.
+    pub const fn is_ingress_enabled(&self) -> bool {
+        self.ingress_settings.is_some()
+    }
+
+    /// A node that must be updated before ingress is enabled, even if it is down.
+    pub fn node_without_ingress(&self) -> Option<&Node> {
+        static USED: LazyLock<format::Used> = LazyLock::new(|| {
+            format::used(&Command::Ingress(IngressCommand::Enable(Box::default())))
+        });
+        self.members_lacking(&USED).next()
+    }
+
+    /// The settings, or their defaults.
+    pub fn ingress_settings(&self) -> &IngressSettings {
+        static DEFAULT: LazyLock<IngressSettings> = LazyLock::new(IngressSettings::default);
+        self.ingress_settings.as_deref().unwrap_or(&DEFAULT)
+    }
+
+    /// All routes, sorted by host name. Labels from before ingress was enabled are unchecked: invalid
+    /// ones are skipped, and the oldest service gets a contested name.
+    pub fn routes(&self) -> Vec<Route> {
+        let mut services: Vec<&Service> = self.routed_services().collect();
+        services.sort_by_key(|service| service.created_at);
+        let mut routes = BTreeMap::new();
+        for route in services.iter().flat_map(|it| it.spec.routes(it.id).unwrap_or_default()) {
+            routes.entry(route.host.clone()).or_insert(route);
+        }
+        routes.into_values().collect()
+    }
+
+    /// The services with an ingress label.
+    pub fn routed_services(&self) -> impl Iterator<Item = &Service> {
+        self.services().values().map(Arc::as_ref).filter(|it| it.spec.has_route_labels())
+    }
+
+    /// The routed host names that a certificate authority can sign.
+    pub fn certificate_hosts(&self) -> BTreeSet<String> {
+        self.routes().into_iter().filter(|route| !route.is_local()).map(|it| it.host).collect()
+    }
+
+    /// The addresses that may use private routes.
+    pub fn lan(&self) -> Lan {
+        let members = self.nodes.values().filter(|node| !node.has_left);
+        Lan::new(members.map(|node| &node.description), &self.ingress_settings().trusted)
+    }
+
+    /// The HTTP and HTTPS ports that the proxy publishes.
+    pub fn proxy_ports(&self) -> [Option<u16>; 2] {
+        PROXY_TARGET_PORTS.map(|target| {
+            let ports = &self.service(PROXY_SERVICE)?.spec.endpoint.ports;
+            ports.iter().find(|port| port.target == target).map(|port| port.published)
+        })
+    }
+
+    /// The nodes on which the proxy is serving.
+    pub fn proxy_nodes(&self) -> BTreeSet<NodeId> {
+        let wanted = self.tasks_of(PROXY_SERVICE).filter(|it| it.desired == DesiredState::Running);
+        wanted.filter(|task| self.runs(task)).filter_map(|task| task.node).collect()
+    }
+
+    /// Whether the proxy's service or configuration may differ between two states. It takes the time
+    /// of their differences, and ignores tasks.
+    pub fn may_alter_proxy(&self, other: &Self) -> bool {
+        self.services() != other.services()
+            || self.nodes != other.nodes
+            || self.documents() != other.documents()
+            || self.ingress_settings != other.ingress_settings
+            || self.acme != other.acme
+    }
+}
+
+#[cfg(test)]
+mod tests;
