@@ -10,8 +10,8 @@ use std::{
 };
 
 use bramble_cluster::{
-    AssignedTask, Assignment, ClusterId, Generation, NetworkMap, NodeDescription, NodeId, TaskId,
-    Vitals,
+    AssignedTask, Assignment, ClusterId, Content, DocumentId, Generation, NetworkMap,
+    NodeDescription, NodeId, TaskId, Vitals,
 };
 use bramble_containers::{ContainerStatus, Keeper, LogError, LogQuery, LogReader};
 use bramble_host::{Sensors, Sources};
@@ -231,6 +231,11 @@ impl Agent {
         self.0.orders.map()
     }
 
+    /// The map that the mesh follows: the leader's, or a local one during a cold start.
+    pub fn routing_map(&self) -> watch::Receiver<Arc<NetworkMap>> {
+        self.0.orders.maps().routing()
+    }
+
     /// The map by which volumes are moved. It shows a migration only once no cold start can use the volume.
     pub fn storage_map(&self) -> watch::Receiver<Arc<NetworkMap>> {
         self.0.orders.maps().storage()
@@ -269,6 +274,22 @@ impl Agent {
             Some(LocalContainer { id, status, task })
         };
         statuses.filter_map(local).collect()
+    }
+
+    /// Waits until the newest content of a secret or config differs from `known`, and returns it.
+    /// It is `None` while no task on this node needs it.
+    pub async fn document_changed(
+        &self,
+        id: DocumentId,
+        known: Option<&Content>,
+    ) -> Option<Content> {
+        let newest = |current: &Current| {
+            let found = current.assignment.documents.iter().rfind(|(source, _)| source.id == id);
+            found.map(|(_, document)| document.content.clone())
+        };
+        let mut orders = self.0.orders.subscribe();
+        let current = orders.wait_for(|current| newest(current).as_ref() != known).await.ok()?;
+        newest(&current)
     }
 
     /// Reads what a task of this board wrote.

@@ -49,6 +49,11 @@ pub(crate) fn of_ended(layout: &Layout, id: ContainerId) -> io::Result<Container
 }
 
 impl ContainerRoot {
+    /// Opens a path with `O_PATH`. No link in it leads outside the container.
+    pub fn resolve(&self, path: &Path) -> io::Result<OwnedFd> {
+        open_at(format!("/proc/self/fd/{}/.", self.folder.as_raw_fd()).as_ref(), path, OFlags::PATH)
+    }
+
     /// That of a container that does not run: its root file system, and its volumes. They are mounted
     /// for whoever asks, and for nobody else. Blocks.
     pub fn at_rest(rootfs: impl Into<PathBuf>, mut binds: Vec<Bind>) -> io::Result<Self> {

@@ -51,8 +51,10 @@
 #![forbid(unsafe_code)]
 
 pub mod backup;
+pub mod certificates;
 pub mod founding;
 pub mod health;
+pub mod ingress;
 pub mod node;
 pub mod os_update;
 pub mod prefetch;

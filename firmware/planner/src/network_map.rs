@@ -12,7 +12,10 @@ use bramble_cluster::{
     template::Context,
 };
 
-use crate::allocator::addresses::{guest_places, places_of_boards};
+use crate::{
+    allocator::addresses::{guest_places, places_of_boards},
+    ingress,
+};
 
 /// The label of a service whose clients stay with the task that they came to first.
 const AFFINITY_LABEL: &str = "bramble.affinity";
@@ -55,6 +58,7 @@ pub fn network_map(state: &ClusterState, term: u64) -> NetworkMap {
             .node_without_volume_support()
             .is_none()
             .then(|| state.volumes().survey().clone()),
+        ingress: ingress::mapped(state).map(Into::into),
     }
 }
 
@@ -72,6 +76,7 @@ pub fn may_alter_map(before: &ClusterState, after: &ClusterState) -> bool {
         || before.guests() != after.guests()
         || before.images() != after.images()
         || before.volumes() != after.volumes()
+        || (after.is_ingress_enabled() && before.may_alter_proxy(after))
         || changes.services.iter().any(|change| change.alters(mapped))
         || changes.tasks.iter().any(|change| {
             let [was, is] = change.sides().map(|task| place(after, task?));

@@ -69,7 +69,7 @@ pub(super) fn advance<'a>(
         && is_over_ratio(&progress, config)
         && config.failure_action != FailureAction::Continue
     {
-        stop(service, status, config, &failure, draft);
+        stop(view, service, status, config, &failure, draft);
         return BTreeSet::new();
     }
     if progress.dirty.is_empty() && progress.busy == 0 && progress.unsettled == 0 {
@@ -337,6 +337,7 @@ fn begin<'a>(
 }
 
 fn stop(
+    view: &View<'_>,
     service: &Service,
     status: &UpdateStatus,
     config: &UpdateConfig,
@@ -346,7 +347,10 @@ fn stop(
     let is_forward = status.state == UpdateState::Updating;
     let is_taken_back = is_forward
         && config.failure_action == FailureAction::Rollback
-        && service.previous_spec.is_some();
+        // Another service may have taken over one of its former host names.
+        && service.previous_spec.as_ref().is_some_and(|previous| {
+            view.state.check_route_change(service.id, previous).is_ok()
+        });
     let what = match (is_forward, is_taken_back) {
         (true, true) => "update rolled back",
         (true, false) => "update paused",

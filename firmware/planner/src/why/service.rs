@@ -15,6 +15,7 @@ use super::{
 use crate::{
     health::{self, Kind},
     heard::Heard,
+    ingress::{self, RouteState},
     view::{Board, Group, View},
 };
 
@@ -73,7 +74,23 @@ pub fn why_service(state: &ClusterState, now: Timestamp, service: &Service) -> E
         facts = refusals(&view, service);
     }
     facts.extend(node_warnings(state, service));
-    Explanation { name, answer, is_fine: is_fine && problems.is_empty(), facts }
+    let explanation = Explanation { name, answer, is_fine: is_fine && problems.is_empty(), facts };
+    with_routes(state, service, explanation)
+}
+
+/// Adds the service's ingress routes.
+fn with_routes(state: &ClusterState, service: &Service, mut why: Explanation) -> Explanation {
+    let routes = if service.spec.has_route_labels() { state.routes() } else { Vec::new() };
+    for route in routes.iter().filter(|route| route.service == service.id) {
+        let (condition, reason) = ingress::route_state(state, route);
+        why.is_fine &= !matches!(condition, RouteState::Blocked | RouteState::Unavailable);
+        let text = match condition {
+            RouteState::Ready => format!("is routed to port {}", route.port),
+            _ => format!("is {}: {reason}", condition.name()),
+        };
+        why.facts.push(fact(ingress::url(state, route), text));
+    }
+    why
 }
 
 /// The warnings of the nodes that run a service, such as a failed backup of its volume.

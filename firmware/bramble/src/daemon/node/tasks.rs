@@ -1,9 +1,10 @@
 //! Starts the controllers and the servers of a node.
 
-use std::{convert::Infallible, sync::Arc};
+use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
 
 use anyhow::{Context, Result};
 use bramble_api::{Client, Connections, Router, Socket};
+use bramble_cluster::Lan;
 use bramble_config::Config;
 use bramble_containers::logs::{LogStore, copy_logs};
 use bramble_control::{
@@ -11,11 +12,12 @@ use bramble_control::{
     os_rollout::{self, OsRollouts},
     volumes,
 };
-use bramble_dashboard::DashboardCertificate;
-use bramble_node::{authority, floating_ip, health, overlay_containers};
+use bramble_dashboard::{DashboardCertificate, Listeners};
+use bramble_node::{authority, floating_ip, health, overlay_containers, web_ports};
 use bramble_peering::Protocol;
 use bramble_threads::JoinSet;
 use futures_util::{FutureExt, TryFutureExt};
+use tokio::sync::watch;
 
 use super::Parts;
 use crate::{daemon::Daemon, remote};
@@ -49,13 +51,24 @@ pub(super) fn start_controllers(
         tasks.spawn(health::host::watch(agent.clone(), warnings.clone()).map(Ok));
     }
     tasks.spawn(health::ports::watch(agent.clone(), engine.clone(), warnings.clone()).err_into());
+    tasks.spawn(bramble_node::usage::run(Arc::clone(control), agent.clone()).map(Ok));
 
     let warner = |source| {
         let warnings = warnings.clone();
         move |texts| warnings.set(source, texts)
     };
+    let (current, warn) = (agent.clone(), warner("mDNS"));
+    tasks.spawn(async move {
+        let agent = current.wait().await;
+        Ok(bramble_network::announce_local_names(agent.node_id(), agent.routing_map(), warn).await)
+    });
     tasks.spawn(copy_logs(LogStore::new(&daemon.layout()), warner("logs")).map(Ok));
     tasks.spawn(backups::offsite::run(Arc::clone(control), warner("offsite")).err_into());
+    tasks.spawn(bramble_ingress::acme::run(Arc::clone(control), warner("certificates")).err_into());
+    tasks.spawn(bramble_ingress::deployer::run(Arc::clone(control), warner("ingress")).err_into());
+    let (current, warn) = (agent.clone(), warner("proxy"));
+    tasks
+        .spawn(async move { Ok(bramble_ingress::reloader::run(current.wait().await, warn).await) });
     let (backups, warn) = (backups::local(control), warner("backups"));
     tasks.spawn(async move { Ok(backups.run(warn).await) });
     let (context, current, warn) = (Arc::clone(control), agent.clone(), warner("replication"));
@@ -118,12 +131,39 @@ pub(super) fn serve_dashboard(
 ) -> Result<Option<String>> {
     let hostname = &parts.peering.description().hostname;
     let certificate = DashboardCertificate::kept_in(&daemon.data_dir.join("page"), hostname)?;
+    if let Err(error) = certificate.export(&daemon.layout().dashboard()) {
+        tracing::warn!(%error, "failed to write the dashboard certificate for the ingress proxy");
+    }
     let Some(port) = config.api.listen.map(|address| address.port()) else { return Ok(None) };
-    let (fingerprint, control, links) =
-        (certificate.fingerprint(), Arc::clone(control), parts.links.clone());
-    let is_container = move |address| links.has_address(address);
-    let serve =
-        bramble_dashboard::serve(control, api, port, certificate, daemon.appliance, is_container);
-    tasks.spawn(async { serve.await.context("the manager has stopped") });
+    let fingerprint = certificate.fingerprint();
+    let listeners = dashboard_listeners(daemon, parts, control, tasks);
+    let serve = bramble_dashboard::serve(Arc::clone(control), api, port, certificate, listeners);
+    tasks.spawn(serve.map(Ok));
     Ok(Some(fingerprint))
+}
+
+/// A Linux host may have its own web server, so the dashboard never binds ports 80 and 443 there.
+fn dashboard_listeners(
+    daemon: &Daemon,
+    Parts { keeper, links, peering, agent, .. }: &Parts,
+    control: &Control,
+    tasks: &mut Tasks,
+) -> Listeners {
+    let (free, free_ports) = watch::channel(BTreeSet::new());
+    if daemon.web_ports {
+        let (states, containers) = (control.cluster.states.clone(), keeper.containers());
+        let follow = web_ports::follow(agent.clone(), states, containers, links.subscribe(), free);
+        tasks.spawn(follow.err_into());
+    }
+    let (links, peering, agent) = (links.clone(), peering.clone(), agent.clone());
+    Listeners {
+        free_ports,
+        proxy_dir: daemon.layout().dashboard(),
+        is_container: Arc::new(move |address| links.has_address(address)),
+        is_on_lan: Arc::new(move |address| {
+            let ingress = agent.get().and_then(|it| it.routing_map().borrow().ingress.clone());
+            Lan::new([&peering.description()], &ingress.unwrap_or_default().trusted)
+                .contains(address)
+        }),
+    }
 }

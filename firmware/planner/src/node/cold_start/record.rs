@@ -85,6 +85,7 @@ fn save(assignment: &Assignment, slot: &PinnedSlot) -> Option<SavedTask> {
 /// The part of a map that the tasks need. It has no credentials, and nothing that changes by itself.
 fn excerpt(map: &NetworkMap, tasks: &[SavedTask]) -> NetworkMap {
     let mut part = NetworkMap { shared_address: map.shared_address, ..NetworkMap::default() };
+    part.ingress.clone_from(&map.ingress);
     for (id, node) in &map.boards {
         part.boards.insert(*id, MappedBoard { is_ready: false, tunnel_key: None, ..node.clone() });
     }

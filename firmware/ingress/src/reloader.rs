@@ -1,0 +1,148 @@
+//! Each node's loop, which loads new configurations into its running proxy.
+//!
+//! Caddy reads the secret by itself only when it starts. It ignores a configuration that it already
+//! has, so a restarted daemon disturbs no connection.
+
+use std::{convert::Infallible, future::pending, io, os::fd::AsRawFd, time::Duration};
+
+use bramble_agent::Agent;
+use bramble_cluster::{
+    Content, TaskId,
+    ingress::{PROXY_SECRET, PROXY_SERVICE},
+};
+use bramble_containers::ContainerState;
+use http_body_util::{BodyExt, Limited};
+use hyper::{Request, client::conn::http1::handshake, header};
+use hyper_util::rt::TokioIo;
+use serde_json::Value;
+use tokio::{
+    net::UnixStream,
+    time::{Instant, sleep, timeout},
+};
+
+use crate::caddy::{admin_socket, delay_stream_close};
+
+const LOAD_TIMEOUT: Duration = Duration::from_secs(30);
+const RETRY_FIRST: Duration = Duration::from_millis(50);
+const RETRY_MAX: Duration = Duration::from_secs(30);
+/// How long a starting Caddy may take to open its admin socket before that is a warning.
+const STARTUP_GRACE: Duration = Duration::from_secs(20);
+const RESPONSE_BYTES: usize = 16 * 1_024;
+/// A Caddyfile that only versions with `stream_close_delay` can parse. Parsing has no side effects.
+const STREAM_DELAY_PROBE: &str = ":80\nreverse_proxy localhost:1 {\nstream_close_delay 1s\n}\n";
+
+/// Keeps this node's proxy current, and passes health warnings to `warn`.
+pub async fn run(agent: &Agent, warn: impl Fn(Vec<String>)) -> Infallible {
+    let mut configuration: Option<Content> = None;
+    loop {
+        let follow = async {
+            match &configuration {
+                Some(configuration) => follow_task(agent, configuration, &warn).await,
+                None => pending().await,
+            }
+        };
+        let next = tokio::select! {
+            next = agent.document_changed(PROXY_SECRET, configuration.as_ref()) => next,
+            never = follow => match never {},
+        };
+        configuration = next;
+        warn(Vec::new());
+    }
+}
+
+/// Loads one configuration into the proxy's task and into each that replaces it.
+async fn follow_task(
+    agent: &Agent,
+    configuration: &Content,
+    warn: &impl Fn(Vec<String>),
+) -> Infallible {
+    let mut containers = agent.keeper().containers();
+    loop {
+        let task = running_task(agent);
+        let replaced = async {
+            while running_task(agent) == task {
+                if containers.changed().await.is_err() {
+                    pending::<()>().await;
+                }
+            }
+        };
+        let load = async {
+            if let Some(task) = task {
+                load_with_retries(agent, task, configuration, warn).await;
+            }
+            warn(Vec::new());
+            pending::<Infallible>().await
+        };
+        tokio::select! {
+            () = replaced => {}
+            never = load => match never {},
+        }
+    }
+}
+
+fn running_task(agent: &Agent) -> Option<TaskId> {
+    let proxy = agent.containers().into_iter().find(|container| {
+        matches!(container.status.state, ContainerState::Running { .. })
+            && container.task.as_ref().is_some_and(|task| task.service == PROXY_SERVICE)
+    });
+    proxy.map(|container| container.id)
+}
+
+async fn load_with_retries(
+    agent: &Agent,
+    task: TaskId,
+    configuration: &Content,
+    warn: &impl Fn(Vec<String>),
+) {
+    let (started, mut delay) = (Instant::now(), RETRY_FIRST);
+    loop {
+        let attempt = timeout(LOAD_TIMEOUT, load(agent, task, configuration)).await;
+        let Err(error) = attempt.unwrap_or_else(|elapsed| Err(elapsed.into())) else { return };
+        tracing::debug!(%error, "failed to configure the ingress proxy");
+        if started.elapsed() >= STARTUP_GRACE {
+            warn(vec![format!(
+                "ingress: the proxy did not load its new configuration ({error}): check that \
+                 `bramble ingress config` names an image with Caddy 2.6 or later"
+            )]);
+        }
+        sleep(delay).await;
+        delay = (delay * 2).min(RETRY_MAX);
+    }
+}
+
+async fn load(agent: &Agent, task: TaskId, configuration: &Content) -> io::Result<()> {
+    // The container controls the path, so links in it must not lead to a socket of the node.
+    let socket = agent.keeper().root(task).await?.resolve(admin_socket().as_ref())?;
+    let path = format!("/proc/self/fd/{}", socket.as_raw_fd());
+    let mut json: Value = serde_json::from_slice(configuration)?;
+    if post(&path, "/adapt", "text/caddyfile", STREAM_DELAY_PROBE.to_owned()).await?.is_ok() {
+        delay_stream_close(&mut json);
+    }
+    post(&path, "/load", "application/json", json.to_string()).await?.map_err(io::Error::other)
+}
+
+/// Calls the admin API. The inner error is Caddy's reason for a refusal.
+async fn post(
+    socket: &str,
+    path: &str,
+    content_type: &str,
+    body: String,
+) -> io::Result<Result<(), String>> {
+    let request = Request::post(path)
+        .header(header::HOST, "localhost")
+        .header(header::CONTENT_TYPE, content_type)
+        .body(bramble_http::full_body(body.into()))
+        .map_err(io::Error::other)?;
+    let stream = TokioIo::new(UnixStream::connect(socket).await?);
+    let (mut sender, connection) = handshake(stream).await.map_err(io::Error::other)?;
+    bramble_threads::spawn(connection);
+    let response = sender.send_request(request).await.map_err(io::Error::other)?;
+    let status = response.status();
+    if status.is_success() {
+        return Ok(Ok(()));
+    }
+    let body = Limited::new(response.into_body(), RESPONSE_BYTES).collect().await;
+    let body = body.map(|body| body.to_bytes()).unwrap_or_default();
+    let refusal: Value = serde_json::from_slice(&body).unwrap_or_default();
+    Ok(Err(refusal["error"].as_str().map_or_else(|| status.to_string(), str::to_owned)))
+}
