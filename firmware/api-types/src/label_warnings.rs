@@ -1,6 +1,9 @@
 //! Warnings for `bramble.*` labels that have no effect because of their spelling or position.
 
-use bramble_cluster::{Labels, MountKind, ServiceSpec};
+use bramble_cluster::{
+    Labels, MountKind, ServiceSpec,
+    ingress::{PUBLIC_LABEL, ROUTE_LABEL},
+};
 
 use crate::LabelTarget::{Container, Service, Volume};
 
@@ -34,7 +37,10 @@ const KNOWN: &[(&str, &[LabelTarget])] = &[
     ("bramble.directory", &[Volume]),
     ("bramble.file", &[Volume]),
     ("bramble.host-ips", &[Service]),
+    ("bramble.ingress", &[Service]),
+    ("bramble.ingress.public", &[Service]),
     ("bramble.ipc", &[Service]),
+    ("bramble.managed", &[Service]),
     ("bramble.network-of", &[Service]),
     ("bramble.new-bind", &[Service]),
     ("bramble.on-partition", &[Service]),
@@ -58,7 +64,16 @@ pub fn label_warnings(labels: &Labels, target: LabelTarget) -> Vec<String> {
 /// The warnings for the labels of a service, its container and its volumes.
 pub fn service_label_warnings(spec: &ServiceSpec) -> Vec<String> {
     let mut warnings = label_warnings(&spec.labels, Service);
-    warnings.extend(label_warnings(&spec.task.container.labels, Container));
+    for (key, value) in &spec.task.container.labels {
+        if key != ROUTE_LABEL && key != PUBLIC_LABEL {
+            warnings.extend(warning(key, Container));
+        } else if spec.labels.get(key).is_some_and(|other| other != value) {
+            warnings.push(format!("the service label `{key}` overrides the container label"));
+        }
+    }
+    if let [None, Some(_)] = spec.route_labels() {
+        warnings.push(format!("label `{PUBLIC_LABEL}` has no effect without `{ROUTE_LABEL}`"));
+    }
     let has_routes = |labels: &Labels| labels.keys().any(|key| key.starts_with("traefik."));
     if has_routes(&spec.task.container.labels) && !has_routes(&spec.labels) {
         let warning = "Traefik's Swarm provider ignores container labels: use `deploy.labels`";

@@ -12,15 +12,16 @@ use axum::{
 use bramble_control::Control;
 
 use crate::{
-    absent, access, admission, backups, build, certificate, cluster_backup, containers,
-    diagnostics, documents, events, exec, images, live, logs, metrics, networks, nodes, os,
-    overview, owner, prefix::API_VERSION, rehearsal, routes::Routes, services, stacks, swarm,
-    system, tasks, trace, volumes, why,
+    absent, access, acme, admission, backups, build, certificate, cluster_backup, containers,
+    diagnostics, documents, events, exec, images, ingress, live, logs, metrics, networks, nodes,
+    os, overview, owner, prefix::API_VERSION, rehearsal, routes::Routes, services, stacks, swarm,
+    system, tasks, trace, usage, volumes, why,
 };
 
 /// Every resource that has routes.
 const RESOURCES: &[fn() -> Routes] = &[
     access::routes,
+    acme::routes,
     build::routes,
     certificate::routes,
     containers::routes,
@@ -29,6 +30,7 @@ const RESOURCES: &[fn() -> Routes] = &[
     events::routes,
     exec::routes,
     images::routes,
+    ingress::routes,
     live::routes,
     logs::routes,
     metrics::routes,
@@ -44,6 +46,7 @@ const RESOURCES: &[fn() -> Routes] = &[
     system::routes,
     tasks::routes,
     trace::routes,
+    usage::routes,
     volumes::routes,
     backups::routes,
     cluster_backup::routes,

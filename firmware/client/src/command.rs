@@ -3,6 +3,7 @@
 mod board;
 #[cfg(target_os = "linux")]
 mod card;
+mod certificates;
 mod cluster;
 mod doctor;
 mod document;
@@ -12,6 +13,7 @@ mod exec;
 mod flash;
 mod human;
 mod image;
+mod ingress;
 mod logs;
 mod network;
 #[cfg(not(target_os = "linux"))]
@@ -123,6 +125,9 @@ pub enum Command {
     /// Manage networks
     #[command(subcommand)]
     Network(network::Network),
+    /// Manage host names and HTTPS for services
+    #[command(subcommand)]
+    Ingress(ingress::IngressCommand),
     /// Manage volumes
     #[command(subcommand)]
     Volume(volume::Volume),
@@ -192,6 +197,7 @@ pub fn run(command: Command, connection: &Connection) -> Result<()> {
             Command::Stack(verb) => verb.run(&client).await,
             Command::Task(verb) => verb.run(&client).await,
             Command::Network(verb) => verb.run(&client).await,
+            Command::Ingress(verb) => verb.run(&client).await,
             Command::Volume(verb) => verb.run(&client).await,
             Command::Offsite(verb) => verb.run(&client).await,
             Command::Secret(verb) => verb.run(&client, ObjectKind::Secret).await,

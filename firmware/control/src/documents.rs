@@ -1,7 +1,7 @@
 //! Secrets and configs. No operation returns the content of a secret.
 
 use bramble_api_types::document::{Comparison, Document, DocumentCreated, DocumentSpec};
-use bramble_cluster::{Command, DocumentId, DocumentKind, Version};
+use bramble_cluster::{Command, DocumentId, DocumentKind, Version, ingress::PROXY_SECRET};
 
 use crate::{Control, ControlError, filters::Filters, lookup, random::random};
 
@@ -41,6 +41,9 @@ pub async fn update(
 ) -> Result<(), ControlError> {
     let state = control.cluster.state();
     let document = lookup::document(&state, kind, name)?;
+    if document.id == PROXY_SECRET {
+        return Err(crate::ingress::managed(&document.spec.name));
+    }
     if spec.name != document.spec.name {
         let message = "rpc error: code = InvalidArgument desc = only updates to Labels are allowed";
         return Err(ControlError::BadRequest(message.to_owned()));

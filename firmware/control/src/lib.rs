@@ -14,6 +14,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod acme;
 pub mod admin;
 pub mod backups;
 pub mod certificate;
@@ -28,6 +29,7 @@ pub mod exec;
 pub mod filters;
 pub mod health;
 pub mod images;
+pub mod ingress;
 pub mod leader;
 pub mod live;
 pub mod live_view;
@@ -48,10 +50,13 @@ pub mod random;
 pub mod rehearsal;
 pub mod service_cache;
 pub mod services;
+pub mod sessions;
 pub mod stacks;
 pub mod swarm;
 pub mod trace;
 pub mod transfers;
+pub mod usage;
+pub mod usage_history;
 pub mod volume_survey;
 pub mod volumes;
 pub mod why;

@@ -6,16 +6,20 @@ mod preflight;
 mod replicated_mounts;
 pub(crate) mod request;
 
+use std::sync::Arc;
+
 use bramble_api_types::{
     InvalidField,
     service::{Service, ServiceCreated, ServiceSpec, ServiceStatus},
     submitted::Submitted,
 };
-use bramble_cluster::{Applied, Command, Kind, Rejection, ServiceId, Version};
+use bramble_cluster::{
+    Applied, Command, Kind, Rejection, ServiceId, Version, ingress::PROXY_SERVICE,
+};
 use bramble_images::Credentials;
 
 use crate::{
-    Control, ControlError, filters::Filters, images::resolve, leader, lookup, peer::Call,
+    Control, ControlError, filters::Filters, images::resolve, ingress, leader, lookup, peer::Call,
     random::random,
 };
 
@@ -74,7 +78,9 @@ pub async fn create(
         return Err(Rejection::NameTaken { kind, name: spec.name, id }.into());
     }
     data::protect(control, &mut spec, None).await?;
-    let command = Command::CreateService { id, spec: request::pin(&state, spec, None)? };
+    let spec = request::pin(&state, spec, None)?;
+    ingress::admit(control, id, &spec).await?;
+    let command = Command::CreateService { id, spec };
     let id = match control.cluster.change(command).await? {
         Applied::ServiceCreated(id) => id,
         Applied::Done | Applied::Unchanged => id,
@@ -103,11 +109,34 @@ pub async fn update(
         _ => service.spec.registry_login.clone(),
     };
     warnings.extend(resolve::pin(control, &mut spec, Some(&service.spec)).await?);
+    if service.id == PROXY_SERVICE {
+        let (id, spec) = (service.id, proxy_update(&service.spec, &spec)?);
+        let command = |version| Command::UpdateService { id, version, spec: spec.clone() };
+        change(control, id, version, command).await?;
+        let note = "is managed by the cluster: only a restart or a newer image is applied";
+        return Ok(vec![format!("{} {note}", spec.name)]);
+    }
     data::protect(control, &mut spec, Some(&service.spec)).await?;
     let spec = request::pin(&state, spec, Some(&service.spec))?;
+    ingress::admit(control, service.id, &spec).await?;
     let command = |version| Command::UpdateService { id: service.id, version, spec: spec.clone() };
     change(control, service.id, version, command).await?;
     Ok(warnings)
+}
+
+/// The ingress proxy can be restarted, and pinned to another digest of its image.
+fn proxy_update(
+    current: &bramble_cluster::ServiceSpec,
+    requested: &bramble_cluster::ServiceSpec,
+) -> Result<Box<bramble_cluster::ServiceSpec>, ControlError> {
+    let mut spec = Box::new(current.clone());
+    let (task, image) = (Arc::make_mut(&mut spec.task), &requested.task.container.image);
+    task.force_update = requested.task.force_update;
+    if task.container.image.name == image.name {
+        task.container.image.digest = image.digest;
+    }
+    let is_edited = ServiceSpec::from_cluster(requested) != ServiceSpec::from_cluster(current);
+    if is_edited && *spec == *current { Err(ingress::managed(&current.name)) } else { Ok(spec) }
 }
 
 /// Returns a service to its previous specification.
@@ -158,6 +187,10 @@ fn has_same_spec_since(service: &bramble_cluster::Service, version: Version) -> 
 
 /// Removes a service.
 pub async fn remove(control: &Control, name: &str) -> Result<(), ControlError> {
-    let id = lookup::service(&control.cluster.state(), name)?.id;
+    let state = control.cluster.state();
+    let id = lookup::service(&state, name)?.id;
+    if id == PROXY_SERVICE && !state.routes().is_empty() {
+        return Err(ingress::managed(name));
+    }
     control.cluster.change(Command::RemoveService { id }).await.map(drop)
 }

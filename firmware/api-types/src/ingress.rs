@@ -1,0 +1,110 @@
+//! `/bramble/ingress`: routes and the settings of their proxy.
+
+use bramble_cluster::ingress::IngressSettings;
+use serde::{Deserialize, Serialize};
+
+/// The routes and their proxy.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct IngressStatus {
+    /// The routes, sorted by host name.
+    pub routes: Vec<Route>,
+    /// The proxy, if it is deployed.
+    pub proxy: Option<Proxy>,
+    /// What keeps routes from being served, each with its next step.
+    pub problems: Vec<String>,
+    /// The subnets that may use private routes.
+    pub lan: Vec<String>,
+    /// The addresses in `lan` that may not, because they can forward connections from outside.
+    pub routers: Vec<String>,
+    /// The settings.
+    pub settings: Settings,
+}
+
+/// A host name and the service that answers it.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Route {
+    /// The host name.
+    pub host: String,
+    /// Its address in a browser.
+    pub url: String,
+    /// The service's name.
+    pub service: String,
+    /// The service's ID.
+    #[serde(rename = "ServiceID")]
+    pub service_id: String,
+    /// The container port.
+    pub port: u16,
+    /// Whether clients outside the LAN may use it.
+    pub public: bool,
+    /// `ready`, `starting`, `stopped`, `unavailable` or `blocked`.
+    pub state: String,
+    /// Why it is not ready.
+    pub message: String,
+    /// Its certificate; `None` for a `.local` name.
+    pub certificate: Option<RouteCertificate>,
+}
+
+/// The certificate of a route.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RouteCertificate {
+    /// `valid`, `pending`, `failed`, `expired` or `off`.
+    pub state: String,
+    /// When it expires, in RFC 3339 format.
+    pub expires: Option<String>,
+    /// Why it is missing or was not renewed.
+    pub message: String,
+}
+
+/// The proxy's service.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Proxy {
+    /// Its name.
+    pub service: String,
+    /// The number of running tasks.
+    pub running: usize,
+    /// The number of tasks that should run.
+    pub desired: usize,
+}
+
+/// The cluster-wide settings.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Settings {
+    /// The Caddy image.
+    pub image: String,
+    /// The published HTTP port.
+    pub http_port: u16,
+    /// The published HTTPS port.
+    pub https_port: u16,
+    /// Subnets that also count as the LAN.
+    pub trusted_subnets: Vec<String>,
+}
+
+/// A change to some [`Settings`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default, deny_unknown_fields)]
+pub struct SettingsUpdate {
+    /// The Caddy image; empty restores the default.
+    pub image: Option<String>,
+    /// The published HTTP port.
+    pub http_port: Option<u16>,
+    /// The published HTTPS port.
+    pub https_port: Option<u16>,
+    /// Subnets or single addresses, which replace the current ones.
+    pub trusted_subnets: Option<Vec<String>>,
+}
+
+impl From<&IngressSettings> for Settings {
+    fn from(settings: &IngressSettings) -> Self {
+        Self {
+            image: settings.image.clone(),
+            http_port: settings.http_port,
+            https_port: settings.https_port,
+            trusted_subnets: settings.trusted.iter().map(ToString::to_string).collect(),
+        }
+    }
+}
