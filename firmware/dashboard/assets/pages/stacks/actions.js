@@ -1,0 +1,67 @@
+// Stops, starts and removes stacks.
+
+import { del, get, post, url } from '../../lib/api.js';
+import { count } from '../../lib/format.js';
+import { servicesOf } from '../../lib/live.js';
+import { href, navigate } from '../../lib/router.js';
+import { confirm, toast } from '../../ui.js';
+import { dismissRollout, revisionOf } from './progress.js';
+
+/**
+ * The volumes that a stack created or uses.
+ * @param {string} name
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<import('../storage/model.js').Volume[]>}
+ */
+export async function volumesOf(name, signal) {
+  const { Volumes: volumes } = await get('/bramble/storage', { signal });
+  const services = servicesOf(name).map((service) => service.name);
+  return volumes.filter((volume) => volume.Labels['com.docker.stack.namespace'] === name
+    || volume.Services.some((service) => services.includes(service)));
+}
+
+/**
+ * @param {string} name
+ * @returns {Promise<void>}
+ */
+export async function stopStack(name) {
+  const isStopped = await confirm({
+    title: `Stop ${name}?`,
+    message: `${count(servicesOf(name).length, 'service')} will be unavailable until you start the stack. `
+      + 'Its volumes, settings and ports are kept.',
+    losses: ['Files that its containers wrote outside their volumes'],
+    action: 'Stop stack',
+    run: () => post(url`/bramble/stacks/${name}/stop`),
+  });
+  if (isStopped) dismissRollout();
+}
+
+/**
+ * @param {string} name
+ * @returns {Promise<void>}
+ */
+export async function startStack(name) {
+  await post(url`/bramble/stacks/${name}/start`);
+  toast(`Starting ${name}`);
+}
+
+/**
+ * @param {string} name
+ * @returns {Promise<void>}
+ */
+export async function removeStack(name) {
+  const path = url`/bramble/stacks/${name}`;
+  const [plan, volumes] = await Promise.all([del(path, { query: { 'dry-run': true } }), volumesOf(name)]);
+  const losses = ['service', 'secret', 'config', 'network'].flatMap((kind) => {
+    const names = plan.Changes.filter((change) => change.Kind === kind).map((change) => change.Name);
+    return names.length > 0 ? `${count(names.length, kind)}: ${names.join(', ')}` : [];
+  });
+  losses.push('Its logs, and files that its containers wrote outside their volumes');
+  if (revisionOf(name)) losses.push('The Compose file, .env and other files of all revisions, with their passwords');
+  const kept = [...new Set(volumes.map((volume) => volume.Name))].join(', ');
+  const message = kept ? `Its volumes and their backups are kept: ${kept}.` : 'It has no volumes. Its images are kept.';
+  const question = { title: `Remove ${name}?`, message, losses, action: 'Remove stack', typeName: name };
+  if (!(await confirm({ ...question, run: () => del(path) }))) return;
+  toast(`Removed ${name}`);
+  navigate(href('stacks'));
+}

@@ -1,0 +1,66 @@
+// The page of one stack.
+
+import { get, post, url } from '../../lib/api.js';
+import { count } from '../../lib/format.js';
+import { servicesOf, stacks } from '../../lib/live.js';
+import { href } from '../../lib/router.js';
+import { stackStatus } from '../../lib/status.js';
+import { Button, Empty, html, Loading, Menu, PageHeader, Tabs, useEffect, useState } from '../../ui.js';
+import { ServiceLogs } from '../services/logs.js';
+import { removeStack, startStack, stopStack } from './actions.js';
+import { History } from './history.js';
+import { PlanDialog } from './plan.js';
+import { dismissRollout, RolloutProgress, revisionOf, rolloutOf, track } from './progress.js';
+import { Summary } from './summary.js';
+import { Updates } from './updates.js';
+
+/** @typedef {import('./plan.js').Planned & {revision: number}} Rollback */
+
+const PARENTS = [{ label: 'Stacks', href: href('stacks') }];
+const TABS = { overview: 'Overview', logs: 'Logs', history: 'History', updates: 'Updates' };
+
+/**
+ * @param {{name: string, tab: string}} props
+ * @returns {import('../../lib/types.js').View}
+ */
+export function StackPage({ name, tab }) {
+  const [rollback, setRollback] = useState(/** @type {Rollback | null} */ (null));
+  const stack = stacks().find((it) => it.name === name);
+  const rollout = rolloutOf(name);
+  // A new stack reaches the live state after its deployment returns. Leaving the page or a removal ends the progress.
+  useEffect(() => (stack ? dismissRollout : undefined), [Boolean(stack)]);
+  if (!stack) {
+    const missing = html`<${Empty} icon="layers" title="Stack not found">It may have been removed.<//>`;
+    return html`<${PageHeader} title=${name} parents=${PARENTS} />${rollout ? html`<${Loading} />` : missing}`;
+  }
+  /** @type {(revision: number) => Promise<void>} */
+  const planRollback = async (revision) => {
+    const query = { revision, base: revisionOf(name) };
+    const plan = await get(url`/bramble/stacks/${name}/rollback-plan`, { query: { revision } });
+    const apply = () => track(name, 'Rollback', () => post(url`/bramble/stacks/${name}/rollback`, null, { query }));
+    setRollback({ revision, plan, apply });
+  };
+  const services = servicesOf(name);
+  const current = Object.hasOwn(TABS, tab) ? tab : 'overview';
+  const tabs = Object.entries(TABS).map(([id, label]) => ({ id, label, href: href('stacks', name, id) }));
+  const remove = { label: 'Remove stack', icon: 'trash-2', danger: true, onSelect: () => removeStack(name) };
+  return html`
+    <${PageHeader} title=${name} parents=${PARENTS} status=${stackStatus(name)}
+      subtitle=${count(services.length, 'service') + (stack.revision ? ` · revision ${stack.revision}` : '')}>
+      ${stack.is_stopped
+        ? html`<${Button} icon="play" onClick=${() => startStack(name)}>Start<//>`
+        : html`<${Button} icon="square" onClick=${() => stopStack(name)}>Stop<//>`}
+      <${Button} kind="primary" icon="pencil" href=${href('stacks', name, 'edit')}>Edit<//>
+      <${Menu} label=${`Actions for ${name}`} items=${[remove]} />
+    <//>
+    ${rollout && html`<${RolloutProgress} key=${rollout.since} rollout=${rollout} onRollBack=${planRollback} />`}
+    <${Tabs} label="Stack" current=${current} tabs=${tabs} />
+    ${current === 'overview' && html`<${Summary} name=${name} onRollBack=${rollout ? undefined : planRollback} />`}
+    ${current === 'logs' && html`<${ServiceLogs} services=${services} name=${name} />`}
+    ${current === 'history' && html`<${History} name=${name} onRollBack=${planRollback} />`}
+    ${current === 'updates' && html`<${Updates} name=${name} />`}
+    ${rollback && html`<${PlanDialog} title=${`Roll back to revision ${rollback.revision}`} submit="Roll back"
+      plan=${rollback.plan} onApply=${rollback.apply} onClose=${() => setRollback(null)}>
+      <p>This restores the revision's files, images, secrets and configs. It does not restore data in volumes.</p>
+    <//>`}`;
+}
