@@ -24,6 +24,8 @@ pub mod overlay_containers;
 pub mod registries;
 pub mod status_file;
 pub mod uplink;
+pub mod usage;
+pub mod web_ports;
 pub mod witness;
 
 mod current_agent;

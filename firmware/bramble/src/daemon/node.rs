@@ -393,6 +393,8 @@ async fn control(
         live: Live::default(),
         backups: BackupState::open(keeper.layout().data_dir()),
         mirrors: mirror::Mirrors::default(),
+        usage: Default::default(),
+        os_offer: watch::Sender::default(),
     })
 }
 
