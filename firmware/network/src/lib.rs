@@ -41,6 +41,7 @@ mod gateway;
 mod home_links;
 mod link_local;
 mod linked;
+mod mdns;
 pub mod mesh;
 mod names;
 mod netlink;
@@ -62,6 +63,7 @@ pub use linked::{
     BoardNetwork, BoardPort, LinkMap, LinkedContainer, LinkedContainers, PREFIX as LINK_PREFIX,
     RESOLVER_INSIDE,
 };
+pub use mdns::announce_local_names;
 pub use names::{Asker, Askers, NameServer, NamesError, OwnNames};
 pub use netlink::KernelError;
 pub use segment::{Segment, SegmentError};

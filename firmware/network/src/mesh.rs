@@ -19,6 +19,7 @@ mod deletions;
 mod flows;
 mod flushes;
 mod keys;
+mod occupied;
 mod plan;
 mod routes;
 mod rules;
@@ -92,11 +93,14 @@ pub async fn run(board: NodeId, mut inputs: MeshInputs) -> Infallible {
     let mut applied = Plan::default();
     let mut complaint = String::new();
     loop {
+        let map = Arc::clone(&inputs.map.borrow_and_update());
+        let proxy_ports = plan::ingress::proxy_ports(&map, board);
+        let occupied = occupied::among(&proxy_ports);
         let plan = {
-            let map = Arc::clone(&inputs.map.borrow_and_update());
             let containers = Arc::clone(&inputs.containers.borrow_and_update());
             let silent = inputs.silent.borrow_and_update().clone();
             Plan::new(&map.of_mesh(), board, &containers, &silent, &applied)
+                .without_ports(&occupied)
         };
         let result = blocking(apply(&mut kernel, &plan, &applied, &inputs.keys)).await;
         inputs.are_rules_pending.send_replace(result.is_ok() && plan.own.is_none());
@@ -104,7 +108,10 @@ pub async fn run(board: NodeId, mut inputs: MeshInputs) -> Infallible {
             Ok(kernel) => {
                 applied = plan;
                 complaint.clear();
-                changed(&mut inputs, kernel).await
+                tokio::select! {
+                    changed = changed(&mut inputs, kernel) => changed,
+                    () = occupied::changed(&proxy_ports, &occupied) => Ok(()),
+                }
             }
             Err(error) => Err(error),
         };

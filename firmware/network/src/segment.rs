@@ -18,7 +18,9 @@ use nlink::{
 /// How many bits of an address name the segment.
 pub(crate) const PREFIX_LENGTH: u8 = 24;
 /// The last byte of the machine's own address on the segment; boards count up from 1.
-const GATEWAY_HOST: u8 = 254;
+const MACHINE_HOST: u8 = 254;
+/// The machine's second address, the nodes' default gateway. Private routes refuse a gateway's address.
+const GATEWAY_HOST: u8 = 253;
 const SWITCH: &str = "switch";
 const BRIDGE: &str = "segment";
 const BOARD_INTERFACE: &str = "eth0";
@@ -122,8 +124,10 @@ impl Segment {
         let switch = self.open(&self.namespace(SWITCH))?;
         self.explain("attach the host to the switch", switch.set_link_master(PORT, BRIDGE).await)?;
         self.explain("attach the host to the switch", switch.set_link_up(PORT).await)?;
-        let address = Ipv4Address::new(name, self.address(GATEWAY_HOST), PREFIX_LENGTH);
-        self.explain("assign the host's address", machine.add_address(address).await)?;
+        for host in [MACHINE_HOST, GATEWAY_HOST] {
+            let address = Ipv4Address::new(name, self.address(host), PREFIX_LENGTH);
+            self.explain("assign the host's address", machine.add_address(address).await)?;
+        }
         self.explain("bring up the host's interface", machine.set_link_up(name).await)?;
         Ok(true)
     }

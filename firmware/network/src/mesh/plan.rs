@@ -1,13 +1,15 @@
 //! What the kernel of a board should have, made of the map of the cluster's network.
 
+pub(super) mod ingress;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
 use bramble_cluster::{
-    Address, Attachment, MappedBoard, MappedEndpoint, MappedTask, NetworkId, NetworkMap, NodeId,
-    PortConfig, PortProtocol, PublishMode, ServiceId, Subnet, TunnelKey,
+    Address, Attachment, MappedBoard, MappedEndpoint, MappedIngress, MappedTask, NetworkId,
+    NetworkMap, NodeId, PortConfig, PortProtocol, PublishMode, ServiceId, Subnet, TunnelKey,
 };
 
 use super::{
@@ -166,7 +168,6 @@ impl Plan {
             containers.flat_map(|it| &it.places).map(|place| place.ip).collect()
         };
         let own_subnets = own_subnets(containers);
-        let subnets = map.networks.values().flat_map(|network| &network.subnets);
         let named = map.networks.values().filter(|network| !network.is_ingress);
         Self {
             own: Some(own),
@@ -187,7 +188,7 @@ impl Plan {
                 .chain(&own_subnets)
                 .copied()
                 .collect(),
-            subnets: subnets.chain(&own_subnets).copied().collect(),
+            subnets: all_subnets(map, me, &own_subnets),
             entrances: entrances(map, me, silent, usize::from(own.number), before),
             containers: ips(false),
             kept_in: ips(true),
@@ -207,6 +208,14 @@ impl Plan {
                 .collect(),
             ports: containers.values().flat_map(|it| it.ports.iter().copied()).collect(),
         }
+    }
+
+    /// Leaves published TCP ports to the host.
+    pub(super) fn without_ports(mut self, ports: &BTreeSet<u16>) -> Self {
+        for port in ports {
+            self.entrances.remove(&Entrance::Port(PortProtocol::Tcp, *port));
+        }
+        self
     }
 
     /// The addresses that new connections may be sent to.
@@ -234,6 +243,7 @@ impl Plan {
         let mut peers = self.secure.iter().flat_map(|secure| secure.peers.values());
         self.routes.contains_key(&ip)
             || self.containers.contains(&ip)
+            || self.boards.values().chain(&self.own).any(|board| board.underlay == ip)
             || peers.any(|peer| peer.ips.contains(&ip))
     }
 
@@ -258,6 +268,17 @@ fn own_subnets(containers: &LinkMap) -> BTreeSet<Subnet> {
         container.places.iter().filter(is_own)
     });
     places.map(|place| place.subnet).collect()
+}
+
+fn all_subnets(map: &NetworkMap, me: NodeId, own_subnets: &BTreeSet<Subnet>) -> BTreeSet<Subnet> {
+    let subnets = map.networks.values().flat_map(|network| &network.subnets);
+    let mut subnets: BTreeSet<Subnet> = subnets.chain(own_subnets).copied().collect();
+    // Connections to a routed service without tasks must not leave by the default route.
+    let upstreams = MappedIngress::upstream_range();
+    if ingress::local_proxy(map, me).is_some() && !subnets.iter().any(|it| it.overlaps(upstreams)) {
+        subnets.insert(upstreams);
+    }
+    subnets
 }
 
 fn homes(map: &NetworkMap, me: NodeId) -> BTreeSet<Ipv6Addr> {
@@ -319,7 +340,10 @@ fn entrances(
         tasks.entry(task.service).or_default().push(task);
     }
     let mut entrances = BTreeMap::new();
-    for (service, endpoint) in &map.endpoints {
+    let (proxy, no_endpoint) = (ingress::local_proxy(map, me), MappedEndpoint::default());
+    let routed = map.ingress.iter().flat_map(|it| it.upstreams.keys());
+    for service in BTreeSet::from_iter(map.endpoints.keys().chain(routed)) {
+        let endpoint = map.endpoints.get(service).unwrap_or(&no_endpoint);
         let tasks = tasks.get(service).map(Vec::as_slice).unwrap_or_default();
         // A board that is silent for others may be the one that is well: this board's own tasks stay.
         let is_heard = |task: &&&MappedTask| task.node == me || !silent.contains(&task.node);
@@ -328,7 +352,10 @@ fn entrances(
             // To try is better than to refuse.
             tasks.clone_into(&mut heard);
         }
-        for (entrance, mut targets) in of_service(map, me, endpoint, &heard) {
+        let mut all = of_service(map, me, endpoint, &heard);
+        all.extend(proxy.and_then(|proxy| ingress::upstream(map, proxy, *service, &heard)));
+        all.extend(ingress::fallbacks(map, me, *service, &heard));
+        for (entrance, mut targets) in all {
             targets.sort_unstable();
             let old = before.entrances.get(&entrance).map(|slots| slots.targets.as_slice());
             let spread = if endpoint.has_affinity { share } else { in_turn };

@@ -152,7 +152,12 @@ impl OwnDescription {
         } else {
             vec![self.listen]
         };
-        NodeDescription { addresses, networks: networks(), ..self.description.borrow().clone() }
+        NodeDescription {
+            addresses,
+            networks: networks(),
+            gateways: super::routed::gateways(),
+            ..self.description.borrow().clone()
+        }
     }
 }
 

@@ -1,15 +1,37 @@
 //! The private IPv4 addresses that a node needs beyond its own subnets: routes, gateways and resolvers.
 
-use std::{collections::BTreeSet, fs::read_to_string, net::Ipv4Addr};
+use std::{
+    collections::BTreeSet,
+    fs::read_to_string,
+    net::{IpAddr, Ipv4Addr},
+};
 
-use bramble_cluster::Subnet;
+use bramble_cluster::{Subnet, limits};
 
 /// The prefixes of Bramble's tunnels and container links, and the name shown for unreachable routes.
 const OWN_INTERFACES: [&str; 3] = ["bramble", "brv-", "*"];
 
+const ROUTES: &str = "/proc/thread-self/net/route";
+
 pub(super) fn subnets() -> BTreeSet<Subnet> {
     let read = |path| read_to_string(path).unwrap_or_default();
-    parse(&read("/proc/thread-self/net/route"), &read("/etc/resolv.conf"))
+    parse(&read(ROUTES), &read("/etc/resolv.conf"))
+}
+
+/// The gateways of the default routes.
+pub(super) fn gateways() -> Vec<IpAddr> {
+    parse_gateways(&read_to_string(ROUTES).unwrap_or_default())
+}
+
+fn parse_gateways(routes: &str) -> Vec<IpAddr> {
+    let defaults = routes.lines().filter(|line| column(line, 7) == Some(Ipv4Addr::UNSPECIFIED));
+    let gateways = defaults.filter_map(|line| column(line, 2)).filter(|ip| !ip.is_unspecified());
+    BTreeSet::from_iter(gateways).into_iter().take(limits::NODE_ADDRESSES).map(IpAddr::V4).collect()
+}
+
+fn column(line: &str, index: usize) -> Option<Ipv4Addr> {
+    let word = u32::from_str_radix(line.split_whitespace().nth(index)?, 16).ok()?;
+    Some(Ipv4Addr::from(word.to_ne_bytes()))
 }
 
 fn parse(routes: &str, resolv_conf: &str) -> BTreeSet<Subnet> {
@@ -24,12 +46,8 @@ fn route(line: &str) -> Option<[Option<Subnet>; 2]> {
     if OWN_INTERFACES.iter().any(|prefix| line.starts_with(prefix)) {
         return None;
     }
-    let column = |index| {
-        let word = u32::from_str_radix(line.split_whitespace().nth(index)?, 16).ok()?;
-        Some(Ipv4Addr::from(word.to_ne_bytes()))
-    };
-    let prefix = u8::try_from(column(7)?.to_bits().count_ones()).ok()?;
-    Some([private(column(1)?, prefix), private(column(2)?, 32)])
+    let prefix = u8::try_from(column(line, 7)?.to_bits().count_ones()).ok()?;
+    Some([private(column(line, 1)?, prefix), private(column(line, 2)?, 32)])
 }
 
 /// A route to a whole private range, as VPNs install, does not show which addresses are in use.
@@ -57,5 +75,6 @@ mod tests {
         let resolvers = "nameserver 10.9.0.53 # VPN\nnameserver 127.0.0.53\n#nameserver 10.1.1.1";
         let found = Vec::from_iter(super::parse(routes, resolvers).iter().map(ToString::to_string));
         assert_eq!(found, ["10.0.20.0/24", "10.9.0.53/32", "192.168.1.1/32"]);
+        assert_eq!(super::parse_gateways(routes), [super::IpAddr::from([192, 168, 1, 1])]);
     }
 }

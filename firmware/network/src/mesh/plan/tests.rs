@@ -1,3 +1,4 @@
+mod ingress;
 mod secure;
 
 use std::collections::BTreeSet;

@@ -1,0 +1,65 @@
+//! The entrances that the ingress proxy needs besides its published ports.
+
+use std::{collections::BTreeSet, net::IpAddr};
+
+use bramble_cluster::{MappedTask, NetworkMap, NodeId, PortConfig, ServiceId, Subnet};
+
+use super::{Entrance, Target};
+
+/// The ports that the proxy publishes on this node.
+pub(in crate::mesh) fn proxy_ports(map: &NetworkMap, me: NodeId) -> BTreeSet<u16> {
+    let proxy = local_proxy(map, me).filter(|task| task.is_serving);
+    let endpoint = proxy.and_then(|task| map.endpoints.get(&task.service));
+    endpoint.into_iter().flat_map(|it| &it.ports).map(|port| port.published).collect()
+}
+
+/// The proxy's task on this node. A serving task is preferred to one that is stopping.
+pub(super) fn local_proxy(map: &NetworkMap, me: NodeId) -> Option<&MappedTask> {
+    let proxy = map.ingress.as_ref()?.proxy?;
+    let tasks = map.tasks.values().filter(|task| task.service == proxy && task.node == me);
+    tasks.max_by_key(|task| task.is_serving)
+}
+
+/// The virtual IP of a routed service, open to the task `proxy` only.
+pub(super) fn upstream(
+    map: &NetworkMap,
+    proxy: &MappedTask,
+    service: ServiceId,
+    tasks: &[&MappedTask],
+) -> Option<(Entrance, Vec<Target>)> {
+    let address = *map.ingress.as_ref()?.upstreams.get(&service)?;
+    let source = Subnet::new(mesh_address(map, proxy)?, 32);
+    let ips = tasks.iter().filter_map(|task| {
+        // A task on the host network has no address of its own.
+        mesh_address(map, task).or_else(|| {
+            map.boards.get(&task.node)?.addresses.iter().map(|it| it.ip()).find(IpAddr::is_ipv4)
+        })
+    });
+    let targets: BTreeSet<Target> = ips.map(|ip| Target { ip, port: 0 }).collect();
+    Some((Entrance::Virtual(address, source), Vec::from_iter(targets)))
+}
+
+/// If `service` is the proxy and does not run here, forwards its ports at the floating IP to other
+/// nodes. A drained node can hold that address.
+pub(super) fn fallbacks(
+    map: &NetworkMap,
+    me: NodeId,
+    service: ServiceId,
+    tasks: &[&MappedTask],
+) -> Vec<(Entrance, Vec<Target>)> {
+    let is_proxy = map.ingress.as_ref().is_some_and(|it| it.proxy == Some(service));
+    let is_needed = is_proxy && tasks.iter().all(|task| task.node != me);
+    let Some(floating_ip) = map.shared_address.filter(|_| is_needed) else { return Vec::new() };
+    let forward = |port: &PortConfig| {
+        let ips = tasks.iter().filter_map(|task| mesh_address(map, task));
+        let targets: Vec<Target> = ips.map(|ip| Target { ip, port: port.target }).collect();
+        (Entrance::Bound(port.protocol, port.published, floating_ip), targets)
+    };
+    map.endpoints.get(&service).into_iter().flat_map(|it| &it.ports).map(forward).collect()
+}
+
+fn mesh_address(map: &NetworkMap, task: &MappedTask) -> Option<IpAddr> {
+    let mut addresses = task.addresses.iter();
+    let found = addresses.find(|it| map.networks.get(&it.network).is_some_and(|it| it.is_ingress));
+    found.map(|address| address.ip)
+}

@@ -1,0 +1,46 @@
+use std::{net::IpAddr, sync::Arc};
+
+use bramble_cluster::{MappedIngress, Subnet};
+
+use super::*;
+
+const APP: ServiceId = ServiceId::from_random(2);
+
+/// `SERVICE` is the proxy. `APP` runs on node 2 in the mesh, and on node 3 on the host network.
+fn routed(proxies: &[u8]) -> NetworkMap {
+    let mut map = map(proxies, PublishMode::Host);
+    let in_mesh = vec![Address { network: INGRESS, ip: [10, 0, 5, 2].into() }];
+    for (number, addresses) in [(2_u8, in_mesh), (3, Vec::new())] {
+        let template = map.tasks.values().next().unwrap().clone();
+        let task = MappedTask { service: APP, node: node(number), addresses, ..template };
+        map.tasks.insert(TaskId::from_random(100 + u128::from(number)), task);
+    }
+    let upstreams = [(APP, IpAddr::from([240, 0, 0, 1]))].into();
+    let ingress = MappedIngress { proxy: Some(SERVICE), upstreams, ..MappedIngress::default() };
+    map.ingress = Some(Arc::new(ingress));
+    map.shared_address = Some([192, 0, 2, 50].into());
+    map
+}
+
+fn behind(plan: &Plan, entrance: Entrance) -> Vec<String> {
+    let targets = plan.entrances.get(&entrance).into_iter().flat_map(|slots| &slots.targets);
+    Vec::from_iter(BTreeSet::from_iter(targets.map(|target| target.ip.to_string())))
+}
+
+#[test]
+fn only_the_local_proxy_reaches_upstreams_and_avoids_silent_nodes() {
+    let upstream = Entrance::Virtual([240, 0, 0, 1].into(), Subnet::new([10, 0, 4, 1].into(), 32));
+    let map = routed(&[1, 2]);
+    assert_eq!(behind(&plan(&map, &[]), upstream), ["10.0.5.2", "192.0.2.3"]);
+    assert_eq!(behind(&plan(&map, &[2]), upstream), ["192.0.2.3"]);
+    assert!(plan(&map, &[]).unrouted().contains(&MappedIngress::upstream_range()));
+    let without_proxy = plan(&routed(&[2]), &[]);
+    assert!(!without_proxy.entrances.keys().any(|it| matches!(it, Entrance::Virtual(..))));
+}
+
+#[test]
+fn the_floating_ip_uses_other_proxies_only_without_a_local_one() {
+    let floating = Entrance::Bound(PortProtocol::Tcp, 8080, [192, 0, 2, 50].into());
+    assert_eq!(behind(&plan(&routed(&[2, 3]), &[2]), floating), ["10.0.4.3"]);
+    assert!(behind(&plan(&routed(&[1, 2]), &[]), floating).is_empty());
+}
