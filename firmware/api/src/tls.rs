@@ -2,13 +2,18 @@
 
 use std::{
     convert::Infallible,
-    future::pending,
+    future::{pending, ready},
     net::{IpAddr, SocketAddr},
     sync::Arc,
     time::Duration,
 };
 
-use axum::Router;
+use axum::{
+    Router,
+    extract::Request,
+    http::{StatusCode, header, uri::Authority},
+    response::{IntoResponse, Response},
+};
 use futures_util::FutureExt;
 use rustls::ServerConfig;
 use tokio::{
@@ -22,6 +27,9 @@ use crate::connections::{Client, Connections, Opened};
 /// How long to wait after `accept` failed (no more file descriptors) before trying again.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
+/// The first byte of a TLS handshake.
+const HANDSHAKE: u8 = 0x16;
+
 /// The next connection.
 pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     loop {
@@ -33,7 +41,8 @@ pub async fn accept(listener: &TcpListener) -> (TcpStream, SocketAddr) {
     }
 }
 
-/// Serves everybody whose address `is_welcome`, until the returned future is dropped.
+/// Serves everybody whose address `is_welcome`, until the returned future is dropped. Plain HTTP is
+/// redirected to HTTPS.
 pub async fn serve_tls(
     listener: TcpListener,
     config: Arc<ServerConfig>,
@@ -42,17 +51,43 @@ pub async fn serve_tls(
     is_welcome: impl Fn(IpAddr) -> bool,
 ) -> Infallible {
     let acceptor = TlsAcceptor::from(config);
+    let redirect: Router =
+        Router::new().fallback(|request: Request| ready(redirect_to_https(&request)));
     loop {
         let (stream, address) = accept(&listener).await;
         if !is_welcome(address.ip()) {
             continue;
         }
         let (client, router) = (Client::at(address.ip()), router.clone());
-        let (shaken, known) = (acceptor.accept(stream), client.clone());
-        let opening = async {
-            let (stream, end) = (shaken.await?, pending().boxed());
+        let (acceptor, redirect, known) = (acceptor.clone(), redirect.clone(), client.clone());
+        let opening = async move {
+            let (mut first, end) = ([0], pending().boxed());
+            stream.peek(&mut first).await?;
+            if first != [HANDSHAKE] {
+                return Ok(Opened {
+                    stream: Box::new(stream),
+                    client: known,
+                    router: redirect,
+                    end,
+                });
+            }
+            let stream = acceptor.accept(stream).await?;
             Ok(Opened { stream: Box::new(stream), client: known, router, end })
         };
         bramble_threads::spawn(connections.open(client, Box::pin(opening)));
     }
+}
+
+/// Redirects a request to the same URL with HTTPS. The redirect is temporary, because an application
+/// may serve that name and port later.
+pub fn redirect_to_https(request: &Request) -> Response {
+    let host = request.headers().get(header::HOST);
+    let Some(host) = host.and_then(|host| Authority::try_from(host.as_bytes()).ok()) else {
+        return (StatusCode::BAD_REQUEST, "missing or invalid Host header\n").into_response();
+    };
+    let port = host.port_u16().filter(|port| *port != 80).map(|port| format!(":{port}"));
+    let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
+    let location = format!("https://{}{}{path}", host.host(), port.unwrap_or_default());
+    let headers = [(header::LOCATION, location.as_str()), (header::CONNECTION, "close")];
+    (StatusCode::TEMPORARY_REDIRECT, headers).into_response()
 }

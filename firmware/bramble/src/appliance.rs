@@ -131,6 +131,7 @@ pub(crate) fn daemon() -> Daemon {
         cgroup: CGROUP.into(),
         kept: true,
         recover: true,
+        web_ports: true,
         appliance: true,
     }
 }

@@ -52,6 +52,9 @@ pub struct Daemon {
     /// Quarantine corrupt cluster state and image indexes instead of failing, as an appliance does
     #[arg(long, hide = true, env = "BRAMBLE_RECOVER")]
     pub(crate) recover: bool,
+    /// Serve the dashboard on ports 80 and 443 while they are free, as an appliance does
+    #[arg(long, hide = true)]
+    pub(crate) web_ports: bool,
     /// The board is an appliance: process 1 is ours
     #[arg(skip)]
     pub(crate) appliance: bool,
@@ -167,6 +170,7 @@ impl Daemon {
         command.extend(["--run-dir".into(), (&self.run_dir).into()]);
         command.extend(["--cgroup".into(), (&self.cgroup).into()]);
         command.extend(self.recover.then(|| "--recover".into()));
+        command.extend(self.web_ports.then(|| "--web-ports".into()));
         Ok(command)
     }
 }

@@ -5,6 +5,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use bramble_cluster::MappedIngress;
+
 use crate::Layout;
 
 /// Where Docker's clients look for the engine.
@@ -29,6 +31,9 @@ pub(crate) enum BoardPath {
 pub(crate) fn find(layout: &Layout, source: &Path) -> BoardPath {
     if DOCKER_SOCKETS.iter().any(|socket| Path::new(socket) == source) {
         return BoardPath::There(layout.api_socket());
+    }
+    if source == Path::new(MappedIngress::DASHBOARD_DIR) {
+        return BoardPath::There(layout.dashboard());
     }
     if source.exists() {
         return BoardPath::There(source.to_owned());

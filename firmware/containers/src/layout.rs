@@ -98,6 +98,11 @@ impl Layout {
         self.data_dir.join("volumes")
     }
 
+    /// The dashboard's certificate and socket, which the ingress proxy mounts.
+    pub fn dashboard(&self) -> PathBuf {
+        self.run_dir.join("dashboard")
+    }
+
     /// Where the board's API answers.
     pub fn api_socket(&self) -> PathBuf {
         self.run_dir.join("bramble.sock")

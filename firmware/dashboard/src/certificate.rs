@@ -1,6 +1,6 @@
 //! The dashboard's self-signed certificate.
 
-use std::{fmt, path::Path, sync::Arc};
+use std::{fmt, fs::DirBuilder, io, os::unix::fs::DirBuilderExt, path::Path, sync::Arc};
 
 use bramble_peering::private_file;
 
@@ -35,7 +35,7 @@ pub enum DashboardCertificateError {
 }
 
 /// A certificate with its key, as stored on disk.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 struct Stored {
     /// The year in which it was issued.
     year: i16,
@@ -68,6 +68,7 @@ impl Stored {
 pub struct DashboardCertificate {
     certificate: CertificateDer<'static>,
     config: Arc<ServerConfig>,
+    stored: Stored,
 }
 
 impl DashboardCertificate {
@@ -118,7 +119,20 @@ impl DashboardCertificate {
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
             .with_single_cert(vec![certificate.clone()], key)?;
-        Ok(Self { certificate, config: Arc::new(config) })
+        Ok(Self { certificate, config: Arc::new(config), stored: stored.clone() })
+    }
+
+    /// Writes `certificate.pem` and `key.pem` to a private directory, for the ingress proxy.
+    ///
+    /// # Errors
+    /// If the directory or a file cannot be written.
+    pub fn export(&self, directory: &Path) -> io::Result<()> {
+        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+        let Stored { certificate, key, .. } = &self.stored;
+        for (name, pem) in [("certificate.pem", certificate), ("key.pem", key)] {
+            bramble_durable::write_with_mode(&directory.join(name), pem.as_bytes(), 0o600)?;
+        }
+        Ok(())
     }
 
     /// The TLS server configuration.

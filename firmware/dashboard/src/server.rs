@@ -1,9 +1,14 @@
-//! The dashboard's HTTPS listeners.
+//! The dashboard's listeners. Port 7443 accepts any address. Ports 80 and 443, which routers forward,
+//! accept only the LAN, whether the dashboard or the ingress proxy holds them.
+
+mod forwarded;
 
 use std::{
     collections::BTreeSet,
     convert::Infallible,
+    fmt,
     net::{IpAddr, Ipv4Addr},
+    path::PathBuf,
     sync::Arc,
     time::Duration,
 };
@@ -13,15 +18,15 @@ use bramble_api::{
     listener::{bind, serve_unless},
     serve_tls,
 };
-use bramble_cluster::ClusterState;
 use bramble_control::Control;
-use tokio::sync::watch::error::RecvError;
+use tokio::sync::watch::Receiver;
 use tracing::info;
 
 use crate::{DashboardCertificate, router};
 
 /// The port on which the dashboard always listens.
 const PORT: u16 = 7443;
+const HTTP_PORT: u16 = 80;
 const HTTPS_PORT: u16 = 443;
 /// The time between attempts to bind a port that is in use.
 const BIND_INTERVAL: Duration = Duration::from_secs(30);
@@ -29,86 +34,62 @@ const BIND_INTERVAL: Duration = Duration::from_secs(30);
 const LIMITS: Limits =
     Limits { connections: 96, per_client: 24, streams: 64, streams_per_client: 16 };
 
-/// Serves the dashboard. An appliance also serves it on port 443 while no service uses that; a Linux
-/// host may have its own web server. `api_port` is the port of the remote API.
-///
-/// Containers are refused here, because the firewall must leave port 443 open for services.
-///
-/// # Errors
-/// If the manager stops.
+/// A test of a client's address.
+pub type AddressFilter = Arc<dyn Fn(IpAddr) -> bool + Send + Sync>;
+
+/// Where the dashboard listens, and for whom.
+pub struct Listeners {
+    /// Which of the ports 80 and 443 it may bind; neither once the sender is dropped.
+    pub free_ports: Receiver<BTreeSet<u16>>,
+    /// The directory that the ingress proxy mounts.
+    pub proxy_dir: PathBuf,
+    /// Containers are refused here, because the firewall must leave port 443 open for services.
+    pub is_container: AddressFilter,
+    /// See [`bramble_cluster::Lan`].
+    pub is_on_lan: AddressFilter,
+}
+
+impl fmt::Debug for Listeners {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.debug_struct("Listeners").finish_non_exhaustive()
+    }
+}
+
+/// Serves the dashboard. `api_port` is the port of the remote API.
 pub async fn serve(
     control: Arc<Control>,
     api: Router,
     api_port: u16,
     certificate: DashboardCertificate,
-    is_appliance: bool,
-    is_container: impl Fn(IpAddr) -> bool,
-) -> Result<Infallible, RecvError> {
+    Listeners { free_ports, proxy_dir, is_container, is_on_lan }: Listeners,
+) -> Infallible {
     let fingerprint = certificate.fingerprint();
     info!(
         "the dashboard at https://bramble.local and on port {PORT} uses the certificate \
          {fingerprint}"
     );
-    let states = control.cluster.states.clone();
     let router = &router(control, api, fingerprint, api_port);
     let (connections, certificate) = (&Connections::new(LIMITS), &certificate);
-    let is_allowed = &|address| !is_container(address);
-    let serve_on = |port: u16| async move {
+    let filter = &|port: u16| -> AddressFilter {
+        let (is_container, is_on_lan) = (Arc::clone(&is_container), Arc::clone(&is_on_lan));
+        Arc::new(move |address| !is_container(address) && (port == PORT || is_on_lan(address)))
+    };
+    let serve_on = &|port: u16| async move {
         let report = |error| info!("the dashboard cannot listen on port {port} yet: {error}");
         let listener = bind((Ipv4Addr::UNSPECIFIED, port).into(), BIND_INTERVAL, report).await;
+        let filter = filter(port);
+        let is_allowed = move |address| filter(address);
         serve_tls(listener, certificate.config(), connections.clone(), router.clone(), is_allowed)
             .await
     };
-    let is_claimed = |state: &Arc<ClusterState>| service_ports(state).contains(&HTTPS_PORT);
-    tokio::select! {
-        never = serve_on(PORT) => match never {},
-        ended = serve_unless(states, is_claimed, || serve_on(HTTPS_PORT)), if is_appliance => ended,
-    }
-}
-
-/// The published and the target ports of all services. A container on the host network listens on
-/// its target port.
-fn service_ports(state: &ClusterState) -> BTreeSet<u16> {
-    let ports = state.services().values().flat_map(|service| &service.spec.endpoint.ports);
-    ports.flat_map(|port| [port.published, port.target]).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use bramble_cluster::{
-        Command, Content, EndpointMode, EndpointSpec, Entry, Labels, PortConfig, PortProtocol,
-        PublishMode, ServiceId, ServiceMode, ServiceSpec, TaskSpec, Timestamp, UpdateConfig,
+    let serve_while_free = |port: u16| {
+        let is_claimed = move |free: &BTreeSet<u16>| !free.contains(&port);
+        serve_unless(free_ports.clone(), is_claimed, move || serve_on(port))
     };
-
-    use super::*;
-
-    #[test]
-    fn a_service_claims_its_published_and_target_ports() {
-        let port = PortConfig {
-            name: String::new(),
-            protocol: PortProtocol::Tcp,
-            target: 443,
-            published: 8_443,
-            mode: PublishMode::Host,
-            host_ips: Vec::new(),
-        };
-        let mut task = TaskSpec::default();
-        "proxy".clone_into(&mut task.container.image.name);
-        let spec = ServiceSpec {
-            name: "proxy".to_owned(),
-            labels: Labels::new(),
-            mode: ServiceMode::Global,
-            task: Arc::new(task),
-            update: UpdateConfig::default(),
-            rollback: UpdateConfig::default(),
-            endpoint: EndpointSpec { mode: EndpointMode::default(), ports: vec![port] },
-            registry_login: Content::default(),
-        };
-        let create = Command::CreateService { id: ServiceId::from_random(1), spec: Box::new(spec) };
-        let mut state = ClusterState::default();
-        assert!(service_ports(&state).is_empty());
-        let outcomes = state.apply(&Entry { at: Timestamp::default(), commands: vec![create] });
-        assert!(outcomes[0].is_ok(), "{outcomes:?}");
-        assert_eq!(service_ports(&state), BTreeSet::from([443, 8_443]));
+    tokio::select! {
+        never = serve_on(PORT) => never,
+        never = forwarded::serve(&proxy_dir, router.clone(), filter(HTTPS_PORT)) => never,
+        Ok(never) = serve_while_free(HTTPS_PORT) => never,
+        Ok(never) = serve_while_free(HTTP_PORT) => never,
     }
 }

@@ -55,6 +55,7 @@ pub(crate) fn boot(directory: &LabDirectory, number: u8) -> Result<()> {
 fn become_daemon(node: &Node) -> Result<std::io::Error> {
     Ok(Command::new(current_exe()?)
         .arg("daemon")
+        .arg("--web-ports")
         .arg("--config")
         .arg(node.directory().join("bramble.toml"))
         .arg("--data-dir")

@@ -12,7 +12,7 @@ use bramble_cluster::{PortProtocol, REGISTRY_PORT};
 
 /// Where Bramble itself listens only as long as nobody else wants to: the page for browsers, and the
 /// cluster's registry. Both have another port besides.
-const LENT: [u16; 2] = [443, REGISTRY_PORT];
+const LENT: [u16; 3] = [80, 443, REGISTRY_PORT];
 /// The state of a socket that waits for connections, as the kernel writes it.
 const LISTENS: &str = "0A";
 

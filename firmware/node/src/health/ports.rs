@@ -30,13 +30,17 @@ pub async fn watch(
     let agent = agent.wait().await;
     let mut maps = agent.network_map();
     loop {
-        let published = published(&maps.borrow_and_update(), agent.node_id());
-        let is_any = !published.is_empty();
+        let before = published(&maps.borrow_and_update(), agent.node_id());
+        let is_any = !before.is_empty();
         let mut texts = Vec::new();
         if is_any {
             sleep(RELEASE_GRACE).await;
+            // The dashboard takes back a port that was unpublished in the meantime.
+            let mut published = published(&maps.borrow(), agent.node_id());
+            published.retain(|port, _| before.contains_key(port));
             texts = taken_by_containers(&published, &of_containers(&engine));
-            let check = move || shadowed(&published, &Sources::default());
+            let proxy = proxy_name(&maps.borrow());
+            let check = move || shadowed(&published, proxy.as_deref(), &Sources::default());
             texts.extend(bramble_threads::blocking(check).await);
         }
         warnings.set("ports", texts);
@@ -47,7 +51,7 @@ pub async fn watch(
     }
 }
 
-fn published(map: &NetworkMap, me: NodeId) -> Published {
+pub(crate) fn published(map: &NetworkMap, me: NodeId) -> Published {
     let mut published = Published::new();
     for (id, endpoint) in &map.endpoints {
         let has_task = || map.tasks.values().any(|task| task.service == *id && task.node == me);
@@ -59,6 +63,10 @@ fn published(map: &NetworkMap, me: NodeId) -> Published {
         }
     }
     published
+}
+
+fn proxy_name(map: &NetworkMap) -> Option<String> {
+    map.services.get(&map.ingress.as_ref()?.proxy?).cloned()
 }
 
 /// The ports that standalone containers publish.
@@ -85,13 +93,22 @@ fn taken_by_containers(published: &Published, own: &Published) -> Vec<String> {
     texts.collect()
 }
 
-/// A warning for each host process that a published port makes unreachable.
-fn shadowed(published: &Published, sources: &Sources) -> Vec<String> {
+/// A warning for each host process that a published port makes unreachable, or that keeps a port from
+/// the ingress proxy.
+fn shadowed(published: &Published, proxy: Option<&str>, sources: &Sources) -> Vec<String> {
     let mut texts = Vec::new();
     for listener in listeners(sources) {
         let (protocol, port) = (listener.protocol, listener.port);
         let Some(service) = published.get(&(protocol, port)) else { continue };
         let program = listener.program(sources).unwrap_or_else(|| "a process".to_owned());
+        if proxy == Some(service.as_str()) {
+            texts.push(format!(
+                "ingress: port {port} is used by {program} on this node, so routes are not served \
+                 there: stop {program}, or choose other ports with `bramble ingress config \
+                 --http-port PORT --https-port PORT`"
+            ));
+            continue;
+        }
         texts.push(format!(
             "port {port}/{protocol} is published by service {service}: {program} on this node \
              also listens on it and is no longer reachable; publish another port, or move \
@@ -145,12 +162,12 @@ mod tests {
         let program = TcpListener::bind("127.0.0.1:0")?;
         let port = program.local_addr()?.port();
         let published = published(&map(PublishMode::Ingress, port), NodeId::from_random(1));
-        let texts = shadowed(&published, &Sources::default());
+        let texts = shadowed(&published, None, &Sources::default());
         assert_eq!(texts.len(), 1, "{texts:?}");
         let expected = format!("port {port}/tcp is published by service web: ");
         assert!(texts[0].starts_with(&expected), "{texts:?}");
         drop(program);
-        assert_eq!(shadowed(&published, &Sources::default()), Vec::<String>::new());
+        assert_eq!(shadowed(&published, None, &Sources::default()), Vec::<String>::new());
         Ok(())
     }
 
