@@ -12,7 +12,7 @@ const PT_LOAD: usize = 1;
 const PT_INTERP: usize = 3;
 
 /// A figure of `/proc/<pid>/smaps_rollup`, in bytes, summed over processes.
-fn memory(processes: &[u32], field: &str) -> f64 {
+pub(crate) fn memory(processes: &[u32], field: &str) -> f64 {
     let of = |pid: &u32| {
         let text =
             fs::read_to_string(format!("/proc/{pid}/smaps_rollup")).expect("the process lives");

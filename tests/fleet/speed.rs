@@ -3,6 +3,7 @@
 
 mod backups;
 mod containers;
+mod ingress;
 mod mesh;
 mod prefetch;
 mod stacks;
