@@ -30,12 +30,15 @@ async fn describe(
     entry: &CatalogImage,
     needed: &BTreeSet<String>,
 ) -> Result<ImageUsage, ControlError> {
+    let digest = entry.digest()?;
+    // The node that built or loaded it may be down, and the copies do not record their origin.
+    let recorded = control.cluster.state().images().get(&digest).map(|image| image.named_at);
     let image = Image {
-        digest: entry.digest()?,
+        digest,
         names: entry.image.names.iter().cloned().collect(),
         size: entry.image.size,
         holders: entry.holders.iter().copied().collect(),
-        named_at: entry.image.named_at,
+        named_at: entry.image.named_at.max(recorded.unwrap_or_default()),
     };
     let tags: Vec<String> = entry.tags().cloned().collect();
     let is_pushed =

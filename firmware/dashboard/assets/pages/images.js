@@ -2,7 +2,7 @@
 
 import { get, jsonLines, post, request, upload } from '../lib/api.js';
 import { bytes, count, matches } from '../lib/format.js';
-import { node } from '../lib/live.js';
+import { node, nodes } from '../lib/live.js';
 import { useLeaveGuard } from '../lib/router.js';
 import {
   Button, Card, Checkbox, confirm, Empty, FileField, FormDialog, html, Notice, PageHeader, Progress, Resource,
@@ -36,7 +36,7 @@ async function loadImages(signal) {
       reference.endsWith(image.Id) || image.RepoTags.some((tag) => [reference, `${reference}:latest`].includes(tag)));
     const mounts = specs.filter(({ Mounts }) =>
       Mounts?.some((mount) => mount.VolumeOptions?.Labels?.['bramble.content'] === image.Id));
-    const unnamed = mounts.length > 0 ? 'Stack files' : 'Unnamed image';
+    const unnamed = mounts.length > 0 ? 'Stack files' : 'Unnamed build or stack files';
     const name = image.RepoTags.join(', ') || image.RepoDigests[0]?.replace(/@.*/, ' (untagged)') || unnamed;
     return { ...image, name, users: [...runs, ...mounts].map((spec) => spec.name).sort() };
   });
@@ -78,6 +78,8 @@ function PruneDialog({ images, onClose }) {
   return html`<${FormDialog} title="Remove unused images" submit="Remove ${count(chosen.length, 'image')}" danger
     disabled=${chosen.length === 0} onSubmit=${() => removeImages(chosen)} onClose=${onClose}>
     <p>No container or service uses these images. The selected ones are removed from all running nodes.</p>
+    ${unused.length > 1 && html`<${Checkbox} label="Select all" checked=${chosen.length === unused.length}
+      onChange=${(isOn) => setChosen(isOn ? unused : [])} />`}
     ${unused.map((image) => html`<${Checkbox} label=${describe(image)} checked=${chosen.includes(image)}
       hint=${image.IsLocalOnly ? 'Cannot be pulled again' : undefined}
       onChange=${(isOn) => setChosen(isOn ? [...chosen, image] : chosen.filter((other) => other !== image))} />`)}
@@ -155,12 +157,23 @@ function usage({ users, IsUnused, Containers }) {
   return html`<${Users} names=${users} none=${IsUnused ? 'Unused' : reason} />`;
 }
 
+/** @type {(image: Image) => string} */
+function holders({ Holders }) {
+  const isEverywhere = nodes().every(({ id, role }) => role === 'witness' || Holders.includes(id));
+  return isEverywhere ? 'All nodes' : Holders.map((id) => node(id)?.name ?? id).sort().join(', ');
+}
+
 /** @type {(props: {images: Image[], reload: () => unknown}) => View} */
 function ImageList({ images, reload }) {
   const [search, setSearch] = useState('');
   /** @type {(image: Image) => View} */
   const name = (image) => html`<div>
-    <div class="strong">${image.name}</div><div class="muted small mono">${shortDigest(image)}</div>
+    <div class="strong">${image.RepoTags[0] ?? image.name}</div>
+    <div class="muted small mono">${shortDigest(image)}</div>
+    ${image.RepoTags.length > 1 && html`<details class="muted small">
+      <summary>${count(image.RepoTags.length - 1, 'more tag')}</summary>
+      ${image.RepoTags.slice(1).map((tag) => html`<div>${tag}</div>`)}
+    </details>`}
   </div>`;
   /** @type {(image: Image) => View} */
   const removeButton = (image) => image.IsUnused && html`<${Button} kind="ghost" small icon="trash-2"
@@ -169,7 +182,7 @@ function ImageList({ images, reload }) {
     { title: 'Image', cell: name, sort: (image) => image.name },
     { title: 'Source', cell: (image) => html`<${Tag}>${image.IsLocalOnly ? 'Only in this cluster' : 'Registry'}<//>` },
     { title: 'Used by', cell: usage },
-    { title: 'Nodes', cell: (image) => image.Holders.map((id) => node(id)?.name ?? id).sort().join(', ') },
+    { title: 'Nodes', cell: holders },
     { title: 'Size', align: 'end', cell: (image) => bytes(image.Size), sort: (image) => image.Size },
     { title: 'Actions', actions: true, cell: removeButton },
   ];

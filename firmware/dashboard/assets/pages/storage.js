@@ -32,9 +32,9 @@ function Summary({ storage: { Volumes, Backups } }) {
     <${Stat} label="Data" icon="hard-drive" value=${size}
       detail="in ${count(Volumes.length, 'volume')}${unmeasured > 0 ? `, ${unmeasured} not measured` : ''}" />
     <${Stat} label="Backed up" icon="calendar-clock" value="${backedUp.length} of ${used.length}"
-      detail="volumes that services use" />
+      detail="volumes in use" />
     <${Stat} label="Replicated" icon="copy" value="${used.filter(replicationOf).length} of ${used.length}"
-      detail="volumes that services use" />
+      detail="volumes in use" />
     <${Stat} label="Stored backups" icon="archive" value=${Backups.length}
       detail="${bytes(Backups.reduce((sum, backup) => sum + backup.Bytes, 0))} in total" />
   </div>`;

@@ -137,7 +137,7 @@ export function volumeActions(volume, { storage, open, reload }) {
       && dialog(Schedule ? 'Change schedule' : 'Schedule backups', 'calendar-clock', ScheduleDialog),
     download: IsAvailable && task('Download', 'download', downloadArchive),
     restore: (isReady || NeedsRestore) && dialog('Restore', 'archive-restore', RestoreDialog),
-    move: isMovable && nodeOptions(volume.NodeID).length > 0 && dialog('Move', 'arrow-right-left', MoveDialog),
+    move: isMovable && nodeOptions(volume.NodeID).length > 0 && dialog('Move to node', 'arrow-right-left', MoveDialog),
     replicate: canReplicate && dialog(copies ? 'Grow' : 'Replicate', 'copy', ReplicateDialog),
     stopReplicating: isReady && copies !== undefined && task('Stop replicating', 'copy-minus', stopReplicating),
     promote: canPromote && dialog('Promote a copy', 'arrow-up', PromoteDialog),

@@ -164,7 +164,7 @@ export function RestoreDialog({ volume, storage, backup = volume.LatestBackup ??
       ? await send(volume.Name, source, { node: volume.NodeID, stop: true }, setShare)
       : await replace(volume, source, { node, load: true, onProgress: setShare });
     if (!result?.isDumpPending) return toast(`Restored ${volume.Name}`);
-    return toast(`The dump of ${volume.Name} is not loaded yet: its service waits for another volume`, 'warning');
+    return toast('The dump is not loaded yet: restore the other volumes of its service, then a dump last', 'warning');
   };
   const fields = { volume, source, onChange: setSource };
   return html`<${FormDialog} title="Restore ${displayName(volume)}" submit="Restore" danger disabled=${!source}

@@ -146,7 +146,7 @@ function ScheduleForm({ volume, storage, owner, onClose }) {
       <${PresetField} label="Store on" otherLabel="Location" options=${targetOptions(volume)}
         hint="A share's volume such as nas:home, or a directory such as /mnt/backups. Use another disk than the data's."
         value=${labels[TARGET]} onChange=${set(TARGET)} />
-      <div class="split">
+      <div class="column">
         <${TextField} label="Backups to keep" type="number" min="1" max="1000" required hint="Older ones are deleted."
           value=${labels[KEEP]} onInput=${set(KEEP)} />
         <${TextField} label="Time zone" required value=${labels[ZONE]} onInput=${set(ZONE)} />

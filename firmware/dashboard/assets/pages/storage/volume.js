@@ -60,7 +60,7 @@ export function VolumePage({ volume, controls }) {
   return html`
     <${PageHeader} title=${displayName(volume)} parents=${PARENTS} status=${statusOf(volume.Status)}
       subtitle="${isBind(volume) ? 'Directory' : 'Volume'} on ${volume.Hostname}">
-      <${ActionButton} action=${backUp} kind="primary" />
+      <${ActionButton} action=${backUp || others.download} kind="primary" />
       <${ActionButton} action=${restore} />
       ${items.length > 0 && html`<${Menu} label="Actions for ${volume.Name}" items=${items} />`}
     <//>
