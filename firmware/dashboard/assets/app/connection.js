@@ -2,6 +2,7 @@
 
 import { count, sentence, urlHost } from '../lib/format.js';
 import { cluster, connection, hasSnapshot, nodes, problems, refusal } from '../lib/live.js';
+import { currentHash } from '../lib/router.js';
 import { byUrgency, openProblems, problemStatus } from '../lib/status.js';
 import { Button, html, Notice } from '../ui.js';
 
@@ -16,7 +17,7 @@ export function clusterStatus() {
   if (!cluster().has_quorum) return { tone: 'bad', label: 'No quorum' };
   const open = openProblems().map(problemStatus).sort(byUrgency);
   if (open.length > 0) return { tone: open[0].tone, label: count(open.length, 'problem') };
-  return problems().length > 0 ? { tone: 'busy', label: 'Starting services' } : { tone: 'good', label: 'Healthy' };
+  return problems().length > 0 ? { tone: 'busy', label: 'Starting services' } : { tone: 'good', label: 'No problems' };
 }
 
 /** Links to the current page on the other nodes. @type {() => View[]} */
@@ -26,7 +27,7 @@ function otherNodes() {
     .map(({ name, addresses }) => ({ name, hosts: addresses.map(urlHost) }))
     .filter(({ hosts }) => hosts.length > 0 && !hosts.includes(location.hostname))
     .map(({ name, hosts: [host] }) => html`
-      <${Button} key=${host} small href="https://${host}:${DASHBOARD_PORT}/${location.hash}">${name} · ${host}<//>`);
+      <${Button} key=${host} small href="https://${host}:${DASHBOARD_PORT}/${currentHash()}">${name} · ${host}<//>`);
 }
 
 /** @type {() => View} */

@@ -63,6 +63,9 @@ function connect() {
   };
 }
 
+/** @type {() => string | undefined} */
+const leaderId = () => nodes().find((it) => it.role === 'leader')?.id;
+
 /** Returns when the stream ends or stalls. @type {(attempt: AbortController, onLine: () => void) => Promise<void>} */
 async function readStream(attempt, onLine) {
   let timer = setTimeout(() => attempt.abort(), CONNECT_TIMEOUT);
@@ -73,7 +76,10 @@ async function readStream(attempt, onLine) {
       clearTimeout(timer);
       timer = setTimeout(() => attempt.abort(), SILENCE_TIMEOUT);
       onLine();
+      const previousLeader = leaderId();
       batch(() => apply(change, isSnapshot));
+      // A stream stays with the node that began it, but only the leader has readings and pending nodes.
+      if (!isSnapshot && leaderId() && leaderId() !== previousLeader) break;
       isSnapshot = false;
     }
   } catch (error) {

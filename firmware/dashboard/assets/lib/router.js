@@ -7,15 +7,23 @@ import { computed, signal } from '../vendor/signals.mjs';
 /** @typedef {{path: string[], query: URLSearchParams}} PageProps */
 
 /** Keeps bookmarks from earlier releases working. */
-const ALIASES = new Map([['service', 'services'], ['board', 'nodes'], ['deploy', 'stacks'], ['computers', 'settings']]);
+const ALIASES = new Map([
+  ['#/service', '#/services'],
+  ['#/board', '#/nodes'],
+  ['#/deploy', '#/stacks?new=1'],
+  ['#/computers', '#/settings/access'],
+]);
 
 const shown = signal(location.hash);
 let unsavedForms = 0;
 
+/** @type {() => string} */
+export const currentHash = () => shown.value;
+
 export const route = computed(() => {
-  const [address, ...query] = shown.value.split('?');
+  const [address, ...query] = shown.value.replace(/^#\/\w+/, (start) => ALIASES.get(start) ?? start).split('?');
   const [page = 'overview', ...path] = address.split('/').slice(1).filter(Boolean).map(decode);
-  return { page: ALIASES.get(page) ?? page, path, query: new URLSearchParams(query.join('?')) };
+  return { page, path, query: new URLSearchParams(query.join('?')) };
 });
 
 /** Leaves a malformed escape as it is. @type {(segment: string) => string} */

@@ -43,16 +43,16 @@ function Summary() {
   const verdicts = new Map(useSurvival().map((it) => [it.service, it.verdict]));
   const rehearsed = all.map((it) => it.services.flatMap(({ id }) => verdicts.get(id) ?? [])).filter((it) => it.length);
   const surviving = rehearsed.filter((it) => it.every((verdict) => verdict === 'survives'));
-  /** @type {(field: 'memory_used_bytes' | 'memory_total_bytes') => string} */
-  const memory = (field) =>
-    bytes(ready.filter((it) => it.role !== 'witness').reduce((sum, it) => sum + (readings(it.id)?.[field] ?? 0), 0));
+  const measured = ready.filter((it) => it.role !== 'witness').flatMap((it) => readings(it.id) ?? []);
+  const usedMemory = measured.reduce((sum, it) => sum + it.memory_used_bytes, 0);
+  const totalMemory = measured.reduce((sum, it) => sum + it.memory_total_bytes, 0);
   return html`<div class="stats">
     <${Stat} label="Applications" icon="layers" value="${running.length} of ${all.length}" detail="running" />
     <${Stat} label="Nodes" icon="server" value="${ready.length} of ${nodes().length}" detail="online" />
     <${Stat} label="Failover" icon="shield-check" detail="survive a lost node"
       value=${rehearsed.length > 0 ? `${surviving.length} of ${rehearsed.length}` : '–'} />
-    <${Stat} label="Memory" icon="activity" value=${memory('memory_used_bytes')}
-      detail="used of ${memory('memory_total_bytes')}" />
+    <${Stat} label="Memory" icon="activity" value=${totalMemory ? bytes(usedMemory) : '–'}
+      detail=${totalMemory ? `used of ${bytes(totalMemory)}` : 'no readings'} />
   </div>`;
 }
 
@@ -70,6 +70,6 @@ function NodeSummary({ node }) {
     <div class="row between">
       <a class="name" href=${href('nodes', node.id)}>${node.name}</a><${Badge} ...${nodeStatus(node)} />
     </div>
-    ${node.state === 'ready' ? details : html`<p class="muted small">Last seen <${Ago} time=${node.since} /></p>`}
+    ${node.state === 'ready' ? details : html`<p class="muted small">Lost <${Ago} time=${node.since} /></p>`}
   </li>`;
 }

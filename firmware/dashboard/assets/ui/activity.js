@@ -59,7 +59,7 @@ export function Activity({ serviceIds, nodeId, limit = 8 }) {
   return html`<ol class="activity">
     ${distinct.map(([key, [{ at, subject, link, text, tone }, ...earlier]]) => html`<li key=${key} class=${tone}>
       <p><a href=${link}>${subject}</a> ${text}</p>
-      <p class="muted small"><${Ago} time=${at} />${earlier.length > 0 && ' · repeatedly'}</p>
+      <p class="muted small"><${Ago} time=${at} />${tone === 'bad' && earlier.length > 0 && ' · repeatedly'}</p>
     </li>`)}
   </ol>`;
 }

@@ -27,7 +27,7 @@ const REHEARSAL_MAX_AGE = 15000;
 /** Worst first. @type {Record<string, Status>} */
 const VERDICTS = {
   loses_data: { tone: 'warning', label: 'Fails over without data' },
-  stops: { tone: 'neutral', label: 'Depends on one node' },
+  stops: { tone: 'neutral', label: 'Stops on node loss' },
   needs_image: { tone: 'warning', label: 'Failover needs a pull' },
   unknown: { tone: 'neutral', label: 'Failover unknown' },
   survives: { tone: 'good', label: 'Survives node loss' },

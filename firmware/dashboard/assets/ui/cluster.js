@@ -2,7 +2,7 @@
 
 import { post, url } from '../lib/api.js';
 import { pendingNodes, readings } from '../lib/live.js';
-import { href } from '../lib/router.js';
+import { currentHash, href } from '../lib/router.js';
 import { problemStatus } from '../lib/status.js';
 import { useState } from '../vendor/hooks.mjs';
 import { Button } from './buttons.js';
@@ -43,7 +43,7 @@ export function Problems({ problems }) {
     ${shown.map((problem) => {
       const { kind, id, name, text } = problem;
       const [label, link] = destination(problem);
-      const action = link !== location.hash && html`<${Button} small href=${link}>${label}<//>`;
+      const action = link !== currentHash() && html`<${Button} small href=${link}>${label}<//>`;
       return html`<${Notice} key=${kind + id} tone=${problemStatus(problem).tone} title="${name} ${text}"
         actions=${action}>${action && NEXT_STEPS[kind]}<//>`;
     })}

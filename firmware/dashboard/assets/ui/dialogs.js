@@ -107,6 +107,11 @@ function Confirmation({ question }) {
     questions.value = questions.value.filter((it) => it !== question);
     resolve(outcome.current);
   };
+  // The browser's Back button must not leave the question open over another page.
+  useLayoutEffect(() => {
+    addEventListener('popstate', close);
+    return () => removeEventListener('popstate', close);
+  }, []);
   return html`<${FormDialog} title=${title} submit=${action} danger=${danger} disabled=${typed.trim() !== typeName}
     onSubmit=${submit} onClose=${close}>
     ${message && html`<div>${message}</div>`}

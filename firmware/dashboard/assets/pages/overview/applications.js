@@ -19,12 +19,22 @@ const EXAMPLE = `services:
       - "8080:80"
 `;
 
+/** Never replaces an existing stack. @type {() => Promise<unknown>} */
+const deployExample = () => post('/bramble/stacks/hello', { Compose: EXAMPLE }, { query: { base: 'new' } });
+
+/** @type {(members: Service[]) => string} */
+function describeServices(members) {
+  const running = members.filter((it) => it.running > 0).length;
+  const total = count(members.length, 'service');
+  return running > 0 && running < members.length ? `${running} of ${total} running` : total;
+}
+
 /** @type {() => Application[]} */
 export function applications() {
   const ofStacks = stacks().map(({ name }) => ({
     name,
     link: href('stacks', name),
-    detail: count(servicesOf(name).length, 'service'),
+    detail: describeServices(servicesOf(name)),
     status: stackStatus(name),
     services: servicesOf(name),
   }));
@@ -92,11 +102,11 @@ export function FirstSteps() {
     <div class="split">
       <${Card} title="Try an example">
         <p class="muted">Start the nginx web server on port 8080 of every node, as a stack named hello.</p>
-        <${Button} icon="play" onClick=${() => post('/bramble/stacks/hello', { Compose: EXAMPLE })}>Run the example<//>
+        <${Button} icon="play" onClick=${deployExample}>Run the example<//>
       <//>
       <${Card} title="Use your terminal">
         <p class="muted">With client credentials, the docker command on your computer manages this cluster.</p>
-        <${Button} icon="key-round" href=${href('settings')}>Get credentials<//>
+        <${Button} icon="key-round" href=${href('settings', 'access')}>Get credentials<//>
       <//>
     </div>
   </div>`;
