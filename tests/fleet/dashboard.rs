@@ -1,6 +1,6 @@
-//! The dashboard, in the browser that Debian has.
+//! The dashboard in Chromium. The checks are in `tests/browser`.
 
-use std::{env, fs, path::PathBuf};
+use std::{env, process::Command};
 
 use bramble_tests::figures;
 
@@ -8,6 +8,20 @@ use crate::{
     lab::{Lab, binary, both},
     network_faults::load_busybox,
 };
+
+const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/browser");
+
+/// Runs a script of `tests/browser` against node 1, as another computer on the lab's LAN, and
+/// returns its standard output.
+pub(crate) fn browse(lab: &Lab, script: &str, variables: &[(&str, &str)]) -> String {
+    let packages = env::var_os("BRAMBLE_SDKS").expect("BRAMBLE_SDKS: use `tests/run fleet`");
+    let mut python = Command::new(format!("{SCRIPTS}/on-lan"));
+    python.arg(lab.folder()).args(["python3", "-B", &format!("{SCRIPTS}/{script}")]);
+    python.env("PYTHONPATH", packages).env("LAB", lab.folder()).env("BRAMBLE_BINARY", binary());
+    let output = python.envs(variables.iter().copied()).output().expect("the script starts");
+    assert!(output.status.success(), "{}", both(&output));
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
 
 #[test]
 fn a_person_lets_boards_in_deploys_looks_and_loses_a_board_on_the_dashboard() {
@@ -17,17 +31,22 @@ fn a_person_lets_boards_in_deploys_looks_and_loses_a_board_on_the_dashboard() {
         lab.wait("the first one has founded", || lab.leader(1).is_some());
     }
     lab.docker(1, &["tag", "busybox", "busybox:newer"]);
-    let packages = env::var_os("BRAMBLE_SDKS");
-    let packages: PathBuf = packages.expect("BRAMBLE_SDKS: use `tests/run fleet`").into();
-    let pictures = env::temp_dir().join("bramble-pictures");
-    fs::create_dir_all(&pictures).expect("a folder");
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/browser/dashboard.py");
-    let cut = format!("{} lab --dir {} cut", binary().display(), lab.folder().display());
-    let mut python = lab.on_board(1, "python3");
-    python.arg(script).env("PYTHONPATH", &packages).env("AXE", packages.join("axe.min.js"));
-    python.env("ADDRESS", "https://10.67.0.1:7443").env("CUT", cut).env("PICTURES", &pictures);
-    let output = python.output().expect("python3 is installed (tests/run installs it)");
-    assert!(output.status.success(), "{}", both(&output));
-    let delay = String::from_utf8_lossy(&output.stdout).trim().parse().expect("a number");
-    figures::tell("dashboard-latency", delay, "ms");
+    let output = browse(&lab, "dashboard.py", &[]);
+    print!("{output}");
+    let delay = output.lines().find_map(|line| line.strip_prefix("latency: ")?.parse().ok());
+    figures::tell("dashboard-latency", delay.expect("the latency is printed"), "ms");
+}
+
+mod extended {
+    use super::{Lab, browse, load_busybox};
+
+    #[test]
+    fn a_replaced_node_leaves_its_service_waiting_for_the_data() {
+        browse(&load_busybox(Lab::up(3)), "replace_node.py", &[]);
+    }
+
+    #[test]
+    fn every_page_is_accessible_and_fits_the_screen_with_thirty_services() {
+        browse(&load_busybox(Lab::up(3)), "screenshots.py", &[]);
+    }
 }
