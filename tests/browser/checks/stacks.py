@@ -35,6 +35,8 @@ def run(ui: Dashboard) -> None:
     update_image(ui)
     stop_start_and_remove(ui)
     ui.remove("stacks-builder")
+    edit_replaced_stack(ui)
+    manage_last_service(ui)
 
 
 def move_tag(ui: Dashboard) -> None:
@@ -172,6 +174,10 @@ def update_image(ui: Dashboard) -> None:
     click(ui, "Check again")
     shows(ui, "Update available")
     ui.check("stacks-updates")
+    follow(ui, "Edit")
+    click(ui, "Review changes")
+    expect(ui.dialog).to_contain_text("gets another version of stacks-app")
+    ui.open(f"#/stacks/{NAME}/updates")
     click(ui, "Update")
     ui.confirm("Update")
     shows(ui, "revision 6")
@@ -190,3 +196,37 @@ def stop_start_and_remove(ui: Dashboard) -> None:
     ui.confirm("Remove stack")
     expect(ui.page.get_by_role("heading", name="Stacks", exact=True)).to_be_visible()
     assert NAME not in [stack["Name"] for stack in ui.api("GET", "/bramble/stacks")]
+
+
+def edit_replaced_stack(ui: Dashboard) -> None:
+    compose = "services: {web: {image: busybox, deploy: {replicas: 0}}}"
+    ui.deploy("stacks-solo", compose)
+    ui.open("#/stacks/stacks-solo/edit")
+    shows(ui, "Based on revision 1")
+    ui.remove("stacks-solo")
+    shows(ui, "was removed while you were editing")
+    ui.deploy("stacks-solo", f"{compose} # another")
+    click(ui, "Keep my version")
+    ui.confirm("Keep my version")
+    click(ui, "Review changes")
+    ui.confirm("Deploy")
+    shows(ui, "revision 2")
+
+
+def manage_last_service(ui: Dashboard) -> None:
+    path = "/services/stacks-solo_web"
+    service = ui.api("GET", path)
+    template = service["Spec"]["TaskTemplate"]
+    template["ForceUpdate"] = 2**60 + 1
+    template["ContainerSpec"]["Ulimits"] = [{"Name": "memlock", "Soft": 2**63 - 1, "Hard": 2**63 - 1}]
+    ui.api("POST", f"{path}/update?version={service['Version']['Index']}", service["Spec"])
+    ui.api("POST", "/bramble/stacks/stacks-solo/stop")
+    ui.open(f"#{path}")
+    click(ui, "Start stack")
+    click(ui, "Restart")
+    ui.confirm("Restart")
+    assert ui.api("GET", path)["Spec"]["TaskTemplate"] == template | {"ForceUpdate": 2**60 + 2}
+    ui.menu("Actions for stacks-solo_web", "Remove")
+    expect(ui.dialog).to_contain_text("The Compose file, .env and other files of all revisions")
+    ui.dialog.get_by_role("textbox").fill("stacks-solo")
+    ui.confirm("Remove stack")

@@ -30,6 +30,7 @@ const isActive = (rollout) => rollout?.state === 'running' || rollout?.state ===
 async function load(signal) {
   const rows = [];
   for (const node of nodes().filter((it) => it.role !== 'witness')) {
+    signal.throwIfAborted();
     const options = { signal: AbortSignal.timeout(STATUS_TIMEOUT) };
     const os = isServing(node) ? await get(url`/bramble/os?node=${node.id}`, options).catch(() => ({})) : {};
     rows.push({ ...node, os });

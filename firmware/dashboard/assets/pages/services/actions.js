@@ -1,24 +1,16 @@
 // Scales, restarts, updates, rolls back and removes a service.
 
 import { del, get, post, url } from '../../lib/api.js';
-import { count, imageName, sentence } from '../../lib/format.js';
+import { count, imageName } from '../../lib/format.js';
+import { servicesOf } from '../../lib/live.js';
 import { href, navigate } from '../../lib/router.js';
 import {
   Button, Checkbox, confirm, FormDialog, html, Menu, Notice, Resource, Tag, TextField, toast, useResource, useState,
 } from '../../ui.js';
+import { removeStack, startStack } from '../stacks/actions.js';
+import { forceUpdate, readService, updateService } from './spec.js';
 
 /** @import {Service, View} from '../../lib/types.js' */
-
-/**
- * Edits the current specification. The update is rejected if another client changes it in between.
- * @param {Service} service @param {(spec: Record<string, any>) => void} edit @returns {Promise<void>}
- */
-async function updateService(service, edit) {
-  const { Spec, Version } = await get(url`/services/${service.id}`);
-  edit(Spec);
-  const { Warnings } = await post(url`/services/${service.id}/update?version=${Version.Index}`, Spec);
-  for (const warning of Warnings ?? []) toast(sentence(warning), 'warning');
-}
 
 /** @param {Service} service @returns {string} */
 function stackHint({ stack }) {
@@ -34,14 +26,14 @@ function ScaleDialog({ service, onClose }) {
   const splitsData = replicas > Math.max(1, service.desired) && sources.data?.length > 0;
   /** @returns {Promise<void>} */
   const scale = async () => {
-    await updateService(service, (spec) => Object.assign(spec.Mode.Replicated, { Replicas: replicas }));
+    await updateService(service.id, (spec) => Object.assign(spec.Mode.Replicated, { Replicas: replicas }));
     toast(`Scaling ${service.name} to ${count(replicas, 'replica')}.`);
   };
   return html`<${FormDialog} title=${`Scale ${service.name}`} submit="Scale" onSubmit=${scale} onClose=${onClose}
     danger=${splitsData} disabled=${!sources.data || Number.isNaN(replicas) || (splitsData && !isAccepted)}>
     <${TextField} label="Replicas" type="number" min="0" max="1000" required value=${text} onInput=${setText}
       hint=${stackHint(service)} error=${text && Number.isNaN(replicas) ? 'Enter a whole number, 0 or more.' : ''} />
-    ${replicas === 0 && html`<${Notice}>With 0 replicas the service stops. Its volumes are kept.<//>`}
+    ${replicas === 0 && html`<${Notice}>With 0 replicas the service stops. Only its volumes are kept.<//>`}
     <${Resource} of=${sources}>${(names) => splitsData && html`
       <${Notice} tone="warning" title=${`${service.name} keeps data in ${names.join(', ')}`}>
         A replica on another node gets a separate, empty copy. Replicas on one node write to the same files,
@@ -57,13 +49,14 @@ function ImageDialog({ service, onClose }) {
   const [image, setImage] = useState(imageName(service.image));
   /** @returns {Promise<void>} */
   const update = async () => {
-    await updateService(service, (spec) => Object.assign(spec.TaskTemplate.ContainerSpec, { Image: image.trim() }));
+    await updateService(service.id, (spec) => Object.assign(spec.TaskTemplate.ContainerSpec, { Image: image.trim() }));
     toast(`Set the image of ${service.name} to ${image.trim()}.`);
   };
   return html`<${FormDialog} title=${`Update the image of ${service.name}`} submit="Update" onSubmit=${update}
     onClose=${onClose} disabled=${!image.trim()}>
     <${TextField} label="Image" mono value=${image} onInput=${setImage} autocapitalize="none" spellcheck=${false}
       hint=${`Keep the name to get the newest image with this tag. ${stackHint(service)}`} />
+    <p>Files outside its volumes are lost. A rollback does not restore data that the new version has migrated.</p>
   <//>`;
 }
 
@@ -74,16 +67,14 @@ async function restart(service) {
     message: 'Its containers are replaced. Volumes are kept, and files written outside them are lost.',
     action: 'Restart',
     danger: false,
-    run: () => updateService(service, ({ TaskTemplate }) => {
-      TaskTemplate.ForceUpdate = (TaskTemplate.ForceUpdate ?? 0) + 1;
-    }),
+    run: () => updateService(service.id, forceUpdate),
   });
   if (isDone) toast(`Restarting ${service.name}.`);
 }
 
 /** @param {Service} service @returns {Promise<void>} */
 async function rollBack(service) {
-  const { Spec, PreviousSpec, Version } = await get(url`/services/${service.id}`);
+  const { Spec, PreviousSpec, Version } = await readService(service.id);
   if (!PreviousSpec) throw new Error(`${service.name} has no previous version`);
   const image = imageName(PreviousSpec.TaskTemplate.ContainerSpec.Image);
   const replicas = PreviousSpec.Mode.Replicated?.Replicas;
@@ -100,6 +91,10 @@ async function rollBack(service) {
 
 /** @param {Service} service @returns {Promise<void>} */
 async function remove(service) {
+  // The cluster deletes a stack's files and history with its last service.
+  if (service.stack && servicesOf(service.stack).length === 1) {
+    return removeStack(service.stack, `${service.name} is its last service, so the whole stack is removed.`);
+  }
   const isDone = await confirm({
     title: `Remove ${service.name}?`,
     message: `Its named volumes are kept. ${stackHint(service)}`,
@@ -122,9 +117,12 @@ export function ServiceActions({ service }) {
     { label: 'Roll back', icon: 'undo-2', disabled: !service.can_roll_back, onSelect: () => rollBack(service) },
     { label: 'Remove', icon: 'trash-2', danger: true, onSelect: () => remove(service) },
   ];
+  const scaleButton = html`<${Button} icon="copy-plus" onClick=${() => setDialog('scale')}>Scale<//>`;
+  // Neither scaling nor a restart starts the tasks of a stopped stack.
   return html`
-    ${service.mode === 'replicated' && html`<${Button} icon="copy-plus" onClick=${() => setDialog('scale')}>Scale<//>`}
-    ${restartButton}
+    ${service.is_stopped
+      ? html`<${Button} icon="play" onClick=${() => startStack(service.stack ?? '')}>Start stack<//>`
+      : [service.mode === 'replicated' && scaleButton, restartButton]}
     <${Menu} label=${`Actions for ${service.name}`} items=${items} />
     ${dialog === 'scale' && html`<${ScaleDialog} service=${service} onClose=${() => setDialog('')} />`}
     ${dialog === 'image' && html`<${ImageDialog} service=${service} onClose=${() => setDialog('')} />`}`;

@@ -43,7 +43,8 @@ export function ServiceLogs({ services, name }) {
   const open = async (range, signal) => {
     const options = { query: { ...DOCKER_QUERY, ...range, details: true, service: ids }, signal };
     const response = await request('/bramble/service-logs', options).catch((error) => {
-      if (error.status !== 404 || ids.length > 1) throw error;
+      if (error.status !== 404) throw error;
+      if (ids.length > 1) throw new Error(`${error.message}; try the log of a single service`);
       // An older leader has only Docker's endpoint.
       return request(url`/services/${ids[0]}/logs`, options);
     });

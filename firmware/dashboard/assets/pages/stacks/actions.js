@@ -5,7 +5,7 @@ import { count } from '../../lib/format.js';
 import { servicesOf } from '../../lib/live.js';
 import { href, navigate } from '../../lib/router.js';
 import { confirm, toast } from '../../ui.js';
-import { dismissRollout, revisionOf } from './progress.js';
+import { dismissRollout, lacksFiles } from './progress.js';
 
 /**
  * The volumes that a stack created or uses.
@@ -47,9 +47,10 @@ export async function startStack(name) {
 
 /**
  * @param {string} name
+ * @param {string} [reason] Precedes the message.
  * @returns {Promise<void>}
  */
-export async function removeStack(name) {
+export async function removeStack(name, reason = '') {
   const path = url`/bramble/stacks/${name}`;
   const [plan, volumes] = await Promise.all([del(path, { query: { 'dry-run': true } }), volumesOf(name)]);
   const losses = ['service', 'secret', 'config', 'network'].flatMap((kind) => {
@@ -57,9 +58,10 @@ export async function removeStack(name) {
     return names.length > 0 ? `${count(names.length, kind)}: ${names.join(', ')}` : [];
   });
   losses.push('Its logs, and files that its containers wrote outside their volumes');
-  if (revisionOf(name)) losses.push('The Compose file, .env and other files of all revisions, with their passwords');
+  if (!lacksFiles(name)) losses.push('The Compose file, .env and other files of all revisions, with their passwords');
   const kept = [...new Set(volumes.map((volume) => volume.Name))].join(', ');
-  const message = kept ? `Its volumes and their backups are kept: ${kept}.` : 'It has no volumes. Its images are kept.';
+  const remains = kept ? `Its volumes and their backups are kept: ${kept}.` : 'It has no volumes. Its images are kept.';
+  const message = `${reason} ${remains}`;
   const question = { title: `Remove ${name}?`, message, losses, action: 'Remove stack', typeName: name };
   if (!(await confirm({ ...question, run: () => del(path) }))) return;
   toast(`Removed ${name}`);

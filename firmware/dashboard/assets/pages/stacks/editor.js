@@ -1,31 +1,34 @@
 // Creates or edits a stack: files, then the plan, then the deployment.
 
 import { get, post, url } from '../../lib/api.js';
-import { stacks } from '../../lib/live.js';
+import { servicesOf, stacks } from '../../lib/live.js';
 import { href, useLeaveGuard } from '../../lib/router.js';
 import { Button, confirm, html, Notice, PageHeader, Resource, TextField } from '../../ui.js';
-import { useRef, useResource, useState } from '../../ui.js';
+import { useEffect, useRef, useResource, useState } from '../../ui.js';
 import { differs, fromSources, toSources, undeliveredEdits } from './draft.js';
 import { CommandLineSettings, OmittedPaths } from './file-controls.js';
 import { FileEditor } from './file-editor.js';
 import { RevisionDialog } from './history.js';
-import { PlanDialog } from './plan.js';
-import { track } from './progress.js';
+import { movedTags, PlanDialog } from './plan.js';
+import { revisionOf, track } from './progress.js';
 
 /**
  * @typedef {import('../../lib/types.js').View} View
- * @typedef {number | 'new'} Base The revision that the server must still have; 0 for a stack without stored files.
+ * @typedef {{number: number | 'new', time?: string, size?: number}} Base The revision that the server must still have;
+ *   0 for a stack without stored files. A stack that is created again repeats the numbers, but not the times.
  * @typedef {{base: Base, original: import('./draft.js').Draft, shown?: number, notice?: string}} Start
  * @typedef {import('./plan.js').Planned & {draft: import('./draft.js').Draft}} Reviewed
  */
 
 const STACKS = { label: 'Stacks', href: href('stacks') };
 const EMPTY = fromSources({ Compose: '' });
+/** @type {Base} */
+const ABSENT = { number: 'new' };
 const NAME_RULE = 'Use lowercase letters, digits, - and _.';
 
 /** @returns {View} */
 export function NewStack() {
-  return html`<${Editor} start=${{ base: 'new', original: EMPTY }} />`;
+  return html`<${Editor} start=${{ base: ABSENT, original: EMPTY }} />`;
 }
 
 /**
@@ -43,18 +46,29 @@ export function EditStack({ name, revision }) {
 
 /**
  * @param {string} name
+ * @param {AbortSignal} signal
+ * @returns {Promise<Base>}
+ */
+async function loadBase(name, signal) {
+  const current = (await get(url`/bramble/stacks/${name}/history`, { signal })).at(-1);
+  return { number: current?.Revision ?? 0, time: current?.CreatedAt, size: current?.Size };
+}
+
+/**
+ * @param {string} name
  * @param {number} revision
  * @param {AbortSignal} signal
  * @returns {Promise<Start>}
  */
 async function load(name, revision, signal) {
-  const current = (await get(url`/bramble/stacks/${name}/history`, { signal })).at(-1);
-  const base = current?.Revision ?? 0;
-  if (!revision && !current?.Size) {
-    const notice = current ? 'They exceeded 4 MiB.' : 'It was deployed by "docker stack deploy" or an earlier release.';
+  const base = await loadBase(name, signal);
+  if (!revision && !base.size) {
+    const notice = base.number
+      ? 'They exceeded 4 MiB.'
+      : 'It was deployed by "docker stack deploy" or an earlier release.';
     return { base, original: EMPTY, notice };
   }
-  const shown = revision || base;
+  const shown = revision || Number(base.number);
   const sources = await get(url`/bramble/stacks/${name}/export`, { query: { revision: shown }, signal });
   return { base, original: fromSources(sources), shown };
 }
@@ -77,9 +91,10 @@ function Editor({ stack, start }) {
     setWasSubmitted(true);
     if (nameError) return;
     try {
-      const [path, body, query] = [url`/bramble/stacks/${name}`, toSources(draft), { base, prune: true }];
+      const [path, body] = [url`/bramble/stacks/${name}`, toSources(draft)];
+      const query = { base: base.number, 'base-time': base.time, prune: true };
       const plan = await post(path, body, { query: { ...query, 'dry-run': true } });
-      plan.Warnings.unshift(...undeliveredEdits(draft, start.original));
+      plan.Warnings.unshift(...undeliveredEdits(draft, start.original), ...movedTags(plan));
       setPlanned({ plan, draft, apply: () => track(name, 'Deployment', () => post(path, body, { query })) });
       setFailure(null);
     } catch (error) {
@@ -100,7 +115,7 @@ function Editor({ stack, start }) {
       ${start.notice} Add the complete Compose file: services that it lacks are removed.
     <//>`}
     ${isStale && html`<${Notice}>The files changed while they were checked. Review them again.<//>`}
-    ${stack && (!planned || isStale) && html`<${Conflict} name=${stack} base=${base}
+    ${stack && (!planned || isStale) && html`<${Conflict} name=${stack} base=${base} failure=${failure}
       onAccept=${(current) => { setBase(current); setFailure(null); }} />`}
     ${!stack && html`<div class="stack-name">
       <${TextField} label="Stack name" value=${name} onInput=${(text) => setName(text.trim())} autocapitalize="none"
@@ -126,30 +141,35 @@ function checkName(name) {
 
 /**
  * Appears when the stack changes during the edit. The server refuses the deployment until the user accepts that.
- * @param {{name: string, base: Base, onAccept: (current: Base) => void}} props
+ * @param {{name: string, base: Base, failure: unknown, onAccept: (current: Base) => void}} props
  * @returns {View}
  */
-function Conflict({ name, base, onAccept }) {
+function Conflict({ name, base, failure, onAccept }) {
   const [isViewing, setIsViewing] = useState(false);
-  const stack = stacks().find((it) => it.name === name);
-  const current = stack ? (stack.revision ?? 0) : 'new';
-  // The live state of an earlier release has no revisions.
-  if (current === base || (current === 0 && base !== 'new')) return null;
-  if (current === 'new') {
+  const ids = servicesOf(name).map((service) => service.id).join();
+  const latest = useResource(async (signal) => (ids ? loadBase(name, signal) : ABSENT), [ids, revisionOf(name)]);
+  // An older leader's live state has no revisions, so only a refusal reveals the conflict.
+  useEffect(() => {
+    if (failure) latest.reload();
+  }, [failure]);
+  const current = latest.data ?? base;
+  const { number, time, size } = current;
+  if (number === base.number && time === base.time) return null;
+  if (number === 'new') {
     return html`<${Notice} tone="warning" title="This stack was removed while you were editing"
       actions=${html`<${Button} small onClick=${() => onAccept(current)}>Create it again<//>`} />`;
   }
   /** @type {() => Promise<void>} */
   const accept = async () => {
-    const losses = [`The changes of revision ${current}, once you deploy. It stays in the history.`];
+    const losses = [`The other deployment's changes, once you deploy. ${size ? 'They stay in the history.' : ''}`];
     if (await confirm({ title: 'Keep your version?', losses, action: 'Keep my version' })) onAccept(current);
   };
   const actions = html`
-    <${Button} small onClick=${() => setIsViewing(true)}>View revision ${current}<//>
+    ${Boolean(size) && html`<${Button} small onClick=${() => setIsViewing(true)}>View revision ${number}<//>`}
     <${Button} small onClick=${accept}>Keep my version<//>`;
   return html`
-    <${Notice} tone="warning" title=${`Revision ${current} was deployed while you were editing`} actions=${actions}>
-      Your files do not include its changes.
+    <${Notice} tone="warning" title="This stack was deployed again while you were editing" actions=${actions}>
+      Your files do not include those changes.
     <//>
-    ${isViewing && html`<${RevisionDialog} name=${name} revision=${current} onClose=${() => setIsViewing(false)} />`}`;
+    ${isViewing && html`<${RevisionDialog} name=${name} revision=${number} onClose=${() => setIsViewing(false)} />`}`;
 }

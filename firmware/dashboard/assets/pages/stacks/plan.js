@@ -1,7 +1,7 @@
 // The changes of a deployment or rollback, and the dialog that confirms them.
 
 import { count } from '../../lib/format.js';
-import { stacks } from '../../lib/live.js';
+import { servicesOf, stacks } from '../../lib/live.js';
 import { Checkbox, FormDialog, html, Icon, loadStyles, Notice, useState } from '../../ui.js';
 
 await loadStyles('/pages/stacks.css');
@@ -53,7 +53,15 @@ export function PlanDialog({ title, submit, plan, onApply, onClose, children }) 
   const [isConfirmed, setIsConfirmed] = useState(false);
   const kinds = plan.Changes.filter((change) => change.Action === 'remove').map((change) => change.Kind);
   const removed = [...new Set(kinds)].map((kind) => count(kinds.filter((it) => it === kind).length, kind)).join(', ');
-  return html`<${FormDialog} wide title=${title} submit=${submit} onSubmit=${onApply} onClose=${onClose}
+  const [known] = useState(servicesOf(plan.Name).map((service) => service.id));
+  /** @type {() => Promise<void>} */
+  const apply = async () => {
+    // Docker's client adds services without a new revision. They would be pruned without a confirmation.
+    const added = servicesOf(plan.Name).find((service) => !known.includes(service.id));
+    if (added) throw new Error(`the service ${added.name} is newer than this plan: close it and review again`);
+    await onApply();
+  };
+  return html`<${FormDialog} wide title=${title} submit=${submit} onSubmit=${apply} onClose=${onClose}
     danger=${kinds.length > 0} disabled=${kinds.length > 0 && !isConfirmed}>
     ${children}
     <${Plan} plan=${plan}>
@@ -88,4 +96,17 @@ function ownMounts(mounts, others) {
   return (isReordered ? mounts : own.join(', '))
     .replace(/labels\.bramble\.content=sha256:(\w{12})\w+/g, '(files $1)')
     .replace(/labels\.bramble\.directory=(.*?) nocopy=true/g, 'from $1');
+}
+
+/**
+ * A deployment resolves tags again, so it can upgrade a service that was not edited.
+ * @param {StackPlan} plan
+ * @returns {string[]} A warning for each.
+ */
+export function movedTags({ Changes }) {
+  /** @type {(image: string) => string} */
+  const tag = (image) => image.split('@')[0];
+  return Changes.flatMap(({ Name, Differences }) => Differences
+    .filter(({ Field, Old, New }) => Field === 'image' && tag(Old) === tag(New))
+    .map(({ New }) => `${Name} gets another version of ${tag(New)}. If it migrates data, back that up first.`));
 }

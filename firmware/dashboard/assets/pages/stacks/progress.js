@@ -1,6 +1,6 @@
 // Follows a deployment, rollback or update in the live state until its services run or fail.
 
-import { now, problemsOf, servicesOf, stacks, tasksOf } from '../../lib/live.js';
+import { isCurrent, now, problemsOf, servicesOf, stacks, tasksOf } from '../../lib/live.js';
 import { href, navigate } from '../../lib/router.js';
 import { Button, Card, html, Notice, Progress, signal, useEffect, useState } from '../../ui.js';
 
@@ -18,6 +18,8 @@ import { Button, Card, html, Notice, Progress, signal, useEffect, useState } fro
 
 /** How long an outcome must hold. The live state lags, and a container can exit right after its start. */
 const SETTLE_MS = { busy: 0, failed: 1500, done: 3000 };
+/** A failure after this much success, such as that of a node, is not blamed on the rollout. */
+const WATCH_MS = 60_000;
 /** Applications often exit once or twice until their database is up. */
 const MAX_FAILURES = 3;
 const FATAL_PROBLEMS = ['crash_loop', 'restarts_exhausted', 'task_failed'];
@@ -64,6 +66,14 @@ export function revisionOf(name) {
 }
 
 /**
+ * @param {string} name
+ * @returns {boolean} Whether the stack is known to have no stored files. An older leader does not report that.
+ */
+export function lacksFiles(name) {
+  return !revisionOf(name) && servicesOf(name).every((service) => service.version !== undefined);
+}
+
+/**
  * @param {{rollout: Rollout, onRollBack: (revision: number) => Promise<void>}} props
  * @returns {View}
  */
@@ -72,11 +82,14 @@ export function RolloutProgress({ rollout, onRollBack }) {
   const steps = servicesOf(stack).map((service) => ({ name: service.name, ...stepOf(service, rollout) }));
   const open = steps.filter((step) => step.state !== 'done');
   const failed = open.filter((step) => step.state === 'failed');
-  const current = failed.length > 0 ? 'failed' : open.length > 0 || steps.length === 0 ? 'busy' : 'done';
+  // Without a connection, the state may still be that from before the change.
+  const isDone = open.length === 0 && steps.length > 0 && isCurrent();
+  const current = failed.length > 0 ? 'failed' : isDone ? 'done' : 'busy';
   const [settled, setSettled] = useState('busy');
   useEffect(() => {
-    const timer = setTimeout(() => setSettled(current), SETTLE_MS[current]);
-    return () => clearTimeout(timer);
+    const timers = [setTimeout(() => setSettled(current), SETTLE_MS[current])];
+    if (current === 'done') timers.push(setTimeout(dismissRollout, WATCH_MS));
+    return () => timers.forEach(clearTimeout);
   }, [current]);
   const outcome = settled === current ? current : 'busy';
   const details = (outcome === 'failed' ? failed : open).map((step) => html`

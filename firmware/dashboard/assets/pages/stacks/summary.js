@@ -12,7 +12,7 @@ import { DOCKER_QUERY, dockerEntries } from '../services/log-buffer.js';
 import { BackupAge, ReplicationState, Size } from '../storage/cells.js';
 import { displayName, statusOf, volumeKey } from '../storage/model.js';
 import { volumesOf } from './actions.js';
-import { revisionOf } from './progress.js';
+import { lacksFiles, revisionOf } from './progress.js';
 
 /**
  * @typedef {import('../../lib/types.js').View} View
@@ -38,7 +38,7 @@ export function Summary({ name, onRollBack }) {
     ${failing.length > 0 && html`<${Card} title="Needs attention" actions=${rollBack}><div class="column">
       ${failing.map((service) => html`<${Cause} key=${service.id} service=${service} />`)}
     </div><//>`}
-    ${!revisionOf(name) && html`<${Notice} title="The cluster does not have this stack's files">
+    ${lacksFiles(name) && html`<${Notice} title="The cluster does not have this stack's files">
       It was deployed by <code>docker stack deploy</code> or an earlier release. Choose Edit and add its Compose file
       ${' '}to manage it here, with history and rollback.
     <//>`}
