@@ -71,6 +71,7 @@ async fn deploy(
         is_dry_run: parameters.flag("dry-run"),
         credentials: credentials::of_request(&headers),
         base: base(&parameters)?,
+        base_time: parameters.get("base-time").map(str::to_owned),
     };
     Ok(Json(stacks::deploy(&control, name, sources, options).await?))
 }

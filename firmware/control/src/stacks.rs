@@ -36,6 +36,8 @@ pub struct DeployOptions {
     /// The state that the stack must be in. The files of a revision lend their owners to those with
     /// the same paths, and its omitted paths keep their content.
     pub base: Option<Base>,
+    /// The creation time that the current revision must have, as the history reports it.
+    pub base_time: Option<String>,
 }
 
 /// Creates or updates a stack, and returns the changes.
@@ -46,8 +48,15 @@ pub async fn deploy(
     options: DeployOptions,
 ) -> Result<StackPlan, ControlError> {
     let previous = base::fetch(control, &name, options.base).await?;
+    if let Some(time) = &options.base_time {
+        base::require_time(control, &name, time).await?;
+    }
+    let omitted = sources.omitted.clone();
     let loaded = bramble_threads::spawn_blocking(move || load(&name, sources, previous));
-    let (stack, files) = loaded.await.map_err(|error| ControlError::internal(&error))??;
+    let (mut stack, files) = loaded.await.map_err(|error| ControlError::internal(&error))??;
+    if options.base.is_some() {
+        base::warn_of_omitted(&mut stack, &omitted);
+    }
     let result = deploy_loaded(control, stack.clone(), &files, options).await;
     result.map_err(|error| location::locate(error, Some(&stack), &files))
 }
@@ -84,7 +93,7 @@ async fn deploy_loaded(
     control: &Arc<Control>,
     stack: Stack,
     files: &Directory,
-    DeployOptions { prunes, is_dry_run, credentials, base }: DeployOptions,
+    DeployOptions { prunes, is_dry_run, credentials, base, .. }: DeployOptions,
 ) -> Result<StackPlan, ControlError> {
     let deployer = Deployer::new(control, credentials).expecting(base);
     let mut builds = needed_builds(&deployer, &stack, false).await;

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use bramble_api_types::stack::{Base, ListedStack, StackSpec};
+use bramble_api_types::stack::{Base, ListedStack, Revision, StackSpec};
 use bramble_compose::{clean_path, deploy::FileTree, stack::Stack};
 use hyper::StatusCode;
 
@@ -35,6 +35,32 @@ pub(super) async fn fetch(
             Ok(Some(StackSpec::default()))
         }
         spec => spec.map(Some),
+    }
+}
+
+/// Fails unless the current revision was created at `time`. Its number alone does not identify it,
+/// because a stack that is removed and created again counts from 1. Runs from any node.
+pub(super) async fn require_time(
+    control: &Control,
+    name: &str,
+    time: &str,
+) -> Result<(), ControlError> {
+    let call = Call::get(format!("/bramble/stacks/{}/history", escape(name)));
+    let local = async { stored::history(control, name) };
+    let history: Vec<Revision> = leader::run_unlocked(control, call, local).await?;
+    if history.last().is_some_and(|current| current.created_at == time) {
+        return Ok(());
+    }
+    let message = format!("stack {name} was replaced in the meantime");
+    Err(ControlError::Refused { status: StatusCode::PRECONDITION_FAILED, message })
+}
+
+/// Warns about the paths that an edit sends and will not get back. `known` were omitted before.
+pub(super) fn warn_of_omitted(stack: &mut Stack, known: &[String]) {
+    for path in stack.sources.omitted.iter().filter(|path| !known.contains(path)) {
+        stack.warnings.push(format!(
+            "{path} is deployed, but too large to store: keep a copy to edit its files later"
+        ));
     }
 }
 

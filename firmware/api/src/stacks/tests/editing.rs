@@ -41,6 +41,32 @@ async fn a_change_that_was_prepared_for_another_revision_is_refused() {
 }
 
 #[tokio::test]
+async fn an_edit_of_a_stack_that_was_created_again_is_refused() {
+    let world = World::new(2);
+    let base =
+        |history: Value| format!("?base=1&base-time={}", history[0]["CreatedAt"].as_str().unwrap());
+    let (first, second) = (web_with(""), web_with("    hostname: second"));
+    post(&world, "", &first).await;
+    let old = base(get(&world, "/history").await.json());
+    let id = world.state().service_by_name(unique("shop_web")).unwrap().id;
+    world.apply(vec![Command::RemoveService { id }]);
+    assert_eq!(post(&world, "?base=new", &second).await.status, 200);
+    assert_eq!(post(&world, &old, &first).await.status, 412);
+    assert_eq!(get(&world, "/export").await.json()["Compose"], second["Compose"]);
+    let current = base(get(&world, "/history").await.json());
+    assert_eq!(post(&world, &current, &first).await.status, 200);
+}
+
+#[tokio::test]
+async fn the_plan_names_a_directory_that_is_too_large_to_store() {
+    let world = World::new(2);
+    let mut request = web_with("    volumes: ['./site:/site:ro']");
+    request["Files"] = json!({"site/video": BASE64_STANDARD.encode(vec![0_u8; 1 << 20])});
+    let plan = post(&world, "?base=new&dry-run=1", &request).await.json();
+    assert!(plan["Warnings"].to_string().contains("site is deployed, but too large"), "{plan}");
+}
+
+#[tokio::test]
 async fn errors_have_their_file_and_line_and_name_missing_files() {
     let world = World::new(2);
     let port = "    hostname: web\n    ports: ['8080:80']";
