@@ -27,6 +27,7 @@ use crate::Dashboard;
 const HEADER: &str = "bramble-download";
 /// Short, because an unread backup keeps its volume busy.
 const LINK_LIFETIME: Duration = Duration::from_secs(30);
+/// Per credential. Concurrent requests can exceed it, up to the connection limit.
 const PENDING_MAX: usize = 16;
 const FILE_NAME_BYTES: usize = 255;
 
@@ -51,6 +52,15 @@ struct Pending {
 }
 
 impl Downloads {
+    /// Fails if `requester` has too many unused links. It is called before the API has any effect.
+    pub(super) fn check_limit(&self, requester: AccessId) -> Result<(), ControlError> {
+        if self.lock().values().filter(|it| it.requester == requester).count() >= PENDING_MAX {
+            let message = "too many downloads are waiting to start: try again in 30 seconds";
+            return Err(ControlError::Unavailable(message.to_owned()));
+        }
+        Ok(())
+    }
+
     /// Holds `response`, and returns a response with the link to it.
     pub(super) fn offer(
         &self,
@@ -63,12 +73,7 @@ impl Downloads {
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
         let ticket = hex::encode(random::<32>()?);
         let link = json!({"url": format!("/downloads/{ticket}")});
-        let mut pending = self.lock();
-        if pending.len() >= PENDING_MAX {
-            let message = "too many downloads are waiting to start: try again in 30 seconds";
-            return Err(ControlError::Unavailable(message.to_owned()));
-        }
-        pending.insert(ticket.clone(), Pending { response, requester });
+        self.lock().insert(ticket.clone(), Pending { response, requester });
         let downloads = self.clone();
         bramble_threads::spawn(async move {
             tokio::time::sleep(downloads.lifetime).await;
@@ -127,6 +132,7 @@ mod tests {
     async fn uncollected_responses_are_limited_and_expire() {
         let downloads = Downloads { lifetime: Duration::ZERO, ..Downloads::default() };
         let offer = || {
+            downloads.check_limit(AccessId::from_random(1))?;
             let disposition = HeaderValue::from_static("attachment");
             downloads.offer("data".into_response(), disposition, AccessId::from_random(1))
         };
@@ -134,6 +140,7 @@ mod tests {
             assert!(offer().is_ok());
         }
         assert!(offer().is_err());
+        assert!(downloads.check_limit(AccessId::from_random(2)).is_ok());
         let expired = async {
             while !downloads.lock().is_empty() {
                 tokio::time::sleep(Duration::from_millis(1)).await;

@@ -14,6 +14,7 @@ mod origin;
 mod proxy;
 mod server;
 mod session;
+mod upload;
 
 use std::{sync::Arc, time::Duration};
 

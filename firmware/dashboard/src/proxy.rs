@@ -21,7 +21,7 @@ use bramble_control::{
 use futures_util::{StreamExt, stream};
 use tower::ServiceExt;
 
-use crate::{Dashboard, TAR, archive, downloads};
+use crate::{Dashboard, TAR, archive, downloads, upload::Upload};
 
 /// Where the dashboard finds the API.
 const PREFIX: &str = "/api";
@@ -44,6 +44,10 @@ pub(super) async fn pass(
     };
     let token = take_token(request.headers_mut()).unwrap_or_default();
     let (id, scope) = dashboard.authenticate(&token)?;
+    // Only browsers send an origin.
+    if request.headers().contains_key(header::ORIGIN) {
+        request = request.map(|body| Body::new(Upload(body)));
+    }
     *request.uri_mut() = uri;
     request.extensions_mut().insert(Prefix(PREFIX));
     let headers = request.headers_mut();
@@ -52,6 +56,9 @@ pub(super) async fn pass(
         headers.remove(name);
     }
     let disposition = downloads::disposition(request.headers())?;
+    if disposition.is_some() {
+        dashboard.downloads.check_limit(id)?;
+    }
     let wants_archive = request.method() == Method::POST
         && CREDENTIAL_PATHS.contains(&request.uri().path())
         && request.headers().get(header::ACCEPT).is_some_and(|accept| accept == TAR);

@@ -89,3 +89,20 @@ async fn a_large_upload_reaches_the_api_before_it_is_complete() {
     );
     read_first_chunk(&mut visit.open(&request).await).await;
 }
+
+#[tokio::test]
+async fn a_browser_can_finish_a_refused_upload_and_read_the_reason() {
+    let world = World::new(1);
+    let visit = Visit::with_api(&world, 1, api()).await;
+    let token = visit.set_up().await;
+    // More than the sockets can buffer.
+    let body = "x".repeat(32 << 20);
+    let request = format!(
+        "POST /api/missing HTTP/1.1\r\nHost: {HOST}\r\nOrigin: https://{HOST}\r\n\
+         Authorization: Bearer {token}\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    let mut status = [0; 12];
+    visit.open(&request).await.read_exact(&mut status).await.expect("a response");
+    assert_eq!(&status, b"HTTP/1.1 404");
+}
