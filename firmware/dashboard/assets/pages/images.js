@@ -1,7 +1,7 @@
 // The Images page: the images of all running nodes.
 
 import { get, jsonLines, post, request, upload } from '../lib/api.js';
-import { bytes, count, matches } from '../lib/format.js';
+import { bytes, count, matches, shortId } from '../lib/format.js';
 import { node, nodes } from '../lib/live.js';
 import { useLeaveGuard } from '../lib/router.js';
 import {
@@ -21,11 +21,8 @@ const INTERVAL = 30_000;
 // Keeps the URL of a prune short.
 const PRUNE_BATCH = 50;
 
-/** @type {(image: {Id: string}) => string} */
-const shortDigest = ({ Id }) => Id.replace('sha256:', '').slice(0, 12);
-
 /** @type {(image: Image) => string} */
-const describe = (image) => `${image.name} (${shortDigest(image)}, ${bytes(image.Size)})`;
+const describe = (image) => `${image.name} (${shortId(image.Id)}, ${bytes(image.Size)})`;
 
 /** @type {(signal: AbortSignal) => Promise<Image[]>} */
 async function loadImages(signal) {
@@ -169,7 +166,7 @@ function ImageList({ images, reload }) {
   /** @type {(image: Image) => View} */
   const name = (image) => html`<div>
     <div class="strong">${image.RepoTags[0] ?? image.name}</div>
-    <div class="muted small mono">${shortDigest(image)}</div>
+    <div class="muted small mono">${shortId(image.Id)}</div>
     ${image.RepoTags.length > 1 && html`<details class="muted small">
       <summary>${count(image.RepoTags.length - 1, 'more tag')}</summary>
       ${image.RepoTags.slice(1).map((tag) => html`<div>${tag}</div>`)}

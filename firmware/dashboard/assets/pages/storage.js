@@ -127,7 +127,8 @@ export default function StoragePage({ path: [key], query }) {
     ? html`<${Card}><${Empty} icon="hard-drive" title="Volume not found">It was removed or replaced.<//><//>`
     : html`<${Lists} tab=${tab} controls=${controls} />`;
   return html`
-    ${volume ? html`<${VolumePage} volume=${volume} controls=${controls} />` : html`
+    ${volume ? html`
+      <${Resource} of=${resource}>${() => html`<${VolumePage} volume=${volume} controls=${controls} />`}<//>` : html`
       ${key
         ? html`<${PageHeader} title="Volume" parents=${PARENTS} />`
         : html`<${PageHeader} title="Storage" subtitle="Where your data is, and how it is protected" />`}

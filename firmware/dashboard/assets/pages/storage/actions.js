@@ -3,7 +3,9 @@
 import { del, download, post, url } from '../../lib/api.js';
 import { bytes, count, dateTime } from '../../lib/format.js';
 import { confirm, html, toast, useState } from '../../ui.js';
-import { backupsStoredIn, displayName, isBind, nodeOptions, replicationOf, usersOf } from './model.js';
+import {
+  backupsStoredIn, displayName, isBind, nodeOptions, replicationOf, requireUnchanged, usersOf,
+} from './model.js';
 import { MoveDialog, PromoteDialog, ReplicateDialog } from './placement.js';
 import { RestoreDialog } from './restore.js';
 import { ScheduleDialog } from './schedule.js';
@@ -67,9 +69,9 @@ function remove(volume, storage) {
     losses: device ? [`The mount options of ${volume.Name} on ${hosts}`] : losses,
     action: 'Remove volume',
     typeName: displayName(volume),
-    run: () => volume.IsAvailable
+    run: () => requireUnchanged(volume).then(() => volume.IsAvailable
       ? del(url`/bramble/volumes/${volume.Name}`, { query: { node: volume.NodeID } })
-      : del(url`/bramble/volumes/${volume.ID}`),
+      : del(url`/bramble/volumes/${volume.ID}`)),
   });
 }
 
@@ -82,7 +84,7 @@ function discard(volume) {
     losses: [`All data in ${volume.Name} on ${volume.Hostname}${users && `: ${users} will start without it`}`],
     action: 'Discard volume',
     typeName: displayName(volume),
-    run: () => post(url`/bramble/volumes/${volume.ID}/discard`),
+    run: () => requireUnchanged(volume).then(() => post(url`/bramble/volumes/${volume.ID}/discard`)),
   });
 }
 

@@ -4,7 +4,7 @@ import { download, url } from '../../lib/api.js';
 import { bytes, dateTime } from '../../lib/format.js';
 import { Ago, Button, Empty, html, Menu, Table, Tag, useState } from '../../ui.js';
 import { volumeActions } from './actions.js';
-import { backupKey, backupLocation } from './model.js';
+import { backupKey, backupLocation, isDumpBackup } from './model.js';
 import { RestoreCopyDialog, RestoreDialog } from './restore.js';
 
 /**
@@ -16,9 +16,6 @@ import { RestoreCopyDialog, RestoreDialog } from './restore.js';
 
 const PAGE_ROWS = 50;
 
-/** @type {(backup: Backup) => boolean} */
-const isDump = (backup) => /\.dump\.\w+$/.test(backup.File);
-
 /** @type {(props: {backup: Backup, volume?: Volume, controls: Controls}) => View} */
 function BackupMenu({ backup, volume, controls }) {
   const query = { node: backup.NodeID, location: backup.Location };
@@ -27,7 +24,7 @@ function BackupMenu({ backup, volume, controls }) {
   const copy = () => controls.open(RestoreCopyDialog, { backup });
   return html`<${Menu} label="Actions for ${backup.File}" items=${[
     restore && { ...restore, onSelect: () => controls.open(RestoreDialog, { volume, backup }) },
-    !isDump(backup) && { label: 'Restore into a new volume', icon: 'copy', onSelect: copy },
+    !isDumpBackup(backup) && { label: 'Restore into a new volume', icon: 'copy', onSelect: copy },
     { label: 'Download', icon: 'download', onSelect: save },
   ]} />`;
 }
@@ -43,7 +40,7 @@ export function BackupTable({ backups, volume, controls }) {
   /** @type {(backup: Backup) => View} */
   const source = (backup) => html`<span class="row">
     <span class="strong">${ownerOf(backup)?.Name ?? backup.File.replace(/-\d{8}T\d+Z.*$/, '')}</span>
-    ${isDump(backup) && html`<${Tag}>Dump<//>`}
+    ${isDumpBackup(backup) && html`<${Tag}>Dump<//>`}
     ${volume?.ID && volume.ID !== backup.VolumeID && html`<${Tag}>Another copy<//>`}
   </span>`;
   /** @type {(backup: Backup) => View} */

@@ -98,6 +98,20 @@ export const nodeOptions = (except) =>
     .filter(({ id, state, role }) => state === 'ready' && role !== 'witness' && id !== except)
     .map(({ id, name }) => ({ value: id, label: name }));
 
+/** @type {(backup: Backup) => boolean} */
+export const isDumpBackup = (backup) => /\.dump\.\w+$/.test(backup.File);
+
+/**
+ * Fails if a volume has moved, returned or been replaced while its dialog was open.
+ * @type {(volume: Volume) => Promise<void>}
+ */
+export async function requireUnchanged(volume) {
+  const volumes = await get('/bramble/volumes', { query: { all: true } });
+  if (!volumes.some((other) => ['ID', 'Name', 'NodeID', 'Status'].every((key) => other[key] === volume[key]))) {
+    throw new Error(`the state of ${volume.Name} has changed, so nothing was done: close this dialog and review it`);
+  }
+}
+
 /** @type {(volume: Volume) => boolean} */
 function isChanging(volume) {
   const replication = replicationOf(volume);
@@ -121,6 +135,6 @@ export function useStorage() {
     if (!isOutdated && !resource.data?.Volumes.some(isChanging)) return undefined;
     const timer = setTimeout(resource.reload, isOutdated ? 0 : BUSY_INTERVAL);
     return () => clearTimeout(timer);
-  }, [version, resource.data]);
+  }, [version, resource.data, resource.error]);
   return resource;
 }

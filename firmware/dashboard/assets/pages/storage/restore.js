@@ -7,7 +7,9 @@ import {
   Button, Checkbox, confirm, FileField, FormDialog, html, Notice, SelectField, TextField, toast, useAction, useState,
 } from '../../ui.js';
 import { UploadProgress } from './cells.js';
-import { backupKey, backupLocation, backupsOf, displayName, nodeOptions, usersOf, volumeKey } from './model.js';
+import {
+  backupKey, backupLocation, backupsOf, displayName, isDumpBackup, nodeOptions, requireUnchanged, usersOf, volumeKey,
+} from './model.js';
 
 /**
  * @typedef {import('../../lib/types.js').View} View
@@ -23,6 +25,9 @@ const ORIGINS = [
   { value: 'file', label: 'A file on this device' },
   { value: 'location', label: 'Another location' },
 ];
+
+/** @type {(source: Source) => boolean} */
+const holdsDump = (source) => ('backup' in source ? isDumpBackup(source.backup) : source.isDump);
 
 /** @type {(name: string, source: Source, query: object, onProgress?: OnProgress) => Promise<any>} */
 async function send(name, source, query, onProgress) {
@@ -85,7 +90,11 @@ export function restoreAll(volumes) {
     message: 'Each is restored from its latest backup on a running node. Keep this page open until all are done.',
     losses: steps.map(({ volume, backup }) => `Changes to ${volume.Name} since ${dateTime(backup.CreatedAt)}`),
     action: 'Restore all',
-    run,
+    run: () => {
+      const finished = new AbortController();
+      window.addEventListener('beforeunload', (event) => event.preventDefault(), { signal: finished.signal });
+      return run().finally(() => finished.abort());
+    },
   });
 }
 
@@ -138,9 +147,8 @@ function FileFields({ source, onChange }) {
 function Consequences({ volume, source }) {
   const users = usersOf(volume).join(', ');
   const since = source && 'backup' in source ? dateTime(source.backup.CreatedAt) : 'the backup';
-  const isDump = source && ('backup' in source ? /\.dump\.\w+$/.test(source.backup.File) : source.isDump);
   let effect = `All files of ${volume.Name} on ${volume.Hostname} are replaced. ${users && `This restarts ${users}.`}`;
-  if (isDump) effect = `The dump is loaded into ${users || 'the database'}.`;
+  if (source && holdsDump(source)) effect = `The dump is loaded into ${users || 'the database'}.`;
   if (!volume.IsAvailable) {
     effect = `A new volume takes the place of the one on ${volume.Hostname}${users && ` for ${users}`}. `
       + 'If the old one returns, it is kept but no longer used.';
@@ -159,6 +167,12 @@ export function RestoreDialog({ volume, storage, backup = volume.LatestBackup ??
   useLeaveGuard(share !== null && share < 1);
   const restore = async () => {
     if (!source) return undefined;
+    // A dump is loaded with the last volume that its service waits for.
+    const first = holdsDump(source) && storage.Volumes.find((other) => other.ID !== volume.ID && other.NeedsRestore
+      && other.NodeID === volume.NodeID && other.Services.some((name) => volume.Services.includes(name))
+      && other.LatestBackup && !isDumpBackup(other.LatestBackup));
+    if (first) throw new Error(`restore or discard ${first.Name} first: the service needs it to load this dump`);
+    if (volume.IsAvailable) await requireUnchanged(volume);
     setShare(origin === 'file' ? 0 : 1);
     const result = volume.IsAvailable
       ? await send(volume.Name, source, { node: volume.NodeID, stop: true }, setShare)
@@ -188,6 +202,7 @@ export function RestoreCopyDialog({ backup, onClose }) {
   const [name, setName] = useState('');
   const [node, setNode] = useState(backup.NodeID);
   const restore = async () => {
+    if (name.includes('/')) throw new Error('a volume name cannot contain a slash');
     const volumes = await get('/bramble/volumes', { query: { node, all: true } });
     if (volumes.some((volume) => volume.Name === name)) throw new Error(`that node already has a volume ${name}`);
     await send(name, { backup }, { node });

@@ -8,6 +8,7 @@ import {
   Button, Code, confirm, Dialog, FormDialog, html, Notice, Resource, SelectField, TextField, toast, useResource,
   useState,
 } from '../../ui.js';
+import { updateService } from '../services/spec.js';
 import { toBase64 } from '../stacks/encoding.js';
 import { Plan } from '../stacks/plan.js';
 import { nodeOptions } from './model.js';
@@ -34,11 +35,12 @@ export const describeSchedule = (when, zone) =>
 /** @type {(name: string, signal?: AbortSignal) => Promise<Owner>} */
 async function loadOwner(name, signal) {
   const labels = (await get(url`/services/${name}`, { signal })).Spec.Labels ?? {};
-  const stack = stacks().find((candidate) => candidate.name === service(name)?.stack);
-  if (!stack?.revision) return { name, labels };
-  const key = name.slice(stack.name.length + 1);
-  const sources = await get(url`/bramble/stacks/${stack.name}/export`, { query: { revision: stack.revision }, signal });
-  return { name, labels, stack: { name: stack.name, key, file: `backup.${key}.yaml`, base: stack.revision, sources } };
+  const stack = labels['com.docker.stack.namespace'];
+  const base = stack && (await get(url`/bramble/stacks/${stack}/history`, { signal })).at(-1)?.Revision;
+  if (!base) return { name, labels };
+  const key = name.slice(stack.length + 1);
+  const sources = await get(url`/bramble/stacks/${stack}/export`, { query: { revision: base }, signal });
+  return { name, labels, stack: { name: stack, key, file: `backup.${key}.yaml`, base, sources } };
 }
 
 /**
@@ -85,10 +87,10 @@ async function save(name, labels) {
   // Read again: the stack may have been deployed while the dialog was open.
   const { stack } = await loadOwner(name);
   if (stack) return saveInStack(stack, labels);
-  const { ID, Version, Spec } = await get(url`/services/${name}`);
-  const kept = Object.entries(Spec.Labels ?? {}).filter(([label]) => ![WHEN, TARGET, KEEP].includes(label));
-  const spec = { ...Spec, Labels: { ...Object.fromEntries(kept), ...labels } };
-  await post(url`/services/${ID}/update`, spec, { query: { version: Version.Index } });
+  await updateService(name, (spec) => {
+    const kept = Object.entries(spec.Labels ?? {}).filter(([label]) => ![WHEN, TARGET, KEEP].includes(label));
+    spec.Labels = { ...Object.fromEntries(kept), ...labels };
+  });
   return true;
 }
 
