@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 
 pub use self::label::{PUBLIC_LABEL, ROUTE_LABEL};
 use crate::{
-    ClusterState, Command, Content, DesiredState, DocumentId, Labels, Lan, Node, NodeId, Service,
-    ServiceId, Subnet, format,
+    ClusterState, Content, DesiredState, DocumentId, Labels, Lan, NodeId, Service, ServiceId,
+    Subnet,
 };
 
 /// The proxy's service. Its ID identifies it, because a user's service can have any name or label.
@@ -61,7 +61,7 @@ pub enum IngressCommand {
     Enable(Box<IngressSettings>),
     /// Enables ingress and replaces its settings.
     Configure(Box<IngressSettings>),
-    /// Creates or replaces [`PROXY_SECRET`], which may exceed the size limit of users' secrets.
+    /// Creates or replaces [`PROXY_SECRET`], which is exempt from the size limits of users' secrets.
     Publish(Content),
 }
 
@@ -98,14 +98,6 @@ impl ClusterState {
     /// Whether ingress was ever used. If so, every member supports it.
     pub const fn is_ingress_enabled(&self) -> bool {
         self.ingress_settings.is_some()
-    }
-
-    /// A node that must be updated before ingress is enabled, even if it is down.
-    pub fn node_without_ingress(&self) -> Option<&Node> {
-        static USED: LazyLock<format::Used> = LazyLock::new(|| {
-            format::used(&Command::Ingress(IngressCommand::Enable(Box::default())))
-        });
-        self.members_lacking(&USED).next()
     }
 
     /// The settings, or their defaults.

@@ -86,7 +86,6 @@ impl Configuration {
         private.push(json!({"handle": [{
             "handler": "reverse_proxy",
             "upstreams": [{"dial": format!("unix/{}/http.sock", MappedIngress::DASHBOARD_DIR)}],
-            "flush_interval": -1,
         }]}));
         public.push(json!({
             "match": [self.lan_matcher()],

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::Stamp;
 use crate::{
     Applied, ClusterState, Document, DocumentId, DocumentSpec, Outcome, Rejection, Service,
-    ServiceSpec, Version, limits, validate,
+    ServiceSpec, Version, ingress::PROXY_SECRET, limits, validate,
 };
 
 impl ClusterState {
@@ -84,9 +84,9 @@ impl ClusterState {
         Ok(())
     }
 
-    pub(super) fn put_document(&mut self, document: Document) -> Outcome {
+    fn put_document(&mut self, document: Document) -> Outcome {
         let others = self.documents.all().values().filter(|other| other.id != document.id);
-        let bytes: usize = others.map(|other| other.size()).sum();
+        let bytes: usize = others.filter(|it| it.id != PROXY_SECRET).map(|it| it.size()).sum();
         if bytes + document.size() > limits::DOCUMENTS_BYTES {
             return Err(Rejection::over(
                 "total bytes of secrets and configs",

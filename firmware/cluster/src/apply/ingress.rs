@@ -1,11 +1,11 @@
 //! Commands about ingress, and the rule that a host name belongs to one service.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use super::Stamp;
 use crate::{
-    Applied, ClusterState, Content, Document, DocumentKind, DocumentSpec, ImageName, Outcome,
-    REGISTRY_PORT, REGISTRY_PORT_ALWAYS, Rejection, ServiceId, ServiceSpec,
+    Applied, ClusterState, Command, Content, Document, DocumentKind, DocumentSpec, ImageName, Node,
+    Outcome, REGISTRY_PORT, REGISTRY_PORT_ALWAYS, Rejection, ServiceId, ServiceSpec, format,
     ingress::{
         IngressCommand, IngressSettings, PROXY_SECRET, ROUTE_LABEL, proxy_labels, proxy_name,
     },
@@ -16,6 +16,14 @@ use crate::{
 const RESERVED_PORTS: [u16; 5] = [2376, 7420, 7443, REGISTRY_PORT, REGISTRY_PORT_ALWAYS];
 
 impl ClusterState {
+    /// A node that must be updated before ingress is enabled, even if it is down.
+    pub fn node_without_ingress(&self) -> Option<&Node> {
+        static USED: LazyLock<format::Used> = LazyLock::new(|| {
+            format::used(&Command::Ingress(IngressCommand::Enable(Box::default())))
+        });
+        self.members_lacking(&USED).next()
+    }
+
     /// Checks the routes that `spec` would give a service, unless it already has the same.
     pub fn check_route_change(&self, id: ServiceId, spec: &ServiceSpec) -> Result<(), Rejection> {
         if self.changes_routes(id, spec) { self.check_routes(id, spec) } else { Ok(()) }
@@ -72,7 +80,8 @@ impl ClusterState {
         }
     }
 
-    /// Keeps no previous revision, because the proxy always gets the newest.
+    /// Keeps no previous revision, because the proxy always gets the newest. The route limit bounds
+    /// its size: users' secrets must not be able to block a route from becoming private.
     fn publish_proxy_secret(&mut self, content: &Content, stamp: Stamp) -> Outcome {
         let kind = DocumentKind::Secret;
         let (name, created_at) = match self.documents().get(&PROXY_SECRET) {
@@ -80,7 +89,7 @@ impl ClusterState {
             None => (proxy_name(|name| self.document_by_name(kind, name).is_some()), stamp.at),
         };
         let (labels, content) = (proxy_labels(), content.clone());
-        self.put_document(Document {
+        self.documents.put(Document {
             id: PROXY_SECRET,
             version: stamp.version,
             created_at,
@@ -88,7 +97,8 @@ impl ClusterState {
             spec: DocumentSpec { kind, name, labels, content, has_templates: false },
             revision: stamp.version,
             previous: None,
-        })
+        });
+        Ok(Applied::Done)
     }
 }
 

@@ -2,9 +2,10 @@ use std::sync::Arc;
 
 use proptest::prelude::{prop, proptest};
 
-use super::{IngressCommand, IngressSettings, PUBLIC_LABEL, ROUTE_LABEL};
+use super::{IngressCommand, IngressSettings, PROXY_SECRET, PUBLIC_LABEL, ROUTE_LABEL};
 use crate::{
-    ClusterState, Command, STACK_LABEL, ServiceSpec, StackDeployment, Timestamp, Version, limits,
+    ClusterState, Command, DocumentId, STACK_LABEL, ServiceSpec, StackDeployment, Timestamp,
+    Version, limits,
     sample::{admission, apply_one, founded, service_id, spec},
     snapshot,
 };
@@ -132,6 +133,16 @@ fn the_number_of_routes_is_limited() {
     let routes: String = (0..limits::ROUTES).map(|it| it.to_string() + ".org:80,").collect();
     set(&mut state, 1, &routes).unwrap();
     assert!(set(&mut state, 2, "more.org:80").unwrap_err().contains("limit"));
+}
+
+#[test]
+fn the_proxy_secret_is_outside_the_quota_of_users() {
+    let mut state = enabled();
+    let content = vec![1; limits::DOCUMENTS_BYTES + 1].into();
+    submit(&mut state, Command::Ingress(IngressCommand::Publish(content))).unwrap();
+    let mut spec = Box::new(state.documents()[&PROXY_SECRET].spec.clone());
+    (spec.name, spec.content) = ("password".to_owned(), vec![1].into());
+    submit(&mut state, Command::CreateDocument { id: DocumentId::from_random(1), spec }).unwrap();
 }
 
 #[test]
