@@ -36,6 +36,11 @@ fn certificates_are_issued_once_renewed_and_served_by_every_node() {
         seen.extend(served(&home, &pebble, survivors[1], VAULT));
         seen.len() >= 2
     });
+
+    let command = format!("DOCKER_HOST={host} bramble ingress cert");
+    home.project.refused(&format!("{command} rm {VAULT}"), "--disable");
+    home.project.run(&format!("{command} config --disable && {command} rm {VAULT}"));
+    home.await_page(survivors[1], &format!("http://{VAULT}"), "web for");
 }
 
 fn http_validation_waits_for_every_node(home: &Home, pebble: &Pebble, directory: &str) -> String {

@@ -78,10 +78,10 @@ pub struct CertificateStatus {
     pub message: String,
 }
 
-/// The request to renew a certificate now.
+/// The request to renew or remove a certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-pub struct RenewRequest {
+pub struct CertificateRequest {
     /// A routed host name, or a certificate's name.
     pub name: String,
 }

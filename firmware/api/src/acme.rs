@@ -7,7 +7,7 @@ use axum::{
     extract::State,
     routing::{get, post},
 };
-use bramble_api_types::acme::{AcmeStatus, AcmeUpdate, RenewRequest};
+use bramble_api_types::acme::{AcmeStatus, AcmeUpdate, CertificateRequest};
 use bramble_control::{Control, acme};
 
 use crate::{
@@ -21,6 +21,7 @@ pub(crate) fn routes() -> Routes {
         .read("/bramble/ingress/acme", get(status))
         .change("/bramble/ingress/acme", post(configure))
         .change("/bramble/ingress/acme/renew", post(renew))
+        .change("/bramble/ingress/acme/remove", post(remove))
 }
 
 /// `GET /bramble/ingress/acme`
@@ -40,8 +41,17 @@ async fn configure(
 /// `POST /bramble/ingress/acme/renew`
 async fn renew(
     State(control): State<Arc<Control>>,
-    JsonBody(request): JsonBody<RenewRequest>,
+    JsonBody(request): JsonBody<CertificateRequest>,
 ) -> Result<Json<AcmeStatus>, ApiError> {
     acme::renew(&control.cluster, &request.name).await?;
+    Ok(status(State(control)).await)
+}
+
+/// `POST /bramble/ingress/acme/remove`
+async fn remove(
+    State(control): State<Arc<Control>>,
+    JsonBody(request): JsonBody<CertificateRequest>,
+) -> Result<Json<AcmeStatus>, ApiError> {
+    acme::remove(&control.cluster, &request.name).await?;
     Ok(status(State(control)).await)
 }

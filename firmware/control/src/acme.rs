@@ -11,7 +11,7 @@ use bramble_api_types::{
 };
 use bramble_cluster::{
     ClusterState, Command, Metric, Timestamp,
-    acme::{Acme, AcmeChange, AcmeCommand},
+    acme::{Acme, AcmeChange, AcmeCommand, AcmeEntry},
     whole,
 };
 use bramble_planner::certificates::{self, Condition, WEEKLY_BUDGET};
@@ -19,6 +19,7 @@ use bramble_planner::certificates::{self, Condition, WEEKLY_BUDGET};
 pub use self::settings::parse_certificates;
 use crate::{ControlError, cluster::Cluster};
 
+const PRIVATE_NAME: &str = "Let's Encrypt does not sign private names; use a domain that you own";
 const DISABLED: &str = "certificates are disabled; enable them in the dashboard's settings or \
                         with `bramble ingress cert config --enable`";
 
@@ -90,6 +91,9 @@ pub async fn renew(cluster: &Cluster, host: &str) -> Result<(), ControlError> {
     if !hosts.contains(&host) && !certificates::names(acme, &hosts).contains(&host) {
         return Err(ControlError::NotFound { kind: "certificate", name: host });
     }
+    if !certificates::is_eligible(acme, &host) {
+        return Err(ControlError::Conflict(PRIVATE_NAME.to_owned()));
+    }
     let name = acme.settings.certificate_name(&host);
     let refusal = match certificates::failure(acme, &name, now) {
         Some(failure) => {
@@ -104,6 +108,28 @@ pub async fn renew(cluster: &Cluster, host: &str) -> Result<(), ControlError> {
         return Err(ControlError::Conflict(message));
     }
     submit(cluster, acme, AcmeChange::Renew(name)).await
+}
+
+/// Discards the certificates that cover a name, which returns their routes to HTTP.
+pub async fn remove(cluster: &Cluster, host: &str) -> Result<(), ControlError> {
+    let acme = cluster.state().acme().cloned().unwrap_or_default();
+    let host = host.trim_end_matches('.').to_lowercase();
+    if acme.certificate_for(&host).is_none() {
+        return Err(ControlError::NotFound { kind: "certificate", name: host });
+    }
+    if acme.settings.is_enabled {
+        let message = "the certificate would be ordered again; first run `bramble ingress cert \
+                       config --disable`";
+        return Err(ControlError::Conflict(message.to_owned()));
+    }
+    let wildcard = format!("*.{}", host.split_once('.').unwrap_or_default().1);
+    for (name, entry) in &acme.entries {
+        if *name == host || *name == wildcard {
+            let entry = Box::new(AcmeEntry { certificate: None, ..AcmeEntry::clone(entry) });
+            submit(cluster, &acme, AcmeChange::Put { name: name.clone(), entry }).await?;
+        }
+    }
+    Ok(())
 }
 
 /// The expiry and the failures of each certificate in use.
@@ -140,6 +166,7 @@ fn describe(acme: &Acme, host: &str, now: Timestamp) -> CertificateStatus {
     let message = match (certificates::failure(acme, &name, now), condition) {
         (Some(failure), _) => failure.message.as_str(),
         (None, Condition::Valid | Condition::Pending) => "",
+        (None, _) if !certificates::is_eligible(acme, host) => PRIVATE_NAME,
         (None, _) if is_enabled => "wait for the renewal that is in progress",
         (None, _) => DISABLED,
     };

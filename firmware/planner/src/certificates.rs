@@ -21,6 +21,8 @@ const WEEK: Duration = Duration::from_secs(7 * 86_400);
 /// Quadruples with each failure. Let's Encrypt allows five failed validations an hour.
 const RETRY_MIN: Duration = Duration::from_secs(60);
 const RETRY_MAX: Duration = Duration::from_secs(6 * 3_600);
+const PRIVATE_DOMAINS: [&str; 8] =
+    ["arpa", "corp", "home", "internal", "lan", "localdomain", "localhost", "test"];
 /// Entries that are kept without a route.
 const UNUSED_MAX: usize = 200;
 
@@ -49,7 +51,7 @@ pub struct Plan {
 /// The condition of a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Condition {
-    /// There is none, and ACME is disabled.
+    /// There is none, and none will be ordered.
     Off,
     /// The first one is being ordered.
     Pending,
@@ -63,9 +65,19 @@ pub enum Condition {
     Expired,
 }
 
+/// Whether the CA may sign a name. Only a private CA signs those outside the public DNS.
+pub fn is_eligible(acme: &Acme, host: &str) -> bool {
+    let is_public = host.rsplit_once('.').is_some_and(|(_, top)| !PRIVATE_DOMAINS.contains(&top));
+    is_public || !acme.settings.directory.contains(".letsencrypt.org/")
+}
+
 /// The certificate names that cover some host names.
 pub fn names(acme: &Acme, hosts: &BTreeSet<String>) -> BTreeSet<String> {
-    hosts.iter().map(|host| acme.settings.certificate_name(host)).collect()
+    hosts
+        .iter()
+        .filter(|host| is_eligible(acme, host))
+        .map(|host| acme.settings.certificate_name(host))
+        .collect()
 }
 
 /// Plans for the routed `hosts`. `checks` holds when each name's renewal information is due again;
@@ -165,7 +177,7 @@ pub fn condition(acme: &Acme, host: &str, now: Timestamp) -> Condition {
         Some(it) if it.not_after <= now => Condition::Expired,
         Some(it) if it.not_after - lifetime(it) / 6 <= now => Condition::Expiring,
         Some(_) => Condition::Valid,
-        None if !acme.settings.is_enabled => Condition::Off,
+        None if !acme.settings.is_enabled || !is_eligible(acme, host) => Condition::Off,
         None => match failure(acme, &acme.settings.certificate_name(host), now) {
             Some(_) => Condition::Failed,
             None => Condition::Pending,

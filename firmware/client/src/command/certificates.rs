@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::{Context, Result, ensure};
-use bramble_api_types::acme::{AcmeConfig, AcmeStatus, AcmeUpdate, RenewRequest};
+use bramble_api_types::acme::{AcmeConfig, AcmeStatus, AcmeUpdate, CertificateRequest};
 use clap::{Args, Subcommand};
 
 use super::{
@@ -41,6 +41,12 @@ enum Verb {
         /// Do not wait for the certificate
         #[arg(short, long)]
         detach: bool,
+    },
+    /// Remove a certificate while certificates are disabled; its routes return to plain HTTP
+    #[command(visible_alias = "remove")]
+    Rm {
+        /// Host name of a route
+        name: String,
     },
 }
 
@@ -90,8 +96,14 @@ impl Certificates {
                 };
                 print(&describe(status.settings))
             }
+            Verb::Rm { name } => {
+                let (path, request) = (format!("{ROUTE}/remove"), CertificateRequest { name });
+                let _: AcmeStatus = client.post(&path, &Query::new(), &request).await?;
+                print(&format!("{}\n", request.name))
+            }
             Verb::Renew { name, detach } => {
-                let request = RenewRequest { name: name.trim_end_matches('.').to_lowercase() };
+                let request =
+                    CertificateRequest { name: name.trim_end_matches('.').to_lowercase() };
                 let status =
                     client.post(&format!("{ROUTE}/renew"), &Query::new(), &request).await?;
                 if detach { Ok(()) } else { wait(client, &request.name, status).await }

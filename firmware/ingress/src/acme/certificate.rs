@@ -6,7 +6,7 @@ use instant_acme::CertificateIdentifier;
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 use x509_parser::{extensions::GeneralName, parse_x509_certificate};
 
-use super::failure::Failure;
+use super::failure::{Failure, Kind};
 
 const CHAIN_BYTES_MAX: usize = 16 * 1_024;
 
@@ -48,7 +48,7 @@ pub(super) fn accept(
     let not_before = from_seconds(leaf.validity().not_before.timestamp());
     let not_after = from_seconds(leaf.validity().not_after.timestamp());
     if not_after <= wall_clock() {
-        return Err(invalid("has expired"));
+        return Err(invalid("has expired").of_kind(Kind::Expired));
     }
     let directory = directory.to_owned();
     Ok(Certificate { chain, key, not_before, not_after, directory, window: None })

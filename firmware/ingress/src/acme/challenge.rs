@@ -9,7 +9,10 @@ use bramble_cluster::{
 };
 use bramble_http::{Client, Connector};
 use bytes::Bytes;
-use hyper::{Request, header::HOST};
+use hyper::{
+    Request,
+    header::{HOST, SERVER},
+};
 use instant_acme::{AuthorizationStatus, ChallengeStatus, ChallengeType, Order, OrderStatus};
 use tokio::{
     sync::OwnedMutexGuard,
@@ -147,7 +150,7 @@ async fn publish_token(job: &mut Job, token: &str, response: &str) -> Result<(),
         let (state, is_late) = (job.state(), started.elapsed() > TOKEN_TIMEOUT);
         let replicas = state.service(PROXY_SERVICE).map(|service| state.replicas(service));
         let is_starting = replicas.is_some_and(|it| it.running < it.desired);
-        match probe.obstacle(&state).await {
+        match probe.obstacle(&state, is_late).await {
             None if is_late || !is_starting => return Ok(()),
             Some(obstacle) if is_late => {
                 return Err(Failure::new(obstacle)
@@ -165,24 +168,32 @@ struct Probe<'a> {
     response: &'a str,
 }
 
+/// What a node's HTTP port does with a [`Probe`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Reply {
+    Served,
+    Missing,
+    /// Another server has the port: until the proxy takes it over, or because the proxy yields it.
+    Foreign,
+}
+
 impl Probe<'_> {
-    async fn obstacle(&self, state: &ClusterState) -> Option<String> {
+    async fn obstacle(&self, state: &ClusterState, is_late: bool) -> Option<String> {
         let nodes = state.proxy_nodes();
         let Some(port) = state.proxy_ports()[0].filter(|_| !nodes.is_empty()) else {
             return Some("the proxy is not serving HTTP".to_owned());
         };
+        let mut replies = Vec::new();
         for id in nodes {
-            if let Some(node) = state.node(id)
-                && !self.is_served_by(node, port).await
-            {
-                let name = &node.description.hostname;
-                return Some(format!("node {name} does not serve the challenge on port {port}"));
+            if let Some(node) = state.node(id) {
+                replies.push((node.description.hostname.as_str(), self.send(node, port).await));
             }
         }
-        None
+        let name = awaited_node(&replies, is_late)?;
+        Some(format!("node {name} does not serve the challenge on port {port}"))
     }
 
-    async fn is_served_by(&self, node: &Node, port: u16) -> bool {
+    async fn send(&self, node: &Node, port: u16) -> Reply {
         let client = Client::new(Connector::default());
         for address in &node.description.addresses {
             let address = SocketAddr::new(address.ip(), port);
@@ -191,9 +202,33 @@ impl Probe<'_> {
             if let Ok(request) = request
                 && let Ok(Ok(response)) = timeout(PROBE_TIMEOUT, exchange(&client, request)).await
             {
-                return response.body().trim_ascii_end() == self.response.as_bytes();
+                if response.body().trim_ascii_end() == self.response.as_bytes() {
+                    return Reply::Served;
+                }
+                let is_proxy = response.headers().get(SERVER).is_some_and(|it| it == "Caddy");
+                return if is_proxy { Reply::Missing } else { Reply::Foreign };
             }
         }
-        false
+        Reply::Missing
+    }
+}
+
+fn awaited_node<'a>(replies: &[(&'a str, Reply)], is_late: bool) -> Option<&'a str> {
+    let skips_foreign = is_late && replies.iter().any(|(_, reply)| *reply == Reply::Served);
+    let is_awaited = |reply| reply == Reply::Missing || (reply == Reply::Foreign && !skips_foreign);
+    replies.iter().find(|(_, reply)| is_awaited(*reply)).map(|(name, _)| *name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Reply, awaited_node};
+
+    #[test]
+    fn only_a_node_whose_port_stays_with_another_server_is_skipped() {
+        let replies = [("a", Reply::Foreign), ("b", Reply::Served), ("c", Reply::Missing)];
+        assert_eq!(awaited_node(&replies[..2], false), Some("a"));
+        assert_eq!(awaited_node(&replies[..2], true), None);
+        assert_eq!(awaited_node(&replies[..1], true), Some("a"));
+        assert_eq!(awaited_node(&replies, true), Some("c"));
     }
 }

@@ -27,6 +27,8 @@ pub(super) enum Kind {
     BadNonce,
     /// Register another account.
     AccountLost,
+    /// Discard the order, whose certificate has expired, and back off.
+    Expired,
     /// The write was not committed: plan again.
     Rejected,
 }

@@ -46,6 +46,10 @@ pub(super) async fn obtain(job: &mut Job) -> Result<(), Failure> {
         failure.retry_after = failure.retry_after.or_else(|| session.transport.error_delay());
         match failure.kind {
             Kind::Rejected => return Err(failure),
+            Kind::Expired => {
+                job.entry.order = None;
+                break failure;
+            }
             _ if failure.retry_after.is_some() => break failure,
             Kind::BadNonce if nonces < NONCE_RETRIES => nonces += 1,
             Kind::Transient | Kind::AccountLost if retries < TRANSIENT_RETRIES => {
@@ -115,7 +119,6 @@ async fn advance(job: &mut Job, session: &mut Session) -> Result<Certificate, Fa
     }
     session.wait_while(&mut order, OrderStatus::Processing).await?;
     let chain = order.certificate().await?.unwrap_or_default();
-    job.entry.order = None;
     certificate::accept(&job.name, chain, key, &job.settings.directory)
 }
 

@@ -196,7 +196,11 @@ async fn bad_nonces_a_lost_account_and_a_failed_download_cost_no_second_order() 
     let mut faults = vec![("finalize", problem(400, "badNonce")); 10];
     faults.push(("newOrder", problem(400, "accountDoesNotExist")));
     faults.push(("certificate", reply(502, "<html>")));
+    faults.push(("certificate", reply(200, "<html>")));
     world.ca().faults = faults;
+    world.settle(&[HOST]).await;
+    assert!(world.failure().message.contains("cannot be read"));
+    world.change(AcmeChange::Renew(HOST.to_owned()));
     world.settle(&[HOST]).await;
     assert!(world.acme().certificate_for(HOST).is_some(), "{:?}", world.acme());
     let ca = world.ca();

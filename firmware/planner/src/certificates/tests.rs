@@ -191,6 +191,15 @@ fn a_failure_under_a_fast_clock_does_not_stop_renewal_checks() {
 }
 
 #[test]
+fn private_names_are_ordered_only_from_a_private_ca() {
+    let (mut acme, hosts) = (enabled(), [HOST, "nas.lan", "nas.home.arpa"]);
+    assert_eq!(planned(&acme, &hosts, START).actions.len(), 3);
+    acme.settings.directory = "https://acme-v02.api.letsencrypt.org/directory".to_owned();
+    assert_eq!(planned(&acme, &hosts, START).actions, [(Action::Order, HOST.to_owned())]);
+    assert_eq!(condition(&acme, "nas.lan", START), Condition::Off);
+}
+
+#[test]
 fn without_routes_or_consent_only_a_challenge_is_cleaned_up() {
     assert_eq!(planned(&Acme::default(), &[HOST], START), Plan::default());
     let mut acme = enabled();
