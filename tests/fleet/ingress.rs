@@ -1,6 +1,7 @@
 //! Host names reach their services through Caddy, on every node and after the loss of one.
 
 mod avahi;
+mod caddy_image;
 pub(crate) mod fixture;
 mod ports;
 mod streams;

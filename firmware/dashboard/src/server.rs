@@ -9,7 +9,7 @@ use std::{
     fmt,
     net::{IpAddr, Ipv4Addr},
     path::PathBuf,
-    sync::Arc,
+    sync::{Arc, Once},
     time::Duration,
 };
 
@@ -72,7 +72,20 @@ pub async fn serve(
     let (connections, certificate) = (&Connections::new(LIMITS), &certificate);
     let filter = &|port: u16| -> AddressFilter {
         let (is_container, is_on_lan) = (Arc::clone(&is_container), Arc::clone(&is_on_lan));
-        Arc::new(move |address| !is_container(address) && (port == PORT || is_on_lan(address)))
+        // A forwarded port is scanned all day, so each listener logs only its first refusal.
+        let first_refusal = Once::new();
+        Arc::new(move |address| {
+            let is_outside = port != PORT && !is_on_lan(address);
+            if is_outside {
+                first_refusal.call_once(|| {
+                    info!(
+                        "the dashboard refused {address}, which is not on the LAN: use port \
+                         {PORT}, or `bramble ingress config --trusted-subnet`"
+                    );
+                });
+            }
+            !is_outside && !is_container(address)
+        })
     };
     let serve_on = &|port: u16| async move {
         let report = |error| info!("the dashboard cannot listen on port {port} yet: {error}");

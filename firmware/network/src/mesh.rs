@@ -40,7 +40,7 @@ use self::{
     deletions::Deletions, flushes::Flushes, plan::Plan, rules::Rules, secure::SecureTunnel,
     tunnel::Tunnel,
 };
-pub use self::{keys::TunnelKeys, volume_tunnel::VolumeTunnel};
+pub use self::{keys::TunnelKeys, occupied::is_own_listener, volume_tunnel::VolumeTunnel};
 use crate::{
     blocking::blocking,
     linked::LinkedContainers,
@@ -94,7 +94,7 @@ pub async fn run(board: NodeId, mut inputs: MeshInputs) -> Infallible {
     let mut complaint = String::new();
     loop {
         let map = Arc::clone(&inputs.map.borrow_and_update());
-        let proxy_ports = plan::ingress::proxy_ports(&map, board);
+        let proxy_ports = plan::ingress::proxy_ports(&map);
         let occupied = occupied::among(&proxy_ports);
         let plan = {
             let containers = Arc::clone(&inputs.containers.borrow_and_update());

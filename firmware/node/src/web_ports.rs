@@ -1,18 +1,16 @@
 //! Decides when the dashboard may listen on ports 80 and 443. Workloads and the ingress proxy come first.
 
-use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, convert::Infallible, sync::Arc};
 
 use bramble_cluster::{ClusterState, ContainerNetwork, NetworkMap, PortProtocol};
 use bramble_containers::Containers;
 use bramble_network::LinkedContainers;
-use tokio::{sync::watch, time::timeout};
+use tokio::sync::watch;
 
 use crate::{CurrentAgent, Stopped, health::ports::published};
 
 const HTTP: u16 = 80;
 const HTTPS: u16 = 443;
-/// A node outside a cluster has no agent.
-const AGENT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Keeps `free` set to the web ports that nothing else on this node needs.
 ///
@@ -27,10 +25,6 @@ pub async fn follow(
 ) -> Result<Infallible, Stopped> {
     let (_no_map, mut maps) = watch::channel(Arc::<NetworkMap>::default());
     let mut node = None;
-    // After a daemon restart the proxy may be running, and the mesh would yield to a new listener.
-    if !containers.borrow().is_empty() {
-        let _ = timeout(AGENT_TIMEOUT, agent.wait()).await;
-    }
     loop {
         if let (None, Some(agent)) = (node, agent.get()) {
             (node, maps) = (Some(agent.node_id()), agent.routing_map());

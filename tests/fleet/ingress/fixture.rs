@@ -1,13 +1,8 @@
 //! A lab with the proxy's image, a routed application and a client on its LAN.
 
-use std::{
-    fs::{self, File},
-    path::PathBuf,
-    process::Command,
-};
+use std::{fs, path::PathBuf, process::Command};
 
-use bramble_images::{FileContent, ImageBuilder};
-
+use super::caddy_image;
 use crate::{
     computer::Computer,
     lab::{Lab, both},
@@ -30,18 +25,11 @@ printf 'Content-Type: text/plain\r\n\r\n%s for %s' "$APP" "$HTTP_X_FORWARDED_FOR
 /// Packs `$BRAMBLE_CADDY` as the proxy's image. Call it before the first route, so that nothing is
 /// pulled. ACME stays off, which is its default.
 pub(crate) fn prepare(lab: &Lab) {
-    let caddy = std::env::var("BRAMBLE_CADDY").expect("tests/run sets BRAMBLE_CADDY");
-    let linked = both(&Command::new("ldd").arg(&caddy).output().unwrap());
-    let mut image = ImageBuilder::new().env("PATH=/usr/bin");
-    image = image.file("/usr/bin/caddy", FileContent::Copy(caddy.into()), 0o755);
-    for library in linked.split_whitespace().filter(|word| word.starts_with('/')) {
-        image = image.file(library, FileContent::Copy(library.into()), 0o755);
-    }
     let archive = lab.folder().join("caddy.tar");
-    image.write_archive(&"test-caddy".parse().unwrap(), File::create(&archive).unwrap()).unwrap();
+    caddy_image::write(&archive);
     lab.docker(1, &["load", "-i", archive.to_str().unwrap()]);
     fs::remove_file(archive).unwrap();
-    lab.bramble(&["ingress", "config", "--image", "test-caddy"]);
+    lab.bramble(&["ingress", "config", "--image", caddy_image::NAME]);
 }
 
 pub(crate) struct Home {

@@ -44,6 +44,10 @@ fn the_dashboard_the_proxy_and_other_servers_share_the_web_ports() {
     drop(listener);
     home.await_page(1, "https://photos.local", "photos for");
 
+    project.run("docker run -d --name standalone -p 80:8000 -e APP=standalone app");
+    home.await_page(1, "http://photos.local", "standalone for");
+    project.run("docker rm -f standalone");
+
     home.create("own", "-p 80:8000 -p 443:8000");
     for url in ["http://photos.local", "http://photos.local:443"] {
         home.await_page(1, url, "own for");
@@ -51,6 +55,9 @@ fn the_dashboard_the_proxy_and_other_servers_share_the_web_ports() {
     project.await_output("bramble ingress ls", "is used by service own");
     project.run("docker service rm own");
     home.await_page(1, "https://photos.local", "photos for");
+
+    project.run("bramble ingress config --http-port 8080");
+    home.await_page(1, "http://bramble.local:8080", "[307]https://bramble.local:7443/");
 
     project.run("docker service rm photos blog");
     lab.wait("the proxy is removed", || lab.container_processes(1).is_empty());

@@ -12,7 +12,7 @@ use std::{
 
 use axum::{
     extract::{Request, State},
-    http::{HeaderValue, StatusCode, header},
+    http::{HeaderValue, StatusCode, header, uri::Authority},
     middleware::{Next, from_fn_with_state},
     response::{IntoResponse, Response},
 };
@@ -81,7 +81,7 @@ async fn admit(State(filter): State<AddressFilter>, mut request: Request, next: 
     let is_https = request.headers().get("x-forwarded-proto").is_some_and(|it| it == "https");
     let mut response = match address.filter(|address| filter(*address)) {
         None => (StatusCode::NOT_FOUND, "Not found\n").into_response(),
-        Some(_) if !is_https => redirect_to_https(&request),
+        Some(_) if !is_https => redirect(request),
         Some(address) => {
             request.extensions_mut().insert(Client::at(address));
             next.run(request).await
@@ -92,6 +92,18 @@ async fn admit(State(filter): State<AddressFilter>, mut request: Request, next: 
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
     }
     response
+}
+
+/// A custom HTTP port of the proxy does not speak TLS, so its clients go to the dashboard's own port.
+fn redirect(mut request: Request) -> Response {
+    if let Some(host) = request.headers_mut().get_mut(header::HOST)
+        && let Ok(authority) = Authority::try_from(host.as_bytes())
+        && authority.port_u16().is_some()
+        && let Ok(direct) = HeaderValue::from_str(&format!("{}:{}", authority.host(), super::PORT))
+    {
+        *host = direct;
+    }
+    redirect_to_https(&request)
 }
 
 fn last_hop(forwarded_for: &str) -> Option<IpAddr> {

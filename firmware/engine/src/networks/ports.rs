@@ -53,7 +53,9 @@ impl TakenPorts {
     ) -> Self {
         let mut taken: BTreeSet<_> =
             containers.map(|port| (port.protocol, port.port, port.ip)).collect();
-        for (id, endpoint) in &map.endpoints {
+        // The ingress proxy yields its ports to containers.
+        let proxy = map.ingress.as_ref().and_then(|ingress| ingress.proxy);
+        for (id, endpoint) in map.endpoints.iter().filter(|(id, _)| Some(**id) != proxy) {
             let has_task = || map.tasks.values().any(|it| it.service == *id && it.node == board);
             for port in endpoint.ports.iter().filter(|port| port.published != 0) {
                 if port.mode == PublishMode::Ingress || has_task() {

@@ -3,22 +3,24 @@
 
 use std::{
     collections::BTreeSet,
+    fs,
     future::pending,
     io::ErrorKind,
     net::{Ipv4Addr, SocketAddr},
+    path::PathBuf,
     time::Duration,
 };
 
 use socket2::{Domain, Socket, Type};
 use tokio::time::sleep;
 
-/// Short, because the dashboard closes its listeners just as the proxy starts.
-const FIRST_INTERVAL: Duration = Duration::from_millis(20);
-const MAX_INTERVAL: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// The state of a socket that waits for connections, as the kernel writes it.
+const LISTENS: &str = "0A";
 
-/// The TCP ports among `ports` that have a listener.
+/// The TCP ports among `ports` on which another process listens.
 pub(super) fn among(ports: &BTreeSet<u16>) -> BTreeSet<u16> {
-    ports.iter().copied().filter(|port| has_listener(*port)).collect()
+    ports.iter().copied().filter(|port| has_listener(*port) && !is_own_listener(*port)).collect()
 }
 
 /// Waits until the occupied ports differ from `known`.
@@ -26,11 +28,30 @@ pub(super) async fn changed(ports: &BTreeSet<u16>, known: &BTreeSet<u16>) {
     if ports.is_empty() {
         pending::<()>().await;
     }
-    let mut interval = FIRST_INTERVAL;
     while among(ports) == *known {
-        sleep(interval).await;
-        interval = MAX_INTERVAL.min(interval * 2);
+        sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Whether this process, and no other, listens on a TCP port.
+pub fn is_own_listener(port: u16) -> bool {
+    let files = fs::read_dir("/proc/self/fd").into_iter().flatten().flatten();
+    let own: BTreeSet<PathBuf> = files.filter_map(|file| fs::read_link(file.path()).ok()).collect();
+    let ending = format!(":{port:04X}");
+    let mut sockets = Vec::new();
+    for name in ["tcp", "tcp6"] {
+        let table = fs::read_to_string(format!("/proc/self/net/{name}")).unwrap_or_default();
+        for line in table.lines().skip(1) {
+            let fields: Vec<&str> = line.split_whitespace().collect();
+            if let [_, local, _, state, _, _, _, _, _, inode, ..] = fields.as_slice()
+                && local.ends_with(&ending)
+                && *state == LISTENS
+            {
+                sockets.push(PathBuf::from(format!("socket:[{inode}]")));
+            }
+        }
+    }
+    !sockets.is_empty() && sockets.iter().all(|socket| own.contains(socket))
 }
 
 /// The test socket never listens, so a server with `SO_REUSEADDR` can bind at the same moment.

@@ -212,9 +212,11 @@ impl Plan {
 
     /// Leaves published TCP ports to the host.
     pub(super) fn without_ports(mut self, ports: &BTreeSet<u16>) -> Self {
-        for port in ports {
-            self.entrances.remove(&Entrance::Port(PortProtocol::Tcp, *port));
-        }
+        self.entrances.retain(|entrance, _| match entrance {
+            Entrance::Port(PortProtocol::Tcp, port)
+            | Entrance::Bound(PortProtocol::Tcp, port, _) => !ports.contains(port),
+            _ => true,
+        });
         self
     }
 

@@ -6,10 +6,9 @@ use bramble_cluster::{MappedTask, NetworkMap, NodeId, PortConfig, ServiceId, Sub
 
 use super::{Entrance, Target};
 
-/// The ports that the proxy publishes on this node.
-pub(in crate::mesh) fn proxy_ports(map: &NetworkMap, me: NodeId) -> BTreeSet<u16> {
-    let proxy = local_proxy(map, me).filter(|task| task.is_serving);
-    let endpoint = proxy.and_then(|task| map.endpoints.get(&task.service));
+/// The ports that the proxy publishes.
+pub(in crate::mesh) fn proxy_ports(map: &NetworkMap) -> BTreeSet<u16> {
+    let endpoint = map.ingress.as_ref().and_then(|ingress| map.endpoints.get(&ingress.proxy?));
     endpoint.into_iter().flat_map(|it| &it.ports).map(|port| port.published).collect()
 }
 

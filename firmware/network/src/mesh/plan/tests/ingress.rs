@@ -42,5 +42,6 @@ fn only_the_local_proxy_reaches_upstreams_and_avoids_silent_nodes() {
 fn the_floating_ip_uses_other_proxies_only_without_a_local_one() {
     let floating = Entrance::Bound(PortProtocol::Tcp, 8080, [192, 0, 2, 50].into());
     assert_eq!(behind(&plan(&routed(&[2, 3]), &[2]), floating), ["10.0.4.3"]);
+    assert!(behind(&plan(&routed(&[2]), &[]).without_ports(&[8080].into()), floating).is_empty());
     assert!(behind(&plan(&routed(&[1, 2]), &[]), floating).is_empty());
 }
