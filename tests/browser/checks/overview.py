@@ -31,6 +31,16 @@ services:
 volumes:
   data:
 """
+SLOW_START = """
+services:
+  setup:
+    image: busybox
+    command: sleep 9999
+    stop_grace_period: 0s
+  app:
+    image: busybox
+    depends_on: {setup: {condition: service_completed_successfully}}
+"""
 
 
 def first_run(ui: Dashboard) -> None:
@@ -46,6 +56,7 @@ def first_run(ui: Dashboard) -> None:
 
 def run(ui: Dashboard) -> None:
     show_applications(ui)
+    show_slow_start(ui)
     show_problems(ui)
     navigate(ui)
     contain_page_error(ui)
@@ -80,6 +91,15 @@ def show_applications(ui: Dashboard) -> None:
     expect(site).to_contain_text("Stopped")
     ui.remove("overview-site")
     ui.remove("overview-notes")
+
+
+def show_slow_start(ui: Dashboard) -> None:
+    """Waiting for a dependency is not a failure."""
+    ui.deploy("overview-slow", SLOW_START, wait=False)
+    card = ui.page.locator(".application", has_text="overview-slow")
+    expect(card).to_contain_text("1 of 2 services running")
+    expect(card).to_contain_text("Starting")
+    ui.remove("overview-slow")
 
 
 def show_problems(ui: Dashboard) -> None:

@@ -17,6 +17,12 @@ const PROBLEM_STATUS = {
   task_failed: { tone: 'bad', label: 'Failed' },
 };
 
+/** A task's error field also reports the normal steps of a start: a pull, or a wait for another service. */
+const START_STEP = /^pulling .* %$|^waits for (its sidecar )?\S+ (to|whose) |has no subnet yet$/;
+
+/** @type {(task: Task) => boolean} */
+const hasError = ({ error }) => Boolean(error) && !START_STEP.test(error);
+
 /** @type {(one: Status, other: Status) => number} */
 export const byUrgency = (one, other) => TONES.indexOf(one.tone) - TONES.indexOf(other.tone);
 
@@ -27,7 +33,7 @@ const isOnLostNode = (task) => node(task.board)?.state === 'down';
 export function problemStatus({ kind, id, label }) {
   if (kind !== 'degraded') return PROBLEM_STATUS[kind] ?? { tone: 'warning', label: capitalize(label) };
   const current = tasksOf(id).filter((it) => it.desired === 'running');
-  const isStuck = current.some((it) => it.error || isOnLostNode(it));
+  const isStuck = current.some((it) => hasError(it) || isOnLostNode(it));
   if (!isStuck) return { tone: 'busy', label: 'Starting' };
   return service(id)?.running ? { tone: 'warning', label: 'Degraded' } : { tone: 'bad', label: 'Down' };
 }
@@ -68,7 +74,7 @@ export function taskStatus(task) {
   if (task.state === 'complete') return { tone: 'neutral', label: 'Completed' };
   if (['shutdown', 'remove', 'orphaned'].includes(task.state)) return { tone: 'neutral', label: 'Stopped' };
   if (isOnLostNode(task)) return { tone: 'bad', label: 'Node down' };
-  if (task.state !== 'running') return { tone: task.error ? 'warning' : 'busy', label };
+  if (task.state !== 'running') return { tone: hasError(task) ? 'warning' : 'busy', label };
   return task.desired === 'running' ? { tone: 'good', label } : { tone: 'busy', label: 'Stopping' };
 }
 
