@@ -105,8 +105,8 @@ pub async fn update(
     }
     spec.registry_login = match (auth, &service.previous_spec) {
         (RegistryAuth::New(credentials), _) => credentials.write().into(),
-        (RegistryAuth::Previous, Some(previous)) => previous.registry_login.clone(),
-        _ => service.spec.registry_login.clone(),
+        (RegistryAuth::Previous, Some(previous)) => request::stored_login(&spec, Some(previous)),
+        _ => request::stored_login(&spec, Some(&service.spec)),
     };
     warnings.extend(resolve::pin(control, &mut spec, Some(&service.spec)).await?);
     if service.id == PROXY_SERVICE {

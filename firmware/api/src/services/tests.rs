@@ -289,6 +289,11 @@ async fn who_pulls_a_services_image_is_remembered_and_shown_to_nobody() {
     let path = format!("/services/web/update?version={}", shown.json()["Version"]["Index"]);
     assert_eq!(board.post(&path, &with("/Mode/Replicated/Replicas", json!(5))).await.status, 200);
     assert_eq!(kept().as_deref(), Some("hunter2"), "an update without one keeps it");
+    let shown = board.get("/services/web").await;
+    let path = format!("/services/web/update?version={}", shown.json()["Version"]["Index"]);
+    let moved = with("/TaskTemplate/ContainerSpec/Image", json!("127.0.0.1:1/web"));
+    assert_eq!(board.post(&path, &moved).await.status, 200);
+    assert_eq!(kept(), None, "another registry does not get the password");
 }
 
 #[tokio::test]
