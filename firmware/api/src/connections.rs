@@ -7,6 +7,7 @@ mod hold;
 mod quotes;
 mod register;
 mod tracked;
+mod upload;
 
 use std::{
     convert::Infallible,
@@ -48,12 +49,14 @@ use self::{
 use crate::{error::ApiError, parameters::Parameters, prefix};
 
 pub(crate) use self::hold::Held;
-pub use self::hold::Hold;
+pub use self::{hold::Hold, upload::Upload};
 
 /// How long a new connection may be silent before its first request.
 const FIRST_REQUEST: Duration = Duration::from_secs(5);
 /// How long a connection is kept for a next request, if nobody needs the room.
 const NEXT_REQUEST: Duration = Duration::from_secs(5 * 60);
+/// How long a node that forwards an upload has to read its refusal.
+const REFUSED_UPLOAD: Duration = Duration::from_secs(2);
 /// Connections that are told at a time that there is no room; more are closed without a word.
 const REFUSALS: usize = 16;
 
@@ -278,6 +281,9 @@ async fn converse(
         // The deadline of the first request is met.
         drop(asked.lock().unwrap_or_else(PoisonError::into_inner).take());
         let mut request = request.map(Body::new);
+        if matches!(client, Client::Board(_)) {
+            request = request.map(|body| Upload::wrap(body, REFUSED_UPLOAD));
+        }
         request.extensions_mut().insert(client.clone());
         request.extensions_mut().insert(hold.clone());
         tracked(place.clone(), router.clone(), request)

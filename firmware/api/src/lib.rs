@@ -76,7 +76,7 @@ mod tls;
 
 pub use access::token::bearer_token;
 pub use axum::Router;
-pub use connections::{Client, Connections, Hold, Limits, Opened};
+pub use connections::{Client, Connections, Hold, Limits, Opened, Upload};
 pub use error::ApiError;
 pub use metrics::Prefix;
 pub use parameters::Parameters;

@@ -14,7 +14,6 @@ mod origin;
 mod proxy;
 mod server;
 mod session;
-mod upload;
 
 use std::{sync::Arc, time::Duration};
 

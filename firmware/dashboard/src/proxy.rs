@@ -11,7 +11,7 @@ use axum::{
     http::{HeaderMap, HeaderValue, Method, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use bramble_api::{ApiError, Hold, Prefix, bearer_token, restrict, restrict_to_metrics};
+use bramble_api::{ApiError, Hold, Prefix, Upload, bearer_token, restrict, restrict_to_metrics};
 use bramble_api_types::access::Bundle;
 use bramble_cluster::AccessId;
 use bramble_control::{
@@ -21,7 +21,7 @@ use bramble_control::{
 use futures_util::{StreamExt, stream};
 use tower::ServiceExt;
 
-use crate::{Dashboard, TAR, archive, downloads, upload::Upload};
+use crate::{Dashboard, TAR, archive, downloads};
 
 /// Where the dashboard finds the API.
 const PREFIX: &str = "/api";
@@ -44,9 +44,9 @@ pub(super) async fn pass(
     };
     let token = take_token(request.headers_mut()).unwrap_or_default();
     let (id, scope) = dashboard.authenticate(&token)?;
-    // Only browsers send an origin.
+    // Only browsers send an origin. They read the response after sending the whole request.
     if request.headers().contains_key(header::ORIGIN) {
-        request = request.map(|body| Body::new(Upload(body)));
+        request = request.map(|body| Upload::wrap(body, Duration::MAX));
     }
     *request.uri_mut() = uri;
     request.extensions_mut().insert(Prefix(PREFIX));

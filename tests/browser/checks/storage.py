@@ -99,7 +99,7 @@ def volumes(ui: Dashboard) -> None:
     ui.page.get_by_role("link", name=VOLUME).click()
     restore_upload(ui, BINARY, invalid=b"")
     schedule(ui)
-    restore_upload(ui, b"a mistake", invalid=b"text" * 256)
+    restore_upload(ui, b"a mistake", invalid=b"text" * 3_000_000)
     press(ui, "Restore")
     expect(ui.dialog).to_contain_text("This restarts depot_app")
     ui.check("storage-restore")
