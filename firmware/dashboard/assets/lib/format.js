@@ -43,7 +43,8 @@ export function sentence(text) {
 }
 
 /** @type {(error: unknown) => string} */
-export const errorText = (error) => sentence(error instanceof Error ? error.message : String(error));
+export const errorText = (error) =>
+  sentence(error instanceof Error ? error.message : String(error)).replace(/`([^`]+)`/g, '“$1”');
 
 /** An image reference without digest and default registry. @type {(reference: string) => string} */
 export const imageName = (reference) => reference.replace(/@sha256:.*/, '').replace(/^docker\.io\/(library\/)?/, '');

@@ -113,10 +113,12 @@ export function Exits({ service }) {
   const rows = all.filter((task) => ENDED.includes(task.state)).sort((one, other) => other.since - one.since);
   /** @param {Task} task @returns {string} */
   const outcome = (task) => CAUSES[all.find((it) => it.slot === task.slot && it.created > task.created)?.cause ?? ''];
+  /** @param {Task} task @returns {Task} */
+  const withoutExitCode = (task) => (/non-zero exit \(\d+\)$/.test(task.error) ? { ...task, error: '' } : task);
   const columns = [
     { title: 'Task', cell: (task) => html`<span title=${task.id}>${taskName(task)}</span>` },
     { title: 'Node', wide: true, cell: (task) => html`<${NodeLink} id=${task.board} />` },
-    { title: 'State', cell: (task) => html`<${TaskState} task=${task} />` },
+    { title: 'State', cell: (task) => html`<${TaskState} task=${withoutExitCode(task)} />` },
     { title: 'Exit', cell: describeExit },
     { title: 'Ended', cell: (task) => html`<${Ago} time=${task.since} />` },
     { title: 'Afterwards', wide: true, cell: (task) => outcome(task) ?? '–' },

@@ -131,7 +131,8 @@ function stepOf(service, { since, reverted }) {
   const failures = tasks.filter((task) => task.created_at >= since && ['failed', 'rejected'].includes(task.state));
   const isUpdating = state === 'updating';
   if (isUpdating) reverted.delete(service.id);
-  const cause = failures[0]?.error || message;
+  const blamed = tasks.find((task) => message.includes(task.id));
+  const cause = failures[0]?.error || blamed?.error || message.replace(/^update paused due to /, '');
   if (state.endsWith('paused')) return { state: 'failed', detail: `the update is paused: ${cause}` };
   if (isReverted(service) && !reverted.has(service.id)) return { state: 'failed', detail: `rolled back: ${cause}` };
   const fatal = problems.find((problem) => FATAL_PROBLEMS.includes(problem.kind));
