@@ -27,6 +27,7 @@ mod home;
 mod image_cuts;
 
 mod images;
+mod ingress;
 mod machine;
 mod mesh;
 mod misfortunes;
