@@ -105,6 +105,16 @@ async fn switch(
         status: error.status(),
         message: format!("volume {name} was created, but {step}: {error}"),
     };
+    let map = control.node.network_map();
+    let original = replaces.filter(|old| *old != id).and_then(|old| map.volumes.get(&old));
+    let original = original.filter(|it| it.node != control.cluster.node && !it.is_superseded);
+    if original.is_some_and(|it| recorded(&map, it).is_available()) {
+        return Err(ControlError::Conflict(format!(
+            "volume {name} on {} returned during the restore, so its services did \
+             not switch to the restored copy: compare them with `bramble volume ls`",
+            old.hostname
+        )));
+    }
     let switched = control.cluster.change(Command::Volume(VolumeCommand::Use { id, replaces }));
     let step = "its services did not switch to it (see `bramble volume use`)";
     switched.await.map_err(|error| unfinished(step, error))?;
