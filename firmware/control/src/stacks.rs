@@ -82,10 +82,12 @@ fn load(
     previous: Option<StackSpec>,
 ) -> Result<(Stack, Directory), ControlError> {
     let omitted = if previous.is_some() { sources.omitted.clone() } else { Vec::new() };
-    let mut files = Directory::new(name, &sources, &previous.unwrap_or_default())?;
+    let previous = previous.unwrap_or_default();
+    let mut files = Directory::new(name, &sources, &previous)?;
+    let changed = base::changed_files(&previous.sources, &sources);
     let loaded = files.load_stack(name, sources);
     let mut stack = loaded.map_err(|error| location::locate(error, None, &files))?;
-    base::keep_omitted(&mut stack, &mut files, omitted);
+    base::keep_omitted(&mut stack, &mut files, omitted, &changed)?;
     Ok((stack, files))
 }
 
@@ -160,4 +162,29 @@ async fn apply(deployer: Deployer, steps: Vec<Step>) -> Result<(), ControlError>
         Ok(())
     });
     task.await.map_err(|error| ControlError::internal(&error))?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_edit_inside_an_unstored_directory_is_refused() {
+        let stored = StackSources {
+            compose:
+                "services: {web: {image: web, volumes: ['./site:/a:ro', './site/conf:/b:ro']}}"
+                    .to_owned(),
+            files: [("site/conf/main".to_owned(), "b2xk".to_owned())].into(),
+            omitted: vec!["site".to_owned()],
+            ..StackSources::default()
+        };
+        let error = |sources| {
+            let previous = StackSpec { sources: stored.clone(), ..StackSpec::default() };
+            load("shop", sources, Some(previous)).err().map(|error| error.to_string())
+        };
+        assert_eq!(error(stored.clone()), None);
+        let mut edited = stored.clone();
+        edited.files.insert("site/conf/main".to_owned(), "bmV3".to_owned());
+        assert!(error(edited).is_some_and(|it| it.contains("cannot change site/conf/main")));
+    }
 }

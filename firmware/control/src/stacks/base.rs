@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use bramble_api_types::stack::{Base, ListedStack, Revision, StackSpec};
+use bramble_api_types::stack::{Base, ListedStack, Revision, StackSources, StackSpec};
 use bramble_compose::{clean_path, deploy::FileTree, stack::Stack};
 use hyper::StatusCode;
 
@@ -64,9 +64,20 @@ pub(super) fn warn_of_omitted(stack: &mut Stack, known: &[String]) {
     }
 }
 
+/// The relative paths of the files that an edit adds, changes or removes.
+pub(super) fn changed_files(before: &StackSources, after: &StackSources) -> Vec<String> {
+    let paths = before.files.keys().chain(after.files.keys());
+    paths.filter(|path| before.files.get(*path) != after.files.get(*path)).cloned().collect()
+}
+
 /// Keeps the deployed content of mounts and build contexts that were not stored. A request can have
 /// some of their files, such as an `env_file`, which must not replace the whole directory.
-pub(super) fn keep_omitted(stack: &mut Stack, files: &mut Directory, omitted: Vec<String>) {
+pub(super) fn keep_omitted(
+    stack: &mut Stack,
+    files: &mut Directory,
+    omitted: Vec<String>,
+    changed: &[String],
+) -> Result<(), ControlError> {
     for path in omitted {
         let source = clean_path(&files.root().join(&path).to_string_lossy());
         let entry = files.entry(Path::new(&source)).ok().flatten();
@@ -80,10 +91,24 @@ pub(super) fn keep_omitted(stack: &mut Stack, files: &mut Directory, omitted: Ve
         }
         let is_mounted = stack.relative_paths.contains_key(&source);
         if is_mounted {
+            let is_in_nested_mount = |file: &&String| {
+                let file = clean_path(&files.root().join(file).to_string_lossy());
+                let mut nested = stack.relative_paths.keys().filter(|mount| **mount != source);
+                nested.any(|it| {
+                    Path::new(it).starts_with(&source) && Path::new(&file).starts_with(it)
+                })
+            };
+            if let Some(file) = changed.iter().find(is_in_nested_mount) {
+                return Err(ControlError::BadRequest(format!(
+                    "cannot change {file}: it is inside {path}, which is too large to store; \
+                     deploy the change with `bramble stack deploy`"
+                )));
+            }
             files.hide(source.into());
         }
         if (is_built || is_mounted) && !stack.sources.omitted.contains(&path) {
             stack.sources.omitted.push(path);
         }
     }
+    Ok(())
 }
