@@ -1,4 +1,4 @@
-//! Off-site backups with Debian's restic and an SFTP server.
+//! Off-site backups with the restic release of the default image.
 
 mod faults;
 mod site;
