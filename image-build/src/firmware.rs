@@ -84,6 +84,9 @@ fn cargo_build(program: &str, targets: &[&str], profile: &str) -> Result<()> {
 fn cargo(verb: &str, program: &str, targets: &[&str], profile: &str) -> Command {
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args([verb, "--package", "bramble", "--bin", program, "--profile", profile]);
+    if program == CARD {
+        cargo.arg("--no-default-features");
+    }
     cargo.args(["--config", STATIC]);
     if profile == "release" {
         cargo.args(["--config", MERGE_FUNCTIONS]);
@@ -94,7 +97,7 @@ fn cargo(verb: &str, program: &str, targets: &[&str], profile: &str) -> Command 
     if std::env::var_os(BUILD_TIME).is_none()
         && let Some(time) = commit_time()
     {
-        // For those who try a change the day will do, or each commit would have most of it built anew.
+        // Rounding to the day avoids linking a development build again after each commit.
         let time = if profile == "release" { time } else { time - time % (24 * 3_600) };
         cargo.env(COMMIT_TIME, time.to_string());
     }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use bramble_cluster::DocumentKind;
+use bramble_cluster::{DocumentKind, StackOwner};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -213,6 +213,8 @@ pub struct ListedStack {
     pub revision: Option<u64>,
     /// Whether it is stopped.
     pub stopped: bool,
+    /// What installed it.
+    pub owner: StackOwner,
 }
 
 /// The changes that a deployment made or would make.

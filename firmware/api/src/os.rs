@@ -12,7 +12,7 @@ use axum::{
     routing::{get, post},
 };
 use bramble_api_types::os::{OsStatus, RolloutRequest, RolloutStatus};
-use bramble_cluster::OsRolloutCommand;
+use bramble_cluster::{Feature, OsRolloutCommand};
 use bramble_control::{
     Control, ControlError, operating_system::Power, os, os_rollout::OsRollouts,
     transfers::async_reader,
@@ -80,7 +80,7 @@ async fn stage_offer(
 /// `GET /bramble/os/rollout`
 async fn rollout(State(control): State<Arc<Control>>) -> Json<RolloutStatus> {
     Json(RolloutStatus {
-        is_replicated: control.cluster.state().can_replicate_os_rollout(),
+        is_replicated: control.cluster.state().supports(Feature::OsRollouts),
         rollout: OsRollouts(&control.cluster).latest().as_ref().map(Into::into),
     })
 }

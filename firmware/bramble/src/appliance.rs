@@ -50,7 +50,7 @@ pub(crate) fn is_first_process(name: &Path) -> bool {
 /// Is the board's first process, to its end.
 pub(crate) fn run() -> ! {
     let places = Places::default();
-    let boot::Boot { mut report, card, mut watchdog } = boot::run();
+    let boot::Boot { mut report, card, mut watchdog } = boot::run(crate::built_at());
     log::start();
     let prepared = prepare(&places, &mut report, card.as_deref(), watchdog.as_mut());
     let end = prepared.and_then(|layout| {

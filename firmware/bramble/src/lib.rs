@@ -21,7 +21,7 @@ mod log;
 mod remote;
 mod witness;
 
-use std::{path::PathBuf, process::ExitCode};
+use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 use bramble_host::consoles::Consoles;
 
@@ -56,6 +56,13 @@ pub fn play_part() -> Option<ExitCode> {
         appliance::DAEMON => Some(exit_code(appliance::daemon().run())),
         _ => None,
     }
+}
+
+/// The time of the build (reproducible-builds.org), or else of its commit. Only this crate reads the
+/// variables, so that a new commit recompiles no other.
+fn built_at() -> Duration {
+    let stated = [option_env!("SOURCE_DATE_EPOCH"), option_env!("BRAMBLE_COMMIT_TIME")];
+    bramble_host::clock::built_at(stated.into_iter().flatten().next())
 }
 
 /// How the daemon of a card ends. Says what went wrong, once, as a chain.

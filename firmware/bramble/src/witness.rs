@@ -10,7 +10,7 @@ use std::{
 use anyhow::{Context, Result, anyhow, bail};
 use bramble_cluster::{Labels, NodeDescription, Resources, Timestamp};
 use bramble_control::swarm::lock;
-use bramble_host::{Sources, clock};
+use bramble_host::Sources;
 use bramble_manager::Manager;
 use bramble_node::{discovery::Invitation, witness};
 use bramble_peering::{Discovery, PORT, Peering, PeeringConfig};
@@ -139,7 +139,7 @@ impl Witness {
             applies: false,
             discovery: Discovery::Off,
             description,
-            built_at: Timestamp::from_millis(clock::built_at().as_secs() * 1000),
+            built_at: Timestamp::from_millis(crate::built_at().as_secs() * 1000),
         })
     }
 }

@@ -140,6 +140,7 @@ impl ClusterState {
             Command::Acme(command) => self.apply_acme(command, stamp),
             Command::OsRollout(command) => self.apply_os_rollout(command, stamp),
             Command::DeployStack(deployment) => self.deploy_stack(deployment, stamp),
+            Command::SetStackOwner { name, owner } => self.set_stack_owner(name, *owner),
             Command::SetStackStopped { name, is_stopped } => {
                 self.set_stack_stopped(name, *is_stopped, stamp)
             }

@@ -320,9 +320,9 @@ pub enum Command {
     },
     /// Changes volumes.
     Volume(VolumeCommand),
-    /// Changes the OS rollout. See [`crate::ClusterState::can_replicate_os_rollout`].
+    /// Changes the OS rollout. See [`crate::Feature::OsRollouts`].
     OsRollout(OsRolloutCommand),
-    /// Applies all changes of a stack, or none. See [`crate::ClusterState::node_without_stacks`].
+    /// Applies all changes of a stack, or none. See [`crate::Feature::Stacks`].
     DeployStack(Box<StackDeployment>),
     /// Stops or starts all services of a stack.
     SetStackStopped {
@@ -331,7 +331,7 @@ pub enum Command {
         /// Whether to stop them.
         is_stopped: bool,
     },
-    /// Changes a node's prefetches. See [`crate::ClusterState::supports_prefetch`].
+    /// Changes a node's prefetches. See [`crate::Feature::Prefetch`].
     Prefetch {
         /// The node that fetches.
         node: NodeId,
@@ -347,10 +347,17 @@ pub enum Command {
     },
     /// Changes the off-site backups.
     Offsite(crate::OffsiteCommand),
-    /// Changes ingress. See [`crate::ClusterState::node_without_ingress`].
+    /// Changes ingress. See [`crate::Feature::Ingress`].
     Ingress(crate::ingress::IngressCommand),
     /// Changes the certificates of routes.
     Acme(Box<crate::acme::AcmeCommand>),
+    /// Records the owner of a stored stack. See [`crate::Feature::StackOwners`].
+    SetStackOwner {
+        /// The stack's name.
+        name: String,
+        /// Its owner.
+        owner: crate::StackOwner,
+    },
 }
 
 /// A board that is let in.

@@ -20,31 +20,64 @@ impl ClusterState {
                 commands: vec![Command::Volume(VolumeCommand::Track)],
             });
         }
-        let services = copies(state.services()).into_iter();
-        let content = ClusterContent {
-            settings: Some(ClusterSpec { key: None, ..cluster.spec.clone() }),
-            password: state.owner_password.clone(),
-            accesses: copies(state.accesses()),
-            networks: copies(state.networks()),
-            documents: copies(state.documents()),
-            services: services.map(|it| Service { prefetches: BTreeMap::new(), ..it }).collect(),
-            stacks: copies(&state.stacks),
-            volumes: state
-                .volumes
-                .all()
-                .values()
-                .filter_map(|it| state.volume_definition(it))
-                .collect(),
-            node_labels: state.labels_by_hostname(),
-            finished_tasks: state.finished_job_tasks(),
-            ingress_settings: state.ingress_settings.clone(),
-            acme: state.acme.clone(),
-        };
+        let content = state.content();
         let (version, images) = (state.version, copies(&state.images));
         let replicated = state.volumes.replicated().filter(|(it, _)| !it.is_superseded);
         let replicated =
             replicated.map(|(volume, it)| (volume.copy.name.clone(), it.size)).collect();
         Some(ClusterBackup { cluster: cluster.id, version, taken_at, content, images, replicated })
+    }
+
+    #[deny(unused_variables)]
+    fn content(&self) -> ClusterContent {
+        let Self {
+            cluster,
+            services,
+            accesses,
+            owner_password,
+            networks,
+            documents,
+            volumes,
+            stacks,
+            ingress_settings,
+            acme,
+            // Saved beside the content.
+            version: _,
+            images: _,
+            // Only node labels and the finished tasks of jobs are saved.
+            nodes: _,
+            restore: _,
+            tasks: _,
+            // These concern the old nodes.
+            removed_nodes: _,
+            guests: _,
+            os_rollout: _,
+            // A restored cluster must not write to the repository of one that may still run.
+            offsite: _,
+            // Derived.
+            index: _,
+            last_origin: _,
+        } = self;
+        let services = copies(services.all()).into_iter();
+        let volumes = volumes.all().values();
+        ClusterContent {
+            settings: cluster
+                .as_ref()
+                .map(|cluster| ClusterSpec { key: None, ..cluster.spec.clone() }),
+            password: owner_password.clone(),
+            accesses: copies(accesses.all()),
+            networks: copies(networks.all()),
+            documents: copies(documents.all()),
+            services: services
+                .map(|service| Service { prefetches: BTreeMap::new(), ..service })
+                .collect(),
+            stacks: copies(stacks),
+            volumes: volumes.filter_map(|volume| self.volume_definition(volume)).collect(),
+            node_labels: self.labels_by_hostname(),
+            finished_tasks: self.finished_job_tasks(),
+            ingress_settings: ingress_settings.clone(),
+            acme: acme.clone(),
+        }
     }
 
     /// A volume without its operations in progress; `None` if there is nothing to wait for.

@@ -61,6 +61,7 @@ mod devices;
 mod digest;
 mod document;
 mod export;
+mod feature;
 mod guest;
 mod ids;
 mod image;
@@ -93,7 +94,6 @@ mod stack;
 mod stack_files;
 mod state;
 mod subnet;
-mod support;
 mod table;
 mod task;
 pub mod template;
@@ -130,6 +130,7 @@ pub use digest::{Digest, ParseDigestError};
 pub use document::{
     AssignedDocument, Content, Document, DocumentFile, DocumentKind, DocumentRevision, DocumentSpec,
 };
+pub use feature::{Feature, Unsupported};
 pub use guest::{Guest, GuestPlace};
 pub use ids::{
     AccessId, ClusterId, ContainerId, CopyId, DocumentId, NetworkId, NodeId, ParseIdError,
@@ -176,7 +177,7 @@ pub use spec::{
     MountKind, NetworkAttachment, OnPartition, Placement, Propagation, ResourceLimits,
     RestartCondition, RestartPolicy, SpreadPreference, TaskSpec, Ulimit,
 };
-pub use stack::{STACK_LABEL, Stack, StackDeployment, StackRevision};
+pub use stack::{STACK_LABEL, Stack, StackDeployment, StackOwner, StackRevision};
 pub use stack_files::{CONTENT_LABEL, CONTENT_ROOT, SUBPATH_LABEL};
 pub use state::ClusterState;
 pub use subnet::{ParseSubnetError, Subnet};

@@ -1,11 +1,8 @@
 //! Questions about replicated volumes that need the nodes, services and tasks too.
 
-use std::sync::LazyLock;
-
 use crate::{
-    ClusterState, Command, Node, NodeId, NodeState, REPLICATION_AVAILABLE, REPLICATION_LABEL,
-    Rejection, Replication, ReplicationCommand, ReplicationPhase, Slot, Task, Volume, format,
-    limits,
+    ClusterState, Feature, Node, NodeId, NodeState, REPLICATION_AVAILABLE, REPLICATION_LABEL,
+    Rejection, Replication, ReplicationPhase, Slot, Task, Volume, limits,
 };
 
 impl Node {
@@ -21,13 +18,6 @@ impl Node {
 }
 
 impl ClusterState {
-    /// A member whose release cannot read a [`ReplicationCommand`].
-    pub fn node_without_replication(&self) -> Option<&Node> {
-        static USED: LazyLock<format::Used> =
-            LazyLock::new(|| format::used(&Command::from(ReplicationCommand::RequireConsent)));
-        self.members_lacking(&USED).next()
-    }
-
     /// Checks that two nodes, including `primary`, can hold a copy.
     ///
     /// # Errors
@@ -190,8 +180,7 @@ impl ClusterState {
     }
 
     fn outdated_member(&self) -> Option<String> {
-        let host = &self.node_without_replication()?.description.hostname;
-        Some(format!("node {host} runs a release without replicated volumes: update or remove it"))
+        self.require(Feature::Replication).err().map(|error| error.to_string())
     }
 }
 

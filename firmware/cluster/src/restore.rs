@@ -101,6 +101,7 @@ impl ClusterBackup {
 
 impl ClusterContent {
     /// One part for each object or stack revision, with every object after those that it refers to.
+    #[deny(unused_variables)]
     fn split(self) -> Vec<Self> {
         let Self {
             settings,

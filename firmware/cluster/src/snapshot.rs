@@ -17,8 +17,9 @@ use crate::{
     OsRollout, PasswordHash, Service, ServiceId, Stack, Task, TaskId, TaskSpec, Timestamp, Version,
     Volumes,
     format::{self, FormatError, Used, Vocabulary},
+    index::Index,
     restore::RestoreState,
-    table::Table,
+    table::{Objects, Table},
 };
 
 /// The bytes are not a snapshot that this firmware reads.
@@ -79,32 +80,56 @@ pub fn used(state: &ClusterState) -> Used {
     format::used(&snapshot(state))
 }
 
+#[deny(unused_variables)]
 fn snapshot(state: &ClusterState) -> Snapshot {
+    let ClusterState {
+        version,
+        cluster,
+        nodes,
+        services,
+        tasks,
+        images,
+        removed_nodes,
+        accesses,
+        owner_password,
+        networks,
+        documents,
+        guests,
+        volumes,
+        os_rollout,
+        stacks,
+        restore,
+        offsite,
+        ingress_settings,
+        acme,
+        index: _,
+        last_origin: _,
+    } = state;
     let mut table = SpecTable::default();
     let nothing = Arc::<TaskSpec>::default();
-    let tasks = state.tasks.values();
-    let tasks = tasks.map(|task| (WrittenTask::of(task, Arc::clone(&nothing)), table.place(task)));
+    let tasks =
+        tasks.values().map(|task| (WrittenTask::of(task, Arc::clone(&nothing)), table.place(task)));
     Snapshot {
-        version: state.version,
-        cluster: state.cluster.clone(),
-        nodes: state.nodes.values().cloned().collect(),
-        services: state.services.clone(),
+        version: *version,
+        cluster: cluster.clone(),
+        nodes: nodes.values().cloned().collect(),
+        services: services.clone(),
         tasks: tasks.collect(),
         specs: table.specs,
-        images: state.images.values().cloned().collect(),
-        removed_nodes: state.removed_nodes.iter().map(|(id, at)| (*id, *at)).collect(),
-        accesses: state.accesses.clone(),
-        owner_password: state.owner_password.clone(),
-        networks: state.networks.clone(),
-        documents: state.documents.clone(),
-        guests: state.guests.values().cloned().collect(),
-        volumes: state.volumes.clone(),
-        os_rollout: state.os_rollout.clone(),
-        offsite: state.offsite.clone(),
-        stacks: state.stacks.values().cloned().collect(),
-        restore: state.restore.clone(),
-        ingress_settings: state.ingress_settings.clone(),
-        acme: state.acme.clone(),
+        images: images.values().cloned().collect(),
+        removed_nodes: removed_nodes.iter().map(|(id, at)| (*id, *at)).collect(),
+        accesses: accesses.clone(),
+        owner_password: owner_password.clone(),
+        networks: networks.clone(),
+        documents: documents.clone(),
+        guests: guests.values().cloned().collect(),
+        volumes: volumes.clone(),
+        os_rollout: os_rollout.clone(),
+        offsite: offsite.clone(),
+        stacks: stacks.values().cloned().collect(),
+        restore: restore.clone(),
+        ingress_settings: ingress_settings.clone(),
+        acme: acme.clone(),
     }
 }
 
@@ -112,29 +137,73 @@ fn snapshot(state: &ClusterState) -> Snapshot {
 ///
 /// # Errors
 /// If they are damaged, or say anything that this firmware does not know.
+#[deny(unused_variables)]
 pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
-    let held: Snapshot = format::decode_whole(bytes)?;
+    let Snapshot {
+        version,
+        cluster,
+        nodes,
+        services,
+        mut specs,
+        tasks,
+        images,
+        removed_nodes,
+        accesses,
+        owner_password,
+        networks,
+        documents,
+        guests,
+        volumes,
+        os_rollout,
+        stacks,
+        restore,
+        offsite,
+        ingress_settings,
+        acme,
+    } = format::decode_whole(bytes)?;
     let mut state = ClusterState {
-        version: held.version,
-        cluster: held.cluster,
-        nodes: held.nodes.into_iter().map(|node| (node.id, node)).collect(),
-        images: held.images.into_iter().map(|image| (image.digest, image)).collect(),
-        removed_nodes: Arc::new(held.removed_nodes.into_iter().collect()),
-        accesses: held.accesses,
-        owner_password: held.owner_password,
-        networks: held.networks,
-        documents: held.documents,
-        volumes: held.volumes,
-        os_rollout: held.os_rollout,
-        offsite: held.offsite,
-        restore: held.restore,
-        ingress_settings: held.ingress_settings,
-        acme: held.acme,
-        stacks: held.stacks.into_iter().map(|stack| (stack.name.clone(), stack)).collect(),
-        ..ClusterState::default()
+        version,
+        cluster,
+        nodes: nodes.into_iter().map(|node| (node.id, node)).collect(),
+        images: images.into_iter().map(|image| (image.digest, image)).collect(),
+        removed_nodes: Arc::new(removed_nodes.into_iter().collect()),
+        accesses,
+        owner_password,
+        networks,
+        documents,
+        volumes,
+        os_rollout,
+        offsite,
+        restore,
+        ingress_settings,
+        acme,
+        stacks: stacks.into_iter().map(|stack| (stack.name.clone(), stack)).collect(),
+        // These are filled below, together with the index.
+        services: Table::default(),
+        tasks: Objects::default(),
+        guests: Objects::default(),
+        index: Index::default(),
+        last_origin: None,
     };
-    let mut specs = held.specs;
-    for service in held.services.all().values() {
+    install_services(&mut state, &services, &mut specs);
+    let mut origins = Origins::new();
+    for (task, place) in tasks {
+        let spec = specs.get(place).cloned();
+        let spec = spec.ok_or(DecodeError::MissingSpec { id: task.id })?;
+        state.put_task(WrittenTask { spec, ..task }.read(&mut origins));
+    }
+    for guest in guests {
+        state.enter_guest(Arc::unwrap_or_clone(guest));
+    }
+    Ok(state)
+}
+
+fn install_services(
+    state: &mut ClusterState,
+    services: &Table<Service>,
+    specs: &mut Vec<Arc<TaskSpec>>,
+) {
+    for service in services.all().values() {
         let mut service = Service::clone(service);
         // The tasks share what they run with their service again.
         match specs.iter().find(|spec| **spec == service.spec.task) {
@@ -144,16 +213,6 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         state.index.readdress(&[], &service.endpoint.addresses);
         state.services.put(service);
     }
-    let mut origins = Origins::new();
-    for (task, place) in held.tasks {
-        let spec = specs.get(place).cloned();
-        let spec = spec.ok_or(DecodeError::MissingSpec { id: task.id })?;
-        state.put_task(WrittenTask { spec, ..task }.read(&mut origins));
-    }
-    for guest in held.guests {
-        state.enter_guest(Arc::unwrap_or_clone(guest));
-    }
-    Ok(state)
 }
 
 /// The specifications met so far. One is found by its service and version first: comparing them is

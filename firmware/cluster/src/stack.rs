@@ -21,6 +21,19 @@ pub struct Stack {
     pub revisions: Vec<StackRevision>,
     /// Pruned networks, which the leader removes once their last task has stopped.
     pub retired_networks: Vec<NetworkId>,
+    /// What installed it. Later deployments keep the owner.
+    pub owner: StackOwner,
+}
+
+/// What installed a stack. Automation changes only its own stacks. Variants are only ever appended.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum StackOwner {
+    /// A user deployed it.
+    #[default]
+    User,
+    /// Bramble deployed it because of a setting.
+    System,
 }
 
 /// One deployment of a stack.

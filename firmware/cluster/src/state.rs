@@ -15,7 +15,8 @@ use crate::{
 /// Everything that the managers agree on.
 ///
 /// A clone shares everything, at any size. Only [`ClusterState::apply`] changes it, so
-/// that the indexes always follow the objects.
+/// that the indexes always follow the objects. Equality, snapshots and backups destructure it
+/// without `..`, so that the compiler reports a field that they omit.
 #[derive(Debug, Clone, Default)]
 pub struct ClusterState {
     pub(crate) version: Version,
@@ -44,26 +45,50 @@ pub struct ClusterState {
 
 /// Two states are equal if they hold the same; the indexes follow from that.
 impl PartialEq for ClusterState {
+    #[deny(unused_variables)]
     fn eq(&self, other: &Self) -> bool {
-        self.version == other.version
-            && self.cluster == other.cluster
-            && self.nodes == other.nodes
-            && self.services == other.services
-            && self.tasks == other.tasks
-            && self.images == other.images
-            && self.removed_nodes == other.removed_nodes
-            && self.accesses == other.accesses
-            && self.owner_password == other.owner_password
-            && self.networks == other.networks
-            && self.documents == other.documents
-            && self.guests == other.guests
-            && self.volumes == other.volumes
-            && self.os_rollout == other.os_rollout
-            && self.stacks == other.stacks
-            && self.offsite == other.offsite
-            && self.restore == other.restore
-            && self.ingress_settings == other.ingress_settings
-            && self.acme == other.acme
+        let Self {
+            version,
+            cluster,
+            nodes,
+            services,
+            tasks,
+            images,
+            removed_nodes,
+            accesses,
+            owner_password,
+            networks,
+            documents,
+            guests,
+            volumes,
+            os_rollout,
+            stacks,
+            restore,
+            offsite,
+            ingress_settings,
+            acme,
+            index: _,
+            last_origin: _,
+        } = self;
+        *version == other.version
+            && *cluster == other.cluster
+            && *nodes == other.nodes
+            && *services == other.services
+            && *tasks == other.tasks
+            && *images == other.images
+            && *removed_nodes == other.removed_nodes
+            && *accesses == other.accesses
+            && *owner_password == other.owner_password
+            && *networks == other.networks
+            && *documents == other.documents
+            && *guests == other.guests
+            && *volumes == other.volumes
+            && *os_rollout == other.os_rollout
+            && *stacks == other.stacks
+            && *restore == other.restore
+            && *offsite == other.offsite
+            && *ingress_settings == other.ingress_settings
+            && *acme == other.acme
     }
 }
 

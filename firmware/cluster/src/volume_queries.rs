@@ -1,10 +1,10 @@
 //! Questions about volumes that need the nodes, services and tasks too.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use crate::{
-    ClusterState, Command, Node, NodeId, NodeState, Service, ServiceMode, ServiceSpec, Slot, Task,
-    Volume, VolumeCommand, VolumeState, Volumes, format,
+    ClusterState, Node, NodeId, NodeState, Service, ServiceMode, ServiceSpec, Slot, Task, Volume,
+    VolumeState, Volumes,
 };
 
 impl ServiceSpec {
@@ -23,17 +23,6 @@ impl ClusterState {
     /// A node that has neither left nor been removed.
     pub fn member(&self, id: NodeId) -> Option<&Node> {
         self.node(id).filter(|node| !node.has_left)
-    }
-
-    /// A node that must be updated before volumes can be tracked. Nodes that are down count: one
-    /// that reboots into a trial of this release must still be able to fall back.
-    pub fn node_without_volume_support(&self) -> Option<&Node> {
-        static USED: LazyLock<format::Used> =
-            LazyLock::new(|| format::used(&Command::Volume(VolumeCommand::Track)));
-        if self.volumes.is_tracked() {
-            return None;
-        }
-        self.members_lacking(&USED).next()
     }
 
     /// The services that are bound to a volume and still mount it, at any number of replicas.

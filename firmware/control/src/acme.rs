@@ -10,7 +10,7 @@ use bramble_api_types::{
     json::rfc3339,
 };
 use bramble_cluster::{
-    ClusterState, Command, Metric, Timestamp,
+    ClusterState, Command, Feature, Metric, Timestamp,
     acme::{Acme, AcmeChange, AcmeCommand, AcmeEntry},
     whole,
 };
@@ -73,12 +73,7 @@ pub async fn configure(cluster: &Cluster, update: AcmeUpdate) -> Result<(), Cont
     let state = cluster.state();
     let acme = state.acme().cloned().unwrap_or_default();
     let settings = settings::merge(&acme.settings, update).map_err(ControlError::BadRequest)?;
-    if let Some(node) = state.node_without_ingress() {
-        return Err(ControlError::Conflict(format!(
-            "node {} runs firmware without ingress; update or remove it first",
-            node.description.hostname
-        )));
-    }
+    state.require(Feature::Ingress)?;
     submit(cluster, &acme, AcmeChange::Configure(settings)).await
 }
 

@@ -1,12 +1,13 @@
 //! The errors of operations. Docker clients match on some of the messages and on the status codes.
 
 use bramble_api_types::{InvalidField, stack::ErrorLocation};
-use bramble_cluster::{Kind, Rejection, chain};
+use bramble_cluster::{Kind, Rejection, Unsupported, chain};
 use bramble_compose::ComposeError;
 use bramble_engine::{CreateNetworkError, EngineError, JoinError, RemoveNetworkError};
 use bramble_manager::consensus::ProposeError;
 use bramble_storage::backup::BackupError;
 use hyper::StatusCode;
+use tokio::sync::watch::error::RecvError;
 
 /// Why an operation failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -157,6 +158,19 @@ impl From<ProposeError> for ControlError {
             ProposeError::Uncertain => Self::Uncertain(message),
             _ => Self::Unavailable(message),
         }
+    }
+}
+
+impl From<Unsupported> for ControlError {
+    fn from(error: Unsupported) -> Self {
+        Self::Conflict(error.to_string())
+    }
+}
+
+/// The manager holds the senders of the state and the leadership.
+impl From<RecvError> for ControlError {
+    fn from(_: RecvError) -> Self {
+        Self::Unavailable("the manager has stopped".to_owned())
     }
 }
 

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use bramble_api_types::ingress::{IngressStatus, Proxy, Route, Settings, SettingsUpdate};
 use bramble_cluster::{
-    Command, ServiceId, ServiceSpec, Subnet,
+    Command, Feature, ServiceId, ServiceSpec, Subnet,
     ingress::{IngressCommand, IngressSettings, PROXY_SERVICE},
 };
 use bramble_planner::ingress::{problems, route_state, url};
@@ -49,11 +49,8 @@ pub async fn configure(
     update: SettingsUpdate,
 ) -> Result<Settings, ControlError> {
     let state = control.cluster.state();
-    if let Some(node) = state.node_without_ingress().filter(|_| !state.is_ingress_enabled()) {
-        return Err(ControlError::Conflict(format!(
-            "update node {} first: it does not support ingress",
-            node.description.hostname
-        )));
+    if !state.is_ingress_enabled() {
+        state.require(Feature::Ingress)?;
     }
     let image = update.image.map(|image| match image.trim() {
         "" => IngressSettings::default().image,
@@ -95,7 +92,7 @@ pub(crate) async fn admit(
 /// for that, routes are stored and reported as blocked.
 pub(crate) async fn enable(control: &Control) -> Result<(), ControlError> {
     let state = control.cluster.state();
-    if !state.is_ingress_enabled() && state.node_without_ingress().is_none() {
+    if !state.is_ingress_enabled() && state.supports(Feature::Ingress) {
         control.cluster.change(Command::Ingress(IngressCommand::Enable(Box::default()))).await?;
     }
     Ok(())

@@ -31,6 +31,7 @@ pub mod health;
 pub mod images;
 pub mod ingress;
 pub mod leader;
+pub mod leader_loop;
 pub mod live;
 pub mod live_view;
 pub mod local_node;

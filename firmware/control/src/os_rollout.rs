@@ -7,18 +7,15 @@
 use std::{convert::Infallible, time::Duration};
 
 use bramble_cluster::{
-    Availability, Command, DRAINED_LABEL, NodeId, NodeState, OsRollout, OsRolloutCommand,
+    Availability, Command, DRAINED_LABEL, Feature, NodeId, NodeState, OsRollout, OsRolloutCommand,
     OsRolloutState, Role, Version, chain,
 };
 use bramble_planner::os_update::{Driver, Node, System};
 use futures_util::future::join_all;
-use tokio::{
-    sync::watch,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
-use crate::{Control, ControlError, cluster::Cluster, os};
+use crate::{Control, ControlError, cluster::Cluster, leader_loop, os};
 
 /// The source of the health warning about a failed update.
 pub const WARNING_SOURCE: &str = "updates";
@@ -51,7 +48,7 @@ impl OsRollouts<'_> {
                 return Ok(value);
             }
             tokio::select! {
-                changed = states.changed() => changed.map_err(stopped)?,
+                changed = states.changed() => changed?,
                 _ = local.changed() => {}
             }
         }
@@ -65,7 +62,7 @@ impl OsRollouts<'_> {
         let _submitting = self.0.local_rollout.submitting.lock().await;
         let (state, local) = (self.0.state(), self.0.local_rollout.rollout.borrow().clone());
         let is_local_active = local.as_ref().is_some_and(|rollout| rollout.state.is_active());
-        if state.can_replicate_os_rollout() && !is_local_active {
+        if state.supports(Feature::OsRollouts) && !is_local_active {
             self.0.change(Command::OsRollout(command)).await?;
             self.0.local_rollout.rollout.send_replace(None);
             return Ok(());
@@ -93,14 +90,11 @@ impl OsRollouts<'_> {
         control: &Control,
         warn: impl Fn(Vec<String>),
     ) -> Result<Infallible, ControlError> {
-        let (mut leadership, me) = (self.0.leadership.clone(), self.0.node);
-        loop {
-            leadership.wait_for(|it| it.is_leader_here).await.map_err(stopped)?;
-            tokio::select! {
-                ended = self.drive(control, &warn) => return ended,
-                _ = leadership.wait_for(|it| it.leader.is_some_and(|leader| leader != me)) => {}
-            }
-            self.0.local_rollout.rollout.send_replace(None);
+        let discard = || drop(self.0.local_rollout.rollout.send_replace(None));
+        let drive = || self.drive(control, &warn);
+        tokio::select! {
+            ended = leader_loop::run(self.0, "OS update", &warn, drive) => ended,
+            ended = leader_loop::on_takeover(self.0, discard) => ended,
         }
     }
 
@@ -189,10 +183,6 @@ impl OsRollouts<'_> {
         join_all(requests).await;
         observed
     }
-}
-
-fn stopped(_: watch::error::RecvError) -> ControlError {
-    ControlError::Unavailable("the manager has stopped".to_owned())
 }
 
 /// A node's OS status for the planner; `None` if it does not respond.

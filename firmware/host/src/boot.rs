@@ -54,7 +54,7 @@ pub struct Boot {
 }
 
 /// Boots this machine. Must be called by process 1, while it has one thread.
-pub fn run() -> Boot {
+pub fn run(built_at: Duration) -> Boot {
     let places = Places::default();
     let mut boot = Booting::begin();
     boot.phase("mounts", mounts::mount_all);
@@ -69,14 +69,14 @@ pub fn run() -> Boot {
         })
     });
     let is_trial = boot.phase("slot", |found| know_slot(&places, disk.as_ref(), found));
-    boot.phase("clock", |found| clock::raise_to_floor(&places, found));
+    boot.phase("clock", |found| clock::raise_to_floor(built_at, &places, found));
     let card =
         boot.phase("configuration", |found| configuration::read(&places, disk.as_ref(), found));
     let is_temporary = boot.phase("data", |found| {
         let is_temporary =
             data::open(&places, disk.as_ref(), found, &mut || feed(watchdog.as_mut()));
         // The time of the last orderly end lies on what was just mounted.
-        clock::raise_to_floor(&places, found);
+        clock::raise_to_floor(built_at, &places, found);
         is_temporary
     });
     boot.phase("memory", |found| {

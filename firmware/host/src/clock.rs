@@ -25,11 +25,6 @@ use crate::{
 const FILE: &str = "clock";
 /// No system of ours with this source was built before: 21 November 2026.
 const FIRST_BUILD: u64 = 1_795_219_200;
-/// The build's time, for builds that state one (reproducible-builds.org); else the commit's.
-const BUILD: Option<&str> = match option_env!("SOURCE_DATE_EPOCH") {
-    None => option_env!("BRAMBLE_COMMIT_TIME"),
-    stated => stated,
-};
 /// A saved time beyond this is a mistake and no floor: 1 January 2100.
 const LATEST: u64 = 4_102_444_800;
 /// Clocks that differ by less are not worth a word.
@@ -74,17 +69,17 @@ pub fn step(to: Duration) -> Result<(), ClockError> {
         .map_err(|source| ClockError::Set { to: seconds, source: source.into() })
 }
 
-/// When this system was built, since 1970, or a time before that.
-pub fn built_at() -> Duration {
-    let build = BUILD.and_then(|text| text.parse().ok()).unwrap_or(FIRST_BUILD);
+/// When this system was built, since 1970, or a time before that. `stated` is in seconds.
+pub fn built_at(stated: Option<&str>) -> Duration {
+    let build = stated.and_then(|text| text.parse().ok()).unwrap_or(FIRST_BUILD);
     Duration::from_secs(build.clamp(FIRST_BUILD, LATEST))
 }
 
 /// The latest time that is known to be past, since 1970. `data` is Bramble's folder on the data
 /// partition, `image` what the image says about itself.
-pub fn floor(image: &Path, data: &Path) -> Duration {
+pub fn floor(built_at: Duration, image: &Path, data: &Path) -> Duration {
     let times = [image.join("version"), data.join(FILE)].map(|path| written(&path));
-    times.into_iter().flatten().fold(built_at(), Duration::max)
+    times.into_iter().flatten().fold(built_at, Duration::max)
 }
 
 /// Writes the time down for the next boot. Costs one small write: do it at an orderly end, and when
@@ -104,9 +99,9 @@ pub fn since_power_on() -> Duration {
 }
 
 /// Sets the clock to the floor if it is behind it.
-pub(crate) fn raise_to_floor(places: &Places, findings: &mut Findings) {
+pub(crate) fn raise_to_floor(built_at: Duration, places: &Places, findings: &mut Findings) {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    let floor = floor(&places.image, &places.bramble());
+    let floor = floor(built_at, &places.image, &places.bramble());
     if now + TOLERANCE >= floor {
         return;
     }
@@ -139,14 +134,14 @@ mod tests {
         let (image, data) = (folder.path().join("image"), folder.path().join("data"));
         fs::create_dir_all(&image).unwrap();
         fs::create_dir_all(&data).unwrap();
-        let bare = floor(&image, &data);
+        let bare = floor(built_at(None), &image, &data);
         assert!(bare.as_secs() >= FIRST_BUILD);
         write(&image.join("version"), bare.as_secs() + 100);
-        assert_eq!(floor(&image, &data).as_secs(), bare.as_secs() + 100);
+        assert_eq!(floor(built_at(None), &image, &data).as_secs(), bare.as_secs() + 100);
         write(&data.join(FILE), bare.as_secs() + 200);
-        assert_eq!(floor(&image, &data).as_secs(), bare.as_secs() + 200);
+        assert_eq!(floor(built_at(None), &image, &data).as_secs(), bare.as_secs() + 200);
         write(&data.join(FILE), LATEST + 1);
-        assert_eq!(floor(&image, &data).as_secs(), bare.as_secs() + 100);
+        assert_eq!(floor(built_at(None), &image, &data).as_secs(), bare.as_secs() + 100);
     }
 
     #[test]

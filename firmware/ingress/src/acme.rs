@@ -25,15 +25,13 @@ use std::{
 
 use bramble_cluster::{Timestamp, acme::Acme};
 use bramble_control::{
-    Control,
+    Control, ControlError,
     acme::{problems, wall_clock},
+    leader_loop,
 };
 use bramble_planner::certificates::{self, Action};
 use futures_util::future::BoxFuture;
-use tokio::{
-    sync::watch::error::RecvError,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use self::job::{Job, Shared};
@@ -58,25 +56,19 @@ struct Running {
 pub async fn run(
     control: Arc<Control>,
     warn: impl Fn(Vec<String>) + Send + Sync,
-) -> Result<Infallible, RecvError> {
+) -> Result<Infallible, ControlError> {
     let cluster = &control.cluster;
-    let mut leadership = cluster.leadership.clone();
-    loop {
-        leadership.wait_for(|it| it.is_leader_here).await?;
+    let controller = || {
         let connector = control.images.registries().connector().clone();
-        let shared = Shared::new(cluster.states.clone(), Arc::clone(&cluster.propose), connector);
-        tokio::select! {
-            ended = lead(shared, &warn) => return ended,
-            _ = leadership.wait_for(|it| !it.is_leader_here) => {}
-        }
-        warn(Vec::new());
-    }
+        lead(Shared::new(cluster.states.clone(), Arc::clone(&cluster.propose), connector), &warn)
+    };
+    leader_loop::run(cluster, "certificates", &warn, controller).await
 }
 
 async fn lead(
     shared: Arc<Shared>,
     warn: &(dyn Fn(Vec<String>) + Sync),
-) -> Result<Infallible, RecvError> {
+) -> Result<Infallible, ControlError> {
     let mut states = shared.states.clone();
     let mut jobs: BTreeMap<String, Running> = BTreeMap::new();
     let mut checks: BTreeMap<String, Timestamp> = BTreeMap::new();

@@ -1,15 +1,12 @@
 //! The leader's loop, which keeps the proxy's service and configuration current.
 
-use std::{convert::Infallible, mem::replace, sync::Arc, time::Duration};
+use std::{convert::Infallible, mem::replace, sync::Arc};
 
 use bramble_cluster::{ClusterState, Command, ingress::PROXY_SERVICE};
-use bramble_control::{Control, ControlError, images::resolve};
+use bramble_control::{Control, ControlError, images::resolve, leader_loop};
 use bramble_planner::ingress::{next_command, problems};
-use tokio::{sync::watch::error::RecvError, time::sleep};
 
 use crate::caddy::Configuration;
-
-const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Deploys the proxy whenever this node leads, and passes health warnings to `warn`.
 ///
@@ -18,36 +15,28 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 pub async fn run(
     control: Arc<Control>,
     warn: impl Fn(Vec<String>),
-) -> Result<Infallible, RecvError> {
-    let mut leadership = control.cluster.leadership.clone();
-    loop {
-        leadership.wait_for(|it| it.is_leader_here).await?;
-        tokio::select! {
-            stopped = lead(&control, &warn) => return stopped,
-            lost = leadership.wait_for(|it| !it.is_leader_here) => drop(lost?),
-        }
-        warn(Vec::new());
-    }
+) -> Result<Infallible, ControlError> {
+    leader_loop::run(&control.cluster, "ingress", &warn, || lead(&control, &warn)).await
 }
 
-async fn lead(control: &Control, warn: &impl Fn(Vec<String>)) -> Result<Infallible, RecvError> {
+async fn lead(control: &Control, warn: &impl Fn(Vec<String>)) -> Result<Infallible, ControlError> {
     let mut states = control.cluster.states.clone();
     loop {
         let mut state = Arc::clone(&states.borrow_and_update());
         let error = step(control, &state).await.err();
         // A conflict with another change is no problem: the next step starts from its result.
-        let failure = error.iter().filter(|_| !state.may_alter_proxy(&control.cluster.state()));
-        let failure = failure.map(|error| format!("failed to update the proxy: {error}"));
-        let warnings = problems(&state).into_iter().chain(failure);
-        warn(warnings.map(|text| format!("ingress: {text}")).collect());
-        // Repeating a rejected command on the same state would only fill the log.
-        if error.is_some_and(|error| error.status().is_server_error()) {
-            sleep(RETRY_INTERVAL).await;
-        } else {
-            states
-                .wait_for(|next| replace(&mut state, Arc::clone(next)).may_alter_proxy(next))
-                .await?;
+        let error = error.filter(|_| !state.may_alter_proxy(&control.cluster.state()));
+        let mut warnings = problems(&state);
+        if let Some(error) = error {
+            let text = format!("failed to update the proxy: {error}");
+            if error.status().is_server_error() {
+                return Err(ControlError::Unavailable(text));
+            }
+            // Repeating a rejected command on the same state would only fill the log.
+            warnings.push(text);
         }
+        warn(warnings.iter().map(|text| format!("ingress: {text}")).collect());
+        states.wait_for(|next| replace(&mut state, Arc::clone(next)).may_alter_proxy(next)).await?;
     }
 }
 

@@ -6,8 +6,8 @@ mod status;
 use std::{collections::BTreeSet, net::SocketAddr};
 
 use bramble_cluster::{
-    ClusterState, Command, ContainerNetwork, Content, MappedIngress, PortProtocol, Service,
-    ServiceId,
+    ClusterState, Command, ContainerNetwork, Content, Feature, MappedIngress, PortProtocol,
+    Service, ServiceId,
     ingress::{IngressCommand, PROXY_SECRET, PROXY_SERVICE, Route},
 };
 
@@ -21,7 +21,7 @@ pub use self::{
 pub fn next_command(state: &ClusterState, render: impl FnOnce() -> Content) -> Option<Command> {
     let (id, has_routes) = (PROXY_SERVICE, !state.routes().is_empty());
     if !state.is_ingress_enabled() {
-        let is_due = has_routes && state.node_without_ingress().is_none();
+        let is_due = has_routes && state.supports(Feature::Ingress);
         return is_due.then(|| Command::Ingress(IngressCommand::Enable(Box::default())));
     }
     let (service, secret) = (state.service(id), state.documents().get(&PROXY_SECRET));

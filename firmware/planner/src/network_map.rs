@@ -6,8 +6,8 @@ use std::{
 };
 
 use bramble_cluster::{
-    Access, Changes, Cluster, ClusterState, ContainerNetwork, DesiredState, Digest, Generation,
-    Guest, ImageReference, MappedAuthority, MappedBoard, MappedEndpoint, MappedGuest,
+    Access, Changes, Cluster, ClusterState, ContainerNetwork, DesiredState, Digest, Feature,
+    Generation, Guest, ImageReference, MappedAuthority, MappedBoard, MappedEndpoint, MappedGuest,
     MappedNetwork, MappedTask, NetworkId, NetworkMap, Node, NodeState, Service, Task, TaskState,
     template::Context,
 };
@@ -54,10 +54,7 @@ pub fn network_map(state: &ClusterState, term: u64) -> NetworkMap {
         key: state.cluster().and_then(|cluster| cluster.spec.key),
         members: state.nodes().values().map(|node| (node.id, node.key)).collect(),
         volumes: state.volumes().all().iter().map(|(id, it)| (*id, it.clone())).collect(),
-        survey: state
-            .node_without_volume_support()
-            .is_none()
-            .then(|| state.volumes().survey().clone()),
+        survey: state.supports(Feature::Volumes).then(|| state.volumes().survey().clone()),
         ingress: ingress::mapped(state).map(Into::into),
     }
 }

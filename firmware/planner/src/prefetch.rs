@@ -7,7 +7,7 @@ mod orders;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
-    ClusterState, Command, Image, Node, NodeId, NodeState, Prefetch, PrefetchCommand,
+    ClusterState, Command, Feature, Image, Node, NodeId, NodeState, Prefetch, PrefetchCommand,
     PrefetchPurpose, PrefetchState, Service, Slot, TaskSpec, Timestamp,
 };
 
@@ -42,7 +42,7 @@ pub(crate) fn reconcile(
             changes.push((node, Some(Prefetch { planned_at, purpose, state })));
         }
     }
-    if !changes.is_empty() && view.state.supports_prefetch() {
+    if !changes.is_empty() && view.state.supports(Feature::Prefetch) {
         for (node, prefetch) in changes {
             let command = PrefetchCommand::Set(service.id, prefetch);
             draft.command(Command::Prefetch { node, command });

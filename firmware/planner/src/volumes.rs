@@ -8,7 +8,9 @@ mod node;
 pub(crate) mod replication;
 mod retention;
 
-use bramble_cluster::{ClusterState, Command, NodeState, Task, VolumeCommand, VolumeState};
+use bramble_cluster::{
+    ClusterState, Command, Feature, NodeState, Task, VolumeCommand, VolumeState,
+};
 
 pub use self::{
     migration::{MoveError, best_node_for, plan_move},
@@ -22,7 +24,7 @@ pub(crate) fn reconcile(view: &View<'_>, draft: &mut Draft<'_>) {
     let state = view.state;
     if !state.volumes().is_tracked() {
         let has_data = state.services().values().any(|service| service.spec.task.writes_data());
-        if has_data && state.node_without_volume_support().is_none() {
+        if has_data && state.supports(Feature::Volumes) {
             draft.last_command(Command::Volume(VolumeCommand::Track));
         }
         return;

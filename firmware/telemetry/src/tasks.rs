@@ -4,7 +4,7 @@ use std::convert::Infallible;
 
 use bramble_cluster::chain;
 use bramble_config::MqttConfig;
-use bramble_control::volumes::status::Observations;
+use bramble_control::{leader_loop, os_rollout::WARNING_SOURCE, volumes::status::Observations};
 use bramble_node::Stopped;
 use tokio::sync::{mpsc, watch};
 
@@ -40,17 +40,21 @@ async fn lead(
     offers: &watch::Sender<Offers>,
     observed: &watch::Sender<Observations>,
 ) -> Result<Infallible, Stopped> {
-    let (mut leadership, me) = (control.cluster.leadership.clone(), control.cluster.node);
+    let cluster = &control.cluster;
     let updates = Updates { control, url: config.updates.as_deref(), offers, warnings };
-    loop {
-        leadership.wait_for(|it| it.is_leader_here).await.map_err(|_| Stopped("the manager"))?;
+    let warn_of_updates = |texts| warnings.set(WARNING_SOURCE, texts);
+    let observe = || async {
         tokio::select! {
-            ended = updates.run() => return ended,
-            ended = volumes::poll(control, observed) => return ended,
-            never = builtin_broker::deploy(config, control, warnings) => match never {},
-            _ = leadership.wait_for(|it| it.leader.is_some_and(|leader| leader != me)) => {}
+            ended = updates.run() => ended,
+            ended = volumes::poll(control, observed) => ended,
         }
-        offers.send_replace(Offers::default());
-        warnings.set("broker", Vec::new());
+    };
+    let warn_of_broker = |texts| warnings.set("broker", texts);
+    let maintain = || builtin_broker::maintain(config, control, &warn_of_broker);
+    tokio::select! {
+        _ = leader_loop::run(cluster, "[mqtt] updates", &warn_of_updates, observe) => {}
+        _ = leader_loop::run(cluster, "[mqtt] broker", &warn_of_broker, maintain) => {}
+        _ = leader_loop::on_takeover(cluster, || drop(offers.send_replace(Offers::default()))) => {}
     }
+    Err(Stopped("the manager"))
 }

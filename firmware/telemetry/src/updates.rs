@@ -10,14 +10,14 @@ use std::{
 
 use bramble_cluster::{ClusterState, NodeId, NodeState, OsRolloutCommand, chain};
 use bramble_control::{
-    Control,
+    Control, ControlError,
     images::resolve::newest_image,
     operating_system::{Archive, OsOffer},
     os,
     os_rollout::{OsRollouts, WARNING_SOURCE},
 };
 use bramble_host::update::peek_head;
-use bramble_node::{HealthWarnings, Stopped};
+use bramble_node::HealthWarnings;
 use semver::Version;
 use tokio::{
     io::AsyncReadExt,
@@ -37,7 +37,6 @@ const PAUSE: Duration = Duration::from_secs(1);
 const STAGING_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// The size of the start of an update file that holds its header.
 const HEAD_BYTES: u64 = 8 * 1_024;
-const STOPPED: Stopped = Stopped("the manager");
 
 /// These errors only become the text of a log line or a health warning.
 type Failure = Box<dyn Error + Send + Sync>;
@@ -52,7 +51,7 @@ pub(crate) struct Updates<'a> {
 }
 
 impl Updates<'_> {
-    pub(crate) async fn run(&self) -> Result<Infallible, Stopped> {
+    pub(crate) async fn run(&self) -> Result<Infallible, ControlError> {
         tokio::select! {
             ended = self.offer_images() => ended,
             ended = self.offer_systems() => ended,
@@ -61,7 +60,7 @@ impl Updates<'_> {
         }
     }
 
-    async fn offer_images(&self) -> Result<Infallible, Stopped> {
+    async fn offer_images(&self) -> Result<Infallible, ControlError> {
         let mut states = self.control.cluster.states.clone();
         let (mut known, mut due) = (BTreeMap::new(), Instant::now() + CHECK_INTERVAL);
         loop {
@@ -83,14 +82,14 @@ impl Updates<'_> {
                 std::mem::replace(&mut offers.images, images) != offers.images
             });
             match timeout_at(due, states.changed()).await {
-                Ok(changed) if Instant::now() < due => changed.map_err(|_| STOPPED)?,
+                Ok(changed) if Instant::now() < due => changed?,
                 _ => (known, due) = (BTreeMap::new(), Instant::now() + CHECK_INTERVAL),
             }
             sleep(PAUSE).await;
         }
     }
 
-    async fn offer_systems(&self) -> Result<Infallible, Stopped> {
+    async fn offer_systems(&self) -> Result<Infallible, ControlError> {
         let Some(url) = self.url else { return std::future::pending().await };
         let mut states = self.control.cluster.states.clone();
         let mut retry = PAUSE;
@@ -176,14 +175,14 @@ impl Updates<'_> {
     }
 
     /// Shows the nodes of the active rollout as being updated, whichever front end started it.
-    async fn show_rollout(&self) -> Result<Infallible, Stopped> {
+    async fn show_rollout(&self) -> Result<Infallible, ControlError> {
         loop {
             let rollouts = OsRollouts(&self.control.cluster);
             let changed = rollouts.wait_for(|rollout| {
                 let nodes = rollout.map(|rollout| rollout.nodes).unwrap_or_default();
                 (nodes != self.offers.borrow().installing).then_some(nodes)
             });
-            let nodes = changed.await.map_err(|_| STOPPED)?;
+            let nodes = changed.await?;
             self.offers.send_modify(|offers| offers.installing = nodes);
         }
     }

@@ -5,10 +5,9 @@ use std::{convert::Infallible, time::Duration};
 use bramble_api_types::live::Problem;
 use bramble_cluster::{ClusterId, ClusterState, NodeId, Volume};
 use bramble_control::{
-    Control,
+    Control, ControlError,
     volumes::status::{self, Observations},
 };
-use bramble_node::Stopped;
 use tokio::sync::watch;
 
 use crate::{
@@ -24,7 +23,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) async fn poll(
     control: &Control,
     observed: &watch::Sender<Observations>,
-) -> Result<Infallible, Stopped> {
+) -> Result<Infallible, ControlError> {
     let mut states = control.cluster.states.clone();
     loop {
         let state = states.borrow_and_update().clone();
@@ -32,7 +31,7 @@ pub(crate) async fn poll(
             published(&state).filter(|it| state.redundancy_gap(it).is_some()).collect();
         if behind.is_empty() {
             observed.send_if_modified(|it| !std::mem::take(it).is_empty());
-            states.changed().await.map_err(|_| Stopped("the manager"))?;
+            states.changed().await?;
         } else {
             observed.send_replace(status::observe(control, &state, &behind).await);
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -64,7 +64,7 @@ async fn a_stack_is_planned_deployed_changed_and_removed_by_any_board() {
     let listed = board.get("/bramble/stacks").await.json();
     assert_eq!(
         listed,
-        json!([{"Name": unique("shop"), "Services": 1, "Revision": 1, "Stopped": false}])
+        json!([{"Name": unique("shop"), "Services": 1, "Revision": 1, "Stopped": false, "Owner": "user"}])
     );
 
     let mut next = request(&COMPOSE.replace("replicas: 2", "replicas: 3"));

@@ -23,7 +23,7 @@ use bramble_control::{
     operating_system::Power, password::PasswordVerifier,
 };
 use bramble_engine::{Engine, LookAround, Networks, Options as EngineOptions, Surroundings};
-use bramble_host::{Sources, boot::Report, clock, led::Led};
+use bramble_host::{Sources, boot::Report, led::Led};
 use bramble_images::{ImageStore, ImageStoreOptions};
 use bramble_manager::Manager;
 use bramble_network::{ContainerLinks, serve_containers_alone, uplink::Status};
@@ -420,6 +420,6 @@ fn peering_config(
         discovery: Discovery::Mdns(uplink::settings::discovery_interfaces(config)),
         description: description.clone(),
         // A machine without a clock starts from here.
-        built_at: Timestamp::from_millis(clock::built_at().as_secs() * 1000),
+        built_at: Timestamp::from_millis(crate::built_at().as_secs() * 1000),
     })
 }

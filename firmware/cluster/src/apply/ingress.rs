@@ -1,11 +1,11 @@
 //! Commands about ingress, and the rule that a host name belongs to one service.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use super::Stamp;
 use crate::{
-    Applied, ClusterState, Command, Content, Document, DocumentKind, DocumentSpec, ImageName, Node,
-    Outcome, REGISTRY_PORT, REGISTRY_PORT_ALWAYS, Rejection, ServiceId, ServiceSpec, format,
+    Applied, ClusterState, Content, Document, DocumentKind, DocumentSpec, ImageName, Outcome,
+    REGISTRY_PORT, REGISTRY_PORT_ALWAYS, Rejection, ServiceId, ServiceSpec,
     ingress::{
         IngressCommand, IngressSettings, PROXY_SECRET, ROUTE_LABEL, proxy_labels, proxy_name,
     },
@@ -16,14 +16,6 @@ use crate::{
 const RESERVED_PORTS: [u16; 5] = [2376, 7420, 7443, REGISTRY_PORT, REGISTRY_PORT_ALWAYS];
 
 impl ClusterState {
-    /// A node that must be updated before ingress is enabled, even if it is down.
-    pub fn node_without_ingress(&self) -> Option<&Node> {
-        static USED: LazyLock<format::Used> = LazyLock::new(|| {
-            format::used(&Command::Ingress(IngressCommand::Enable(Box::default())))
-        });
-        self.members_lacking(&USED).next()
-    }
-
     /// Checks the routes that `spec` would give a service, unless it already has the same.
     pub fn check_route_change(&self, id: ServiceId, spec: &ServiceSpec) -> Result<(), Rejection> {
         if self.changes_routes(id, spec) { self.check_routes(id, spec) } else { Ok(()) }

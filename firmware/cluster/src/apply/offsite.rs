@@ -1,23 +1,14 @@
 //! Commands about off-site backups.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use super::Stamp;
-use crate::{
-    Applied, ClusterState, Command, Node, Offsite, OffsiteCommand, Outcome, Rejection, format,
-};
+use crate::{Applied, ClusterState, Offsite, OffsiteCommand, Outcome, Rejection};
 
 impl ClusterState {
     /// The off-site backups, if they are enabled.
     pub fn offsite(&self) -> Option<&Offsite> {
         self.offsite.as_deref()
-    }
-
-    /// A node that must be updated before a [`Command::Offsite`] is proposed, even if it is down.
-    pub fn node_without_offsite_support(&self) -> Option<&Node> {
-        static USED: LazyLock<format::Used> =
-            LazyLock::new(|| format::used(&Command::Offsite(OffsiteCommand::Disable)));
-        self.members_lacking(&USED).next()
     }
 
     pub(super) fn apply_offsite(&mut self, command: &OffsiteCommand, stamp: Stamp) -> Outcome {

@@ -1,22 +1,14 @@
 //! Commands about the OS rollout.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use super::Stamp;
-use crate::{Applied, ClusterState, Command, OsRollout, OsRolloutCommand, Outcome, format};
+use crate::{Applied, ClusterState, OsRollout, OsRolloutCommand, Outcome};
 
 impl ClusterState {
     /// The latest OS rollout.
     pub fn os_rollout(&self) -> Option<&OsRollout> {
         self.os_rollout.as_deref()
-    }
-
-    /// Whether a [`Command::OsRollout`] may be proposed. Nodes that are down count, because they
-    /// could not read the log when they return.
-    pub fn can_replicate_os_rollout(&self) -> bool {
-        static USED: LazyLock<format::Used> =
-            LazyLock::new(|| format::used(&Command::OsRollout(OsRolloutCommand::Cancel)));
-        self.os_rollout.is_some() || self.members_lacking(&USED).next().is_none()
     }
 
     pub(super) fn apply_os_rollout(&mut self, command: &OsRolloutCommand, stamp: Stamp) -> Outcome {

@@ -1,23 +1,10 @@
 //! Commands about prefetches.
 
-use std::sync::LazyLock;
-
 use crate::{
-    Applied, ClusterState, Command, NodeId, Outcome, PrefetchCommand, PrefetchReport,
-    PrefetchState, ServiceId, format, limits,
+    Applied, ClusterState, NodeId, Outcome, PrefetchCommand, PrefetchReport, PrefetchState, limits,
 };
 
 impl ClusterState {
-    /// Whether every member supports prefetches. Nodes that are down count, because they could not
-    /// read the log when they return.
-    pub fn supports_prefetch(&self) -> bool {
-        static USED: LazyLock<format::Used> = LazyLock::new(|| {
-            let command = PrefetchCommand::Set(ServiceId::from_random(0), None);
-            format::used(&Command::Prefetch { node: NodeId::from_random(0), command })
-        });
-        self.members_lacking(&USED).next().is_none()
-    }
-
     pub(super) fn apply_prefetch(&mut self, node: NodeId, command: &PrefetchCommand) -> Outcome {
         let (PrefetchCommand::Set(id, _)
         | PrefetchCommand::Report(PrefetchReport { service: id, .. })) = command;

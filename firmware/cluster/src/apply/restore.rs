@@ -124,27 +124,42 @@ impl ClusterState {
         Ok(next)
     }
 
+    #[deny(unused_variables)]
     fn install(&mut self, part: ClusterContent, stamp: Stamp) -> Result<(), Rejection> {
-        if let Some(settings) = part.settings {
+        let ClusterContent {
+            settings,
+            password,
+            accesses,
+            networks,
+            documents,
+            services,
+            stacks,
+            volumes,
+            node_labels,
+            finished_tasks,
+            ingress_settings,
+            acme,
+        } = part;
+        if let Some(settings) = settings {
             let own = &self.cluster().ok_or_else(no_cluster)?.spec;
             let (key, shared_address) = (own.key, own.shared_address.or(settings.shared_address));
             // A cluster that counts as unused may dissolve into another.
             let spec = ClusterSpec { key, shared_address, is_by_hand: true, ..settings };
             self.update_cluster(Version(0), &spec, stamp)?;
         }
-        self.ingress_settings = part.ingress_settings.or_else(|| self.ingress_settings.take());
-        self.acme = part.acme.or_else(|| self.acme.take());
+        self.ingress_settings = ingress_settings.or_else(|| self.ingress_settings.take());
+        self.acme = acme.or_else(|| self.acme.take());
         // The password and credentials of the person who restores must keep working.
-        self.owner_password = self.owner_password.take().or(part.password);
-        for access in part.accesses {
+        self.owner_password = self.owner_password.take().or(password);
+        for access in accesses {
             if self.accesses.check_new(access.id, &access.name).is_ok() {
                 self.accesses.put(access);
             }
         }
-        for network in part.networks {
+        for network in networks {
             self.install_network(network, stamp)?;
         }
-        for document in part.documents {
+        for document in documents {
             self.documents.check_new_of(
                 document.spec.kind.kind(),
                 document.id,
@@ -152,15 +167,15 @@ impl ClusterState {
             )?;
             self.documents.put(document);
         }
-        for service in part.services {
+        for service in services {
             self.install_service(service, stamp)?;
         }
-        for stack in part.stacks {
+        for stack in stacks {
             let earlier = self.stacks.get(&stack.name).map(|it| it.revisions.clone());
             let revisions = [earlier.unwrap_or_default(), stack.revisions].concat();
             self.stacks.insert(stack.name.clone(), Arc::new(Stack { revisions, ..stack }));
         }
-        for volume in part.volumes {
+        for volume in volumes {
             // The old location of a volume must not make a member delete or trust its copy.
             if self.member(volume.node).is_some() {
                 let reason = format!(
@@ -171,8 +186,8 @@ impl ClusterState {
             }
             self.install_volume(volume, stamp);
         }
-        self.restore_mut().node_labels.extend(part.node_labels);
-        for task in part.finished_tasks {
+        self.restore_mut().node_labels.extend(node_labels);
+        for task in finished_tasks {
             self.put_task(task.read(&mut Origins::new()));
         }
         Ok(())

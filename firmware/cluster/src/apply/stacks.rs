@@ -1,12 +1,12 @@
 //! Commands about stacks. A deployment is applied to a copy of the state, so it is atomic.
 
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 
 use super::Stamp;
 use crate::{
-    Applied, ClusterState, Command, Kind, NetworkId, Node, Objects, Outcome, PortConfig, Rejection,
-    Service, ServiceId, ServiceSpec, Stack, StackDeployment, StackRevision, Timestamp, Version,
-    format, limits,
+    Applied, ClusterState, Kind, NetworkId, Objects, Outcome, PortConfig, Rejection, Service,
+    ServiceId, ServiceSpec, Stack, StackDeployment, StackOwner, StackRevision, Timestamp, Version,
+    limits,
 };
 
 /// The kind and name of the object that made a deployment fail, and the reason.
@@ -21,14 +21,6 @@ impl ClusterState {
     /// The services of a stack, whether it is stored or not.
     pub fn services_of(&self, stack: &str) -> impl Iterator<Item = &Arc<Service>> {
         self.services().values().filter(move |service| service.spec.stack() == Some(stack))
-    }
-
-    /// A member whose release cannot store stacks. Nodes that are down count, because they could
-    /// not read the log when they return.
-    pub fn node_without_stacks(&self) -> Option<&Node> {
-        static USED: LazyLock<format::Used> =
-            LazyLock::new(|| format::used(&Command::DeployStack(Box::default())));
-        self.members_lacking(&USED).find(|node| !node.description.understands.is_empty())
     }
 
     /// The pruned networks that nothing uses any more.
@@ -63,6 +55,13 @@ impl ClusterState {
         for service in services.into_iter().filter(|it| it.is_stopped != is_stopped) {
             self.stamp_service(Service { is_stopped, ..Arc::unwrap_or_clone(service) }, stamp)?;
         }
+        Ok(Applied::Done)
+    }
+
+    pub(super) fn set_stack_owner(&mut self, name: &str, owner: StackOwner) -> Outcome {
+        let stack = self.stacks.get(name).ok_or_else(|| Rejection::not_found(Kind::Stack, name))?;
+        let stack = Stack { owner, ..Stack::clone(stack) };
+        self.stacks.insert(name.to_owned(), Arc::new(stack));
         Ok(Applied::Done)
     }
 

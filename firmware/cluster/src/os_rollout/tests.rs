@@ -1,6 +1,6 @@
 use super::*;
 use crate::{
-    ClusterState, Command, NodeDescription, NodeState, Outcome,
+    ClusterState, Command, Feature, NodeDescription, NodeState, Outcome,
     format::{self, Vocabulary},
     sample::{admission, apply_one, founded, node_id},
     snapshot,
@@ -76,9 +76,9 @@ fn an_older_node_prevents_replication_even_while_it_is_down() {
     let (id, version, message) = (node_id(2), Version(0), String::new());
     let down = Command::SetNodeState { id, version, state: NodeState::Down, message };
     apply_one(&mut state, 1_000, down).unwrap();
-    assert!(!state.can_replicate_os_rollout());
+    assert!(!state.supports(Feature::OsRollouts));
     describe(&mut state, 2, Vocabulary::own().clone());
-    assert!(state.can_replicate_os_rollout());
+    assert!(state.supports(Feature::OsRollouts));
 }
 
 /// Fields and variants may only be appended, which leaves these bytes readable.

@@ -17,8 +17,8 @@ use bramble_api_types::{
     offsite::{OffsiteBackup, OffsiteEvent, OffsiteRequest, OffsiteStatus},
 };
 use bramble_cluster::{
-    ClusterState, Command, Metric, OffsiteCommand, OffsiteRepository, OffsiteSettings, Timestamp,
-    whole,
+    ClusterState, Command, Feature, Metric, OffsiteCommand, OffsiteRepository, OffsiteSettings,
+    Timestamp, whole,
 };
 use bramble_planner::backup::offsite as planner;
 use tokio::sync::mpsc;
@@ -69,12 +69,7 @@ pub async fn enable(
     mut settings: OffsiteSettings,
 ) -> Result<(), ControlError> {
     settings.validate()?;
-    if let Some(node) = control.cluster.state().node_without_offsite_support() {
-        return Err(ControlError::Conflict(format!(
-            "node {} runs a release without off-site backups: update or remove it first",
-            node.description.hostname
-        )));
-    }
+    control.cluster.state().require(Feature::Offsite)?;
     let remote = Remote::new(&control, Some(settings.repository))?;
     remote.open(&control).await?.initialize().await?;
     settings.repository = remote.repository;

@@ -6,11 +6,11 @@ use bramble_api_types::{
     json::rfc3339,
     stack::{Accepted, Base, DeployRequest, ListedStack, Revision, StackSources, StackSpec},
 };
-use bramble_cluster::{CONTENT_LABEL, ClusterState, Command, StackRevision};
+use bramble_cluster::{CONTENT_LABEL, ClusterState, Command, Feature, StackRevision};
 use bramble_images::Credentials;
 use futures_util::future::try_join_all;
 
-use super::transaction::{Transaction, require_stacks};
+use super::transaction::Transaction;
 use crate::{Control, ControlError, images::resolve, leader, lookup, services::request};
 
 /// Lists the stacks that have services, whichever client deployed them.
@@ -26,6 +26,7 @@ pub fn list(control: &Control) -> Result<Vec<ListedStack>, ControlError> {
                 services: 0,
                 revision: revision.map(|it| it.number),
                 stopped: true,
+                owner: state.stacks().get(name).map(|stack| stack.owner).unwrap_or_default(),
             }
         });
         listed.services += 1;
@@ -109,7 +110,7 @@ pub async fn set_stopped(
     name: String,
     is_stopped: bool,
 ) -> Result<(), ControlError> {
-    require_stacks(&control.cluster.state())?;
+    control.cluster.state().require(Feature::Stacks)?;
     control.cluster.change(Command::SetStackStopped { name, is_stopped }).await.map(drop)
 }
 

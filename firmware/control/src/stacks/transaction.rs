@@ -7,8 +7,8 @@ use bramble_api_types::{
     stack::{Accepted, Base, DeployRequest, StackSpec},
 };
 use bramble_cluster::{
-    ClusterState, Command, Content, DocumentId, DocumentKind, ImageName, Kind, Labels, NetworkId,
-    STACK_LABEL, ServiceId, ServiceSpec, StackDeployment, limits,
+    ClusterState, Command, Content, DocumentId, DocumentKind, Feature, ImageName, Kind, Labels,
+    NetworkId, STACK_LABEL, ServiceId, ServiceSpec, StackDeployment, limits,
 };
 use bramble_images::Credentials;
 use futures_util::future::join_all;
@@ -67,7 +67,8 @@ impl<'a> Transaction<'a> {
             let exists = state.services_of(name).next().is_some();
             require_base(name, base, exists.then(|| revision.map_or(0, |it| it.number)))?;
         }
-        let outdated_node = state.node_without_stacks().map(|it| it.description.hostname.clone());
+        let outdated_node =
+            state.node_without(Feature::Stacks).map(|it| it.description.hostname.clone());
         let deployment = StackDeployment {
             name: name.to_owned(),
             planned_at: state.version(),
@@ -107,7 +108,7 @@ impl<'a> Transaction<'a> {
     /// Proposes the deployment. Once it is in the log, it needs neither the client nor this leader.
     pub(super) async fn commit(self, restores: Option<u64>) -> Result<Accepted, ControlError> {
         let Self { control, state, deployment, accepted, is_unchanged } = self;
-        require_stacks(&state)?;
+        state.require(Feature::Stacks)?;
         if deployment.services.iter().any(|(_, spec)| spec.has_route_labels()) {
             crate::ingress::enable(control).await?;
         }
@@ -285,14 +286,6 @@ pub(super) fn require_base(
         }
     };
     Err(ControlError::Refused { status: StatusCode::PRECONDITION_FAILED, message })
-}
-
-/// Fails while a node could not read a command about stacks.
-pub(super) fn require_stacks(state: &ClusterState) -> Result<(), ControlError> {
-    state.node_without_stacks().map_or(Ok(()), |node| {
-        let name = &node.description.hostname;
-        Err(ControlError::Conflict(format!("update node {name} first: it cannot store stacks")))
-    })
 }
 
 /// Names the object in an error. Status 404 is reserved for a leader that lacks the route.

@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use bramble_cluster::{ClusterState, Command, NodeId, Version, Volume, VolumeCommand, VolumeId};
+use bramble_cluster::{
+    ClusterState, Command, Feature, NodeId, Version, Volume, VolumeCommand, VolumeId,
+};
 use bramble_planner::volumes::best_node_for;
 pub use bramble_planner::volumes::needed_names;
 use serde::de::DeserializeOwned;
@@ -118,17 +120,8 @@ pub(crate) async fn read_from_leader<T: DeserializeOwned>(
     leader::run(control, call, async { local(&control.cluster.state()) }).await
 }
 
-/// Fails while some node runs a release without the catalog.
-pub(super) fn check_support(state: &ClusterState) -> Result<(), ControlError> {
-    let Some(node) = state.node_without_volume_support() else { return Ok(()) };
-    Err(ControlError::Conflict(format!(
-        "node {} runs a release that does not track volumes: update or remove it first",
-        node.description.hostname
-    )))
-}
-
 pub(super) fn by_id<'a>(state: &'a ClusterState, id: &str) -> Result<&'a Volume, ControlError> {
-    check_support(state)?;
+    state.require(Feature::Volumes)?;
     let volume = id.parse().ok().and_then(|id| state.volumes().get(id));
     volume.ok_or_else(|| ControlError::NotFound { kind: "volume", name: id.to_owned() })
 }

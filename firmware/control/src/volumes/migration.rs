@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bramble_api_types::volume::MoveProgress;
-use bramble_cluster::{ClusterState, Command, NodeId, Version, VolumeCommand, VolumeId};
+use bramble_cluster::{ClusterState, Command, Feature, NodeId, Version, VolumeCommand, VolumeId};
 use bramble_planner::volumes::{MoveError, plan_move};
 use serde::{Deserialize, Serialize};
 use tokio::{
@@ -74,7 +74,7 @@ pub fn plan(
     from: &str,
     to: &str,
 ) -> Result<MigrationPlan, ControlError> {
-    catalog::check_support(state)?;
+    state.require(Feature::Volumes)?;
     let (from, to) = (lookup::node(state, from)?, lookup::node(state, to)?);
     let volume = state.volumes().local(name, from.id).ok_or_else(|| missing(name))?;
     let group = plan_move(state, volume, to).map_err(|error| match error {

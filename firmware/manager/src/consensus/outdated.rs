@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use bramble_cluster::{
-    ClusterState, Command, MountKind, Node, NodeId, Rejection,
+    ClusterState, Command, Feature, MountKind, Node, NodeId, Rejection,
     format::{self, FormatError, Vocabulary},
     validate,
 };
@@ -18,14 +18,14 @@ pub(crate) fn refusals(state: &ClusterState, commands: &[Command]) -> BTreeMap<u
     }
     let refusals = commands.iter().enumerate().filter_map(|(place, command)| {
         if let Some(node) =
-            state.node_without_volume_support().filter(|_| has_volume_template(command))
+            state.node_without(Feature::Volumes).filter(|_| has_volume_template(command))
         {
             let (board, unknown) = (node.description.hostname.clone(), "templates in volume names");
             return Some((place, Rejection::Outdated { board, unknown: unknown.to_owned() }));
         }
         if let Command::CreateService { spec, .. } | Command::UpdateService { spec, .. } = command
             && let Some(unknown) = validate::newer_value(spec)
-            && let Some(node) = state.node_without_stacks()
+            && let Some(node) = state.node_without(Feature::Stacks)
         {
             let board = node.description.hostname.clone();
             return Some((place, Rejection::Outdated { board, unknown: unknown.to_owned() }));

@@ -6,8 +6,8 @@ use std::{
 };
 
 use bramble_cluster::{
-    Availability, ClusterState, DesiredState, Node, NodeId, OnPartition, PinnedSlot, PinnedSlots,
-    Service, Slot, Task, TaskSpec,
+    Availability, ClusterState, DesiredState, Feature, Node, NodeId, OnPartition, PinnedSlot,
+    PinnedSlots, Service, Slot, Task, TaskSpec,
 };
 
 use super::volumes;
@@ -21,7 +21,8 @@ pub(super) fn slots(state: &ClusterState, node: NodeId) -> PinnedSlots {
     let is_locked = state.cluster().is_some_and(|it| it.unlock_key.is_some());
     let node = state.member(node).filter(|it| it.spec.availability != Availability::Drain);
     // An earlier release would leave the record stale after a fallback. Prefetches came with cold starts.
-    let node = node.filter(|it| it.description.understands.is_empty() || state.supports_prefetch());
+    let node = node
+        .filter(|it| it.description.understands.is_empty() || state.supports(Feature::Prefetch));
     let Some(node) = node.filter(|_| !is_locked && state.nodes().len() > 1) else {
         return PinnedSlots::new();
     };

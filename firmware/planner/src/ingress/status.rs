@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bramble_cluster::{
-    ClusterState, ServiceId,
+    ClusterState, Feature, ServiceId,
     ingress::{PROXY_SERVICE, Route},
 };
 
@@ -123,7 +123,7 @@ fn obstacle(state: &ClusterState, route: &Route) -> Option<String> {
 }
 
 fn outdated_node(state: &ClusterState) -> Option<String> {
-    let node = (!state.is_ingress_enabled()).then(|| state.node_without_ingress())??;
+    let node = (!state.is_ingress_enabled()).then(|| state.node_without(Feature::Ingress))??;
     Some(format!("update node {} first: it does not support ingress", node.description.hostname))
 }
 

@@ -2,7 +2,9 @@
 
 use std::{cell::OnceCell, collections::BTreeSet};
 
-use bramble_cluster::{Image, NodeId, PrefetchPurpose, PrefetchState, Service, Slot, Task};
+use bramble_cluster::{
+    Feature, Image, NodeId, PrefetchPurpose, PrefetchState, Service, Slot, Task,
+};
 
 use super::{current, has_room, holds, is_eligible};
 use crate::{
@@ -45,7 +47,9 @@ impl<'v, 'a> Gate<'v, 'a> {
     pub(crate) fn check(&mut self, old: &Task) -> Readiness {
         let reference = &self.service.spec.task.container.image;
         let is_unlisted = self.image().is_none() && old.spec.container.image == *reference;
-        if is_unlisted || !*self.is_supported.get_or_init(|| self.view.state.supports_prefetch()) {
+        if is_unlisted
+            || !*self.is_supported.get_or_init(|| self.view.state.supports(Feature::Prefetch))
+        {
             return Readiness::Ready;
         }
         self.is_volatile = true;

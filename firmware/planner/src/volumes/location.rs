@@ -3,8 +3,8 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use bramble_cluster::{
-    ClusterState, DataSource, NodeId, NodeState, STACK_LABEL, Service, Slot, TaskSpec, Timestamp,
-    VOLUME_LABEL, Volume, VolumeState, Volumes,
+    ClusterState, DataSource, Feature, NodeId, NodeState, STACK_LABEL, Service, Slot, TaskSpec,
+    Timestamp, VOLUME_LABEL, Volume, VolumeState, Volumes,
 };
 
 use super::replication::requests::blockage;
@@ -110,7 +110,7 @@ impl<'a> Locator<'a> {
 
     /// While some node runs an older release, a slot stays on the node where it last ran.
     fn locate_untracked(&self, source: &DataSource<'_>) -> Result<Location, Wait> {
-        let Some(outdated) = self.state.node_without_volume_support() else {
+        let Some(outdated) = self.state.node_without(Feature::Volumes) else {
             return Err(Wait::Brief("locating its volumes".to_owned()));
         };
         let Some(node) = self.state.data_node(self.service, self.slot) else {

@@ -11,6 +11,7 @@ require ${BPN}-crates.inc
 EXTERNALSRC = "${BRAMBLE_SOURCE}"
 EXTERNALSRC_SYMLINKS = ""
 
+# One program serves Linux hosts and the appliance, so it keeps the default feature "cli".
 CARGO_BUILD_FLAGS:append = " --package bramble --bin bramble"
 # The whole user space of a board, so it may need no other file.
 RUSTFLAGS:append:libc-musl = " -Ctarget-feature=+crt-static"

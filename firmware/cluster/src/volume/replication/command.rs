@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use super::{Handover, ReplicationSecret, RetiredCopy};
 use crate::{Command, CopyId, NodeId, Version, VolumeCommand, VolumeId};
 
-/// A change to replicated volumes. See [`crate::ClusterState::node_without_replication`].
+/// A change to replicated volumes. See [`crate::Feature::Replication`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ReplicationCommand {
     /// Starts to convert a plain volume, or grows a replicated one.

@@ -7,7 +7,7 @@ use bramble_planner::backup::offsite::{is_due, report, warnings};
 use tokio::time::{sleep, timeout};
 
 use super::{change, save::back_up};
-use crate::{Control, ControlError};
+use crate::{Control, ControlError, leader_loop};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(15);
 /// Ends an attempt that hangs. The next one reuses what it has uploaded.
@@ -21,18 +21,22 @@ pub async fn run(
     control: Arc<Control>,
     warn: impl Fn(Vec<String>),
 ) -> Result<Infallible, ControlError> {
-    let (mut leadership, mut states) =
-        (control.cluster.leadership.clone(), control.cluster.states.clone());
-    let stopped = |error| ControlError::internal(&error);
+    leader_loop::run(&control.cluster, "off-site backups", &warn, || lead(&control, &warn)).await
+}
+
+/// New settings cancel the attempt in progress.
+async fn lead(
+    control: &Arc<Control>,
+    warn: &impl Fn(Vec<String>),
+) -> Result<Infallible, ControlError> {
+    let mut states = control.cluster.states.clone();
     loop {
-        leadership.wait_for(|it| it.is_leader_here).await.map_err(stopped)?;
         let version = states.borrow().offsite().map(|it| it.version);
         tokio::select! {
-            never = schedule(&control), if version.is_some() => match never {},
-            never = monitor(&control, &warn), if version.is_some() => match never {},
-            lost = leadership.wait_for(|it| !it.is_leader_here) => drop(lost.map_err(stopped)?),
+            never = schedule(control), if version.is_some() => match never {},
+            never = monitor(control, warn), if version.is_some() => match never {},
             changed = states.wait_for(|state| state.offsite().map(|it| it.version) != version) => {
-                drop(changed.map_err(stopped)?);
+                drop(changed?);
             }
         }
         warn(Vec::new());

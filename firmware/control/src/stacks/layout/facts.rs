@@ -11,7 +11,9 @@ use crate::{
 };
 use bramble_api_types::service::STACK_LABEL;
 use bramble_api_types::stack::LocalPath;
-use bramble_cluster::{ClusterState, Labels, Mount, MountKind, NodeId, Service, ServiceSpec};
+use bramble_cluster::{
+    ClusterState, Feature, Labels, Mount, MountKind, NodeId, Service, ServiceSpec,
+};
 
 /// The name of a service that cannot be deployed, and the reason.
 pub(super) type Refusal = (String, String);
@@ -84,7 +86,7 @@ impl Facts {
     /// A node whose release would ignore the mount labels.
     pub(super) fn outdated_node(&self) -> Option<String> {
         let outdated = self.survey.reports.iter().find(|(_, report)| report.is_outdated);
-        let silent = self.state.node_without_volume_support().map(|node| &node.id);
+        let silent = self.state.node_without(Feature::Volumes).map(|node| &node.id);
         let silent = silent.filter(|id| !self.survey.reports.contains_key(id));
         outdated.map(|(id, _)| id).or(silent).map(|id| self.hostname(*id))
     }

@@ -1,0 +1,122 @@
+//! Whether all members can read the commands of a feature.
+//!
+//! Nodes that are down count, because they could not read the log when they return.
+
+use std::{fmt, sync::Arc};
+
+use crate::{
+    ClusterState, Command, Node, NodeId, OffsiteCommand, OsRolloutCommand, PrefetchCommand,
+    ReplicationCommand, ServiceId, StackOwner, VolumeCommand,
+    format::{self, Used},
+    ingress::IngressCommand,
+};
+
+/// A capability that earlier releases lack. It is never stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Feature {
+    /// The volume catalog.
+    Volumes,
+    /// OS rollouts that survive an election.
+    OsRollouts,
+    /// Stored stacks.
+    Stacks,
+    /// Image prefetches.
+    Prefetch,
+    /// Replicated volumes.
+    Replication,
+    /// Off-site backups.
+    Offsite,
+    /// Routes and their certificates.
+    Ingress,
+    /// The owners of stacks.
+    StackOwners,
+}
+
+/// A member's release lacks a feature.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("node {hostname} runs a release without {feature}: update or remove it first")]
+pub struct Unsupported {
+    hostname: String,
+    feature: Feature,
+}
+
+impl Feature {
+    /// A command that exactly the releases with the feature can read.
+    fn sample(self) -> Command {
+        match self {
+            Self::Volumes => Command::Volume(VolumeCommand::Track),
+            Self::OsRollouts => Command::OsRollout(OsRolloutCommand::Cancel),
+            Self::Stacks => Command::DeployStack(Box::default()),
+            Self::Prefetch => Command::Prefetch {
+                node: NodeId::from_random(0),
+                command: PrefetchCommand::Set(ServiceId::from_random(0), None),
+            },
+            Self::Replication => ReplicationCommand::RequireConsent.into(),
+            Self::Offsite => Command::Offsite(OffsiteCommand::Disable),
+            Self::Ingress => Command::Ingress(IngressCommand::Enable(Box::default())),
+            Self::StackOwners => {
+                Command::SetStackOwner { name: String::new(), owner: StackOwner::System }
+            }
+        }
+    }
+
+    /// Whether the state depends on the feature, so that withholding it would help no member.
+    fn is_established(self, state: &ClusterState) -> bool {
+        match self {
+            Self::Volumes => state.volumes.is_tracked(),
+            Self::OsRollouts => state.os_rollout.is_some(),
+            _ => false,
+        }
+    }
+
+    /// Whether a node is assumed to have the feature because it has announced no vocabulary.
+    fn exempts(self, node: &Node) -> bool {
+        matches!(self, Self::Stacks) && node.description.understands.is_empty()
+    }
+}
+
+impl fmt::Display for Feature {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::Volumes => "volume tracking",
+            Self::OsRollouts => "replicated OS rollouts",
+            Self::Stacks => "stored stacks",
+            Self::Prefetch => "image prefetching",
+            Self::Replication => "replicated volumes",
+            Self::Offsite => "off-site backups",
+            Self::Ingress => "ingress",
+            Self::StackOwners => "stack owners",
+        })
+    }
+}
+
+impl ClusterState {
+    /// Whether the commands of a feature may be proposed.
+    pub fn supports(&self, feature: Feature) -> bool {
+        self.node_without(feature).is_none()
+    }
+
+    /// [`Self::supports`] for a user's request.
+    ///
+    /// # Errors
+    /// With the name of a node to update.
+    pub fn require(&self, feature: Feature) -> Result<(), Unsupported> {
+        let Some(node) = self.node_without(feature) else { return Ok(()) };
+        Err(Unsupported { hostname: node.description.hostname.clone(), feature })
+    }
+
+    /// A member that must be updated before a feature is used.
+    pub fn node_without(&self, feature: Feature) -> Option<&Node> {
+        if feature.is_established(self) {
+            return None;
+        }
+        let used = format::used(&feature.sample());
+        self.members_lacking(&used).find(|node| !feature.exempts(node))
+    }
+
+    /// The members whose release does not understand `used`, or that have announced no vocabulary.
+    pub fn members_lacking<'a>(&'a self, used: &Used) -> impl Iterator<Item = &'a Node> {
+        let members = self.nodes.values().map(Arc::as_ref).filter(|node| !node.has_left);
+        members.filter(|node| node.description.understands.lacks(used).is_some())
+    }
+}
