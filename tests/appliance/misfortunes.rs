@@ -131,9 +131,24 @@ fn a_data_partition_that_is_garbled() {
     let mut board = Machine::new(&segment, 1);
     // The superblock, the group descriptors and more.
     board.card().garble(crate::card::DATA, 0, 4 << 20);
+    let contents = |card: &Card| {
+        let extent = card.extent(crate::card::DATA);
+        (extent, card.read_bytes(extent.start, 64 << 20))
+    };
+    let before = contents(board.card());
     let console = board.boot();
-    says_problem(&console, &["data"]);
-    works(&segment, &board);
+    says_problem(&console, &["erase-data.txt"]);
+    drop(works(&segment, &board));
+    board.cut_power();
+    assert!(contents(board.card()) == before, "the card was changed");
+
+    board.card().write_file(crate::card::SETTINGS, "erase-data.txt", b"erase\r\n");
+    says_problem(&board.boot(), &["erased on request"]);
+    drop(works(&segment, &board));
+    board.cut_power();
+    assert_eq!(board.card().data_is_sound(), Ok(()));
+    let console = board.boot();
+    assert!(!console.says("formatted") && !console.says("from memory"), "{}", console.tail());
 }
 
 #[test]

@@ -115,8 +115,12 @@ fn prepare(
     std::io::Write::write_all(&mut settings.open(run.join(SETTINGS))?, card.unwrap_or_default())?;
     report.save(&run)?;
     let layout = Layout::new(run, data, CGROUP);
-    // The root is memory: what containers mount from it and is not there is made on the disk.
-    fs::create_dir_all(layout.paths())?;
+    if report.data_is_temporary {
+        fs::write(layout.diskless_marker(), "")?;
+    } else {
+        // The root is memory: what containers mount from it and is not there is made on the disk.
+        fs::create_dir_all(layout.paths())?;
+    }
     Ok(layout)
 }
 

@@ -150,8 +150,8 @@ pub use network_map::{
     NetworkMap, NetworkMapChange,
 };
 pub use node::{
-    Availability, DRAINED_LABEL, Labels, Node, NodeDescription, NodeSpec, NodeState, NodeStatus,
-    PROBLEMS_LABEL, Platform, Resources, Role, TunnelKey,
+    Availability, DISKLESS_LABEL, DRAINED_LABEL, Labels, Node, NodeDescription, NodeSpec,
+    NodeState, NodeStatus, PROBLEMS_LABEL, Platform, Resources, Role, TunnelKey,
 };
 pub use offsite::{Offsite, OffsiteCommand, OffsiteReport, OffsiteRepository, OffsiteSettings};
 pub use os_rollout::{

@@ -47,6 +47,11 @@ pub struct Node {
 }
 
 impl Node {
+    /// Whether data that is stored on the node survives a reboot.
+    pub fn has_disk(&self) -> bool {
+        !self.description.engine_labels.contains_key(DISKLESS_LABEL)
+    }
+
     /// What its firmware would not understand, if it is there: nothing is agreed on without it then.
     pub fn lacks(&self, used: &Used) -> Option<Unknown> {
         let understands = &self.description.understands;
@@ -60,6 +65,9 @@ pub const DRAINED_LABEL: &str = "bramble.os-update";
 
 /// The label of a board's engine by which it tells what is wrong with it.
 pub const PROBLEMS_LABEL: &str = "board.problems";
+
+/// The engine label of an appliance that runs from memory, without its data partition.
+pub const DISKLESS_LABEL: &str = "board.diskless";
 
 /// What people want of a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -10,6 +10,7 @@ impl Node {
     pub fn replication_obstacle(&self) -> Option<&str> {
         match self.description.engine_labels.get(REPLICATION_LABEL).map(String::as_str) {
             _ if self.description.is_witness => Some("it is a witness"),
+            _ if !self.has_disk() => Some("it has no data partition"),
             Some(REPLICATION_AVAILABLE) => None,
             Some(reason) => Some(reason),
             None => Some("it has not reported support for DRBD"),

@@ -6,6 +6,9 @@ use bramble_cluster::ContainerId;
 
 use crate::ExecId;
 
+/// See [`Layout::diskless_marker`]. It is next to the volumes directory.
+pub(crate) const DISKLESS: &str = "diskless";
+
 /// The paths of one board. Clone it freely.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layout {
@@ -96,6 +99,11 @@ impl Layout {
     /// The named volumes.
     pub fn volumes(&self) -> PathBuf {
         self.data_dir.join("volumes")
+    }
+
+    /// A file that exists if the data directory is in memory. No named volume is then created in it.
+    pub fn diskless_marker(&self) -> PathBuf {
+        self.data_dir.join(DISKLESS)
     }
 
     /// The dashboard's certificate and socket, which the ingress proxy mounts.

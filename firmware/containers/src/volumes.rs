@@ -25,7 +25,7 @@ use bramble_cluster::{
 };
 use rustix::fs::OFlags;
 
-use crate::{Layout, in_root};
+use crate::{Layout, in_root, layout::DISKLESS};
 pub(crate) use about::About;
 pub use about::BackupRecord;
 pub use delivery::DeliveryStatus;
@@ -72,6 +72,12 @@ pub enum VolumeError {
         /// Why.
         #[source]
         source: io::Error,
+    },
+    /// Its files would be lost at power-off.
+    #[error("cannot create volume {name}: this node has no usable data partition")]
+    Diskless {
+        /// Its name.
+        name: String,
     },
     /// It went to another board, where its tasks are to run.
     #[error("volume {name} has just moved to another node")]
@@ -255,6 +261,10 @@ pub(crate) fn create(volumes: &Path, name: &str, about: &About) -> Result<bool, 
     let home = volumes.join(name);
     if home.exists() {
         return Ok(false);
+    }
+    let is_lasting = about.options.is_empty() && !about.labels.contains_key(ANONYMOUS_LABEL);
+    if is_lasting && volumes.with_file_name(DISKLESS).exists() {
+        return Err(VolumeError::Diskless { name: name.to_owned() });
     }
     let unfinished = volumes.join(unfinished_name(name));
     let files = unfinished.join("data");

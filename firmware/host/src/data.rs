@@ -3,8 +3,13 @@
 //! [`open`] is level-triggered: it looks at what is there and does what is missing, so that a board
 //! whose power went at any point of it goes on at the next start. What cannot be mended ends in a
 //! `/data` of memory and a problem, never in a board that does not boot.
+//!
+//! Only a blank partition is formatted, unless the administrator requests it. The partition table
+//! changes only after the partition has been formatted or mounted.
 
 mod check;
+mod contents;
+mod erase_request;
 mod format;
 mod mbr;
 mod reserve;
@@ -25,14 +30,16 @@ use nix::{
 
 pub use self::format::{FormatError, format};
 use self::{
-    check::{REPAIRS, Repair},
+    check::{CheckError, Repair},
+    contents::Contents,
+    erase_request::EraseRequest,
     mbr::{Placement, Table},
     superblock::Superblock,
 };
 use crate::{
     Places,
     disk::{Disk, Extent, SECTOR},
-    findings::{Findings, say},
+    findings::Findings,
     ioctl::{self, PartitionChange},
 };
 
@@ -40,8 +47,6 @@ use crate::{
 const PARTITION: u8 = 4;
 /// The image's empty file system.
 const TEMPLATE: &str = "data.ext4.gz";
-/// What of a partition is looked at to tell a new one from a broken one.
-const BLANK_BYTES: usize = 64 * 1024;
 /// Set-user-id programs work: containers' files are here. Device files do not: theirs are on memory.
 const FLAGS: MsFlags = MsFlags::MS_NOATIME.union(MsFlags::MS_NODEV);
 /// The last 4 % are Bramble's, which gets them by `CAP_SYS_RESOURCE`. They are kept for a user who does not
@@ -74,6 +79,38 @@ enum OpenError {
     Refused(#[source] Errno),
     #[error("{0}")]
     Impossible(String),
+    #[error("{0}")]
+    InvalidEntry(String),
+    #[error(
+        "the data partition is not blank and has no readable ext4 file system: recover its files \
+         on a Linux computer"
+    )]
+    Unrecognized,
+    #[error(
+        "the SD card has no data partition, but its place is not blank: to use that data, create \
+         partition 4 from sector {start} to the end with fdisk, and keep its signature"
+    )]
+    Unlisted { start: u64 },
+    #[error(
+        "the data file system is {mebibytes} MiB larger than its partition: copy the original card \
+         to one that is at least as large"
+    )]
+    Truncated { mebibytes: u64 },
+    #[error(
+        "the data partition needs a repair ({symptom}); check the power supply and reboot, or run \
+         e2fsck on a copy of partition 4"
+    )]
+    Unrepaired {
+        symptom: String,
+        #[source]
+        source: CheckError,
+    },
+    #[error(
+        "the data partition was erased but is not in use, because {} cannot be updated; delete \
+         that file",
+        erase_request::FILE
+    )]
+    RequestRemains(#[source] io::Error),
     #[error("the kernel did not detect the data partition of {}", device.display())]
     Partition {
         device: PathBuf,
@@ -90,6 +127,20 @@ enum OpenError {
     },
 }
 
+impl OpenError {
+    /// Whether erasing the partition would make the card usable.
+    const fn is_about_contents(&self) -> bool {
+        matches!(
+            self,
+            Self::Unrecognized
+                | Self::Unlisted { .. }
+                | Self::Truncated { .. }
+                | Self::Unrepaired { .. }
+                | Self::InvalidEntry(_)
+        )
+    }
+}
+
 /// Mounts the card's data partition, and creates it first if there is none. Calls `pulse` while
 /// something takes long. Says whether `/data` is memory instead.
 pub fn open(
@@ -104,16 +155,25 @@ pub fn open(
         // The phase that looked for the card has reported that there is none.
         None => true,
         Some(Err(error)) => {
-            opening.findings.problem(format!(
-                "{}; the node keeps its data in memory and will lose it at power-off",
-                chain(&error)
-            ));
+            // Separate warnings, because each has a length limit.
+            opening.findings.problem(chain(&error));
+            if error.is_about_contents() {
+                opening.findings.problem(format!(
+                    "the data partition was not formatted; to give up its data, write the word \
+                     `erase` into a file {} on the BRAMBLE drive and boot again",
+                    erase_request::FILE
+                ));
+            }
             true
         }
     };
     let note = opening.notes.join(", ");
     if is_temporary {
         findings.note("in memory");
+        findings.problem(
+            "the node runs from memory under a temporary identity, and accepts no volumes and no \
+             tasks that store data",
+        );
         mount_memory(places, findings);
     } else {
         findings.note(note);
@@ -139,102 +199,96 @@ impl Opening<'_> {
         if disk.is_read_only() {
             return Err(OpenError::ReadOnly { device: disk.device().to_owned() });
         }
-        let is_new = self.place(disk)?;
-        let partition = disk.partition(PARTITION);
-        let superblock = if is_new {
-            self.findings.problem("the SD card had no data partition: created an empty one");
-            self.format(&partition)?;
-            None
-        } else {
-            self.look(&partition)?
+        let (device, partition) = (disk.device(), disk.partition(PARTITION));
+        let file = OpenOptions::new().read(true).write(true).open(device);
+        let file = file.map_err(cannot_be("opened", device))?;
+        let mut sector = [0; mbr::BYTES];
+        file.read_exact_at(&mut sector, 0).map_err(cannot_be("read", device))?;
+        let table =
+            Table::parse(sector).ok_or_else(|| OpenError::NoTable { device: device.to_owned() })?;
+        let request = EraseRequest::find(device, table.settings(), self.findings);
+        let (listed, extent) = match table.place_data(disk.sectors().unwrap_or_default()) {
+            Placement::Keep(extent) | Placement::Grow(extent) => (Some(table.data()), extent),
+            Placement::Create(extent) => (None, extent),
+            Placement::Invalid { replacement, .. } if request.is_some() => (None, replacement),
+            Placement::Invalid { reason, .. } => return Err(OpenError::InvalidEntry(reason)),
+            Placement::Impossible(reason) => return Err(OpenError::Impossible(reason)),
         };
-        self.mount(&partition, superblock)?;
+        let template = self.places.image.join(TEMPLATE);
+        let contents = if request.is_some() {
+            Contents::Blank
+        } else {
+            // Beyond the listed extent, a reflashed card has the bytes of its previous use.
+            Contents::of(&file, listed.unwrap_or(extent), &template, listed.is_some(), self.pulse)
+                .map_err(cannot_be("read", &partition))?
+        };
+        if listed.is_none() && contents != Contents::Blank {
+            return Err(OpenError::Unlisted { start: extent.start });
+        }
+        tell_kernel(disk, &file, extent)
+            .map_err(|source| OpenError::Partition { device: device.to_owned(), source })?;
+        let write_table = || {
+            let changed = table.with_data(extent).filter(|_| listed != Some(extent));
+            let Some(changed) = changed else { return Ok(()) };
+            let written = file.write_all_at(changed.sector(), 0).and_then(|()| file.sync_all());
+            written.map_err(cannot_be("written", device))
+        };
+        match contents {
+            Contents::Unknown => return Err(OpenError::Unrecognized),
+            Contents::Ext4(superblock) => {
+                self.mount(&partition, superblock, extent)?;
+                if let Err(error) = write_table() {
+                    self.findings.problem(format!("cannot grow the partition: {}", chain(&error)));
+                    return Ok(());
+                }
+            }
+            Contents::Blank => {
+                self.notes.push("formatted".to_owned());
+                format(&template, &partition, self.pulse).map_err(OpenError::Format)?;
+                write_table()?;
+                // The request must be spent before the partition can receive data.
+                if let Some(request) = request {
+                    request.complete().map_err(OpenError::RequestRemains)?;
+                    self.findings.problem("the data partition was erased on request");
+                } else if listed.is_none() {
+                    self.findings
+                        .problem("the SD card had no data partition: created an empty one");
+                }
+                mount_data(&partition, &self.places.data)
+                    .map_err(|source| OpenError::Mount { partition: partition.clone(), source })?;
+            }
+        }
         self.grow(disk, &partition);
         Ok(())
     }
 
-    /// Puts the partition table right, on the disk and in the kernel. Says whether the partition is
-    /// new, so that nothing on it is worth keeping.
-    fn place(&mut self, disk: &Disk) -> Result<bool, OpenError> {
-        let device = disk.device();
-        let failed =
-            |what| move |source| OpenError::Disk { device: device.to_owned(), what, source };
-        let file =
-            OpenOptions::new().read(true).write(true).open(device).map_err(failed("opened"))?;
-        let mut sector = [0; mbr::BYTES];
-        file.read_exact_at(&mut sector, 0).map_err(failed("read"))?;
-        let table =
-            Table::parse(sector).ok_or_else(|| OpenError::NoTable { device: device.to_owned() })?;
-        let (extent, is_right, is_new) = match table.place_data(disk.sectors().unwrap_or_default())
-        {
-            Placement::Keep(extent) => (extent, true, false),
-            Placement::Grow(extent) => (extent, false, false),
-            Placement::Create(extent) => (extent, false, true),
-            Placement::Impossible(reason) => return Err(OpenError::Impossible(reason)),
-        };
-        if let Some(wanted) = table.with_data(extent).filter(|_| !is_right) {
-            file.write_all_at(wanted.sector(), 0).map_err(failed("written"))?;
-            file.sync_all().map_err(failed("written"))?;
+    /// Mounts the partition, after a repair if it has errors or does not mount.
+    fn mount(
+        &mut self,
+        partition: &Path,
+        superblock: Option<Superblock>,
+        extent: Extent,
+    ) -> Result<(), OpenError> {
+        let size = superblock.map_or(0, |found| found.blocks * found.block_bytes);
+        let excess = size.saturating_sub(extent.length * SECTOR);
+        // A repair would drop the files in the missing part.
+        if excess > 0 {
+            return Err(OpenError::Truncated { mebibytes: excess.div_ceil(1 << 20) });
         }
-        tell_kernel(disk, &file, extent)
-            .map_err(|source| OpenError::Partition { device: device.to_owned(), source })?;
-        Ok(is_new)
-    }
-
-    /// What is on the partition: a file system, or nothing that looks like one. A partition that is
-    /// blank is formatted at once.
-    fn look(&mut self, partition: &Path) -> Result<Option<Superblock>, OpenError> {
-        let mut bytes = vec![0; BLANK_BYTES];
-        let read = File::open(partition).and_then(|file| file.read_exact_at(&mut bytes, 0));
-        read.map_err(|source| OpenError::Disk {
-            device: partition.to_owned(),
-            what: "read",
-            source,
-        })?;
-        if bytes.iter().all(|byte| *byte == 0) {
-            self.format(partition)?;
-        }
-        Ok(read_superblock(partition))
-    }
-
-    fn format(&mut self, partition: &Path) -> Result<(), OpenError> {
-        self.notes.push("formatted".to_owned());
-        format(&self.places.image.join(TEMPLATE), partition, self.pulse).map_err(OpenError::Format)
-    }
-
-    /// Mounts the partition; repairs it if it does not mount or says that it has errors; formats it
-    /// if it cannot be repaired. One that is sound is never formatted, whatever the kernel says to it.
-    fn mount(&mut self, partition: &Path, superblock: Option<Superblock>) -> Result<(), OpenError> {
-        let is_suspect = superblock.is_some_and(|superblock| superblock.has_errors);
-        let failed = if is_suspect {
-            "file system errors".to_owned()
-        } else {
-            match mount_data(partition, &self.places.data) {
+        let symptom = match superblock {
+            None => "damaged superblock".to_owned(),
+            Some(found) if found.has_errors => "file system errors".to_owned(),
+            Some(_) => match mount_data(partition, &self.places.data) {
                 Ok(()) => return Ok(()),
                 Err(error) => format!("mount failed: {error}"),
-            }
+            },
         };
-        for how in REPAIRS {
-            (self.pulse)();
-            match check::repair(&self.places.checker, partition, how, self.pulse) {
-                Ok(()) => {
-                    mount_data(partition, &self.places.data).map_err(OpenError::Refused)?;
-                    self.notes.push("repaired".to_owned());
-                    self.tell_of_repair(&failed, how);
-                    return Ok(());
-                }
-                Err(error) => say(&format!("repair of {}: {}", partition.display(), chain(&error))),
-            }
-        }
-        self.format(partition)?;
-        self.findings.problem(format!(
-            "the data partition {} was beyond repair ({failed}) and was formatted: this node's \
-             data is lost, and it rejoins its cluster as a new node; consider replacing the SD \
-             card",
-            partition.display()
-        ));
-        mount_data(partition, &self.places.data)
-            .map_err(|source| OpenError::Mount { partition: partition.to_owned(), source })
+        let how = check::repair(&self.places.checker, partition, superblock.is_some(), self.pulse)
+            .map_err(|source| OpenError::Unrepaired { symptom: symptom.clone(), source })?;
+        mount_data(partition, &self.places.data).map_err(OpenError::Refused)?;
+        self.notes.push("repaired".to_owned());
+        self.tell_of_repair(&symptom, how);
+        Ok(())
     }
 
     fn tell_of_repair(&mut self, failed: &str, how: Repair) {
@@ -266,6 +320,10 @@ impl Opening<'_> {
         }
         (self.pulse)();
     }
+}
+
+fn cannot_be(what: &'static str, device: &Path) -> impl FnOnce(io::Error) -> OpenError {
+    move |source| OpenError::Disk { device: device.to_owned(), what, source }
 }
 
 /// Makes the kernel's idea of the data partition that of the table.

@@ -19,7 +19,7 @@
 //! # Invariants
 //! - Booting does not fail and does not panic. What goes wrong becomes a problem.
 //! - Nothing found on a disk is believed: every number is bounded before it is used.
-//! - The data partition is formatted only when nothing on it can be mounted, even after a repair.
+//! - The data partition is formatted only if it is blank, or once at the administrator's request.
 //! - A power cut at any moment leaves a card that boots: what makes a new file system whole is
 //!   written last.
 //! - Process 1 has one thread whenever a phase ends: the keeper that it becomes starts programs,

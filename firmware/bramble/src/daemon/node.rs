@@ -15,7 +15,7 @@ use bramble_agent::{Agent, AgentConfig};
 use bramble_api::Socket;
 use bramble_api_types::swarm::JoinTokens;
 use bramble_build::Builder;
-use bramble_cluster::{NodeDescription, REPLICATION_LABEL, Timestamp, chain};
+use bramble_cluster::{DISKLESS_LABEL, NodeDescription, REPLICATION_LABEL, Timestamp, chain};
 use bramble_config::Config;
 use bramble_containers::Keeper;
 use bramble_control::{
@@ -194,6 +194,13 @@ fn load_report(daemon: &Daemon, warnings: &HealthWarnings) -> Option<Report> {
     }
 }
 
+fn add_storage_labels(description: &mut NodeDescription, daemon: &Daemon) {
+    description.engine_labels.insert(REPLICATION_LABEL.to_owned(), mirror::capability());
+    if daemon.layout().diskless_marker().exists() {
+        description.engine_labels.insert(DISKLESS_LABEL.to_owned(), "true".to_owned());
+    }
+}
+
 async fn start(
     daemon: &Daemon,
     config: &Config,
@@ -202,7 +209,7 @@ async fn start(
     raft: &Handle,
 ) -> Result<Parts> {
     let mut description = describe(config)?;
-    description.engine_labels.insert(REPLICATION_LABEL.to_owned(), mirror::capability());
+    add_storage_labels(&mut description, daemon);
     let keeper = Keeper::connect(&daemon.layout().socket()).await?;
     if leave::is_in_progress(&daemon.data_dir) {
         leave::stop_tasks(&keeper).await;

@@ -1,12 +1,15 @@
 //! Repair of the data file system, by the one program that can.
 
 use std::{
-    io,
+    fs::File,
+    io::{self, Read, Seek},
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
     thread,
     time::{Duration, Instant},
 };
+
+use rustix::fs::{MemfdFlags, memfd_create};
 
 /// How to run e2fsck.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,15 +22,14 @@ pub(super) enum Repair {
     FromCopy,
 }
 
-/// What is tried, in this order.
-pub(super) const REPAIRS: [Repair; 3] = [Repair::Preen, Repair::Whole, Repair::FromCopy];
-
 /// A repair of the biggest card ends long before.
-const PATIENCE: Duration = Duration::from_secs(30 * 60);
+const TIMEOUT: Duration = Duration::from_secs(30 * 60);
 /// The pause between two looks.
 const PAUSE: Duration = Duration::from_millis(20);
 /// Exit codes from here on mean that something is left wrong, or that nothing was done (e2fsck(8)).
 const LEFT_WRONG: i32 = 4;
+/// `EIO` in glibc and musl. The exit code does not distinguish it from corruption.
+const IO_ERRORS: [&str; 2] = ["Input/output error", "I/O error"];
 
 /// The file system could not be repaired.
 #[derive(Debug, thiserror::Error)]
@@ -40,10 +42,13 @@ pub(super) enum CheckError {
         source: io::Error,
     },
     /// It could not repair it.
-    #[error("the file system could not be repaired ({0})")]
+    #[error("e2fsck failed ({0})")]
     LeftWrong(ExitStatus),
+    /// The fault is in the disk or its connection.
+    #[error("the disk reports I/O errors")]
+    Disk,
     /// It did not end.
-    #[error("the repair took longer than {} minutes", PATIENCE.as_secs() / 60)]
+    #[error("the repair took longer than {} minutes", TIMEOUT.as_secs() / 60)]
     TooLong,
 }
 
@@ -58,33 +63,66 @@ impl Repair {
     }
 }
 
-/// Repairs the file system of a partition that is not mounted. Calls `pulse` while it takes.
+/// Repairs the file system of a partition that is not mounted, and returns the method that worked.
+///
+/// A forced repair discards what it cannot read. So it does not follow an I/O error, a timeout or
+/// a signal, which say nothing about the file system.
 pub(super) fn repair(
     program: &Path,
     partition: &Path,
-    repair: Repair,
+    has_superblock: bool,
     pulse: &mut dyn FnMut(),
-) -> Result<(), CheckError> {
-    let failed = |source| CheckError::Run { program: program.to_owned(), source };
-    let mut command = Command::new(program);
-    command.args(repair.arguments()).arg(partition);
-    // What it repairs in an hour of need would be a thousand lines on a slow console.
-    command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    let mut child = command.spawn().map_err(failed)?;
-    let status = wait(&mut child, pulse).map_err(failed)?.ok_or(CheckError::TooLong)?;
-    match status.code() {
-        Some(code) if code < LEFT_WRONG => Ok(()),
-        _ => Err(CheckError::LeftWrong(status)),
+) -> Result<Repair, CheckError> {
+    let forced = if has_superblock { Repair::Whole } else { Repair::FromCopy };
+    match run(program, partition, Repair::Preen, TIMEOUT, pulse) {
+        Err(CheckError::LeftWrong(status)) if status.code().is_some() => {
+            run(program, partition, forced, TIMEOUT, pulse).map(|()| forced)
+        }
+        outcome => outcome.map(|()| Repair::Preen),
     }
 }
 
-fn wait(child: &mut Child, pulse: &mut dyn FnMut()) -> io::Result<Option<ExitStatus>> {
+fn run(
+    program: &Path,
+    partition: &Path,
+    repair: Repair,
+    timeout: Duration,
+    pulse: &mut dyn FnMut(),
+) -> Result<(), CheckError> {
+    let failed = |source| CheckError::Run { program: program.to_owned(), source };
+    let output = memfd_create("e2fsck", MemfdFlags::CLOEXEC).map_err(io::Error::from);
+    let mut output = File::from(output.map_err(failed)?);
+    // The output of a forced repair has no bound.
+    let sink = || match repair {
+        Repair::Preen => output.try_clone().map(Stdio::from).map_err(failed),
+        Repair::Whole | Repair::FromCopy => Ok(Stdio::null()),
+    };
+    let mut command = Command::new(program);
+    command.args(repair.arguments()).arg(partition);
+    command.stdin(Stdio::null()).stdout(sink()?).stderr(sink()?);
+    let mut child = command.spawn().map_err(failed)?;
+    let status = wait(&mut child, timeout, pulse).map_err(failed)?.ok_or(CheckError::TooLong)?;
+    if status.code().is_some_and(|code| code < LEFT_WRONG) {
+        return Ok(());
+    }
+    let mut bytes = Vec::new();
+    output.rewind().and_then(|()| output.read_to_end(&mut bytes)).map_err(failed)?;
+    let text = String::from_utf8_lossy(&bytes);
+    let is_disk = IO_ERRORS.iter().any(|message| text.contains(message));
+    Err(if is_disk { CheckError::Disk } else { CheckError::LeftWrong(status) })
+}
+
+fn wait(
+    child: &mut Child,
+    timeout: Duration,
+    pulse: &mut dyn FnMut(),
+) -> io::Result<Option<ExitStatus>> {
     let began = Instant::now();
     loop {
         if let Some(status) = child.try_wait()? {
             return Ok(Some(status));
         }
-        if began.elapsed() > PATIENCE {
+        if began.elapsed() > timeout {
             child.kill()?;
             child.wait()?;
             return Ok(None);
@@ -102,11 +140,21 @@ mod tests {
     #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
     fn what_is_left_wrong_is_an_error() {
         let run = |program: &str| {
-            repair(Path::new(program), Path::new("/proc/self/missing"), Repair::Preen, &mut || {})
+            repair(Path::new(program), Path::new("/proc/self/missing"), true, &mut || {})
         };
         assert!(run("/bin/true").is_ok());
         // Exit code 1: something was wrong and is right now.
         assert!(run("/bin/false").is_ok());
         assert!(matches!(run("/proc/self/missing/e2fsck"), Err(CheckError::Run { .. })));
+    }
+
+    #[test]
+    #[cfg_attr(not(feature = "system-tests"), ignore = "needs external programs")]
+    fn a_hung_check_is_ended() {
+        let script = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&script, "exec sleep 600").unwrap();
+        // Bash accepts the options `-f -p`, and runs the "partition".
+        let outcome = run(Path::new("/bin/bash"), script.path(), Repair::Preen, PAUSE, &mut || {});
+        assert!(matches!(outcome, Err(CheckError::TooLong)), "{outcome:?}");
     }
 }

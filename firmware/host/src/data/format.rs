@@ -11,6 +11,8 @@ use flate2::read::GzDecoder;
 
 /// What is written at once.
 const CHUNK: usize = 1 << 20;
+/// The block with the superblock.
+const FIRST_BLOCK: u64 = 4096;
 /// The empty file system is of 64 MiB; what goes on beyond is not it.
 const BYTES_MAX: u64 = 64 << 20;
 
@@ -50,11 +52,10 @@ pub fn format(
     let unread = |source| FormatError::Template { path: template.to_owned(), source };
     let unwritten = |source| FormatError::Write { path: partition.to_owned(), source };
 
-    let file = File::open(template).map_err(unread)?;
-    let mut content = GzDecoder::new(file).take(BYTES_MAX);
+    let mut content = unpack(template).map_err(unread)?;
     let disk = OpenOptions::new().read(true).write(true).open(partition).map_err(unwritten)?;
 
-    let beginning = chunk(&mut content).map_err(unread)?;
+    let beginning = chunk(&mut content.by_ref().take(FIRST_BLOCK)).map_err(unread)?;
     put(&disk, 0, &vec![0; beginning.len()]).map_err(unwritten)?;
     disk.sync_all().map_err(unwritten)?;
     let mut at = beginning.len();
@@ -72,8 +73,13 @@ pub fn format(
     disk.sync_all().map_err(unwritten)
 }
 
+/// The bytes of the empty file system.
+pub(super) fn unpack(template: &Path) -> io::Result<impl Read> {
+    Ok(GzDecoder::new(File::open(template)?).take(BYTES_MAX))
+}
+
 /// The next mebibyte, or what is left.
-fn chunk(content: &mut impl Read) -> io::Result<Vec<u8>> {
+pub(super) fn chunk(content: &mut impl Read) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::with_capacity(CHUNK);
     content.take(CHUNK as u64).read_to_end(&mut bytes)?;
     Ok(bytes)
@@ -129,6 +135,6 @@ mod tests {
         let failed = format(&template, &partition, &mut || {});
         assert!(matches!(failed, Err(FormatError::Template { .. })), "{failed:?}");
         let written = fs::read(&partition).unwrap();
-        assert!(written[..CHUNK].iter().all(|byte| *byte == 0));
+        assert!(written[..4096].iter().all(|byte| *byte == 0));
     }
 }

@@ -33,9 +33,11 @@ pub(super) enum Placement {
     Keep(Extent),
     /// It is to reach further; what is in it stays.
     Grow(Extent),
-    /// It is missing or lies where nothing can: it is written anew, and what was in it is lost.
+    /// It is missing, and belongs here.
     Create(Extent),
-    /// It is somebody else's, or there is no room. In the owner's words.
+    /// It cannot be used. Replacing it would give up its data.
+    Invalid { reason: String, replacement: Extent },
+    /// There is no space for it.
     Impossible(String),
 }
 
@@ -63,12 +65,6 @@ impl Table {
         let others_end = (0..DATA).map(|entry| self.extent(entry).end()).max().unwrap_or_default();
         let data = self.extent(DATA);
         let kind = self.kind(DATA);
-        if kind != 0 && kind != LINUX {
-            return Placement::Impossible(format!(
-                "the SD card's fourth partition has type 0x{kind:02x} and does not belong to \
-                 Bramble; delete it so that Bramble can create its data partition"
-            ));
-        }
         let is_sound = kind == LINUX
             && data.start >= others_end
             && data.length >= SECTORS_MIN
@@ -89,7 +85,34 @@ impl Table {
                 length / ALIGNMENT
             ));
         }
-        Placement::Create(Extent { start, length })
+        let replacement = Extent { start, length };
+        let reason = match kind {
+            0 => return Placement::Create(replacement),
+            LINUX if data.end() > disk_sectors => format!(
+                "the data partition ends {} MiB beyond the end of the SD card: copy the original \
+                 card to one that is at least as large",
+                (data.end() - disk_sectors).div_ceil(ALIGNMENT)
+            ),
+            LINUX => format!(
+                "the data partition overlaps another or is smaller than 64 MiB: correct partition \
+                 4 with fdisk; it normally starts at sector {start}"
+            ),
+            _ => format!(
+                "the SD card's fourth partition has type 0x{kind:02x} and does not belong to \
+                 Bramble: copy its files elsewhere"
+            ),
+        };
+        Placement::Invalid { reason, replacement }
+    }
+
+    /// The partition with `bramble.toml`.
+    pub(super) fn settings(&self) -> Extent {
+        self.extent(0)
+    }
+
+    /// The data partition as the table lists it.
+    pub(super) fn data(&self) -> Extent {
+        self.extent(DATA)
     }
 
     /// The table with the data partition somewhere. All else stays as it was.
@@ -168,18 +191,24 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_missing_or_impossible_entry_is_made_anew() {
+    fn only_a_missing_entry_is_created() {
         let disk = 4 << 20;
         let whole = Extent { start: P3_END, length: disk - P3_END };
         assert_eq!(place(card(0, 0, 0), disk), Placement::Create(whole));
-        assert_eq!(place(card(LINUX, 4096, SECTORS_MIN), disk), Placement::Create(whole));
-        assert_eq!(place(card(LINUX, P3_END, 8 << 20), disk), Placement::Create(whole));
+        for sector in [card(LINUX, 4096, SECTORS_MIN), card(LINUX, P3_END, 8 << 20)] {
+            let placed = place(sector, disk);
+            assert!(
+                matches!(placed, Placement::Invalid { replacement, .. } if replacement == whole)
+            );
+        }
     }
 
     #[test]
     fn what_is_not_ours_is_left_alone() {
         let foreign = place(card(0x07, P3_END, SECTORS_MIN), 4 << 20);
-        assert!(matches!(foreign, Placement::Impossible(reason) if reason.contains("type 0x07")));
+        assert!(
+            matches!(foreign, Placement::Invalid { reason, .. } if reason.contains("type 0x07"))
+        );
         let small = place(card(0, 0, 0), P3_END + 2048);
         assert!(matches!(small, Placement::Impossible(reason) if reason.contains("1 MiB left")));
     }
@@ -208,7 +237,8 @@ pub(super) mod tests {
         ) {
             let table = Table::parse(card(kind, start.into(), length.into())).unwrap();
             match table.place_data(disk) {
-                Placement::Keep(extent) | Placement::Grow(extent) | Placement::Create(extent) => {
+                Placement::Keep(extent) | Placement::Grow(extent) | Placement::Create(extent)
+                | Placement::Invalid { replacement: extent, .. } => {
                     prop_assert!(extent.start >= P3_END && extent.end() <= disk);
                     prop_assert!(extent.length >= SECTORS_MIN);
                     prop_assert!(table.with_data(extent).is_some());

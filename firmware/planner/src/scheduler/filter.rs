@@ -24,6 +24,8 @@ enum Refusal {
     /// The constraint with this index does not hold.
     Constraint(usize),
     Platform,
+    /// The task stores data, and the node runs from memory.
+    Diskless,
     /// It does not have the device with this index.
     Device(usize),
     /// It can not be on an encrypted network of the task.
@@ -179,6 +181,9 @@ fn unfitness(node: &Node, spec: &TaskSpec) -> Option<Refusal> {
     if !is_for {
         return Some(Refusal::Platform);
     }
+    if !node.has_disk() && spec.writes_data() {
+        return Some(Refusal::Diskless);
+    }
     let mut devices = spec.container.privileges.devices.iter();
     let missing = devices.position(|device| !device.source.is_at(&node.description.devices));
     missing.map(Refusal::Device)
@@ -260,6 +265,7 @@ fn clause(refusal: Refusal, count: Option<usize>, free: Resources, spec: &TaskSp
         Refusal::Encryption => {
             format!("its encrypted network needs WireGuard, which is missing on {nodes}")
         }
+        Refusal::Diskless => format!("it stores data, and {nodes} cannot use the data partition"),
         Refusal::Volume => format!("its volume is still in use on {nodes}"),
         Refusal::Memory => format!(
             "insufficient memory on {nodes} (needs {}, {at_most}{} free)",

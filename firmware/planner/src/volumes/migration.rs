@@ -18,6 +18,9 @@ pub enum MoveError {
     /// The node does not accept tasks.
     #[error("node {0} is down, drained or paused: choose an active node")]
     Inactive(String),
+    /// The node runs from memory.
+    #[error("node {0} has no usable data partition: see `bramble why {0}`")]
+    Diskless(String),
     /// A service's placement excludes the node.
     #[error("service {0} cannot run on node {1}: change its constraints first")]
     Constraint(String, String),
@@ -50,6 +53,9 @@ pub fn plan_move<'a>(
     }
     if !is_active(to) {
         return Err(MoveError::Inactive(host));
+    }
+    if !to.has_disk() {
+        return Err(MoveError::Diskless(host));
     }
     let mut group = companions(state, volume);
     group.retain(|other| other.node == volume.node);
@@ -85,7 +91,8 @@ pub fn best_node_for(state: &ClusterState, volume: &Volume) -> Option<NodeId> {
         let local = state.volumes().local(&volume.copy.name, node.id);
         local.is_none_or(|local| local.copy.id == volume.copy.id && local.replication.is_none())
     };
-    let is_suitable = |node: &Node| services.iter().all(|it| meets(node, &it.spec.task));
+    let is_suitable =
+        |node: &Node| node.has_disk() && services.iter().all(|it| meets(node, &it.spec.task));
     let nodes = state.nodes().values().filter(|it| is_active(it) && is_free(it) && is_suitable(it));
     let best = nodes.min_by_key(|node| {
         let has_companion = group.iter().any(|it| it.node == node.id);

@@ -366,3 +366,27 @@ fn a_prune_keeps_what_services_mount_would_roll_back_to_or_back_up_to() {
     let kept = ["old", "new-7", "backups", "older", "new"].map(|name| is_needed(&needed, name));
     assert_eq!(kept, [true, true, true, false, false]);
 }
+
+#[test]
+fn a_node_that_runs_from_memory_gets_no_data() {
+    let mut site = Site::new();
+    for number in [2, 3] {
+        let mut node = admission(number);
+        node.description.understands = Vocabulary::own().clone();
+        node.description
+            .engine_labels
+            .insert(bramble_cluster::DISKLESS_LABEL.into(), "true".into());
+        site.world.apply(vec![Command::AdmitNode(Box::new(node))]);
+    }
+    let web = site.deploy(with("web", 3, &[]));
+    assert_eq!(site.world.spread(web), [1, 1, 1]);
+    let db = site.deploy(with("db", 2, &["data-{{.Task.Slot}}"]));
+    assert_eq!(site.nodes(db), [1, 1]);
+    site.world.drain(1);
+    let late = site.deploy(with("late", 1, &["/srv/late"]));
+    site.assert_says(late, "2 nodes cannot use the data partition");
+    let (state, volume) = (&site.world.state, site.volume("data-1", 1));
+    let moved = plan_move(state, volume, state.node(id(2)).unwrap());
+    assert!(matches!(moved, Err(MoveError::Diskless(_))));
+    assert_eq!(best_node_for(state, volume), None);
+}

@@ -1,12 +1,14 @@
 //! The data partition on real block devices: loop devices with an ext4 on them.
 //!
-//! Needs root, `losetup`, `mke2fs` and `e2fsck`.
+//! Needs root, `losetup`, e2fsprogs, `mkfs.fat` and `mcopy`.
 
 #![expect(clippy::tests_outside_test_module, reason = "this file is nothing but tests")]
 
+mod preservation;
+
 use std::{
     fs::{self, File, OpenOptions},
-    io::{ErrorKind, Seek, SeekFrom, Write},
+    io::{ErrorKind, Write},
     os::unix::fs::{FileExt, OpenOptionsExt},
     path::{Path, PathBuf},
     process::Command,
@@ -26,7 +28,7 @@ const MIB: u64 = 1 << 20;
 const CAP_SYS_RESOURCE: u32 = 24;
 /// Where the data partition begins, in mebibytes: after 4 of nothing and the three others, which
 /// these tests have small.
-const DATA_AT: u64 = 10;
+const DATA_AT: u64 = 42;
 
 /// A card in a loop device, its mounts, and the image's empty file system.
 struct Card {
@@ -176,7 +178,7 @@ fn noted(before: &str, mebibytes: u64) -> Option<String> {
 
 fn table(data_mebibytes: Option<u64>) -> [u8; 512] {
     let mut sector = [0; 512];
-    let mut parts = vec![(0x0c, 4, 2), (0x0c, 6, 2), (0x0c, 8, 2)];
+    let mut parts = vec![(0x0c, 4, 34), (0x0c, 38, 2), (0x0c, 40, 2)];
     parts.extend(data_mebibytes.map(|size| (0x83, DATA_AT, size)));
     for (index, (kind, start, size)) in parts.into_iter().enumerate() {
         let entry = &mut sector[446 + index * 16..][..16];
@@ -193,7 +195,7 @@ fn a_new_card_is_formatted_grown_and_then_left_alone() {
     let mut card = Card::new(700, Some(64));
     let (is_temporary, findings) = card.open();
     assert!(!is_temporary, "{:?}", findings.problems);
-    assert_eq!(findings.note, noted("formatted", 690));
+    assert_eq!(findings.note, noted("formatted", 658));
     assert_eq!(findings.problems, Vec::<String>::new());
     assert!(card.mebibytes() > if may_grow() { 600 } else { 50 });
     assert!(card.places.bramble().is_dir());
@@ -218,7 +220,7 @@ fn a_card_that_was_copied_to_a_bigger_one_grows_and_keeps_its_files() {
     image.set_len(3000 * MIB).unwrap();
     card.replug(&[]);
     let (_, findings) = card.open();
-    assert_eq!(findings.note, noted("", 2990));
+    assert_eq!(findings.note, noted("", 2958));
     assert_eq!(fs::read_to_string(card.places.bramble().join("kept")).unwrap(), "still here");
     card.unmount();
     assert!(card.is_clean());
@@ -229,7 +231,7 @@ fn a_missing_partition_is_made() {
     let mut card = Card::new(200, None);
     let (is_temporary, findings) = card.open();
     assert!(!is_temporary, "{:?}", findings.problems);
-    assert_eq!(findings.note, noted("formatted", 190));
+    assert_eq!(findings.note, noted("formatted", 158));
     card.unmount();
     card.replug(&[]);
     let (is_temporary, findings) = card.open();
@@ -282,35 +284,16 @@ fn a_file_system_with_quotas_is_never_taken_for_a_damaged_one() {
     let partition = card.disk().partition(4);
     run("tune2fs", &["-O", "project", "-Q", "prjquota", partition.to_str().unwrap()]).unwrap();
     let (is_temporary, findings) = card.open();
-    assert_eq!(findings.problems.len(), usize::from(is_temporary));
-    assert!(findings.problems.iter().all(|it| it.contains("quota_v2")), "{:?}", findings.problems);
+    assert_eq!(findings.problems.len(), if is_temporary { 2 } else { 0 });
+    assert!(!is_temporary || findings.problems[0].contains("quota_v2"), "{:?}", findings.problems);
     card.unmount();
     let kept = run("debugfs", &["-R", "cat /bramble/kept", partition.to_str().unwrap()]);
     assert_eq!(kept.as_deref(), Some("still here"));
 }
 
 #[test]
-fn what_is_beyond_repair_is_formatted_and_said_so() {
-    let card = Card::new(200, Some(64));
-    card.open();
-    card.unmount();
-    let mut partition = card.partition();
-    partition.seek(SeekFrom::Start(0)).unwrap();
-    for _ in 0..190 {
-        partition.write_all(&vec![0xa5; 1 << 20]).unwrap();
-    }
-    partition.sync_all().unwrap();
-    let (is_temporary, findings) = card.open();
-    assert!(!is_temporary, "{:?}", findings.problems);
-    assert!(findings.problems[0].contains("beyond repair"), "{:?}", findings.problems);
-    assert_eq!(findings.note, noted("formatted", 190));
-    card.unmount();
-    assert!(card.is_clean());
-}
-
-#[test]
 fn a_full_partition_is_used() {
-    let card = Card::new(100, Some(64));
+    let card = Card::new(132, Some(64));
     card.open();
     let mut filler = File::create(card.places.bramble().join("filler")).unwrap();
     while filler.write_all(&[1; 64 * 1024]).is_ok() {}
@@ -325,7 +308,7 @@ fn a_full_partition_is_used() {
 
 #[test]
 fn a_write_protected_card_leaves_memory() {
-    let mut card = Card::new(100, Some(64));
+    let mut card = Card::new(132, Some(64));
     card.replug(&["--read-only"]);
     let (is_temporary, findings) = card.open();
     assert!(is_temporary);
@@ -335,7 +318,7 @@ fn a_write_protected_card_leaves_memory() {
 
 #[test]
 fn somebody_elses_partition_is_not_touched() {
-    let card = Card::new(100, Some(64));
+    let card = Card::new(132, Some(64));
     card.write(&[0x07], 446 + 3 * 16 + 4);
     card.write(b"NTFS", DATA_AT * MIB + 3);
     let (is_temporary, findings) = card.open();
@@ -344,17 +327,4 @@ fn somebody_elses_partition_is_not_touched() {
     let mut bytes = [0; 4];
     File::open(&card.device).unwrap().read_exact_at(&mut bytes, DATA_AT * MIB + 3).unwrap();
     assert_eq!(&bytes, b"NTFS");
-}
-
-#[test]
-fn a_power_cut_while_formatting_is_made_up_for() {
-    let card = Card::new(100, Some(64));
-    // What is there after the beginning was blanked and half of the rest was written.
-    card.write(&vec![0x11; 8 << 20], (DATA_AT + 2) * MIB);
-    let (is_temporary, findings) = card.open();
-    assert!(!is_temporary, "{:?}", findings.problems);
-    assert_eq!(findings.note, noted("formatted", 90));
-    assert_eq!(findings.problems, Vec::<String>::new());
-    card.unmount();
-    assert!(card.is_clean());
 }
