@@ -143,6 +143,14 @@ impl Lab {
         self.bramble(&["lab", "kill", &board.to_string()]);
     }
 
+    /// Powers a node off and empties its disk.
+    pub fn wipe(&self, node: u8) {
+        self.kill(node);
+        let data = self.folder.join(format!("{node}/data"));
+        std::fs::remove_dir_all(&data).unwrap();
+        std::fs::create_dir_all(data.join("paths")).unwrap();
+    }
+
     pub fn start(&self, board: u8) {
         self.bramble(&["lab", "start", &board.to_string()]);
     }
@@ -257,7 +265,7 @@ impl Lab {
     }
 
     /// What the boards have printed: for whoever must find out why a test failed.
-    fn story(&self) -> String {
+    pub fn story(&self) -> String {
         let mut story = String::new();
         for board in 1..=self.boards {
             let log = std::fs::read_to_string(self.folder.join(board.to_string()).join("log"));

@@ -1,7 +1,7 @@
 //! Off-site backups with the restic release of the default image.
 
 mod faults;
-mod site;
+pub(crate) mod site;
 
 use rustix::fs::{XattrFlags, getxattr, setxattr};
 

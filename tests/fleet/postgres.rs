@@ -1,17 +1,12 @@
 //! Debian's PostgreSQL with `./pgdata`, and an application and a worker that share `./uploads`:
 //! every committed row and file survives routine operations, faults and the loss of a node.
 
-use std::{
-    collections::BTreeSet,
-    fs::{self, File},
-    io::BufWriter,
-    path::{Path, PathBuf},
-    process::Command,
+use std::{collections::BTreeSet, fs};
+
+use crate::{
+    images,
+    lab::{Lab, both},
 };
-
-use bramble_images::{FileContent, ImageBuilder};
-
-use crate::lab::{Lab, both};
 
 /// The application writes a file after each commit, so a file proves that its row was committed.
 /// Node 1 holds the backups and answers the test, so the services keep off it.
@@ -62,8 +57,8 @@ struct Shop {
 #[test]
 fn every_committed_row_and_file_survives() {
     let mut shop = Shop { lab: Lab::up(3), ids: BTreeSet::new() };
-    let archive = shop.lab.folder().join("postgres.tar");
-    write_image(&archive);
+    let image = images::postgres().entrypoint(["/bin/sh", "-c"]).stop_signal("SIGTERM");
+    let archive = images::write(&image, "postgres", shop.lab.folder());
     shop.docker(&format!("load -i {}", archive.display()));
     shop.survive("the first deployment", |shop| shop.deploy("laptop", 1));
     shop.survive("an update", |shop| shop.deploy("laptop", 2));
@@ -174,42 +169,4 @@ impl Shop {
         let tasks = || both(&self.lab.try_docker(1, &["service", "ps", "--no-trunc", "shop_db"]));
         self.lab.wait(text, || tasks().contains(text));
     }
-}
-
-/// PostgreSQL with its libraries and BusyBox.
-fn write_image(archive: &Path) {
-    let versions = fs::read_dir("/usr/lib/postgresql").expect("tests/run installs postgresql");
-    let mut versions = versions.map(|entry| entry.unwrap().path());
-    let home = versions.find(|it| it.join("bin/postgres").exists()).expect("a server is installed");
-    let programs =
-        ["bin/postgres", "bin/initdb", "bin/psql", "lib/plpgsql.so", "lib/dict_snowball.so"];
-    let mut files = BTreeSet::from(programs.map(|it| home.join(it)));
-    let paths = |command: &mut Command| -> Vec<PathBuf> {
-        let words = String::from_utf8(command.output().unwrap().stdout).unwrap();
-        words
-            .split_whitespace()
-            .map(PathBuf::from)
-            .filter(|it| it.is_absolute() && it.is_file())
-            .collect()
-    };
-    files.extend(paths(Command::new("ldd").args(&files)));
-    let share = Path::new("/usr/share/postgresql").join(home.file_name().unwrap());
-    files.extend(paths(Command::new("find").arg(share).args(["-not", "-path", "*/man/*"])));
-    let users = "root:x:0:0::/:/bin/sh\npostgres:x:70:70::/:/bin/sh\n";
-    let mut image = ImageBuilder::new()
-        .file("/bin/busybox", FileContent::Copy("/bin/busybox".into()), 0o755)
-        .file("/etc/passwd", FileContent::Bytes(users.into()), 0o644)
-        .file("/etc/group", FileContent::Bytes("root:x:0:\npostgres:x:70:\n".into()), 0o644)
-        .folder("/usr/share/zoneinfo", 0o755)
-        .env(&format!("BIN={}/bin", home.display()))
-        .env(&format!("PATH=/bin:{}/bin", home.display()))
-        .entrypoint(["/bin/sh", "-c"]);
-    for applet in ["sh", "su", "chown", "cat", "mv", "sleep"] {
-        image = image.symlink(&format!("/bin/{applet}"), "busybox");
-    }
-    for file in files {
-        image = image.file(file.to_str().unwrap(), FileContent::Copy(file.clone()), 0o755);
-    }
-    let file = BufWriter::new(File::create(archive).unwrap());
-    image.write_archive(&"postgres".parse().unwrap(), file).unwrap();
 }

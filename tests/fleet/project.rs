@@ -46,13 +46,19 @@ impl Project {
     }
 
     pub(crate) fn shell(&self, line: &str) -> Output {
+        self.command("timeout").args(["120", "sh", "-c", line]).output().unwrap()
+    }
+
+    /// A program with the shell's directory and environment.
+    pub(crate) fn command(&self, program: &str) -> Command {
         let path = format!("{}/bin:{}", self.directory.display(), std::env::var("PATH").unwrap());
-        let mut shell = Command::new("timeout");
-        shell
+        let mut command = Command::new(program);
+        command
+            .current_dir(&self.directory)
             .env("DOCKER_HOST", self.lab.docker_host(self.node))
             .env("DOCKER_BUILDKIT", "0")
             .env("PATH", path);
-        shell.current_dir(&self.directory).args(["120", "sh", "-c", line]).output().unwrap()
+        command
     }
 
     /// The standard output of a command that must succeed.

@@ -1,6 +1,6 @@
 //! Compatibility with earlier releases.
 //!
-//! [`stored`] starts this build on data directories that they wrote. [`mixed`] and [`record`] need
+//! [`stored`] and [`wiki`] open data that they wrote. [`mixed`] and [`record`] need
 //! their binaries, which `tests/run upgrade` and `tests/run fixtures` build from the history.
 
 mod fixture;
@@ -8,4 +8,5 @@ mod mixed;
 mod record;
 mod release;
 mod stored;
+mod wiki;
 mod workload;

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Everything that a restore needs besides the recovery key.
-pub(super) const REPOSITORY: &str = "sftp://pi@10.67.0.200:2022/repository --image restic \
+pub(crate) const REPOSITORY: &str = "sftp://pi@10.67.0.200:2022/repository --image restic \
                                      --ssh-key disk/client --known-hosts disk/known-hosts";
 
 /// Runs in its own namespaces, with its own user database.
@@ -23,15 +23,15 @@ const SERVER: &str = "mount -t tmpfs none /run; mkdir /run/sshd; mount --bind pa
     -o AuthorizedKeysFile=$PWD/client.pub -o KexAlgorithms=curve25519-sha256 \
     -o \"Subsystem sftp internal-sftp -d $PWD/files\"";
 
-pub(super) struct Site {
-    pub(super) project: Project,
-    computer: Computer,
+pub(crate) struct Site {
+    pub(crate) project: Project,
+    pub(crate) computer: Computer,
     server: Child,
 }
 
 impl Site {
     /// The shell sees `disk` under that name, and the recovery key as `disk/key`.
-    pub(super) fn new(nodes: u8, disk: &Path) -> Self {
+    pub(crate) fn new(nodes: u8, disk: &Path) -> Self {
         let project = Project::new(nodes);
         project.run(&format!(
             "ln -s {} disk && ln -s {} bin/restic",
@@ -76,7 +76,7 @@ impl Site {
     }
 
     /// Runs a script in a service's container.
-    pub(super) fn exec(&self, service: &str, script: &str) -> String {
+    pub(crate) fn exec(&self, service: &str, script: &str) -> String {
         let (lab, node) = (&self.project.lab, self.node_of(service));
         let id = lab.docker(node, &["ps", "-q", "--filter", &format!("name={service}")]);
         lab.docker(node, &["exec", id.trim(), "sh", "-ec", script]).trim().to_owned()

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::{
     fixture::Fixture,
-    release::{Release, data_directory, wipe},
+    release::{Release, data_directory},
     workload::{
         BUSYBOX, create, deploy_stack, docker, docker_on, journal, load_image, next_task, update,
     },
@@ -46,7 +46,7 @@ fn format_1_cluster() {
     schedule_only_on(&lab, &[4]);
     let first = create(&lab, "db", "--mount src=db,dst=/data");
     schedule_only_on(&lab, &[1]);
-    wipe(&lab, 4);
+    lab.wipe(4);
     docker(&lab, "node rm --force board4");
     next_task(&lab, "db", &first);
     release.restart(&lab, 4);
@@ -112,6 +112,11 @@ fn format_2_cluster() {
     journal(&lab, "notes_app");
     schedule_only_on(&lab, &[1, 2]);
     Fixture::save(&lab, "format-2-cluster");
+}
+
+#[test]
+fn db183701() {
+    super::wiki::record();
 }
 
 fn schedule_only_on(lab: &Lab, nodes: &[u8]) {

@@ -62,15 +62,8 @@ impl Release {
 /// An isolated lab whose nodes are powered off and have empty disks.
 pub(super) fn stopped_lab(nodes: u8) -> Lab {
     let lab = Lab::by_hand(nodes);
-    (1..=nodes).for_each(|node| wipe(&lab, node));
+    (1..=nodes).for_each(|node| lab.wipe(node));
     lab
-}
-
-/// Powers a node off and empties its disk.
-pub(super) fn wipe(lab: &Lab, node: u8) {
-    lab.kill(node);
-    fs::remove_dir_all(data_directory(lab, node)).unwrap();
-    fs::create_dir_all(data_directory(lab, node).join("paths")).unwrap();
 }
 
 pub(super) fn data_directory(lab: &Lab, node: u8) -> PathBuf {

@@ -1,0 +1,132 @@
+//! A model-based test of what an administrator does to an application over its life.
+//!
+//! Three nodes run PostgreSQL, a connected application and a worker, while a [`client`] outside
+//! the cluster uploads photos. Each step runs one of the [`actions`], possibly with a fault in the
+//! middle, and then compares the services, rows, files and backups with the [`model`].
+//!
+//! A sequence is a list of words such as `dumps deploy backup-stack restore-stack+kill-leader`:
+//! first the options of the [`stack::Layout`], then the steps. To test another command, add a
+//! function and a row to [`actions::ACTIONS`].
+
+mod actions;
+mod catalog;
+mod checks;
+mod client;
+mod model;
+mod stack;
+mod world;
+
+use std::{
+    sync::Mutex,
+    thread,
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+use bramble_tests::figures;
+
+use self::{
+    actions::ACTIONS,
+    stack::Layout,
+    world::{FAULTS, World},
+};
+
+/// How many of the steps that can be interrupted get a fault, in percent.
+const FAULT_PERCENT: u64 = 25;
+
+#[test]
+fn edits_never_run_two_servers() {
+    play(
+        "deploy rename-without-prune slow-shutdown rename-database slow-shutdown edit \
+         failed-deploy edit rollback remove-stack deploy edit+kill-leader",
+    );
+}
+
+#[test]
+fn prunes_keep_backups_and_the_data_of_a_rollback() {
+    play(
+        "deploy backup-volumes remove-database prune rollback remove-stack prune \
+         restore-database restore-uploads deploy refusals",
+    );
+}
+
+#[test]
+fn dumps_restore_with_a_connected_client_and_leave_shared_files_alone() {
+    play(
+        "dumps shared deploy backup-volumes restore-uploads restore-database backup-stack edit \
+         restore-stack+kill-client stop restore-latest start restore-copy",
+    );
+}
+
+#[test]
+fn a_rehearsal_predicts_the_cost_of_a_loss() {
+    play(
+        "deploy move-to-target backup-volumes rehearse move-off-target rehearse \
+         destroy-database-node backup-stack restore-stack+kill-node",
+    );
+}
+
+#[test]
+fn an_offsite_backup_restores_a_destroyed_cluster() {
+    play("dumps deploy backup-offsite rehearse destroy-cluster restore-offsite+kill-leader");
+}
+
+/// Runs only when `tests/run lifecycle` is given a sequence, seeds or a number of steps.
+#[test]
+fn requested() {
+    if let Ok(sequence) = std::env::var("BRAMBLE_LIFECYCLE_SEQUENCE") {
+        return play(&sequence);
+    }
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs();
+    let first = figures::length("BRAMBLE_LIFECYCLE_SEED", now);
+    let count = figures::length("BRAMBLE_LIFECYCLE_SEEDS", 1);
+    let steps = figures::length("BRAMBLE_LIFECYCLE_STEPS", 50);
+    let (seeds, failed) = (Mutex::new(first..first + count), Mutex::new(Vec::new()));
+    let next_seed = || seeds.lock().unwrap().next();
+    thread::scope(|scope| {
+        for _ in 0..figures::length("BRAMBLE_LIFECYCLE_JOBS", 3) {
+            scope.spawn(|| {
+                while let Some(seed) = next_seed() {
+                    if std::panic::catch_unwind(|| explore(seed, steps)).is_err() {
+                        failed.lock().unwrap().push(seed);
+                    }
+                }
+            });
+        }
+    });
+    let failed = failed.into_inner().unwrap();
+    assert!(failed.is_empty(), "these seeds failed: {failed:?}");
+    println!("{count} seeds from {first} passed {steps} steps each");
+}
+
+fn play(sequence: &str) {
+    let mut words = sequence.split_whitespace().peekable();
+    let has_dumps = words.next_if_eq(&"dumps").is_some();
+    let is_shared = words.next_if_eq(&"shared").is_some();
+    let steps = Vec::from_iter(words.map(|word| {
+        let (name, fault) = word.split_once('+').unwrap_or((word, ""));
+        let action = ACTIONS.iter().find(|action| action.name == name);
+        let action = action.unwrap_or_else(|| panic!("unknown action in `{word}`"));
+        let found = FAULTS.iter().find(|known| known.name == fault && action.is_interruptible);
+        assert!(fault.is_empty() || found.is_some(), "invalid fault in `{word}`");
+        (action, found)
+    }));
+    let seed = figures::length("BRAMBLE_LIFECYCLE_SEED", 0);
+    let mut world = World::new(seed, Layout { has_dumps, is_shared });
+    for (action, fault) in steps {
+        assert!(world.step(action, fault), "`{}` does not apply at this point", action.name);
+    }
+}
+
+fn explore(seed: u64, steps: usize) {
+    let mut random = bramble_simulation::Random::new(seed);
+    let mut world = World::new(seed, Layout { has_dumps: seed & 1 != 0, is_shared: seed & 2 != 0 });
+    let weighted = ACTIONS.iter().flat_map(|action| std::iter::repeat_n(action, action.weight));
+    let weighted = Vec::from_iter(weighted);
+    let mut done = 0;
+    while done < steps {
+        let action = random.pick(&weighted);
+        let has_fault = action.is_interruptible && random.percent(FAULT_PERCENT);
+        let fault = has_fault.then(|| &FAULTS[random.index(FAULTS.len())]);
+        done += usize::from(world.step(action, fault));
+    }
+}

@@ -1,0 +1,88 @@
+//! The backups that the cluster has reported, and the steps in which they were taken.
+
+use std::ops::RangeInclusive;
+
+use jiff::Timestamp;
+
+use super::{
+    model::{BOTH, Volume},
+    stack::{Stack, VOLUMES},
+    world::{World, text},
+};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// One volume, on the target node.
+    Stored,
+    /// One volume, in a file outside the cluster.
+    Downloaded,
+    Stack,
+    Offsite,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Backup {
+    pub(super) kind: Kind,
+    pub(super) name: String,
+    pub(super) volumes: Vec<Volume>,
+    /// The IDs that those volumes had.
+    pub(super) ids: Vec<String>,
+    pub(super) steps: RangeInclusive<usize>,
+    pub(super) stack: Stack,
+}
+
+impl Backup {
+    pub(super) fn is_on_target(&self) -> bool {
+        matches!(self.kind, Kind::Stored | Kind::Stack)
+    }
+
+    pub(super) fn is_dump(&self) -> bool {
+        self.name.contains(".dump")
+    }
+}
+
+impl World {
+    /// Records a backup that a command of the current step has taken.
+    pub(super) fn record_backup(&mut self, kind: Kind, name: &str, volumes: &[Volume]) {
+        let ids = volumes.iter().map(|&volume| self.volume(volume).unwrap().id).collect();
+        let (name, steps) = (name.to_owned(), self.step_number()..=self.step_number());
+        let volumes = volumes.to_vec();
+        self.backups.push(Backup { kind, name, volumes, ids, steps, stack: self.stack });
+    }
+
+    /// Checks that no stored backup has disappeared, and records those that the schedule took.
+    pub(super) fn review_stored_backups(&mut self) {
+        let list = self.get("/bramble/backups/files");
+        let files = list["Backups"].as_array().unwrap();
+        for backup in self.backups.iter().filter(|backup| backup.kind == Kind::Stored) {
+            let is_listed = files.iter().any(|file| file["File"] == backup.name);
+            assert!(is_listed, "the backup {} is gone: {list}", backup.name);
+        }
+        for file in files {
+            let name = text(&file["File"]);
+            let volume = BOTH.into_iter().find(|&volume| name.starts_with(VOLUMES[volume]));
+            let is_new = self.backups.iter().all(|backup| backup.name != name);
+            let Some(volume) = volume.filter(|_| is_new) else { continue };
+            let created: Timestamp = text(&file["CreatedAt"]).parse().unwrap();
+            let first = self.step_starts.iter().rposition(|start| *start <= created).unwrap_or(0);
+            self.backups.push(Backup {
+                kind: Kind::Stored,
+                name,
+                volumes: vec![volume],
+                ids: vec![text(&file["VolumeID"])],
+                steps: first..=self.step_number(),
+                stack: self.stack,
+            });
+        }
+    }
+
+    pub(super) fn newest_backup(&self, filter: impl Fn(&Backup) -> bool) -> Option<Backup> {
+        let matching = self.backups.iter().filter(|backup| filter(backup));
+        matching.max_by_key(|backup| backup.steps.start()).cloned()
+    }
+
+    pub(super) fn any_backup(&mut self, filter: impl Fn(&Backup) -> bool) -> Option<Backup> {
+        let matching = Vec::from_iter(self.backups.iter().filter(|backup| filter(backup)));
+        (!matching.is_empty()).then(|| self.random.pick(&matching).clone())
+    }
+}

@@ -1,0 +1,102 @@
+//! A user outside the cluster, who uploads photos and records every acknowledgement.
+
+use std::{
+    fs::File,
+    io::{Read, Write},
+    net::{SocketAddr, TcpStream},
+    os::fd::AsFd,
+    path::Path,
+    sync::{
+        Mutex,
+        atomic::{AtomicUsize, Ordering},
+        mpsc::{self, RecvTimeoutError},
+    },
+    thread,
+    time::{Duration, Instant},
+};
+
+use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+
+use super::model::{Data, Uploads};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(300);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The first pause between uploads. It grows during a step, which keeps the model small.
+const PAUSE: Duration = Duration::from_millis(50);
+
+pub(super) struct Client {
+    network: File,
+    requests: AtomicUsize,
+    /// The names of the acknowledged uploads, ascending. The index is the upload's number.
+    acknowledged: Mutex<Vec<usize>>,
+}
+
+impl Client {
+    pub(super) fn new(network: &Path) -> Self {
+        let network = File::open(network).unwrap();
+        Self { network, requests: AtomicUsize::new(0), acknowledged: Mutex::default() }
+    }
+
+    pub(super) fn acknowledged(&self) -> usize {
+        self.acknowledged.lock().unwrap().len()
+    }
+
+    /// Uploads one photo after another while `action` runs.
+    pub(super) fn upload_during<T>(&self, action: impl FnOnce() -> T) -> T {
+        let started = Instant::now();
+        thread::scope(|scope| {
+            let (_running, ended) = mpsc::channel::<()>();
+            scope.spawn(move || {
+                let pause = || ended.recv_timeout(PAUSE + started.elapsed() / 10);
+                while pause() == Err(RecvTimeoutError::Timeout) {
+                    self.upload();
+                }
+            });
+            action()
+        })
+    }
+
+    /// Tries one upload, and returns whether it was acknowledged.
+    pub(super) fn upload(&self) -> bool {
+        let name = self.requests.load(Ordering::Relaxed);
+        let is_acknowledged = self.request(&format!("add+{name}")).is_some();
+        self.acknowledged.lock().unwrap().extend(is_acknowledged.then_some(name));
+        is_acknowledged
+    }
+
+    pub(super) fn list(&self) -> Option<Data> {
+        self.request("list").map(|listing| self.parse(&listing))
+    }
+
+    /// The acknowledged uploads in the output of `app list`.
+    pub(super) fn parse(&self, listing: &str) -> Data {
+        assert_eq!(listing.matches("user admin").count(), 1, "wrong number of admin users");
+        let acknowledged = self.acknowledged.lock().unwrap();
+        ["row ", "file "].map(|prefix| {
+            let names = listing.lines().filter_map(|line| line.strip_prefix(prefix));
+            let number = |name: &str| acknowledged.binary_search(&name.parse().unwrap()).ok();
+            let mut numbers = Vec::from_iter(names.filter_map(number));
+            numbers.sort_unstable();
+            numbers.into_iter().fold(Uploads::default(), |all, number| all.with(number..number + 1))
+        })
+    }
+
+    /// Sends a request to the next node, and returns the response if it is complete.
+    fn request(&self, query: &str) -> Option<String> {
+        let node = [1, 2, 3][self.requests.fetch_add(1, Ordering::Relaxed) % 3];
+        let connect = || {
+            let kind = Some(LinkNameSpaceType::Network);
+            move_into_link_name_space(self.network.as_fd(), kind).unwrap();
+            TcpStream::connect_timeout(
+                &SocketAddr::from(([10, 67, 0, node], 8080)),
+                CONNECT_TIMEOUT,
+            )
+        };
+        let mut stream = thread::scope(|scope| scope.spawn(connect).join().unwrap()).ok()?;
+        stream.set_read_timeout(Some(RESPONSE_TIMEOUT)).unwrap();
+        stream.write_all(format!("GET /cgi-bin/app?{query} HTTP/1.0\r\n\r\n").as_bytes()).ok()?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response).ok()?;
+        response.ends_with("\nok\n").then_some(response)
+    }
+}

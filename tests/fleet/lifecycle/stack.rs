@@ -1,0 +1,124 @@
+//! The stack `shop`, and the edits that its Compose file goes through.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+/// The volumes' names, by [`super::model::Volume`].
+pub(super) const VOLUMES: [&str; 2] = ["shop.pgdata", "shop_uploads"];
+/// The node that stores the backups.
+pub(super) const TARGET: u8 = 1;
+
+/// The properties that stay the same throughout a sequence.
+#[derive(Clone, Copy)]
+pub(super) struct Layout {
+    /// The database has the manual's dump labels.
+    pub(super) has_dumps: bool,
+    /// The database also mounts the uploads, read-only.
+    pub(super) is_shared: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Revision {
+    /// Every service has this number in its environment.
+    pub(super) edition: usize,
+    /// The name of the database service.
+    pub(super) database: &'static str,
+    pub(super) has_database: bool,
+    pub(super) has_worker: bool,
+    /// The database ignores its stop signal, so it outlives a successor that does not wait for it.
+    pub(super) stops_slowly: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stack {
+    Removed,
+    Stopped(Revision),
+    Running(Revision),
+}
+
+impl Stack {
+    pub(super) fn revision(self) -> Option<Revision> {
+        match self {
+            Self::Removed => None,
+            Self::Stopped(revision) | Self::Running(revision) => Some(revision),
+        }
+    }
+
+    /// The revision, if it mounts both volumes.
+    pub(super) fn complete(self) -> Option<Revision> {
+        self.revision().filter(|revision| revision.has_database)
+    }
+
+    /// The revision, if the application accepts uploads.
+    pub(super) fn serving(self) -> Option<Revision> {
+        self.complete().filter(|_| !self.is_stopped())
+    }
+
+    pub(super) fn is_stopped(self) -> bool {
+        matches!(self, Self::Stopped(_))
+    }
+
+    /// The edition of each service.
+    pub(super) fn services(self) -> BTreeMap<String, usize> {
+        let Some(revision) = self.revision() else { return BTreeMap::new() };
+        let database = revision.has_database.then_some(revision.database);
+        let names = [Some("app"), database, revision.has_worker.then_some("worker")];
+        names.iter().flatten().map(|name| (format!("shop_{name}"), revision.edition)).collect()
+    }
+}
+
+impl Revision {
+    pub(super) const FIRST: Self = Self {
+        edition: 0,
+        database: "db",
+        has_database: true,
+        has_worker: true,
+        stops_slowly: false,
+    };
+
+    /// The Compose file. JSON is valid YAML.
+    pub(super) fn compose(self, layout: Layout) -> Value {
+        let mut services = json!({ "app": self.service("app", &["uploads:/uploads"]) });
+        services["app"]["environment"]["PGHOST"] = json!(self.database);
+        services["app"]["ports"] = json!(["8080:8000"]);
+        if self.has_worker {
+            services["worker"] = self.service("app", &["uploads:/uploads"]);
+            services["worker"]["command"] = json!(["app", "work"]);
+        }
+        if self.has_database {
+            let mut mounts = vec!["./pgdata:/var/lib/postgresql/data"];
+            mounts.extend(layout.is_shared.then_some("uploads:/import:ro"));
+            let database = &mut services[self.database];
+            *database = self.service("postgres", &mounts);
+            database["deploy"]["update_config"]["order"] = json!("start-first");
+            if self.stops_slowly {
+                database["stop_signal"] = json!("SIGHUP");
+            }
+            if layout.has_dumps {
+                let labels = &mut database["deploy"]["labels"];
+                labels["bramble.backup.command"] = json!("pg_dumpall --clean -U postgres");
+                labels["bramble.backup.restore"] = json!("psql -U postgres");
+            }
+        }
+        json!({ "services": services, "volumes": { "uploads": {} } })
+    }
+
+    fn service(self, image: &str, mounts: &[&str]) -> Value {
+        json!({
+            "image": image,
+            "environment": { "EDITION": self.edition.to_string() },
+            "volumes": mounts,
+            "restart": "unless-stopped",
+            "stop_grace_period": "2s",
+            "deploy": {
+                "update_config": { "monitor": "100ms" },
+                "labels": {
+                    "bramble.backup": "@yearly",
+                    "bramble.backup.to": format!("board{TARGET}/backups:"),
+                    "bramble.backup.keep": "1000",
+                },
+            },
+        })
+    }
+}
