@@ -32,6 +32,7 @@ mod downloads;
 mod drill;
 mod effective_spec;
 mod failover;
+mod fidelity;
 mod footprint;
 mod formation;
 mod full_disks;

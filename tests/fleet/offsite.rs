@@ -1,6 +1,8 @@
 //! Off-site backups with the restic release of the default image.
 
 mod faults;
+mod rest;
+pub(crate) mod server;
 pub(crate) mod site;
 
 use rustix::fs::{XattrFlags, getxattr, setxattr};

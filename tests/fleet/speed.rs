@@ -5,6 +5,7 @@ mod backups;
 mod containers;
 mod ingress;
 mod mesh;
+mod offsite;
 mod prefetch;
 mod stacks;
 mod writes;

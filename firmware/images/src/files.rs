@@ -4,8 +4,10 @@
 //! there does meanwhile: no link and no rename leads out of it. What is mounted in the container is a
 //! part of it.
 
+mod incremental;
 mod pack;
 mod unpack;
+mod walk;
 
 use std::{
     io::{self, Read, Write},
@@ -18,10 +20,10 @@ use rustix::{
     io::Errno,
 };
 
-pub use self::unpack::Unpacking;
+pub use self::{incremental::TrackedFiles, unpack::Unpacking};
 use super::{
     Limits, TarError,
-    directory::{open_in, path_of},
+    directory::{open_directory, open_in, path_of},
     unpack::{Location, readable},
 };
 
@@ -30,9 +32,10 @@ use super::{
 pub struct Files {
     root: OwnedFd,
     limits: Limits,
-    /// Whether archives have all extended attributes that are the files' own. Docker's have the rights of
-    /// programs alone.
-    has_all_attributes: bool,
+    /// Whether archives keep all extended attributes, exact times and devices, unlike Docker's.
+    is_volume: bool,
+    /// Whether archives may delete files.
+    is_incremental: bool,
 }
 
 /// What there is to say of a file, but for its content.
@@ -99,7 +102,7 @@ pub enum FilesError {
 impl Files {
     /// The files below an open folder.
     pub fn new(root: OwnedFd) -> Self {
-        Self { root, limits: Limits::default(), has_all_attributes: false }
+        Self { root, limits: Limits::default(), is_volume: false, is_incremental: false }
     }
 
     /// The files below a folder of the board.
@@ -112,7 +115,7 @@ impl Files {
     /// The files of a volume, of which there may be any number: they are nobody's but its owner's.
     pub fn of_volume(folder: &Path) -> Result<Self, FilesError> {
         let bounds = Limits { layer_entries: u64::MAX, expansion: u64::MAX, ..Limits::default() };
-        Ok(Self { limits: bounds, has_all_attributes: true, ..Self::below(folder)? })
+        Ok(Self { limits: bounds, is_volume: true, ..Self::below(folder)? })
     }
 
     /// Looks at a file. A link at the path's end is looked at itself, unless a slash follows it.
@@ -155,15 +158,33 @@ impl Files {
         archive: impl Read,
         options: Unpacking,
     ) -> Result<(), FilesError> {
-        let folder = self.find(&format!("{path}/."))?;
-        if FileType::from_raw_mode(folder.stat.st_mode) != FileType::Directory {
+        for warning in self.unpack_with_warnings(path, archive, options)? {
+            tracing::warn!(warning, "failed to copy a file's metadata");
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::unpack`], but returns the metadata that could not be applied instead of logging it.
+    pub fn unpack_with_warnings(
+        &self,
+        path: &str,
+        archive: impl Read,
+        options: Unpacking,
+    ) -> Result<Vec<String>, FilesError> {
+        let found = self.find(&format!("{path}/."))?;
+        if FileType::from_raw_mode(found.stat.st_mode) != FileType::Directory {
             return Err(FilesError::NotFolder { path: path.to_owned() });
         }
-        let folder = Location::parse(path.as_bytes(), self.limits.depth).map_err(|error| {
+        // A whole volume is its own root, so every path that could be packed is short enough.
+        let (root, inner) = match options.is_whole {
+            true => (open_directory(&found.folder, b".").map_err(io::Error::from), ""),
+            false => (self.root.try_clone(), path),
+        };
+        let folder = Location::parse(inner.as_bytes(), self.limits.depth).map_err(|error| {
             FilesError::Entry { path: path.to_owned(), reason: error.to_string() }
         })?;
-        let root = self.root.try_clone().map_err(|source| failed(path, source))?;
-        unpack::unpack(root, &folder, archive, options, &self.limits)
+        let root = root.map_err(|source| failed(path, source))?;
+        unpack::unpack(root, &folder, archive, options, self)
     }
 
     /// Finds what a path means: its folder with all links followed, and its name there.

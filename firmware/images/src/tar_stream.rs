@@ -11,6 +11,8 @@ use super::{Limits, limits::OverLimit};
 
 /// An archive consists of blocks.
 pub(super) const BLOCK_BYTES: usize = 512;
+/// GNU tar's type for a directory whose data lists its names.
+pub(super) const LISTED_DIRECTORY: u8 = b'D';
 
 /// What an entry is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,6 +88,8 @@ pub(super) struct TarReader<R> {
     padding: u64,
     /// Whether the last entry may lack its padding. Only safe if a digest detects truncation.
     pub(super) may_end_unpadded: bool,
+    /// Whether entries of the type [`LISTED_DIRECTORY`] are accepted.
+    pub(super) is_incremental: bool,
 }
 
 /// What the headers before an entry say of it.
@@ -113,6 +117,7 @@ impl<R: Read> TarReader<R> {
             remaining: 0,
             padding: 0,
             may_end_unpadded: false,
+            is_incremental: false,
         }
     }
 
@@ -222,7 +227,9 @@ impl<R: Read> TarReader<R> {
         let link = extras.link.unwrap_or_else(|| {
             header.link_name_bytes().map(std::borrow::Cow::into_owned).unwrap_or_default()
         });
+        let is_listed = self.is_incremental && header.entry_type().as_byte() == LISTED_DIRECTORY;
         let kind = match header.entry_type() {
+            _ if is_listed => EntryKind::Folder,
             // Before POSIX, folders were files whose names end in a slash.
             EntryType::Regular if path.ends_with(b"/") => EntryKind::Folder,
             EntryType::Regular | EntryType::Continuous => EntryKind::File,
@@ -239,7 +246,8 @@ impl<R: Read> TarReader<R> {
             return Err(OverLimit { what, limit: self.path_limit as u64 }.into());
         }
         // Only files have data, whatever the size of others says (so Docker's own reader has it).
-        let size = if kind == EntryKind::File { extras.size.unwrap_or(size) } else { 0 };
+        let size =
+            if kind == EntryKind::File || is_listed { extras.size.unwrap_or(size) } else { 0 };
         self.expect_data(size);
         let id = |field: &[u8], value| {
             number(field, value).ok_or_else(|| self.malformed("bad owner or group"))

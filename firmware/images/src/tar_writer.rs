@@ -78,11 +78,23 @@ impl<W: Write> TarWriter<W> {
         Ok(())
     }
 
-    /// Says the extended attributes of the next entry.
-    pub(super) fn attributes(&mut self, attributes: &[Attribute]) -> io::Result<()> {
+    /// Writes the next entry's extended attributes, and its time if a header cannot hold that.
+    pub(super) fn extensions(
+        &mut self,
+        attributes: &[Attribute],
+        modified: Option<(i64, u32)>,
+    ) -> io::Result<()> {
+        let time = modified.and_then(|time| match time {
+            (0.., 0) => None,
+            (seconds @ ..0, nanoseconds @ 1..) => {
+                Some(format!(" mtime=-{}.{:09}\n", -(seconds + 1), 1_000_000_000 - nanoseconds))
+            }
+            (seconds, nanoseconds) => Some(format!(" mtime={seconds}.{nanoseconds:09}\n")),
+        });
+        let record =
+            |(name, value): &Attribute| [b" SCHILY.xattr.", &name[..], b"=", value, b"\n"].concat();
         let mut records = Vec::new();
-        for (name, value) in attributes {
-            let rest = [b" SCHILY.xattr.", &name[..], b"=", value, b"\n"].concat();
+        for rest in attributes.iter().map(record).chain(time.map(String::into_bytes)) {
             // The record's length counts its own digits.
             let mut length = rest.len() + 1;
             while length != rest.len() + length.to_string().len() {
@@ -137,7 +149,7 @@ mod tests {
             let mut archive = Vec::new();
             let mut writer = TarWriter::new(&mut archive);
             let attributes = [b"user.x", b"user.y"].map(|name| (name.to_vec(), vec![b'v'; length]));
-            writer.attributes(&attributes).unwrap();
+            writer.extensions(&attributes, Some((-1, 250))).unwrap();
             writer.file(&mut header(EntryType::Regular, 600), &name, &b"short"[..]).unwrap();
             writer.entry(&mut header(EntryType::Symlink, 0), b"/link", &link).unwrap();
             writer.finish().unwrap();
@@ -147,6 +159,7 @@ mod tests {
             let file = reader.next_entry().unwrap().unwrap();
             assert_eq!((file.path, file.size), (name, 600));
             assert_eq!(file.attributes, attributes);
+            assert_eq!((file.seconds, file.nanoseconds), (-1, 250));
             let found = reader.next_entry().unwrap().unwrap();
             assert_eq!((found.path, found.link), (b"/link".to_vec(), link));
             assert_eq!(reader.next_entry().unwrap(), None);

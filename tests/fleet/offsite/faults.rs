@@ -1,5 +1,7 @@
 //! Damage, interruptions and lost nodes. `tests/run offsite` runs these.
 
+mod rest;
+
 use std::fs;
 
 use super::{DESCRIBE, assert_shop, deploy_shop, offsite, site::Site};
@@ -75,23 +77,16 @@ fn failed_and_interrupted_attempts_are_not_backups() {
     let visible = format!("{status}{}", fs::read_to_string(lab.folder().join("1/log")).unwrap());
     assert!(!visible.contains(&project.run("cat disk/key")) && !visible.contains("PRIVATE KEY"));
 
-    let is_paused = || fs::read_dir(lab.folder().join("1/paused")).unwrap().next().is_some();
-    for crashes in [false, true] {
-        project.run("bramble offsite run --detach");
-        lab.wait("the service is paused", is_paused);
-        site.set_link("down");
-        if crashes {
-            lab.crash(1);
-        } else {
-            project.await_output("bramble offsite status", "raise --max-pause");
-        }
-        lab.wait("the service resumes", || !is_paused());
-        assert_eq!(site.exec("shop_app", DESCRIBE), expected);
-        let manifests =
-            format!("{RESTIC} snapshots --tag bramble-manifest --json | jq -r .[].short_id");
-        assert_eq!(project.run(&manifests), second);
-        site.set_link("up");
-    }
+    project.run("bramble offsite run --detach");
+    project.await_output("ls ../1/data", "offsite-unfinished");
+    site.set_link("down");
+    assert_eq!(site.exec("shop_app", DESCRIBE), expected);
+    lab.crash(1);
+    project.await_output("bramble offsite status", "10.67.0.200 port 2022");
+    let manifests =
+        format!("{RESTIC} snapshots --tag bramble-manifest --json | jq -r .[].short_id");
+    assert_eq!(project.run(&manifests), second);
+    site.set_link("up");
     lab.wait("the next daemon repeats the backup", || {
         let status = lab.get(1, "/bramble/offsite");
         status.is_some_and(|it| it["Running"] == false && it["Error"].is_null())

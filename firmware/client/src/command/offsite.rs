@@ -1,6 +1,7 @@
 //! `bramble offsite`
 
 mod connection;
+mod environment;
 
 use std::time::{Duration, Instant};
 

@@ -24,7 +24,7 @@ use crate::{Layout, mount_table::MountTable};
 
 const DATA: &str = "data";
 /// Holds [`RESTORED_FROM_LABEL`] for a host directory, which has no other place for labels.
-const LINEAGE_ATTRIBUTE: &str = "trusted.bramble.restored-from";
+pub const LINEAGE_ATTRIBUTE: &str = "trusted.bramble.restored-from";
 
 /// Staged files. Dropping it deletes them or, after a commit, the files that they replaced.
 /// All methods block, and so does the drop.

@@ -264,7 +264,8 @@ fn a_volumes_files_keep_their_attributes_and_access_control_lists() {
         ("deep/file", "system.posix_acl_access", &list),
         ("deep/file", "security.capability", &right),
         ("deep/file", "user.two", &[0, 10, 61]),
-        ("deep/file", "trusted.other", b"no"),
+        ("deep/file", "trusted.other", b"yes"),
+        ("", "trusted.bramble.restored-from", b"no"),
     ];
     for (path, name, value) in set {
         lsetxattr(data.join(path), name, value, XattrFlags::empty()).unwrap();
@@ -277,7 +278,7 @@ fn a_volumes_files_keep_their_attributes_and_access_control_lists() {
     for (path, name, value) in set {
         let mut found = [0; 100];
         let length = lgetxattr(new.join(path), name, &mut found[..]);
-        let expected = (!name.starts_with("trusted.")).then_some(value);
+        let expected = (!name.starts_with("trusted.bramble.")).then_some(value);
         assert_eq!(length.ok().map(|length| &found[..length]), expected, "{path} {name}");
     }
     // Of a container `docker cp` has what Docker has of it.

@@ -3,19 +3,25 @@
 use std::{
     fs::File,
     io::{self, Read},
-    os::fd::OwnedFd,
+    os::fd::{AsFd, OwnedFd},
     path::Path,
 };
 
-use super::{FilesError, failed};
+use rustix::io::Errno;
+
+use super::{Files, FilesError, failed};
 use crate::{
     Limits, OverLimit, TarError,
+    attributes::{self, ACL, Attribute},
     blobs::write_sparse,
     compression::{CHUNK_BYTES, Decoded},
     space::SpaceWatch,
     tar_stream::{Entry, EntryKind, TarReader},
     unpack::{FOLDER_PATHS_BYTES, Location, Present, Tree, fill, readable},
 };
+
+/// Further warnings are only counted.
+const WARNINGS_MAX: usize = 10;
 
 /// How an archive is unpacked.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -24,7 +30,7 @@ pub struct Unpacking {
     pub keeps_kinds: bool,
     /// User and group that all of it belongs to; `None` if the archive says that.
     pub owner: Option<(u32, u32)>,
-    /// Whether the archive is a whole volume. It must then be complete, may contain device nodes,
+    /// Whether the archive is a whole volume. It must then be complete,
     /// and sets the owner and mode of the directory itself.
     pub is_whole: bool,
 }
@@ -33,7 +39,13 @@ struct Unpacker<'a> {
     tree: Tree,
     folder: &'a Location,
     options: Unpacking,
-    limits: &'a Limits,
+    files: &'a Files,
+    /// For a volume, the attributes of the current entry. They bypass the tree's filter for images.
+    attributes: Vec<Attribute>,
+    /// Whether new files may inherit an access control list that came from the archive.
+    has_acls: bool,
+    warnings: Vec<String>,
+    warning_count: usize,
     /// The folders' times, set when nothing is written into them any more.
     folder_times: Vec<(Location, i64, u32)>,
     folder_bytes: usize,
@@ -46,17 +58,23 @@ pub(super) fn unpack(
     folder: &Location,
     archive: impl Read,
     options: Unpacking,
-    limits: &Limits,
-) -> Result<(), FilesError> {
+    files: &Files,
+) -> Result<Vec<String>, FilesError> {
+    let limits = &files.limits;
     let shown = readable(folder.as_bytes());
     let tree = Tree::of_container(root, limits.depth).map_err(|error| failed(&shown, error))?;
     let decoded = Decoded::new(archive, limits).map_err(TarError::Read)?;
     let mut archive = TarReader::new(decoded, limits.layer_entries, limits);
+    archive.is_incremental = files.is_incremental;
     let mut unpacker = Unpacker {
         tree,
         folder,
         options,
-        limits,
+        files,
+        attributes: Vec::new(),
+        has_acls: false,
+        warnings: Vec::new(),
+        warning_count: 0,
         folder_times: Vec::new(),
         folder_bytes: 0,
         chunk: vec![0; CHUNK_BYTES],
@@ -67,19 +85,25 @@ pub(super) fn unpack(
             // What gives rights was meant for the owner that it had.
             entry.attributes.retain(|(name, _)| name.starts_with(b"user."));
         }
+        if files.is_volume {
+            unpacker.attributes = std::mem::take(&mut entry.attributes);
+        }
         unpacker.apply(&entry, &mut archive)?;
     }
     if options.is_whole {
         archive.expect_end()?;
     }
-    let Unpacker { mut tree, folder_times, .. } = unpacker;
+    let Unpacker { mut tree, folder_times, mut warnings, warning_count, .. } = unpacker;
     for (location, seconds, nanoseconds) in folder_times.into_iter().rev() {
         tree.set_folder_time(&location, seconds, nanoseconds)
             .map_err(|error| failed(&readable(location.as_bytes()), error))?;
     }
     // Who sends an archive may have more to say behind its end, and waits until that is heard.
     io::copy(&mut archive.into_inner(), &mut io::sink()).map_err(TarError::Read)?;
-    Ok(())
+    if warning_count > WARNINGS_MAX {
+        warnings.push(format!("{} more metadata errors", warning_count - WARNINGS_MAX));
+    }
+    Ok(warnings)
 }
 
 impl Unpacker<'_> {
@@ -92,7 +116,7 @@ impl Unpacker<'_> {
         let place = |path: &[u8], limits: &Limits| {
             Location::parse(path, limits.depth).map_err(|error| refused(error.to_string()))
         };
-        let result = match place(&entry.path, self.limits) {
+        let result = match place(&entry.path, &self.files.limits) {
             // The folder itself is there.
             Ok(location) if location.name().is_none() => match entry.kind {
                 EntryKind::Folder if self.options.is_whole => {
@@ -130,30 +154,77 @@ impl Unpacker<'_> {
             };
             return Err(Present::Refused(reason.to_owned()));
         }
-        match entry.kind {
+        let mut opened = None;
+        let written = match entry.kind {
             EntryKind::File => {
-                let mut file = self.tree.file(&location)?;
-                self.copy(&mut file, archive)?;
-                self.tree.finish_file(&file, entry)
+                let file = opened.insert(self.tree.file(&location)?);
+                self.copy(file, archive)?;
+                self.tree.finish_file(file, entry)
             }
-            EntryKind::Folder => {
-                self.tree.folder(&location, entry)?;
-                self.remember(location, entry)
-            }
+            EntryKind::Folder => self.tree.folder(&location, entry),
             EntryKind::HardLink => {
-                let target = Location::parse(&entry.link, self.limits.depth)
+                let target = Location::parse(&entry.link, self.files.limits.depth)
                     .map_err(|error| Present::Refused(format!("has a link target that {error}")))?;
-                self.tree.hard_link(&location, &target.below(self.folder))
+                return self.tree.hard_link(&location, &target.below(self.folder));
             }
             EntryKind::Symlink => self.tree.symlink(&location, entry),
             EntryKind::Fifo => self.tree.node(&location, entry),
-            EntryKind::CharDevice | EntryKind::BlockDevice if self.options.is_whole => {
+            EntryKind::CharDevice | EntryKind::BlockDevice => {
+                if !self.files.is_volume {
+                    let reason = "is a device: a container gets its devices when it is created";
+                    return Err(Present::Refused(reason.to_owned()));
+                }
+                // A new owner would gain access to the device.
+                if self.options.owner.is_some() {
+                    self.warn(entry, "skipped a device node");
+                    return Ok(());
+                }
                 self.tree.node(&location, entry)
             }
-            EntryKind::CharDevice | EntryKind::BlockDevice => {
-                let reason = "is a device: a container gets its devices when it is created";
-                Err(Present::Refused(reason.to_owned()))
+        };
+        match written {
+            // The copy that the changes belong to was extracted with the same tolerance.
+            Err(Present::Io(error))
+                if self.files.is_incremental
+                    && matches!(
+                        Errno::from_io_error(&error),
+                        Some(Errno::PERM | Errno::OPNOTSUPP)
+                    )
+                    && self.tree.handle(&location).is_ok() =>
+            {
+                self.warn(entry, &format!("failed to set the owner, mode or time: {error}"));
             }
+            written => written?,
+        }
+        if self.files.is_volume {
+            let file =
+                opened.map_or_else(|| self.tree.handle(&location), |file| Ok(file.into()))?;
+            self.set_attributes(&file, entry)?;
+        }
+        if is_folder && entry.size > 0 {
+            let mut listing = Vec::new();
+            archive.read_to_end(&mut listing)?;
+            self.tree.purge(&location, &listing)?;
+        }
+        if is_folder { self.remember(location, entry) } else { Ok(()) }
+    }
+
+    fn set_attributes(&mut self, file: &OwnedFd, entry: &Entry) -> io::Result<()> {
+        self.has_acls |= self.attributes.iter().any(|(name, _)| name.starts_with(ACL));
+        let replaces_acls = self.has_acls || self.options.is_whole;
+        let is_stale =
+            |name: &[u8]| self.files.is_incremental || (replaces_acls && name.starts_with(ACL));
+        let refused = attributes::replace(file.as_fd(), is_stale, &self.attributes)?;
+        for (name, errno) in refused {
+            self.warn(entry, &format!("failed to set the attribute {}: {errno}", readable(&name)));
+        }
+        Ok(())
+    }
+
+    fn warn(&mut self, entry: &Entry, message: &str) {
+        self.warning_count += 1;
+        if self.warning_count <= WARNINGS_MAX {
+            self.warnings.push(format!("{}: {message}", readable(&entry.path)));
         }
     }
 

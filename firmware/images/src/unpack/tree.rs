@@ -1,6 +1,7 @@
 //! The folder that an archive is unpacked into. Every look-up is the kernel's, confined to it.
 
 use std::{
+    collections::BTreeSet,
     fs::File,
     io,
     os::fd::{AsFd, BorrowedFd, OwnedFd},
@@ -10,7 +11,7 @@ use std::{
 
 use rustix::{
     fs::{
-        AtFlags, FileType, Gid, Mode, OFlags, ResolveFlags, Stat, Timespec, Timestamps, Uid,
+        AtFlags, Dir, FileType, Gid, Mode, OFlags, ResolveFlags, Stat, Timespec, Timestamps, Uid,
         XattrFlags, chmodat, chownat, fchmod, fchown, fsetxattr, futimens, linkat, makedev,
         mkdirat, mknodat, openat, renameat, statat, symlinkat, syncfs, unlinkat, utimensat,
     },
@@ -234,6 +235,26 @@ impl Tree {
             Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => Ok(()),
             Err(errno) => Err(errno.into()),
         }
+    }
+
+    /// Opens an entry of any type with `O_PATH`.
+    pub(crate) fn handle(&self, location: &Location) -> io::Result<OwnedFd> {
+        let flags = OFlags::PATH | OFlags::NOFOLLOW;
+        Ok(self.open_in(location.as_bytes(), flags, ResolveFlags::empty())?)
+    }
+
+    /// Removes the entries of a directory that its listing in an incremental archive lacks.
+    pub(crate) fn purge(&mut self, location: &Location, listing: &[u8]) -> Result<(), Present> {
+        let names = listing.split(|byte| *byte == 0).filter_map(|record| record.get(1..));
+        let kept: BTreeSet<&[u8]> = names.chain([&b"."[..], b".."]).collect();
+        let folder = self.existing(location)?;
+        for entry in Dir::new(open_directory(&folder, b".")?)? {
+            let entry = entry?;
+            if !kept.contains(entry.file_name().to_bytes()) {
+                self.clear(&folder, entry.file_name().to_bytes(), false)?;
+            }
+        }
+        Ok(())
     }
 
     /// Writes all of it through to the disk.

@@ -1,6 +1,9 @@
 //! One node's part of off-site backups: running restic, and saving and restoring volumes with it.
 
 mod container;
+pub(super) mod extract;
+mod live;
+mod messages;
 mod restic;
 mod restore;
 mod save;
@@ -11,6 +14,7 @@ use bramble_cluster::VolumeId;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use tokio::time::{sleep, timeout};
 
+pub(super) use self::extract::extract;
 pub use self::{
     container::ResticSetup,
     restic::{Download, Restic, Summary},
@@ -20,6 +24,8 @@ pub use self::{
 
 /// The name of a dump in its snapshot.
 const DUMP_FILE: &str = "/dump";
+/// The name of an incremental archive in its snapshot.
+const CHANGES_FILE: &str = "/changes.tar";
 const MAP_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -31,10 +37,18 @@ pub struct SavedVolume {
     pub id: VolumeId,
     /// Its name, or the path of a bind mount.
     pub name: String,
-    /// The snapshot with its data, which other volumes may share.
+    /// The snapshot with its data, which other volumes may share. `BASE+CHANGES` adds a snapshot of
+    /// the files that changed during the upload.
     pub snapshot: String,
     /// The form of that data.
     pub form: Form,
+}
+
+impl SavedVolume {
+    /// The IDs of the snapshots that it needs.
+    pub fn snapshots(&self) -> impl Iterator<Item = &str> {
+        self.snapshot.split('+')
+    }
 }
 
 /// How a volume is stored in its snapshot.

@@ -35,6 +35,7 @@ struct Queue {
     in_memory: usize,
     end: Option<Result<(), String>>,
     is_abandoned: bool,
+    has_stalled: bool,
 }
 
 #[derive(Debug)]
@@ -115,7 +116,12 @@ impl SpoolWriter {
     fn overflow(&mut self) -> bool {
         let Some(file) = self.shared.file.as_ref().filter(|it| has_space(it)) else { return false };
         let start = self.file_length;
-        if file.write_all_at(&self.buffer, start).is_err() {
+        // The holes of a sparse file take no space here either.
+        let written = match self.buffer.iter().all(|byte| *byte == 0) {
+            true => file.set_len(start + self.buffer.len() as u64),
+            false => file.write_all_at(&self.buffer, start),
+        };
+        if written.is_err() {
             return false;
         }
         self.file_length += self.buffer.len() as u64;
@@ -150,6 +156,7 @@ impl Write for SpoolWriter {
                 queue.chunks.push_back(Chunk::Memory(chunk));
                 queue.in_memory += 1;
             } else if std::mem::take(&mut is_disk_full) {
+                queue.has_stalled = true;
                 let waited = shared.changed.wait_timeout(queue, STALL_TIMEOUT);
                 if waited.unwrap_or_else(PoisonError::into_inner).1.timed_out() {
                     return Err(io::Error::other("the target has stopped accepting data"));
@@ -176,6 +183,11 @@ impl SpoolReader {
     pub(super) fn failure(&self) -> impl FnOnce() -> Option<String> + use<> {
         let shared = Arc::clone(&self.shared);
         move || shared.lock().end.clone()?.err()
+    }
+
+    /// Whether the writer has run out of space, and so depends on this reader.
+    pub(super) fn has_stalled(&self) -> bool {
+        self.shared.lock().has_stalled
     }
 
     /// The next chunk, which is empty at the end.

@@ -56,14 +56,17 @@ pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
 #[cfg(test)]
 #[cfg(feature = "system-tests")]
 mod tests {
-    use std::{
-        fs,
-        os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink},
-    };
-
-    use rustix::fs::{XattrFlags, getxattr, setxattr};
+    use std::{fs, process::Command};
 
     use super::*;
+
+    fn tree(command: &str, directory: &Path) -> String {
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fleet/fidelity/tree.py");
+        let output =
+            Command::new("python3").args([script, command]).arg(directory).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
 
     #[test]
     #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
@@ -71,22 +74,9 @@ mod tests {
         let [from, to] = [(); 2].map(|()| tempfile::tempdir().unwrap());
         let (old, new) = (from.path().join(DATA), to.path().join(DATA));
         fs::create_dir(&old).and_then(|()| fs::create_dir(&new)).unwrap();
-        fs::write(old.join("file"), vec![7; 300_000]).unwrap();
-        fs::hard_link(old.join("file"), old.join("same")).unwrap();
-        symlink("/nowhere", old.join("link")).unwrap();
-        for path in [old.clone(), old.join("file")] {
-            chown(&path, Some(70), Some(71)).unwrap();
-            fs::set_permissions(&path, fs::Permissions::from_mode(0o2750)).unwrap();
-            setxattr(&path, "user.tag", b"x", XattrFlags::empty()).unwrap();
-        }
+        tree("create", &old);
         copy(from.path(), to.path()).unwrap();
-        for path in [new.clone(), new.join("file")] {
-            let stat = fs::metadata(&path).unwrap();
-            assert_eq!((stat.uid(), stat.gid(), stat.mode() & 0o7777), (70, 71, 0o2750));
-            assert_eq!(getxattr(&path, "user.tag", &mut [0_u8; 8][..]), Ok(1), "{path:?}");
-        }
-        assert_eq!(fs::metadata(new.join("same")).unwrap().nlink(), 2);
-        assert_eq!(fs::read_link(new.join("link")).unwrap(), Path::new("/nowhere"));
+        assert_eq!(tree("describe", &new), tree("describe", &old));
 
         // A failure of either side ends the other.
         fs::remove_dir_all(&new).unwrap();

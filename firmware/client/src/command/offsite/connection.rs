@@ -6,6 +6,7 @@ use anyhow::{Context, Result, ensure};
 use bramble_api_types::offsite::OffsiteRepository;
 use clap::Args;
 
+use super::environment;
 use crate::command::{cluster::recovery_key::KeySource, text_file, values};
 
 #[derive(Debug, Args)]
@@ -41,10 +42,10 @@ impl Connection {
             ensure!(!self.key.has_file(), "--key-file needs a repository");
             return Ok(None);
         };
-        let variables = self.env_file.as_deref().map(values::environment_file).transpose()?;
+        let variables = self.env_file.as_deref().map(environment::read).transpose()?;
         Ok(Some(OffsiteRepository {
             address,
-            environment: values::labels(&variables.unwrap_or_default()),
+            environment: variables.unwrap_or_default(),
             ssh_key: text(self.ssh_key, "--ssh-key")?,
             known_hosts: text(self.known_hosts, "--known-hosts")?,
             ca_certificate: text(self.ca_file, "--ca-file")?,

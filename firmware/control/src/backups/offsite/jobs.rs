@@ -21,6 +21,9 @@ use crate::{
 pub(super) struct Remote {
     pub(super) repository: OffsiteRepository,
     pub(super) cluster: String,
+    /// Absent from the jobs of an older leader, whose retention would delete both snapshots.
+    #[serde(default)]
+    allows_changes: bool,
 }
 
 /// Saves volumes that services use together.
@@ -57,7 +60,7 @@ impl Remote {
         let key = repository.recovery_key.parse::<RecoveryKey>();
         repository.recovery_key = key.map_err(|error| ControlError::invalid(&error))?.expose();
         let cluster = state.cluster().ok_or(ControlError::Standalone)?.id.to_string();
-        Ok(Self { repository, cluster })
+        Ok(Self { repository, cluster, allows_changes: true })
     }
 
     /// Starts restic on this node, without access to any volume.
@@ -82,8 +85,8 @@ impl Remote {
                 pulled.await.map_err(failed)?.digest
             }
         };
-        let Self { repository, cluster: host } = self.clone();
-        Ok(ResticSetup { engine: control.engine.clone(), repository, image, host })
+        let Self { repository, cluster: host, allows_changes } = self.clone();
+        Ok(ResticSetup { engine: control.engine.clone(), repository, image, host, allows_changes })
     }
 }
 

@@ -11,7 +11,7 @@ pub(super) const MANIFEST_FILE: &str = "/manifest.json";
 pub(super) const STATE_FILE: &str = "/state";
 pub(super) const IMAGE_FILE: &str = "/image.tar";
 /// Changes when an older release would restore a backup incorrectly.
-pub(super) const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Manifest {
@@ -45,9 +45,14 @@ impl Manifest {
             .map_err(|error| ControlError::BadRequest(format!("invalid manifest: {error}")))
     }
 
+    /// The oldest format that can describe it. Format 2 adds volumes with a snapshot of changes.
+    pub(super) fn required_format(&self) -> u32 {
+        if self.volumes.iter().any(|volume| volume.snapshots().count() > 1) { 2 } else { 1 }
+    }
+
     pub(super) fn snapshots(&self) -> BTreeSet<String> {
-        let images = self.images.iter().map(|it| &it.snapshot);
-        let volumes = self.volumes.iter().map(|it| &it.snapshot);
-        images.chain(volumes).chain([&self.state]).cloned().collect()
+        let images = self.images.iter().map(|image| image.snapshot.as_str());
+        let volumes = self.volumes.iter().flat_map(SavedVolume::snapshots);
+        images.chain(volumes).chain([self.state.as_str()]).map(str::to_owned).collect()
     }
 }

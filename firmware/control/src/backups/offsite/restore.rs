@@ -61,7 +61,8 @@ pub async fn restore(
             placement(&reader.control.cluster.state(), it.id, false) != Placement::Done
         });
     }
-    let mut needed: BTreeSet<_> = pending.iter().map(|it| it.snapshot.clone()).collect();
+    let mut needed: BTreeSet<_> =
+        pending.iter().flat_map(|volume| volume.snapshots()).map(str::to_owned).collect();
     if state.is_some() {
         needed.extend(reader.manifest.images.iter().map(|it| it.snapshot.clone()));
     }
@@ -152,17 +153,12 @@ impl Reader {
     }
 
     async fn verify(&self, snapshots: BTreeSet<String>) -> Result<(), ControlError> {
-        for (index, snapshot) in snapshots.iter().enumerate() {
-            self.events
-                .progress(format!("verifying part {} of {}", index + 1, snapshots.len()))
-                .await;
-            self.restic.verify(snapshot).await.map_err(|error| {
-                ControlError::BadRequest(format!(
-                    "the backup is damaged or unreadable, and nothing was changed: {error}"
-                ))
-            })?;
-        }
-        Ok(())
+        self.events.progress("reading all data of the repository").await;
+        self.restic.verify_all(&snapshots).await.map_err(|error| {
+            ControlError::BadRequest(format!(
+                "the backup is damaged or unreadable, and nothing was changed: {error}"
+            ))
+        })
     }
 
     async fn import(&self, state: Vec<u8>) -> Result<(), ControlError> {

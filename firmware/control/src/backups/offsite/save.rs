@@ -11,7 +11,7 @@ use tokio_util::io::StreamReader;
 
 use super::{
     jobs::{Remote, SaveJob},
-    manifest::{FORMAT, IMAGE_FILE, MANIFEST_FILE, Manifest, STATE_FILE, SavedImage},
+    manifest::{IMAGE_FILE, MANIFEST_FILE, Manifest, STATE_FILE, SavedImage},
 };
 use crate::{Control, ControlError, cluster_backup};
 
@@ -45,9 +45,9 @@ pub(super) async fn back_up(
     if let Ok(previous) = &mut previous {
         let exists = |id: &str| before.iter().any(|it| it.id.starts_with(id));
         previous.images.retain(|it| exists(&it.snapshot));
-        previous.volumes.retain(|it| exists(&it.snapshot));
+        previous.volumes.retain(|volume| volume.snapshots().all(exists));
     }
-    let manifest = Manifest { format: FORMAT, ..Manifest::default() };
+    let manifest = Manifest::default();
     let mut draft = Draft { control, remote, restic, previous, manifest, added_bytes: 0 };
 
     let exported = cluster_backup::export_state(control).await?;
@@ -56,6 +56,7 @@ pub(super) async fn back_up(
     draft.keep_unavailable_images(&state);
     draft.save_volumes(&state, &offsite.settings).await?;
 
+    draft.manifest.format = draft.manifest.required_format();
     let Draft { remote, restic, manifest, added_bytes, .. } = draft;
     let backup = Backup {
         cluster: remote.cluster,

@@ -3,7 +3,10 @@
 //! It only sleeps, and each command is an exec, whose pipes bypass the supervisor and the logs. It
 //! is registered like a build step, so no list shows it and the next daemon removes it after a crash.
 
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    time::Duration,
+};
 
 use bramble_cluster::{
     ContainerId, ContainerSpec, Digest, Labels, LogDriver, Mount, MountKind, OffsiteRepository,
@@ -13,11 +16,13 @@ use bramble_containers::{ContainerFile, Owner};
 use bramble_engine::Engine;
 use bramble_threads::blocking;
 use bramble_workload::{BUILD_ROOTFS, EffectiveSpec, Workload};
+use tokio::time::timeout;
 
 use crate::backup::error::{BackupError, Result, cannot};
 
 pub(super) const CA_FILE: &str = "/run/secrets/ca.pem";
 const KEY_FILE: &str = "/run/secrets/recovery-key";
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(10);
 const SSH_CONFIG: &str = "IdentityFile /run/secrets/ssh-key
 UserKnownHostsFile /run/secrets/known-hosts
 StrictHostKeyChecking yes
@@ -39,6 +44,8 @@ pub struct ResticSetup {
     pub image: Digest,
     /// The host of new snapshots.
     pub host: String,
+    /// Whether the leader understands a volume that has two snapshots.
+    pub allows_changes: bool,
 }
 
 /// A running container. Dropping it kills its commands and removes it.
@@ -53,6 +60,9 @@ pub(super) struct Container {
 impl Container {
     /// Not cancel-safe: the removal could overtake the creation.
     pub(super) async fn start(setup: ResticSetup, mut mounts: Vec<Mount>) -> Result<Self> {
+        let hosts = local_hosts(&setup.repository.address).await?;
+        // Reading `trusted.*` attributes needs it, and so does writing those or `security.*`.
+        let capabilities_added = Vec::from_iter(mounts.first().map(|_| "SYS_ADMIN".to_owned()));
         let mut bits = [0; 16];
         getrandom::fill(&mut bits).map_err(|error| BackupError::Failed(error.to_string()))?;
         let id = ContainerId::from_random(u128::from_le_bytes(bits));
@@ -68,7 +78,9 @@ impl Container {
         let network = engine.lend_network(id, "default").await;
         let network = network.map_err(cannot("connect restic's container"))?;
         let repository = &container.setup.repository;
-        let spec = spec(id, repository, mounts);
+        let access =
+            ContainerSpec { mounts, hosts, capabilities_added, ..ContainerSpec::default() };
+        let spec = spec(id, repository, access);
         let mut workload = Workload::new(id, Owner::Build, spec, container.rootfs.clone(), network);
         workload.files = files(repository);
         engine.runtime().create(workload).await.map_err(cannot("create restic's container"))?;
@@ -94,15 +106,36 @@ pub(super) fn bind(source: &Path, target: String, is_read_only: bool) -> Mount {
     Mount { kind, target, is_read_only }
 }
 
+/// The lines of `/etc/hosts` for a `.local` repository, because containers have no mDNS.
+async fn local_hosts(address: &str) -> Result<Vec<String>> {
+    let Some(host) = local_host(address) else { return Ok(Vec::new()) };
+    let found = timeout(RESOLVE_TIMEOUT, bramble_http::resolve(&host, 0)).await;
+    let found = found.map_err(cannot(format!("resolve {host}")))?;
+    let found = found.map_err(cannot("reach the repository"))?;
+    Ok(found.iter().map(|address| format!("{} {host}", address.ip())).collect())
+}
+
+fn local_host(address: &str) -> Option<String> {
+    let (_, location) = address.split_once(':')?;
+    let url = ["http://", "https://", "//"].iter().find_map(|start| location.strip_prefix(start));
+    let authority = url.unwrap_or(location).split('/').next()?;
+    let host = authority.rsplit('@').next()?.split(':').next()?.to_ascii_lowercase();
+    host.trim_end_matches('.').ends_with(".local").then_some(host)
+}
+
 fn rootfs_name(id: ContainerId) -> String {
     format!("{BUILD_ROOTFS}{id}")
 }
 
-fn spec(id: ContainerId, repository: &OffsiteRepository, mut mounts: Vec<Mount>) -> EffectiveSpec {
+fn spec(
+    id: ContainerId,
+    repository: &OffsiteRepository,
+    mut access: ContainerSpec,
+) -> EffectiveSpec {
     // restic stages each pack in a temporary file. Small packs in memory spare the SD card.
     let memory = repository.memory_bytes;
     let kind = MountKind::Tmpfs { size_bytes: memory, mode: 0o700, options: Vec::new() };
-    mounts.push(Mount { kind, target: "/tmp".to_owned(), is_read_only: false });
+    access.mounts.push(Mount { kind, target: "/tmp".to_owned(), is_read_only: false });
     let defaults = [
         ("PATH", "/usr/local/bin:/usr/bin:/bin"),
         ("GOGC", "20"),
@@ -119,9 +152,8 @@ fn spec(id: ContainerId, repository: &OffsiteRepository, mut mounts: Vec<Mount>)
         // restic judges the locks of its own host name by PID, which means nothing across containers.
         hostname: format!("bramble-{id}"),
         environment: environment.iter().map(|(name, value)| format!("{name}={value}")).collect(),
-        mounts,
         oom_score_adjustment: 1_000,
-        ..ContainerSpec::default()
+        ..access
     };
     let limits = ResourceLimits { limit_memory_bytes: memory, ..ResourceLimits::default() };
     let log = LogDriver { name: "none".to_owned(), ..LogDriver::default() };
@@ -145,4 +177,22 @@ fn files(repository: &OffsiteRepository) -> Vec<ContainerFile> {
         mode: 0o400,
     };
     files.map(file).into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::local_host;
+
+    #[test]
+    fn only_the_host_of_an_address_is_resolved_by_mdns() {
+        for address in [
+            "sftp:pi@NAS.local:/a//b@c",
+            "sftp://pi@nas.local:22//a",
+            "rest:https://pi:p@ss@nas.local:8000/",
+            "s3:nas.local/bucket",
+        ] {
+            assert_eq!(local_host(address).as_deref(), Some("nas.local"), "{address}");
+        }
+        assert_eq!(local_host("sftp:pi@corp.local@nas:backup.local"), None);
+    }
 }

@@ -1,6 +1,7 @@
 //! restic's commands, with the options that release 0.14 and later have in common.
 
 use std::{
+    collections::BTreeSet,
     fs::File,
     io::{self, Write},
     pin::Pin,
@@ -8,36 +9,53 @@ use std::{
     time::Duration,
 };
 
-use bramble_cluster::Mount;
+use bramble_cluster::{Mount, OffsiteRepository};
 use bramble_containers::{ExecIo, ExecRequest};
 use bramble_planner::backup::offsite::Snapshot;
 use futures_util::FutureExt;
 use serde::Deserialize;
 use tokio::{
-    io::{AsyncRead, AsyncReadExt, ReadBuf},
+    io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader, ReadBuf},
     net::unix::pipe,
+    sync::{OnceCell, watch},
     task::JoinHandle,
-    time::timeout,
+    time::{sleep, timeout},
 };
 
-use super::container::{CA_FILE, Container, ResticSetup};
+use super::{
+    container::{CA_FILE, Container, ResticSetup},
+    messages::Messages,
+};
 use crate::backup::error::{BackupError, Result, cannot};
 
 /// restic itself retries an unreachable server for much longer.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(120);
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(12);
+const CONTACT_ATTEMPTS: usize = 3;
+/// Includes key derivation on a slow node.
+const INIT_TIMEOUT: Duration = Duration::from_secs(120);
 /// ssh may keep standard error open after restic has exited.
 const STDERR_TIMEOUT: Duration = Duration::from_secs(5);
-const STDERR_BYTES: usize = 16 << 10;
-const MESSAGE_CHARS: usize = 400;
+const LINE_BYTES: u64 = 64 << 10;
 /// The limit of output that is read into memory.
 const OUTPUT_BYTES: u64 = 128 << 20;
 /// A snapshot was written without some of its files.
 const EXIT_INCOMPLETE: i32 = 3;
-const EXIT_KILLED: i32 = 137;
 
 /// A session with a repository. Dropping it ends all of its commands.
 #[derive(Debug)]
-pub struct Restic(Container);
+pub struct Restic {
+    container: Container,
+    contact: OnceCell<()>,
+}
+
+/// A line of `restic ls`.
+#[derive(Deserialize)]
+pub(super) struct ListedFile {
+    pub(super) path: String,
+    pub(super) ctime: String,
+    /// Older releases omit it.
+    pub(super) inode: Option<u64>,
+}
 
 /// The result of `restic backup`.
 #[derive(Debug, Deserialize)]
@@ -55,24 +73,39 @@ pub struct Download {
     stdout: pipe::Receiver,
     exit: Option<JoinHandle<Result<()>>>,
     outcome: Result<()>,
+    messages: watch::Receiver<Messages>,
 }
 
 impl Restic {
     /// Starts a container with these mounts.
     pub async fn start(setup: &ResticSetup, mounts: Vec<Mount>) -> Result<Self> {
         let started = bramble_threads::spawn(Container::start(setup.clone(), mounts));
-        started.await.map_err(cannot("start restic"))?.map(Self)
+        let container = started.await.map_err(cannot("start restic"))??;
+        Ok(Self { container, contact: OnceCell::new() })
     }
 
     /// Checks that the repository opens, and creates it if there is none.
     pub async fn initialize(&self) -> Result<()> {
-        let opened = timeout(OPEN_TIMEOUT, async {
-            match self.run(&["cat", "config", "--no-lock"]).await {
-                Err(BackupError::NotFound(_)) => self.run(&["init"]).await,
-                opened => opened,
-            }
-        });
-        opened.await.map_err(cannot("reach the repository"))?.map(drop)
+        let arguments: &[&str] = match self.connect().await {
+            Err(BackupError::NotFound(_)) => &["init"],
+            connected => connected.map(|()| &["cat", "config", "--no-lock"])?,
+        };
+        let (_, output) = self.exec(arguments, false).await?;
+        output.finish_within(INIT_TIMEOUT).await
+    }
+
+    /// Checks once that the repository responds and exists. Later failures get restic's long retries.
+    pub(super) async fn connect(&self) -> Result<()> {
+        let probe = || async {
+            // Without a password, restic stops after its first request. The deadline therefore does
+            // not depend on how fast this node derives keys.
+            let arguments = ["cat", "config", "--no-lock", "--password-file=/dev/null"];
+            let output = self.exec(&arguments, false).await?.1;
+            let messages = output.messages.clone();
+            let result = output.finish_within(CONTACT_TIMEOUT).await;
+            if messages.borrow().contains("empty password") { Ok(()) } else { result }
+        };
+        Box::pin(self.contact.get_or_try_init(probe)).await.copied()
     }
 
     /// Lists all snapshots.
@@ -107,7 +140,7 @@ impl Restic {
 
     /// Saves a file completely or not at all. It is staged on disk, so it must hold no secret.
     pub async fn save_file(&self, path: &str, bytes: Vec<u8>, tags: &[String]) -> Result<Summary> {
-        let file = self.0.rootfs.join(path.trim_start_matches('/'));
+        let file = self.container.rootfs.join(path.trim_start_matches('/'));
         let written = bramble_threads::blocking(move || File::create_new(file)?.write_all(&bytes));
         written.await.map_err(cannot(format!("write {path}")))?;
         let mut arguments = vec!["--force", path];
@@ -127,11 +160,64 @@ impl Restic {
         self.download(snapshot, path).await?.collect().await
     }
 
-    /// Downloads and authenticates all data of a snapshot.
+    /// Downloads and authenticates a snapshot, with one request for each file or large chunk.
     pub async fn verify(&self, snapshot: &str) -> Result<()> {
         let arguments = ["dump", "--no-lock", "--no-cache", "--", snapshot, "/"];
-        let (_, mut output) = self.spawn(&arguments, false).await?;
-        tokio::io::copy(&mut output, &mut tokio::io::sink()).await.map(drop).map_err(from_io)
+        self.spawn(&arguments, false).await?.1.discard().await
+    }
+
+    /// Downloads and authenticates snapshots in whole packs, which restic does only for an entire
+    /// repository.
+    pub async fn verify_all(&self, snapshots: &BTreeSet<String>) -> Result<()> {
+        let present = self.snapshots().await?;
+        let is_missing = |id: &&String| !present.iter().any(|found| found.id.starts_with(*id));
+        if let Some(id) = snapshots.iter().find(is_missing) {
+            return Err(BackupError::NotFound(format!("snapshot {id:.8} is missing")));
+        }
+        // Its temporary cache is too large for memory, and disappears with the container.
+        let arguments = ["check", "--read-data", "--no-lock", "--cache-dir=/"];
+        if let Err(error) = self.run(&arguments).await {
+            tracing::warn!(%error, "the off-site repository failed its check");
+            // The damage may concern only other backups.
+            for snapshot in snapshots {
+                self.verify(snapshot).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Restores `path` to the same path in the container, and returns warnings about metadata.
+    pub(super) async fn restore(&self, snapshot: &str, path: &str) -> Result<Vec<String>> {
+        let attempt = |is_sparse: bool| async move {
+            let mut arguments = vec!["restore", "--json", "--no-lock", "--target=/"];
+            arguments.extend(is_sparse.then_some("--sparse"));
+            arguments.extend(["--include", path, "--", snapshot]);
+            let output = self.spawn(&arguments, false).await?.1;
+            let messages = output.messages.clone();
+            let result = output.discard().await;
+            let messages = messages.borrow().clone();
+            result
+                .or_else(|error| messages.has_only_metadata_errors().then_some(()).ok_or(error))?;
+            Ok(messages.into_warnings())
+        };
+        match attempt(true).await {
+            // The option is new in restic 0.15.
+            Err(BackupError::Failed(text)) if text.contains("unknown flag: --sparse") => {
+                attempt(false).await
+            }
+            result => result,
+        }
+    }
+
+    /// Streams a snapshot's entries as lines of [`ListedFile`], after one that describes it.
+    pub(super) async fn list(&self, snapshot: &str) -> Result<Download> {
+        Ok(self.spawn(&["ls", "--json", "--no-lock", "--", snapshot], false).await?.1)
+    }
+
+    pub(super) async fn has_path(&self, snapshot: &str, path: &str) -> Result<bool> {
+        let output = self.run(&["ls", "--json", "--no-lock", "--", snapshot, path]).await?;
+        let lines = output.split(|byte| *byte == b'\n');
+        Ok(lines.flat_map(serde_json::from_slice::<ListedFile>).any(|file| file.path == path))
     }
 
     /// Removes the locks that have not been refreshed for half an hour.
@@ -180,12 +266,19 @@ impl Restic {
     }
 
     async fn spawn_backup(&self, more: &[&str], is_live: bool) -> Result<(pipe::Sender, Download)> {
-        let arguments = [&["backup", "--json", "--host", &self.0.setup.host], more].concat();
+        let arguments =
+            [&["backup", "--json", "--host", &self.container.setup.host], more].concat();
         self.spawn(&arguments, is_live).await
     }
 
     async fn spawn(&self, arguments: &[&str], is_live: bool) -> Result<(pipe::Sender, Download)> {
-        let repository = self.0.setup.repository.clone();
+        self.connect().await?;
+        self.exec(arguments, is_live).await
+    }
+
+    async fn exec(&self, arguments: &[&str], is_live: bool) -> Result<(pipe::Sender, Download)> {
+        let Container { id, setup, .. } = &self.container;
+        let repository = setup.repository.clone();
         let mut command = vec!["restic".to_owned(), "--quiet".to_owned()];
         if !repository.ca_certificate.is_empty() {
             command.push(format!("--cacert={CA_FILE}"));
@@ -193,28 +286,53 @@ impl Restic {
         command.extend(arguments.iter().map(|it| (*it).to_owned()));
         let request = ExecRequest { command, ..ExecRequest::default() };
         let (io, stdin, stdout, stderr) = ExecIo::piped().map_err(cannot("create pipes"))?;
-        let exec = self.0.setup.engine.keeper().exec(self.0.id, request, io).await;
+        let exec = setup.engine.keeper().exec(*id, request, io).await;
         let exec = exec.map_err(cannot("start restic"))?;
-        let (stderr, is_listing) =
-            (bramble_threads::spawn(tail(stderr)), arguments[0] == "snapshots");
+        let (sender, messages) = watch::channel(Messages::default());
+        let stderr = bramble_threads::spawn(read_messages(stderr, sender, repository));
+        let (printed, is_listing) = (messages.clone(), arguments[0] == "snapshots");
         let exit = bramble_threads::spawn(async move {
             let code = exec.wait().await.map_err(cannot("wait for restic"))?;
-            let stderr = timeout(STDERR_TIMEOUT, stderr).await.ok().and_then(|it| it.ok());
-            let stderr = stderr.unwrap_or_default();
-            // restic only warns about unreadable snapshots, and retention must not miss a manifest.
-            let has_gaps =
-                is_listing && (stderr.contains("could not load") || stderr.contains("Ignoring"));
+            let _ = timeout(STDERR_TIMEOUT, stderr).await;
+            let printed = printed.borrow();
             match code {
-                0 if !has_gaps => Ok(()),
+                // Retention must not miss a manifest.
+                0 if !(is_listing && printed.has_gaps) => Ok(()),
                 EXIT_INCOMPLETE if is_live => Ok(()),
-                _ => Err(failure(code, &stderr, &repository.redact(&stderr))),
+                _ => Err(printed.failure(code)),
             }
         });
-        Ok((stdin, Download { stdout, exit: Some(exit), outcome: Ok(()) }))
+        Ok((stdin, Download { stdout, exit: Some(exit), outcome: Ok(()), messages }))
     }
 }
 
 impl Download {
+    async fn discard(mut self) -> Result<()> {
+        tokio::io::copy(&mut self, &mut tokio::io::sink()).await.map(drop).map_err(from_io)
+    }
+
+    /// Waits for a short command, but not for restic's retries.
+    async fn finish_within(self, limit: Duration) -> Result<()> {
+        let mut messages = self.messages.clone();
+        let keeps_failing = async {
+            messages.wait_for(|printed| printed.retries >= CONTACT_ATTEMPTS).await.is_ok()
+        };
+        tokio::select! {
+            result = self.discard() => return result,
+            true = keeps_failing => {}
+            () = sleep(limit) => {}
+        }
+        let cause = messages.borrow().retry_cause.clone().unwrap_or_else(|| {
+            format!("no response within {} s: check the host, port and firewall", limit.as_secs())
+        });
+        let message = format!("cannot reach the repository: {cause}");
+        // restic retries this error, although `init` would create the bucket.
+        Err(match cause.contains("bucket does not exist") {
+            true => BackupError::NotFound(message),
+            false => BackupError::Failed(message),
+        })
+    }
+
     async fn collect(self) -> Result<Vec<u8>> {
         let (mut limited, mut bytes) = (self.take(OUTPUT_BYTES), Vec::new());
         limited.read_to_end(&mut bytes).await.map_err(from_io)?;
@@ -256,32 +374,14 @@ fn from_io(error: io::Error) -> BackupError {
     error.downcast().unwrap_or_else(cannot("read restic's output"))
 }
 
-/// Older releases exit with 1 for every error, so the text decides.
-fn failure(code: i32, stderr: &str, redacted: &str) -> BackupError {
-    let text = redacted.split_whitespace().collect::<Vec<_>>().join(" ");
-    let start = text.char_indices().rev().nth(MESSAGE_CHARS).map_or(0, |(index, _)| index);
-    let message = format!("restic failed: {}", &text[start..]);
-    if code == EXIT_KILLED {
-        BackupError::Failed("restic was killed, probably for lack of memory: raise --memory".into())
-    } else if stderr.contains("wrong password") {
-        BackupError::Invalid("the recovery key does not open this repository".into())
-    } else if stderr.contains("already locked") {
-        let expiry = "the lock of an interrupted backup expires after 30 minutes";
-        BackupError::Unavailable(format!("the repository is locked; {expiry}"))
-    } else if stderr.contains("Is there a repository")
-        || stderr.contains("repository does not exist")
-    {
-        BackupError::NotFound(message)
-    } else {
-        BackupError::Failed(message)
+async fn read_messages(
+    stream: pipe::Receiver,
+    messages: watch::Sender<Messages>,
+    repository: OffsiteRepository,
+) {
+    let (mut stream, mut line) = (BufReader::new(stream), Vec::new());
+    while let Ok(1..) = (&mut stream).take(LINE_BYTES).read_until(b'\n', &mut line).await {
+        messages.send_modify(|printed| printed.push(&String::from_utf8_lossy(&line), &repository));
+        line.clear();
     }
-}
-
-/// Reads a stream and returns its end.
-async fn tail(mut stream: pipe::Receiver) -> String {
-    let mut bytes = Vec::new();
-    while let Ok(1..) = stream.read_buf(&mut bytes).await {
-        bytes.drain(..bytes.len().saturating_sub(STDERR_BYTES));
-    }
-    String::from_utf8_lossy(&bytes).into_owned()
 }

@@ -12,18 +12,13 @@ use serde::{Deserialize, Serialize};
 use tokio_util::io::SyncIoBridge;
 
 use super::{
-    DUMP_FILE, Form, SavedVolume,
-    container::{ResticSetup, bind},
-    restic::Restic,
-    snapshot_path, wait_for_map,
+    DUMP_FILE, Form, SavedVolume, container::ResticSetup, extract, restic::Restic, wait_for_map,
 };
 use crate::backup::{
     context::{Backups, on_thread},
     error::{BackupError, Result, cannot},
     restore::RestoreOptions,
 };
-
-const TARGET: &str = "/restore";
 
 /// What to do with a saved volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,8 +63,8 @@ impl Backups {
                 let (setup, volume) = (setup.clone(), volume.clone());
                 let runtime = tokio::runtime::Handle::current();
                 let fill = move |parent: &Path, directory: &str| {
-                    let (staging, path) = (parent.join(directory), snapshot_path(volume.id));
-                    runtime.block_on(Box::pin(extract(&setup, &volume, &staging, &path)))
+                    let staging = parent.join(directory);
+                    runtime.block_on(Box::pin(extract(&setup, &volume, &staging))).map(log)
                 };
                 self.replace_files(name, &options, fill).await.map(drop)
             }
@@ -93,7 +88,7 @@ impl Backups {
         let (created, staged) = (staging.clone(), staging.join(id.to_string()));
         let create = move || bramble_durable::create_dir_all(&created);
         on_thread(move || create().map_err(cannot("stage the file"))).await?;
-        let extracted = extract(setup, volume, &staging, "/volumes").await;
+        let extracted = extract(setup, volume, &staging).await.map(log);
         on_thread(move || {
             let commit = |()| publish(&staged, &target).map_err(cannot("write the file"));
             let committed = extracted.and_then(commit);
@@ -105,19 +100,10 @@ impl Backups {
     }
 }
 
-/// Extracts a volume. `staging` stands for the directory `path` of the snapshot.
-async fn extract(
-    setup: &ResticSetup,
-    volume: &SavedVolume,
-    staging: &Path,
-    path: &str,
-) -> Result<()> {
-    let restic =
-        Restic::start(setup, vec![bind(staging, format!("{TARGET}{path}"), false)]).await?;
-    let (include, snapshot) = (snapshot_path(volume.id), &volume.snapshot);
-    let arguments =
-        ["restore", "--no-lock", "--target", TARGET, "--include", &include, "--", snapshot];
-    restic.run(&arguments).await.map(drop)
+fn log(warnings: Vec<String>) {
+    for warning in warnings {
+        tracing::warn!(warning, "failed to restore a file's metadata");
+    }
 }
 
 fn publish(staged: &Path, target: &Path) -> io::Result<()> {

@@ -1,27 +1,30 @@
-//! Saves volumes that services use together.
+//! Saves the files of volumes as they are at one moment.
 //!
-//! A first pass uploads while the services run. A second one, while they are paused, reads only
-//! what has changed since, and only its snapshot counts.
+//! They are uploaded while their containers run. During the pause, the changes since then are only
+//! staged on this node. They are uploaded afterwards, as a second snapshot for each changed volume.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::{self, File, Metadata},
-    io,
+    io::{self, BufRead, BufReader},
     os::unix::fs::MetadataExt,
-    path::{Path, PathBuf},
+    path::PathBuf,
+    sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
 use bramble_cluster::{BACKUP_COMMAND_LABEL, BACKUP_RESTORE_LABEL, VolumeId};
-use bramble_containers::{VisitedVolume, now};
-use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_NOW, UTIME_OMIT, syncfs, utimensat};
+use bramble_containers::VisitedVolume;
+use bramble_images::TrackedFiles;
+use rustix::fs::{fstatvfs, syncfs};
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 use tokio_util::io::SyncIoBridge;
 
 use super::{
-    DUMP_FILE, Form, POLL_INTERVAL, SavedVolume,
+    CHANGES_FILE, DUMP_FILE, Form, POLL_INTERVAL, SavedVolume,
     container::{ResticSetup, bind},
+    live,
     restic::{Restic, Summary},
     snapshot_path, wait_for_map,
 };
@@ -29,10 +32,8 @@ use crate::backup::{
     context::{Backups, on_thread},
     error::{BackupError, Result, cannot},
     source::Source,
+    spool::{CHUNK_BYTES, SpoolReader, SpoolWriter, spool, unnamed_file},
 };
-
-/// Covers the granularity of file times.
-const CLOCK_MARGIN_SECONDS: i64 = 2;
 
 /// The result of saving a group of volumes.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -102,13 +103,12 @@ impl Backups {
                 .and_then(|_| source.command(BACKUP_COMMAND_LABEL));
             match command.map(str::to_owned).zip(self.container(&source).await) {
                 Some(dump) => dumps.entry(dump).or_default().push(source),
-                None => files.push(self.open_source(source).await?),
+                None => files.push(source),
             }
         }
-        let mounts =
-            files.iter().map(|it| bind(&it.path, snapshot_path(it.source.id), true)).collect();
-        let (restic, mut saved) = (Restic::start(setup, mounts).await?, SavedGroup::default());
+        let mut saved = SavedGroup::default();
         for ((command, _), sources) in dumps {
+            let restic = Restic::start(setup, Vec::new()).await?;
             let dump = self.start_dump(&sources[0], &command).await?;
             let feed = |stdin| {
                 let stdin = SyncIoBridge::new(stdin);
@@ -118,11 +118,30 @@ impl Backups {
             saved.add(&summary, sources.iter().map(|source| (source, Form::Dump)));
         }
         if !files.is_empty() {
-            let summary = self.save_files(&restic, &files, max_pause).await?;
-            let form = |it: &Opened| if it.root.is_dir() { Form::Directory } else { Form::File };
-            saved.add(&summary, files.iter().map(|it| (&it.source, form(it))));
+            let pause = self.pause_group(&files);
+            let group = self.save_files(setup, files.clone(), max_pause, pause).await?;
+            saved.added_bytes += group.added_bytes;
+            saved.volumes.extend(group.volumes);
         }
         Ok(saved)
+    }
+
+    async fn pause_group(&self, sources: &[Source]) -> Result<impl Send> {
+        let (mut turns, mut holds) = (Vec::new(), BTreeMap::new());
+        for source in sources {
+            turns.push(self.state.exclusive(source.id).await);
+        }
+        for source in sources {
+            // Two volumes may name one directory, which can be held only once.
+            let path = self.open_source(source.clone()).await?.path;
+            if let std::collections::btree_map::Entry::Vacant(vacant) = holds.entry(path) {
+                vacant.insert(self.hold(source).await?);
+            }
+        }
+        for held in holds.values_mut() {
+            held.pause_users().await.map_err(cannot("pause the volume's containers"))?;
+        }
+        Ok((holds, turns))
     }
 
     async fn open_source(&self, source: Source) -> Result<Opened> {
@@ -144,42 +163,66 @@ impl Backups {
         .await
     }
 
-    async fn save_files(
+    /// Saves the files as they are once `pause` completes. Dropping its result resumes the containers.
+    pub(super) async fn save_files<G: Send>(
         &self,
-        restic: &Restic,
-        files: &[Opened],
+        setup: &ResticSetup,
+        sources: Vec<Source>,
         max_pause: Duration,
-    ) -> Result<Summary> {
-        let paths: Vec<String> = files.iter().map(|it| snapshot_path(it.source.id)).collect();
-        let paths: Vec<&str> = paths.iter().map(String::as_str).collect();
-        let started = (now().as_millis() / 1_000).cast_signed() - CLOCK_MARGIN_SECONDS;
-        flush(files, None).await?;
-        let live = restic.save(&[&["--tag", "live"], &paths[..]].concat(), true).await?;
-
-        let (mut turns, mut holds) = (Vec::new(), BTreeMap::new());
-        for file in files {
-            turns.push(self.state.exclusive(file.source.id).await);
+        pause: impl Future<Output = Result<G>> + Send,
+    ) -> Result<SavedGroup> {
+        let (mut files, mut mounts, mut roots) = (Vec::new(), Vec::new(), Vec::new());
+        for source in sources {
+            let opened = self.open_source(source).await?;
+            mounts.push(bind(&opened.path, snapshot_path(opened.source.id), true));
+            roots.push((opened.source.id, opened.path.clone()));
+            files.push(opened);
         }
-        // Two volumes may name one directory, which can be held only once.
-        let distinct: BTreeMap<_, _> = files.iter().map(|it| (&it.path, &it.source)).collect();
-        for (path, source) in distinct {
-            holds.insert(path, self.hold(source).await?);
+        let restic = Restic::start(setup, mounts).await?;
+        let (mut base, tracked) = Box::pin(live::upload(&restic, roots, &self.scratch())).await?;
+        let mut changes = Vec::new();
+        if setup.allows_changes {
+            let (writers, readers) = self.spools(&files).await?;
+            let has_resumed = AtomicBool::new(false);
+            let staged = Box::pin(async {
+                let staged = while_paused(pause, max_pause, stage(&files, tracked, writers)).await;
+                staged.map(|()| has_resumed.store(true, Ordering::Relaxed))
+            });
+            let uploaded = Box::pin(upload_changes(&restic, readers, &has_resumed));
+            ((), changes) = tokio::try_join!(staged, uploaded)?;
+        } else {
+            base =
+                while_paused(pause, max_pause, Box::pin(save_again(&restic, &files, base))).await?;
         }
-        let paused = timeout(max_pause, async {
-            for held in holds.values_mut() {
-                held.pause_users().await.map_err(cannot("pause the volume's containers"))?;
+        let (mut saved, mut changes) = (SavedGroup::default(), changes.into_iter());
+        saved.added_bytes += base.data_added;
+        for Opened { source, root, .. } in files {
+            let mut snapshot = base.snapshot_id.clone();
+            if let Some(summary) = changes.next().flatten() {
+                snapshot = format!("{snapshot}+{}", summary.snapshot_id);
+                saved.added_bytes += summary.data_added;
             }
-            flush(files, Some(started)).await?;
-            restic.save(&[&["--parent", &live.snapshot_id], &paths[..]].concat(), false).await
-        });
-        let paused = paused.await.map_err(|_| {
-            BackupError::Failed(format!(
-                "the services were resumed after a pause of {} s: raise --max-pause, or set \
-                 {BACKUP_COMMAND_LABEL}",
-                max_pause.as_secs()
-            ))
-        })??;
-        Ok(Summary { data_added: live.data_added + paused.data_added, ..paused })
+            let form = if root.is_dir() { Form::Directory } else { Form::File };
+            saved.volumes.push(SavedVolume { id: source.id, name: source.name, snapshot, form });
+        }
+        Ok(saved)
+    }
+
+    /// A spool for each volume, on the node's disk or on that of a bind mount if it has more space.
+    async fn spools(&self, files: &[Opened]) -> Result<(Vec<SpoolWriter>, Vec<SpoolReader>)> {
+        let places = |opened: &Opened| [opened.source.directory.clone(), Some(self.scratch())];
+        let places: Vec<_> = files.iter().map(places).collect();
+        on_thread(move || {
+            let free = |file: &File| {
+                fstatvfs(file).map_or(0, |disk| disk.f_bavail.saturating_mul(disk.f_frsize))
+            };
+            let spools = places.into_iter().map(|directories| {
+                let files = directories.iter().flatten().flat_map(|path| unnamed_file(path));
+                spool(files.max_by_key(free))
+            });
+            Ok(spools.unzip())
+        })
+        .await
     }
 }
 
@@ -199,72 +242,92 @@ fn replaced() -> BackupError {
     BackupError::Unavailable("a volume was moved, replaced or removed during the backup".to_owned())
 }
 
-/// Makes restic's change detection reliable, and checks that its mounts still show the volumes.
-///
-/// restic skips a file whose times are unchanged, but a write to a mapped page that is already dirty
-/// changes no time. After a sync, the first write does. So every file that changed during the first
-/// pass has a recent ctime, and changing that again makes the second pass read the file.
-async fn flush(files: &[Opened], changed_since: Option<i64>) -> Result<()> {
-    for file in files {
-        let (path, identity) = (file.path.clone(), (file.root.dev(), file.root.ino()));
+async fn while_paused<G, T>(
+    pause: impl Future<Output = Result<G>>,
+    max_pause: Duration,
+    work: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    let _paused = pause.await?;
+    timeout(max_pause, work).await.map_err(|_| {
+        BackupError::Failed(format!(
+            "the services were resumed after a pause of {} s: free space on the node, raise \
+             --max-pause, or set {BACKUP_COMMAND_LABEL}",
+            max_pause.as_secs()
+        ))
+    })?
+}
+
+/// Writes each volume's changes to its spool.
+async fn stage(
+    files: &[Opened],
+    tracked: Vec<TrackedFiles>,
+    writers: Vec<SpoolWriter>,
+) -> Result<()> {
+    for (opened, (tracked, mut writer)) in files.iter().zip(tracked.into_iter().zip(writers)) {
+        reopen(opened).await?;
+        let action = format!("stage the changes of {}", opened.source.name);
         on_thread(move || {
-            let root = File::open(&path).map_err(cannot("open the volume"))?;
-            if !root.metadata().is_ok_and(|it| (it.dev(), it.ino()) == identity) {
-                return Err(replaced());
-            }
-            if let Some(since) = changed_since {
-                touch_changed(&path, since).map_err(cannot("scan the volume"))?;
-            }
-            syncfs(root).map_err(cannot("flush the volume"))
+            let packed = tracked.pack_changes(&mut writer).map_err(cannot(action));
+            writer.close(packed.clone().map_err(|error| error.to_string()));
+            packed
         })
         .await?;
     }
     Ok(())
 }
 
-/// Renews the ctime, but not the mtime, of the files that have changed since a Unix time.
-fn touch_changed(root: &Path, since: i64) -> io::Result<()> {
-    let times = Timestamps {
-        last_access: Timespec { tv_sec: 0, tv_nsec: UTIME_NOW },
-        last_modification: Timespec { tv_sec: 0, tv_nsec: UTIME_OMIT },
-    };
-    let mut pending = vec![root.to_owned()];
-    while let Some(path) = pending.pop() {
-        let metadata = path.symlink_metadata()?;
-        if metadata.is_dir() {
-            for entry in fs::read_dir(&path)? {
-                pending.push(entry?.path());
-            }
-        } else if metadata.is_file() && metadata.ctime() >= since {
-            match utimensat(CWD, &path, &times, AtFlags::SYMLINK_NOFOLLOW) {
-                // A read-only or append-only file has no writable mapping.
-                Ok(()) | Err(rustix::io::Errno::ROFS | rustix::io::Errno::PERM) => {}
-                Err(errno) => return Err(errno.into()),
-            }
-        }
+/// Uploads the spools that are not empty. The repository may be reachable only through a paused
+/// container, so this starts during the pause only if the node runs out of space.
+async fn upload_changes(
+    restic: &Restic,
+    readers: Vec<SpoolReader>,
+    has_resumed: &AtomicBool,
+) -> Result<Vec<Option<Summary>>> {
+    while !has_resumed.load(Ordering::Relaxed) && !readers.iter().any(SpoolReader::has_stalled) {
+        sleep(POLL_INTERVAL).await;
     }
-    Ok(())
+    let mut summaries = Vec::new();
+    for reader in readers {
+        let mut reader = BufReader::with_capacity(CHUNK_BYTES, reader);
+        let filled = on_thread(move || {
+            let is_empty = reader.fill_buf().map_err(cannot("read the changes"))?.is_empty();
+            Ok((!is_empty).then_some(reader))
+        });
+        let Some(mut reader) = filled.await? else {
+            summaries.push(None);
+            continue;
+        };
+        let feed = |stdin| {
+            let mut stdin = SyncIoBridge::new(stdin);
+            on_thread(move || {
+                io::copy(&mut reader, &mut stdin).map(drop).map_err(cannot("upload the changes"))
+            })
+        };
+        summaries.push(Some(restic.save_piped(CHANGES_FILE, feed).await?));
+    }
+    Ok(summaries)
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_recent_files_get_a_new_ctime_and_all_keep_their_mtime() {
-        let root = tempfile::tempdir().unwrap();
-        let file = root.path().join("directory/file");
-        fs::create_dir(file.parent().unwrap()).unwrap();
-        fs::write(&file, "data").unwrap();
-        let times = || {
-            let it = fs::metadata(&file).unwrap();
-            ((it.ctime(), it.ctime_nsec()), it.modified().unwrap())
-        };
-        let (ctime, mtime) = times();
-        std::thread::sleep(Duration::from_millis(30));
-        touch_changed(root.path(), ctime.0 + 1).unwrap();
-        assert_eq!(times(), (ctime, mtime));
-        touch_changed(root.path(), ctime.0).unwrap();
-        assert!(times().0 > ctime && times().1 == mtime);
+/// Makes one exact snapshot during the pause, for a leader that runs an older release.
+async fn save_again(restic: &Restic, files: &[Opened], live: Summary) -> Result<Summary> {
+    let mut arguments = vec![format!("--parent={}", live.snapshot_id)];
+    for opened in files {
+        let root = reopen(opened).await?;
+        on_thread(move || syncfs(root).map_err(cannot("flush the volume"))).await?;
+        arguments.push(snapshot_path(opened.source.id));
     }
+    let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
+    let exact = restic.save(&arguments, false).await?;
+    Ok(Summary { data_added: live.data_added + exact.data_added, ..exact })
+}
+
+/// Opens a volume's root, and checks that it is still the one that restic has mounted.
+async fn reopen(opened: &Opened) -> Result<File> {
+    let (path, identity) = (opened.path.clone(), (opened.root.dev(), opened.root.ino()));
+    on_thread(move || {
+        let root = File::open(&path).map_err(cannot("open the volume"))?;
+        let is_same = root.metadata().is_ok_and(|found| (found.dev(), found.ino()) == identity);
+        is_same.then_some(root).ok_or_else(replaced)
+    })
+    .await
 }

@@ -37,8 +37,12 @@ pub(super) async fn unpack(response: Response<Incoming>, folder: &Path) -> Resul
     let archive = SyncIoBridge::new(StreamReader::new(pieces));
     let owner = Some((nix::unistd::geteuid().as_raw(), nix::unistd::getegid().as_raw()));
     let (folder, options) = (folder.to_owned(), Unpacking { owner, ..Unpacking::default() });
-    let unpack = move || Files::of_volume(&folder)?.unpack("/", archive, options);
-    bramble_threads::spawn_blocking(unpack).await?.context("cannot write the files")
+    let unpack = move || Files::of_volume(&folder)?.unpack_with_warnings("/", archive, options);
+    let unpacked = bramble_threads::spawn_blocking(unpack).await?;
+    for warning in unpacked.context("cannot write the files")? {
+        eprintln!("warning: {warning}");
+    }
+    Ok(())
 }
 
 /// A file or folder as an archive, written while it is read.

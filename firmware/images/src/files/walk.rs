@@ -1,0 +1,141 @@
+//! A depth-first walk that follows no link and tolerates concurrent changes.
+
+use std::{
+    cell::Cell,
+    os::fd::{AsFd, BorrowedFd},
+};
+
+use rustix::{
+    fs::{AtFlags, Dir, FileType, Stat, fstatfs, statat},
+    io::Errno,
+};
+
+use super::{FilesError, Found, failed};
+use crate::{Limits, directory::open_directory, unpack::readable};
+
+/// File systems that store nothing: proc, sysfs, cgroups, debugging.
+const VIRTUAL_FILE_SYSTEMS: [u64; 9] = [
+    0x9fa0,
+    0x6265_6572,
+    0x0027_e0eb,
+    0x6367_7270,
+    0x6462_6720,
+    0x7472_6163,
+    0x7363_6673,
+    0x1cd1,
+    0x1980_0202,
+];
+
+/// An open directory on the current path.
+pub(super) struct Level {
+    pub(super) entries: Dir,
+    pub(super) stat: Stat,
+    /// The length of its name in the archive.
+    pub(super) name_bytes: usize,
+    /// Whether the archive has its entry.
+    pub(super) is_written: Cell<bool>,
+}
+
+/// One entry of the tree.
+pub(super) struct Visit<'a> {
+    pub(super) ancestors: &'a [Level],
+    /// The entry itself, if it is a directory.
+    pub(super) directory: Option<&'a Level>,
+    pub(super) parent: BorrowedFd<'a>,
+    pub(super) own_name: &'a [u8],
+    /// Its name in the archive.
+    pub(super) name: &'a [u8],
+    pub(super) stat: &'a Stat,
+}
+
+type Visitor<'a> = dyn FnMut(&Visit<'_>) -> Result<(), FilesError> + 'a;
+
+/// Visits `found` and everything in it but sockets, each directory before its entries.
+pub(super) fn walk(
+    found: &Found,
+    limits: &Limits,
+    visitor: &mut Visitor<'_>,
+) -> Result<(), FilesError> {
+    let Found { folder, own_name, name, stat } = found;
+    let parent = folder.as_fd();
+    let root = Visit { ancestors: &[], directory: None, parent, own_name, name, stat };
+    let (mut levels, mut name) = (Vec::from_iter(root.enter(limits, visitor)?), name.clone());
+    while let Some(level) = levels.last_mut() {
+        name.truncate(level.name_bytes);
+        let Some(entry) = level.entries.read() else {
+            levels.pop();
+            continue;
+        };
+        let entry = entry.map_err(|errno| failed(&readable(&name), errno.into()))?;
+        let own_name = entry.file_name().to_bytes();
+        if matches!(own_name, b"." | b"..") {
+            continue;
+        }
+        if !name.is_empty() && !name.ends_with(b"/") {
+            name.push(b'/');
+        }
+        name.extend_from_slice(own_name);
+        let fail = |errno: Errno| failed(&readable(&name), errno.into());
+        let level = &levels[levels.len() - 1];
+        let parent = level.entries.fd().map_err(fail)?;
+        let stat = &match statat(parent, entry.file_name(), AtFlags::SYMLINK_NOFOLLOW) {
+            Err(Errno::NOENT) => continue,
+            result => result.map_err(fail)?,
+        };
+        let visit =
+            Visit { ancestors: &levels, directory: None, parent, own_name, name: &name, stat };
+        let below = visit.enter(limits, visitor)?;
+        let below = below.filter(|below| stat.st_dev == level.stat.st_dev || below.stores_files());
+        if below.is_some() && levels.len() >= limits.depth {
+            let reason = format!("is deeper than {} directories", limits.depth);
+            return Err(FilesError::Entry { path: readable(&name), reason });
+        }
+        levels.extend(below);
+    }
+    Ok(())
+}
+
+impl Level {
+    fn stores_files(&self) -> bool {
+        let found = self.entries.fd().and_then(fstatfs);
+        found.is_ok_and(|found| {
+            !VIRTUAL_FILE_SYSTEMS.contains(&u64::try_from(found.f_type).unwrap_or(0))
+        })
+    }
+}
+
+impl Visit<'_> {
+    pub(super) fn kind(&self) -> FileType {
+        FileType::from_raw_mode(self.stat.st_mode)
+    }
+
+    pub(super) fn failed(&self, errno: Errno) -> FilesError {
+        failed(&readable(self.name), errno.into())
+    }
+
+    /// Calls the visitor, and returns the entry if it is a directory.
+    fn enter(
+        self,
+        limits: &Limits,
+        visitor: &mut Visitor<'_>,
+    ) -> Result<Option<Level>, FilesError> {
+        // A directory's name gets a final slash.
+        if self.name.len() + usize::from(self.kind().is_dir()) > limits.path_bytes {
+            let reason = format!("has a path of more than {} bytes", limits.path_bytes);
+            return Err(FilesError::Entry { path: readable(self.name), reason });
+        }
+        match self.kind() {
+            FileType::Directory => {}
+            FileType::Socket | FileType::Unknown => return Ok(None),
+            _ => return visitor(&self).map(|()| None),
+        }
+        let entries = match open_directory(self.parent, self.own_name).and_then(Dir::new) {
+            Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => return Ok(None),
+            result => result.map_err(|errno| self.failed(errno))?,
+        };
+        let (stat, name_bytes) = (*self.stat, self.name.len());
+        let level = Level { entries, stat, name_bytes, is_written: Cell::new(false) };
+        visitor(&Visit { directory: Some(&level), ..self })?;
+        Ok(Some(level))
+    }
+}

@@ -1,0 +1,52 @@
+//! Downloads a saved volume. restic authenticates all that it reads, so this also verifies it.
+
+use std::{fs, path::Path};
+
+use bramble_images::Files;
+use rustix::fs::removexattr;
+use tokio_util::io::SyncIoBridge;
+
+use super::{
+    CHANGES_FILE, Form, SavedVolume,
+    container::{ResticSetup, bind},
+    restic::Restic,
+    snapshot_path,
+};
+use crate::backup::{
+    context::on_thread,
+    error::{BackupError, Result, cannot},
+};
+
+/// Fills the empty directory `staging` with a volume, or creates `staging/ID` for a single file.
+/// Missing or damaged data is an error. Returns warnings about metadata that could not be applied.
+pub(in crate::backup) async fn extract(
+    setup: &ResticSetup,
+    volume: &SavedVolume,
+    staging: &Path,
+) -> Result<Vec<String>> {
+    let (path, mut snapshots) = (snapshot_path(volume.id), volume.snapshots());
+    let base = snapshots.next().unwrap_or_default();
+    let target = if volume.form == Form::File { "/volumes" } else { &path };
+    let restic = Restic::start(setup, vec![bind(staging, target.to_owned(), false)]).await?;
+    let mut warnings = restic.restore(base, &path).await?;
+
+    let directory = staging.to_owned();
+    let is_empty = on_thread(move || {
+        // This record described the directory that was saved. Most have none.
+        let _ = removexattr(&directory, bramble_containers::LINEAGE_ATTRIBUTE);
+        Ok(fs::read_dir(directory).map_err(cannot("read the restored files"))?.next().is_none())
+    });
+    // restic succeeds without restoring anything if the snapshot lacks the path.
+    if is_empty.await? && (volume.form == Form::File || !restic.has_path(base, &path).await?) {
+        return Err(BackupError::NotFound(format!("snapshot {base:.8} lacks {}", volume.name)));
+    }
+    for changes in snapshots {
+        let archive = SyncIoBridge::new(restic.download(changes, CHANGES_FILE).await?);
+        let directory = staging.to_owned();
+        let applied = on_thread(move || {
+            Files::apply_changes(&directory, archive).map_err(cannot("restore the changed files"))
+        });
+        warnings.extend(applied.await?);
+    }
+    Ok(warnings)
+}
