@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use bramble_cluster::{
     AssignedDocument, AssignedTask, ContainerSpec, Content, DocumentFile, DocumentKind,
-    DocumentRevision,
+    DocumentRevision, NodeDescription, NodeId,
 };
 use bramble_containers::{ContainerFile, SpecError};
 
-use crate::template::{BoardFacts, values};
+use crate::template::{self, BoardFacts, values};
 
 /// What the documents of a task are.
 pub(crate) type Documents = BTreeMap<DocumentRevision, AssignedDocument>;
@@ -21,6 +21,20 @@ pub(crate) fn needed(task: &AssignedTask, known: &Documents) -> Option<Documents
     };
     let files = task.spec.container.documents.iter();
     files.map(|file| Some((file.source(), find(file)?.clone()))).collect()
+}
+
+/// The container of a task on a node, with its templates expanded, and its secrets and configs.
+///
+/// # Errors
+/// If a template is invalid, or a secret or config is missing.
+pub fn expand(
+    task: &AssignedTask,
+    (node, description): (NodeId, &NodeDescription),
+    documents: &BTreeMap<DocumentRevision, AssignedDocument>,
+) -> Result<(ContainerSpec, Vec<ContainerFile>), SpecError> {
+    let facts = BoardFacts::of(node, description);
+    let spec = template::fill(task, &facts)?;
+    files(task, &facts, &spec, documents).map(|files| (spec, files))
 }
 
 /// The files that the container of a task gets. `spec` is the container's own, without templates.

@@ -50,6 +50,7 @@ mod work;
 
 pub use clock::LoadClockError;
 pub use cold_start::COLD_START_FILE;
+pub use documents::expand;
 pub use error::{AgentError, StartError};
 pub use handle::{Agent, AgentConfig, LINKS, LocalContainer, RESOLV_CONF};
 pub use session::{Describe, Managers, witness::keep_witness_session};

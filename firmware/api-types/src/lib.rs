@@ -27,6 +27,7 @@ pub mod network;
 pub mod network_labels;
 pub mod node;
 pub mod offsite;
+pub mod operation;
 pub mod os;
 pub mod overview;
 pub mod privileges;

@@ -58,8 +58,14 @@ pub struct OffsiteRequest {
     pub overwrite: bool,
     /// The node for the lost volumes; `None` chooses one for each.
     pub node: Option<String>,
-    /// Whether to start without reading the backup first.
+    /// Whether a blank cluster gets its state before all volumes have been read.
     pub skip_verification: bool,
+    /// Another name for the only volume in `volumes`.
+    pub new_name: Option<String>,
+    /// Whether dumps are loaded into empty volumes.
+    pub empty: bool,
+    /// The ID for the operation. The client then reads its progress from `/bramble/operations`.
+    pub operation: Option<String>,
 }
 
 /// One line of a streamed response. The last is `Done` or `Error`.

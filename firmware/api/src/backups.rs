@@ -15,18 +15,19 @@ use axum::{
     routing::{get, post, put},
 };
 use bramble_api_types::{
-    storage::Storage,
+    storage::{ReplacedVolume, Storage},
     volume::{BackupList, FinishedBackup, VOLUME_ID_HEADER},
 };
-use bramble_cluster::{BackupRule, Labels, ParseIdError};
+use bramble_cluster::{BackupRule, Labels, ParseIdError, operation::RestoreSource};
 use bramble_control::{
     Control, ControlError,
     backups::{
         self, file_name, location,
         report::{self, LocalReport},
-        restore::{self, Restore, Source},
+        restore::{self, Restore},
         stored,
     },
+    operations,
     transfers::{reader, reader_with_timeout, streamed},
 };
 use bramble_storage::backup::{Deposit, ServiceRules, StoredBackup};
@@ -73,23 +74,38 @@ async fn restore(
     parameters: Parameters,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let replaces = id(&parameters, "replaces")?;
-    let source = match parameters.get("backup") {
-        Some(backup) => Source::Stored {
-            backup: file_name(backup)?,
-            location: required(&parameters, "location")?.to_owned(),
-            holder: id(&parameters, "holder")?,
-        },
-        None => Source::Upload { data: reader(body), is_dump: parameters.flag("dump") },
-    };
-    let (may_stop, is_pending) = (parameters.flag("stop"), parameters.flag("pending"));
-    let request = Restore { name, source, may_stop, replaces, is_pending };
-    if parameters.flag("switch") {
-        let replaced = restore::replace(control, request, parameters.flag("load")).await?;
-        return Ok(Json(replaced).into_response());
+    // Clients of earlier releases ask a second time to load a dump.
+    if parameters.flag("pending") && !backups::local(&control).is_awaiting_dump(&name).await? {
+        return Ok(StatusCode::NO_CONTENT.into_response());
     }
-    let id = restore::restore(control, request);
-    let header = id.await?.map(|id| [(VOLUME_ID_HEADER, id.to_string())]);
+    let source = match parameters.get("backup") {
+        Some(backup) => RestoreSource::Stored {
+            file: file_name(backup)?.to_string(),
+            location: required(&parameters, "location")?.to_owned(),
+            holder: id(&parameters, "holder")?.unwrap_or(control.cluster.node),
+        },
+        None => RestoreSource::Uploaded { is_dump: parameters.flag("dump") },
+    };
+    let switches = parameters.flag("switch");
+    if switches {
+        required(&parameters, "replaces")?;
+    }
+    let request = Restore {
+        name,
+        source,
+        may_stop: parameters.flag("stop"),
+        starts_empty: parameters.flag("empty"),
+        replaces: id(&parameters, "replaces")?,
+        switches,
+        operation: operations::id_or_new(parameters.get("operation"))?,
+    };
+    let id = restore::restore(control, request, Box::new(reader(body))).await?;
+    if let Some(id) = id.filter(|_| switches) {
+        return Ok(
+            Json(ReplacedVolume { id: id.to_string(), is_dump_pending: false }).into_response()
+        );
+    }
+    let header = id.map(|id| [(VOLUME_ID_HEADER, id.to_string())]);
     Ok((StatusCode::NO_CONTENT, header, ()).into_response())
 }
 

@@ -48,6 +48,7 @@ mod logs;
 mod metrics;
 mod networks;
 mod nodes;
+mod operations;
 mod os;
 mod overview;
 mod owner;

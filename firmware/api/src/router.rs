@@ -14,8 +14,8 @@ use bramble_control::Control;
 use crate::{
     absent, access, acme, admission, backups, build, certificate, cluster_backup, containers,
     diagnostics, documents, events, exec, images, ingress, live, logs, metrics, networks, nodes,
-    os, overview, owner, prefix::API_VERSION, rehearsal, routes::Routes, services, stacks, swarm,
-    system, tasks, trace, usage, volumes, why,
+    operations, os, overview, owner, prefix::API_VERSION, rehearsal, routes::Routes, services,
+    stacks, swarm, system, tasks, trace, usage, volumes, why,
 };
 
 /// Every resource that has routes.
@@ -49,6 +49,7 @@ const RESOURCES: &[fn() -> Routes] = &[
     usage::routes,
     volumes::routes,
     backups::routes,
+    operations::routes,
     cluster_backup::routes,
     why::routes,
 ];

@@ -21,6 +21,7 @@ mod no_cards;
 mod node;
 mod node_logs;
 mod offsite;
+mod operation;
 mod os;
 mod output;
 mod printable;
@@ -133,6 +134,9 @@ pub enum Command {
     Volume(volume::Volume),
     /// Manage encrypted off-site backups of the whole cluster
     Offsite(offsite::Offsite),
+    /// Follow or cancel restores and rollbacks
+    #[command(subcommand)]
+    Operation(operation::Operation),
     /// Manage secrets
     #[command(subcommand)]
     Secret(document::Document),
@@ -199,6 +203,7 @@ pub fn run(command: Command, connection: &Connection) -> Result<()> {
             Command::Network(verb) => verb.run(&client).await,
             Command::Ingress(verb) => verb.run(&client).await,
             Command::Volume(verb) => verb.run(&client).await,
+            Command::Operation(verb) => verb.run(&client).await,
             Command::Offsite(verb) => verb.run(&client).await,
             Command::Secret(verb) => verb.run(&client, ObjectKind::Secret).await,
             Command::Config(verb) => verb.run(&client, ObjectKind::Config).await,

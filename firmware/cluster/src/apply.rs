@@ -10,6 +10,7 @@ mod ingress;
 mod networks;
 mod nodes;
 mod offsite;
+mod operations;
 mod os_rollout;
 mod prefetch;
 mod restore;
@@ -52,6 +53,7 @@ impl ClusterState {
 
     #[expect(clippy::too_many_lines, reason = "one place that names every command")]
     fn apply_command(&mut self, command: &Command, stamp: Stamp) -> Outcome {
+        self.check_unlocked(command)?;
         match command {
             Command::Found { cluster, node } => self.found(cluster, node, stamp),
             Command::AdmitNode(admission) => self.admit_node(admission, stamp),
@@ -135,6 +137,7 @@ impl ClusterState {
             Command::Prefetch { node, command } => self.apply_prefetch(*node, command),
             Command::Restore { id, step } => self.apply_restore(*id, step, stamp),
             Command::Volume(command) => self.apply_volume(command, stamp),
+            Command::Operation(command) => self.apply_operation(command, stamp),
             Command::Offsite(command) => self.apply_offsite(command, stamp),
             Command::Ingress(command) => self.apply_ingress(command, stamp),
             Command::Acme(command) => self.apply_acme(command, stamp),

@@ -358,6 +358,8 @@ pub enum Command {
         /// Its owner.
         owner: crate::StackOwner,
     },
+    /// Starts, advances or cancels operations.
+    Operation(crate::operation::OperationCommand),
 }
 
 /// A board that is let in.

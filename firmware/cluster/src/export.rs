@@ -52,6 +52,7 @@ impl ClusterState {
             removed_nodes: _,
             guests: _,
             os_rollout: _,
+            operations: _,
             // A restored cluster must not write to the repository of one that may still run.
             offsite: _,
             // Derived.
@@ -69,7 +70,7 @@ impl ClusterState {
             networks: copies(networks.all()),
             documents: copies(documents.all()),
             services: services
-                .map(|service| Service { prefetches: BTreeMap::new(), ..service })
+                .map(|service| Service { prefetches: BTreeMap::new(), is_held: false, ..service })
                 .collect(),
             stacks: copies(stacks),
             volumes: volumes.filter_map(|volume| self.volume_definition(volume)).collect(),

@@ -9,6 +9,7 @@ use crate::{
     ReplicationCommand, ServiceId, StackOwner, VolumeCommand,
     format::{self, Used},
     ingress::IngressCommand,
+    operation::OperationCommand,
 };
 
 /// A capability that earlier releases lack. It is never stored.
@@ -30,6 +31,8 @@ pub enum Feature {
     Ingress,
     /// The owners of stacks.
     StackOwners,
+    /// Operations.
+    Operations,
 }
 
 /// A member's release lacks a feature.
@@ -54,6 +57,7 @@ impl Feature {
             Self::Replication => ReplicationCommand::RequireConsent.into(),
             Self::Offsite => Command::Offsite(OffsiteCommand::Disable),
             Self::Ingress => Command::Ingress(IngressCommand::Enable(Box::default())),
+            Self::Operations => Command::Operation(OperationCommand::Start(Vec::new())),
             Self::StackOwners => {
                 Command::SetStackOwner { name: String::new(), owner: StackOwner::System }
             }
@@ -86,6 +90,7 @@ impl fmt::Display for Feature {
             Self::Offsite => "off-site backups",
             Self::Ingress => "ingress",
             Self::StackOwners => "stack owners",
+            Self::Operations => "restore operations",
         })
     }
 }

@@ -103,6 +103,10 @@ id!(
     /// Identifies one image of a replicated volume. An image that is created again has a new id.
     CopyId
 );
+id!(
+    /// Identifies an operation, or a batch of them.
+    OperationId
+);
 
 impl VolumeId {
     /// An id for a volume that has none on disk: a provisional one made by entry `version`, or that

@@ -43,6 +43,7 @@ pub mod format;
 pub mod format1;
 pub mod ingress;
 pub mod limits;
+pub mod operation;
 pub mod snapshot;
 pub mod validate;
 
@@ -133,8 +134,8 @@ pub use document::{
 pub use feature::{Feature, Unsupported};
 pub use guest::{Guest, GuestPlace};
 pub use ids::{
-    AccessId, ClusterId, ContainerId, CopyId, DocumentId, NetworkId, NodeId, ParseIdError,
-    ServiceId, TaskId, VolumeId,
+    AccessId, ClusterId, ContainerId, CopyId, DocumentId, NetworkId, NodeId, OperationId,
+    ParseIdError, ServiceId, TaskId, VolumeId,
 };
 pub use image::{Image, ImageReference};
 pub use image_name::{ImageName, ParseImageNameError};

@@ -84,6 +84,12 @@ pub const SPEC_BYTES: usize = 512 * 1_024;
 pub const MESSAGE_BYTES: usize = 512;
 /// Progress messages that an OS rollout keeps.
 pub const OS_ROLLOUT_MESSAGES: usize = 16;
+/// Operations, including finished ones. A request starts one for each application.
+pub const OPERATIONS: usize = 2_000;
+/// Finished requests whose operations are kept.
+pub const OPERATION_HISTORY: usize = 20;
+/// Progress messages of one operation.
+pub const OPERATION_MESSAGES: usize = 100;
 /// Reports in one command.
 pub const REPORTS: usize = 10_000;
 /// The least memory that a container may be limited to (Docker's limit).

@@ -51,6 +51,8 @@ pub enum Kind {
     OsRollout,
     /// A stack.
     Stack,
+    /// An operation.
+    Operation,
 }
 
 impl Kind {
@@ -77,6 +79,7 @@ impl fmt::Display for Kind {
             Self::Volume => "volume",
             Self::OsRollout => "OS rollout",
             Self::Stack => "stack",
+            Self::Operation => "operation",
         })
     }
 }

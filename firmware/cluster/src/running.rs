@@ -43,7 +43,7 @@ impl ClusterState {
             replicas.completed = 0;
         }
         replicas.desired = match service.spec.mode {
-            _ if service.is_stopped => 0,
+            _ if service.is_suspended() => 0,
             ServiceMode::Replicated { replicas } => usize::try_from(replicas).unwrap_or(usize::MAX),
             ServiceMode::Global => tasks,
             // Those that are at work, or about to be.

@@ -46,6 +46,17 @@ pub struct Service {
     pub is_stopped: bool,
     /// The nodes that fetch its images in advance. Does not count as a change of the service.
     pub prefetches: BTreeMap<NodeId, Prefetch>,
+    /// Whether an operation keeps it from running.
+    pub is_held: bool,
+    /// The entry that last changed `is_held`. Dependencies order the first start after it.
+    pub resumed: Version,
+}
+
+impl Service {
+    /// Whether it must run no tasks, because of its owner or an operation.
+    pub const fn is_suspended(&self) -> bool {
+        self.is_stopped || self.is_held
+    }
 }
 
 impl Named for Service {

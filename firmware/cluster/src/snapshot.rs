@@ -60,6 +60,7 @@ struct Snapshot {
     offsite: Option<Arc<crate::Offsite>>,
     ingress_settings: Option<Arc<crate::ingress::IngressSettings>>,
     acme: Option<Arc<crate::acme::Acme>>,
+    operations: Arc<Vec<Arc<crate::operation::Operation>>>,
 }
 
 impl Vocabulary {
@@ -102,6 +103,7 @@ fn snapshot(state: &ClusterState) -> Snapshot {
         offsite,
         ingress_settings,
         acme,
+        operations,
         index: _,
         last_origin: _,
     } = state;
@@ -130,6 +132,7 @@ fn snapshot(state: &ClusterState) -> Snapshot {
         restore: restore.clone(),
         ingress_settings: ingress_settings.clone(),
         acme: acme.clone(),
+        operations: Arc::clone(operations),
     }
 }
 
@@ -160,6 +163,7 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         offsite,
         ingress_settings,
         acme,
+        operations,
     } = format::decode_whole(bytes)?;
     let mut state = ClusterState {
         version,
@@ -177,6 +181,7 @@ pub fn decode(bytes: &[u8]) -> Result<ClusterState, DecodeError> {
         restore,
         ingress_settings,
         acme,
+        operations,
         stacks: stacks.into_iter().map(|stack| (stack.name.clone(), stack)).collect(),
         // These are filled below, together with the index.
         services: Table::default(),

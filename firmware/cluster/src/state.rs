@@ -38,6 +38,7 @@ pub struct ClusterState {
     pub(crate) offsite: Option<Arc<crate::Offsite>>,
     pub(crate) ingress_settings: Option<Arc<crate::ingress::IngressSettings>>,
     pub(crate) acme: Option<Arc<crate::acme::Acme>>,
+    pub(crate) operations: Arc<Vec<Arc<crate::operation::Operation>>>,
     pub(crate) index: Index,
     /// That of the task that was created last: the next one may share it.
     pub(crate) last_origin: Option<Arc<Origin>>,
@@ -67,6 +68,7 @@ impl PartialEq for ClusterState {
             offsite,
             ingress_settings,
             acme,
+            operations,
             index: _,
             last_origin: _,
         } = self;
@@ -89,6 +91,7 @@ impl PartialEq for ClusterState {
             && *offsite == other.offsite
             && *ingress_settings == other.ingress_settings
             && *acme == other.acme
+            && *operations == other.operations
     }
 }
 

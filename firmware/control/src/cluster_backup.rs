@@ -15,6 +15,7 @@ use bramble_recovery::{BackupWriter, Contents, Manifest, ReadError, read_backup}
 pub use bramble_recovery::{OwnImage, RecoveryKey, STATE_BYTES};
 use tokio::runtime::Handle;
 
+pub(crate) use self::state::state_after_import;
 pub use self::{
     images::{export_image, import_image, own_images},
     state::{STATE_ROUTE, check_state, export_state, import_state, install_state, local_state},

@@ -42,6 +42,7 @@ pub mod metrics;
 pub mod networks;
 pub mod nodes;
 pub mod operating_system;
+pub mod operations;
 pub mod os;
 pub mod os_rollout;
 pub mod password;

@@ -41,6 +41,18 @@ pub enum Change {
     None,
 }
 
+impl Container {
+    /// What it runs, without the variables of its links.
+    pub fn effective_spec(&self) -> EffectiveSpec {
+        EffectiveSpec {
+            config: self.config.clone(),
+            host: self.host.clone(),
+            mounts: self.mounts.iter().map(MountPoint::to_mount).collect(),
+            stop_grace_period: self.config.stop_grace_period(),
+        }
+    }
+}
+
 impl Engine {
     /// Starts a container.
     ///
@@ -110,13 +122,8 @@ impl Engine {
         make_folders(self.keeper().layout().clone(), container).await?;
         let (rootfs, network) = tokio::join!(self.rootfs(id), self.network(container));
         let (network, rootfs) = (network?, rootfs?);
-        let Container { config, host, mounts, .. } = container;
-        let mut spec = EffectiveSpec {
-            config: config.clone(),
-            host: host.clone(),
-            mounts: mounts.iter().map(MountPoint::to_mount).collect(),
-            stop_grace_period: config.stop_grace_period(),
-        };
+        let Container { config, host, .. } = container;
+        let mut spec = container.effective_spec();
         // The container's own variables come last and take precedence.
         spec.config.env.splice(..0, self.linked(container));
         let workload = Workload {

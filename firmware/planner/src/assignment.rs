@@ -7,8 +7,8 @@ use std::{collections::BTreeMap, sync::Arc};
 use bramble_cluster::{
     AssignedDocument, AssignedTask, Assignment, Changes, ClusterState, DesiredState, Digest,
     DocumentRevision, Generation, ImageReference, Labels, MountKind, Node, NodeId, NodeState,
-    OnPartition, Peer, PinnedSlots, Task, TaskSpec, TaskState, VolumeCopy, plain_options,
-    template::SERVICE_LABELS,
+    OnPartition, Peer, PinnedSlots, Service, Slot, Task, TaskId, TaskSpec, TaskState, TaskStatus,
+    VolumeCopy, plain_options, template::SERVICE_LABELS,
 };
 
 use crate::allocator::addresses::{attachments, home_places};
@@ -36,6 +36,43 @@ pub fn assignment(state: &ClusterState, node: NodeId, term: u64) -> Assignment {
         documents,
         pinned,
     }
+}
+
+/// A task that the cluster does not record, and its secrets and configs. A restore runs one to load
+/// a dump.
+pub fn detached_task(
+    state: &ClusterState,
+    service: &Service,
+    slot: Slot,
+) -> (AssignedTask, BTreeMap<DocumentRevision, AssignedDocument>) {
+    let container = &service.spec.task.container;
+    let documents = container.documents.iter().filter_map(|file| {
+        let document = state.documents().get(&file.id)?;
+        let revision =
+            service.spec.task.reload_signal.as_ref().map_or(file.revision, |_| document.revision);
+        let (content, has_templates) =
+            (document.content(revision).clone(), document.spec.has_templates);
+        Some((file.source(), AssignedDocument { content, has_templates }))
+    });
+    let task = AssignedTask {
+        id: TaskId::default(),
+        service: service.id,
+        service_name: service.spec.name.clone(),
+        slot,
+        spec: Arc::clone(&service.spec.task),
+        desired: DesiredState::Running,
+        status: TaskStatus::default(),
+        image_holders: Vec::new(),
+        image: container.image.digest.or_else(|| Some(state.image(&container.image)?.digest)),
+        is_withheld: false,
+        attachments: Vec::new(),
+        home_places: Vec::new(),
+        registry_login: service.spec.registry_login.clone(),
+        volumes: Vec::new(),
+        service_labels: service.spec.labels.clone(),
+        network_of: None,
+    };
+    (task, documents.collect())
 }
 
 /// Whether a node's assignments by two states may differ. It takes the time of their differences, not of

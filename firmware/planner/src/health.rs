@@ -128,7 +128,7 @@ pub(crate) fn warnings(node: &Node) -> Option<String> {
 
 /// The problems of a service, most urgent first.
 pub fn of_service(state: &ClusterState, now: Timestamp, service: &Service) -> Vec<Problem> {
-    if service.is_stopped {
+    if service.is_suspended() {
         return Vec::new();
     }
     let (mut found, mut accounted_for, mut error) = (Vec::new(), 0, "");

@@ -56,6 +56,7 @@ pub mod founding;
 pub mod health;
 pub mod ingress;
 pub mod node;
+pub mod operation;
 pub mod os_update;
 pub mod prefetch;
 pub mod rehearsal;
@@ -85,7 +86,7 @@ mod view;
 #[cfg(test)]
 mod world;
 
-pub use assignment::{assignment, may_alter_assignment};
+pub use assignment::{assignment, detached_task, may_alter_assignment};
 pub use cluster::{Planner, plan_cluster};
 pub use heard::{Contact, Heard};
 pub use membership::standby;

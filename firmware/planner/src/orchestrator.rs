@@ -69,7 +69,7 @@ fn reconcile<'a>(
         group.tasks.iter().for_each(|task| draft.discard(task));
         return;
     };
-    if service.is_stopped {
+    if service.is_suspended() {
         // A completed task keeps its slot, so that starting the stack does not run it again.
         for task in group.tasks.iter().filter(|task| task.status.state != TaskState::Complete) {
             if draft.is_claim(task) {

@@ -115,7 +115,7 @@ fn owner_nodes(
         return Ok(None);
     }
     let mut nodes = suitable_nodes(view, owner)?;
-    for sidecar in sidecars.iter().filter(|it| !it.is_stopped && !it.spec.mode.is_global()) {
+    for sidecar in sidecars.iter().filter(|it| !it.is_suspended() && !it.spec.mode.is_global()) {
         match suitable_nodes(view, sidecar) {
             Ok(theirs) if !theirs.is_disjoint(&nodes) => nodes = &nodes & &theirs,
             Ok(_) | Err(Wait::Blocked(_)) => {}

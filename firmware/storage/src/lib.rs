@@ -14,5 +14,6 @@ pub mod transfer;
 mod directory_watch;
 mod disk;
 mod reconciler;
+mod tree_copy;
 
 pub use self::{disk::Disk, reconciler::Reconciler};

@@ -5,7 +5,6 @@
 //! Every blocking operation has a thread of its own: readers of a frozen volume could fill the
 //! shared pool, and nothing would be left to thaw it.
 
-mod files;
 mod local;
 mod status;
 mod worker;

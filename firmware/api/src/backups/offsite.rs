@@ -10,13 +10,9 @@ use axum::{
     routing::{get, post},
 };
 use bramble_api_types::offsite::{OffsiteRequest, OffsiteSettings, OffsiteStatus};
-use bramble_cluster::VolumeId;
 use bramble_control::{
     Control,
-    backups::offsite::{
-        self, Events,
-        jobs::{RestoreJob, SaveJob},
-    },
+    backups::offsite::{self, Events, jobs::SaveJob},
 };
 use bramble_storage::backup::offsite::SavedGroup;
 
@@ -38,7 +34,6 @@ pub(super) fn routes() -> Routes {
         .change("/bramble/offsite/restore", post(restore))
         .and_on(Target::Local)
         .change("/bramble/offsite/jobs/save", post(save_job))
-        .change("/bramble/offsite/jobs/restore", post(restore_job))
 }
 
 async fn status(State(control): State<Arc<Control>>) -> Json<OffsiteStatus> {
@@ -86,12 +81,5 @@ async fn save_job(
     State(control): State<Arc<Control>>,
     JsonBody(job): JsonBody<SaveJob>,
 ) -> Result<Json<SavedGroup>, ApiError> {
-    Ok(Json(job.run(&control).await?))
-}
-
-async fn restore_job(
-    State(control): State<Arc<Control>>,
-    JsonBody(job): JsonBody<RestoreJob>,
-) -> Result<Json<VolumeId>, ApiError> {
     Ok(Json(job.run(&control).await?))
 }

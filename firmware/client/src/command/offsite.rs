@@ -16,6 +16,7 @@ use serde::Serialize;
 use self::connection::Connection;
 use super::{
     human::{ago, decimal_size, short_id},
+    operation::Follower,
     output::{ListFormat, Table, print, warn},
     values,
 };
@@ -108,7 +109,7 @@ struct Selection {
 struct Restore {
     #[command(flatten)]
     selection: Selection,
-    /// Restore only this volume (repeatable)
+    /// Restore only this volume, even if it was removed (repeatable)
     #[arg(long, value_name = "VOLUME")]
     volume: Vec<String>,
     /// Replace the data of the named volumes even if they are available, and restart their containers
@@ -117,8 +118,14 @@ struct Restore {
     /// Node for the lost volumes (default: one that suits their services)
     #[arg(long)]
     node: Option<String>,
-    /// Do not read the backup first; halves the download, and restores the intact volumes of a
-    /// damaged backup
+    /// Restore the volume under another name
+    #[arg(long = "as", value_name = "NAME", requires = "volume")]
+    new_name: Option<String>,
+    /// Load dumps into empty volumes, instead of on top of the current data
+    #[arg(long, requires = "overwrite")]
+    empty: bool,
+    /// On blank nodes, start each application as soon as its own data is read; this also restores the
+    /// intact applications of a damaged backup
     #[arg(long)]
     no_verify: bool,
 }
@@ -143,15 +150,27 @@ impl Offsite {
                 follow(client, "verify", &selection.request()?).await?;
                 print("the backup is intact\n")
             }
-            Verb::Restore(Restore { selection, volume, overwrite, node, no_verify }) => {
+            Verb::Restore(Restore {
+                selection,
+                volume,
+                overwrite,
+                node,
+                new_name,
+                empty,
+                no_verify,
+            }) => {
+                let mut follower = Follower::new(client)?;
                 let request = OffsiteRequest {
                     volumes: volume,
                     overwrite,
                     node,
+                    new_name,
+                    empty,
+                    operation: Some(follower.id.clone()),
                     skip_verification: no_verify,
                     ..selection.request()?
                 };
-                follow(client, "restore", &request).await?;
+                follower.during(follow(client, "restore", &request)).await?;
                 print("restore finished\n")
             }
         }

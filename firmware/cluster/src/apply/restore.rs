@@ -85,7 +85,8 @@ impl ClusterState {
         mem::take(&mut restore.parts)
     }
 
-    fn check_blank(&self) -> Result<(), Rejection> {
+    /// Fails unless a cluster backup could be installed.
+    pub fn check_blank(&self) -> Result<(), Rejection> {
         self.cluster().ok_or_else(no_cluster)?;
         let services = self.services().values().map(|it| format!("service {}", it.spec.name));
         let documents =
@@ -121,6 +122,7 @@ impl ClusterState {
         for id in self.nodes.keys() {
             next.restore_labels(*id, stamp)?;
         }
+        next.update_holds(stamp)?;
         Ok(next)
     }
 

@@ -33,6 +33,8 @@ impl ClusterState {
             volumes: BTreeMap::new(),
             endpoint: Endpoint::default(),
             is_stopped: false,
+            is_held: false,
+            resumed: Version(0),
             prefetches: BTreeMap::new(),
         };
         self.stamp_service(service, stamp)?;

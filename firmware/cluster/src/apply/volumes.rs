@@ -60,7 +60,7 @@ impl ClusterState {
     }
 
     /// An idle volume whose data is within reach.
-    fn available_volume(&self, id: VolumeId) -> Result<&Volume, Rejection> {
+    pub(super) fn available_volume(&self, id: VolumeId) -> Result<&Volume, Rejection> {
         let volume = self.idle_volume(id)?;
         if !volume.is_usable() || self.volume_outage(volume).is_some() {
             return Err(refusal(volume, "it is not available; see `bramble volume ls`"));
@@ -121,7 +121,8 @@ impl ClusterState {
         });
     }
 
-    fn hostname(&self, node: NodeId) -> String {
+    /// A node's host name, or its ID if it was removed.
+    pub fn hostname(&self, node: NodeId) -> String {
         self.node(node).map_or_else(|| node.to_string(), |it| it.description.hostname.clone())
     }
 }

@@ -120,6 +120,8 @@ impl Replay<'_> {
             volumes: BTreeMap::new(),
             endpoint: Endpoint::default(),
             is_stopped: false,
+            is_held: false,
+            resumed: crate::Version(0),
             prefetches: Default::default(),
         })
     }

@@ -13,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use bramble_cluster::{ContainerId, Labels};
+use bramble_cluster::ContainerId;
 use bramble_threads::blocking;
 use rustix::fs::OFlags;
 use tokio::{
@@ -325,23 +325,20 @@ impl HeldVolume {
         Ok(())
     }
 
-    /// Starts to stage files that replace the volume's, or that create it with `labels`. Blocks.
-    ///
-    /// # Errors
-    /// Of the kind `InvalidInput` if it cannot be replaced atomically.
-    pub fn begin_replacement(&self, labels: Labels) -> io::Result<Replacement> {
-        match &self.directory {
-            Some(path) => Replacement::of_directory(&self.shared.layout, &self.name, path, &labels),
-            None => Replacement::of_volume(&self.shared.layout, &self.name, labels),
-        }
-    }
-
     /// Puts the staged files in place. No container may be using the volume. Blocks.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn commit(&self, replacement: &Replacement) -> io::Result<()> {
-        replacement.commit().inspect(|()| self.shared.holds.has_come(&self.name))
+    pub fn switch(&self, replacement: &Replacement) -> io::Result<()> {
+        replacement.switch().inspect(|()| self.shared.holds.has_come(&self.name))
+    }
+
+    /// Reverses [`Self::switch`] if it happened, and makes any later one fail. Blocks.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn undo(&self, replacement: &Replacement) -> io::Result<()> {
+        replacement.undo()
     }
 }
 

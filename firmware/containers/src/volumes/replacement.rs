@@ -1,137 +1,289 @@
-//! Atomic replacement of a volume's files.
+//! Replacement of a volume's files that can be undone.
 //!
-//! The new files are written to a staging directory on the same file system, synced, and put in
-//! place by one rename. A power cut leaves either the old files or all of the new ones.
+//! The new files are staged on the same file system and exchanged with the old ones by one rename.
+//! A mount point cannot be renamed, so its entries are moved one by one. Marker files in the staging
+//! directory make every step safe to repeat after a power cut.
 
 use std::{
     ffi::OsString,
-    fs::{self, File},
+    fs::{self, DirBuilder, File},
     io,
-    os::unix::fs::{MetadataExt, chown},
+    os::unix::fs::{DirBuilderExt, MetadataExt, chown},
     path::{Path, PathBuf},
 };
 
 use bramble_cluster::{Labels, RESTORED_FROM_LABEL};
+use bramble_durable::{if_exists, sync_directory};
 use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use rustix::fs::{CWD, RenameFlags, XattrFlags, getxattr, renameat_with, setxattr, syncfs};
 
 use super::{
-    About, FILLING, REPLACEMENT, device, is_name, lock,
+    About, FILLING, NewVolume, REPLACEMENT, device, fill, is_name, lock,
     replicated::{self, state_directory},
     unfinished_name,
 };
 use crate::{Layout, mount_table::MountTable};
 
 const DATA: &str = "data";
+/// The parent of the staged `data`, which becomes the directory of a new named volume.
+const NEW: &str = "new";
+/// The previous entries of a mount point.
+const OLD: &str = "old";
+const HIDDEN_PREFIX: &str = ".bramble-restore-";
+/// Marks a replacement that creates a named volume.
+const CREATES: &str = "creates";
+/// Holds the inode of the staged files. Repeating an exchange would otherwise reverse it.
+const SWITCHING: &str = "switching";
+/// Marks a mount point that has none of its previous entries.
+const EMPTIED: &str = "emptied";
+/// Fences a switch that a deposed leader requested.
+const UNDONE: &str = "undone";
 /// Holds [`RESTORED_FROM_LABEL`] for a host directory, which has no other place for labels.
 pub const LINEAGE_ATTRIBUTE: &str = "trusted.bramble.restored-from";
 
-/// Staged files. Dropping it deletes them or, after a commit, the files that they replaced.
-/// All methods block, and so does the drop.
-#[derive(Debug)]
+/// The staging directory of a volume. All methods block.
+#[derive(Debug, Clone)]
 pub struct Replacement {
     staging: PathBuf,
-    /// What the commit renames, and where to.
-    source: PathBuf,
+    /// The volume's files.
     target: PathBuf,
-    is_new: bool,
-    /// The directory of the named volume, if it exists.
+    /// The directory of a named volume.
     home: Option<PathBuf>,
-    lineage: Option<String>,
 }
 
 impl Replacement {
-    /// Stages files for a named volume. One that does not exist is created with `labels`.
-    pub(crate) fn of_volume(layout: &Layout, name: &str, labels: Labels) -> io::Result<Self> {
+    /// The replacement of a named volume. With a `key` it survives a restart, and the same key finds
+    /// it again. Without one, the next startup removes it.
+    pub fn of_volume(layout: &Layout, name: &str, key: Option<&str>) -> io::Result<Self> {
         if !is_name(name) {
             return Err(unsuitable("invalid volume name"));
         }
-        let staging = layout.volumes().join(unfinished_name(name));
-        let home = layout.volumes().join(name);
-        replicated::check_usable(&home, name).map_err(|it| unsuitable(&it.to_string()))?;
-        if let Some(image) = replicated::mount_point(&home) {
-            return Self::begin(image.join(REPLACEMENT), image.join(DATA), Some(home));
-        }
-        if home.exists() {
-            return Self::begin(staging, home.join(DATA), Some(home));
-        }
-        let mut new = Self::begin(staging, home, None)?;
-        (new.source, new.is_new) = (new.staging.clone(), true);
-        About::new(labels, Labels::new()).write(&new.staging)?;
-        Ok(new)
+        let (home, kept) = (layout.volumes().join(name), key.map(|key| format!("+restore-{key}")));
+        replicated::check_usable(&home, name).map_err(|error| unsuitable(&error.to_string()))?;
+        let staging = match replicated::mount_point(&home) {
+            Some(image) => image.join(kept.as_deref().unwrap_or(REPLACEMENT)),
+            None => layout.volumes().join(kept.unwrap_or_else(|| unfinished_name(name))),
+        };
+        Ok(Self { staging, target: state_directory(&home).join(DATA), home: Some(home) })
     }
 
-    /// Stages files for the host directory behind a bind mount or a volume with bind options.
-    pub(crate) fn of_directory(
+    /// The replacement of the host path behind a bind mount or a volume with driver options.
+    pub fn of_path(
         layout: &Layout,
         name: &str,
-        directory: &Path,
-        labels: &Labels,
+        path: &Path,
+        key: Option<&str>,
     ) -> io::Result<Self> {
-        let target = directory.canonicalize().unwrap_or_else(|_| directory.to_owned());
+        let target = path.canonicalize().unwrap_or_else(|_| path.to_owned());
         let (Some(parent), Some(last)) = (target.parent(), target.file_name()) else {
             return Err(unsuitable("it is the root directory"));
         };
         if layout.data_dir().canonicalize()?.starts_with(&target) {
             return Err(unsuitable("it contains the node's data directory"));
         }
-        if MountTable::read()?.contains_mount(&target) {
-            return Err(unsuitable(
-                "it is or contains a mount point and cannot be replaced atomically: restore \
-                 into a new volume and copy the files from there",
-            ));
-        }
+        let is_inside = key.is_some() && target.is_dir() && device::is_mounted(&target)?;
+        let hidden: OsString =
+            [HIDDEN_PREFIX.as_ref(), key.map_or(last, AsRef::as_ref)].into_iter().collect();
+        let staging = if is_inside { target.join(hidden) } else { parent.join(hidden) };
+        let home = (is_name(name) && !is_inside).then(|| layout.volumes().join(name));
+        Ok(Self { staging, target, home })
+    }
+
+    /// Creates an empty staging directory. A volume that does not exist will get `labels`.
+    ///
+    /// # Errors
+    /// Of the kind `InvalidInput` if the volume cannot be replaced.
+    pub fn begin(&self, layout: &Layout, labels: Labels) -> io::Result<()> {
+        self.require_no_mounts()?;
+        let parent = self.staging.parent().unwrap_or(&self.staging);
         bramble_durable::create_dir_all(parent)?;
         if statfs(parent)?.filesystem_type() == TMPFS_MAGIC
             && fs::metadata(parent)?.dev() != fs::metadata(layout.data_dir())?.dev()
         {
             return Err(unsuitable("it is in memory: check that its disk is mounted"));
         }
-        let staging: OsString = [".bramble-restore-".as_ref(), last].into_iter().collect();
-        let home = is_name(name).then(|| layout.volumes().join(name));
-        let mut replacement = Self::begin(parent.join(staging), target, home)?;
-        replacement.lineage = labels.get(RESTORED_FROM_LABEL).cloned();
-        Ok(replacement)
+        self.discard()?;
+        DirBuilder::new().mode(0o700).create(&self.staging)?;
+        self.clear()?;
+        if self.home.as_ref().is_some_and(|home| !home.exists()) {
+            About::new(labels, Labels::new()).write(&self.file(NEW))?;
+            self.mark(CREATES)?;
+        }
+        Ok(())
     }
 
-    fn begin(staging: PathBuf, target: PathBuf, home: Option<PathBuf>) -> io::Result<Self> {
-        if staging.symlink_metadata().is_ok() {
-            fs::remove_dir_all(&staging)?;
+    /// Deletes the staged files, and gives their directory the owner and mode of the current one.
+    pub fn clear(&self) -> io::Result<()> {
+        if self.has(SWITCHING)? {
+            return Err(io::Error::other("the files were already switched"));
         }
-        let (source, is_new) = (staging.join(DATA), !target.try_exists()?);
-        let replacement = Self { staging, source, target, is_new, home, lineage: None };
-        fs::create_dir_all(&replacement.source)?;
-        if !is_new {
-            let old = fs::metadata(&replacement.target)?;
-            if !old.is_dir() {
-                return Err(unsuitable("it is not a directory"));
-            }
-            chown(&replacement.source, Some(old.uid()), Some(old.gid()))?;
-            fs::set_permissions(&replacement.source, old.permissions())?;
-        }
-        Ok(replacement)
+        if_exists(fs::remove_dir_all(self.files()))?;
+        fs::create_dir_all(self.files())?;
+        if self.target.is_dir() { copy_access(&self.target, &self.files()) } else { Ok(()) }
     }
 
     /// The parent and the name of the directory to write the files to.
-    pub fn place(&self) -> (&Path, &'static str) {
-        (&self.staging, DATA)
+    pub fn place(&self) -> (PathBuf, &'static str) {
+        (self.file(NEW), DATA)
     }
 
-    /// Flushes the staged files, which shortens the commit.
-    pub fn sync(&self) -> io::Result<()> {
-        Ok(syncfs(File::open(&self.staging)?)?)
+    /// The staged files.
+    pub fn files(&self) -> PathBuf {
+        self.file(NEW).join(DATA)
+    }
+
+    /// The volume's current files, which need not exist.
+    pub fn target(&self) -> &Path {
+        &self.target
+    }
+
+    /// The current entries of a mount point, without the staging directory; `None` for other targets.
+    pub fn mount_entries(&self) -> io::Result<Option<Vec<OsString>>> {
+        self.is_inside().then(|| entries(&self.target)).transpose()
+    }
+
+    /// A file that is kept and deleted with the staged ones.
+    pub fn file(&self, name: &str) -> PathBuf {
+        self.staging.join(name)
+    }
+
+    /// Flushes everything that is staged, and then creates a marker file.
+    pub fn mark(&self, name: &str) -> io::Result<()> {
+        self.sync()?;
+        bramble_durable::write(&self.file(name), b"")?;
+        self.confirm()
+    }
+
+    /// Whether a marker file exists.
+    pub fn has(&self, name: &str) -> io::Result<bool> {
+        self.file(name).try_exists()
+    }
+
+    /// Copies `path` of an image into the staged directory if that is empty, as for a new volume.
+    pub fn fill_from(&self, rootfs: &Path, path: &Path) -> io::Result<()> {
+        let (labels, options, fill_from) = (Labels::new(), Labels::new(), Some(path.to_owned()));
+        let volume = NewVolume { name: String::new(), labels, options, fill_from };
+        fill(rootfs, &volume, &self.staging, &self.files())
+    }
+
+    /// Makes the only staged file stand for the volume, for a bind mount of one file.
+    pub fn narrow_to(&self, name: &Path) -> io::Result<()> {
+        fs::rename(self.files().join(name), self.file("file"))?;
+        fs::remove_dir(self.files())?;
+        fs::rename(self.file("file"), self.files())
+    }
+
+    /// Records the lineage of a host directory.
+    pub fn set_lineage(&self, labels: &Labels) {
+        if let Some(lineage) = labels.get(RESTORED_FROM_LABEL).filter(|_| self.home.is_none()) {
+            // Without extended attributes, a later restore asks which backup to use.
+            let _ =
+                setxattr(self.files(), LINEAGE_ATTRIBUTE, lineage.as_bytes(), XattrFlags::empty());
+        }
+    }
+
+    /// Whether a switch has begun.
+    pub fn has_begun_switch(&self) -> io::Result<bool> {
+        self.has(SWITCHING)
     }
 
     /// Puts the staged files in place. No container may be using the volume.
-    pub(crate) fn commit(&self) -> io::Result<()> {
-        if let Some(lineage) = &self.lineage {
-            // Without extended attributes, a later restore asks which backup to use.
-            let _ =
-                setxattr(&self.source, LINEAGE_ATTRIBUTE, lineage.as_bytes(), XattrFlags::empty());
+    pub(crate) fn switch(&self) -> io::Result<()> {
+        if self.has(UNDONE)? {
+            return Err(io::Error::other("the restore was undone"));
         }
-        self.sync()?;
-        let _lock = self.home.as_deref().map(lock).transpose()?;
-        if let Some(home) = self.home.as_deref().map(state_directory) {
+        let (staged, target) = self.pair()?;
+        if !self.has(SWITCHING)? {
+            self.require_no_mounts()?;
+            if self.is_inside() {
+                fs::create_dir_all(self.file(OLD))?;
+                copy_access(&target, &self.file(OLD))?;
+            }
+            self.sync()?;
+            let inode = staged.symlink_metadata()?.ino();
+            bramble_durable::write(&self.file(SWITCHING), inode.to_string().as_bytes())?;
+        }
+        if self.is_inside() {
+            if !self.has(EMPTIED)? {
+                move_entries(&target, &self.file(OLD))?;
+                self.mark(EMPTIED)?;
+            }
+            return move_entries(&staged, &target).and_then(|()| copy_access(&staged, &target));
+        }
+        if !self.is_switched()? {
+            self.rename(&staged, &target)?;
+        }
+        self.flush_rename()
+    }
+
+    /// Puts the previous files back. No container may be using the volume.
+    pub(crate) fn undo(&self) -> io::Result<()> {
+        // An undo must also work on a full disk.
+        File::create(self.file(UNDONE))?;
+        sync_directory(&self.staging)?;
+        let (staged, target) = self.pair()?;
+        if !self.has(SWITCHING)? {
+            return self.confirm();
+        }
+        if self.is_inside() {
+            if self.has(EMPTIED)? {
+                move_entries(&target, &staged)?;
+                bramble_durable::remove_file(&self.file(EMPTIED))?;
+            }
+            let old = self.file(OLD);
+            return move_entries(&old, &target).and_then(|()| copy_access(&old, &target));
+        }
+        if self.is_switched()? {
+            self.rename(&target, &staged)?;
+        }
+        self.flush_rename()
+    }
+
+    /// Deletes the staged files or, after a switch, those that they replaced.
+    pub fn discard(&self) -> io::Result<()> {
+        if_exists(fs::remove_dir_all(&self.staging)).map(drop)
+    }
+
+    fn is_inside(&self) -> bool {
+        self.staging.starts_with(&self.target)
+    }
+
+    /// Deleting the previous files must not descend into another file system.
+    fn require_no_mounts(&self) -> io::Result<()> {
+        let mounts = MountTable::read()?;
+        let has_mount = match self.mount_entries()? {
+            Some(names) => names.iter().any(|name| mounts.contains_mount(&self.target.join(name))),
+            None => mounts.contains_mount(&self.target),
+        };
+        let reason = "it is or contains a mount point and cannot be replaced atomically: restore \
+                      into a new volume and copy the files from there";
+        if has_mount { Err(unsuitable(reason)) } else { Ok(()) }
+    }
+
+    /// What a switch renames, and where to.
+    fn pair(&self) -> io::Result<(PathBuf, PathBuf)> {
+        Ok(match &self.home {
+            Some(home) if self.has(CREATES)? => (self.file(NEW), home.clone()),
+            _ => (self.files(), self.target.clone()),
+        })
+    }
+
+    fn is_switched(&self) -> io::Result<bool> {
+        let (inode, (staged, target)) = (fs::read_to_string(self.file(SWITCHING))?, self.pair()?);
+        let holds = |path: &Path| {
+            let metadata = if_exists(path.symlink_metadata())?;
+            io::Result::Ok(metadata.is_some_and(|found| found.ino().to_string() == inode))
+        };
+        match (holds(&staged)?, holds(&target)?) {
+            (false, false) => Err(io::Error::other("the volume was removed or replaced")),
+            (_, is_in_place) => Ok(is_in_place),
+        }
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let home = self.home.as_deref().filter(|home| home.exists());
+        let _lock = home.map(lock).transpose()?;
+        if let Some(home) = home.map(state_directory) {
             // A remaining bind mount would keep showing the old directory.
             if self.target != home.join(DATA) {
                 device::unmount(&home.join(DATA)).map_err(io::Error::other)?;
@@ -139,17 +291,23 @@ impl Replacement {
             // With this marker, the next container would clear the volume.
             bramble_durable::remove_file(&home.join(FILLING))?;
         }
-        let flags = if self.is_new { RenameFlags::NOREPLACE } else { RenameFlags::EXCHANGE };
-        renameat_with(CWD, &self.source, CWD, &self.target, flags)?;
-        self.target.parent().map_or(Ok(()), bramble_durable::sync_directory)?;
-        self.home.as_deref().map_or(Ok(()), replicated::confirm_writes)
+        let exchanges = to.try_exists()? && !self.has(CREATES)?;
+        let flags = if exchanges { RenameFlags::EXCHANGE } else { RenameFlags::NOREPLACE };
+        Ok(renameat_with(CWD, from, CWD, to, flags)?)
     }
-}
 
-impl Drop for Replacement {
-    fn drop(&mut self) {
-        // If this fails, the next startup or restore removes it.
-        let _ = fs::remove_dir_all(&self.staging);
+    fn flush_rename(&self) -> io::Result<()> {
+        let (staged, target) = self.pair()?;
+        [staged.parent(), target.parent()].into_iter().flatten().try_for_each(sync_directory)?;
+        self.confirm()
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        Ok(syncfs(File::open(&self.staging)?)?)
+    }
+
+    fn confirm(&self) -> io::Result<()> {
+        self.home.as_deref().map_or(Ok(()), replicated::confirm_writes)
     }
 }
 
@@ -161,37 +319,31 @@ pub(crate) fn labels_of(directory: &Path) -> Labels {
     lineage.map(|lineage| (RESTORED_FROM_LABEL.to_owned(), lineage)).into_iter().collect()
 }
 
+/// The entries of a mount point that are data.
+fn entries(directory: &Path) -> io::Result<Vec<OsString>> {
+    let names = fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name()));
+    let mut names = names.collect::<io::Result<Vec<_>>>()?;
+    names.retain(|name| name != "lost+found" && !name.to_string_lossy().starts_with(HIDDEN_PREFIX));
+    Ok(names)
+}
+
+fn move_entries(from: &Path, to: &Path) -> io::Result<()> {
+    for name in entries(from)? {
+        renameat_with(CWD, from.join(&name), CWD, to.join(&name), RenameFlags::NOREPLACE)?;
+    }
+    sync_directory(from).and_then(|()| sync_directory(to))
+}
+
+fn copy_access(from: &Path, to: &Path) -> io::Result<()> {
+    let metadata = fs::metadata(from)?;
+    chown(to, Some(metadata.uid()), Some(metadata.gid()))?;
+    fs::set_permissions(to, metadata.permissions())?;
+    sync_directory(to)
+}
+
 fn unsuitable(reason: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, reason)
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::volumes::{clean, data, names};
-
-    #[test]
-    fn a_volume_is_created_or_replaced_whole_or_not_at_all() {
-        let base = tempfile::tempdir().unwrap();
-        let layout = Layout::new(base.path().join("run"), base.path(), "/");
-        let stage = |text: &str| {
-            let replacement = Replacement::of_volume(&layout, "db", Labels::new()).unwrap();
-            fs::write(replacement.staging.join("data/row"), text).unwrap();
-            replacement
-        };
-        let row = || fs::read_to_string(data(&layout.volumes(), "db").join("row")).ok();
-        for (before, after) in [(None, "first"), (Some("first"), "second")] {
-            // A crash runs no destructor.
-            std::mem::forget(stage("half"));
-            assert_eq!(names(&layout.volumes()).len(), before.iter().count());
-            clean(&layout.volumes());
-            assert_eq!(row().as_deref(), before);
-            stage(after).commit().unwrap();
-            assert_eq!(row().as_deref(), Some(after));
-            assert_eq!(fs::read_dir(layout.volumes()).unwrap().count(), 1);
-        }
-        let refused =
-            Replacement::of_directory(&layout, "/bind", base.path(), &Labels::new()).unwrap_err();
-        assert!(refused.to_string().contains("data directory"), "{refused}");
-    }
-}
+mod tests;

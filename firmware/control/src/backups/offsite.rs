@@ -24,6 +24,7 @@ use bramble_planner::backup::offsite as planner;
 use tokio::sync::mpsc;
 
 use self::jobs::Remote;
+pub(crate) use self::restore::import;
 pub use self::{
     restore::{restore, verify},
     scheduler::run,

@@ -58,30 +58,7 @@ pub async fn install_state(
     if !control.cluster.leadership.borrow().is_leader_here {
         return Err(ControlError::Misdirected);
     }
-    let (mut backup, mut warnings) = (decode_state(state)?, Vec::new());
-    let mut preview = ClusterState::clone(&control.cluster.state());
-    if let Some(settings) = &mut backup.content.settings
-        && let Some(Err(error)) =
-            settings.shared_address.map(|it| check_shared_address(&preview, it))
-    {
-        warnings.push(format!("the floating IP was not restored: {error}"));
-        settings.shared_address = None;
-    }
-    let id = u64::from_le_bytes(random()?);
-    let entries = entries(id, backup.steps());
-    require_support(&preview, &entries)?;
-    for commands in &entries {
-        for outcome in
-            preview.apply(&Entry { at: (control.cluster.now)(), commands: commands.clone() })
-        {
-            outcome.map_err(|rejection| ControlError::Conflict(rejection.to_string()))?;
-        }
-    }
-    if preview.cluster().is_some_and(|cluster| cluster.id == backup.cluster) {
-        return Err(ControlError::Conflict(
-            "the backup is of this cluster: restore it on blank nodes".to_owned(),
-        ));
-    }
+    let Installation { id, backup, entries, preview, mut warnings } = plan(control, state)?;
     if !is_dry_run {
         if let Err(error) = propose(control, entries).await {
             // Parts that stay staged have no effect, and the next restore discards them.
@@ -107,6 +84,51 @@ pub async fn install_state(
         )),
         warnings,
     })
+}
+
+/// The state that [`import_state`] would lead to. Runs on the leader.
+pub(crate) fn state_after_import(
+    control: &Control,
+    state: &[u8],
+) -> Result<ClusterState, ControlError> {
+    Ok(plan(control, state)?.preview)
+}
+
+/// The log entries that install a backup, and their result.
+struct Installation {
+    id: u64,
+    backup: ClusterBackup,
+    entries: Vec<Vec<Command>>,
+    preview: ClusterState,
+    warnings: Vec<String>,
+}
+
+fn plan(control: &Control, state: &[u8]) -> Result<Installation, ControlError> {
+    let (mut backup, mut warnings) = (decode_state(state)?, Vec::new());
+    let mut preview = ClusterState::clone(&control.cluster.state());
+    if let Some(settings) = &mut backup.content.settings
+        && let Some(Err(error)) =
+            settings.shared_address.map(|it| check_shared_address(&preview, it))
+    {
+        warnings.push(format!("the floating IP was not restored: {error}"));
+        settings.shared_address = None;
+    }
+    let id = u64::from_le_bytes(random()?);
+    let entries = entries(id, backup.steps());
+    require_support(&preview, &entries)?;
+    for commands in &entries {
+        for outcome in
+            preview.apply(&Entry { at: (control.cluster.now)(), commands: commands.clone() })
+        {
+            outcome.map_err(|rejection| ControlError::Conflict(rejection.to_string()))?;
+        }
+    }
+    if preview.cluster().is_some_and(|cluster| cluster.id == backup.cluster) {
+        return Err(ControlError::Conflict(
+            "the backup is of this cluster: restore it on blank nodes".to_owned(),
+        ));
+    }
+    Ok(Installation { id, backup, entries, preview, warnings })
 }
 
 async fn install_on_leader(

@@ -41,7 +41,7 @@ pub(super) fn slots(state: &ClusterState, node: NodeId) -> PinnedSlots {
 
 /// What [`slots`] reads of a service, besides its labels.
 pub(super) fn inputs(service: &Service) -> (bool, bool, Arc<TaskSpec>) {
-    (service.is_stopped, service.spec.has_copy_per_node(), Arc::clone(&service.spec.task))
+    (service.is_suspended(), service.spec.has_copy_per_node(), Arc::clone(&service.spec.task))
 }
 
 fn is_bound(state: &ClusterState, task: &Task) -> bool {
@@ -71,7 +71,11 @@ fn pin(state: &ClusterState, node: &Node, tasks: &[&Task]) -> Option<PinnedSlot>
         .volumes()
         .of_task(task)
         .any(|(_, volume)| volume.is_some_and(|it| it.replication.is_some()));
-    if is_finished || !is_allowed || needs_claim || service.is_stopped || service.spec.mode.is_job()
+    if is_finished
+        || !is_allowed
+        || needs_claim
+        || service.is_suspended()
+        || service.spec.mode.is_job()
     {
         return None;
     }

@@ -1,14 +1,15 @@
 //! Off-site backup decisions: when to run, what to save together, what to keep and where to restore.
 
 mod contents;
-mod placement;
+mod need;
 mod snapshots;
 
 use bramble_cluster::{BackupRule, BackupTarget, Offsite, OffsiteReport, Timestamp};
 
+pub(crate) use self::need::has_copy;
 pub use self::{
     contents::{Contents, Group, contents},
-    placement::{Placement, current_volume, descends_from, is_imported, lost_volume, placement},
+    need::{Need, current_volume, descends_from, is_imported, lost_volume, need},
     snapshots::{Backup, Snapshot, backups, expired, select},
 };
 use super::schedule;

@@ -3,7 +3,7 @@
 //! Once a task of it has started, nothing holds the others back: whoever needs something that goes away
 //! later has to cope with that, as with a lost board.
 
-use bramble_cluster::{Change, ClusterState, Service, ServiceMode, Task, TaskState};
+use bramble_cluster::{Change, ClusterState, DesiredState, Service, ServiceMode, Task, TaskState};
 
 /// The label that names other services and what is to be true of them: `started`, `healthy`, `done`.
 const DEPENDS_LABEL: &str = "bramble.depends-on";
@@ -11,7 +11,7 @@ const DEPENDS_LABEL: &str = "bramble.depends-on";
 /// What a service still waits for, in a person's words.
 pub(super) fn missing(state: &ClusterState, service: &Service) -> Option<String> {
     let needed = service.spec.labels.get(DEPENDS_LABEL)?;
-    if state.tasks_of(service.id).any(|task| task.started_at.is_some()) {
+    if state.tasks_of(service.id).any(|task| has_started(service, task)) {
         return None;
     }
     needed.split_whitespace().find_map(|needed| {
@@ -19,20 +19,34 @@ pub(super) fn missing(state: &ClusterState, service: &Service) -> Option<String>
         let Some(other) = state.service_by_name(name) else {
             return Some(format!("waits for {name}, which does not exist"));
         };
+        // The service ran without it before the restore.
+        if service.resumed > service.spec_version
+            && other.spec.mode == (ServiceMode::Replicated { replicas: 0 })
+        {
+            return None;
+        }
         let mut tasks = state.tasks_of(other.id);
         // A task that is tested counts as running only when it works.
         let (is_met, what) = match condition {
             "done" => (is_done(state, other), "to complete successfully"),
             "healthy" => (tasks.any(|task| state.runs(task)), "to be healthy"),
-            _ => (tasks.any(|task| task.started_at.is_some()), "to start"),
+            _ => (tasks.any(|task| has_started(other, task)), "to start"),
         };
         (!is_met).then(|| format!("waits for {name} {what}"))
     })
 }
 
+/// After a restore, the services start in order again. A completed task does not run again.
+fn has_started(service: &Service, task: &Task) -> bool {
+    let is_kept = task.status.state == TaskState::Complete && task.desired == DesiredState::Running;
+    task.started_at.is_some() && (task.created >= service.resumed || is_kept)
+}
+
 /// Whether a change of a service may matter to those that wait for it.
 pub(crate) fn may_be_met_by(change: &Change<'_, Service>) -> bool {
-    change.alters(|service| (&service.spec.name, service.spec.mode, service.spec_version))
+    change.alters(|service| {
+        (&service.spec.name, service.spec.mode, service.spec_version, service.resumed)
+    })
 }
 
 /// Whether all that a service should do is done.

@@ -5,12 +5,12 @@ pub(super) mod extract;
 mod live;
 mod messages;
 mod restic;
-mod restore;
 mod save;
 
 use std::time::Duration;
 
 use bramble_cluster::VolumeId;
+pub use bramble_cluster::operation::BackupForm as Form;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use tokio::time::{sleep, timeout};
 
@@ -18,12 +18,11 @@ pub(super) use self::extract::extract;
 pub use self::{
     container::ResticSetup,
     restic::{Download, Restic, Summary},
-    restore::RestoreMode,
     save::SavedGroup,
 };
 
 /// The name of a dump in its snapshot.
-const DUMP_FILE: &str = "/dump";
+pub(super) const DUMP_FILE: &str = "/dump";
 /// The name of an incremental archive in its snapshot.
 const CHANGES_FILE: &str = "/changes.tar";
 const MAP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -49,18 +48,6 @@ impl SavedVolume {
     pub fn snapshots(&self) -> impl Iterator<Item = &str> {
         self.snapshot.split('+')
     }
-}
-
-/// How a volume is stored in its snapshot.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Form {
-    /// The directory `/volumes/ID`.
-    Directory,
-    /// The file `/volumes/ID`, for a bind mount of one file.
-    File,
-    /// The output of its service's backup command.
-    Dump,
 }
 
 /// A job can arrive before the map that the leader planned it from. After a timeout, the job goes

@@ -1,233 +1,215 @@
-//! Restoring a volume's files, into an existing volume or a new one.
+//! A node's jobs in a restore. Each can be repeated, because its progress is in the staging directory.
 
-use std::{
-    fs,
-    io::{self, Read},
-    path::{Path, PathBuf},
-    time::{Duration, SystemTime},
-};
+mod input;
+mod loader;
+mod local;
+mod sandbox;
+mod stopped;
 
-use bramble_cluster::{BackupName, Labels, VolumeId, chain};
-use bramble_containers::{HeldVolume, Replacement};
-use bramble_images::{Files, FilesError, TarError, Unpacking};
-use bramble_planner::backup::Lineage;
-use tokio::time::{sleep, timeout};
+use std::{fs, io, path::PathBuf};
 
+use bramble_cluster::{VolumeCopy, chain, has_shared_options, operation::RestorePart};
+use bramble_containers::{HeldVolume, HoldError, Replacement, VisitedVolume, probe_volume};
+
+pub use self::{input::RestoreInput, loader::Loader};
 use super::{
     context::{Backups, on_thread},
-    dump,
     error::{BackupError, Result, cannot},
-    stopped::{StoppedContainers, require_unused},
 };
 
-const REGISTER_TIMEOUT: Duration = Duration::from_secs(15);
-const POLL_INTERVAL: Duration = Duration::from_millis(25);
+/// Marks a complete and verified backup in the staging directory.
+const STAGED: &str = "staged";
+/// The staged dump.
+const DUMP: &str = "dump";
 
-/// How to restore a volume.
-#[derive(Debug, Clone, Default)]
-pub struct RestoreOptions {
-    /// Whether containers that use the volume may be stopped and restarted.
-    pub may_stop: bool,
-    /// The unavailable volume that the restored one stands in for, and takes its labels from.
-    pub replaces: Option<VolumeId>,
-    /// The stored backup that the input is.
-    pub backup: Option<BackupName>,
-}
-
-/// Where the files go.
-struct Destination {
+/// One volume of a restore, on its node.
+#[derive(Debug)]
+pub struct StagedVolume {
+    backups: Backups,
+    part: RestorePart,
+    /// The host directory behind a bind mount or a volume with bind options.
     directory: Option<PathBuf>,
-    labels: Labels,
-    is_new: bool,
+    replacement: Replacement,
+    /// Keeps the disk of a volume with driver options mounted.
+    _visit: Option<VisitedVolume>,
 }
 
 impl Backups {
-    /// Replaces all files of a volume with those of an archive. Returns whether the volume is new.
-    /// The caller must not cancel this, or stopped containers stay stopped.
-    pub async fn restore_files(
+    /// Finds the staging directory of a volume. See [`Replacement::of_volume`] for `key`.
+    pub async fn staged_volume(
         &self,
-        name: &str,
-        options: &RestoreOptions,
-        input: impl Read + Send + 'static,
-    ) -> Result<bool> {
-        let unpack = move |parent: &Path, directory: &str| {
-            let whole = Unpacking { is_whole: true, ..Unpacking::default() };
-            let unpacked =
-                Files::of_volume(parent).and_then(|it| it.unpack(directory, input, whole));
-            unpacked.map(drop).map_err(not_unpacked)
-        };
-        self.replace_files(name, options, unpack).await
-    }
-
-    /// [`Self::restore_files`] with the files that `fill` writes. It gets the parent and the name of
-    /// the staging directory, and may block.
-    pub(super) async fn replace_files(
-        &self,
-        name: &str,
-        options: &RestoreOptions,
-        fill: impl FnOnce(&Path, &str) -> Result<()> + Send + 'static,
-    ) -> Result<bool> {
-        let Destination { directory, labels, is_new } = self.destination(name, options).await?;
-        let held = self.engine.keeper().reserve_volume(name, directory).await?;
-        if !options.may_stop {
-            require_unused(self, &held).await?;
-        }
-        let staged = on_thread(move || {
-            let replacement = begin(&held, labels)?;
-            let (parent, directory) = replacement.place();
-            fill(parent, directory)?;
-            replacement.sync().map_err(cannot("write the restored files"))?;
-            Ok((held, replacement))
-        });
-        let (held, replacement) = staged.await?;
-        let mut containers = StoppedContainers::default();
-        let stopped = containers.stop(self, &held).await;
-        let committed = on_thread(move || {
-            let commit =
-                |()| held.commit(&replacement).map_err(cannot("replace the volume's files"));
-            let committed = stopped.and_then(commit);
-            // In this order: the next restore may use the same staging directory.
-            drop(replacement);
-            drop(held);
-            committed
-        });
-        let committed = committed.await;
-        containers.restart(self).await;
-        committed?;
-        self.set_awaiting_dump(name, false).await?;
-        Ok(is_new)
-    }
-
-    /// Verifies a dump and creates the empty volume on which its service can start and load it.
-    /// Returns whether the volume is new.
-    pub async fn create_for_dump(
-        &self,
-        name: &str,
-        options: &RestoreOptions,
-        input: impl Read + Send + 'static,
-    ) -> Result<bool> {
-        let Destination { directory, labels, is_new } = self.destination(name, options).await?;
-        on_thread(move || dump::verify(input)).await?;
-        if is_new {
-            let held = self.engine.keeper().reserve_volume(name, directory).await?;
-            self.state.update(|saved| saved.awaiting_dump.extend([name.to_owned()])).await;
-            on_thread(move || {
-                if has_files(&held.path()) {
-                    return Err(occupied(held.name()));
-                }
-                held.commit(&begin(&held, labels)?).map_err(cannot("create the volume"))
-            })
-            .await?;
-            self.set_awaiting_dump(name, true).await?;
-        }
-        Ok(is_new)
-    }
-
-    /// Waits until the cluster has recorded a restored volume or bind as usable.
-    pub async fn wait_until_recorded(&self, name: &str) -> Result<VolumeId> {
-        // The reconciler watches this directory, but not the sources of bind mounts.
-        let watched = fs::File::open(self.engine.keeper().layout().volumes());
-        let times =
-            fs::FileTimes::new().set_accessed(SystemTime::now()).set_modified(SystemTime::now());
-        watched.and_then(|it| it.set_times(times)).map_err(cannot("announce the volume"))?;
-        let recorded = timeout(REGISTER_TIMEOUT, async {
-            loop {
-                if let Ok(source) = self.source(name).await
-                    && self.cluster.map().volumes.get(&source.id).is_some_and(|it| it.is_usable())
-                {
-                    return source.id;
-                }
-                sleep(POLL_INTERVAL).await;
+        part: RestorePart,
+        key: Option<String>,
+    ) -> Result<StagedVolume> {
+        let (name, keeper) = (part.name.clone(), self.engine.keeper());
+        let (mut directory, mut visit) = (None, None);
+        if name.starts_with('/') {
+            directory = Some(self.bind_directory(&name));
+        } else if let Some(volume) = self.engine.volumes().find(&name).await {
+            let source = self.source(&name).await?;
+            if has_shared_options(&volume.options) {
+                return Err(is_share(&name));
+            } else if source.is_file_system {
+                visit = Some(keeper.visit_volume(&name).await.map_err(cannot("mount the volume"))?);
             }
+            directory = source.directory;
+        }
+        let path = directory.clone().or_else(|| visit.as_ref().map(VisitedVolume::path));
+        let layout = keeper.layout().clone();
+        let replacement = on_thread(move || {
+            let found = match path {
+                Some(path) => Replacement::of_path(&layout, &name, &path, key.as_deref()),
+                None => Replacement::of_volume(&layout, &name, key.as_deref()),
+            };
+            found.map_err(failed(&format!("restore {name}")))
         });
-        recorded.await.map_err(|_| {
-            BackupError::Unavailable(format!(
-                "volume {name} was created, but the cluster has not recorded it yet: once `bramble \
-                 volume ls` shows it, run `bramble volume use {name}`"
-            ))
+        let replacement = replacement.await?;
+        Ok(StagedVolume { backups: self.clone(), part, directory, replacement, _visit: visit })
+    }
+
+    /// A volume or bind mount as it is on this node's disk.
+    pub async fn probe(&self, name: &str) -> Result<Option<VolumeCopy>> {
+        let (map, node) = (self.cluster.map(), self.cluster.node());
+        let (layout, name) = (self.engine.keeper().layout().clone(), name.to_owned());
+        on_thread(move || {
+            let hostname = map.boards.get(&node).map_or("", |known| &known.hostname);
+            probe_volume(&layout, (node, hostname), &name).map_err(cannot("read the volume"))
+        })
+        .await
+    }
+}
+
+impl StagedVolume {
+    /// Whether [`Self::stage`] has succeeded.
+    pub async fn is_staged(&self) -> Result<bool> {
+        self.on_disk("read the staged files", |staging| staging.has(STAGED)).await
+    }
+
+    /// Writes and verifies a backup beside the data, and returns warnings.
+    pub async fn stage(&self, input: RestoreInput) -> Result<Vec<String>> {
+        self.require_expected().await?;
+        let (layout, labels) =
+            (self.backups.engine.keeper().layout().clone(), self.part.labels.clone());
+        let action = format!("restore {}", self.part.name);
+        let begun = self.on_disk(&action, move |staging| staging.begin(&layout, labels)).await;
+        begun.map_err(|error| BackupError::Conflict(error.to_string()))?;
+        let warnings = input.write(&self.part, &self.replacement).await?;
+        let labels = self.part.labels.clone();
+        self.on_disk("write the restored files", move |staging| {
+            if fs::metadata(staging.target())
+                .is_ok_and(|old| old.is_dir() != staging.files().is_dir())
+            {
+                let reason = "only one of the backup and the volume is a directory";
+                return Err(io::Error::new(io::ErrorKind::InvalidInput, reason));
+            }
+            staging.set_lineage(&labels);
+            staging.mark(STAGED)
+        })
+        .await?;
+        Ok(warnings)
+    }
+
+    /// Stops the containers that still use the volume, and keeps new ones from starting while the
+    /// result lives.
+    pub async fn quiesce(&self) -> Result<HeldVolume> {
+        if !self.is_staged().await? {
+            let reason = "the staged files are missing: check that the volume's disk is mounted";
+            return Err(BackupError::Conflict(reason.to_owned()));
+        }
+        let held = self.hold().await?;
+        self.stop_users(&held).await?;
+        Ok(held)
+    }
+
+    /// Puts the staged files in place.
+    pub async fn switch(&self, held: HeldVolume) -> Result<()> {
+        if !self.on_disk("read the staged files", Replacement::has_begun_switch).await? {
+            self.require_expected().await?;
+        }
+        self.on_disk("replace the volume's files", move |staging| held.switch(staging)).await
+    }
+
+    /// Puts the previous files back.
+    pub async fn undo(&self, held: HeldVolume) -> Result<()> {
+        self.on_disk("put back the previous files", move |staging| held.undo(staging)).await
+    }
+
+    /// Restarts the standalone containers, and deletes the files that are not in place.
+    pub async fn clean(&self, is_committed: bool) -> Result<()> {
+        let restarted = self.restart_users().await;
+        self.on_disk("delete the staging directory", |staging| {
+            // First, so that no late job takes what remains for a whole backup.
+            bramble_durable::remove_file(&staging.file(STAGED))?;
+            staging.discard()
+        })
+        .await?;
+        self.backups.engine.keeper().recheck_volumes();
+        if is_committed && self.part.existing.is_some() {
+            self.backups.set_awaiting_dump(&self.part.name, false).await?;
+        }
+        restarted
+    }
+
+    async fn hold(&self) -> Result<HeldVolume> {
+        let held =
+            self.backups.engine.keeper().reserve_volume(&self.part.name, self.directory.clone());
+        held.await.map_err(|error| match error {
+            HoldError::Busy { .. } => BackupError::Unavailable(error.to_string()),
+            HoldError::Volume(_) => error.into(),
         })
     }
 
-    async fn destination(&self, name: &str, options: &RestoreOptions) -> Result<Destination> {
-        let map = self.cluster.map();
-        let replaced = options.replaces.map(|id| {
-            let volume = map.volumes.get(&id).filter(|volume| volume.copy.name == name);
-            volume.ok_or_else(|| BackupError::NotFound(format!("no volume {name} has the id {id}")))
-        });
-        let mut labels = replaced.transpose()?.map(|it| it.copy.labels.clone()).unwrap_or_default();
-        Lineage::extend(&mut labels, options.replaces, options.backup.as_ref());
-        if name.starts_with('/') && options.replaces.is_some() {
-            let directory = self.bind_directory(name);
-            if has_files(&directory) {
-                return Err(occupied(name));
+    /// Fails if the restore would overwrite data other than the volume that it was planned for.
+    async fn require_expected(&self) -> Result<()> {
+        let (name, found) = (&self.part.name, self.backups.probe(&self.part.name).await?);
+        if found.as_ref().is_some_and(|copy| copy.is_shared) {
+            return Err(is_share(name));
+        }
+        let Some(id) = self.part.existing else {
+            let entries = self.on_disk("read the volume", Replacement::mount_entries).await?;
+            if found.is_none_or(|copy| copy.is_empty)
+                || entries.is_some_and(|names| names.is_empty())
+            {
+                return Ok(());
             }
-            return Ok(Destination { directory: Some(directory), labels, is_new: true });
-        }
-        let source = match self.source(name).await {
-            Err(BackupError::NotFound(_)) if !name.starts_with('/') => {
-                return Ok(Destination { directory: None, labels, is_new: true });
-            }
-            source => source?,
-        };
-        let known = map.volumes.get(&source.id);
-        // A missing volume may have lost only its data directory.
-        let is_same = options.replaces == Some(source.id);
-        // The other exception is what an earlier attempt left before it could switch the services.
-        if let Some(replaced) = options.replaces.filter(|_| !is_same)
-            && !(Lineage::of(&source.labels).includes(replaced)
-                && known.is_none_or(|volume| volume.users.is_empty() && !volume.is_superseded))
-        {
-            return Err(occupied(name));
-        }
-        if known.is_some_and(|volume| volume.migration.is_some()) {
-            return Err(BackupError::Conflict(format!("volume {name} is being moved")));
-        }
-        if source.is_file_system {
             return Err(BackupError::Conflict(format!(
-                "volume {name} is a disk or network share and cannot be replaced atomically: \
-                 restore into a new volume and copy the files with `bramble volume cp`"
+                "the destination node already has a different volume {name}: move it away, choose \
+                 another node with --node, or switch to it with `bramble volume use`"
             )));
-        }
-        let mut labels = source.labels;
-        Lineage::extend(&mut labels, None, options.backup.as_ref());
-        Ok(Destination { directory: source.directory, labels, is_new: is_same })
+        };
+        let known = self.backups.cluster.map().volumes.get(&id).cloned();
+        let is_same = |copy: VolumeCopy| {
+            copy.id == id && (!copy.is_path() || known.is_none_or(|known| copy.holds(&known.copy)))
+        };
+        let reason =
+            format!("volume {name} is missing or was replaced: check that its disk is mounted");
+        if found.is_some_and(is_same) { Ok(()) } else { Err(BackupError::Conflict(reason)) }
+    }
+
+    async fn on_disk<T: Send + 'static>(
+        &self,
+        action: &str,
+        work: impl FnOnce(&Replacement) -> io::Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let (replacement, failed) = (self.replacement.clone(), failed(action));
+        on_thread(move || work(&replacement).map_err(failed)).await
     }
 }
 
-fn has_files(directory: &Path) -> bool {
-    fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_some())
-}
-
-fn occupied(name: &str) -> BackupError {
-    BackupError::Conflict(format!(
-        "the destination node already has a different volume {name}: choose another node with \
-         --node, or switch to that volume with `bramble volume use`"
-    ))
-}
-
-fn begin(held: &HeldVolume, labels: Labels) -> Result<Replacement> {
-    held.begin_replacement(labels).map_err(|error| {
-        let message = format!("cannot restore {}: {}", held.name(), chain(&error));
+fn failed(action: &str) -> impl FnOnce(io::Error) -> BackupError + use<> {
+    let action = action.to_owned();
+    move |error| {
+        let message = format!("cannot {action}: {}", chain(&error));
         match error.kind() {
             io::ErrorKind::InvalidInput => BackupError::Invalid(message),
             _ => BackupError::Failed(message),
         }
-    })
+    }
 }
 
-fn not_unpacked(error: FilesError) -> BackupError {
-    let reason = match &error {
-        FilesError::Io { source, .. } | FilesError::Archive(TarError::Read(source)) => {
-            match (source.raw_os_error(), source.kind()) {
-                (Some(_), _) | (_, io::ErrorKind::StorageFull) => {
-                    return cannot("unpack the backup, so nothing was changed")(error);
-                }
-                (_, io::ErrorKind::UnexpectedEof) => "it is truncated".to_owned(),
-                _ => format!("it is truncated or corrupt ({})", chain(source)),
-            }
-        }
-        FilesError::Archive(error) => chain(error),
-        error => chain(error),
-    };
-    BackupError::Invalid(format!("invalid backup: {reason}; nothing was changed"))
+fn is_share(name: &str) -> BackupError {
+    BackupError::Conflict(format!(
+        "volume {name} is a network share or in memory and cannot be replaced atomically: restore \
+         into a new volume and copy the files with `bramble volume cp`"
+    ))
 }

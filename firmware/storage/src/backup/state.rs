@@ -12,13 +12,18 @@ use bramble_planner::backup::ServiceRules;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex as AsyncMutex, Notify, OwnedMutexGuard};
 
-use super::status::{self, Status};
+use super::{
+    status::{self, Status},
+    turns::Turns,
+};
 
 const FILE: &str = "backups.json";
 
 /// A node's backup history and status. Losing it costs one extra backup of each volume.
 #[derive(Debug)]
 pub struct BackupState {
+    /// The queues of restore jobs.
+    pub restores: Turns,
     path: PathBuf,
     saved: Mutex<Saved>,
     writing: Mutex<()>,
@@ -53,6 +58,7 @@ impl BackupState {
             bramble_durable::corruption::report(&path, effect);
         }
         Arc::new(Self {
+            restores: Turns::default(),
             path,
             saved: Mutex::new(saved.unwrap_or_default()),
             writing: Mutex::default(),

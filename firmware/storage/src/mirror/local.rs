@@ -10,8 +10,6 @@ use bramble_drbd::{Content, DriverError, Replica};
 use bramble_durable::if_exists;
 use serde::{Deserialize, Serialize};
 
-use super::files;
-
 const REPLICAS: &str = "replicas";
 const RECORD: &str = "copy.json";
 
@@ -70,7 +68,8 @@ impl LocalCopy {
         self.replica.attach()?;
         self.replica.promote(false)?;
         self.replica.mount(self.directory.mount_point())?;
-        let (copied, detached) = (self.directory.import(volume, files::copy), self.down());
+        let (copied, detached) =
+            (self.directory.import(volume, crate::tree_copy::copy), self.down());
         copied?;
         detached?;
         self.save(record)

@@ -63,6 +63,9 @@ pub(super) fn start_controllers(
         Ok(bramble_network::announce_local_names(agent.node_id(), agent.routing_map(), warn).await)
     });
     tasks.spawn(copy_logs(LogStore::new(&daemon.layout()), warner("logs")).map(Ok));
+    tasks.spawn(
+        bramble_control::operations::run(Arc::clone(control), warner("operations")).err_into(),
+    );
     tasks.spawn(backups::offsite::run(Arc::clone(control), warner("offsite")).err_into());
     tasks.spawn(bramble_ingress::acme::run(Arc::clone(control), warner("certificates")).err_into());
     tasks.spawn(bramble_ingress::deployer::run(Arc::clone(control), warner("ingress")).err_into());

@@ -9,6 +9,7 @@ use std::{
 use anyhow::{Context, Result, bail, ensure};
 use bramble_api_types::{
     node::Node,
+    operation::{VolumeRestore, VolumesRestore},
     service::{STACK_LABEL, Service},
     volume::{BackupFile, ListedVolume, VOLUME_ID_HEADER},
 };
@@ -22,8 +23,8 @@ use super::{
     subject::Subject,
 };
 use crate::{
-    api::{Client, Query},
-    command::human::ago,
+    api::{Client, Query, Refused, is_not_found},
+    command::{human::ago, operation::Follower},
 };
 
 /// Restore a volume.
@@ -51,12 +52,15 @@ pub struct Restore {
     /// Only search this location for backups, written as in the label bramble.backup.to
     #[arg(long, value_name = "LOCATION", conflicts_with = "file")]
     from: Option<String>,
-    /// Stop the volume's containers while its files are replaced, then restart them
+    /// Stop the volume's application while its files are replaced, then restart it
     #[arg(long)]
     stop: bool,
     /// Pipe FILE to the command in the label bramble.backup.restore (default for `*.dump*`)
     #[arg(long, conflicts_with_all = ["stop", "latest", "backup"])]
     dump: bool,
+    /// Load a dump into an empty volume, instead of on top of the current data
+    #[arg(long)]
+    empty: bool,
     /// Node to restore on, or the node of the lost volume
     #[arg(long, value_name = "NODE")]
     node: Option<String>,
@@ -91,14 +95,11 @@ impl Restore {
         let place = match subject {
             Subject::Existing(volume) => Place::of(volume),
             Subject::New(_) => Place::new(client, name, self.node.as_deref()).await?,
-            Subject::Unavailable(volume) => {
-                let place = self.replace(client, volume, input).await?;
-                return input.finish(client, &place).await;
-            }
+            Subject::Unavailable(volume) => return self.replace(client, volume, input).await,
         };
-        input.send(client, &place, place.query().with_flag("stop", self.stop)).await?;
-        let done = if matches!(subject, Subject::New(_)) { "created new" } else { "restored" };
-        eprintln!("{done} volume {name} on {} from {}", place.hostname, input.describe());
+        let query = place.query().with_flag("stop", self.stop).with_flag("empty", self.empty);
+        let result = if matches!(subject, Subject::New(_)) { "created new" } else { "restored" };
+        input.restore(client, &place, query, result).await?;
         let is_used = |volume: &ListedVolume| !volume.services.is_empty();
         if copies.iter().any(is_used) && !matches!(subject, Subject::Existing(it) if is_used(it)) {
             let command = format!("bramble volume use {name} --node {}", place.hostname);
@@ -119,23 +120,15 @@ impl Restore {
         if waiting.is_empty() {
             eprintln!("all volumes of stack {stack} are available: nothing to restore");
         }
-        let (mut replaced, mut failures) = (Vec::new(), Vec::new());
+        let (mut found, mut failures) = (Vec::new(), Vec::new());
         for volume in waiting {
-            let replace = async {
-                let latest = stored.latest(&volume.name, Some(volume), count(all, &volume.name));
-                let input = Input::Stored(latest?);
-                anyhow::Ok((self.replace(client, volume, input).await?, input))
-            };
-            match replace.await {
-                Ok(done) => replaced.push(done),
+            match stored.latest(&volume.name, Some(volume), count(all, &volume.name)) {
+                Ok(backup) => found.push((volume, backup)),
                 Err(error) => failures.push(format!("{}: {error:#}", volume.name)),
             }
         }
-        // Dumps come last, because a service starts only when it has all its volumes.
-        for (place, input) in replaced {
-            let failure = input.finish(client, &place).await.err();
-            failures.extend(failure.map(|error| format!("{}: {error:#}", place.volume)));
-        }
+        failures
+            .extend(self.replace_all(client, &found).await.err().map(|error| format!("{error:#}")));
         ensure!(
             failures.is_empty(),
             "some volumes were not restored:\n  {}",
@@ -144,29 +137,62 @@ impl Restore {
         Ok(())
     }
 
-    /// Creates a volume in place of an unavailable one and switches the services to it.
-    async fn replace(
+    /// Replaces unavailable volumes together.
+    async fn replace_all(
         &self,
         client: &Client,
-        old: &ListedVolume,
-        input: Input<'_>,
-    ) -> Result<Place> {
+        found: &[(&ListedVolume, &BackupFile)],
+    ) -> Result<()> {
+        let Some((first, _)) = found.first() else { return Ok(()) };
+        let mut follower = Follower::new(client)?;
+        let mut request =
+            VolumesRestore { operation: Some(follower.id.clone()), ..VolumesRestore::default() };
+        if self.node.is_some() {
+            request.node = self.destination(client, first).await?.node;
+        }
+        for (volume, backup) in found {
+            eprintln!("using {}", Input::Stored(backup).describe());
+            let BackupFile { file: backup, location, node: holder, .. } = (*backup).clone();
+            let id = volume.id.clone();
+            request.volumes.push(VolumeRestore {
+                id,
+                backup,
+                location,
+                holder,
+                ..VolumeRestore::default()
+            });
+        }
+        match follower.start("/bramble/restores", &request).await {
+            // A cluster with an earlier release restores one volume at a time.
+            Err(error)
+                if error
+                    .downcast_ref()
+                    .is_some_and(|Refused { status, .. }| matches!(status.as_u16(), 404 | 501)) =>
+            {
+                for (volume, backup) in found {
+                    self.replace(client, volume, Input::Stored(backup)).await?;
+                }
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    /// Creates a volume in place of an unavailable one and switches the services to it.
+    async fn replace(&self, client: &Client, old: &ListedVolume, input: Input<'_>) -> Result<()> {
         let name = &old.name;
         if input.is_dump() && old.services.is_empty() {
             bail!("the backup of volume {name} is a dump: deploy the service that loads it first");
         }
-        if matches!(input, Input::Local { file, is_dump: true } if !file.is_file()) {
-            bail!("a dump for an unavailable volume is read twice: pass a regular file");
-        }
         let place = self.destination(client, old).await?;
         let hostname = &place.hostname;
         let query = place.query().with("replaces", &old.id).with_flag("switch", true);
-        let response = input.send(client, &place, query).await;
+        let response = input.restore(client, &place, query, "created new").await;
         let response = response.with_context(|| format!("cannot restore on {hostname}"))?;
-        let relation = if input.is_dump() { "for" } else { "from" };
-        eprintln!("created new volume {name} on {hostname} {relation} {}", input.describe());
         // A node of an earlier release ignores `switch`, and sends this header instead.
-        if let Some(id) = response.headers().get(VOLUME_ID_HEADER).and_then(|id| id.to_str().ok()) {
+        let header =
+            response.as_ref().and_then(|response| response.headers().get(VOLUME_ID_HEADER));
+        if let Some(id) = header.and_then(|id| id.to_str().ok()) {
             let path = format!("/bramble/volumes/{id}/use");
             let advice = format!("run `bramble volume use {name} --node {hostname}`");
             let switched = client.trigger(&path, &Query::new().with("replaces", &old.id)).await;
@@ -176,7 +202,7 @@ impl Restore {
             let ListedVolume { services, status, hostname, .. } = old;
             eprintln!("switched {} from the {status} volume on {hostname}", services.join(", "));
         }
-        Ok(place)
+        Ok(())
     }
 
     async fn destination(&self, client: &Client, old: &ListedVolume) -> Result<Place> {
@@ -258,17 +284,37 @@ impl<'a> Input<'a> {
         }
     }
 
-    /// Loads a dump into the volume that was created for it.
-    async fn finish(self, client: &Client, place: &Place) -> Result<()> {
+    /// Sends the request, and prints its progress and its `result`.
+    async fn restore(
+        self,
+        client: &Client,
+        place: &Place,
+        query: Query,
+        result: &str,
+    ) -> Result<Option<Response<Incoming>>> {
         if self.is_dump() {
-            let name = &place.volume;
-            eprintln!("waiting for the service of volume {name} to start and load the dump");
-            let loaded = self.send(client, place, place.query().with_flag("pending", true)).await;
-            loaded
-                .with_context(|| format!("the dump is not loaded; restore volume {name} again"))?;
-            eprintln!("loaded the dump into volume {name}");
+            // Earlier releases load a dump under connected clients, and hide its errors.
+            let probe = client.open("/bramble/operations", &Query::new()).await;
+            ensure!(
+                !probe.is_err_and(|error| is_not_found(&error)),
+                "update the nodes before loading a dump"
+            );
         }
-        Ok(())
+        if matches!(self, Self::Stored(_)) {
+            eprintln!("using {}", self.describe());
+        }
+        let mut follower = Follower::new(client)?;
+        let query = query.with("operation", &follower.id);
+        let response = follower.during(self.send(client, place, query)).await?;
+        if !follower.exists {
+            eprintln!(
+                "{result} volume {} on {} from {}",
+                place.volume,
+                place.hostname,
+                self.describe()
+            );
+        }
+        Ok(response)
     }
 }
 

@@ -80,7 +80,7 @@ fn an_unmounted_volume_cannot_be_used_restored_or_removed() {
     fs::write(file, "lost").unwrap_err();
     let visited = volumes::visit(layout, ContainerId::from_random(1), "db");
     assert!(matches!(visited, Err(VolumeError::Unmounted { .. })));
-    crate::Replacement::of_volume(layout, "db", Labels::new()).unwrap_err();
+    crate::Replacement::of_volume(layout, "db", None).unwrap_err();
     assert!(matches!(volumes::remove(layout, "db"), Err(VolumeError::Replicated { .. })));
     // Without an export, the image is all there is.
     directory.unlink("db", true).unwrap_err();

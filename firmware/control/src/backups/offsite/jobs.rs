@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use bramble_cluster::{ImageName, NodeId, OffsiteRepository, VolumeId};
 use bramble_images::Progress;
 use bramble_recovery::RecoveryKey;
-use bramble_storage::backup::offsite::{Restic, ResticSetup, RestoreMode, SavedGroup, SavedVolume};
+use bramble_storage::backup::offsite::{Restic, ResticSetup, SavedGroup};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// A repository and the cluster that uses it.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Remote {
     pub(super) repository: OffsiteRepository,
     pub(super) cluster: String,
@@ -35,14 +35,12 @@ pub struct SaveJob {
     pub(super) max_pause: Duration,
 }
 
-/// Restores one volume.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct RestoreJob {
-    pub(super) remote: Remote,
-    pub(super) volume: SavedVolume,
-    pub(super) mode: RestoreMode,
-    /// The ID of the volume that a new one replaces, which may descend from the saved one.
-    pub(super) lost: String,
+/// What restic needs to read a repository on this node.
+pub(crate) async fn reading_setup(
+    control: &Control,
+    repository: OffsiteRepository,
+) -> Result<ResticSetup, ControlError> {
+    Remote { repository, ..Remote::default() }.setup(control).await
 }
 
 impl Remote {
@@ -109,30 +107,5 @@ impl SaveJob {
             return self.run(control).await;
         }
         peer::call(control, node, &Call::post("/bramble/offsite/jobs/save", &self)).await
-    }
-}
-
-impl RestoreJob {
-    /// Runs the job on this node and returns the volume's new ID. It continues if the caller is
-    /// dropped, so that stopped containers are restarted.
-    pub async fn run(self, control: &Arc<Control>) -> Result<VolumeId, ControlError> {
-        let (setup, backups) = (self.remote.setup(control).await?, local(control));
-        let lost = self.lost.parse::<VolumeId>().map_err(|it| ControlError::invalid(&it))?;
-        let task = bramble_threads::spawn(async move {
-            backups.restore_offsite(&setup, &self.volume, self.mode, lost).await?;
-            backups.wait_until_recorded(&self.volume.name).await
-        });
-        Ok(task.await.map_err(|error| ControlError::internal(&error))??)
-    }
-
-    pub(super) async fn run_on(
-        self,
-        control: &Arc<Control>,
-        node: NodeId,
-    ) -> Result<VolumeId, ControlError> {
-        if node == control.cluster.node {
-            return self.run(control).await;
-        }
-        peer::call(control, node, &Call::post("/bramble/offsite/jobs/restore", &self)).await
     }
 }

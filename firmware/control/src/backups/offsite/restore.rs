@@ -1,31 +1,38 @@
-//! Verifies and restores a backup: all of it in a blank cluster, and otherwise the lost volumes.
+//! Verifies a backup, or starts its restore: all of it in a blank cluster, and otherwise the lost or
+//! the named volumes. Each application is an operation of its own, so one failure stops no other.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc};
 
 use bramble_api_types::{json::rfc3339, offsite::OffsiteRequest};
-use bramble_cluster::{Command, NodeId, VolumeCommand, VolumeId};
-use bramble_planner::backup::offsite::{
-    Placement, backups, current_volume, descends_from, is_imported, lost_volume, placement, select,
+use bramble_cluster::{
+    ClusterState, Feature, OperationId,
+    operation::{Import, Operation, Phase, Restore, RestoreSource, Work},
+};
+use bramble_planner::{
+    backup::offsite::{Need, backups, is_imported, need, select},
+    operation::{RestorePlanner, WantedVolume, applications},
 };
 use bramble_recovery::decode_state;
-use bramble_storage::backup::offsite::{Form, Restic, RestoreMode, SavedVolume};
+use bramble_storage::backup::{
+    BackupError,
+    offsite::{Restic, SavedVolume},
+};
 
 use super::{
     Events,
-    jobs::{Remote, RestoreJob},
+    jobs::Remote,
     manifest::{IMAGE_FILE, Manifest, STATE_FILE},
 };
-use crate::{Control, ControlError, cluster_backup, lookup};
-
-/// How long an empty volume may take to become a replicated one.
-const CONVERSION_TIMEOUT: Duration = Duration::from_secs(300);
+use crate::{Control, ControlError, cluster_backup, operations, peer};
 
 /// An open backup.
-struct Reader {
-    control: Arc<Control>,
-    events: Events,
+struct Reader<'a> {
+    control: &'a Control,
+    events: &'a Events,
+    request: &'a OffsiteRequest,
     remote: Remote,
     restic: Restic,
+    id: String,
     manifest: Manifest,
     /// Whether this cluster made the backup.
     is_own: bool,
@@ -37,11 +44,12 @@ pub async fn verify(
     request: OffsiteRequest,
     events: Events,
 ) -> Result<(), ControlError> {
-    let reader = Reader::open(control, &request, events).await?;
-    reader.verify(reader.manifest.snapshots()).await
+    let reader = Reader::open(&control, &request, &events).await?;
+    events.progress("reading all data of the repository").await;
+    reader.restic.verify_all(&reader.manifest.snapshots()).await.map_err(damaged)
 }
 
-/// Restores a backup. Repeating it does only what is left.
+/// Restores a backup and waits for the result. Repeating it does only what is left.
 pub async fn restore(
     control: Arc<Control>,
     request: OffsiteRequest,
@@ -49,68 +57,73 @@ pub async fn restore(
 ) -> Result<(), ControlError> {
     if request.overwrite && request.volumes.is_empty() {
         return Err(ControlError::BadRequest("name the volumes to overwrite".to_owned()));
+    } else if request.new_name.is_some() && request.volumes.len() != 1 {
+        return Err(ControlError::BadRequest("a new name needs exactly one volume".to_owned()));
     }
-    let find = |name: &String| lookup::node(&control.cluster.state(), name).map(|it| it.id);
-    let node = request.node.as_ref().map(find).transpose()?;
-    let reader = Reader::open(control, &request, events).await?;
-    let volumes = reader.selected(&request.volumes)?;
-    let mut pending = volumes.clone();
-    let state = reader.missing_state().await?;
-    if state.is_none() && !request.overwrite {
-        pending.retain(|it| {
-            placement(&reader.control.cluster.state(), it.id, false) != Placement::Done
-        });
+    let id = operations::id_or_new(request.operation.as_deref())?;
+    control.cluster.state().require(Feature::Operations)?;
+    for earlier in
+        unfinished(&control.cluster.state()).iter().filter(|_| request.volumes.is_empty())
+    {
+        events.progress(format!("waiting for the running restore {earlier:.12}")).await;
+        // Whatever it leaves undone is planned below.
+        let _ =
+            operations::wait(&control, &earlier.to_string(), |line| events.progress(line)).await;
     }
-    let mut needed: BTreeSet<_> =
-        pending.iter().flat_map(|volume| volume.snapshots()).map(str::to_owned).collect();
-    if state.is_some() {
-        needed.extend(reader.manifest.images.iter().map(|it| it.snapshot.clone()));
+    let batch = Reader::open(&control, &request, &events).await?.plan().await?;
+    if batch.is_empty() {
+        let message = "none of this backup's volumes is lost; choose another backup with --backup, \
+                       or roll a volume back with --volume NAME --overwrite";
+        events.progress(message).await;
+    } else {
+        let status = operations::start(&control, id, batch).await?;
+        // A client that chose the ID follows the operation itself.
+        let listener = Some(&events).filter(|_| request.operation.is_none());
+        let report = |line| async move {
+            if let Some(events) = listener {
+                events.progress(line).await;
+            }
+        };
+        operations::wait(&control, &status.id, report).await?;
     }
-    if !request.skip_verification {
-        reader.verify(needed).await?;
+    for warning in remaining(&control.cluster.state(), id) {
+        events.progress(format!("warning: {warning}")).await;
     }
-    match state {
-        Some(state) => Box::pin(reader.import(state)).await?,
-        None if pending.is_empty() => {
-            let message = "none of this backup's volumes is lost; choose another backup with \
-                           --backup, or roll a volume back with --volume NAME --overwrite";
-            reader.events.progress(message).await;
-        }
-        None => {}
-    }
-
-    let (mut failures, mut loaded) = (Vec::new(), BTreeSet::new());
-    for volume in pending {
-        // One dump stands for all volumes of its service.
-        let is_first = volume.form != Form::Dump || loaded.insert(&volume.snapshot);
-        let is_lost = lost_volume(&reader.control.cluster.state(), volume.id).is_some();
-        let overwrite = request.overwrite && (is_first || is_lost);
-        let restored = reader.restore_volume(volume, node, overwrite).await;
-        failures.extend(restored.err().map(|error| format!("{}: {error}", volume.name)));
-    }
-    // Dumps come last, because a service starts only when it has all its volumes.
-    for volume in volumes {
-        let result = reader.load_dump(volume).await;
-        failures.extend(result.err().map(|error| format!("{}: {error}", volume.name)));
-    }
-    if !failures.is_empty() {
-        return Err(ControlError::Unavailable(format!(
-            "some volumes were not restored; repeat the command to continue: {}",
-            failures.join("; ")
-        )));
-    }
-    reader.report_remaining().await;
     Ok(())
 }
 
-impl Reader {
+/// Carries out an [`Import`], unless an earlier leader has. Returns messages for the user.
+pub(crate) async fn import(
+    control: &Arc<Control>,
+    operation: &Operation,
+) -> Result<Vec<String>, ControlError> {
+    let Work::Import(Import { repository, backup, .. }) = &operation.work else {
+        return Err(ControlError::Internal("the operation is not an import".to_owned()));
+    };
+    let restic = Remote::new(control, repository.as_deref().cloned())?.open(control).await?;
+    let manifest = Manifest::read(&restic, backup).await?;
+    let state = restic.read(&manifest.state, STATE_FILE).await?;
+    let mut notes = vec!["restored the cluster state and images".to_owned()];
+    // The previous leader may have been the only node with the images.
+    for saved in &manifest.images {
+        let archive = restic.download(&saved.snapshot, IMAGE_FILE).await?;
+        cluster_backup::import_image(control, &saved.image, archive).await?;
+    }
+    if !is_imported(&control.cluster.state(), &decode_state(&state)?.content) {
+        let warnings = cluster_backup::import_state(control, state).await?.warnings;
+        notes.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
+    }
+    Ok(notes)
+}
+
+impl<'a> Reader<'a> {
     async fn open(
-        control: Arc<Control>,
-        request: &OffsiteRequest,
-        events: Events,
+        control: &'a Control,
+        request: &'a OffsiteRequest,
+        events: &'a Events,
     ) -> Result<Self, ControlError> {
-        let remote = Remote::new(&control, request.repository.clone())?;
-        let restic = remote.open(&control).await?;
+        let remote = Remote::new(control, request.repository.clone())?;
+        let restic = remote.open(control).await?;
         let all = backups(&restic.snapshots().await?);
         let backup =
             select(&all, &request.backup, &remote.cluster).map_err(ControlError::Missing)?;
@@ -121,145 +134,144 @@ impl Reader {
         for warning in &manifest.warnings {
             events.progress(format!("warning: {warning}")).await;
         }
-        let is_own = backup.cluster == remote.cluster;
-        Ok(Self { control, events, remote, restic, manifest, is_own })
+        let (id, is_own) = (backup.id.clone(), backup.cluster == remote.cluster);
+        Ok(Self { control, events, request, remote, restic, id, manifest, is_own })
     }
 
-    /// The backup's state, unless the cluster has it. Fails if it cannot be imported.
-    async fn missing_state(&self) -> Result<Option<Vec<u8>>, ControlError> {
-        if self.is_own {
+    async fn plan(self) -> Result<Vec<Operation>, ControlError> {
+        let (request, mut batch) = (self.request, Vec::new());
+        let node =
+            request.node.as_ref().map(|name| peer::find_node(self.control, name)).transpose()?;
+        let imported = self.state_after_import().await?;
+        let work = Restore {
+            repository: Some(Box::new(self.remote.repository.clone())),
+            needs_import: imported.is_some(),
+            may_stop: request.overwrite,
+            starts_empty: request.empty,
+            ..Restore::default()
+        };
+        let state = imported.map_or_else(|| self.control.cluster.state(), Arc::new);
+        let (mut planner, mut refusals) = (RestorePlanner::new(&state, node), Vec::new());
+        let mut wanted = self.wanted(&state).await?;
+        // Earlier releases saved a dump in place of volumes that its service only read.
+        wanted.retain(|volume| {
+            planner.check(volume, work.may_stop).map_err(|error| refusals.push(error)).is_ok()
+        });
+        for group in applications(&state, wanted) {
+            match planner.plan(&group, work.clone()) {
+                Ok(operation) => batch.push(operation),
+                Err(error) => refusals.push(error),
+            }
+        }
+        if !refusals.is_empty() && !request.volumes.is_empty() {
+            return Err(ControlError::Conflict(refusals.join("; ")));
+        }
+        if work.needs_import {
+            let requires_all = !request.skip_verification;
+            for saved in self.manifest.images.iter().filter(|_| requires_all) {
+                self.restic.verify(&saved.snapshot).await.map_err(damaged)?;
+            }
+            let import = Import { repository: work.repository, backup: self.id, requires_all };
+            batch.insert(0, Operation { work: Work::Import(import), ..Operation::default() });
+        }
+        let failed = |error| Operation {
+            error: Some(error),
+            phase: Phase::Finished,
+            ..Operation::default()
+        };
+        Ok(batch.into_iter().chain(refusals.into_iter().map(failed)).collect())
+    }
+
+    /// The state with the backup's own, if that is to be imported.
+    async fn state_after_import(&self) -> Result<Option<ClusterState>, ControlError> {
+        if self.is_own || self.request.new_name.is_some() {
             return Ok(None);
         }
         let bytes = self.restic.read(&self.manifest.state, STATE_FILE).await?;
-        if is_imported(&self.control.cluster.state(), &decode_state(&bytes)?.content) {
+        let state = self.control.cluster.state();
+        if is_imported(&state, &decode_state(&bytes)?.content) {
             self.events
                 .progress("the cluster state was restored earlier and is left as it is")
                 .await;
             return Ok(None);
         }
-        cluster_backup::check_state(&self.control, &bytes).await?;
-        Ok(Some(bytes))
+        if !self.request.volumes.is_empty() && state.check_blank().is_err() {
+            return Ok(None);
+        }
+        cluster_backup::state_after_import(self.control, &bytes).map(Some)
     }
 
-    /// The named volumes or all, with directories before the paths inside them.
-    fn selected(&self, names: &[String]) -> Result<Vec<&SavedVolume>, ControlError> {
-        let mut volumes: Vec<_> = self.manifest.volumes.iter().collect();
-        if let Some(name) = names.iter().find(|name| !volumes.iter().any(|it| it.name == **name)) {
+    /// The named volumes, or else the lost ones.
+    async fn wanted(&self, state: &ClusterState) -> Result<Vec<WantedVolume>, ControlError> {
+        let (OffsiteRequest { volumes: names, new_name, overwrite, .. }, all) =
+            (self.request, &self.manifest.volumes);
+        if let Some(name) = names.iter().find(|name| !all.iter().any(|saved| saved.name == **name))
+        {
             return Err(ControlError::Missing(format!("the backup has no volume {name}")));
         }
-        volumes.retain(|it| names.is_empty() || names.contains(&it.name));
-        volumes.sort_by_key(|it| &it.name);
-        Ok(volumes)
-    }
-
-    async fn verify(&self, snapshots: BTreeSet<String>) -> Result<(), ControlError> {
-        self.events.progress("reading all data of the repository").await;
-        self.restic.verify_all(&snapshots).await.map_err(|error| {
-            ControlError::BadRequest(format!(
-                "the backup is damaged or unreadable, and nothing was changed: {error}"
-            ))
-        })
-    }
-
-    async fn import(&self, state: Vec<u8>) -> Result<(), ControlError> {
-        for saved in &self.manifest.images {
-            let archive = self.restic.download(&saved.snapshot, IMAGE_FILE).await?;
-            cluster_backup::import_image(&self.control, &saved.image, archive).await?;
+        let mut wanted = Vec::new();
+        for SavedVolume { id, name, snapshot, form, .. } in all {
+            let is_lost =
+                |other: &SavedVolume| other.name == *name && need(state, other.id) == Need::Restore;
+            let skipped = match need(state, *id) {
+                _ if !names.is_empty() && !names.contains(name) => continue,
+                // Of a service's copies on several nodes, the name means the lost ones.
+                Need::Nothing if names.is_empty() || (!overwrite && all.iter().any(is_lost)) => {
+                    continue;
+                }
+                Need::Consent if names.is_empty() => "still has a copy on a node",
+                Need::Request if names.is_empty() => "was removed or discarded",
+                _ => {
+                    wanted.push(WantedVolume {
+                        name: new_name.as_ref().unwrap_or(name).clone(),
+                        saved: new_name.is_none().then_some(*id),
+                        source: RestoreSource::Offsite {
+                            snapshot: snapshot.clone(),
+                            volume: *id,
+                            form: *form,
+                        },
+                        ..WantedVolume::default()
+                    });
+                    continue;
+                }
+            };
+            let advice = format!("to restore it, pass --volume {name} --overwrite");
+            self.events
+                .progress(format!("warning: skipped volume {name}, which {skipped}; {advice}"))
+                .await;
         }
-        let restored = cluster_backup::import_state(&self.control, state).await?;
-        self.events.progress("restored the cluster state and images").await;
-        for warning in restored.warnings {
-            self.events.progress(format!("warning: {warning}")).await;
-        }
-        Ok(())
+        Ok(wanted)
     }
+}
 
-    async fn restore_volume(
-        &self,
-        volume: &SavedVolume,
-        wanted: Option<NodeId>,
-        overwrite: bool,
-    ) -> Result<(), ControlError> {
-        let state = self.control.cluster.state();
-        let conflict = |reason: &str| ControlError::Conflict(reason.to_owned());
-        let id = match placement(&state, volume.id, overwrite) {
-            Placement::Done if overwrite => {
-                let current = current_volume(&state, volume.id);
-                let node =
-                    current.ok_or_else(|| conflict("it was removed or is being moved"))?.node;
-                return self.run(volume, RestoreMode::Overwrite, node).await.map(drop);
-            }
-            Placement::Done => return Ok(()),
-            Placement::HasCopy => {
-                let name = &volume.name;
-                let warning = format!(
-                    "warning: skipped volume {name}, which still has a copy on a node; to give that \
-                     up, pass --volume {name} --overwrite"
-                );
-                self.events.progress(warning).await;
-                return Ok(());
-            }
-            Placement::Switch(id) => id,
-            Placement::Inside(node) => self.run(volume, RestoreMode::Adopt, node).await?,
-            Placement::Write(best) => {
-                let reason = "no node is suitable: choose one with --volume and --node";
-                let node = wanted.or(best).ok_or_else(|| conflict(reason))?;
-                self.run(volume, RestoreMode::Create, node).await?
-            }
-        };
-        let lost = lost_volume(&state, volume.id).map_or(volume.id, |it| it.copy.id);
-        let command = VolumeCommand::Use { id, replaces: Some(lost) };
-        self.control.cluster.change(Command::Volume(command)).await.map(drop)
-    }
+/// The off-site restores that are still running.
+fn unfinished(state: &ClusterState) -> BTreeSet<OperationId> {
+    let is_offsite = |operation: &&Operation| {
+        matches!(
+            operation.work,
+            Work::Import(_) | Work::Restore(Restore { repository: Some(_), .. })
+        )
+    };
+    state.locking_operations().filter(is_offsite).map(|operation| operation.batch).collect()
+}
 
-    async fn load_dump(&self, volume: &SavedVolume) -> Result<(), ControlError> {
-        if volume.form != Form::Dump {
-            return Ok(());
-        }
-        // A service with `replicas: 2` converts its new volume first.
-        let mut states = self.control.cluster.states.clone();
-        let settled = states.wait_for(|state| {
-            !state.volumes().replicated().any(|(it, replication)| {
-                let is_current = !it.is_superseded && state.volume_outage(it).is_none();
-                descends_from(it, volume.id) && is_current && !replication.is_serving()
-            })
-        });
-        let node = match tokio::time::timeout(CONVERSION_TIMEOUT, settled).await {
-            Ok(Ok(state)) => current_volume(&state, volume.id).map(|it| it.node),
-            _ => return Err(ControlError::Unavailable("it is not mounted yet".to_owned())),
-        };
-        let Some(node) = node else { return Ok(()) };
-        self.run(volume, RestoreMode::LoadDump, node).await.map(drop)
-    }
-
-    async fn run(
-        &self,
-        volume: &SavedVolume,
-        mode: RestoreMode,
-        node: NodeId,
-    ) -> Result<VolumeId, ControlError> {
-        let state = self.control.cluster.state();
-        let host = state.node(node).map_or("", |it| &it.description.hostname);
-        let action = if mode == RestoreMode::LoadDump { "completing" } else { "restoring" };
-        self.events.progress(format!("{action} volume {} on {host}", volume.name)).await;
-        let lost = lost_volume(&state, volume.id).map_or(volume.id, |it| it.copy.id).to_string();
-        let job = RestoreJob { lost, remote: self.remote.clone(), volume: volume.clone(), mode };
-        Box::pin(job.run_on(&self.control, node)).await
-    }
-
-    async fn report_remaining(&self) {
-        let state = self.control.cluster.state();
-        let mut warnings = Vec::new();
-        for volume in state.volumes().all().values() {
-            if let (Some(outage), [service, ..]) =
-                (state.volume_outage(volume), &state.services_using(volume)[..])
-            {
-                warnings.push(format!("service {} {outage}", service.spec.name));
-            }
-        }
-        warnings.extend(state.offsite().is_none().then(|| super::disabled().to_string()));
-        for warning in warnings {
-            self.events.progress(format!("warning: {warning}")).await;
+/// What still needs the owner, apart from what the batch has reported.
+fn remaining(state: &ClusterState, batch: OperationId) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for volume in state.volumes().all().values() {
+        if let (Some(outage), [service, ..]) =
+            (state.volume_outage(volume), &state.services_using(volume)[..])
+            && !state.batch(batch).any(|operation| operation.covers(&service.spec))
+        {
+            warnings.push(format!("service {} {outage}", service.spec.name));
         }
     }
+    warnings.extend(state.offsite().is_none().then(|| super::disabled().to_string()));
+    warnings
+}
+
+fn damaged(error: BackupError) -> ControlError {
+    ControlError::BadRequest(format!(
+        "the backup is damaged or unreadable, and nothing was changed: {error}"
+    ))
 }

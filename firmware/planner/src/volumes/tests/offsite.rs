@@ -1,15 +1,36 @@
 //! What a restore from an off-site backup does with the volumes that it finds.
 
-use bramble_cluster::{ReplicationCommand, VolumeCommand};
+use bramble_cluster::{
+    ReplicationCommand, VolumeCommand, VolumeId,
+    operation::{Restore, RestorePart, RestoreSource},
+};
 
 use super::{Site, with};
 use crate::{
     backup::{
         Lineage,
-        offsite::{Placement, contents, descends_from, is_imported, lost_volume, placement},
+        offsite::{Need, contents, descends_from, is_imported, lost_volume, need},
     },
+    operation::{RestorePlanner, WantedVolume},
     world::id,
 };
+
+fn destination(
+    site: &Site,
+    name: &str,
+    saved: VolumeId,
+    may_stop: bool,
+) -> Result<RestorePart, String> {
+    let source = RestoreSource::Uploaded { is_dump: false };
+    let wanted = WantedVolume {
+        name: name.to_owned(),
+        saved: Some(saved),
+        source,
+        ..WantedVolume::default()
+    };
+    let mut planner = RestorePlanner::new(&site.world.state, None);
+    Ok(planner.plan(&[wanted], Restore { may_stop, ..Restore::default() })?.parts()[0].clone())
+}
 
 #[test]
 fn a_surviving_disk_does_not_count_as_a_restored_state() {
@@ -34,8 +55,12 @@ fn a_replicated_volume_with_a_copy_is_replaced_only_with_consent() {
         let (mut site, _) = Site::mirrored(&["a"]);
         let volume = site.volume("a", 2).copy.id;
         outage(&mut site);
-        assert_eq!(placement(&site.world.state, volume, false), Placement::HasCopy);
-        assert!(matches!(placement(&site.world.state, volume, true), Placement::Write(_)));
+        assert_eq!(need(&site.world.state, volume), Need::Consent);
+        assert!(
+            destination(&site, "a", volume, false)
+                .is_err_and(|error| error.contains("--overwrite"))
+        );
+        assert_eq!(destination(&site, "a", volume, true).unwrap().replaces, Some(volume));
     }
 }
 
@@ -49,14 +74,14 @@ fn a_restored_volume_that_is_lost_again_uses_its_predecessor_s_backup() {
     Lineage::extend(&mut copy.labels, Some(saved), None);
     let restored = copy.id;
     site.run();
-    assert_eq!(placement(&site.world.state, saved, false), Placement::Switch(restored));
+    assert_eq!(need(&site.world.state, saved), Need::Restore);
     site.command(VolumeCommand::Use { id: restored, replaces: Some(saved) });
-    assert_eq!(placement(&site.world.state, saved, false), Placement::Done);
+    assert_eq!(need(&site.world.state, saved), Need::Nothing);
 
     site.destroy(3);
     let state = &site.world.state;
     let unavailable = contents(state, &[].into()).unavailable;
     assert!(matches!(unavailable[..], [only] if descends_from(only, saved)));
     assert_eq!(lost_volume(state, saved).unwrap().copy.id, restored);
-    assert_eq!(placement(state, saved, false), Placement::Write(Some(id(1))));
+    assert_eq!(destination(&site, "data", saved, false).unwrap().node, id(1));
 }

@@ -1,7 +1,6 @@
 //! The container that restic runs in.
 //!
-//! It only sleeps, and each command is an exec, whose pipes bypass the supervisor and the logs. It
-//! is registered like a build step, so no list shows it and the next daemon removes it after a crash.
+//! It only sleeps, and each command is an exec, whose pipes bypass the supervisor and the logs.
 
 use std::{
     path::{Path, PathBuf},
@@ -12,13 +11,16 @@ use bramble_cluster::{
     ContainerId, ContainerSpec, Digest, Labels, LogDriver, Mount, MountKind, OffsiteRepository,
     Propagation, ResourceLimits,
 };
-use bramble_containers::{ContainerFile, Owner};
+use bramble_containers::ContainerFile;
 use bramble_engine::Engine;
 use bramble_threads::blocking;
-use bramble_workload::{BUILD_ROOTFS, EffectiveSpec, Workload};
+use bramble_workload::{EffectiveSpec, Workload};
 use tokio::time::timeout;
 
-use crate::backup::error::{BackupError, Result, cannot};
+use crate::backup::{
+    error::{Result, cannot},
+    temporary::TemporaryContainer,
+};
 
 pub(super) const CA_FILE: &str = "/run/secrets/ca.pem";
 const KEY_FILE: &str = "/run/secrets/recovery-key";
@@ -54,7 +56,7 @@ pub(super) struct Container {
     pub(super) id: ContainerId,
     pub(super) rootfs: PathBuf,
     pub(super) setup: ResticSetup,
-    runtime: tokio::runtime::Handle,
+    _running: TemporaryContainer,
 }
 
 impl Container {
@@ -63,40 +65,21 @@ impl Container {
         let hosts = local_hosts(&setup.repository.address).await?;
         // Reading `trusted.*` attributes needs it, and so does writing those or `security.*`.
         let capabilities_added = Vec::from_iter(mounts.first().map(|_| "SYS_ADMIN".to_owned()));
-        let mut bits = [0; 16];
-        getrandom::fill(&mut bits).map_err(|error| BackupError::Failed(error.to_string()))?;
-        let id = ContainerId::from_random(u128::from_le_bytes(bits));
         let engine = setup.engine.clone();
         let cache = engine.keeper().layout().data_dir().join("restic-cache");
         mounts.push(bind(&cache, "/cache".to_owned(), false));
         let created = blocking(move || std::fs::create_dir_all(cache)).await;
         created.map_err(cannot("create restic's cache"))?;
-        let rootfs = engine.runtime().mount(&rootfs_name(id), setup.image, false).await;
-        let rootfs = rootfs.map_err(cannot("mount restic's image"))?;
-        let container = Self { id, rootfs, setup, runtime: tokio::runtime::Handle::current() };
-
-        let network = engine.lend_network(id, "default").await;
-        let network = network.map_err(cannot("connect restic's container"))?;
-        let repository = &container.setup.repository;
+        let mut temporary = TemporaryContainer::new(engine)?;
+        let (id, rootfs) = (temporary.id, temporary.mount(setup.image).await?);
+        let repository = &setup.repository;
         let access =
             ContainerSpec { mounts, hosts, capabilities_added, ..ContainerSpec::default() };
         let spec = spec(id, repository, access);
-        let mut workload = Workload::new(id, Owner::Build, spec, container.rootfs.clone(), network);
-        workload.files = files(repository);
-        engine.runtime().create(workload).await.map_err(cannot("create restic's container"))?;
-        engine.keeper().start(id).await.map_err(cannot("start restic's container"))?;
-        Ok(container)
-    }
-}
-
-impl Drop for Container {
-    fn drop(&mut self) {
-        let (engine, id) = (self.setup.engine.clone(), self.id);
-        let _context = self.runtime.enter();
-        bramble_threads::spawn(async move {
-            engine.release(id).await;
-            engine.runtime().remove_rootfs(vec![rootfs_name(id)]).await;
-        });
+        let workload = temporary.workload(spec, rootfs.clone(), "default").await?;
+        let (_running, _) =
+            temporary.start(Workload { files: files(repository), ..workload }).await?;
+        Ok(Self { id, rootfs, setup, _running })
     }
 }
 
@@ -121,10 +104,6 @@ fn local_host(address: &str) -> Option<String> {
     let authority = url.unwrap_or(location).split('/').next()?;
     let host = authority.rsplit('@').next()?.split(':').next()?.to_ascii_lowercase();
     host.trim_end_matches('.').ends_with(".local").then_some(host)
-}
-
-fn rootfs_name(id: ContainerId) -> String {
-    format!("{BUILD_ROOTFS}{id}")
 }
 
 fn spec(

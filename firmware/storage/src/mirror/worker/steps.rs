@@ -12,10 +12,7 @@ use tokio::{sync::oneshot, time::timeout};
 use super::{Outcome, Worker, random};
 use crate::{
     disk::DiskError,
-    mirror::{
-        files,
-        local::{CopyError, LocalCopy, Record},
-    },
+    mirror::local::{CopyError, LocalCopy, Record},
 };
 
 const SIGKILL: i32 = 9;
@@ -68,7 +65,9 @@ impl Worker {
                 self.lock().await?;
                 self.may_have_export = true;
                 let epoch = replication.epoch;
-                self.spawn(move |it| Ok(it.directory.export(&copy.name, epoch, files::copy)?))
+                self.spawn(move |it| {
+                    Ok(it.directory.export(&copy.name, epoch, crate::tree_copy::copy)?)
+                })
             }
         })
     }

@@ -1,4 +1,4 @@
-//! Copies a volume's files into or out of an image, through the archive that migrations use.
+//! Copies a volume's files on one node, through the archive that migrations use.
 
 use std::{
     io::{self, BufReader, BufWriter, Write},
@@ -13,13 +13,21 @@ use bramble_images::{Files, FilesError, Unpacking};
 const DATA: &str = "data";
 
 /// Copies `from/data` into the empty `to/data`, with owners, links and extended attributes. Blocks.
-pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
-    let source = from.join(DATA);
-    let (bytes, space) = (directory_size(&source), rustix::fs::statvfs(to)?);
+pub(crate) fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    copy_entry(&from.join(DATA), ".", to)
+}
+
+/// Copies the entry `name` of the directory `source`, or all of it for `.`, into `to/data`. Blocks.
+pub(crate) fn copy_entry(source: &Path, name: &str, to: &Path) -> io::Result<()> {
+    let size = |directory: &Path| {
+        let (path, entry) = (directory.join(name), directory.join(name).symlink_metadata()?);
+        io::Result::Ok(if entry.is_dir() { directory_size(&path) } else { entry.len() })
+    };
+    let (bytes, space) = (size(source)?, rustix::fs::statvfs(to)?);
     let (reader, writer) = io::pipe()?;
     let pack = || {
         let mut writer = BufWriter::new(writer);
-        Files::of_volume(&source)?.pack("/.", &mut writer)?;
+        Files::of_volume(source)?.pack(&format!("/{name}"), &mut writer)?;
         writer.flush().map_err(FilesError::Write)
     };
     let unpack = || {
@@ -47,7 +55,7 @@ pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
         }
         .map_err(io::Error::other)
     })?;
-    if directory_size(&to.join(DATA)) != bytes {
+    if size(&to.join(DATA))? != bytes {
         return Err(io::Error::other("the copy differs in size from the original"));
     }
     Ok(())

@@ -1,46 +1,45 @@
 //! What a restore has left to do for a volume. It follows from the catalog alone, so a restore
 //! that was interrupted at any point can be repeated.
 
-use std::{path::Path, sync::Arc};
+use std::sync::Arc;
 
-use bramble_cluster::{ClusterContent, ClusterState, NodeId, Volume, VolumeId};
+use bramble_cluster::{ClusterContent, ClusterState, Volume, VolumeId};
 
-use crate::{backup::selection::Lineage, volumes::best_node_for};
+use crate::backup::selection::Lineage;
 
-/// The next step for one volume of a backup.
+/// What one volume of a backup needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Placement {
-    /// It is available, replaced or discarded.
-    Done,
+pub enum Need {
+    /// It is available, or was restored.
+    Nothing,
+    /// It is lost.
+    Restore,
     /// It is replicated, and a member still has a copy that may be newer than the backup.
-    HasCopy,
-    /// Its data is in this volume, and its services have yet to switch.
-    Switch(VolumeId),
-    /// It is a path inside a directory that was restored on this node.
-    Inside(NodeId),
-    /// Its data must be written, on this node if one is suitable.
-    Write(Option<NodeId>),
+    Consent,
+    /// It was removed or discarded, so it returns only if the owner names it.
+    Request,
 }
 
-/// Decides the next step for a volume. Restore directories before the paths inside them.
-/// `overwrite` consents to giving up a surviving copy.
-pub fn placement(state: &ClusterState, id: VolumeId, overwrite: bool) -> Placement {
-    let Some(lost) = lost_volume(state, id) else { return Placement::Done };
-    let mut copies = lost.replication.iter().flat_map(|it| &it.copies);
-    if !overwrite && copies.any(|(node, copy)| copy.has_data && state.member(*node).is_some()) {
-        return Placement::HasCopy;
+/// Decides whether a restore of the lost volumes includes the one that was saved with this ID.
+pub fn need(state: &ClusterState, id: VolumeId) -> Need {
+    let Some(lost) = lost_volume(state, id) else {
+        let mut all = state.volumes().all().values();
+        let exists = all.any(|volume| descends_from(volume, id) && !volume.is_superseded);
+        return if exists { Need::Nothing } else { Need::Request };
+    };
+    if has_copy(state, lost) {
+        Need::Consent
+    } else if lost.users.is_empty() && current_volume(state, lost.copy.id).is_some() {
+        Need::Nothing
+    } else {
+        Need::Restore
     }
-    match current_volume(state, lost.copy.id) {
-        Some(_) if lost.users.is_empty() => return Placement::Done,
-        Some(restored) => return Placement::Switch(restored.copy.id),
-        None => {}
-    }
-    let parents = Path::new(&lost.copy.name).ancestors().skip(1).filter_map(Path::to_str);
-    let mut parents = parents.map(|path| VolumeId::derive(lost.node, path, 0));
-    match parents.find_map(|parent| successor(state, parent)) {
-        Some(parent) => Placement::Inside(parent.node),
-        None => Placement::Write(best_node_for(state, lost)),
-    }
+}
+
+/// Whether a member has a copy of a replicated volume.
+pub(crate) fn has_copy(state: &ClusterState, volume: &Volume) -> bool {
+    let mut copies = volume.replication.iter().flat_map(|replication| &replication.copies);
+    copies.any(|(node, copy)| copy.has_data && state.member(*node).is_some())
 }
 
 /// Whether a backup's state was imported. A volume's ID alone is no evidence, because a disk that

@@ -1,0 +1,291 @@
+//! Commands about operations, and the locks that operations put on other commands.
+
+use std::sync::Arc;
+
+use super::Stamp;
+use crate::{
+    Applied, ClusterState, Command, Kind, OperationId, Outcome, Rejection, Service, ServiceId,
+    ServiceSpec, Slot, Volume, VolumeCommand, VolumeId, VolumeState, limits,
+    operation::{
+        Operation, OperationCommand, OperationStep, PartAction, Phase, Restore, RestorePart, Work,
+    },
+    rejection::check_version,
+};
+
+impl ClusterState {
+    pub(super) fn apply_operation(&mut self, command: &OperationCommand, stamp: Stamp) -> Outcome {
+        match command {
+            OperationCommand::Start(batch) => *self = self.with_batch(batch, stamp)?,
+            OperationCommand::Step { id, version, step, notes } => {
+                let missing = || Rejection::not_found(Kind::Operation, id);
+                let mut operation = self.operation(*id).ok_or_else(missing)?.clone();
+                check_version(Kind::Operation, id, *version, operation.version)?;
+                operation.progress.extend(notes.iter().map(|note| limits::bounded(note).into()));
+                self.take_step(&mut operation, step, stamp);
+                self.put_operation(operation, stamp);
+            }
+            OperationCommand::Cancel { batch, is_forced } => {
+                self.cancel(*batch, *is_forced, stamp)?
+            }
+        }
+        self.update_holds(stamp)
+    }
+
+    /// Refuses a command that would change an application while an operation locks it.
+    pub(super) fn check_unlocked(&self, command: &Command) -> Result<(), Rejection> {
+        if self.locking_operations().next().is_none() {
+            return Ok(());
+        }
+        let volume = |id: &VolumeId| {
+            let volume = self.volumes.get(*id).filter(|volume| !volume.is_new());
+            volume.map_or(Ok(()), |volume| self.check_volume_unlocked(&volume.copy.name))
+        };
+        let service = |id: &ServiceId| {
+            self.service(*id)
+                .map_or(Ok(()), |service| self.check_service_unlocked(*id, &service.spec))
+        };
+        match command {
+            // The leader starts a scheduled job by updating it.
+            Command::UpdateService { spec, .. } if spec.mode.is_job() => Ok(()),
+            Command::CreateService { id, spec } | Command::UpdateService { id, spec, .. } => {
+                service(id).and_then(|()| self.check_service_unlocked(*id, spec))
+            }
+            Command::RemoveService { id } => service(id),
+            Command::SetStackStopped { name, .. } => self.check_stack_unlocked(name),
+            Command::DeployStack(deployment) => {
+                self.check_stack_unlocked(&deployment.name)?;
+                let mut services = deployment.services.iter();
+                services.try_for_each(|(id, spec)| self.check_service_unlocked(*id, spec))
+            }
+            Command::Volume(
+                VolumeCommand::Remove { id, .. }
+                | VolumeCommand::Use { id, .. }
+                | VolumeCommand::Discard { id },
+            ) => volume(id),
+            Command::Volume(VolumeCommand::StartMigration { ids, .. }) => {
+                ids.iter().try_for_each(volume)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Fails while an operation locks a stack.
+    pub fn check_stack_unlocked(&self, name: &str) -> Result<(), Rejection> {
+        unlocked(Kind::Stack, name, self.operation_on(name))
+    }
+
+    /// Fails while an operation is replacing a volume.
+    pub fn check_volume_unlocked(&self, name: &str) -> Result<(), Rejection> {
+        unlocked(Kind::Volume, name, self.operation_on_volume(name))
+    }
+
+    fn check_service_unlocked(&self, id: ServiceId, spec: &ServiceSpec) -> Result<(), Rejection> {
+        let holder = self.locking_operations().find(|operation| operation.covers(spec));
+        unlocked(Kind::Service, &spec.name, holder)?;
+        let mounts = spec.task.container.mounts.iter().filter(|mount| !mount.is_read_only_bind());
+        let mut sources =
+            mounts.filter_map(|mount| mount.data_source((id, &spec.name), Slot::Replica(1)));
+        sources.try_for_each(|source| self.check_volume_unlocked(&source.name))
+    }
+
+    /// Makes [`Service::is_held`] agree with the operations.
+    pub(super) fn update_holds(&mut self, stamp: Stamp) -> Outcome {
+        let holding: Vec<_> =
+            self.operations().filter(|operation| operation.is_holding()).collect();
+        let is_outdated = |service: &&Arc<Service>| {
+            service.is_held != holding.iter().any(|operation| operation.covers(&service.spec))
+        };
+        let outdated: Vec<_> = self.services().values().filter(is_outdated).cloned().collect();
+        for service in outdated.into_iter().map(Arc::unwrap_or_clone) {
+            let is_held = !service.is_held;
+            self.stamp_service(Service { is_held, resumed: stamp.version, ..service }, stamp)?;
+        }
+        Ok(Applied::Done)
+    }
+
+    fn with_batch(&self, batch: &[Operation], stamp: Stamp) -> Result<Self, Rejection> {
+        let mut next = self.clone();
+        next.forget_old_operations();
+        if next.operations.len() + batch.len() > limits::OPERATIONS {
+            return Err(Rejection::over("operations", limits::OPERATIONS));
+        }
+        for operation in batch {
+            if next.operation(operation.id).is_some()
+                || self.batch(operation.batch).next().is_some()
+            {
+                return Err(Rejection::exists(Kind::Operation, operation.batch));
+            }
+            operation.stacks.iter().try_for_each(|stack| self.check_stack_unlocked(stack))?;
+            for service in operation.services.iter().filter_map(|name| self.service_by_name(name)) {
+                self.check_service_unlocked(service.id, &service.spec)?;
+            }
+            for part in operation.parts() {
+                self.check_volume_unlocked(&part.name)?;
+                part.existing.map(|id| self.available_volume(id)).transpose()?;
+            }
+            next.put_operation(Operation { created_at: stamp.at, ..operation.clone() }, stamp);
+        }
+        Ok(next)
+    }
+
+    fn forget_old_operations(&mut self) {
+        let mut batches: Vec<_> = self.operations().map(|operation| operation.batch).collect();
+        batches.dedup();
+        batches.retain(|batch| self.batch(*batch).all(Operation::is_settled));
+        let is_crowded = self.operations.len() > limits::OPERATIONS / 2;
+        let kept = if is_crowded { 0 } else { limits::OPERATION_HISTORY };
+        batches.truncate(batches.len().saturating_sub(kept));
+        Arc::make_mut(&mut self.operations).retain(|operation| !batches.contains(&operation.batch));
+    }
+
+    fn take_step(&mut self, operation: &mut Operation, step: &OperationStep, stamp: Stamp) {
+        match step {
+            OperationStep::Enter(phase) => operation.phase = *phase,
+            OperationStep::Done { part, action, copy } => {
+                if let Work::Restore(restore) = &mut operation.work
+                    && let Some(part) = restore.parts.get_mut(*part)
+                {
+                    (part.done, part.copy) = (Some(*action), copy.clone());
+                    if *action == PartAction::Undo && part.existing.is_some() {
+                        self.record_copy(part, stamp);
+                    }
+                }
+            }
+            OperationStep::Commit => {
+                match operation.restore().map(|restore| self.committed(restore, stamp)) {
+                    Some(Err(rejection)) => return fail(operation, &rejection.to_string()),
+                    Some(Ok(next)) => *self = next,
+                    None => {}
+                }
+                operation.phase = Phase::Finishing;
+            }
+            OperationStep::Fail { error, is_unreadable } => {
+                fail(operation, error);
+                let import = self.batch(operation.batch).find(|other| {
+                    matches!(&other.work, Work::Import(import) if import.requires_all)
+                        && other.phase == Phase::Staging
+                });
+                if let Some(mut import) = import.filter(|_| *is_unreadable).cloned() {
+                    fail(
+                        &mut import,
+                        "the backup is damaged or unreadable, and nothing was changed",
+                    );
+                    self.put_operation(import, stamp);
+                }
+            }
+        }
+    }
+
+    /// The state in which the services use the restored volumes.
+    fn committed(&self, restore: &Restore, stamp: Stamp) -> Result<Self, Rejection> {
+        let mut next = self.clone();
+        next.apply_volume(&VolumeCommand::Track, stamp)?;
+        for part in &restore.parts {
+            let missing = || Rejection::not_found(Kind::Volume, &part.name);
+            let id = part.copy.as_ref().ok_or_else(missing)?.id;
+            next.record_copy(part, stamp);
+            let replaced = part.replaces.filter(|old| *old != id);
+            let Some(old) = replaced.and_then(|old| self.volumes.get(old)) else { continue };
+            if self.volume_outage(old).is_none() {
+                let reason = format!("volume {} on {} has returned", part.name, old.hostname);
+                return Err(Rejection::invalid("restore", reason));
+            }
+            next.apply_volume(&VolumeCommand::Use { id, replaces: replaced }, stamp)?;
+        }
+        if let Some(deployment) = &restore.deployment {
+            next.deploy_stack(deployment, stamp)?;
+        }
+        Ok(next)
+    }
+
+    /// A node's next report would come too late, and would take an empty directory for a lost one.
+    fn record_copy(&mut self, part: &RestorePart, stamp: Stamp) {
+        let Some(copy) = part.copy.as_deref().cloned() else { return };
+        let volume = self.volumes.get(copy.id).cloned().unwrap_or_else(|| Volume {
+            node: part.node,
+            hostname: self.hostname(part.node),
+            ..Volume::default()
+        });
+        if volume.replication.is_none() && volume.node == part.node {
+            self.volumes.put(Volume {
+                copy,
+                state: VolumeState::Ready,
+                version: stamp.version,
+                ..volume
+            });
+        }
+    }
+
+    fn cancel(
+        &mut self,
+        batch: OperationId,
+        is_forced: bool,
+        stamp: Stamp,
+    ) -> Result<(), Rejection> {
+        self.batch(batch).next().ok_or_else(|| Rejection::not_found(Kind::Operation, batch))?;
+        let open: Vec<_> =
+            self.batch(batch).filter(|member| member.is_locking()).cloned().collect();
+        if open.is_empty() {
+            return Err(Rejection::invalid("request", "the operation's outcome is already final"));
+        }
+        for mut operation in open {
+            match operation.phase {
+                Phase::Undoing if is_forced => self.abandon(&mut operation, stamp),
+                Phase::Undoing => {}
+                _ => fail(&mut operation, "the operation was cancelled"),
+            }
+            self.put_operation(operation, stamp);
+        }
+        Ok(())
+    }
+
+    /// Gives up an undo. Both versions of the data stay on disk, and the stacks stay stopped.
+    fn abandon(&mut self, operation: &mut Operation, stamp: Stamp) {
+        operation.phase = Phase::Finishing;
+        let Work::Restore(restore) = &mut operation.work else { return };
+        for part in restore.parts.iter_mut().filter(|part| !part.has(PartAction::Undo)) {
+            part.done = Some(PartAction::Clean);
+            let warning = format!("warning: volume {} may hold the backup's data", part.name);
+            operation.progress.push(warning);
+        }
+        operation.error = Some("the undo was abandoned: restore the application again".to_owned());
+        for stack in &operation.stacks {
+            // The restore may have been meant to create the stack.
+            let _ = self.set_stack_stopped(stack, true, stamp);
+        }
+    }
+
+    fn put_operation(&mut self, mut operation: Operation, stamp: Stamp) {
+        (operation.version, operation.updated_at) = (stamp.version, stamp.at);
+        let surplus = operation.progress.len().saturating_sub(limits::OPERATION_MESSAGES);
+        operation.progress.drain(..surplus);
+        if !operation.is_locking() {
+            match &mut operation.work {
+                Work::Restore(restore) => (restore.repository, restore.deployment) = (None, None),
+                Work::Import(import) => import.repository = None,
+            }
+        }
+        let operations = Arc::make_mut(&mut self.operations);
+        match operations.iter_mut().find(|known| known.id == operation.id) {
+            Some(known) => *known = Arc::new(operation),
+            None => operations.push(Arc::new(operation)),
+        }
+    }
+}
+
+fn fail(operation: &mut Operation, error: &str) {
+    let error = &error[..error.floor_char_boundary(4 * limits::MESSAGE_BYTES)];
+    operation.error = Some(error.to_owned());
+    let has_switched = matches!(operation.phase, Phase::Switching | Phase::Undoing);
+    operation.phase = if has_switched { Phase::Undoing } else { Phase::Finishing };
+}
+
+fn unlocked(kind: Kind, name: &str, holder: Option<&Operation>) -> Result<(), Rejection> {
+    let Some(operation) = holder else { return Ok(()) };
+    let users = format!(
+        "a {}: follow it with `bramble operation wait {:.12}`, or cancel it",
+        operation.kind(),
+        operation.batch
+    );
+    Err(Rejection::InUse { kind, name: name.to_owned(), users })
+}

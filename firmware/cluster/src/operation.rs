@@ -1,0 +1,199 @@
+//! Operations: work of several steps that outlives its client and its leader.
+//!
+//! `planner::operation` chooses each step from the state alone. The leader carries it out and records
+//! the result, so a step may run twice and must be idempotent.
+
+mod restore;
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+
+pub use self::restore::{BackupForm, Import, PartAction, Restore, RestorePart, RestoreSource};
+use crate::{ClusterState, OperationId, ServiceSpec, Timestamp, Version, VolumeCopy};
+
+/// Work on one application.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Operation {
+    /// Its ID.
+    pub id: OperationId,
+    /// The ID that users see. A request for several applications starts one operation for each.
+    pub batch: OperationId,
+    /// The entry that last changed it.
+    pub version: Version,
+    /// When it started.
+    pub created_at: Timestamp,
+    /// When it last made progress.
+    pub updated_at: Timestamp,
+    /// The stacks that it locks.
+    pub stacks: BTreeSet<String>,
+    /// The services outside any stack that it locks.
+    pub services: BTreeSet<String>,
+    /// What it does.
+    pub work: Work,
+    /// How far it is.
+    pub phase: Phase,
+    /// Messages for the user, oldest first.
+    pub progress: Vec<String>,
+    /// Why it failed or is being undone.
+    pub error: Option<String>,
+}
+
+/// The kinds of operations. Variants are only ever appended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Work {
+    /// Replaces an application's data.
+    Restore(Restore),
+    /// Installs the cluster state that the restores of its batch need.
+    Import(Import),
+}
+
+/// The phases of an operation. Variants are only ever appended.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Phase {
+    /// It prepares while the application runs.
+    #[default]
+    Staging,
+    /// The application is stopping.
+    Stopping,
+    /// Dumps are being loaded into staged copies.
+    Loading,
+    /// The staged data is being put in place.
+    Switching,
+    /// The previous data is being put back.
+    Undoing,
+    /// The outcome is final and the lock is released. The application is starting.
+    Finishing,
+    /// It has ended. Nodes that were down clean up when they return.
+    Finished,
+}
+
+/// A change to operations. Variants are only ever appended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OperationCommand {
+    /// Starts all operations of a batch, or none.
+    Start(Vec<Operation>),
+    /// Records a step.
+    Step {
+        /// The operation.
+        id: OperationId,
+        /// The version that the step was planned against.
+        version: Version,
+        /// The step.
+        step: OperationStep,
+        /// Messages for [`Operation::progress`].
+        notes: Vec<String>,
+    },
+    /// Undoes the uncommitted operations of a batch.
+    Cancel {
+        /// The batch.
+        batch: OperationId,
+        /// Whether to abandon an undo that cannot finish.
+        is_forced: bool,
+    },
+}
+
+/// The result of a step. Variants are only ever appended.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum OperationStep {
+    /// The next phase begins.
+    Enter(Phase),
+    /// A node has done its job for one volume.
+    Done {
+        /// The index in [`Restore::parts`].
+        part: usize,
+        /// The job.
+        action: PartAction,
+        /// The volume after a switch or an undo, if it exists.
+        copy: Option<Box<VolumeCopy>>,
+    },
+    /// The changes become final. If the state no longer allows that, they are undone.
+    Commit,
+    /// The operation is undone.
+    Fail {
+        /// The reason.
+        error: String,
+        /// Whether the backup could not be read; see [`Import::requires_all`].
+        is_unreadable: bool,
+    },
+}
+
+impl Default for Work {
+    fn default() -> Self {
+        Self::Restore(Restore::default())
+    }
+}
+
+impl Operation {
+    /// The name of its kind.
+    pub const fn kind(&self) -> &'static str {
+        match self.work {
+            Work::Restore(_) | Work::Import(_) => "restore",
+        }
+    }
+
+    /// Its work, if it is a restore.
+    pub const fn restore(&self) -> Option<&Restore> {
+        if let Work::Restore(restore) = &self.work { Some(restore) } else { None }
+    }
+
+    /// The volumes that it writes.
+    pub fn parts(&self) -> &[RestorePart] {
+        self.restore().map_or(&[], |restore| &restore.parts)
+    }
+
+    /// Whether other changes to its application are refused.
+    pub const fn is_locking(&self) -> bool {
+        !matches!(self.phase, Phase::Finishing | Phase::Finished)
+    }
+
+    /// Whether it keeps its services from running.
+    pub fn is_holding(&self) -> bool {
+        let has_begun = |restore: &Restore| self.phase != Phase::Staging || restore.needs_import;
+        self.is_locking() && self.restore().is_some_and(has_begun)
+    }
+
+    /// Whether nothing is left to do, on any node.
+    pub fn is_settled(&self) -> bool {
+        self.phase == Phase::Finished && self.parts().iter().all(|part| part.has(PartAction::Clean))
+    }
+
+    /// Whether a service belongs to its application.
+    pub fn covers(&self, service: &ServiceSpec) -> bool {
+        self.services.contains(&service.name)
+            || service.stack().is_some_and(|stack| self.stacks.contains(stack))
+    }
+}
+
+impl ClusterState {
+    /// The running and the most recent operations, oldest first.
+    pub fn operations(&self) -> impl DoubleEndedIterator<Item = &Operation> + Clone {
+        self.operations.iter().map(Arc::as_ref)
+    }
+
+    /// An operation by ID.
+    pub fn operation(&self, id: OperationId) -> Option<&Operation> {
+        self.operations().find(|operation| operation.id == id)
+    }
+
+    /// The operations of one request.
+    pub fn batch(&self, batch: OperationId) -> impl Iterator<Item = &Operation> + Clone {
+        self.operations().filter(move |operation| operation.batch == batch)
+    }
+
+    /// The operation that locks a stack.
+    pub fn operation_on(&self, stack: &str) -> Option<&Operation> {
+        self.locking_operations().find(|operation| operation.stacks.contains(stack))
+    }
+
+    /// The operation that is replacing a volume of this name, or a path above or below it.
+    pub fn operation_on_volume(&self, name: &str) -> Option<&Operation> {
+        self.locking_operations()
+            .find(|operation| operation.parts().iter().any(|part| part.overlaps(name)))
+    }
+
+    /// The operations whose outcome is still open.
+    pub fn locking_operations(&self) -> impl Iterator<Item = &Operation> {
+        self.operations().filter(|operation| operation.is_locking())
+    }
+}

@@ -1,0 +1,109 @@
+//! The next step of an operation. It follows from the state alone, so a new leader continues where
+//! the previous one stopped.
+
+pub mod dump;
+mod placement;
+mod request;
+mod restore;
+
+use bramble_cluster::{
+    ClusterState, NodeId, Timestamp,
+    operation::{Operation, OperationStep, PartAction, Phase, Work},
+};
+
+pub use self::request::{Destination, RestorePlanner, WantedVolume, applications};
+
+/// What the leader does next for an operation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Next {
+    /// Nothing, unless a node returns.
+    Idle,
+    /// Wait for this to happen.
+    Wait(String),
+    /// Wait for something that may need the owner. The text is a health warning.
+    Blocked(String),
+    /// Record a step and its messages.
+    Record(OperationStep, Vec<String>),
+    /// Have a node do a job, and record the result.
+    Job {
+        /// The index of the volume.
+        part: usize,
+        /// The node.
+        node: NodeId,
+        /// The job.
+        action: PartAction,
+    },
+    /// Install the backup's state and images, and record the result.
+    Import,
+}
+
+impl Next {
+    const fn enter(phase: Phase) -> Self {
+        Self::Record(OperationStep::Enter(phase), Vec::new())
+    }
+
+    const fn fail(error: String) -> Self {
+        Self::Record(OperationStep::Fail { error, is_unreadable: false }, Vec::new())
+    }
+}
+
+/// Decides the next step.
+pub fn next_step(state: &ClusterState, operation: &Operation, now: Timestamp) -> Next {
+    match &operation.work {
+        Work::Restore(work) => restore::Progress { state, operation, work, now }.next(),
+        Work::Import(import) => {
+            let is_staging =
+                |other: &Operation| other.phase == Phase::Staging && other.id != operation.id;
+            match operation.phase {
+                Phase::Staging
+                    if import.requires_all && state.batch(operation.batch).any(is_staging) =>
+                {
+                    Next::Wait("reading the whole backup before anything is changed".to_owned())
+                }
+                Phase::Staging => Next::Import,
+                Phase::Finished => Next::Idle,
+                _ => Next::enter(Phase::Finished),
+            }
+        }
+    }
+}
+
+/// The step that records a job's failure; `None` if the job must be repeated until it succeeds.
+pub fn after_failure(
+    operation: &Operation,
+    (part, action): (usize, PartAction),
+    error: &str,
+    is_unreadable: bool,
+) -> Option<(OperationStep, Vec<String>)> {
+    let error = format!("{}: {error}", operation.parts().get(part)?.name);
+    match action {
+        PartAction::Undo => None,
+        PartAction::Clean => Some((
+            OperationStep::Done { part, action, copy: None },
+            vec![format!("warning: {error}")],
+        )),
+        _ => Some((OperationStep::Fail { error, is_unreadable }, Vec::new())),
+    }
+}
+
+/// What an operation is doing, for the user.
+pub fn activity(state: &ClusterState, operation: &Operation, now: Timestamp) -> Option<String> {
+    match next_step(state, operation, now) {
+        Next::Wait(text) | Next::Blocked(text) => Some(text),
+        Next::Import => Some("restoring the cluster state and images".to_owned()),
+        Next::Job { part, node, action } => {
+            let verb = match action {
+                PartAction::Stage => "restoring",
+                PartAction::Load => "loading the dump of",
+                PartAction::Undo => "putting back the previous data of",
+                PartAction::Quiesce | PartAction::Switch | PartAction::Clean => return None,
+            };
+            let name = &operation.parts().get(part)?.name;
+            Some(format!("{verb} volume {name} on {}", state.hostname(node)))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod simulation;

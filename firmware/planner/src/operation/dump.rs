@@ -1,0 +1,158 @@
+//! Which service loads a dump, which volumes that changes, and whether the load succeeded.
+
+use bramble_cluster::{
+    BACKUP_COMMAND_LABEL, BACKUP_RESTORE_LABEL, ClusterState, DataSource, Labels, Service, Slot,
+    operation::{RestorePart, RestoreSource},
+};
+
+use super::request::{part_for, slot_volume, users};
+
+const BACKUP_DUMPS_LABEL: &str = "bramble.backup.dumps";
+
+/// The command in a volume's label, or else in its service's. An empty label turns it off.
+pub fn command<'a>(volume: &'a Labels, service: &'a Labels, label: &str) -> Option<&'a str> {
+    let text = volume.get(label).or_else(|| service.get(label));
+    text.map(String::as_str).filter(|command| !command.is_empty())
+}
+
+/// The slot whose container can load a part's dump.
+///
+/// # Errors
+/// If no service with a restore command writes to the volume.
+pub fn loader<'a>(
+    state: &'a ClusterState,
+    part: &RestorePart,
+) -> Result<(&'a Service, Slot), String> {
+    let (name, users) = (&part.name, users(state, part));
+    let can_load = |(service, slot): &&(&Service, Slot)| {
+        command(&part.labels, &service.spec.labels, BACKUP_RESTORE_LABEL).is_some()
+            && written(state, service, *slot).any(|source| source.name == *name)
+    };
+    users.iter().find(can_load).copied().ok_or_else(|| match users.is_empty() {
+        true => format!(
+            "the backup of volume {name} is a dump: deploy the service that loads it first, or use \
+             `bramble stack restore`"
+        ),
+        false => format!(
+            "the backup of volume {name} is a dump, and no service that writes to the volume has \
+             the label {BACKUP_RESTORE_LABEL}"
+        ),
+    })
+}
+
+/// Names the loader of each dump, and adds the other volumes that hold files of the same database.
+/// Loading changes those too, so they must be switched and undone with it.
+pub(super) fn assign_loaders(
+    state: &ClusterState,
+    parts: &mut Vec<RestorePart>,
+) -> Result<(), String> {
+    for index in 0..parts.len() {
+        if !parts[index].source.is_dump() {
+            continue;
+        }
+        let (service, slot) = loader(state, &parts[index])?;
+        let loader = Some((service.spec.name.clone(), slot));
+        parts[index].loader.clone_from(&loader);
+        // A volume with its own command has its own dump.
+        let has_own = |part: &RestorePart| part.labels.contains_key(BACKUP_COMMAND_LABEL);
+        if has_own(&parts[index]) {
+            continue;
+        }
+        if parts[..index].iter().any(|earlier| earlier.loader == loader && !has_own(earlier)) {
+            parts[index].source = RestoreSource::SharedDump;
+        }
+        for source in written(state, service, slot) {
+            let volume = slot_volume(state, service, slot, &source.name);
+            let other = part_for(state, &source.name, volume, RestoreSource::SharedDump);
+            let holds_database = match service.spec.labels.get(BACKUP_DUMPS_LABEL) {
+                Some(list) => is_listed(list, &source),
+                // A lost volume is never replaced by an empty one on a guess.
+                None => other.existing.is_some() && users(state, &other).len() == 1,
+            };
+            if holds_database
+                && !has_own(&other)
+                && !parts.iter().any(|known| known.name == other.name)
+            {
+                parts.push(RestorePart { loader: loader.clone(), ..other });
+            }
+        }
+    }
+    Ok(())
+}
+
+fn is_listed(list: &str, source: &DataSource<'_>) -> bool {
+    let mut entries = list.split(',').map(|entry| entry.trim().trim_end_matches('/'));
+    entries.any(|entry| entry == source.name || entry == source.mount.target.trim_end_matches('/'))
+}
+
+fn written<'a>(
+    state: &ClusterState,
+    service: &'a Service,
+    slot: Slot,
+) -> impl Iterator<Item = DataSource<'a>> + use<'a> {
+    let sources = state.volumes().sources(service, &service.spec.task, slot);
+    sources.into_iter().filter(|source| !source.mount.is_read_only)
+}
+
+/// What a line on a restore command's standard error means.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Diagnostic {
+    /// A statement failed. `psql` exits with 0 even then.
+    Error,
+    /// Like [`Self::Error`], but the line quotes the dump, which may hold secrets.
+    QuotedError,
+    /// A statement failed because the database already was as the dump wanted it.
+    Harmless,
+    /// Anything else.
+    Other,
+}
+
+/// Classifies a line.
+pub fn diagnose(line: &str) -> Diagnostic {
+    if line.starts_with("LINE ") || line.contains("invalid command \\") {
+        return Diagnostic::QuotedError;
+    }
+    let Some((_, message)) = line.trim_end().split_once("ERROR:  ") else {
+        let is_error =
+            ["ERROR ", "Parse error", "Runtime error"].iter().any(|start| line.starts_with(start))
+                || ["FATAL:  ", ": error: "].iter().any(|mark| line.contains(mark));
+        return if is_error { Diagnostic::Error } else { Diagnostic::Other };
+    };
+    // A dump drops objects that an empty database lacks, and creates those that its image has made.
+    // If such an object is really needed, the statement that uses it fails in another way as well.
+    let is_container =
+        ["role ", "database ", "schema "].iter().any(|kind| message.starts_with(kind));
+    let is_harmless = message.ends_with(" does not exist")
+        || (is_container && message.ends_with(" already exists"))
+        || message == "current user cannot be dropped"
+        || message.starts_with("unrecognized configuration parameter ")
+        || (message.starts_with("role ") && message.contains(" cannot be dropped "));
+    if is_harmless { Diagnostic::Harmless } else { Diagnostic::Error }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_errors_that_leave_the_data_correct_are_harmless() {
+        for (line, meaning) in [
+            ("ERROR:  current user cannot be dropped", Diagnostic::Harmless),
+            ("ERROR:  role \"postgres\" already exists", Diagnostic::Harmless),
+            ("psql:<stdin>:9: ERROR:  database \"wiki\" does not exist", Diagnostic::Harmless),
+            ("ERROR:  database \"wiki\" is being accessed by other users", Diagnostic::Error),
+            ("ERROR:  relation \"pages\" already exists", Diagnostic::Error),
+            ("ERROR:  duplicate key value violates unique constraint \"k\"", Diagnostic::Error),
+            (
+                "ERROR:  could not extend file \"base/1\": No space left on device",
+                Diagnostic::Error,
+            ),
+            ("ERROR 1062 (23000) at line 4: Duplicate entry", Diagnostic::Error),
+            ("LINE 1: INSERT INTO missing VALUES (1);", Diagnostic::QuotedError),
+            ("invalid command \\.", Diagnostic::QuotedError),
+            ("NOTICE:  extension \"plpgsql\" already exists, skipping", Diagnostic::Other),
+        ] {
+            assert_eq!(diagnose(line), meaning, "{line}");
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! The node on which a restore creates a volume.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bramble_cluster::{
+    Availability, ClusterState, Node, NodeId, NodeState, Service, ServiceId,
+    operation::{RestorePart, RestoreSource},
+};
+
+use super::request::{origin, part_for, slot_volume, users};
+use crate::{scheduler::filter::meets, volumes::best_node_for};
+
+/// Chooses a node where the part's services can run and will find their other volumes. `placed` has
+/// the earlier parts of the request.
+pub(super) fn choose(
+    state: &ClusterState,
+    part: &RestorePart,
+    placed: &[RestorePart],
+    chosen: Option<NodeId>,
+) -> Result<NodeId, String> {
+    let (name, lost) = (&part.name, origin(state, part));
+    let is_free = |node: &Node| {
+        let local = state.volumes().local(name, node.id).filter(|local| {
+            let is_own = Some(local.copy.id) == part.replaces && local.replication.is_none();
+            !(is_own || (local.copy.is_empty && local.users.is_empty()))
+        });
+        local.is_none() && !placed.iter().any(|other| other.node == node.id && other.name == *name)
+    };
+    let mut ready = state.task_nodes().filter(|node| node.status.state == NodeState::Ready);
+    if let Some(id) = chosen {
+        let host = state.hostname(id);
+        return match ready.find(|node| node.id == id) {
+            Some(node) if is_free(node) => Ok(id),
+            Some(_) => Err(format!(
+                "node {host} already has a different volume {name}: choose another node with \
+                 --node, or switch to that volume with `bramble volume use`"
+            )),
+            None => Err(format!("node {host} is down or cannot store volumes")),
+        };
+    }
+    let (services, companions) = group(state, part, placed);
+    let suitable = ready.filter(|node| {
+        node.spec.availability == Availability::Active
+            && is_free(node)
+            && services.values().all(|service| meets(node, &service.spec.task))
+    });
+    let preferred = lost.and_then(|lost| best_node_for(state, lost));
+    let best = suitable.min_by_key(|node| {
+        (
+            !companions.contains(&node.id),
+            lost.is_none_or(|lost| lost.hostname != node.description.hostname),
+            matches!(&part.source, RestoreSource::Stored { holder, .. } if *holder == node.id),
+            preferred != Some(node.id),
+            state.running_on(node.id) + placed.iter().filter(|other| other.node == node.id).count(),
+        )
+    });
+    best.map(|node| node.id).ok_or_else(|| {
+        format!(
+            "no active node suits the services of volume {name} and has no volume of that name: \
+             choose one with --node, or see `bramble volume ls`"
+        )
+    })
+}
+
+/// The services that must share a node with a part, and the nodes that have their other data.
+fn group<'a>(
+    state: &'a ClusterState,
+    part: &RestorePart,
+    placed: &[RestorePart],
+) -> (BTreeMap<ServiceId, &'a Service>, BTreeSet<NodeId>) {
+    let (mut services, mut nodes, mut pending) =
+        (BTreeMap::new(), BTreeSet::new(), users(state, part));
+    while let Some((service, slot)) = pending.pop() {
+        if services.insert(service.id, service).is_some() {
+            continue;
+        }
+        for source in state.volumes().sources(service, &service.spec.task, slot) {
+            let volume = slot_volume(state, service, slot, &source.name);
+            let other = part_for(state, &source.name, volume, RestoreSource::default());
+            nodes.extend(other.existing.map(|_| other.node));
+            let is_same = |known: &&RestorePart| {
+                (&known.name, known.replaces) == (&other.name, other.replaces)
+            };
+            nodes.extend(placed.iter().filter(is_same).map(|known| known.node));
+            pending.extend(users(state, &other));
+        }
+    }
+    (services, nodes)
+}

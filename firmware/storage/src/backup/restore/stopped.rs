@@ -1,0 +1,89 @@
+//! Stopping a volume's containers while its files are replaced.
+
+use std::{fs, time::Duration};
+
+use bramble_containers::HeldVolume;
+use bramble_durable::if_exists;
+use tokio::time::timeout;
+
+use super::StagedVolume;
+use crate::backup::error::{BackupError, Result, cannot};
+
+const STOP_TIMEOUT: Duration = Duration::from_secs(120);
+/// Lists the standalone containers to restart. Services replace their own tasks.
+const STOPPED: &str = "stopped";
+
+impl StagedVolume {
+    /// Fails if a running container uses the volume.
+    pub async fn require_unused(&self) -> Result<()> {
+        let (backups, name) = (&self.backups, &self.part.name);
+        let users = backups.engine.keeper().volume_users(name, self.directory.clone()).await;
+        if users.is_empty() {
+            return Ok(());
+        }
+        let tasks =
+            backups.cluster.tasks().into_iter().filter(|task| users.contains(&task.container));
+        let mut names: Vec<_> = tasks.map(|task| task.service).collect();
+        let standalone = backups.engine.list().into_iter();
+        names.extend(
+            standalone
+                .filter(|other| users.contains(&other.state.run))
+                .map(|other| other.name.clone()),
+        );
+        Err(BackupError::Conflict(format!(
+            "volume {name} is in use by {}: add --stop to stop and restart its containers",
+            names.join(", ")
+        )))
+    }
+
+    pub(super) async fn stop_users(&self, held: &HeldVolume) -> Result<()> {
+        let (backups, users, name) = (&self.backups, held.users().await, held.name());
+        let mut standalone = backups.engine.list();
+        standalone
+            .retain(|container| users.contains(&container.state.run) && container.is_running());
+        if let Some(container) = standalone.iter().find(|container| container.host.auto_remove) {
+            return Err(BackupError::Conflict(format!(
+                "container {} uses volume {name} and was started with --rm, so it cannot be \
+                 restarted: stop it first",
+                container.name
+            )));
+        }
+        for task in backups.cluster.tasks() {
+            if users.contains(&task.container) {
+                backups.cluster.stop_task(task.id).await?;
+            }
+        }
+        for container in standalone {
+            let list = format!("{}{}\n", self.stopped().await?, container.id);
+            self.on_disk("record the stopped containers", move |staging| {
+                bramble_durable::write(&staging.file(STOPPED), list.as_bytes())
+            })
+            .await?;
+            let stopped = Box::pin(backups.engine.stop(container.id, None, None)).await;
+            stopped.map_err(cannot(format!("stop container {}", container.name)))?;
+        }
+        timeout(STOP_TIMEOUT, held.is_unused()).await.map_err(|_| {
+            BackupError::Conflict(format!("timed out stopping the containers of volume {name}"))
+        })
+    }
+
+    /// The volume must no longer be held.
+    pub(super) async fn restart_users(&self) -> Result<()> {
+        let (engine, mut result) = (&self.backups.engine, Ok(()));
+        for id in self.stopped().await?.lines() {
+            let Ok(container) = engine.find(id) else { continue };
+            let started = Box::pin(engine.start(container.id)).await;
+            if let Err(error) = started {
+                result = Err(cannot(format!("restart container {}", container.name))(error));
+            }
+        }
+        result
+    }
+
+    async fn stopped(&self) -> Result<String> {
+        self.on_disk("list the stopped containers", |staging| {
+            Ok(if_exists(fs::read_to_string(staging.file(STOPPED)))?.unwrap_or_default())
+        })
+        .await
+    }
+}
