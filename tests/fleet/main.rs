@@ -65,6 +65,7 @@ mod registries;
 mod registry;
 mod releases;
 mod replicated_volumes;
+mod restores;
 mod rollout;
 mod sdks;
 mod sent_stacks;

@@ -1,0 +1,149 @@
+//! A restore takes effect whole or not at all.
+
+use crate::{images, project::Project};
+
+const WIKI: &str = "
+services:
+  db:
+    image: postgres
+    environment: {POSTGRES_DB: wiki}
+    volumes: ['db:/var/lib/postgresql/data']
+    deploy:
+      labels:
+        bramble.backup.command: pg_dumpall --clean -U postgres
+        bramble.backup.restore: psql -U postgres
+  client:
+    image: postgres
+    stop_signal: SIGKILL
+    command: sh -c 'while sleep 0.2; do psql -h db -U postgres wiki -c \"select pg_sleep(999)\"; done'
+volumes: {db: {}}
+";
+
+/// Its restore command needs a secret, a stack file and its own name, and waits for the test.
+const NOTES: &str = "
+services:
+  db:
+    image: busybox
+    volumes: ['./db:/db', './conf:/conf:ro', '${GATE}:/gate:ro']
+    secrets: [token]
+    deploy:
+      labels:
+        bramble.backup.command: echo; cat /db/rows
+        bramble.backup.restore: >-
+          grep . > /db/rows; while test -e /gate/closed; do sleep 0.2; done;
+          cat /run/secrets/token /conf/main && ping -c 1 db && test $$(ip -o address | grep -vc lo) = 0
+  app:
+    image: busybox
+    depends_on: [db]
+    volumes: ['files:/files']
+volumes: {files: {}}
+secrets: {token: {file: token}}
+";
+
+#[test]
+fn a_dump_restores_under_a_connected_client_and_a_bad_one_changes_nothing() {
+    let project = Project::new(1);
+    let image = images::write(&images::postgres(), "postgres", project.lab.folder());
+    project.write("wiki/compose.yaml", WIKI);
+    project.run(&format!("docker load -i {} && cd wiki && bramble stack deploy", image.display()));
+    let sql = |text: &str| {
+        let psql = "bramble exec wiki_db psql -U postgres wiki -Atc";
+        let clients = "select wait_event from pg_stat_activity";
+        project.await_output(&format!("{psql} '{clients}'"), "PgSleep");
+        project.run(&format!("{psql} '{text}'"))
+    };
+    sql("create table pages as select generate_series(1, 100) as id");
+    project.run("bramble volume backup wiki_db --to good.dump");
+    sql("delete from pages where id > 10");
+    project.run("bramble exec wiki_db touch /var/lib/postgresql/data/notes");
+
+    project.run("sed 's/^50$/fifty/' good.dump > bad.dump");
+    project.refused("bramble volume restore wiki_db bad.dump", "invalid input syntax");
+    assert_eq!(sql("select count(*) from pages"), "10");
+    project.run("bramble volume restore wiki_db good.dump");
+    assert_eq!(sql("select count(*) from pages"), "100");
+    project.run("bramble exec wiki_db test -e /var/lib/postgresql/data/notes");
+
+    project.run(
+        "bramble stack stop wiki && echo 1 > ../1/data/volumes/wiki_db/data/pgdata/PG_VERSION",
+    );
+    project.refused("bramble volume restore wiki_db good.dump", "add --empty");
+    project.run("bramble volume restore wiki_db good.dump --empty && bramble stack start wiki");
+    assert_eq!(sql("select count(*) from pages"), "100");
+}
+
+#[test]
+fn an_application_is_switched_together_after_a_crash_or_gets_its_data_back() {
+    let project = Project::new(1);
+    for (path, text) in [("compose.yaml", NOTES), ("token", "secret"), ("conf/main", "x")] {
+        project.write(&format!("notes/{path}"), text);
+    }
+    project.run("mkdir gate && export GATE=$PWD/gate && cd notes && bramble stack deploy");
+    let volumes = "../1/data/volumes";
+    let files = format!("{volumes}/notes.db/data/rows {volumes}/notes_files/data/file");
+    let expect = |text: &str| {
+        project.await_output("docker service ls | grep -c 1/1", "2");
+        assert_eq!(project.run(&format!("sort -u {files}")), text);
+        assert_eq!(project.run(&format!("ls -A {volumes} | grep -c restore || true")), "0");
+    };
+    project.run(&format!("echo saved | tee {files} && bramble stack backup notes --to safe:"));
+    project.run(&format!("echo newer | tee {files}"));
+    let restore = "bramble stack restore notes --overwrite";
+
+    // The first volume is switched, and the second cannot be renamed.
+    let second = format!("{volumes}/notes_files/data");
+    let blocked = format!("trap 'chattr -i {second}' EXIT; chattr +i {second} && {restore}");
+    project.refused(&blocked, "notes_files: cannot replace the volume's files");
+    expect("newer");
+
+    for is_cancelled in [true, false] {
+        project.run(&format!("touch gate/closed && {restore} --detach"));
+        project.await_output(&format!("cat {volumes}/+restore-*-0/new/data/rows"), "saved");
+        project.refused("bramble stack rm notes", "in use by a restore");
+        assert_eq!(project.run("docker ps -q"), "");
+        let id = project.run("bramble operation ls -q | head -n 1");
+        if is_cancelled {
+            project.run(&format!("bramble operation cancel {id}"));
+            expect("newer");
+        } else {
+            project.lab.kill(1);
+            project.run("rm gate/closed");
+            project.lab.start(1);
+            project.lab.wait_until_whole();
+            project.run(&format!("bramble operation wait {id}"));
+            expect("saved");
+        }
+    }
+}
+
+#[test]
+fn a_whole_disk_an_empty_bind_and_a_standalone_database_restore() {
+    let (project, directory) = (Project::new(1), tempfile::tempdir().unwrap());
+    let bind = directory.path().join("bind").display().to_string();
+    project.run(&format!("mkdir {bind} && truncate -s 32m disk && mkfs.ext4 -q disk"));
+    let device = project.run("losetup --find --show disk");
+    // The device is detached when its last user closes it.
+    let _open = std::fs::File::open(&device).unwrap();
+    project.run(&format!(
+        "losetup --detach {device} && docker volume create -o type=ext4 -o device={device} disk && \
+         bramble service create --name app --mount src=disk,dst=/disk \
+         --mount type=bind,src={bind},dst=/bind busybox"
+    ));
+    let exec = |line: &str| project.run(&format!("bramble exec app sh -c '{line}'"));
+    exec("mkdir /disk/a && echo saved > /disk/a/file");
+    for (name, target) in [("disk", "/disk"), (&bind, "/bind")] {
+        let before = exec(&format!("find {target} | sort"));
+        project.run(&format!("rm -f saved.tar && bramble volume backup {name} --to saved.tar"));
+        exec(&format!("rm -rf {target}/a && touch {target}/later"));
+        project.run(&format!("bramble volume restore {name} saved.tar --stop"));
+        assert_eq!(exec(&format!("find {target} | sort")), before);
+    }
+    assert_eq!(exec("cat /disk/a/file"), "saved");
+
+    project.run(
+        "docker volume create --label 'bramble.backup.restore=cat > /db/rows' db && \
+         docker run -d --name db -v db:/db busybox && \
+         echo row | bramble volume restore db - --dump",
+    );
+    assert_eq!(project.run("docker exec db cat /db/rows"), "row");
+}
