@@ -46,7 +46,7 @@ def downloaded_dump(ui: Dashboard, volume: str) -> bytes:
 
 def lose_node(ui: Dashboard) -> None:
     services = {
-        "db": service(SCHEDULE | DUMP, "./db:/data", "./wal:/wal"),
+        "db": service(SCHEDULE | DUMP | {"bramble.backup.dumps": "/data,/wal"}, "./db:/data", "./wal:/wal"),
         "photos": service(SCHEDULE, "/srv/bramble-recovery:/data"),
         "ledger": service(DUMP, "./ledger:/data"),
         "cache": service({}, "./cache:/data"),

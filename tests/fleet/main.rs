@@ -71,6 +71,7 @@ mod sdks;
 mod sent_stacks;
 mod slow_disks;
 mod speed;
+mod stack_backups;
 mod stack_files;
 mod stacks;
 mod status;

@@ -1,6 +1,7 @@
 //! Off-site backups with the restic release of the default image.
 
 mod faults;
+mod groups;
 mod rest;
 pub(crate) mod server;
 pub(crate) mod site;

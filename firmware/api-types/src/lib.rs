@@ -35,6 +35,7 @@ pub mod rehearsal;
 pub mod replication;
 pub mod service;
 pub mod stack;
+pub mod stack_backup;
 pub mod storage;
 pub mod submitted;
 pub mod swarm;

@@ -23,6 +23,8 @@ pub struct OffsiteStatus {
     pub added_bytes: u64,
     /// Why the last attempt failed, if it did.
     pub error: Option<String>,
+    /// Whether the last backup lacks current data of something.
+    pub incomplete: bool,
     /// The health warnings.
     pub warnings: Vec<String>,
 }

@@ -3,6 +3,7 @@
 //! Routes that return a volume's data need write access, because volumes hold keys and databases.
 
 mod offsite;
+mod stack;
 
 use std::{collections::BTreeSet, str::FromStr, sync::Arc, time::Duration};
 
@@ -43,7 +44,7 @@ use crate::{
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(1_800);
 
 pub(crate) fn routes() -> Routes {
-    offsite::routes()
+    stack::add_routes(offsite::routes())
         .and_on(Target::NamedNode)
         .change("/bramble/volumes/{name}/restore", post(restore))
         .change("/bramble/volumes/{name}/backups", put(receive_legacy).post(back_up_now))
@@ -155,10 +156,12 @@ async fn list_local(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<BackupList>, ApiError> {
-    let wanted = serde_json::from_str(parameters.get("targets").unwrap_or("[]"));
-    let wanted =
-        wanted.map_err(|error| ControlError::BadRequest(format!("invalid targets: {error}")))?;
-    Ok(Json(stored::list_local(&control, &wanted).await))
+    Ok(Json(stored::list_local(&control, &wanted_targets(&parameters)?).await))
+}
+
+fn wanted_targets(parameters: &Parameters) -> Result<BTreeSet<String>, ControlError> {
+    serde_json::from_str(parameters.get("targets").unwrap_or("[]"))
+        .map_err(|error| ControlError::BadRequest(format!("invalid targets: {error}")))
 }
 
 /// `GET /bramble/backups/files/{file}?location=`

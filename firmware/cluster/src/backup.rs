@@ -23,6 +23,10 @@ pub const BACKUP_COMMAND_LABEL: &str = "bramble.backup.command";
 pub const BACKUP_RESTORE_LABEL: &str = "bramble.backup.restore";
 /// The label that lists the mounts to leave out: volume names, bind sources or container paths.
 pub const BACKUP_EXCLUDE_LABEL: &str = "bramble.backup.exclude";
+/// The label that lists the mounts that a dump stands for, in the same syntax.
+pub const BACKUP_DUMPS_LABEL: &str = "bramble.backup.dumps";
+/// The label that limits how long a dump command may write nothing.
+pub const BACKUP_TIMEOUT_LABEL: &str = "bramble.backup.timeout";
 /// The label that a restore sets on a new volume: the backups and volumes that it descends from.
 pub const RESTORED_FROM_LABEL: &str = "bramble.restored-from";
 

@@ -111,9 +111,9 @@ pub use assignment::{
     Peer, PinnedSlot, PinnedSlots, TaskReport,
 };
 pub use backup::{
-    BACKUP_COMMAND_LABEL, BACKUP_EXCLUDE_LABEL, BACKUP_KEEP_LABEL, BACKUP_LABEL,
-    BACKUP_RESTORE_LABEL, BACKUP_TARGET_LABEL, BackupHistory, BackupKind, BackupName, BackupRule,
-    BackupTarget, RESTORED_FROM_LABEL,
+    BACKUP_COMMAND_LABEL, BACKUP_DUMPS_LABEL, BACKUP_EXCLUDE_LABEL, BACKUP_KEEP_LABEL,
+    BACKUP_LABEL, BACKUP_RESTORE_LABEL, BACKUP_TARGET_LABEL, BACKUP_TIMEOUT_LABEL, BackupHistory,
+    BackupKind, BackupName, BackupRule, BackupTarget, RESTORED_FROM_LABEL,
 };
 pub use cause::chain;
 pub use changes::{Change, Changes};

@@ -1,9 +1,11 @@
 //! Backups and restores. The `storage` crate does the work; this module connects it to the other nodes.
 
 mod cluster_access;
+mod coordinator;
 pub mod offsite;
 pub mod report;
 pub mod restore;
+pub mod stack;
 pub mod stored;
 
 use std::sync::Arc;
@@ -12,6 +14,7 @@ use bramble_api_types::volume::FinishedBackup;
 use bramble_cluster::{BackupName, BackupTarget, ClusterState};
 use bramble_storage::backup::{self, Backups, ServiceRules};
 
+pub use self::coordinator::BARRIER_ROUTE;
 use crate::{Control, ControlError, lookup};
 
 /// This node's backup operations and scheduler.

@@ -1,13 +1,18 @@
 //! Backup decisions: which volumes to back up, when, which files to delete and which to restore.
 
+mod capture;
 pub mod offsite;
 mod retention;
 mod rules;
 mod schedule;
 mod selection;
 
-pub use retention::{expired, next_sequence};
-pub use rules::{SERVICE_KEY, ServiceRules, effective_labels, service_rules, targets};
+pub use capture::{Group, Method, dumped_names, groups, is_readable, method, stack_group};
+pub use retention::{StackRecord, expired, expired_stack_files, next_sequence};
+pub use rules::{
+    GROUP_KEY, LOCKED_KEY, SERVICE_KEY, ServiceRules, effective_labels, scheduled_stacks,
+    service_rules, stack_keep, stack_targets, targets,
+};
 pub use schedule::{is_due, is_overdue, record_attempt};
 pub use selection::{Candidate, Lineage, latest, latest_of};
 

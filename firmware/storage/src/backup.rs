@@ -5,12 +5,16 @@
 //!
 //! - A file gets a backup's name only when it is complete, and never replaces another.
 //! - A volume's retention deletes only files that carry its id; see [`series_of`].
+//! - Retention never deletes a file that the manifest of a stack backup names.
 //! - A restore reads all of its input before it changes anything.
 
+mod barrier;
 mod capture;
 mod context;
 mod dump;
 mod error;
+mod group;
+mod moment;
 pub mod offsite;
 mod pending_dump;
 mod repository;
@@ -18,17 +22,20 @@ mod restore;
 mod scheduler;
 mod source;
 mod spool;
+mod stack_files;
 mod state;
 mod status;
 mod target;
 mod temporary;
 mod turns;
 
+pub use barrier::{Arrival, Barrier, Participant};
 pub use bramble_planner::backup::{ServiceRules, service_rules, targets};
 pub use capture::Capture;
 pub use context::{Backups, ClusterAccess, LocalTask};
 pub use error::BackupError;
-pub use repository::{Deposit, StoredBackup};
+pub use group::StoredVolume;
+pub use repository::{Deposit, Inventory, MANIFEST_BYTES, StackFile, StoredBackup};
 pub use restore::{Loader, RestoreInput, StagedVolume};
 pub use source::series_of;
 pub use spool::SpoolReader;

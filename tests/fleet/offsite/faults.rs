@@ -65,8 +65,8 @@ fn failed_and_interrupted_attempts_are_not_backups() {
     let first = project.run(&offsite("enable --keep 1 --keep-weekly 0 --max-pause 10s"));
     site.exec("db", "touch /db/fail");
     project.refused("bramble offsite run", "exited with status 1");
-    project.await_output("bramble why", "the off-site backup failed: cannot save rows");
-    assert_eq!(project.run("bramble offsite ls -q"), first);
+    project.await_output("bramble why", "rows has the data of an earlier backup");
+    assert_ne!(project.run("bramble offsite ls -q"), first);
 
     site.exec("db", "rm /db/fail");
     let second = project.run("bramble offsite run");
@@ -112,8 +112,8 @@ fn a_lost_node_s_volumes_survive_retention_and_are_consistent_with_each_other() 
     project.run("docker run --rm busybox true && docker run --rm restic sleep 0");
     project.lab.kill(lost);
     project.await_output("docker node ls", "Down");
-    let output = project.run("bramble offsite run 2>&1");
-    assert!(output.contains("unavailable and has the data of an earlier backup"), "{output}");
+    let output = project.refused("bramble offsite run", "the backup is incomplete");
+    assert!(output.contains("is unavailable; a has the data of an earlier backup"), "{output}");
     assert_eq!(project.run("bramble offsite ls --format {{.Volumes}}"), "3");
     let output = project.run("bramble offsite restore 2>&1");
     assert!(output.contains("waits for volume cache"), "{output}");

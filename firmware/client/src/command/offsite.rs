@@ -247,7 +247,9 @@ async fn wait(client: &Client, mut last: OffsiteStatus) -> Result<()> {
     }
     warn(&last.warnings);
     eprintln!("added {} to the repository", decimal_size(last.added_bytes));
-    print(&format!("{:.8}\n", last.last_backup))
+    print(&format!("{:.8}\n", last.last_backup))?;
+    ensure!(!last.incomplete, "the backup is incomplete; the missing parts will be retried");
+    Ok(())
 }
 
 fn describe(status: &OffsiteStatus) -> String {

@@ -1,5 +1,6 @@
 //! `bramble stack …`: whole applications from Compose files.
 
+mod backup;
 mod build;
 mod export;
 mod files;
@@ -78,6 +79,10 @@ pub enum Stack {
     Logs(StackLogs),
     /// Print the stored Compose file of a stack, or write all its files to a directory
     Export(export::Export),
+    /// Back up all volumes of a stack at one moment, with its definition and own images
+    Backup(backup::Backup),
+    /// List the stack backups that can be restored, newest first
+    Backups(backup::Backups),
     /// Commands for stored stacks.
     #[command(flatten)]
     Stored(stored::Stored),
@@ -144,6 +149,8 @@ impl Stack {
             Self::Ls { format } => stored::list(client, &format).await,
             Self::Logs(logs) => logs.run(client).await,
             Self::Export(export) => export.run(client).await,
+            Self::Backup(backup) => backup.run(client).await,
+            Self::Backups(backups) => backups.run(client).await,
             Self::Stored(command) => command.run(client).await,
             Self::Ps { name, format } => {
                 ps::list(client, vec![format!("label={STACK_LABEL}={name}")], &format).await

@@ -9,7 +9,7 @@ use std::{
     fs, io,
     os::fd::OwnedFd,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 
@@ -47,6 +47,8 @@ pub(super) struct Holds {
     /// that he sees all containers that use it.
     gate: RwLock<()>,
     names: watch::Sender<Names>,
+    /// How many held volumes keep each container paused.
+    pauses: Mutex<BTreeMap<ContainerId, usize>>,
 }
 
 #[derive(Debug, Default)]
@@ -57,6 +59,10 @@ struct Names {
 }
 
 impl Holds {
+    fn pauses(&self) -> MutexGuard<'_, BTreeMap<ContainerId, usize>> {
+        self.pauses.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Waits until nobody holds any of the volumes. Nobody takes one as long as the result lives.
     pub(super) async fn pass(
         &self,
@@ -305,17 +311,29 @@ impl HeldVolume {
     /// # Errors
     /// If one does not stand still.
     pub async fn pause_users(&mut self) -> Result<(), CallError> {
+        self.pause_users_except(&[]).await
+    }
+
+    /// [`Self::pause_users`], but some containers keep running.
+    ///
+    /// # Errors
+    /// If a container does not freeze.
+    pub async fn pause_users_except(&mut self, running: &[ContainerId]) -> Result<(), CallError> {
         let keeper = Keeper { shared: Arc::clone(&self.shared) };
         for id in self.users().await {
-            // A person paused it, and will let it go on.
-            if keeper.is_paused(id) {
-                continue;
+            {
+                let mut pauses = self.shared.holds.pauses();
+                let is_paused_by_user = !pauses.contains_key(&id) && keeper.is_paused(id);
+                if is_paused_by_user || running.contains(&id) || self.paused.contains(&id) {
+                    continue;
+                }
+                *pauses.entry(id).or_default() += 1;
             }
+            self.paused.push(id);
             let mark = marks(keeper.layout()).join(id.to_string());
             let written =
                 fs::create_dir_all(marks(keeper.layout())).and_then(|()| fs::write(&mark, ""));
             written.map_err(|source| CallError::File { path: mark, source })?;
-            self.paused.push(id);
             if let Err(error) = stand_still(&keeper, id).await
                 && self.users().await.contains(&id)
             {
@@ -345,7 +363,12 @@ impl HeldVolume {
 impl Drop for HeldVolume {
     fn drop(&mut self) {
         for id in std::mem::take(&mut self.paused) {
-            go_on(&self.shared.layout, id);
+            let mut pauses = self.shared.holds.pauses();
+            if let Some(count @ 2..) = pauses.remove(&id) {
+                pauses.insert(id, count - 1);
+            } else {
+                go_on(&self.shared.layout, id);
+            }
         }
         if let Some(path) = self.directory.as_ref().filter(|path| path.as_os_str() != &*self.name) {
             self.shared.holds.give_back(&path.to_string_lossy());
@@ -359,11 +382,12 @@ fn resolve(directory: &Path) -> PathBuf {
 }
 
 async fn stand_still(keeper: &Keeper, id: ContainerId) -> Result<(), CallError> {
-    keeper.pause(id, true).await?;
     let cgroup = keeper.layout().container_cgroup(id);
     let began = Instant::now();
     let all = Hierarchies::find();
     let all = all.map_err(|source| CallError::File { path: cgroup.clone(), source })?;
+    // On another thread, the freeze could land after a cancelled caller has resumed the container.
+    all.freeze(&cgroup, true).map_err(|source| CallError::File { path: cgroup.clone(), source })?;
     while !all.stands_still(&cgroup) {
         if began.elapsed() > STANDSTILL {
             return Err(CallError::File { path: cgroup, source: io::ErrorKind::TimedOut.into() });

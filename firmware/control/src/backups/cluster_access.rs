@@ -1,25 +1,29 @@
 //! The requests that backups make to the leader and to other nodes.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use async_trait::async_trait;
-use bramble_api_types::volume::FinishedBackup;
+use bramble_api_types::{stack_backup::StackBackupEvent, volume::FinishedBackup};
 use bramble_cluster::{
-    BackupName, ClusterState, Command, DesiredState, NetworkMap, NodeId, TaskId,
+    BackupName, BackupTarget, ClusterState, Command, DesiredState, NetworkMap, NodeId, TaskId,
 };
 use bramble_storage::backup::{
-    BackupError, ClusterAccess, Deposit, LocalTask, ServiceRules, SpoolReader, StoredBackup,
-    service_rules,
+    Arrival, BackupError, ClusterAccess, Deposit, LocalTask, ServiceRules, SpoolReader,
+    StoredBackup, service_rules,
 };
 use hyper::{Request, StatusCode};
 use serde::de::DeserializeOwned;
 
+use super::{BARRIER_ROUTE, stack};
 use crate::{
-    Control, ControlError,
-    peer::{self, escape},
+    Control, ControlError, leader,
+    peer::{self, Call, escape},
     transfers::streamed,
     volumes::catalog::read_from_leader,
 };
+
+/// How often a node that waits for a stack backup checks that the leader is the same.
+const LEADER_CHECK_INTERVAL: Duration = Duration::from_secs(15);
 
 pub(super) struct Access(pub(super) Arc<Control>);
 
@@ -77,6 +81,57 @@ impl ClusterAccess for Access {
         let name = BackupName::parse(&file).ok_or_else(|| unavailable("invalid response"))?;
         Ok(StoredBackup { name, bytes })
     }
+
+    async fn arrive(&self, coordinator: NodeId, arrival: Arrival) -> Result<bool, BackupError> {
+        if coordinator == self.0.cluster.node {
+            return arrival.record().await;
+        }
+        peer::call(&self.0, coordinator, &Call::post(BARRIER_ROUTE, &arrival))
+            .await
+            .map_err(unavailable)
+    }
+
+    async fn back_up_stack(&self, stack: &str, target: &BackupTarget) -> Result<bool, BackupError> {
+        match scheduled_backup(&self.0, stack, target).await.map_err(unavailable)? {
+            Some(StackBackupEvent::Done(_)) => Ok(true),
+            Some(StackBackupEvent::Postponed {}) => Ok(false),
+            Some(StackBackupEvent::Error(error)) => Err(unavailable(error)),
+            Some(StackBackupEvent::Progress(_)) | None => {
+                Err(unavailable("the leader has changed"))
+            }
+        }
+    }
+}
+
+/// Runs a scheduled stack backup on the leader, and returns its last event.
+async fn scheduled_backup(
+    control: &Arc<Control>,
+    name: &str,
+    target: &BackupTarget,
+) -> Result<Option<StackBackupEvent>, ControlError> {
+    let to = escape(&target.to_string());
+    let call =
+        Call::post(format!("/bramble/stacks/{}/backups?scheduled=1&to={to}", escape(name)), &());
+    let Some(response) = leader::forward(control, &call).await? else {
+        let mut events =
+            stack::start(Arc::clone(control), name.to_owned(), Some(target.clone()), true)?;
+        let mut last = None;
+        while let Some(event) = events.recv().await {
+            last = Some(event);
+        }
+        return Ok(last);
+    };
+    let coordinator = (control.cluster.leader)();
+    let replaced = async {
+        while (control.cluster.leader)() == coordinator {
+            tokio::time::sleep(LEADER_CHECK_INTERVAL).await;
+        }
+    };
+    let lines = tokio::select! {
+        lines = peer::success(response) => lines?,
+        () = replaced => return Ok(None),
+    };
+    Ok(serde_json::Deserializer::from_slice(&lines).into_iter().map_while(Result::ok).last())
 }
 
 /// [`read_from_leader`], except that a node outside a cluster gets the default.

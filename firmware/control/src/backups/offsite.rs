@@ -111,6 +111,7 @@ pub fn status(control: &Control) -> OffsiteStatus {
         last_backup: history.file.clone(),
         succeeded_at: history.succeeded_at.map(rfc3339),
         added_bytes: history.bytes,
+        incomplete: history.failures > 0 && history.error.is_none(),
         error: history.error.clone(),
         warnings: planner::warnings(offsite, now),
     }

@@ -21,24 +21,13 @@ use crate::{
     peer::{self, Call, escape, others},
 };
 
-const LIST_TIMEOUT: Duration = Duration::from_secs(30);
+pub(super) const LIST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The backups on all nodes, oldest first, from any node. `only` restricts the list to one location,
 /// which no label needs to name.
 pub async fn list(control: &Arc<Control>, only: Option<BackupTarget>) -> BackupList {
-    let mut all = BackupList::default();
-    let wanted = match &only {
-        Some(only) => Ok(BTreeSet::from([only.to_string()])),
-        None => read_or_default(control, "/bramble/backups/targets", targets).await,
-    };
-    let wanted = wanted.unwrap_or_else(|error| {
-        all.warnings.push(format!("cannot read the configured backup targets: {error}"));
-        BTreeSet::new()
-    });
-    let unreachable = parse_all(&wanted).into_iter().filter_map(|target| {
-        Some(format!("cannot list {target}: {}", local(control).remote_node(&target).err()?))
-    });
-    all.warnings.extend(unreachable);
+    let (wanted, warnings) = wanted_targets(control, only.as_ref()).await;
+    let mut all = BackupList { warnings, ..BackupList::default() };
     let remote = join_all(others(control).into_iter().map(|node| of_node(control, node, &wanted)));
     let (own, remote) = tokio::join!(list_local(control, &wanted), remote);
     for list in [own].into_iter().chain(remote) {
@@ -60,7 +49,28 @@ pub async fn list(control: &Arc<Control>, only: Option<BackupTarget>) -> BackupL
     all
 }
 
-fn parse_all(targets: &BTreeSet<String>) -> Vec<BackupTarget> {
+/// The locations to search, and a warning for each that cannot be reached.
+pub(super) async fn wanted_targets(
+    control: &Arc<Control>,
+    only: Option<&BackupTarget>,
+) -> (BTreeSet<String>, Vec<String>) {
+    let mut warnings = Vec::new();
+    let wanted = match only {
+        Some(only) => Ok(BTreeSet::from([only.to_string()])),
+        None => read_or_default(control, "/bramble/backups/targets", targets).await,
+    };
+    let wanted = wanted.unwrap_or_else(|error| {
+        warnings.push(format!("cannot read the configured backup targets: {error}"));
+        BTreeSet::new()
+    });
+    let unreachable = parse_all(&wanted).into_iter().filter_map(|target| {
+        Some(format!("cannot list {target}: {}", local(control).remote_node(&target).err()?))
+    });
+    warnings.extend(unreachable);
+    (wanted, warnings)
+}
+
+pub(super) fn parse_all(targets: &BTreeSet<String>) -> Vec<BackupTarget> {
     targets.iter().filter_map(|target| BackupTarget::parse(target)).collect()
 }
 

@@ -4,11 +4,13 @@ mod contents;
 mod need;
 mod snapshots;
 
-use bramble_cluster::{BackupRule, BackupTarget, Offsite, OffsiteReport, Timestamp};
+use std::collections::BTreeMap;
+
+use bramble_cluster::{BackupRule, BackupTarget, Offsite, OffsiteReport, Timestamp, VolumeId};
 
 pub(crate) use self::need::has_copy;
 pub use self::{
-    contents::{Contents, Group, contents},
+    contents::contents,
     need::{Need, current_volume, descends_from, is_imported, lost_volume, need},
     snapshots::{Backup, Snapshot, backups, expired, select},
 };
@@ -24,6 +26,10 @@ pub struct Finished {
     pub id: String,
     /// The bytes that it added to the repository, before compression.
     pub added_bytes: u64,
+    /// When the data of each of its volumes was read.
+    pub saved: BTreeMap<VolumeId, Timestamp>,
+    /// Whether it lacks current data of something, which is then retried.
+    pub is_incomplete: bool,
     /// What it left undone.
     pub warnings: Vec<String>,
 }
@@ -32,6 +38,15 @@ pub struct Finished {
 pub fn is_due(offsite: &Offsite, now: Timestamp) -> bool {
     offsite.requested > offsite.report.answered
         || rule(offsite).is_some_and(|rule| schedule::is_due(&rule, &offsite.report.history, now))
+}
+
+/// Whether a due backup only has to add what the last one left out.
+pub fn is_retry(offsite: &Offsite, now: Timestamp) -> bool {
+    let history = &offsite.report.history;
+    let mut settled = offsite.clone();
+    settled.report.history.failures = 0;
+    settled.report.history.attempted_at = history.succeeded_at;
+    history.failures > 0 && history.error.is_none() && !is_due(&settled, now)
 }
 
 /// The report of an attempt that started from `offsite` and ended at `now`.
@@ -45,8 +60,16 @@ pub fn report(
         report.warnings = finished.warnings.iter().take(WARNINGS_MAX).cloned().collect();
     }
     if let Some(rule) = rule(offsite) {
+        let is_incomplete = outcome.as_ref().is_ok_and(|finished| finished.is_incomplete);
         let outcome = outcome.map(|finished| (finished.id, finished.added_bytes));
         schedule::record_attempt(&mut report.history, &rule, outcome, now);
+        if is_incomplete {
+            let (before, after) = (&offsite.report.history, &mut report.history);
+            after.failures = before.failures.saturating_add(1);
+            if after.file == before.file {
+                (after.succeeded_at, after.bytes) = (before.succeeded_at, before.bytes);
+            }
+        }
     }
     report
 }

@@ -3,42 +3,94 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
-    BACKUP_EXCLUDE_LABEL, BACKUP_LABEL, BACKUP_TARGET_LABEL, BackupTarget, ClusterState, Labels,
-    MountKind, NodeId, Service, Slot, TIME_ZONE_LABEL,
+    BACKUP_COMMAND_LABEL, BACKUP_LABEL, BACKUP_RESTORE_LABEL, BACKUP_TARGET_LABEL,
+    BACKUP_TIMEOUT_LABEL, BackupRule, BackupTarget, ClusterState, Labels, NodeId, Service, Slot,
+    TIME_ZONE_LABEL,
 };
+
+use super::capture::{Group, dumped_names, groups, has_data, is_covered, stack_group};
 
 /// The entry of a rule that names the service it comes from. Dump commands run in that service.
 pub const SERVICE_KEY: &str = "service";
+/// The entry that is equal for the volumes of one application.
+pub const GROUP_KEY: &str = "group";
+/// The entry that is present while an operation locks the application.
+pub const LOCKED_KEY: &str = "locked";
+/// The entry behind [`scheduled_stacks`].
+const STACKS_KEY: &str = "stacks";
+const DUMP_KEYS: [&str; 4] =
+    [BACKUP_COMMAND_LABEL, BACKUP_RESTORE_LABEL, BACKUP_TIMEOUT_LABEL, SERVICE_KEY];
 
 /// The backup labels of services, by volume name or bind path.
 pub type ServiceRules = BTreeMap<String, Labels>;
 
-/// The rules for the volumes and writable binds that services have on a node.
+/// The rules for the volumes and writable binds that services have on a node. They carry the node's
+/// part of the capture plan, so that it can follow the plan without a leader.
 pub fn service_rules(state: &ClusterState, node: NodeId) -> ServiceRules {
-    let mut rules = ServiceRules::new();
-    for service in state.services().values() {
-        let all = &service.spec.labels;
-        if !all.keys().any(|key| key.starts_with(BACKUP_LABEL)) {
-            continue;
+    let mut rules = inherited_labels(state, node);
+    for volume in state.volumes().on_node(node) {
+        if volume.copy.labels.contains_key(BACKUP_LABEL) && !volume.users.is_empty() {
+            rules.entry(volume.copy.name.clone()).or_default();
         }
-        let mut labels = all.clone();
-        labels.retain(|key, _| key.starts_with(BACKUP_LABEL) || key == TIME_ZONE_LABEL);
-        labels.insert(SERVICE_KEY.to_owned(), service.spec.name.clone());
-        for name in covered(state, service, node) {
-            // Among services that share a volume, one with a schedule wins.
-            if rules.get(&name).is_none_or(|known| !known.contains_key(BACKUP_LABEL)) {
-                rules.insert(name, labels.clone());
+    }
+    if rules.is_empty() {
+        return rules;
+    }
+    let mut add = |group: &Group<'_>, key: &str, value: &str| {
+        for volume in group.volumes.iter().filter(|volume| volume.node == node) {
+            if let Some(rule) = rules.get_mut(&volume.copy.name) {
+                let list =
+                    rule.get(key).map_or_else(|| value.to_owned(), |old| format!("{old},{value}"));
+                rule.insert(key.to_owned(), list);
+            }
+        }
+    };
+    let volumes = state.volumes().all().values().map(|volume| &**volume);
+    let mut inherited = BTreeMap::new();
+    for group in groups(state, volumes.filter(|volume| has_data(state, volume))) {
+        add(&group, GROUP_KEY, &group.volumes[0].copy.name);
+        if group.is_locked(state) {
+            add(&group, LOCKED_KEY, "true");
+        }
+        for stack in &group.stacks {
+            let members = stack_group(state, stack);
+            let mut schedules: Vec<_> = rules_of(state, &members, &mut inherited)
+                .into_iter()
+                .map(|rule| rule.map(|rule| (rule.schedule, rule.target)))
+                .collect();
+            schedules.dedup();
+            if matches!(schedules[..], [Some(_)]) {
+                add(&members, STACKS_KEY, stack);
             }
         }
     }
     rules
 }
 
+/// The stacks of a volume in which all volumes have one schedule and target.
+pub fn scheduled_stacks(rule: &Labels) -> impl Iterator<Item = &str> {
+    rule.get(STACKS_KEY).map_or("", String::as_str).split_terminator(',')
+}
+
 /// The labels that apply to a volume. Its own override those of its service.
 pub fn effective_labels(rules: &ServiceRules, name: &str, own: &Labels) -> Labels {
     let mut labels = rules.get(name).cloned().unwrap_or_default();
-    labels.extend(own.clone().into_iter().filter(|(key, _)| key != SERVICE_KEY));
+    let reserved = [SERVICE_KEY, GROUP_KEY, LOCKED_KEY, STACKS_KEY];
+    labels.extend(own.clone().into_iter().filter(|(key, _)| !reserved.contains(&key.as_str())));
     labels
+}
+
+/// The targets that a stack's services and volumes name.
+pub fn stack_targets(state: &ClusterState, stack: &str) -> BTreeSet<String> {
+    let services = state.services_of(stack).map(|service| &service.spec.labels);
+    let volumes = stack_group(state, stack).volumes.into_iter().map(|volume| &volume.copy.labels);
+    services.chain(volumes).filter_map(|labels| labels.get(BACKUP_TARGET_LABEL).cloned()).collect()
+}
+
+/// How many backups of a stack to keep in a target; `None` if no schedule manages that target.
+pub fn stack_keep(state: &ClusterState, group: &Group<'_>, target: &BackupTarget) -> Option<usize> {
+    let rules = rules_of(state, group, &mut BTreeMap::new()).into_iter().flatten();
+    rules.filter(|rule| rule.target == *target).map(|rule| rule.keep).max()
 }
 
 /// Every backup target that a service or a volume names, including those of lost volumes.
@@ -48,30 +100,62 @@ pub fn targets(state: &ClusterState) -> BTreeSet<String> {
     services.chain(volumes).filter_map(|labels| labels.get(BACKUP_TARGET_LABEL).cloned()).collect()
 }
 
-fn covered(state: &ClusterState, service: &Service, node: NodeId) -> BTreeSet<String> {
-    let (volumes, labels) = (state.volumes(), &service.spec.labels);
-    let excluded = labels.get(BACKUP_EXCLUDE_LABEL).into_iter().flat_map(|it| it.split(','));
-    let mut excluded: Vec<String> = excluded.map(str::to_owned).collect();
-    // A service may mount its own target, which must not be backed up into itself.
-    let target = labels.get(BACKUP_TARGET_LABEL).and_then(|target| BackupTarget::parse(target));
-    if let Some(BackupTarget::Folder(name) | BackupTarget::Volume { node: None, name, .. }) = target
-    {
-        excluded.push(name);
-    }
-    let is_excluded = |name: &str| {
-        excluded.iter().any(|it| it.trim().trim_end_matches('/') == name.trim_end_matches('/'))
-    };
-    let mut names = BTreeSet::new();
-    for slot in slots_on(state, service, node) {
-        for source in volumes.sources(service, &service.spec.task, slot) {
-            let mount = source.mount;
-            let is_input = mount.is_read_only && matches!(mount.kind, MountKind::Bind { .. });
-            if !is_input && !is_excluded(&source.name) && !is_excluded(&mount.target) {
-                names.insert(source.name);
+/// The rule of each volume. `inherited` caches [`inherited_labels`].
+fn rules_of(
+    state: &ClusterState,
+    group: &Group<'_>,
+    inherited: &mut BTreeMap<NodeId, ServiceRules>,
+) -> Vec<Option<BackupRule>> {
+    let rules = group.volumes.iter().map(|volume| {
+        let rules =
+            inherited.entry(volume.node).or_insert_with(|| inherited_labels(state, volume.node));
+        BackupRule::of(&effective_labels(rules, &volume.copy.name, &volume.copy.labels)).ok()?
+    });
+    rules.collect()
+}
+
+/// Among services that share a volume, one with a schedule wins, then a writer, then the first by
+/// name. The dump labels come from the service whose dump stands for the volume.
+fn inherited_labels(state: &ClusterState, node: NodeId) -> ServiceRules {
+    let mut offers = BTreeMap::<String, BTreeMap<_, Labels>>::new();
+    for service in state.services().values() {
+        let all = &service.spec.labels;
+        if !all.keys().any(|key| key.starts_with(BACKUP_LABEL)) {
+            continue;
+        }
+        for slot in slots_on(state, service, node) {
+            let has_dump = all.contains_key(BACKUP_COMMAND_LABEL);
+            let dumped =
+                if has_dump { dumped_names(state, service, slot) } else { BTreeSet::new() };
+            let sources = state.volumes().sources(service, &service.spec.task, slot);
+            for source in sources.into_iter().filter(|source| is_covered(service, source)) {
+                let is_read_only = source.mount.is_read_only;
+                let mut labels = all.clone();
+                labels.retain(|key, _| match key.as_str() {
+                    BACKUP_COMMAND_LABEL => dumped.contains(&source.name),
+                    // Earlier releases stored a dump for every volume, and those must restore.
+                    BACKUP_RESTORE_LABEL => !is_read_only,
+                    key => key.starts_with(BACKUP_LABEL) || key == TIME_ZONE_LABEL,
+                });
+                labels.insert(SERVICE_KEY.to_owned(), service.spec.name.clone());
+                let rank = (!all.contains_key(BACKUP_LABEL), is_read_only, &service.spec.name);
+                offers.entry(source.name).or_default().insert(rank, labels);
             }
         }
     }
-    names
+    let rules = offers.into_iter().filter_map(|(name, offers)| {
+        let mut rule = offers.values().next()?.clone();
+        if let Some(database) =
+            offers.values().find(|offer| offer.contains_key(BACKUP_COMMAND_LABEL))
+        {
+            rule.retain(|key, _| !DUMP_KEYS.contains(&key.as_str()));
+            rule.extend(
+                database.clone().into_iter().filter(|(key, _)| DUMP_KEYS.contains(&key.as_str())),
+            );
+        }
+        Some((name, rule))
+    });
+    rules.collect()
 }
 
 /// The slots that run on a node or have data there.

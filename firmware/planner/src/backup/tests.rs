@@ -151,3 +151,29 @@ fn a_restored_volume_inherits_its_backup_until_it_has_its_own() {
     stored.push(name(20, 1, at(0)));
     assert_eq!(latest(&candidates(&stored), id(20), &Lineage::of(&labels)), Some(3));
 }
+
+#[test]
+fn stack_retention_keeps_shared_files_and_the_backups_of_lost_volumes() {
+    let file = |volume, sequence| name(volume, sequence, Timestamp::default());
+    let backups = [
+        ("shop", file(1, 1), "old"),
+        ("shop", file(2, 1), "unused"),
+        ("shop", file(2, 2), "old"),
+        ("blog", file(2, 2), "new"),
+        ("shop", file(2, 3), "new"),
+    ];
+    let records =
+        Vec::from_iter(backups.iter().zip(1..).map(|((stack, volume, image), sequence)| {
+            let files = [volume.to_string(), (*image).to_owned()].into();
+            StackRecord {
+                manifest: format!("m{sequence}"),
+                stack: (*stack).to_owned(),
+                sequence,
+                files,
+            }
+        }));
+    let stored = [file(1, 1), file(2, 1), file(2, 2), file(2, 3)];
+    let expired = |keep| expired_stack_files(&records, &stored, "shop", keep);
+    assert_eq!(expired(1), ["m3", "m2", &file(2, 1).to_string(), "unused"]);
+    assert_eq!(expired(3), [""; 0]);
+}

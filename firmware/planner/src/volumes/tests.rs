@@ -1,3 +1,4 @@
+mod capture;
 mod offsite;
 mod replication;
 

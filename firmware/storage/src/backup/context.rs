@@ -3,12 +3,13 @@
 use std::{fmt, path::PathBuf, sync::Arc};
 
 use async_trait::async_trait;
-use bramble_cluster::{ContainerId, NetworkMap, NodeId, TaskId};
+use bramble_cluster::{BackupTarget, ContainerId, NetworkMap, NodeId, TaskId};
 use bramble_engine::Engine;
 use bramble_planner::backup::ServiceRules;
 use tokio::sync::{Semaphore, oneshot};
 
 use super::{
+    barrier::Arrival,
     error::{BackupError, Result, cannot},
     repository::{Deposit, StoredBackup},
     spool::SpoolReader,
@@ -49,6 +50,10 @@ pub trait ClusterAccess: Send + Sync + 'static {
         deposit: Deposit,
         data: SpoolReader,
     ) -> Result<StoredBackup>;
+    /// Calls [`Arrival::record`] on a backup's coordinator.
+    async fn arrive(&self, coordinator: NodeId, arrival: Arrival) -> Result<bool>;
+    /// Has the leader back up a stack. Returns `false` if the stack is busy.
+    async fn back_up_stack(&self, stack: &str, target: &BackupTarget) -> Result<bool>;
 }
 
 /// A task with a container on this node.

@@ -2,23 +2,29 @@
 //!
 //! Messages never quote a command, because it may contain a password.
 
-use std::{
-    io::{self, Read, Write},
-    time::Duration,
-};
+use std::{io::Write, time::Duration};
 
-use bramble_cluster::ContainerId;
+use bramble_cluster::{BACKUP_TIMEOUT_LABEL, ContainerId};
 use bramble_containers::{ExecIo, ExecRequest, RunningExec};
 use bramble_planner::backup::SERVICE_KEY;
-use tokio::{io::AsyncReadExt, net::unix::pipe, runtime::Handle, task::JoinHandle, time::timeout};
-use tokio_util::io::SyncIoBridge;
+use bramble_units::{DurationSyntax, format_duration, parse_duration};
+use tokio::{
+    io::AsyncReadExt, net::unix::pipe, runtime::Handle, sync::oneshot, task::JoinHandle,
+    time::timeout,
+};
 
 use super::{
     context::Backups,
     error::{BackupError, Result, cannot},
     source::Source,
+    spool::CHUNK_BYTES,
 };
 
+/// How long a backup command may write nothing.
+pub(super) const DUMP_TIMEOUT: Duration = Duration::from_secs(600);
+/// The same while other containers are paused for it.
+pub(super) const PAUSED_DUMP_TIMEOUT: Duration = Duration::from_secs(60);
+const SIGKILL: i32 = 9;
 /// How much of a command's standard error goes into a message.
 const STDERR_BYTES: u64 = 200;
 /// A child process may keep standard error open after the command has exited.
@@ -30,6 +36,9 @@ pub(super) struct Dump {
     output: pipe::Receiver,
     process: Process,
     runtime: Handle,
+    silence: Duration,
+    /// Dropping it kills the command.
+    running: oneshot::Sender<()>,
 }
 
 struct Process {
@@ -39,13 +48,35 @@ struct Process {
 
 impl Backups {
     /// Starts the backup command. One that writes nothing is an error.
-    pub(super) async fn start_dump(&self, source: &Source, command: &str) -> Result<Dump> {
+    /// `silence` is how long it may write nothing, unless a label sets that.
+    pub(super) async fn start_dump(
+        &self,
+        source: &Source,
+        command: &str,
+        silence: Duration,
+    ) -> Result<Dump> {
+        let silence = source.labels.get(BACKUP_TIMEOUT_LABEL).map_or(Ok(silence), |text| {
+            let parsed = parse_duration(text, DurationSyntax::Compose);
+            parsed.filter(|limit| !limit.is_zero()).ok_or_else(|| {
+                BackupError::Invalid(format!(
+                    "invalid {BACKUP_TIMEOUT_LABEL} `{text}`: expected a duration, such as 5m"
+                ))
+            })
+        })?;
         let (process, _, mut output) = self.exec(source, command).await?;
-        let Ok(first) = output.read_u8().await else {
-            process.wait().await?;
+        let (keeper, exec) = (self.engine.keeper().clone(), process.exec.id);
+        let (running, abandoned) = oneshot::channel();
+        bramble_threads::spawn(async move {
+            if abandoned.await.is_err() {
+                // The command may have exited already.
+                let _ = keeper.signal_exec(exec, SIGKILL).await;
+            }
+        });
+        let Ok(first) = within(silence, output.read_u8()).await? else {
+            within(silence, process.wait()).await??;
             return Err(BackupError::Conflict("the backup command wrote nothing".to_owned()));
         };
-        Ok(Dump { first, output, process, runtime: Handle::current() })
+        Ok(Dump { first, output, process, runtime: Handle::current(), silence, running })
     }
 
     /// A running container that uses the volume, of the labelled service if there is one.
@@ -79,11 +110,27 @@ impl Backups {
 impl Dump {
     /// Copies the command's output, which is complete only if the command succeeds. Blocks.
     pub(super) fn write(self, mut target: impl Write) -> Result<()> {
-        let rest = SyncIoBridge::new_with_handle(self.output, self.runtime.clone());
-        let mut output = Read::chain(io::Cursor::new([self.first]), rest);
-        io::copy(&mut output, &mut target).map_err(cannot("write the dump"))?;
-        self.runtime.block_on(self.process.wait())
+        let Self { first, mut output, process, runtime, silence, running } = self;
+        let (mut buffer, mut length) = (vec![first; CHUNK_BYTES], 1);
+        while length > 0 {
+            target.write_all(&buffer[..length]).map_err(cannot("write the dump"))?;
+            let read = runtime.block_on(within(silence, output.read(&mut buffer)))?;
+            length = read.map_err(cannot("read the dump"))?;
+        }
+        let exited = runtime.block_on(within(silence, process.wait()))?;
+        let _ = running.send(());
+        exited
     }
+}
+
+async fn within<T>(silence: Duration, progress: impl Future<Output = T>) -> Result<T> {
+    timeout(silence, progress).await.map_err(|_| {
+        BackupError::Failed(format!(
+            "the backup command wrote nothing for {}: check that it does not wait for a lock or \
+             a paused service, or raise {BACKUP_TIMEOUT_LABEL}",
+            format_duration(silence)
+        ))
+    })
 }
 
 impl Process {

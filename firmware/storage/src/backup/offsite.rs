@@ -2,6 +2,7 @@
 
 mod container;
 pub(super) mod extract;
+mod group;
 mod live;
 mod messages;
 mod restic;
@@ -52,7 +53,7 @@ impl SavedVolume {
 
 /// A job can arrive before the map that the leader planned it from. After a timeout, the job goes
 /// ahead and reports its own error.
-async fn wait_for_map(is_current: impl Fn() -> bool) {
+pub(super) async fn wait_for_map(is_current: impl Fn() -> bool) {
     let current = async {
         while !is_current() {
             sleep(POLL_INTERVAL).await;

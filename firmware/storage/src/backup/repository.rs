@@ -1,6 +1,9 @@
 //! A directory of backup files, which several nodes and volumes may share. All methods block.
 
+mod stacks;
+
 use std::{
+    collections::BTreeMap,
     fs::{self, File},
     io::{self, Read},
     os::fd::{AsRawFd, OwnedFd},
@@ -17,6 +20,7 @@ use rustix::{
     io::Errno,
 };
 
+pub use self::stacks::{Inventory, MANIFEST_BYTES, StackFile};
 use super::spool::copy_within_reserve;
 
 const TEMPORARY_SUFFIX: &str = ".unfinished";
@@ -63,25 +67,42 @@ impl Repository {
     }
 
     pub(super) fn list(&self) -> io::Result<Vec<StoredBackup>> {
-        let mut stored = Vec::new();
+        let stored = self.sizes()?.into_iter().filter_map(|(file, bytes)| {
+            Some(StoredBackup { name: BackupName::parse(&file)?, bytes })
+        });
+        Ok(stored.collect())
+    }
+
+    /// The size of each file that belongs to a backup.
+    fn sizes(&self) -> io::Result<BTreeMap<String, u64>> {
+        let mut sizes = BTreeMap::new();
         for entry in fs::read_dir(self.path(""))? {
             let entry = entry?;
-            let Some(name) = entry.file_name().to_str().and_then(BackupName::parse) else {
+            let name = entry.file_name().into_string().unwrap_or_default();
+            if BackupName::parse(&name).is_none() && StackFile::parse(&name).is_none() {
                 continue;
-            };
+            }
             match entry.metadata() {
-                Ok(file) if file.is_file() => stored.push(StoredBackup { name, bytes: file.len() }),
+                Ok(file) if file.is_file() => sizes.extend([(name, file.len())]),
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
                 _ => {}
             }
         }
-        Ok(stored)
+        Ok(sizes)
     }
 
-    pub(super) fn open(self, name: &BackupName) -> io::Result<OpenBackup> {
+    pub(super) fn open(self, name: &str) -> io::Result<OpenBackup> {
+        Ok(OpenBackup { file: self.open_file(name)?, _repository: self })
+    }
+
+    fn open_file(&self, name: &str) -> io::Result<File> {
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-        let file = openat(&self.directory, name.to_string(), flags, Mode::empty())?.into();
-        Ok(OpenBackup { file, _repository: self })
+        Ok(openat(&self.directory, name, flags, Mode::empty())?.into())
+    }
+
+    fn temporary_name(name: &str) -> io::Result<String> {
+        let random = getrandom::u32().map_err(|error| io::Error::other(error.to_string()))?;
+        Ok(format!(".{name}~{random:x}{TEMPORARY_SUFFIX}"))
     }
 
     /// Writes a backup under a name that is not taken, and then applies the volume's retention.
@@ -92,8 +113,7 @@ impl Repository {
         data: impl Read,
     ) -> io::Result<StoredBackup> {
         self.remove_stale(&name);
-        let random = getrandom::u32().map_err(|error| io::Error::other(error.to_string()))?;
-        let temporary = self.path(&format!(".{name}~{random:x}{TEMPORARY_SUFFIX}"));
+        let temporary = self.path(&Self::temporary_name(&name.to_string())?);
         let file = File::create_new(&temporary)?;
         let stored = copy_within_reserve(data, &file).and_then(|bytes| {
             if bytes == 0 {
@@ -105,8 +125,10 @@ impl Repository {
         });
         let stored = stored.inspect_err(|_| drop(fs::remove_file(&temporary)))?;
         if let Some(volume) = stored.name.volume {
-            for old in expired(&self.names()?, volume, keep) {
-                bramble_durable::remove_file(&self.path(&old.to_string()))?;
+            let (names, pinned) = (self.names()?, self.pinned()?);
+            let old = expired(&names, volume, keep).into_iter().map(ToString::to_string);
+            for file in old.filter(|file| !pinned.contains(file)) {
+                bramble_durable::remove_file(&self.path(&file))?;
             }
         }
         Ok(stored)
@@ -132,13 +154,15 @@ impl Repository {
     fn remove_stale(&self, current: &BackupName) {
         for entry in fs::read_dir(self.path("")).into_iter().flatten().flatten() {
             let file = entry.file_name();
-            let name = file.to_str().and_then(|file| {
+            let volume = file.to_str().and_then(|file| {
                 let inner = file.strip_prefix('.')?.strip_suffix(TEMPORARY_SUFFIX)?;
-                BackupName::parse(inner.split('~').next()?)
+                let name = inner.split('~').next()?;
+                let volume = BackupName::parse(name).map(|name| name.volume);
+                volume.or_else(|| StackFile::parse(name).map(|_| None))
             });
-            let Some(name) = name else { continue };
+            let Some(volume) = volume else { continue };
             let age = entry.metadata().ok().and_then(|it| it.modified().ok()?.elapsed().ok());
-            if (name.volume.is_some() && name.volume == current.volume) || age > Some(STALE_AFTER) {
+            if (volume.is_some() && volume == current.volume) || age > Some(STALE_AFTER) {
                 // The next backup tries again.
                 let _ = fs::remove_file(entry.path());
             }

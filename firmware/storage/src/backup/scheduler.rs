@@ -1,29 +1,24 @@
 //! The loop that starts due backups and reports on them.
 
+mod worker;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
-    path::Path,
     time::Duration,
 };
 
-use bramble_cluster::{
-    BACKUP_EXCLUDE_LABEL, BACKUP_LABEL, BACKUP_TARGET_LABEL, BackupHistory, BackupName, BackupRule,
-    BackupTarget,
-};
+use bramble_cluster::{BACKUP_LABEL, BACKUP_TARGET_LABEL, BackupHistory, BackupRule};
 use bramble_containers::{BackupRecord, now};
-use bramble_images::Compression;
-use bramble_planner::backup::{is_due, is_overdue, record_attempt};
+use bramble_planner::backup::{is_overdue, record_attempt};
 use tokio::{task::JoinHandle, time::sleep};
 
 use super::{
-    capture::Capture,
     context::Backups,
     error::{BackupError, Result},
-    repository::{Deposit, StoredBackup},
+    repository::StoredBackup,
     source::Source,
     status::Status,
-    target,
 };
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
@@ -70,28 +65,14 @@ impl Backups {
     /// Backs up a volume to its target now, and returns where the file is and its size. The caller
     /// must not cancel this, or the outcome is not recorded.
     pub async fn back_up_now(&self, name: &str) -> Result<(String, u64)> {
-        let source = self.current_source(name).await?;
+        let source = self.unlocked_source(name).await?;
         let rule = rule_of(&source)?.ok_or_else(|| {
             BackupError::Conflict(format!(
                 "volume {name} has no backup schedule: set the labels {BACKUP_LABEL} and \
                  {BACKUP_TARGET_LABEL} on its service, or download a backup with --to FILE"
             ))
         })?;
-        let _exclusive = self.state.exclusive(source.id).await;
         self.attempt(&source, &rule).await
-    }
-
-    async fn work(self, names: Vec<String>) {
-        for name in names {
-            // Much may have changed while earlier volumes were backed up.
-            let Ok(Some((source, rule))) = self.scheduled(&name).await else { continue };
-            let _exclusive = self.state.exclusive(source.id).await;
-            if is_due(&rule, &self.state.history(source.series).unwrap_or_default(), now())
-                && let Err(error) = self.attempt(&source, &rule).await
-            {
-                tracing::warn!(volume = name, %error, "backup failed");
-            }
-        }
     }
 
     /// Updates the status of all volumes, and returns the names of those that are due, by target.
@@ -110,7 +91,7 @@ impl Backups {
                 Ok(None) => {}
                 Ok(Some((source, rule))) => {
                     let history = self.update_history(&source, |_| {}).await;
-                    if is_due(&rule, &history, now()) {
+                    if self.has_work(&source, &rule) {
                         due.entry(rule.target.to_string()).or_default().push(name.clone());
                     }
                     let is_overdue = is_overdue(&rule, &history, now());
@@ -147,7 +128,20 @@ impl Backups {
     }
 
     async fn attempt(&self, source: &Source, rule: &BackupRule) -> Result<(String, u64)> {
-        let stored = self.back_up(source, rule).await;
+        let stored = Box::pin(self.back_up_group(vec![source.clone()], &rule.target, None)).await;
+        if let Err(error) = &stored {
+            self.record(source, rule, Err(error.clone())).await;
+        }
+        let StoredBackup { name, bytes } = &stored?[&source.id];
+        Ok((rule.target.join(name), *bytes))
+    }
+
+    pub(super) async fn record(
+        &self,
+        source: &Source,
+        rule: &BackupRule,
+        stored: Result<&StoredBackup>,
+    ) {
         let outcome = stored.map(|stored| (rule.target.join(&stored.name), stored.bytes));
         if let Ok((file, bytes)) = &outcome {
             tracing::info!(volume = source.name, file, bytes, "backup finished");
@@ -155,7 +149,7 @@ impl Backups {
                 tracing::warn!(volume = source.name, %error, "failed to mark the restore as finished");
             }
         }
-        let recorded = outcome.clone().map_err(|error| error.to_string());
+        let recorded = outcome.map_err(|error| error.to_string());
         let history = self.update_history(source, |it| record_attempt(it, rule, recorded, now()));
         let BackupHistory { succeeded_at, file, bytes, error, .. } = history.await;
         if !source.name.starts_with('/') {
@@ -166,32 +160,6 @@ impl Backups {
             }
         }
         self.review().await;
-        outcome
-    }
-
-    async fn back_up(&self, source: &Source, rule: &BackupRule) -> Result<StoredBackup> {
-        // The target is checked first, so that an unusable one pauses nothing.
-        let node = self.remote_node(&rule.target)?;
-        let repository = match node {
-            Some(_) => None,
-            None if contains(source, &rule.target) => {
-                return Err(BackupError::Conflict(format!(
-                    "it contains its own backup target: change {BACKUP_TARGET_LABEL}, or list it \
-                     in {BACKUP_EXCLUDE_LABEL}"
-                )));
-            }
-            None => Some(self.prepare(&rule.target).await?),
-        };
-        let (stem, taken_at) = (BackupName::stem_of(&source.name), now());
-        let Capture { kind, series, data } = self.capture(source, Compression::Zstd).await?;
-        let name = BackupName { stem, taken_at, volume: Some(series), sequence: 0, kind };
-        let deposit = Deposit { target: rule.target.clone(), name, keep: rule.keep };
-        let failure = data.failure();
-        let stored = match repository {
-            Some(repository) => target::write(repository, deposit, data).await,
-            None => self.cluster.store(node.expect("it is not local"), deposit, data).await,
-        };
-        stored.map_err(|error| failure().map_or(error, BackupError::Failed))
     }
 
     async fn update_history(
@@ -208,13 +176,4 @@ impl Backups {
 
 fn rule_of(source: &Source) -> Result<Option<BackupRule>> {
     BackupRule::of(&source.labels).map_err(|error| BackupError::Invalid(error.to_string()))
-}
-
-fn contains(source: &Source, target: &BackupTarget) -> bool {
-    match target {
-        BackupTarget::Volume { name, .. } => *name == source.name,
-        BackupTarget::Folder(path) => {
-            source.directory.as_ref().is_some_and(|it| Path::new(path).starts_with(it))
-        }
-    }
 }

@@ -8,7 +8,7 @@ use std::{
 
 use bramble_cluster::{Labels, NodeId, VolumeCopy, VolumeId, VolumeState, path_on_node};
 use bramble_containers::{HeldVolume, VolumeStore, host_path, probe_volume};
-use bramble_planner::backup::effective_labels;
+use bramble_planner::backup::{LOCKED_KEY, effective_labels, scheduled_stacks};
 use tokio::{sync::Mutex, time::timeout};
 
 use super::{
@@ -16,6 +16,7 @@ use super::{
     error::{BackupError, Result, cannot},
 };
 
+const LOCK_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a node spends measuring its bind mounts.
 const SIZE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Held while they are measured, so that a hung disk occupies only one thread.
@@ -81,7 +82,12 @@ impl Backups {
     /// Fetches the services' rules. If that fails, the last known rules stay in effect.
     pub(super) async fn refresh_rules(&self) -> Result<()> {
         let rules = self.cluster.rules().await?;
-        self.state.update(|saved| saved.rules = rules).await;
+        let update = self.state.update(|saved| {
+            let stacks: Vec<_> = rules.values().flat_map(scheduled_stacks).collect();
+            saved.stacks.retain(|stack, _| stacks.contains(&stack.as_str()));
+            saved.rules = rules;
+        });
+        update.await;
         Ok(())
     }
 
@@ -91,6 +97,17 @@ impl Backups {
             tracing::debug!(%error, "using the last known backup rules");
         }
         self.source(name).await
+    }
+
+    /// [`Self::current_source`], once no operation locks its application.
+    pub(super) async fn unlocked_source(&self, name: &str) -> Result<Source> {
+        let mut source = self.current_source(name).await?;
+        while source.labels.contains_key(LOCKED_KEY) {
+            tokio::time::sleep(LOCK_POLL_INTERVAL).await;
+            self.refresh_rules().await?;
+            source = self.source(name).await?;
+        }
+        Ok(source)
     }
 
     pub(super) async fn source(&self, name: &str) -> Result<Source> {

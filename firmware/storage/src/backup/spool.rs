@@ -104,12 +104,14 @@ impl Shared {
 }
 
 impl SpoolWriter {
-    /// Ends the stream with the outcome of whatever wrote it.
-    pub(super) fn close(mut self, outcome: Result<(), String>) {
+    /// Ends the stream with the outcome of whatever wrote it. Returns the writer's own failure.
+    pub(super) fn close(mut self, outcome: Result<(), String>) -> Result<(), String> {
         let outcome = outcome.and_then(|()| self.flush().map_err(|error| error.to_string()));
         let mut queue = self.shared.lock();
         // Once the reader has gone, the writer's failure is only a consequence.
-        queue.end = Some(if queue.is_abandoned { Ok(()) } else { outcome });
+        let end = if queue.is_abandoned { Ok(()) } else { outcome };
+        queue.end = Some(end.clone());
+        end
     }
 
     /// Moves the buffer to the file if there is space.
@@ -256,7 +258,7 @@ mod tests {
             assert_eq!(writer.shared.lock().in_memory, MEMORY_CHUNKS);
             reader.by_ref().take(5_000_000).read_to_end(&mut read).unwrap();
         }
-        writer.close(Ok(()));
+        writer.close(Ok(())).unwrap();
         reader.read_to_end(&mut read).unwrap();
         assert!(read == data().repeat(3));
     }
@@ -266,7 +268,7 @@ mod tests {
         let (mut writer, mut reader) = spool(None);
         std::thread::spawn(move || {
             writer.write_all(&data()).unwrap();
-            writer.close(Ok(()));
+            writer.close(Ok(())).unwrap();
         });
         let mut read = Vec::new();
         reader.read_to_end(&mut read).unwrap();

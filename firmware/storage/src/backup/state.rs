@@ -31,7 +31,19 @@ pub struct BackupState {
     pub(super) status_changed: Notify,
     /// Held while statuses are computed, so that older ones never overwrite newer ones.
     pub(super) reviewing: AsyncMutex<()>,
-    running: Mutex<BTreeMap<VolumeId, Arc<AsyncMutex<()>>>>,
+    running: Mutex<BTreeMap<(VolumeId, Turn), TurnLock>>,
+}
+
+type TurnLock = Arc<AsyncMutex<()>>;
+
+/// What only one backup of a volume may do at a time. The two are separate, so that a hung target
+/// does not block off-site backups.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Turn {
+    /// Writing to a target.
+    Store,
+    /// Reading the volume.
+    Read,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,6 +53,8 @@ pub(super) struct Saved {
     pub(super) rules: ServiceRules,
     /// By series, which is the id of a named volume.
     pub(super) history: BTreeMap<String, BackupHistory>,
+    /// The scheduled backups of stacks with a volume on this node, by name.
+    pub(super) stacks: BTreeMap<String, BackupHistory>,
     /// The repositories that this node has written to, which may outlive their labels.
     pub(super) repositories: BTreeSet<String>,
     /// The names of volumes that were created for a dump that is not loaded yet. A backup of one
@@ -71,7 +85,10 @@ impl BackupState {
 
     /// A health warning for each volume whose backup has failed or is overdue.
     pub fn warnings(&self) -> Vec<String> {
-        lock(&self.statuses).iter().filter_map(Status::warning).collect()
+        let stacks = self.saved().stacks.clone().into_iter().filter_map(|(stack, history)| {
+            Some(format!("stack {stack} is not backed up as a whole: {}", history.error?))
+        });
+        lock(&self.statuses).iter().filter_map(Status::warning).chain(stacks).collect()
     }
 
     /// [`Self::warnings`] by volume name.
@@ -127,12 +144,12 @@ impl BackupState {
         }
     }
 
-    /// Waits until no other backup of the volume is running.
-    pub(super) async fn exclusive(&self, volume: VolumeId) -> OwnedMutexGuard<()> {
+    /// Waits until no other backup of the volume has the turn.
+    pub(super) async fn exclusive(&self, volume: VolumeId, turn: Turn) -> OwnedMutexGuard<()> {
         let turn = {
             let mut running = lock(&self.running);
             running.retain(|_, turn| Arc::strong_count(turn) > 1);
-            Arc::clone(running.entry(volume).or_default())
+            Arc::clone(running.entry((volume, turn)).or_default())
         };
         turn.lock_owned().await
     }

@@ -39,11 +39,19 @@ impl Backups {
         &self,
         targets: &[BackupTarget],
     ) -> BTreeMap<String, Result<Vec<StoredBackup>>> {
+        self.list_with(targets, Repository::list).await
+    }
+
+    pub(super) async fn list_with<T: Send + 'static>(
+        &self,
+        targets: &[BackupTarget],
+        list: fn(&Repository) -> io::Result<T>,
+    ) -> BTreeMap<String, Result<T>> {
         let mut locations: BTreeSet<String> = self.state.saved().repositories.clone();
         let local = targets.iter().filter(|target| self.remote_node(target) == Ok(None));
         locations.extend(local.map(|target| target.on_node(None).to_string()));
         let listings = stream::iter(locations).map(|location| async move {
-            let listed = timeout(LIST_TIMEOUT, self.list_one(&location)).await;
+            let listed = timeout(LIST_TIMEOUT, self.list_one(&location, list)).await;
             let listed = listed.map_err(cannot(format!("list {location}"))).flatten();
             (location, listed)
         });
@@ -58,8 +66,16 @@ impl Backups {
         target: &BackupTarget,
         name: BackupName,
     ) -> Result<Box<dyn Read + Send>> {
+        self.open_named(target, name.to_string()).await
+    }
+
+    pub(super) async fn open_named(
+        &self,
+        target: &BackupTarget,
+        name: String,
+    ) -> Result<Box<dyn Read + Send>> {
         let repository = self.repository(target, false).await?;
-        let open = move || repository.open(&name).map_err(|it| not_opened(&name.to_string(), it));
+        let open = move || repository.open(&name).map_err(|it| not_opened(&name, it));
         Ok(Box::new(on_thread(open).await?))
     }
 
@@ -86,10 +102,16 @@ impl Backups {
         Ok(repository)
     }
 
-    async fn list_one(&self, location: &str) -> Result<Vec<StoredBackup>> {
-        let Some(target) = BackupTarget::parse(location) else { return Ok(Vec::new()) };
+    async fn list_one<T: Send + 'static>(
+        &self,
+        location: &str,
+        list: fn(&Repository) -> io::Result<T>,
+    ) -> Result<T> {
+        let Some(target) = BackupTarget::parse(location) else {
+            return Err(BackupError::NotFound(format!("{location} does not exist")));
+        };
         let repository = self.repository(&target, false).await?;
-        on_thread(move || repository.list().map_err(cannot(format!("list {target}")))).await
+        on_thread(move || list(&repository).map_err(cannot(format!("list {target}")))).await
     }
 
     async fn repository(&self, target: &BackupTarget, may_create: bool) -> Result<Repository> {

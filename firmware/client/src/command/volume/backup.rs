@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use bramble_api_types::volume::FinishedBackup;
 use bramble_cluster::BackupName;
 use clap::Args;
@@ -57,6 +57,11 @@ impl Backup {
         let kind = if content.is_some_and(|it| it == "application/x-tar") { "tar" } else { "dump" };
         let file =
             self.to.unwrap_or_else(|| format!("{}.{kind}.gz", BackupName::stem_of(volume)).into());
+        ensure!(
+            kind == "dump" || !is_dump(&file),
+            "volume {volume} is saved as files, because no running service dumps it: use a file \
+             name that ends in .tar.zst"
+        );
         save(response, &file).await?;
         if file != Path::new("-") {
             eprintln!("backed up volume {volume} on {hostname} to {}", file.display());

@@ -1,17 +1,20 @@
 //! The work that the leader gives to a volume's node. Each job carries the credentials, so workers
 //! store none.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
-use bramble_cluster::{ImageName, NodeId, OffsiteRepository, VolumeId};
+use bramble_cluster::{ImageName, NodeId, OffsiteRepository};
 use bramble_images::Progress;
 use bramble_recovery::RecoveryKey;
-use bramble_storage::backup::offsite::{Restic, ResticSetup, SavedGroup};
+use bramble_storage::backup::{
+    Participant,
+    offsite::{Restic, ResticSetup, SavedGroup},
+};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     Control, ControlError,
-    backups::local,
+    backups::{coordinator::parse_ids, local},
     images::{bring, pull},
     peer::{self, Call},
 };
@@ -33,6 +36,8 @@ pub struct SaveJob {
     /// Their IDs.
     pub(super) volumes: Vec<String>,
     pub(super) max_pause: Duration,
+    /// Leaders of earlier releases send none.
+    pub(super) participant: Option<Participant>,
 }
 
 /// What restic needs to read a repository on this node.
@@ -92,10 +97,8 @@ impl SaveJob {
     /// Runs the job on this node. Cancelling it resumes the services.
     pub async fn run(self, control: &Arc<Control>) -> Result<SavedGroup, ControlError> {
         let setup = self.remote.setup(control).await?;
-        let volumes: Result<BTreeSet<VolumeId>, _> =
-            self.volumes.iter().map(|id| id.parse()).collect();
-        let volumes = volumes.map_err(|error| ControlError::invalid(&error))?;
-        Ok(local(control).save_offsite(&setup, &volumes, self.max_pause).await?)
+        let volumes = parse_ids(&self.volumes)?;
+        Ok(local(control).save_offsite(&setup, &volumes, self.max_pause, self.participant).await?)
     }
 
     pub(super) async fn run_on(

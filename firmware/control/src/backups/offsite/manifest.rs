@@ -1,7 +1,8 @@
 //! The manifest: the snapshots that make up one backup.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
+use bramble_cluster::Timestamp;
 use bramble_storage::backup::offsite::{Restic, SavedVolume};
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +21,15 @@ pub(super) struct Manifest {
     pub(super) state: String,
     pub(super) images: Vec<SavedImage>,
     pub(super) volumes: Vec<SavedVolume>,
+    /// When the data of each volume was read, by ID.
+    #[serde(default)]
+    pub(super) saved_at: BTreeMap<String, Timestamp>,
+    /// The IDs of the volumes whose group could not be saved.
+    #[serde(default)]
+    pub(super) failed: BTreeSet<String>,
+    /// Those of them that have never been saved with their group.
+    #[serde(default)]
+    pub(super) separate: BTreeSet<String>,
     /// What is missing or older than the backup.
     pub(super) warnings: Vec<String>,
 }

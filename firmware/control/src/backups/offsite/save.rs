@@ -1,19 +1,22 @@
-//! Makes one backup: state, images, volumes, the manifest, and then retention.
+//! Makes one backup: images, volumes, state, the manifest, and then retention.
+
+mod volumes;
 
 use std::{sync::Arc, time::Duration};
 
-use bramble_cluster::{ClusterState, NodeId, NodeState, Offsite, OffsiteSettings};
-use bramble_planner::backup::offsite::{
-    Backup, Finished, backups, contents, descends_from, expired,
-};
+use bramble_cluster::{ClusterState, NodeId, NodeState, Offsite};
+use bramble_planner::backup::offsite::{Backup, Finished, backups, contents, expired, is_retry};
 use bramble_storage::backup::offsite::Restic;
 use tokio_util::io::StreamReader;
 
 use super::{
-    jobs::{Remote, SaveJob},
+    jobs::Remote,
     manifest::{IMAGE_FILE, MANIFEST_FILE, Manifest, STATE_FILE, SavedImage},
 };
 use crate::{Control, ControlError, cluster_backup};
+
+/// How long a backup waits for restores and rollbacks.
+const OPERATION_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A backup in progress.
 struct Draft<'a> {
@@ -24,6 +27,9 @@ struct Draft<'a> {
     previous: Result<Manifest, ControlError>,
     manifest: Manifest,
     added_bytes: u64,
+    /// Whether to save only the applications that the previous backup left out.
+    is_retry: bool,
+    has_new_data: bool,
 }
 
 pub(super) async fn back_up(
@@ -46,18 +52,40 @@ pub(super) async fn back_up(
         let exists = |id: &str| before.iter().any(|it| it.id.starts_with(id));
         previous.images.retain(|it| exists(&it.snapshot));
         previous.volumes.retain(|volume| volume.snapshots().all(exists));
+        // Earlier releases recorded no times.
+        let created_at = last.map(|last| last.created_at).unwrap_or_default();
+        for volume in &previous.volumes {
+            previous.saved_at.entry(volume.id.to_string()).or_insert(created_at);
+        }
     }
     let manifest = Manifest::default();
-    let mut draft = Draft { control, remote, restic, previous, manifest, added_bytes: 0 };
+    let is_retry = is_retry(offsite, (control.cluster.now)());
+    let mut draft = Draft {
+        control,
+        remote,
+        restic,
+        previous,
+        manifest,
+        added_bytes: 0,
+        is_retry,
+        has_new_data: false,
+    };
 
+    wait_for_operations(control, offsite).await;
     let exported = cluster_backup::export_state(control).await?;
     let (state, created_at) = (control.cluster.state(), (control.cluster.now)());
-    draft.save_state(exported).await?;
+    draft.save_images(&exported).await?;
     draft.keep_unavailable_images(&state);
     draft.save_volumes(&state, &offsite.settings).await?;
 
-    draft.manifest.format = draft.manifest.required_format();
-    let Draft { remote, restic, manifest, added_bytes, .. } = draft;
+    let Draft { remote, restic, mut manifest, added_bytes, has_new_data, .. } = draft;
+    // Another manifest of the same data would only expire an older backup.
+    if is_retry && !has_new_data && !manifest.warnings.is_empty() {
+        return Ok(finished(offsite.report.history.file.clone(), 0, manifest));
+    }
+    let saved = restic.save_stream(STATE_FILE, &exported[..]).await?;
+    manifest.state = saved.snapshot_id;
+    manifest.format = manifest.required_format();
     let backup = Backup {
         cluster: remote.cluster,
         sequence: older.first().map_or(0, |it| it.sequence).saturating_add(1),
@@ -74,18 +102,34 @@ pub(super) async fn back_up(
         restic.forget(&manifests, false).await?;
         restic.forget(&data, true).await
     };
-    let mut warnings = manifest.warnings;
-    warnings.extend(deleted.await.err().map(|it| format!("old backups were not deleted: {it}")));
-    Ok(Finished { id, added_bytes, warnings })
+    let mut finished = finished(id, added_bytes + saved.data_added, manifest);
+    let failure = deleted.await.err();
+    finished.warnings.extend(failure.map(|error| format!("old backups were not deleted: {error}")));
+    Ok(finished)
+}
+
+fn finished(
+    id: String,
+    added_bytes: u64,
+    Manifest { saved_at, warnings, .. }: Manifest,
+) -> Finished {
+    let saved = saved_at.iter().filter_map(|(id, time)| Some((id.parse().ok()?, *time))).collect();
+    Finished { id, added_bytes, saved, is_incomplete: !warnings.is_empty(), warnings }
+}
+
+/// An application that stays locked for longer is left for a retry.
+async fn wait_for_operations(control: &Control, offsite: &Offsite) {
+    let mut states = control.cluster.states.clone();
+    let unlocked = states.wait_for(|state| {
+        !contents(state, &offsite.settings.exclude).iter().any(|group| group.is_locked(state))
+    });
+    let _ = tokio::time::timeout(OPERATION_TIMEOUT, unlocked).await;
 }
 
 impl Draft<'_> {
-    /// Saves the state and the images that no registry has.
-    async fn save_state(&mut self, state: Vec<u8>) -> Result<(), ControlError> {
-        let saved = self.restic.save_stream(STATE_FILE, &state[..]).await?;
-        self.manifest.state = saved.snapshot_id;
-        self.added_bytes += saved.data_added;
-        for image in cluster_backup::own_images(self.control, &state).await? {
+    /// Saves the images of an exported state that no registry has.
+    async fn save_images(&mut self, state: &[u8]) -> Result<(), ControlError> {
+        for image in cluster_backup::own_images(self.control, state).await? {
             let known = self.previous.as_ref().ok().and_then(|previous| {
                 previous
                     .images
@@ -101,6 +145,7 @@ impl Draft<'_> {
                     let saved =
                         self.restic.save_stream(IMAGE_FILE, StreamReader::new(archive)).await?;
                     self.added_bytes += saved.data_added;
+                    self.has_new_data = true;
                     self.manifest.images.push(SavedImage { image, snapshot: saved.snapshot_id });
                 }
                 // A node that is down must not keep the other nodes' data from being saved.
@@ -122,42 +167,5 @@ impl Draft<'_> {
                 self.manifest.images.push(saved);
             }
         }
-    }
-
-    async fn save_volumes(
-        &mut self,
-        state: &ClusterState,
-        settings: &OffsiteSettings,
-    ) -> Result<(), ControlError> {
-        let contents = contents(state, &settings.exclude);
-        for volume in contents.unavailable {
-            // Without the previous manifest, retention could delete the volume's last copy.
-            let previous = self.previous.as_ref().map_err(Clone::clone)?;
-            let earlier = previous.volumes.iter().find(|it| descends_from(volume, it.id));
-            let effect = earlier.map_or("is missing", |_| "has the data of an earlier backup");
-            let (name, host) = (&volume.copy.name, &volume.hostname);
-            self.manifest
-                .warnings
-                .push(format!("volume {name} on {host} was unavailable and {effect}"));
-            let earlier =
-                earlier.filter(|new| self.manifest.volumes.iter().all(|it| it.id != new.id));
-            self.manifest.volumes.extend(earlier.cloned());
-        }
-        let max_pause = Duration::from_secs(settings.max_pause_seconds);
-        for group in contents.groups {
-            let job = SaveJob {
-                remote: self.remote.clone(),
-                volumes: group.volumes.iter().map(ToString::to_string).collect(),
-                max_pause,
-            };
-            let saved = job.run_on(self.control, group.node).await.map_err(|error| {
-                let volumes = group.volumes.iter().filter_map(|id| state.volumes().get(*id));
-                let names: Vec<_> = volumes.map(|it| it.copy.name.as_str()).collect();
-                ControlError::Unavailable(format!("cannot save {}: {error}", names.join(", ")))
-            })?;
-            self.added_bytes += saved.added_bytes;
-            self.manifest.volumes.extend(saved.volumes);
-        }
-        Ok(())
     }
 }

@@ -5,7 +5,9 @@ use bramble_cluster::{
 };
 use proptest::prelude::{any, proptest};
 
-use super::{Backup, Finished, Snapshot, backups, expired, is_due, report, select, warnings};
+use super::{
+    Backup, Finished, Snapshot, backups, expired, is_due, is_retry, report, select, warnings,
+};
 use crate::world::World;
 
 const DAY: Duration = Duration::from_secs(86_400);
@@ -122,7 +124,11 @@ fn backups_follow_requests_and_the_schedule_and_warn_until_one_succeeds() {
     let failed = apply(finish(&requested, Err("no route".to_owned())));
     assert_eq!(warnings(&failed, now), ["the off-site backup failed: no route"]);
     assert!(!is_due(&failed, now) && is_due(&failed, now + Duration::from_secs(30)));
-    let done = apply(finish(&failed, Ok(Finished::default())));
+    let partial = Finished { id: "new".to_owned(), is_incomplete: true, ..Finished::default() };
+    let (partial, later) = (apply(finish(&failed, Ok(partial))), now + Duration::from_secs(60));
+    assert!(is_due(&partial, later) && is_retry(&partial, later));
+    assert!(!is_retry(&partial, now + DAY) && !is_retry(&failed, later));
+    let done = apply(finish(&partial, Ok(Finished::default())));
     assert!(!is_due(&done, now) && warnings(&done, now).is_empty() && is_due(&done, now + DAY));
     assert_eq!(warnings(&done, now + DAY * 2), ["the off-site backup is overdue"]);
 }

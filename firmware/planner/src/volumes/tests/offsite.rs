@@ -80,7 +80,7 @@ fn a_restored_volume_that_is_lost_again_uses_its_predecessor_s_backup() {
 
     site.destroy(3);
     let state = &site.world.state;
-    let unavailable = contents(state, &[].into()).unavailable;
+    let unavailable = contents(state, &[].into()).remove(0).volumes;
     assert!(matches!(unavailable[..], [only] if descends_from(only, saved)));
     assert_eq!(lost_volume(state, saved).unwrap().copy.id, restored);
     assert_eq!(destination(&site, "data", saved, false).unwrap().node, id(1));

@@ -4,7 +4,6 @@
 //! staged on this node. They are uploaded afterwards, as a second snapshot for each changed volume.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
     fs::{self, File, Metadata},
     io::{self, BufRead, BufReader},
     os::unix::fs::MetadataExt,
@@ -13,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use bramble_cluster::{BACKUP_COMMAND_LABEL, BACKUP_RESTORE_LABEL, VolumeId};
+use bramble_cluster::BACKUP_COMMAND_LABEL;
 use bramble_containers::VisitedVolume;
 use bramble_images::TrackedFiles;
 use rustix::fs::{fstatvfs, syncfs};
@@ -22,15 +21,16 @@ use tokio::time::{sleep, timeout};
 use tokio_util::io::SyncIoBridge;
 
 use super::{
-    CHANGES_FILE, DUMP_FILE, Form, POLL_INTERVAL, SavedVolume,
+    CHANGES_FILE, Form, POLL_INTERVAL, SavedVolume,
     container::{ResticSetup, bind},
     live,
     restic::{Restic, Summary},
-    snapshot_path, wait_for_map,
+    snapshot_path,
 };
 use crate::backup::{
     context::{Backups, on_thread},
     error::{BackupError, Result, cannot},
+    moment::replaced,
     source::Source,
     spool::{CHUNK_BYTES, SpoolReader, SpoolWriter, spool, unnamed_file},
 };
@@ -53,97 +53,6 @@ struct Opened {
 }
 
 impl Backups {
-    /// Saves volumes of this node. Cancelling it resumes their services.
-    pub async fn save_offsite(
-        &self,
-        setup: &ResticSetup,
-        volumes: &BTreeSet<VolumeId>,
-        max_pause: Duration,
-    ) -> Result<SavedGroup> {
-        let are_local = || volumes.iter().all(|id| self.local_name(*id).is_some());
-        wait_for_map(are_local).await;
-        // The container's mounts must not delay a move or a failover.
-        let moved = async {
-            while are_local() {
-                sleep(POLL_INTERVAL).await;
-            }
-        };
-        tokio::select! {
-            saved = Box::pin(self.save_group(setup, volumes, max_pause)) => saved,
-            () = moved => Err(replaced()),
-        }
-    }
-
-    fn local_name(&self, id: VolumeId) -> Option<String> {
-        let (map, node) = (self.cluster.map(), self.cluster.node());
-        let volume = map.volumes.get(&id).filter(|it| it.node == node && it.is_usable())?;
-        Some(volume.copy.name.clone())
-    }
-
-    async fn save_group(
-        &self,
-        setup: &ResticSetup,
-        volumes: &BTreeSet<VolumeId>,
-        max_pause: Duration,
-    ) -> Result<SavedGroup> {
-        self.refresh_rules().await?;
-        let (mut files, mut dumps) = (Vec::new(), BTreeMap::<_, Vec<Source>>::new());
-        for id in volumes {
-            let name = self.local_name(*id).ok_or_else(replaced)?;
-            let source = self.source(&name).await?;
-            if source.id != *id {
-                return Err(replaced());
-            }
-            if self.is_awaiting_dump(&name).await? {
-                return Err(BackupError::Conflict(format!("the restore of {name} is unfinished")));
-            }
-            // A dump without a restore command could not bring the service back.
-            let command = source
-                .command(BACKUP_RESTORE_LABEL)
-                .and_then(|_| source.command(BACKUP_COMMAND_LABEL));
-            match command.map(str::to_owned).zip(self.container(&source).await) {
-                Some(dump) => dumps.entry(dump).or_default().push(source),
-                None => files.push(source),
-            }
-        }
-        let mut saved = SavedGroup::default();
-        for ((command, _), sources) in dumps {
-            let restic = Restic::start(setup, Vec::new()).await?;
-            let dump = self.start_dump(&sources[0], &command).await?;
-            let feed = |stdin| {
-                let stdin = SyncIoBridge::new(stdin);
-                on_thread(move || dump.write(stdin))
-            };
-            let summary = restic.save_piped(DUMP_FILE, feed).await?;
-            saved.add(&summary, sources.iter().map(|source| (source, Form::Dump)));
-        }
-        if !files.is_empty() {
-            let pause = self.pause_group(&files);
-            let group = self.save_files(setup, files.clone(), max_pause, pause).await?;
-            saved.added_bytes += group.added_bytes;
-            saved.volumes.extend(group.volumes);
-        }
-        Ok(saved)
-    }
-
-    async fn pause_group(&self, sources: &[Source]) -> Result<impl Send> {
-        let (mut turns, mut holds) = (Vec::new(), BTreeMap::new());
-        for source in sources {
-            turns.push(self.state.exclusive(source.id).await);
-        }
-        for source in sources {
-            // Two volumes may name one directory, which can be held only once.
-            let path = self.open_source(source.clone()).await?.path;
-            if let std::collections::btree_map::Entry::Vacant(vacant) = holds.entry(path) {
-                vacant.insert(self.hold(source).await?);
-            }
-        }
-        for held in holds.values_mut() {
-            held.pause_users().await.map_err(cannot("pause the volume's containers"))?;
-        }
-        Ok((holds, turns))
-    }
-
     async fn open_source(&self, source: Source) -> Result<Opened> {
         self.require_present(&source).await?;
         let action = format!("read volume {}", source.name);
@@ -227,7 +136,11 @@ impl Backups {
 }
 
 impl SavedGroup {
-    fn add<'a>(&mut self, summary: &Summary, sources: impl Iterator<Item = (&'a Source, Form)>) {
+    pub(super) fn add<'a>(
+        &mut self,
+        summary: &Summary,
+        sources: impl Iterator<Item = (&'a Source, Form)>,
+    ) {
         self.added_bytes += summary.data_added;
         self.volumes.extend(sources.map(|(source, form)| SavedVolume {
             id: source.id,
@@ -236,10 +149,6 @@ impl SavedGroup {
             form,
         }));
     }
-}
-
-fn replaced() -> BackupError {
-    BackupError::Unavailable("a volume was moved, replaced or removed during the backup".to_owned())
 }
 
 async fn while_paused<G, T>(
@@ -268,8 +177,7 @@ async fn stage(
         let action = format!("stage the changes of {}", opened.source.name);
         on_thread(move || {
             let packed = tracked.pack_changes(&mut writer).map_err(cannot(action));
-            writer.close(packed.clone().map_err(|error| error.to_string()));
-            packed
+            writer.close(packed.map_err(|error| error.to_string())).map_err(BackupError::Failed)
         })
         .await?;
     }

@@ -37,7 +37,10 @@ impl Backups {
         // Restores of one volume share a staging directory, so they take turns until it is deleted.
         let _turn = self
             .state
-            .exclusive(VolumeId::derive(self.cluster.node(), &volume.part.name, u64::MAX))
+            .exclusive(
+                VolumeId::derive(self.cluster.node(), &volume.part.name, u64::MAX),
+                crate::backup::state::Turn::Store,
+            )
             .await;
         let held = volume.hold().await?;
         if !may_stop && loader.is_none() {

@@ -1,0 +1,138 @@
+//! Saves each application. One that fails keeps its previous snapshots, which are consistent with
+//! each other, and does not stop the others.
+
+use std::time::Duration;
+
+use bramble_cluster::{ClusterState, OffsiteSettings, Volume};
+use bramble_planner::backup::{
+    Group, groups,
+    offsite::{contents, descends_from},
+};
+use bramble_storage::backup::offsite::SavedVolume;
+use tokio::time::{Instant, timeout_at};
+
+use super::Draft;
+use crate::{
+    ControlError,
+    backups::{coordinator, offsite::jobs::SaveJob},
+};
+
+/// Ends the upload of an application that hangs. A retry reuses what it has uploaded.
+const GROUP_TIMEOUT: Duration = Duration::from_secs(6 * 3_600);
+/// Leaves time for the manifest within the limit of an attempt.
+const VOLUMES_TIMEOUT: Duration = Duration::from_secs(22 * 3_600);
+
+#[derive(Clone, Copy)]
+struct Limits {
+    max_pause: Duration,
+    deadline: Instant,
+}
+
+impl Draft<'_> {
+    pub(super) async fn save_volumes(
+        &mut self,
+        state: &ClusterState,
+        settings: &OffsiteSettings,
+    ) -> Result<(), ControlError> {
+        let max_pause = Duration::from_secs(settings.max_pause_seconds);
+        let limits = Limits { max_pause, deadline: Instant::now() + VOLUMES_TIMEOUT };
+        for group in contents(state, &settings.exclude) {
+            if self.is_retry && group.volumes.iter().all(|volume| self.was_saved(volume)) {
+                for volume in &group.volumes {
+                    self.carry_forward(volume);
+                }
+            } else if let Err(error) = self.save_group(state, &group, limits).await {
+                let effects = self.salvage(state, &group, limits).await?;
+                let names = Vec::from_iter(group.volumes.iter().map(|volume| &*volume.copy.name));
+                let warning = format!("cannot save {}: {error}; {effects}", names.join(", "));
+                self.manifest.warnings.push(warning);
+            }
+        }
+        Ok(())
+    }
+
+    async fn save_group(
+        &mut self,
+        state: &ClusterState,
+        group: &Group<'_>,
+        Limits { max_pause, deadline }: Limits,
+    ) -> Result<(), ControlError> {
+        let (control, remote) = (self.control, &self.remote);
+        let started = (control.cluster.now)();
+        let jobs = coordinator::capture(control, state, group, |node, volumes, participant| {
+            let participant = Some(participant);
+            SaveJob { remote: remote.clone(), volumes, max_pause, participant }
+                .run_on(control, node)
+        });
+        let parts = timeout_at(deadline.min(Instant::now() + GROUP_TIMEOUT), jobs).await;
+        for part in
+            parts.map_err(|_| ControlError::Unavailable("the upload timed out".to_owned()))??
+        {
+            self.added_bytes += part.added_bytes;
+            let times = part.volumes.iter().map(|saved| (saved.id.to_string(), started));
+            self.manifest.saved_at.extend(times);
+            self.manifest.volumes.extend(part.volumes);
+        }
+        self.has_new_data = true;
+        Ok(())
+    }
+
+    /// Fills in for a group that failed, and describes the result. A volume that belongs to no
+    /// consistent set yet is saved alone, which is better than not at all.
+    async fn salvage(
+        &mut self,
+        state: &ClusterState,
+        group: &Group<'_>,
+        limits: Limits,
+    ) -> Result<String, ControlError> {
+        // Without the previous manifest, retention could delete a volume's last copy.
+        let separate = self.previous.as_ref().map_err(Clone::clone)?.separate.clone();
+        let mut effects = Vec::new();
+        for &volume in &group.volumes {
+            let id = volume.copy.id.to_string();
+            let is_separate = separate.contains(&id) || self.earlier(volume).is_none();
+            self.manifest.separate.extend(is_separate.then(|| id.clone()));
+            self.manifest.failed.insert(id);
+            let alone = groups(state, [volume]).remove(0);
+            let may_try = is_separate && !self.is_retry && group.volumes.len() > 1;
+            let effect = if may_try && self.save_group(state, &alone, limits).await.is_ok() {
+                "was saved separately"
+            } else if self.carry_forward(volume) {
+                "has the data of an earlier backup"
+            } else {
+                "is missing"
+            };
+            effects.push(format!("{} {effect}", volume.copy.name));
+        }
+        Ok(effects.join(", "))
+    }
+
+    fn earlier(&self, volume: &Volume) -> Option<&SavedVolume> {
+        let all = &self.previous.as_ref().ok()?.volumes;
+        let own = all.iter().find(|saved| saved.id == volume.copy.id);
+        own.or_else(|| all.iter().find(|saved| descends_from(volume, saved.id)))
+    }
+
+    /// Whether the previous backup saved a volume together with its group.
+    fn was_saved(&self, volume: &Volume) -> bool {
+        let id = volume.copy.id;
+        self.earlier(volume).is_some_and(|saved| saved.id == id)
+            && self
+                .previous
+                .as_ref()
+                .is_ok_and(|previous| !previous.failed.contains(&id.to_string()))
+    }
+
+    /// Returns whether the previous backup has the volume.
+    fn carry_forward(&mut self, volume: &Volume) -> bool {
+        let (Some(earlier), Ok(previous)) = (self.earlier(volume).cloned(), &self.previous) else {
+            return false;
+        };
+        if self.manifest.volumes.iter().all(|saved| saved.id != earlier.id) {
+            let id = earlier.id.to_string();
+            self.manifest.saved_at.extend(previous.saved_at.get(&id).map(|time| (id, *time)));
+            self.manifest.volumes.push(earlier);
+        }
+        true
+    }
+}

@@ -1,0 +1,119 @@
+//! The work that the leader gives to the nodes of a stack's volumes and of its target.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use bramble_cluster::{BackupTarget, NodeId};
+use bramble_storage::backup::{Inventory, Participant, StackFile, StoredVolume};
+use hyper::{Request, StatusCode};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use super::stored::{Header, file_path, hostname};
+use crate::{
+    Control, ControlError,
+    backups::{coordinator::parse_ids, local, location},
+    peer::{self, Call},
+    transfers::{Chunks, reader},
+};
+
+/// A request that any node can run.
+pub trait Job: Serialize + DeserializeOwned + Send + Sync + 'static {
+    /// Its route.
+    const ROUTE: &'static str;
+    /// Its response.
+    type Output: Serialize + DeserializeOwned + Send;
+
+    /// Runs it on this node.
+    fn run(
+        self,
+        control: &Arc<Control>,
+    ) -> impl Future<Output = Result<Self::Output, ControlError>> + Send;
+}
+
+/// Opens a target for writing, and lists it.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Prepare {
+    pub(super) target: String,
+}
+
+/// Backs up volumes, and returns their files by volume ID. Cancelling it resumes the containers.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Capture {
+    pub(super) target: String,
+    pub(super) volumes: Vec<String>,
+    pub(super) participant: Participant,
+}
+
+/// Tells a node's scheduler of a complete backup. With `keep`, the node applies retention.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Finish {
+    pub(super) target: String,
+    pub(super) stack: String,
+    pub(super) keep: Option<usize>,
+}
+
+impl Job for Prepare {
+    const ROUTE: &'static str = "/bramble/stack-backups/jobs/prepare";
+    type Output = Inventory<Header>;
+
+    async fn run(self, control: &Arc<Control>) -> Result<Self::Output, ControlError> {
+        Ok(local(control).prepared_inventory(&location(&self.target)?).await?)
+    }
+}
+
+impl Job for Capture {
+    const ROUTE: &'static str = "/bramble/stack-backups/jobs/capture";
+    type Output = BTreeMap<String, StoredVolume>;
+
+    async fn run(self, control: &Arc<Control>) -> Result<Self::Output, ControlError> {
+        let (volumes, target) = (parse_ids(&self.volumes)?, location(&self.target)?);
+        Ok(Box::pin(local(control).back_up_part(&volumes, &target, self.participant)).await?)
+    }
+}
+
+impl Job for Finish {
+    const ROUTE: &'static str = "/bramble/stack-backups/jobs/finish";
+    type Output = ();
+
+    async fn run(self, control: &Arc<Control>) -> Result<(), ControlError> {
+        let (backups, target) = (local(control), location(&self.target)?);
+        backups.record_stack(&self.stack, &target).await;
+        let Some(keep) = self.keep else { return Ok(()) };
+        Ok(backups.expire_stack(&target, self.stack, keep).await?)
+    }
+}
+
+/// Runs a job on a node, and names the node in an error.
+pub(super) async fn run_on<J: Job>(
+    control: &Arc<Control>,
+    node: NodeId,
+    job: J,
+) -> Result<J::Output, ControlError> {
+    let result = match node == control.cluster.node {
+        true => job.run(control).await,
+        false => peer::call(control, node, &Call::post(J::ROUTE, &job)).await,
+    };
+    result.map_err(|error| {
+        let cause = match error.status() {
+            StatusCode::NOT_IMPLEMENTED => "its release has no stack backups: update it".to_owned(),
+            _ => error.to_string(),
+        };
+        ControlError::Unavailable(format!("{}: {cause}", hostname(control, node)))
+    })
+}
+
+/// Stores a manifest or an image on a node.
+pub(super) async fn store_on(
+    control: &Arc<Control>,
+    node: NodeId,
+    target: &BackupTarget,
+    file: StackFile,
+    data: Chunks,
+) -> Result<(), ControlError> {
+    let body = peer::stream_body(data);
+    if node == control.cluster.node {
+        return Ok(local(control).store_stack_file(target, file, reader(body)).await?);
+    }
+    let request = Request::put(file_path(&file, target)).body(body);
+    let request = request.map_err(|error| ControlError::internal(&error))?;
+    peer::json(peer::send(control, node, request).await?).await
+}

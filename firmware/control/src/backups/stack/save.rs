@@ -1,0 +1,271 @@
+//! Makes one stack backup on the leader: images, volumes, the manifest, and then retention.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use bramble_api_types::{
+    json::rfc3339,
+    stack_backup::{StackBackup, StackBackupEvent, StackImage, StackManifest, StackVolume},
+};
+use bramble_cluster::{BACKUP_TARGET_LABEL, BackupName, BackupTarget, ClusterState, NodeId};
+use bramble_planner::backup::{Group, stack_group, stack_keep, stack_targets};
+use bramble_storage::backup::{MANIFEST_BYTES, StackFile, StoredVolume};
+use bytes::Bytes;
+use futures_util::{StreamExt, stream};
+use tokio::{
+    sync::{Mutex as AsyncMutex, mpsc},
+    time::timeout,
+};
+
+use super::{
+    definition,
+    jobs::{Capture, Finish, Prepare, run_on, store_on},
+    stored::{Views, assemble, hostname},
+};
+use crate::{
+    Control, ControlError,
+    backups::{coordinator, local, location},
+    cluster_backup,
+    transfers::PROGRESS_LINES,
+};
+
+/// Ends a backup whose target hangs.
+const BACKUP_TIMEOUT: Duration = Duration::from_secs(24 * 3_600);
+/// How long a node may take to open and list a target.
+const TARGET_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A backup in progress.
+struct Draft<'a> {
+    control: &'a Arc<Control>,
+    state: &'a ClusterState,
+    stack: &'a str,
+    group: Group<'a>,
+    target: &'a BackupTarget,
+    /// The nodes that write to the target. The first gets the images.
+    holders: Vec<NodeId>,
+    events: &'a mpsc::Sender<StackBackupEvent>,
+}
+
+/// Starts a backup and returns its events. It continues if they are dropped. While the stack is
+/// busy, a scheduled backup is postponed and any other waits.
+pub fn start(
+    control: Arc<Control>,
+    stack: String,
+    target: Option<BackupTarget>,
+    is_scheduled: bool,
+) -> Result<mpsc::Receiver<StackBackupEvent>, ControlError> {
+    let state = control.cluster.state();
+    require_stack(&state, &stack)?;
+    let target = target.map_or_else(|| labelled_target(&state, &stack), Ok)?;
+    let (events, receiver) = mpsc::channel(PROGRESS_LINES);
+    bramble_threads::spawn(async move {
+        let backup = Box::pin(run(&control, &stack, &target, is_scheduled, &events));
+        let last = match timeout(BACKUP_TIMEOUT, backup).await {
+            Ok(Ok(last)) => last,
+            Ok(Err(error)) => StackBackupEvent::Error(error.to_string()),
+            Err(_) => StackBackupEvent::Error("it did not finish within 24 hours".to_owned()),
+        };
+        if let StackBackupEvent::Error(error) = &last {
+            tracing::warn!(stack, error, "stack backup failed");
+        }
+        let _ = events.send(last).await;
+    });
+    Ok(receiver)
+}
+
+async fn run(
+    control: &Arc<Control>,
+    stack: &str,
+    target: &BackupTarget,
+    is_scheduled: bool,
+    events: &mpsc::Sender<StackBackupEvent>,
+) -> Result<StackBackupEvent, ControlError> {
+    let is_free = |state: &Arc<ClusterState>| !stack_group(state, stack).is_locked(state);
+    let turn = turn_of(stack, target);
+    let taken = turn.try_lock().ok();
+    if taken.is_none() || !is_free(&control.cluster.state()) {
+        if is_scheduled {
+            return Ok(StackBackupEvent::Postponed {});
+        }
+        report(events, format!("waiting for another backup or operation of stack {stack}"));
+    }
+    let _turn = match taken {
+        Some(taken) => taken,
+        None => turn.lock().await,
+    };
+    let mut states = control.cluster.states.clone();
+    let state = states.wait_for(is_free).await.map(|state| Arc::clone(&state));
+    let state = &*state.map_err(|error| ControlError::internal(&error))?;
+    require_stack(state, stack)?;
+    let group = stack_group(state, stack);
+    coordinator::require_readable(state, &group)?;
+    let is_on_one_node = matches!(target, BackupTarget::Volume { node: Some(_), .. });
+    let holders = match is_on_one_node || group.volumes.is_empty() {
+        true => vec![local(control).remote_node(target)?.unwrap_or(control.cluster.node)],
+        false => group.by_node().into_keys().collect(),
+    };
+    let backup = Draft { control, state, stack, group, target, holders, events }.save().await?;
+    tracing::info!(name = backup.contents.name, "stack backup finished");
+    Ok(StackBackupEvent::Done(Box::new(backup)))
+}
+
+impl Draft<'_> {
+    async fn save(self) -> Result<StackBackup, ControlError> {
+        let mut manifest = definition::manifest(self.state, self.stack);
+        let contents = &mut manifest.contents;
+        contents.images = self.save_images(&self.views().await?).await?;
+        contents.created_at = rfc3339((self.control.cluster.now)());
+        contents.volumes = self.save_volumes().await?;
+        let views = self.views().await?;
+        for image in &mut contents.images {
+            image.bytes =
+                views[&self.holders[0]].files.get(&image.file).copied().unwrap_or_default();
+        }
+        contents.sequence = last_sequence(&views, self.stack).saturating_add(1);
+        let stamp = format!("{:.19}Z", contents.created_at).replace(['-', ':'], "");
+        contents.name =
+            format!("{}-{stamp}-{}", BackupName::stem_of(self.stack), contents.sequence);
+        let backup = self.publish(&manifest).await?;
+        self.finish().await;
+        Ok(backup)
+    }
+
+    async fn views(&self) -> Result<Views, ControlError> {
+        let (mut views, target) = (Views::new(), self.target);
+        for &node in &self.holders {
+            let listing = run_on(self.control, node, Prepare { target: target.to_string() });
+            let view = timeout(TARGET_TIMEOUT, listing).await.map_err(|_| {
+                let host = hostname(self.control, node);
+                ControlError::Unavailable(format!("{host}: target {target} does not respond"))
+            });
+            views.insert(node, view??);
+        }
+        Ok(views)
+    }
+
+    async fn save_images(&self, views: &Views) -> Result<Vec<StackImage>, ControlError> {
+        let (control, holder) = (self.control, self.holders[0]);
+        let needed = definition::images(self.state, self.stack);
+        let exported = cluster_backup::export_state(control).await?;
+        let mut images = cluster_backup::own_images(control, &exported).await?;
+        images.retain(|image| needed.contains(&image.digest));
+        let mut saved = Vec::new();
+        for image in images {
+            let stored = StackFile::image(image.digest);
+            let file = stored.to_string();
+            if !views[&holder].files.contains_key(&file) {
+                report(self.events, format!("saving image {}", image.label()));
+                let archive = cluster_backup::export_image(control, &image).await?;
+                store_on(control, holder, self.target, stored, archive).await?;
+            }
+            saved.push(StackImage {
+                digest: image.digest.to_string(),
+                names: image.names,
+                file,
+                bytes: 0,
+            });
+        }
+        Ok(saved)
+    }
+
+    async fn save_volumes(&self) -> Result<Vec<StackVolume>, ControlError> {
+        let Self { control, state, group, target, .. } = self;
+        for volume in &group.volumes {
+            report(
+                self.events,
+                format!("saving volume {} on {}", volume.copy.name, volume.hostname),
+            );
+        }
+        let parts = coordinator::capture(control, state, group, |node, volumes, participant| {
+            run_on(control, node, Capture { target: target.to_string(), volumes, participant })
+        });
+        let mut files: BTreeMap<_, _> = parts.await?.into_iter().flatten().collect();
+        let volumes = group.volumes.iter().map(|volume| {
+            let (id, name) = (volume.copy.id.to_string(), volume.copy.name.clone());
+            let unsaved = || ControlError::Internal(format!("volume {name} was not saved"));
+            let StoredVolume { file, bytes, is_file } = files.remove(&id).ok_or_else(unsaved)?;
+            let (labels, hostname) = (volume.copy.labels.clone(), volume.hostname.clone());
+            Ok(StackVolume { id, name, labels, is_file, hostname, file, bytes })
+        });
+        volumes.collect()
+    }
+
+    /// Writes the manifest, and checks that the backup is listed.
+    async fn publish(&self, manifest: &StackManifest) -> Result<StackBackup, ControlError> {
+        let name = &manifest.contents.name;
+        let bytes = serde_json::to_vec(manifest).map_err(|error| ControlError::internal(&error))?;
+        let file = StackFile::manifest(name).filter(|_| bytes.len() as u64 <= MANIFEST_BYTES);
+        let file = file.ok_or_else(|| {
+            ControlError::BadRequest("the stack's name or definition is too long".to_owned())
+        })?;
+        let bytes = Bytes::from(bytes);
+        for &node in &self.holders {
+            let data = stream::iter([Ok(bytes.clone())]).boxed();
+            store_on(self.control, node, self.target, file.clone(), data).await?;
+        }
+        let location = self.target.on_node(None).to_string();
+        let listed = assemble(self.control, &location, &self.views().await?, Some(self.stack));
+        let backup = listed.backups.into_iter().find(|backup| backup.contents.name == *name);
+        backup.ok_or_else(|| ControlError::Conflict(listed.warnings.join("; ")))
+    }
+
+    async fn finish(&self) {
+        let keep = stack_keep(self.state, &self.group, self.target);
+        let nodes: BTreeSet<_> =
+            self.group.by_node().into_keys().chain(self.holders.clone()).collect();
+        for node in nodes {
+            let keep = keep.filter(|_| self.holders.contains(&node));
+            let job =
+                Finish { target: self.target.to_string(), stack: self.stack.to_owned(), keep };
+            if let Err(error) = run_on(self.control, node, job).await {
+                tracing::warn!(stack = self.stack, %error, "failed to delete old stack backups");
+                report(self.events, format!("warning: old backups may remain: {error}"));
+            }
+        }
+    }
+}
+
+/// A slow or absent client must not delay the backup.
+fn report(events: &mpsc::Sender<StackBackupEvent>, message: String) {
+    let _ = events.try_send(StackBackupEvent::Progress(message));
+}
+
+fn last_sequence(views: &Views, stack: &str) -> u64 {
+    let headers = views.values().flat_map(|view| view.manifests.values().flatten());
+    let own = headers.filter(|header| header.contents.stack == stack);
+    own.map(|header| header.contents.sequence).max().unwrap_or(0)
+}
+
+/// The lock that orders the backups of a stack to a target.
+fn turn_of(stack: &str, target: &BackupTarget) -> Arc<AsyncMutex<()>> {
+    static TURNS: Mutex<BTreeMap<String, Arc<AsyncMutex<()>>>> = Mutex::new(BTreeMap::new());
+    let mut turns = TURNS.lock().unwrap_or_else(PoisonError::into_inner);
+    turns.retain(|_, turn| Arc::strong_count(turn) > 1);
+    Arc::clone(turns.entry(format!("{stack} {target}")).or_default())
+}
+
+fn require_stack(state: &ClusterState, stack: &str) -> Result<(), ControlError> {
+    if state.services_of(stack).next().is_none() {
+        return Err(ControlError::NotFound { kind: "stack", name: stack.to_owned() });
+    }
+    let has_data = state.services_of(stack).any(|service| service.spec.task.writes_data());
+    if has_data && !state.volumes().is_tracked() {
+        let message = "the cluster does not track its volumes yet: update all nodes first";
+        return Err(ControlError::Conflict(message.to_owned()));
+    }
+    Ok(())
+}
+
+fn labelled_target(state: &ClusterState, stack: &str) -> Result<BackupTarget, ControlError> {
+    let problem = match &Vec::from_iter(stack_targets(state, stack))[..] {
+        [only] => return location(only),
+        [] => format!("no label {BACKUP_TARGET_LABEL}"),
+        several => format!("several backup targets ({})", several.join(", ")),
+    };
+    let message =
+        format!("stack {stack} has {problem}: specify a target, such as --to pi-2/backups:");
+    Err(ControlError::BadRequest(message))
+}

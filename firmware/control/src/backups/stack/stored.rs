@@ -1,0 +1,218 @@
+//! Lists and reads stored stack backups, from any node.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use bramble_api_types::stack_backup::{
+    MANIFEST_FORMAT, StackBackup, StackBackupList, StackContents, StackImage, StackManifest,
+};
+use bramble_cluster::{BackupTarget, Digest, NodeId};
+use bramble_storage::backup::{Inventory, MANIFEST_BYTES, StackFile};
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+use tokio::{io::AsyncReadExt, time::timeout};
+use tokio_util::io::StreamReader;
+
+use super::ROUTE;
+use crate::{
+    Control, ControlError,
+    backups::{
+        local, location,
+        stored::{LIST_TIMEOUT, parse_all, wanted_targets},
+    },
+    cluster_backup::OwnImage,
+    peer::{self, Call, escape},
+    transfers::{Chunks, async_reader, streamed},
+};
+
+/// The part of a manifest that listings read.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct Header {
+    format: u32,
+    pub(super) contents: StackContents,
+}
+
+/// A node's repositories by location, or why they cannot be read.
+pub type Inventories = BTreeMap<String, Result<Inventory<Header>, String>>;
+
+/// One location, as each node sees it.
+pub(super) type Views = BTreeMap<NodeId, Inventory<Header>>;
+
+/// The complete backups, newest first. `only` restricts the list to one location, which no label
+/// needs to name.
+pub async fn list(
+    control: &Arc<Control>,
+    stack: Option<&str>,
+    only: Option<BackupTarget>,
+) -> StackBackupList {
+    let (wanted, mut warnings) = wanted_targets(control, only.as_ref()).await;
+    let nodes = [control.cluster.node].into_iter().chain(peer::others(control));
+    let mut locations = BTreeMap::<String, Views>::new();
+    for (node, listed) in join_all(nodes.map(|node| of_node(control, node, &wanted))).await {
+        let (id, host) = (node.to_string(), hostname(control, node));
+        warnings.extend(listed.is_none().then(|| format!("node {host} did not list its backups")));
+        for (place, inventory) in listed.unwrap_or_default() {
+            let is_there = |only: &BackupTarget| {
+                let names = [None, Some(&*host), Some(&*id)];
+                location(&place).is_ok_and(|at| names.iter().any(|name| at.on_node(*name) == *only))
+            };
+            match inventory {
+                _ if !only.as_ref().is_none_or(is_there) => {}
+                Ok(inventory) => locations.entry(place).or_default().extend([(node, inventory)]),
+                Err(error) => warnings.push(format!("{host}: {error}")),
+            }
+        }
+    }
+    let mut ranked = Vec::new();
+    for (place, views) in &locations {
+        let mut found = assemble(control, place, views, stack);
+        warnings.extend(found.warnings);
+        // Within a location, the sequence overrules a clock that went back.
+        found.backups.sort_by_key(|backup| backup.contents.sequence);
+        let mut latest = BTreeMap::<String, String>::new();
+        for backup in found.backups {
+            let time = latest.entry(backup.contents.stack.clone()).or_default();
+            *time = time.clone().max(backup.contents.created_at.clone());
+            ranked.push((Reverse((time.clone(), backup.contents.sequence)), backup));
+        }
+    }
+    ranked.sort_by(|one, other| one.0.cmp(&other.0));
+    StackBackupList { backups: ranked.into_iter().map(|(_, backup)| backup).collect(), warnings }
+}
+
+/// This node's part of the list. Read-only clients can request it, so it has no labels.
+pub async fn list_local(control: &Arc<Control>, wanted: &BTreeSet<String>) -> Inventories {
+    let mut all = local(control).inventories::<Header>(&parse_all(wanted)).await;
+    for header in
+        all.values_mut().flatten().flat_map(|found| found.manifests.values_mut().flatten())
+    {
+        header.contents.volumes.iter_mut().for_each(|volume| volume.labels.clear());
+    }
+    all.into_iter()
+        .map(|(place, found)| (place, found.map_err(|error| error.to_string())))
+        .collect()
+}
+
+/// Reads a backup's manifest, which holds secrets.
+pub async fn read_manifest(
+    control: &Arc<Control>,
+    backup: &StackBackup,
+) -> Result<StackManifest, ControlError> {
+    let file = StackFile::manifest(&backup.contents.name).ok_or_else(|| damaged(backup))?;
+    let chunks = open(control, backup, &backup.node, &file).await?;
+    let mut bytes = Vec::new();
+    let read = StreamReader::new(chunks).take(MANIFEST_BYTES).read_to_end(&mut bytes).await;
+    read.map_err(|error| ControlError::internal(&error))?;
+    // The parser's message could quote a secret.
+    serde_json::from_slice(&bytes).map_err(|_| damaged(backup))
+}
+
+/// Opens an image for [`crate::cluster_backup::import_image`], which verifies it.
+pub async fn open_image(
+    control: &Arc<Control>,
+    backup: &StackBackup,
+    image: &StackImage,
+) -> Result<(OwnImage, Chunks), ControlError> {
+    let digest = image.digest.parse::<Digest>().map_err(|_| damaged(backup))?;
+    let holder = backup.holders.get(&image.file).ok_or_else(|| damaged(backup))?;
+    let chunks = open(control, backup, holder, &StackFile::image(digest)).await?;
+    Ok((OwnImage { digest, names: image.names.clone(), holders: Vec::new() }, chunks))
+}
+
+/// The backups in one location. Its files may be spread over nodes, or shared by them.
+pub(super) fn assemble(
+    control: &Control,
+    location: &str,
+    views: &Views,
+    stack: Option<&str>,
+) -> StackBackupList {
+    let mut manifests = BTreeMap::new();
+    for (node, view) in views {
+        for (file, header) in &view.manifests {
+            let best = manifests.entry(file).or_insert(None);
+            *best = best.or_else(|| Some((*node, header.as_ref()?)));
+        }
+    }
+    let mut list = StackBackupList::default();
+    for (file, found) in manifests {
+        let Some((node, Header { format, contents })) = found else {
+            list.warnings.push(format!("the manifest {file} in {location} is damaged"));
+            continue;
+        };
+        if stack.is_some_and(|stack| stack != contents.stack) {
+            continue;
+        }
+        let holders = match *format {
+            ..=MANIFEST_FORMAT => holders(contents, views),
+            _ => Err("it was made by a newer release".to_owned()),
+        };
+        match holders {
+            Ok(holders) => list.backups.push(StackBackup {
+                contents: contents.clone(),
+                location: location.to_owned(),
+                node: node.to_string(),
+                hostname: hostname(control, node),
+                holders,
+            }),
+            Err(reason) => {
+                let name = &contents.name;
+                list.warnings
+                    .push(format!("backup {name} in {location} cannot be restored: {reason}"));
+            }
+        }
+    }
+    list
+}
+
+pub(super) fn hostname(control: &Control, node: NodeId) -> String {
+    let map = control.node.network_map();
+    map.boards.get(&node).map_or_else(|| node.to_string(), |found| found.hostname.clone())
+}
+
+pub(super) fn file_path(file: &StackFile, target: &BackupTarget) -> String {
+    format!("{ROUTE}/files/{file}?location={}", escape(&target.to_string()))
+}
+
+fn holders(contents: &StackContents, views: &Views) -> Result<BTreeMap<String, String>, String> {
+    let holders = contents.files().map(|(file, bytes)| {
+        let holder = views.iter().find(|(_, view)| view.files.get(file) == Some(&bytes));
+        let (node, _) = holder.ok_or_else(|| format!("{file} is missing or truncated"))?;
+        Ok((file.clone(), node.to_string()))
+    });
+    holders.collect()
+}
+
+async fn of_node(
+    control: &Arc<Control>,
+    node: NodeId,
+    wanted: &BTreeSet<String>,
+) -> (NodeId, Option<Inventories>) {
+    if node == control.cluster.node {
+        return (node, Some(list_local(control, wanted).await));
+    }
+    let targets = escape(&serde_json::json!(wanted).to_string());
+    let call = Call::get(format!("{ROUTE}/local?targets={targets}"));
+    (node, timeout(LIST_TIMEOUT, peer::call(control, node, &call)).await.ok().and_then(Result::ok))
+}
+
+async fn open(
+    control: &Arc<Control>,
+    backup: &StackBackup,
+    holder: &str,
+    file: &StackFile,
+) -> Result<Chunks, ControlError> {
+    let (node, target) = (peer::find_node(control, holder)?, location(&backup.location)?);
+    if node == control.cluster.node {
+        return Ok(streamed(local(control).open_stack_file(&target, file).await?));
+    }
+    let response = peer::open(control, node, &Call::get(file_path(file, &target))).await?;
+    Ok(async_reader(peer::check(response).await?).into_inner())
+}
+
+fn damaged(backup: &StackBackup) -> ControlError {
+    ControlError::BadRequest(format!("the manifest of backup {} is damaged", backup.contents.name))
+}

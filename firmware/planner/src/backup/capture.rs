@@ -1,0 +1,203 @@
+//! The capture plan of local and off-site backups: which volumes are read at one moment, and which
+//! of them a dump stands for. Decisions and their order follow from names, never from IDs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bramble_cluster::{
+    BACKUP_COMMAND_LABEL, BACKUP_DUMPS_LABEL, BACKUP_EXCLUDE_LABEL, BACKUP_RESTORE_LABEL,
+    BACKUP_TARGET_LABEL, BackupTarget, ClusterState, DataSource, Labels, NodeId, Service, Slot,
+    Volume, VolumeId,
+};
+
+use super::offsite::current_volume;
+
+/// Volumes that must be consistent with each other.
+#[derive(Debug, Default)]
+pub struct Group<'a> {
+    /// The volumes, by name and host name.
+    pub volumes: Vec<&'a Volume>,
+    /// The stacks that use them.
+    pub stacks: BTreeSet<&'a str>,
+    /// The tasks that use them. Outside a stack, replicas with their own volumes are independent.
+    slots: BTreeSet<(&'a str, Slot)>,
+}
+
+/// How a volume is saved.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Method<'a> {
+    /// As its files.
+    Files,
+    /// As the output of a command.
+    Dump(&'a str),
+    /// As its files, because no command restores the dump. Local targets get the dump as well.
+    FilesAndDump(&'a str),
+}
+
+impl Group<'_> {
+    /// The volumes of each node.
+    pub fn by_node(&self) -> BTreeMap<NodeId, BTreeSet<VolumeId>> {
+        let mut nodes = BTreeMap::<_, BTreeSet<_>>::new();
+        for volume in &self.volumes {
+            nodes.entry(volume.node).or_default().insert(volume.copy.id);
+        }
+        nodes
+    }
+
+    /// Whether an operation, such as a restore, is changing the data.
+    pub fn is_locked(&self, state: &ClusterState) -> bool {
+        let mut names = self.volumes.iter().map(|volume| &volume.copy.name);
+        self.stacks.iter().any(|stack| state.operation_on(stack).is_some())
+            || names.any(|name| state.operation_on_volume(name).is_some())
+    }
+
+    /// Whether the volumes are still in place, and their services still run the same tasks.
+    pub fn is_unchanged(&self, planned: &ClusterState, current: &ClusterState) -> bool {
+        let tasks = |state: &ClusterState| -> Vec<_> {
+            let services = self.stacks.iter().flat_map(|stack| state.services_of(stack));
+            services.map(|service| service.spec.task.clone()).collect()
+        };
+        let is_in_place = |volume: &&Volume| {
+            let now = current.volumes().get(volume.copy.id);
+            now.is_some_and(|now| now.node == volume.node && !now.is_superseded)
+        };
+        self.volumes.iter().all(is_in_place) && tasks(planned) == tasks(current)
+    }
+
+    fn sort(&mut self) {
+        self.volumes.sort_by_key(|&volume| order(volume));
+    }
+}
+
+/// Divides volumes into applications: whole stacks, joined with the services that share a volume.
+pub fn groups<'a>(
+    state: &'a ClusterState,
+    volumes: impl IntoIterator<Item = &'a Volume>,
+) -> Vec<Group<'a>> {
+    let mut groups: Vec<Group<'a>> = Vec::new();
+    for volume in volumes {
+        let mut group = Group { volumes: vec![volume], ..Group::default() };
+        for (service, slot, _) in mounts(state, volume) {
+            group.stacks.extend(service.spec.stack());
+            group.slots.insert((&service.spec.name, slot));
+        }
+        let is_related = |other: &mut Group<'a>| {
+            !other.stacks.is_disjoint(&group.stacks) || !other.slots.is_disjoint(&group.slots)
+        };
+        let related: Vec<_> = groups.extract_if(.., is_related).collect();
+        for other in related {
+            group.volumes.extend(other.volumes);
+            group.stacks.extend(other.stacks);
+            group.slots.extend(other.slots);
+        }
+        groups.push(group);
+    }
+    groups.iter_mut().for_each(Group::sort);
+    groups.sort_by_key(|group| order(group.volumes[0]));
+    groups
+}
+
+/// The volumes of a stack backup. Other stacks that share one are paused with it, but their private
+/// volumes stay out, so that a restore does not replace them.
+pub fn stack_group<'a>(state: &'a ClusterState, stack: &'a str) -> Group<'a> {
+    let mut group = Group { stacks: [stack].into(), ..Group::default() };
+    for volume in state.volumes().all().values().filter(|volume| has_data(state, volume)) {
+        let is_saved = mounts(state, volume).any(|(service, _, source)| {
+            service.spec.stack() == Some(stack) && is_covered(service, &source)
+        });
+        if is_saved {
+            group.volumes.push(volume);
+            group.stacks.extend(mounts(state, volume).filter_map(|(user, ..)| user.spec.stack()));
+        }
+    }
+    group.sort();
+    group
+}
+
+/// How to save a volume with these effective labels. A dump needs a running container.
+pub fn method(labels: &Labels, is_running: bool) -> Method<'_> {
+    let command = |label| labels.get(label).filter(|command| !command.is_empty());
+    match (command(BACKUP_COMMAND_LABEL), command(BACKUP_RESTORE_LABEL)) {
+        (Some(dump), Some(_)) if is_running => Method::Dump(dump),
+        (Some(dump), None) if is_running => Method::FilesAndDump(dump),
+        _ => Method::Files,
+    }
+}
+
+/// The volume names and bind paths that a dump of a service stands for: the writable mounts that its
+/// label lists, or else its only private one.
+pub fn dumped_names(state: &ClusterState, service: &Service, slot: Slot) -> BTreeSet<String> {
+    let mut writable = state.volumes().sources(service, &service.spec.task, slot);
+    writable.retain(|source| !source.mount.is_read_only && !is_own_target(service, source));
+    if service.spec.labels.contains_key(BACKUP_DUMPS_LABEL) {
+        writable.retain(|source| is_listed(service, BACKUP_DUMPS_LABEL, source));
+        return writable.into_iter().map(|source| source.name).collect();
+    }
+    let others = state.services().values().filter(|other| other.id != service.id);
+    let others: Vec<_> =
+        others.flat_map(|other| state.volumes().sources(other, &other.spec.task, slot)).collect();
+    // A mount that others only read may be the database, so it makes the choice ambiguous.
+    let mut names: BTreeSet<_> = writable.into_iter().map(|source| source.name).collect();
+    names.retain(|name| {
+        others.iter().all(|other| other.mount.is_read_only || !other.overlaps(name))
+    });
+    let is_sole = names.len() == 1;
+    names.retain(|name| is_sole && others.iter().all(|other| !other.overlaps(name)));
+    names
+}
+
+/// Whether a volume's node can read it now.
+pub fn is_readable(state: &ClusterState, volume: &Volume) -> bool {
+    volume.is_usable() && state.volume_outage(volume).is_none()
+}
+
+/// Whether a volume holds current data of a node.
+pub(super) fn has_data(state: &ClusterState, volume: &Volume) -> bool {
+    !(volume.copy.is_shared || volume.is_superseded || volume.is_new())
+        && (is_readable(state, volume) || current_volume(state, volume.copy.id).is_none())
+}
+
+/// Every mount of a volume by an existing service.
+pub(super) fn mounts<'a>(
+    state: &'a ClusterState,
+    volume: &'a Volume,
+) -> impl Iterator<Item = (&'a Service, Slot, DataSource<'a>)> {
+    let users = volume.users.iter();
+    let users = users.filter_map(|user| Some((state.service_by_name(&user.service)?, user.slot)));
+    users.flat_map(move |(service, slot)| {
+        let mut sources = state.volumes().sources(service, &service.spec.task, slot);
+        sources.retain(|source| source.name == volume.copy.name);
+        sources.into_iter().map(move |source| (service, slot, source))
+    })
+}
+
+/// Whether a service's local backups include a mount.
+pub(super) fn is_covered(service: &Service, source: &DataSource<'_>) -> bool {
+    let is_input = source.mount.is_read_only && source.name.starts_with('/');
+    !is_input
+        && !is_listed(service, BACKUP_EXCLUDE_LABEL, source)
+        && !is_own_target(service, source)
+}
+
+/// Whether a label lists a mount by its volume name, bind source or container path.
+pub(super) fn is_listed(service: &Service, label: &str, source: &DataSource<'_>) -> bool {
+    let mut entries = service.spec.labels.get(label).into_iter().flat_map(|list| list.split(','));
+    entries.any(|entry| is_same(entry, &source.name) || is_same(entry, &source.mount.target))
+}
+
+pub(super) fn is_same(written: &str, name: &str) -> bool {
+    written.trim().trim_end_matches('/') == name.trim_end_matches('/')
+}
+
+/// A service may mount its own target, which must not be backed up into itself.
+fn is_own_target(service: &Service, source: &DataSource<'_>) -> bool {
+    match service.spec.labels.get(BACKUP_TARGET_LABEL).and_then(|text| BackupTarget::parse(text)) {
+        Some(BackupTarget::Folder(name) | BackupTarget::Volume { node: None, name, .. }) => {
+            is_same(&name, &source.name)
+        }
+        _ => false,
+    }
+}
+
+fn order(volume: &Volume) -> (&str, &str) {
+    (&volume.copy.name, &volume.hostname)
+}

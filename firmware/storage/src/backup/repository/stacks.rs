@@ -1,0 +1,151 @@
+//! The files that stack backups add to a repository: manifests and images.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    fs::{self, OpenOptions},
+    io::{self, Read},
+    os::unix::fs::OpenOptionsExt,
+};
+
+use bramble_cluster::{BackupName, Digest};
+use bramble_planner::backup::{StackRecord, expired_stack_files};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+use super::{Repository, rename_unless_taken};
+use crate::backup::spool::copy_within_reserve;
+
+const MANIFEST_SUFFIX: &str = ".stack.json";
+const IMAGE_SUFFIX: &str = ".oci.tar";
+/// The size limit of a manifest.
+pub const MANIFEST_BYTES: u64 = 64 << 20;
+
+/// The file name of a manifest or an image.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StackFile(String);
+
+/// The contents of a repository. `T` is the part of a manifest that the caller needs.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Inventory<T> {
+    /// The size of each backup file, by name.
+    pub files: BTreeMap<String, u64>,
+    /// The manifests by file name; `None` for one that is damaged.
+    pub manifests: BTreeMap<String, Option<T>>,
+}
+
+/// What retention reads of a manifest. Every format must keep these keys.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Manifest {
+    contents: Contents,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Contents {
+    stack: String,
+    sequence: u64,
+    volumes: Vec<Part>,
+    images: Vec<Part>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Part {
+    file: String,
+}
+
+impl StackFile {
+    /// The manifest of the backup with this name.
+    pub fn manifest(backup: &str) -> Option<Self> {
+        Self::parse(&format!("{backup}{MANIFEST_SUFFIX}"))
+    }
+
+    /// The archive of an image.
+    pub fn image(digest: Digest) -> Self {
+        Self(format!("image-{}{IMAGE_SUFFIX}", digest.to_string().trim_start_matches("sha256:")))
+    }
+
+    /// Parses a file name. `None` means that stack backups do not own the file.
+    pub fn parse(file: &str) -> Option<Self> {
+        let is_image = file.starts_with("image-") && file.ends_with(IMAGE_SUFFIX);
+        let is_plain = !file.starts_with('.') && BackupName::stem_of(file) == file;
+        (is_plain && (is_image || file.ends_with(MANIFEST_SUFFIX))).then(|| Self(file.to_owned()))
+    }
+}
+
+impl fmt::Display for StackFile {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(&self.0)
+    }
+}
+
+impl Repository {
+    pub(in crate::backup) fn inventory<T: DeserializeOwned>(&self) -> io::Result<Inventory<T>> {
+        let (files, mut manifests) = (self.sizes()?, BTreeMap::new());
+        for file in files.keys().filter(|file| file.ends_with(MANIFEST_SUFFIX)) {
+            match self.read_manifest(file) {
+                Ok(bytes) => {
+                    drop(manifests.insert(file.clone(), serde_json::from_slice(&bytes).ok()))
+                }
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(Inventory { files, manifests })
+    }
+
+    /// Writes a file that only its owner can read. Another node may have written it to a share.
+    pub(in crate::backup) fn store_stack_file(
+        &self,
+        StackFile(name): &StackFile,
+        data: impl Read,
+    ) -> io::Result<()> {
+        let temporary = Self::temporary_name(name)?;
+        let path = self.path(&temporary);
+        let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
+        let stored = copy_within_reserve(data, &file).and_then(|_| {
+            file.sync_all()?;
+            drop(file);
+            if !rename_unless_taken(&path, &self.path(name))?
+                && name.ends_with(MANIFEST_SUFFIX)
+                && self.read_manifest(name)? != self.read_manifest(&temporary)?
+            {
+                return Err(io::ErrorKind::AlreadyExists.into());
+            }
+            bramble_durable::sync_directory(&self.path(""))
+        });
+        let _ = fs::remove_file(&path);
+        stored
+    }
+
+    /// Deletes a stack's backups beyond the newest `keep`.
+    pub(in crate::backup) fn expire_stack(&self, stack: &str, keep: usize) -> io::Result<()> {
+        let expired = expired_stack_files(&self.stack_records()?, &self.names()?, stack, keep);
+        // A manifest must not make retention delete anything but backups in this directory.
+        let own = self.sizes()?;
+        let mut files = expired.iter().filter(|file| own.contains_key(*file));
+        files.try_for_each(|file| bramble_durable::remove_file(&self.path(file)))
+    }
+
+    /// The files that stack backups need.
+    pub(super) fn pinned(&self) -> io::Result<BTreeSet<String>> {
+        Ok(self.stack_records()?.into_iter().flat_map(|record| record.files).collect())
+    }
+
+    fn stack_records(&self) -> io::Result<Vec<StackRecord>> {
+        let manifests = self.inventory::<Manifest>()?.manifests.into_iter();
+        let records = manifests.filter_map(|(manifest, parsed)| {
+            let Contents { stack, sequence, volumes, images } = parsed?.contents;
+            let files = volumes.into_iter().chain(images).map(|part| part.file).collect();
+            Some(StackRecord { manifest, stack, sequence, files })
+        });
+        Ok(records.collect())
+    }
+
+    fn read_manifest(&self, file: &str) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        self.open_file(file)?.take(MANIFEST_BYTES).read_to_end(&mut bytes)?;
+        Ok(bytes)
+    }
+}

@@ -1,0 +1,134 @@
+//! Runs the due backups of one target: as stack backups if possible, otherwise as this node's part of
+//! each application, and after a failure volume by volume.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bramble_cluster::{BackupHistory, BackupRule, BackupTarget};
+use bramble_containers::now;
+use bramble_planner::backup::{GROUP_KEY, LOCKED_KEY, is_due, record_attempt, scheduled_stacks};
+
+use crate::backup::{context::Backups, source::Source};
+
+type Scheduled = (Source, BackupRule);
+
+impl Backups {
+    /// Records a complete backup of a stack, if the stack is scheduled for that target.
+    pub async fn record_stack(&self, stack: &str, target: &BackupTarget) {
+        if let Some((_, rule)) = self.members(stack).await.first()
+            && rule.target == *target
+        {
+            self.update_stack(stack, rule, Ok(())).await;
+        }
+    }
+
+    pub(super) async fn work(self, names: Vec<String>) {
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for (source, _) in self.startable(&names).await {
+            let group = source.labels.get(GROUP_KEY).unwrap_or(&source.name).clone();
+            groups.entry(group).or_default().push(source.name);
+        }
+        for names in groups.values() {
+            // Much may have changed while earlier groups were backed up.
+            if let Err(error) = self.refresh_rules().await {
+                tracing::debug!(%error, "using the last known backup rules");
+            }
+            if self.back_up_stacks(names).await {
+                self.back_up_volumes(names).await;
+            }
+        }
+    }
+
+    /// Whether a volume or one of its stacks needs a backup.
+    pub(super) fn has_work(&self, source: &Source, rule: &BackupRule) -> bool {
+        is_due(rule, &self.history_of(source), now())
+            || scheduled_stacks(&source.labels).any(|stack| self.is_stack_due(stack, rule))
+    }
+
+    /// Returns `false` if a stack is busy, usually with the backup that another node requested.
+    async fn back_up_stacks(&self, names: &[String]) -> bool {
+        let mut stacks = BTreeSet::new();
+        for (source, _) in self.startable(names).await {
+            stacks.extend(scheduled_stacks(&source.labels).map(str::to_owned));
+        }
+        for stack in &stacks {
+            let members = self.members(stack).await;
+            let Some((_, rule)) = members.first() else { continue };
+            // A failing volume is retried alone, so that its retries do not pause the others.
+            let is_healthy = members.iter().all(|(source, _)| !self.is_failing(source, rule));
+            if !is_healthy || !self.is_stack_due(stack, rule) {
+                continue;
+            }
+            match self.cluster.back_up_stack(stack, &rule.target).await {
+                Ok(true) => self.update_stack(stack, rule, Ok(())).await,
+                Ok(false) => return false,
+                Err(error) => {
+                    tracing::warn!(stack, %error, "stack backup failed");
+                    self.update_stack(stack, rule, Err(error.to_string())).await;
+                    // An operation may have caused the failure, and then locks the volumes.
+                    let _ = self.refresh_rules().await;
+                }
+            }
+        }
+        true
+    }
+
+    async fn back_up_volumes(&self, names: &[String]) {
+        let mut healthy = self.due(names).await;
+        healthy.retain(|(source, rule)| !self.is_failing(source, rule));
+        if let [(_, rule), _, ..] = &healthy[..] {
+            let sources = healthy.iter().map(|(source, _)| source.clone()).collect();
+            if let Err(error) = Box::pin(self.back_up_group(sources, &rule.target, None)).await {
+                tracing::warn!(%error, "backing up an application's volumes separately");
+            }
+        }
+        for (source, rule) in self.due(names).await {
+            if let Err(error) = self.attempt(&source, &rule).await {
+                tracing::warn!(volume = source.name, %error, "backup failed");
+            }
+        }
+    }
+
+    async fn startable(&self, names: &[String]) -> Vec<Scheduled> {
+        let mut found = Vec::new();
+        for name in names {
+            found.extend(self.scheduled(name).await.ok().flatten());
+        }
+        found.retain(|(source, _)| !source.labels.contains_key(LOCKED_KEY));
+        found
+    }
+
+    async fn due(&self, names: &[String]) -> Vec<Scheduled> {
+        let mut found = self.startable(names).await;
+        found.retain(|(source, rule)| is_due(rule, &self.history_of(source), now()));
+        found
+    }
+
+    /// This node's volumes of a scheduled stack.
+    async fn members(&self, stack: &str) -> Vec<Scheduled> {
+        let mut rules = self.state.saved().rules.clone();
+        rules.retain(|_, labels| scheduled_stacks(labels).any(|name| name == stack));
+        self.startable(&Vec::from_iter(rules.into_keys())).await
+    }
+
+    fn history_of(&self, source: &Source) -> BackupHistory {
+        self.state.history(source.series).unwrap_or_default()
+    }
+
+    fn is_failing(&self, source: &Source, rule: &BackupRule) -> bool {
+        let history = self.history_of(source);
+        history.failures > 0 && history.target == rule.target.to_string()
+    }
+
+    fn is_stack_due(&self, stack: &str, rule: &BackupRule) -> bool {
+        self.state.saved().stacks.get(stack).is_none_or(|history| is_due(rule, history, now()))
+    }
+
+    async fn update_stack(&self, stack: &str, rule: &BackupRule, outcome: Result<(), String>) {
+        let outcome = outcome.map(|()| (String::new(), 0));
+        let update = self.state.update(|saved| {
+            record_attempt(saved.stacks.entry(stack.to_owned()).or_default(), rule, outcome, now());
+        });
+        update.await;
+        self.state.status_changed.notify_one();
+    }
+}

@@ -1,0 +1,48 @@
+//! An application is saved as a set, and its failure affects no other. `tests/run offsite` runs this.
+
+use serde_json::Value;
+
+use super::{offsite, site::Site};
+use crate::stack_backups::Shop;
+
+const RESTIC: &str = "restic -r disk/files/repository -p disk/key --no-cache --no-lock";
+
+/// The snapshots of `shop_rows`, `shop_photos` and `notes` in the newest backup.
+fn snapshots(site: &Site) -> [String; 3] {
+    let manifest =
+        site.project.run(&format!("{RESTIC} dump --tag bramble-manifest latest /manifest.json"));
+    let manifest: Value = serde_json::from_str(&manifest).unwrap();
+    ["shop_rows", "shop_photos", "notes"].map(|name| {
+        let mut volumes = manifest["volumes"].as_array().unwrap().iter();
+        volumes.find(|volume| volume["name"] == name).unwrap()["snapshot"].to_string()
+    })
+}
+
+#[test]
+fn a_hanging_application_keeps_its_previous_set_and_is_retried_alone() {
+    let disk = tempfile::tempdir().unwrap();
+    let site = Site::new(2, disk.path());
+    let project = &site.project;
+    let shop = Shop::deploy(project, 1, 2);
+    project.run("for name in app db; do docker service update -d --label-rm bramble.backup shop_$name; done");
+    project.run("bramble service create --name notes --mount src=notes,dst=/notes busybox");
+    project.run(&offsite("enable"));
+    let first = snapshots(&site);
+
+    shop.set_hanging(true);
+    project.refused("bramble offsite run", "wrote nothing for 8s");
+    let partial = snapshots(&site);
+    shop.set_hanging(false);
+    assert!(partial[..2] == first[..2] && partial[2] != first[2], "{first:?}, {partial:?}");
+    shop.await_progress();
+    project.run("until ! bramble offsite status | grep -q Warning; do sleep 1; done");
+    let retried = snapshots(&site);
+    assert!(retried[0] != first[0] && retried[1] != first[1] && retried[2] == partial[2]);
+
+    project.run("docker service scale -d shop_app=0");
+    project.run("bramble offsite restore --volume shop_rows --volume shop_photos --overwrite");
+    let count = |file| project.run(&format!("wc -l < ../{file}")).parse::<u64>().unwrap();
+    let rows = count("1/data/volumes/shop_rows/data/rows");
+    let files = count("2/data/volumes/shop_photos/data/list");
+    assert!(rows > 0 && (rows..=rows + 1).contains(&files), "{rows} rows and {files} files");
+}
