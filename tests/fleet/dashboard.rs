@@ -46,6 +46,11 @@ mod extended {
     }
 
     #[test]
+    fn a_stack_is_backed_up_and_restored_on_the_dashboard() {
+        browse(&load_busybox(Lab::up(2)), "stack_backups.py", &[]);
+    }
+
+    #[test]
     fn every_page_is_accessible_and_fits_the_screen_with_thirty_services() {
         browse(&load_busybox(Lab::up(3)), "screenshots.py", &[]);
     }

@@ -73,6 +73,7 @@ mod slow_disks;
 mod speed;
 mod stack_backups;
 mod stack_files;
+mod stack_restore;
 mod stacks;
 mod status;
 mod stored_stacks;

@@ -7,7 +7,10 @@ use std::{
     sync::{Arc, Mutex},
 };
 
-use crate::lab::{Lab, both};
+use crate::{
+    lab::{Lab, both},
+    project::Project,
+};
 
 /// A mosquitto on board 3's network, where the boards reach it by a real address.
 pub struct Broker {
@@ -201,4 +204,37 @@ fn the_cluster_runs_a_broker_of_its_own_and_a_newer_image_is_installed_by_it() {
     let install = state.replace('+', cluster.trim()).replace("/state", "/set/update");
     client("mosquitto_pub", &[&login[..], &["-t", &install, "-m", "press"]].concat());
     lab.wait("it is installed", || says("installed"));
+}
+
+#[test]
+fn an_election_leaves_the_builtin_broker_and_a_users_stack_as_they_are() {
+    let project = Project::new(1);
+    let lab = &project.lab;
+    project.run(MOSQUITTO);
+    project.write("own.yml", "services: {broker: {image: busybox}}");
+    project.run("bramble stack deploy -c own.yml mqtt");
+    let mqtt = "\n[mqtt]\nbroker = 'builtin'\nusername = 'home'\npassword = 'first'\n";
+    lab.configure(1, |text| text + mqtt);
+    project.await_output("docker node inspect board1", "you have a stack named mqtt");
+    assert!(project.run("docker service ls").contains("busybox"));
+
+    project.run("bramble stack rm mqtt");
+    let stack = || lab.get(1, "/bramble/stacks").unwrap_or_default()[0].clone();
+    lab.wait("the broker is a system stack", || stack()["Owner"] == "system");
+    project
+        .run("docker service update -d --env-add EDITED=1 mqtt_broker && bramble stack stop mqtt");
+    project.run("docker tag busybox eclipse-mosquitto:2");
+    let spec = "docker service inspect -f '{{json .Spec.TaskTemplate.ContainerSpec}}' mqtt_broker";
+    let secret = || lab.get(1, "/secrets/mqtt_login").map(|secret| secret["Version"].clone());
+    let (edited, version) = (project.run(spec), secret());
+    // The new login shows that the next leader has reviewed the stack.
+    lab.configure(1, |text| text.replace("'first'", "'second'"));
+    lab.wait("the login changes", || secret().is_some_and(|now| Some(now) != version));
+    assert_eq!(project.run(spec), edited);
+    assert_eq!(stack()["Stopped"], true);
+    project.run("bramble stack start mqtt");
+    lab.wait("the broker accepts the new login", || {
+        let message = ["-h", "10.67.0.1", "-u", "home", "-P", "second", "-t", "test", "-n"];
+        lab.on_board(1, "mosquitto_pub").args(message).output().unwrap().status.success()
+    });
 }

@@ -36,6 +36,7 @@ pub mod replication;
 pub mod service;
 pub mod stack;
 pub mod stack_backup;
+pub mod stack_restore;
 pub mod storage;
 pub mod submitted;
 pub mod swarm;

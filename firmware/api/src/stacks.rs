@@ -7,14 +7,19 @@ use axum::{
     body::Body,
     extract::{Path, State},
     http::HeaderMap,
+    response::Response,
     routing::{get, post},
 };
-use bramble_api_types::stack::{
-    Accepted, Base, ImageUpdate, Layout, LayoutRequest, ListedStack, Revision, StackPlan,
-    StackSources, StackSpec,
+use bramble_api_types::{
+    stack::{
+        Accepted, Base, ImageUpdate, Layout, LayoutRequest, ListedStack, Revision, StackPlan,
+        StackSources, StackSpec,
+    },
+    stack_restore::StackRestore,
 };
 use bramble_control::{
     Control, ControlError,
+    backups::offsite::Events,
     images::bring,
     stacks::{self, DeployOptions, layout, stored, transaction, updates, upload},
     transfers::async_reader,
@@ -27,6 +32,7 @@ use crate::{
     images::credentials,
     parameters::Parameters,
     routes::{Routes, Target},
+    streams::progress,
 };
 
 /// The size limit of a Compose file and the files that come with it.
@@ -44,6 +50,7 @@ pub(crate) fn routes() -> Routes {
         .read("/bramble/stacks/{name}/history", get(history))
         .change("/bramble/stacks/{name}/export", get(export))
         .change("/bramble/stacks/{name}/rollback", post(roll_back))
+        .change("/bramble/stacks/{name}/restore", post(restore))
         .change("/bramble/stacks/{name}/stop", post(set_stopped::<true>))
         .change("/bramble/stacks/{name}/start", post(set_stopped::<false>))
         .read("/bramble/stacks/{name}/layout", post(plan_layout))
@@ -125,6 +132,14 @@ async fn preview_rollback(
     parameters: Parameters,
 ) -> Result<Json<StackPlan>, ApiError> {
     Ok(Json(stacks::preview_rollback(&control, name, revision(&parameters)?).await?))
+}
+
+async fn restore(
+    State(control): State<Arc<Control>>,
+    Path(name): Path<String>,
+    JsonBody(request): JsonBody<StackRestore>,
+) -> Response {
+    progress(Events::of(|events| stacks::restore::start(control, name, request, events)))
 }
 
 async fn spec(

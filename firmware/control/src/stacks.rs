@@ -5,6 +5,7 @@ mod build;
 mod deployer;
 pub mod layout;
 mod location;
+pub mod restore;
 mod review;
 mod sources;
 pub mod stored;

@@ -1,6 +1,6 @@
 //! `bramble offsite`
 
-mod connection;
+pub(super) mod connection;
 mod environment;
 
 use std::time::{Duration, Instant};

@@ -6,6 +6,7 @@ mod export;
 mod files;
 mod preview;
 mod remote;
+mod restore;
 mod sources;
 mod stored;
 mod waiting;
@@ -83,6 +84,8 @@ pub enum Stack {
     Backup(backup::Backup),
     /// List the stack backups that can be restored, newest first
     Backups(backup::Backups),
+    /// Restore a stack with its data, definition and images from a backup
+    Restore(Box<restore::Restore>),
     /// Commands for stored stacks.
     #[command(flatten)]
     Stored(stored::Stored),
@@ -151,6 +154,7 @@ impl Stack {
             Self::Export(export) => export.run(client).await,
             Self::Backup(backup) => backup.run(client).await,
             Self::Backups(backups) => backups.run(client).await,
+            Self::Restore(restore) => restore.run(client).await,
             Self::Stored(command) => command.run(client).await,
             Self::Ps { name, format } => {
                 ps::list(client, vec![format!("label={STACK_LABEL}={name}")], &format).await

@@ -9,6 +9,7 @@ mod manifest;
 mod restore;
 mod save;
 mod scheduler;
+pub(crate) mod stack;
 
 use std::sync::Arc;
 
@@ -59,7 +60,7 @@ impl Events {
         let _ = self.0.send(event).await;
     }
 
-    async fn progress(&self, message: impl Into<String>) {
+    pub(crate) async fn progress(&self, message: impl Into<String>) {
         self.send(OffsiteEvent::Progress(message.into())).await;
     }
 }

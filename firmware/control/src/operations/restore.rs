@@ -30,6 +30,8 @@ pub struct RestoreRequest {
     pub starts_empty: bool,
     /// The ID that the client chose for the operation.
     pub id: Option<String>,
+    /// Messages to store with the operation.
+    pub notes: Vec<String>,
 }
 
 /// Plans a restore and starts it. A refusal changes nothing.
@@ -37,7 +39,7 @@ pub async fn start(
     control: &Control,
     request: RestoreRequest,
 ) -> Result<OperationStatus, ControlError> {
-    let RestoreRequest { volumes, deployment, repository, node, may_stop, starts_empty, id } =
+    let RestoreRequest { volumes, deployment, repository, node, may_stop, starts_empty, id, notes } =
         request;
     let mut state = ClusterState::clone(&control.cluster.state());
     volumes.iter().try_for_each(|volume| state.check_volume_unlocked(&volume.name))?;
@@ -54,14 +56,13 @@ pub async fn start(
     let (deployment, repository) = (deployment.map(Box::new), repository.map(Box::new));
     let work = Restore { deployment, repository, may_stop, starts_empty, ..Restore::default() };
     let mut planner = RestorePlanner::new(&state, node);
-    let operations: Result<_, _> =
+    let operations: Result<Vec<_>, _> =
         groups.iter().map(|group| planner.plan(group, work.clone())).collect();
-    super::start(
-        control,
-        super::id_or_new(id.as_deref())?,
-        operations.map_err(ControlError::Conflict)?,
-    )
-    .await
+    let mut operations = operations.map_err(ControlError::Conflict)?;
+    if let Some(first) = operations.first_mut() {
+        first.progress.splice(..0, notes);
+    }
+    super::start(control, super::id_or_new(id.as_deref())?, operations).await
 }
 
 /// [`start`] for volumes that the cluster knows. Status 501 means that a node must be updated first.

@@ -1,6 +1,6 @@
 //! Keeps a new or updated service with its data, whichever client sends the specification.
 
-use std::{path::Path, sync::Arc};
+use std::{collections::BTreeSet, path::Path, sync::Arc};
 
 use bramble_cluster::{
     ClusterState, DIRECTORY_LABEL, Labels, Mount, MountKind, RESTORED_FROM_LABEL, SUBPATH_LABEL,
@@ -122,6 +122,29 @@ fn replaced_volume(state: &ClusterState, spec: &ServiceSpec, source: &Path) -> O
 fn is_relocated(old: &str, new: &Path) -> bool {
     let old = Path::new(old);
     old.is_absolute() && old != new && old.file_name() == new.file_name()
+}
+
+/// [`protect`] for a specification from a backup, whose mounts must stay exactly as they were saved.
+/// The volumes named in `restored` need not exist yet.
+pub async fn check_restored(
+    control: &Control,
+    spec: &ServiceSpec,
+    previous: Option<&ServiceSpec>,
+    restored: &BTreeSet<String>,
+) -> Result<(), ControlError> {
+    let state = control.cluster.state();
+    replicated_mounts::check(&state, spec, previous).map_err(ControlError::BadRequest)?;
+    if volumes(spec).next().is_none() {
+        return Ok(());
+    }
+    let mut rest = spec.clone();
+    Arc::make_mut(&mut rest.task).container.mounts.retain(|mount| {
+        let name = source_of(mount).replace(' ', "").replace("{{.Service.Name}}", &spec.name);
+        !restored.contains(&name.replace("{{.Task.Slot}}", "1"))
+    });
+    let survey = Survey::take(control, &Query::default()).await;
+    check_external(&state, &survey, &rest).map_err(ControlError::BadRequest)?;
+    check_options(&state, &survey, spec, previous).map_err(ControlError::Conflict)
 }
 
 /// Refuses an external volume that no node has.

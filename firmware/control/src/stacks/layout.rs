@@ -8,7 +8,7 @@ mod directories;
 mod facts;
 mod inheritance;
 mod order;
-mod paths;
+pub(super) mod paths;
 
 use bramble_api_types::{
     container::write_image,

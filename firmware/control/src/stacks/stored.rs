@@ -85,6 +85,22 @@ pub(super) async fn plan_rollback<'a>(
     let state = control.cluster.state();
     let revision = find(&state, name, number, 1)?;
     let spec = decode(revision)?;
+    require_images(control, &spec).await.map_err(|error| {
+        ControlError::Conflict(format!(
+            "cannot restore revision {}: {error}; export it and deploy its files",
+            revision.number
+        ))
+    })?;
+    let request = DeployRequest { spec, prune: true, unbuilt: Vec::new(), base };
+    Ok((revision.number, Transaction::plan(control, name, request, None).await?))
+}
+
+/// Fails unless the cluster or a registry has all images of a stack.
+pub(super) async fn require_images(
+    control: &Control,
+    spec: &StackSpec,
+) -> Result<(), ControlError> {
+    let state = control.cluster.state();
     let available = spec.services.iter().map(|service| async {
         let container = &service.task_template.container_spec;
         let current = state.service_by_name(&service.name).map(|it| &it.spec);
@@ -94,14 +110,7 @@ pub(super) async fn plan_rollback<'a>(
         let mut contents = volumes.filter_map(|options| options.labels.get(CONTENT_LABEL));
         contents.try_for_each(|digest| lookup::image(&state, digest).map(drop))
     });
-    try_join_all(available).await.map_err(|error| {
-        ControlError::Conflict(format!(
-            "cannot restore revision {}: {error}; export it and deploy its files",
-            revision.number
-        ))
-    })?;
-    let request = DeployRequest { spec, prune: true, unbuilt: Vec::new(), base };
-    Ok((revision.number, Transaction::plan(control, name, request, None).await?))
+    try_join_all(available).await.map(drop)
 }
 
 /// Stops or starts all services of a stack. They keep their specifications, ports and addresses.

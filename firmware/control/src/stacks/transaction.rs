@@ -51,6 +51,8 @@ pub(super) struct Transaction<'a> {
     deployment: StackDeployment,
     pub(super) accepted: Accepted,
     is_unchanged: bool,
+    /// In a restore, the volumes that arrive with the deployment.
+    restored: Option<BTreeSet<String>>,
 }
 
 impl<'a> Transaction<'a> {
@@ -58,15 +60,44 @@ impl<'a> Transaction<'a> {
     pub(super) async fn plan(
         control: &'a Control,
         name: &str,
-        DeployRequest { mut spec, prune, unbuilt, base }: DeployRequest,
+        request: DeployRequest,
         credentials: Option<Credentials>,
     ) -> Result<Self, ControlError> {
         let state = control.cluster.state();
-        if let Some(base) = base {
+        if let Some(base) = request.base {
             let revision = state.stacks().get(name).and_then(|stack| stack.revisions.last());
             let exists = state.services_of(name).next().is_some();
             require_base(name, base, exists.then(|| revision.map_or(0, |it| it.number)))?;
         }
+        Self::new(control, state, name).complete(request, credentials).await
+    }
+
+    /// Plans a deployment that takes effect together with the restore of `volumes`, and returns it
+    /// with its warnings. The objects in `external` are created if they are missing.
+    pub(super) async fn plan_restore(
+        control: &'a Control,
+        name: &str,
+        spec: StackSpec,
+        external: &StackSpec,
+        volumes: BTreeSet<String>,
+    ) -> Result<(StackDeployment, Vec<String>), ControlError> {
+        let (state, mut missing) = (control.cluster.state(), external.clone());
+        missing.networks.retain(|network| state.network(&network.name).is_none());
+        missing
+            .secrets
+            .retain(|secret| state.document_by_name(DocumentKind::Secret, &secret.name).is_none());
+        missing
+            .configs
+            .retain(|config| state.document_by_name(DocumentKind::Config, &config.name).is_none());
+        let mut this = Self { restored: Some(volumes), ..Self::new(control, state, name) };
+        this.add_networks(&missing)?;
+        this.add_documents(&missing)?;
+        let request = DeployRequest { spec, prune: true, ..DeployRequest::default() };
+        let Self { deployment, accepted, .. } = this.complete(request, None).await?;
+        Ok((deployment, accepted.warnings))
+    }
+
+    fn new(control: &'a Control, state: Arc<ClusterState>, name: &str) -> Self {
         let outdated_node =
             state.node_without(Feature::Stacks).map(|it| it.description.hostname.clone());
         let deployment = StackDeployment {
@@ -75,39 +106,47 @@ impl<'a> Transaction<'a> {
             ..StackDeployment::default()
         };
         let accepted = Accepted { outdated_node, ..Accepted::default() };
-        let mut this = Self { control, state, deployment, accepted, is_unchanged: false };
-        this.add_networks(&spec)?;
-        this.add_documents(&spec)?;
-        this.add_services(&mut spec, &unbuilt, credentials).await?;
+        Self { control, state, deployment, accepted, is_unchanged: false, restored: None }
+    }
+
+    async fn complete(
+        mut self,
+        DeployRequest { mut spec, prune, unbuilt, .. }: DeployRequest,
+        credentials: Option<Credentials>,
+    ) -> Result<Self, ControlError> {
+        self.add_networks(&spec)?;
+        self.add_documents(&spec)?;
+        self.add_services(&mut spec, &unbuilt, credentials).await?;
         if prune {
-            this.add_removals(&spec);
+            self.add_removals(&spec);
         }
         let content = serde_json::to_vec(&spec).map_err(|error| ControlError::internal(&error))?;
         if content.len() <= limits::STACK_REVISION_BYTES {
-            this.deployment.content = content.into();
+            self.deployment.content = content.into();
         } else {
-            this.accepted.warnings.push(format!(
+            self.accepted.warnings.push(format!(
                 "the stack exceeds {} MiB, so this revision cannot be exported or restored",
                 limits::STACK_REVISION_BYTES >> 20
             ));
         }
-        let (before, after) = (&this.state, this.outcome()?);
+        let name = &self.deployment.name;
+        let (before, after) = (&self.state, self.outcome()?);
         let warnings = review::review(before, &after, name).map_err(ControlError::BadRequest)?;
-        this.accepted.warnings.extend(warnings);
+        self.accepted.warnings.extend(warnings);
         let record = |state: &ClusterState| {
             let stack = state.stacks().get(name)?;
             Some((stack.revisions.last()?.number, stack.retired_networks.clone()))
         };
-        this.is_unchanged = record(before) == record(&after)
+        self.is_unchanged = record(before) == record(&after)
             && before.services() == after.services()
             && before.documents() == after.documents()
             && before.networks() == after.networks();
-        Ok(this)
+        Ok(self)
     }
 
     /// Proposes the deployment. Once it is in the log, it needs neither the client nor this leader.
     pub(super) async fn commit(self, restores: Option<u64>) -> Result<Accepted, ControlError> {
-        let Self { control, state, deployment, accepted, is_unchanged } = self;
+        let Self { control, state, deployment, accepted, is_unchanged, .. } = self;
         state.require(Feature::Stacks)?;
         if deployment.services.iter().any(|(_, spec)| spec.has_route_labels()) {
             crate::ingress::enable(control).await?;
@@ -245,7 +284,10 @@ impl<'a> Transaction<'a> {
         if !unbuilt.iter().any(|name| full(name) == full(&spec.task.container.image.name)) {
             warnings.extend(resolve::pin(self.control, &mut spec, previous).await?);
         }
-        data::protect(self.control, &mut spec, previous).await?;
+        match &self.restored {
+            Some(volumes) => data::check_restored(self.control, &spec, previous, volumes).await?,
+            None => data::protect(self.control, &mut spec, previous).await?,
+        }
         let id =
             existing.map_or_else(|| random_id().map(ServiceId::from_random), |it| Ok(it.id))?;
         Ok((id, *request::pin(state, spec, previous)?, warnings))

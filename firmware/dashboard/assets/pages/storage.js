@@ -6,11 +6,12 @@ import {
   Badge, Card, Empty, html, Menu, Notice, PageHeader, Resource, SearchField, Stat, Table, Tabs, useEffect, useRef,
   useState,
 } from '../ui.js';
+import { StackBackups } from './stacks/backups.js';
 import { useControls, volumeActions } from './storage/actions.js';
 import { BackupTable } from './storage/backups.js';
 import { BackupAge, ReplicationState, Size, Users } from './storage/cells.js';
 import { ClusterBackup, Offsite } from './storage/cluster.js';
-import { LostTable, RestoreAllButton } from './storage/lost.js';
+import { LostTable, RestoreAllButton, Restores } from './storage/lost.js';
 import {
   backupsStoredIn, displayName, replicationOf, statusOf, usersOf, useStorage, volumeKey,
 } from './storage/model.js';
@@ -89,6 +90,7 @@ function Lists({ tab, controls }) {
   const backups = Backups.filter((backup) => matches(search, backup.File, backup.Hostname)).reverse();
   const field = html`<${SearchField} label="Search ${tab}" value=${search} onInput=${setSearch} />`;
   return html`
+    <${Restores} onEnd=${controls.reload} />
     ${lost.length > 0 && html`<${Card} title="Waiting for data" flush
       description="Bring the node back, restore a backup, or discard a volume to start without its data."
       actions=${html`<${RestoreAllButton} volumes=${lost} controls=${controls} />`}>
@@ -104,6 +106,7 @@ function Lists({ tab, controls }) {
     ]} />
     ${tab === 'backups' ? html`
       <div class="split"><${ClusterBackup} controls=${controls} /><${Offsite} /></div>
+      <${StackBackups} />
       <${Card} title="Volume backups" flush actions=${field}>
         <${BackupTable} backups=${backups} controls=${controls} />
       <//>` : html`

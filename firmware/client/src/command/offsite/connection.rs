@@ -10,7 +10,7 @@ use super::environment;
 use crate::command::{cluster::recovery_key::KeySource, text_file, values};
 
 #[derive(Debug, Args)]
-pub(super) struct Connection {
+pub(crate) struct Connection {
     /// restic repository, such as s3:HOST/BUCKET or sftp:USER@HOST:PATH (default: the enabled one)
     repository: Option<String>,
     #[command(flatten)]
@@ -36,8 +36,12 @@ pub(super) struct Connection {
 }
 
 impl Connection {
+    pub(crate) const fn has_repository(&self) -> bool {
+        self.repository.is_some()
+    }
+
     /// Reads the files; `None` if no repository is named.
-    pub(super) fn read(self) -> Result<Option<OffsiteRepository>> {
+    pub(crate) fn read(self) -> Result<Option<OffsiteRepository>> {
         let Some(address) = self.repository else {
             ensure!(!self.key.has_file(), "--key-file needs a repository");
             return Ok(None);

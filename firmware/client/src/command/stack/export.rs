@@ -39,6 +39,11 @@ impl Export {
         let query = Query::new().with_optional("revision", self.revision.map(|it| it.to_string()));
         let sources: StackSources =
             client.get(&super::stored::path(&self.name, "export"), &query).await?;
+        ensure!(
+            !sources.compose.is_empty(),
+            "stack {} was restored without Compose files",
+            self.name
+        );
         let Some(output) = self.output else {
             if !(sources.files.is_empty() && sources.environment.is_empty()) {
                 warn(&["the stack has more files or variables: use --output".to_owned()]);

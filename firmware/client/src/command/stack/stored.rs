@@ -137,7 +137,7 @@ async fn history(client: &Client, name: &str, format: &ListFormat) -> Result<()>
     table.print(format)
 }
 
-async fn converge(client: &Client, name: String, wait: WaitOptions) -> Result<()> {
+pub(super) async fn converge(client: &Client, name: String, wait: WaitOptions) -> Result<()> {
     if wait.detach {
         return Ok(());
     }

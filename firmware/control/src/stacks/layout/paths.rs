@@ -35,7 +35,7 @@ const FILE_EXTENSIONS: &[&str] = &[
 ///
 /// A stack's name has no dot, so `shop.data` cannot be the declared volume `shop_data`. A path that
 /// cannot be read back from the name gets a hash after `--`.
-pub(super) fn volume_name(owner: &str, path: &str) -> String {
+pub(crate) fn volume_name(owner: &str, path: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_".contains(letter);
     let letters = path.trim_start_matches(['.', '/']).chars().take(READABLE_BYTES);
     let readable: String = letters.map(|it| if is_plain(it) { it } else { '.' }).collect();

@@ -8,7 +8,9 @@ import { stackStatus } from '../../lib/status.js';
 import { Button, Empty, html, Loading, Menu, PageHeader, Tabs, useEffect, useState } from '../../ui.js';
 import { ServiceLogs } from '../services/logs.js';
 import { removeStack, startStack, stopStack } from './actions.js';
+import { StackBackups } from './backups.js';
 import { History } from './history.js';
+import { Operations, useOperations } from './operations.js';
 import { PlanDialog } from './plan.js';
 import { dismissRollout, RolloutProgress, revisionOf, rolloutOf, track } from './progress.js';
 import { Summary } from './summary.js';
@@ -17,7 +19,7 @@ import { Updates } from './updates.js';
 /** @typedef {import('./plan.js').Planned & {revision: number}} Rollback */
 
 const PARENTS = [{ label: 'Stacks', href: href('stacks') }];
-const TABS = { overview: 'Overview', logs: 'Logs', history: 'History', updates: 'Updates' };
+const TABS = { overview: 'Overview', logs: 'Logs', history: 'History', backups: 'Backups', updates: 'Updates' };
 
 /**
  * @param {{name: string, tab: string}} props
@@ -27,11 +29,18 @@ export function StackPage({ name, tab }) {
   const [rollback, setRollback] = useState(/** @type {Rollback | null} */ (null));
   const stack = stacks().find((it) => it.name === name);
   const rollout = rolloutOf(name);
+  const operations = useOperations(({ Stacks }) => Stacks.includes(name));
   // A new stack reaches the live state after its deployment returns. Leaving the page or a removal ends the progress.
   useEffect(() => (stack ? dismissRollout : undefined), [Boolean(stack)]);
   if (!stack) {
-    const missing = html`<${Empty} icon="layers" title="Stack not found">It may have been removed.<//>`;
-    return html`<${PageHeader} title=${name} parents=${PARENTS} />${rollout ? html`<${Loading} />` : missing}`;
+    const missing = html`<${Empty} icon="layers" title="Stack not found">
+      It may have been removed. Any backups of it are under <a href="#/storage?tab=backups">Storage</a>.
+    <//>`;
+    const isExpected = rollout || !operations || operations.some(({ State }) => State === 'running');
+    return html`
+      <${PageHeader} title=${name} parents=${PARENTS} />
+      <${Operations} operations=${operations} />
+      ${isExpected ? html`<${Loading} />` : missing}`;
   }
   /** @type {(revision: number) => Promise<void>} */
   const planRollback = async (revision) => {
@@ -54,10 +63,12 @@ export function StackPage({ name, tab }) {
       <${Menu} label=${`Actions for ${name}`} items=${[remove]} />
     <//>
     ${rollout && html`<${RolloutProgress} key=${rollout.since} rollout=${rollout} onRollBack=${planRollback} />`}
+    <${Operations} operations=${operations} />
     <${Tabs} label="Stack" current=${current} tabs=${tabs} />
     ${current === 'overview' && html`<${Summary} name=${name} onRollBack=${rollout ? undefined : planRollback} />`}
     ${current === 'logs' && html`<${ServiceLogs} services=${services} name=${name} />`}
     ${current === 'history' && html`<${History} name=${name} onRollBack=${planRollback} />`}
+    ${current === 'backups' && html`<${StackBackups} name=${name} />`}
     ${current === 'updates' && html`<${Updates} name=${name} />`}
     ${rollback && html`<${PlanDialog} title=${`Roll back to revision ${rollback.revision}`} submit="Roll back"
       plan=${rollback.plan} onApply=${rollback.apply} onClose=${() => setRollback(null)}>

@@ -20,6 +20,7 @@ import { revisionOf, track } from './progress.js';
  * @typedef {import('./plan.js').Planned & {draft: import('./draft.js').Draft}} Reviewed
  */
 
+const RESTORED_NOTICE = 'It was restored without them. A copy must not use the volumes or paths of its original.';
 const STACKS = { label: 'Stacks', href: href('stacks') };
 const EMPTY = fromSources({ Compose: '' });
 /** @type {Base} */
@@ -70,6 +71,7 @@ async function load(name, revision, signal) {
   }
   const shown = revision || Number(base.number);
   const sources = await get(url`/bramble/stacks/${name}/export`, { query: { revision: shown }, signal });
+  if (!sources.Compose) return { base, original: EMPTY, notice: RESTORED_NOTICE };
   return { base, original: fromSources(sources), shown };
 }
 

@@ -1,6 +1,7 @@
 // The volumes that wait for a restore, on the Storage page and in the guide that replaces a node.
 
 import { Badge, Button, html, Menu, Notice, Resource, Table, useEffect } from '../../ui.js';
+import { Operations, useOperations } from '../stacks/operations.js';
 import { useControls, volumeActions } from './actions.js';
 import { BackupAge, Users } from './cells.js';
 import { displayName, statusOf, useStorage, volumeKey } from './model.js';
@@ -42,6 +43,12 @@ export function LostTable({ volumes, controls }) {
   return html`<${Table} label="Unavailable volumes" rows=${volumes} rowKey=${volumeKey} columns=${columns} />`;
 }
 
+/** The restores that are running or have failed. @type {(props: {onEnd: () => unknown}) => View} */
+export function Restores({ onEnd }) {
+  const restores = useOperations(({ Volumes }) => Volumes.length > 0, onEnd);
+  return html`<${Operations} operations=${restores?.filter(({ State }) => State !== 'succeeded')} />`;
+}
+
 /**
  * Lists and recovers the unavailable volumes of one node. `onChange` receives how many remain.
  * @type {(props: {nodeId: string, onChange?: (remaining: number) => void}) => View}
@@ -55,6 +62,7 @@ export function LostVolumes({ nodeId, onChange }) {
     if (resource.data) onChange?.(volumes.length);
   }, [resource.data]);
   return html`
+    <${Restores} onEnd=${resource.reload} />
     <${Resource} of=${resource}>${() => volumes.length === 0
       ? html`<p class="muted">No volume of this node waits for a restore.</p>`
       : html`

@@ -98,7 +98,7 @@ export const nodeOptions = (except) =>
     .filter(({ id, state, role }) => state === 'ready' && role !== 'witness' && id !== except)
     .map(({ id, name }) => ({ value: id, label: name }));
 
-/** @type {(backup: Backup) => boolean} */
+/** @type {(backup: {File: string}) => boolean} */
 export const isDumpBackup = (backup) => /\.dump\.\w+$/.test(backup.File);
 
 /**

@@ -6,6 +6,7 @@ import { useLeaveGuard } from '../../lib/router.js';
 import {
   Button, Checkbox, confirm, FileField, FormDialog, html, Notice, SelectField, TextField, toast, useAction, useState,
 } from '../../ui.js';
+import { operationStarted } from '../stacks/operations.js';
 import { UploadProgress } from './cells.js';
 import {
   backupKey, backupLocation, backupsOf, displayName, isDumpBackup, nodeOptions, requireUnchanged, usersOf, volumeKey,
@@ -53,48 +54,31 @@ async function isCompressed(file) {
 
 /**
  * Replaces an unavailable volume, by default on the node that suits its services.
- * @type {(volume: Volume, source: Source, options: {node?: string, load: boolean, onProgress?: OnProgress}) =>
- *   Promise<{node: string, isDumpPending: boolean}>}
+ * @type {(volume: Volume, source: Source, options: {node?: string, onProgress?: OnProgress}) =>
+ *   Promise<{isDumpPending: boolean}>}
  */
-async function replace(volume, source, { node: chosen, load, onProgress }) {
+async function replace(volume, source, { node: chosen, onProgress }) {
   const node = chosen || (await get(url`/bramble/volumes/${volume.ID}/destination`));
-  const replaced = await send(volume.Name, source, { node, replaces: volume.ID, switch: true, load }, onProgress);
+  const query = { node, replaces: volume.ID, switch: true, load: true };
+  const replaced = await send(volume.Name, source, query, onProgress);
   if (!replaced) {
     throw new Error('that node runs an earlier release and did not switch the services: update it and restore again');
   }
-  return { node, isDumpPending: replaced.IsDumpPending };
+  return { isDumpPending: replaced.IsDumpPending };
 }
 
 /** @type {(volumes: Volume[]) => Promise<boolean>} */
 export function restoreAll(volumes) {
-  const steps = volumes.flatMap((volume) =>
-    volume.LatestBackup ? [{ volume, backup: volume.LatestBackup, node: '', isDumpPending: false }] : []);
-  // A step remembers its progress, so that another attempt repeats only what failed.
-  const run = async () => {
-    const failures = [];
-    for (const step of steps.filter(({ node }) => !node)) {
-      await replace(step.volume, step, { load: false })
-        .then((result) => Object.assign(step, result))
-        .catch((error) => failures.push(`${step.volume.Name}: ${error.message}`));
-    }
-    // Dumps come last, because a service starts only when it has all its volumes.
-    for (const step of steps.filter(({ isDumpPending }) => isDumpPending)) {
-      await send(step.volume.Name, step, { node: step.node, pending: true })
-        .catch((error) => failures.push(`${step.volume.Name}: ${error.message}`));
-    }
-    if (failures.length > 0) throw new Error(`some volumes were not restored: ${failures.join('; ')}`);
-    toast(`Restored ${count(steps.length, 'volume')}`);
-  };
+  const steps = volumes.flatMap(({ ID, Name, LatestBackup: backup }) => (backup ? [{ ID, Name, backup }] : []));
+  const wanted = steps.map(({ ID, backup }) =>
+    ({ ID, Backup: backup.File, Location: backup.Location, Holder: backup.NodeID }));
   return confirm({
     title: `Restore ${count(steps.length, 'volume')}?`,
-    message: 'Each is restored from its latest backup on a running node. Keep this page open until all are done.',
-    losses: steps.map(({ volume, backup }) => `Changes to ${volume.Name} since ${dateTime(backup.CreatedAt)}`),
+    message: 'Each is restored from its latest backup on a running node. An application restarts once all its volumes '
+      + 'are ready.',
+    losses: steps.map(({ Name, backup }) => `Changes to ${Name} since ${dateTime(backup.CreatedAt)}`),
     action: 'Restore all',
-    run: () => {
-      const finished = new AbortController();
-      window.addEventListener('beforeunload', (event) => event.preventDefault(), { signal: finished.signal });
-      return run().finally(() => finished.abort());
-    },
+    run: () => post('/bramble/restores', { Volumes: wanted, Stop: true }).then(operationStarted),
   });
 }
 
@@ -176,7 +160,7 @@ export function RestoreDialog({ volume, storage, backup = volume.LatestBackup ??
     setShare(origin === 'file' ? 0 : 1);
     const result = volume.IsAvailable
       ? await send(volume.Name, source, { node: volume.NodeID, stop: true }, setShare)
-      : await replace(volume, source, { node, load: true, onProgress: setShare });
+      : await replace(volume, source, { node, onProgress: setShare });
     if (!result?.isDumpPending) return toast(`Restored ${volume.Name}`);
     return toast('The dump is not loaded yet: restore the other volumes of its service, then a dump last', 'warning');
   };

@@ -40,6 +40,7 @@ async function loadOwner(name, signal) {
   if (!base) return { name, labels };
   const key = name.slice(stack.length + 1);
   const sources = await get(url`/bramble/stacks/${stack}/export`, { query: { revision: base }, signal });
+  if (!sources.Compose) return { name, labels };
   return { name, labels, stack: { name: stack, key, file: `backup.${key}.yaml`, base, sources } };
 }
 
@@ -99,7 +100,7 @@ async function save(name, labels) {
  * @type {(props: {label: string, otherLabel: string, hint: string, options: {value: string, label: string}[],
  *   value: string, onChange: (value: string) => void}) => View}
  */
-function PresetField({ label, otherLabel, hint, options, value, onChange }) {
+export function PresetField({ label, otherLabel, hint, options, value, onChange }) {
   const [isOther, setOther] = useState(!options.some((option) => option.value === value));
   return html`
     <${SelectField} label=${label} value=${isOther ? '' : value} options=${[...options, { value: '', label: 'Other' }]}

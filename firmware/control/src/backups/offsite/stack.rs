@@ -1,0 +1,127 @@
+//! Reads one stack from an off-site backup of the whole cluster.
+
+use bramble_api_types::{json::rfc3339, stack_restore::StackRestore};
+use bramble_cluster::{ClusterState, OffsiteRepository};
+use bramble_planner::backup::offsite::{backups, descends_from, select};
+use bramble_recovery::decode_state;
+use bramble_storage::backup::offsite::Restic;
+use tokio::io::AsyncRead;
+
+use super::{
+    jobs::Remote,
+    manifest::{IMAGE_FILE, Manifest, STATE_FILE},
+};
+use crate::{
+    Control, ControlError,
+    backups::stack::definition,
+    cluster_backup::OwnImage,
+    operations::restore::{RestoreSource, WantedVolume},
+};
+
+/// An open backup that has the stack.
+pub(crate) struct OffsiteStack {
+    /// Names the backup and its time.
+    pub(crate) origin: String,
+    /// The cluster's objects at that time.
+    pub(crate) state: ClusterState,
+    pub(crate) repository: OffsiteRepository,
+    stack: String,
+    restic: Restic,
+    manifest: Manifest,
+}
+
+impl OffsiteStack {
+    /// Opens the requested backup, or else the newest one from before the stack's removal.
+    pub(crate) async fn open(
+        control: &Control,
+        stack: &str,
+        request: &StackRestore,
+    ) -> Result<Self, ControlError> {
+        let remote = Remote::new(control, request.repository.clone())?;
+        let restic = remote.open(control).await?;
+        let all = backups(&restic.snapshots().await?);
+        let id = request.backup.as_deref().unwrap_or_default();
+        let cluster = &select(&all, id, &remote.cluster).map_err(ControlError::Missing)?.cluster;
+        for backup in &all {
+            if backup.cluster != *cluster || !backup.id.starts_with(id) {
+                continue;
+            }
+            let manifest = Manifest::read(&restic, &backup.id).await?;
+            let state = decode_state(&restic.read(&manifest.state, STATE_FILE).await?)?.into_view();
+            if state.services_of(stack).next().is_some() {
+                let origin =
+                    format!("off-site backup {:.8} of {}", backup.id, rfc3339(backup.created_at));
+                let stack = stack.to_owned();
+                return Ok(Self {
+                    origin,
+                    state,
+                    repository: remote.repository,
+                    stack,
+                    restic,
+                    manifest,
+                });
+            }
+        }
+        Err(ControlError::Missing(format!(
+            "found no off-site backup with stack {stack}: choose one from `bramble offsite ls` with --backup"
+        )))
+    }
+
+    /// The stack's volumes, and the backup's warnings about them. Fails if one could not be saved.
+    pub(crate) fn volumes(&self) -> Result<(Vec<WantedVolume>, Vec<String>), ControlError> {
+        let (mut volumes, mut warnings) = (Vec::new(), Vec::new());
+        for volume in self.state.volumes().all().values() {
+            let name = &volume.copy.name;
+            let users = self.state.services_using(volume);
+            if !users.iter().any(|service| service.spec.stack() == Some(&self.stack)) {
+                continue;
+            }
+            // Warnings are the only record of a failure that every release writes.
+            let names_it = |text: &&String| {
+                [" on ", " is missing", " has the data", " was saved"]
+                    .iter()
+                    .any(|verb| text.contains(&format!(" {name}{verb}")))
+            };
+            let warning = self.manifest.warnings.iter().find(names_it);
+            warnings.extend(warning.cloned());
+            let entries =
+                self.manifest.volumes.iter().filter(|saved| descends_from(volume, saved.id));
+            match (entries.max_by_key(|saved| saved.id == volume.copy.id), warning) {
+                (Some(saved), _) => volumes.push(WantedVolume {
+                    name: name.clone(),
+                    saved: Some(volume.copy.id),
+                    labels: volume.copy.labels.clone(),
+                    source: RestoreSource::Offsite {
+                        snapshot: saved.snapshot.clone(),
+                        volume: saved.id,
+                        form: saved.form,
+                    },
+                    ..WantedVolume::default()
+                }),
+                (None, Some(warning)) => {
+                    return Err(ControlError::Conflict(format!(
+                        "{} is incomplete ({warning}): choose another with --backup, or restore single volumes with `bramble offsite restore`",
+                        self.origin
+                    )));
+                }
+                // The owner excluded it.
+                (None, None) => {}
+            }
+        }
+        Ok((volumes, warnings))
+    }
+
+    /// The stack's images that no registry has, each with its snapshot.
+    pub(crate) fn images(&self) -> Vec<(OwnImage, String)> {
+        let used = definition::images(&self.state, &self.stack);
+        let saved = self.manifest.images.iter().filter(|saved| used.contains(&saved.image.digest));
+        saved.map(|saved| (saved.image.clone(), saved.snapshot.clone())).collect()
+    }
+
+    pub(crate) async fn open_image(
+        &self,
+        snapshot: &str,
+    ) -> Result<impl AsyncRead + Send + Unpin + use<>, ControlError> {
+        Ok(self.restic.download(snapshot, IMAGE_FILE).await?)
+    }
+}

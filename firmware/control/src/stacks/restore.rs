@@ -1,0 +1,169 @@
+//! Restores a stack's definition, images and data from one backup. Runs on the leader.
+//!
+//! This module only prepares the operation, which stages, stops, switches and undoes. Until that
+//! starts, the only change is that images are imported.
+
+mod copy;
+mod saved;
+
+use std::{collections::BTreeSet, path::Path, sync::Arc};
+
+use bramble_api_types::stack_restore::StackRestore;
+use bramble_cluster::{
+    ClusterState, Feature, STACK_LABEL, Service, Slot, StackDeployment, operation::Restore,
+};
+use bramble_planner::operation::RestorePlanner;
+
+use self::saved::SavedStack;
+use super::{stored, transaction::Transaction};
+use crate::{
+    Control, ControlError,
+    backups::offsite::Events,
+    operations::restore::{self, RestoreRequest},
+    peer,
+    services::data::{holds_data, mounts, source_of},
+};
+
+/// Starts the operation that restores the stack `original`, or a copy of it.
+pub async fn start(
+    control: Arc<Control>,
+    original: String,
+    request: StackRestore,
+    events: Events,
+) -> Result<(), ControlError> {
+    let name = request.copy.as_ref().unwrap_or(&original);
+    control.cluster.state().require(Feature::Operations)?;
+    control.cluster.state().check_stack_unlocked(name)?;
+    let node = request.node.as_ref().map(|node| peer::find_node(&control, node)).transpose()?;
+    let (mut saved, images) = Box::pin(saved::open(&control, &original, &request)).await?;
+    if request.copy.is_some() {
+        copy::rename(&mut saved, &original, name).map_err(|reason| {
+            ControlError::BadRequest(format!("cannot restore {original} as {name}: {reason}"))
+        })?;
+    }
+
+    // Refusals come before the import, which can take minutes.
+    let (_, after, _) = plan(&control, name, &saved, &request).await?;
+    let work = Restore { may_stop: request.overwrite, ..Restore::default() };
+    RestorePlanner::new(&after, node).plan(&saved.volumes, work).map_err(ControlError::Conflict)?;
+    images.import_missing(&control, &events).await?;
+    drop(images);
+    stored::require_images(&control, &saved.spec).await.map_err(|error| {
+        ControlError::Conflict(format!(
+            "cannot restore {}: {error}; pull or load that image first",
+            saved.origin
+        ))
+    })?;
+
+    let (deployment, after, warnings) = plan(&control, name, &saved, &request).await?;
+    if deployment.services.iter().any(|(_, spec)| spec.has_route_labels()) {
+        crate::ingress::enable(&control).await?;
+    }
+    let warnings = [unsaved_data(&after, name, &saved), saved.warnings, warnings].concat();
+    let mut notes = vec![format!("using {}", saved.origin)];
+    notes.extend(warnings.iter().map(|warning| format!("warning: {warning}")));
+    let request = RestoreRequest {
+        volumes: saved.volumes,
+        deployment: Some(deployment),
+        repository: saved.repository,
+        node,
+        may_stop: request.overwrite,
+        starts_empty: request.empty,
+        id: request.operation,
+        notes,
+    };
+    restore::start(&control, request).await.map(drop)
+}
+
+/// The deployment of the saved definition, the state after it, and its warnings.
+async fn plan(
+    control: &Control,
+    name: &str,
+    saved: &SavedStack,
+    request: &StackRestore,
+) -> Result<(StackDeployment, ClusterState, Vec<String>), ControlError> {
+    let state = control.cluster.state();
+    require_consent(&state, name, saved, request).map_err(ControlError::Conflict)?;
+    let volumes = saved.volumes.iter().map(|volume| volume.name.clone()).collect();
+    let planned =
+        Transaction::plan_restore(control, name, saved.spec.clone(), &saved.external, volumes);
+    let (deployment, warnings) = Box::pin(planned).await?;
+    let after = state.after_deployment(&deployment).map_err(|refusal| refusal.2)?;
+    for (_, spec) in deployment.services.iter().filter(|(id, _)| state.service(*id).is_none()) {
+        if mounts(spec).any(|mount| holds_data(mount) && source_of(mount).contains(".Service.ID")) {
+            return Err(ControlError::Conflict(format!(
+                "service {} names its data after its ID, which would change: use `bramble volume restore`",
+                spec.name
+            )));
+        }
+    }
+    if request.copy.is_some() {
+        require_separate(&after, name).map_err(ControlError::Conflict)?;
+    }
+    Ok((deployment, after, warnings))
+}
+
+/// An existing stack is replaced without `--overwrite` only if it is waiting for this data.
+fn require_consent(
+    state: &ClusterState,
+    name: &str,
+    saved: &SavedStack,
+    request: &StackRestore,
+) -> Result<(), String> {
+    let mut volumes = saved.volumes.iter().flat_map(|volume| state.volumes().named(&volume.name));
+    let is_waiting = request.copy.is_none()
+        && volumes.any(|volume| {
+            state.volume_outage(volume).is_some() && !state.services_using(volume).is_empty()
+        });
+    if request.overwrite || is_waiting || state.services_of(name).next().is_none() {
+        return Ok(());
+    }
+    Err(format!(
+        "stack {name} exists: add --overwrite to replace it and its data, or restore under another name with --as; nothing was changed"
+    ))
+}
+
+/// Fails if one of a copy's new names belongs to another application.
+fn require_separate(after: &ClusterState, name: &str) -> Result<(), String> {
+    let is_foreign = |service: &&Arc<Service>| service.spec.stack() != Some(name);
+    let others = after.services().values().filter(is_foreign);
+    let taken: BTreeSet<_> =
+        others.flat_map(|service| mounts(&service.spec)).map(source_of).collect();
+    for service in after.services_of(name) {
+        let own = mounts(&service.spec).filter(|mount| mount.label(STACK_LABEL) == Some(name));
+        let volume = own.map(source_of).find(|volume| !volume.is_empty() && taken.contains(volume));
+        let mut networks =
+            service.spec.task.networks.iter().filter_map(|used| after.network(&used.target));
+        let network = networks
+            .find(|network| network.spec.labels.get(STACK_LABEL).is_none_or(|owner| owner != name));
+        if let Some(shared) = volume.or_else(|| network.map(|network| network.spec.name.as_str())) {
+            return Err(format!("{shared} is in use outside stack {name}: choose another name"));
+        }
+    }
+    Ok(())
+}
+
+/// Warns of the data that neither the backup nor a running node has.
+fn unsaved_data(after: &ClusterState, name: &str, saved: &SavedStack) -> Vec<String> {
+    let volumes = after.volumes();
+    let mut warnings = BTreeSet::new();
+    for service in after.services_of(name) {
+        for source in volumes.sources(service, &service.spec.task, Slot::Replica(1)) {
+            if saved.volumes.iter().any(|volume| Path::new(&source.name).starts_with(&volume.name))
+            {
+                continue;
+            }
+            let current: Vec<_> =
+                volumes.named(&source.name).filter(|volume| !volume.is_superseded).collect();
+            if current.iter().all(|volume| after.volume_outage(volume).is_some()) {
+                let effect =
+                    if current.is_empty() { "starts without its files" } else { "waits for it" };
+                warnings.insert(format!(
+                    "{} is not in the backup, so {} {effect}",
+                    source.name, service.spec.name
+                ));
+            }
+        }
+    }
+    Vec::from_iter(warnings)
+}

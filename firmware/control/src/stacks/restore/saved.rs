@@ -1,0 +1,175 @@
+//! A stack as a backup holds it.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use bramble_api_types::{
+    stack::StackSpec,
+    stack_backup::{StackBackup, StackManifest},
+    stack_restore::StackRestore,
+};
+use bramble_cluster::{Digest, NodeId, NodeState, OffsiteRepository};
+use tokio::io::AsyncRead;
+use tokio_util::io::StreamReader;
+
+use crate::{
+    Control, ControlError,
+    backups::{
+        self,
+        offsite::{Events, stack::OffsiteStack},
+        stack,
+    },
+    cluster_backup::{OwnImage, import_image},
+    operations::restore::{BackupForm, RestoreSource, WantedVolume},
+};
+
+/// What a restore brings back.
+#[derive(Default)]
+pub(super) struct SavedStack {
+    /// Names the backup and its time.
+    pub(super) origin: String,
+    pub(super) spec: StackSpec,
+    /// The networks, secrets and configs that it uses without owning them.
+    pub(super) external: StackSpec,
+    pub(super) volumes: Vec<WantedVolume>,
+    /// The bind sources among the volumes that are files.
+    pub(super) single_files: BTreeSet<String>,
+    pub(super) repository: Option<OffsiteRepository>,
+    pub(super) warnings: Vec<String>,
+}
+
+/// The backup that has a stack's own images.
+pub(super) enum Images {
+    Stored(Box<StackBackup>),
+    Offsite(Box<OffsiteStack>),
+}
+
+/// Finds the requested backup of a stack and reads its manifest.
+pub(super) async fn open(
+    control: &Arc<Control>,
+    name: &str,
+    request: &StackRestore,
+) -> Result<(SavedStack, Images), ControlError> {
+    let invalid = match request {
+        StackRestore { backup: Some(backup), .. } if backup.is_empty() => {
+            "the backup's name is empty"
+        }
+        StackRestore { offsite: true, location: Some(_), .. } => {
+            "--from and --offsite exclude each other"
+        }
+        StackRestore { offsite: false, repository: Some(_), .. } => "a repository needs --offsite",
+        StackRestore { offsite: true, .. } => return open_offsite(control, name, request).await,
+        _ => return open_stored(control, name, request).await,
+    };
+    Err(ControlError::BadRequest(invalid.to_owned()))
+}
+
+async fn open_stored(
+    control: &Arc<Control>,
+    name: &str,
+    request: &StackRestore,
+) -> Result<(SavedStack, Images), ControlError> {
+    let only = request.location.as_deref().map(backups::location).transpose()?;
+    let list = stack::list(control, Some(name), only).await;
+    let is_wanted = |backup: &StackBackup| {
+        request.backup.as_ref().is_none_or(|wanted| *wanted == backup.contents.name)
+    };
+    let Some(backup) = list.backups.into_iter().find(is_wanted) else {
+        let which = request.backup.as_ref().map(|wanted| format!(" {wanted}")).unwrap_or_default();
+        let hint = format!(
+            "found no backup{which} of stack {name}: see `bramble stack backups`, name its target with --from, or use --offsite"
+        );
+        return Err(ControlError::Missing([vec![hint], list.warnings].concat().join("; ")));
+    };
+    let StackManifest { contents, spec, external, .. } =
+        stack::read_manifest(control, &backup).await?;
+    let origin = format!("backup {}", contents.name);
+    // A backup that cannot be read may be newer than this one.
+    let warnings = if request.backup.is_none() { list.warnings } else { Vec::new() };
+    let mut saved = SavedStack { origin, spec, external, warnings, ..SavedStack::default() };
+    for volume in contents.volumes {
+        let holder = backup.holders.get(&volume.file).and_then(|id| id.parse().ok());
+        let holder = holder.ok_or_else(|| {
+            ControlError::Conflict(format!("no running node has {}", volume.file))
+        })?;
+        saved.single_files.extend(volume.is_file.then(|| volume.name.clone()));
+        saved.volumes.push(WantedVolume {
+            name: volume.name,
+            saved: volume.id.parse().ok(),
+            labels: volume.labels,
+            source: RestoreSource::Stored {
+                file: volume.file,
+                location: backup.location.clone(),
+                holder,
+            },
+            ..WantedVolume::default()
+        });
+    }
+    Ok((saved, Images::Stored(Box::new(backup))))
+}
+
+async fn open_offsite(
+    control: &Control,
+    name: &str,
+    request: &StackRestore,
+) -> Result<(SavedStack, Images), ControlError> {
+    let backup = Box::new(OffsiteStack::open(control, name, request).await?);
+    let StackManifest { spec, external, .. } = stack::definition::manifest(&backup.state, name);
+    let (volumes, warnings) = backup.volumes()?;
+    let files = volumes.iter().filter(|volume| {
+        matches!(volume.source, RestoreSource::Offsite { form: BackupForm::File, .. })
+    });
+    let single_files = files.map(|volume| volume.name.clone()).collect();
+    let (origin, repository) = (backup.origin.clone(), Some(backup.repository.clone()));
+    let saved = SavedStack { origin, spec, external, volumes, single_files, repository, warnings };
+    Ok((saved, Images::Offsite(backup)))
+}
+
+impl Images {
+    /// Imports the images that no running node has.
+    pub(super) async fn import_missing(
+        &self,
+        control: &Arc<Control>,
+        events: &Events,
+    ) -> Result<(), ControlError> {
+        match self {
+            Self::Stored(backup) => {
+                for image in &backup.contents.images {
+                    if !image.digest.parse().is_ok_and(|digest| is_available(control, digest)) {
+                        let (image, chunks) = stack::open_image(control, backup, image).await?;
+                        import(control, image, StreamReader::new(chunks), events).await?;
+                    }
+                }
+            }
+            Self::Offsite(backup) => {
+                for (image, snapshot) in backup.images() {
+                    if !is_available(control, image.digest) {
+                        import(control, image, backup.open_image(&snapshot).await?, events).await?;
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_available(control: &Control, digest: Digest) -> bool {
+    let state = control.cluster.state();
+    let is_ready =
+        |id: &NodeId| state.member(*id).is_some_and(|node| node.status.state == NodeState::Ready);
+    state.images().get(&digest).is_some_and(|image| image.holders.iter().any(is_ready))
+}
+
+async fn import(
+    control: &Control,
+    mut image: OwnImage,
+    archive: impl AsyncRead + Send + Unpin + 'static,
+    events: &Events,
+) -> Result<(), ControlError> {
+    events.progress(format!("importing image {}", image.label())).await;
+    let state = control.cluster.state();
+    // A tag that has moved to another image stays there.
+    image.names.retain(|name| {
+        state.image_by_name(name).is_none_or(|tagged| tagged.digest == image.digest)
+    });
+    import_image(control, &image, archive).await
+}

@@ -1,0 +1,194 @@
+// Backs up and restores whole stacks, on a stack's page and on the Storage page.
+
+import { get, jsonLines, request, url } from '../../lib/api.js';
+import { bytes, dateTime, sentence } from '../../lib/format.js';
+import { servicesOf, stacks } from '../../lib/live.js';
+import { href, navigate } from '../../lib/router.js';
+import {
+  Button, Card, Checkbox, Empty, FormDialog, html, Notice, Progress, Resource, SelectField, Table, Tag, TextField,
+  toast, useResource, useState,
+} from '../../ui.js';
+import { backupLocation, isDumpBackup, nodeOptions } from '../storage/model.js';
+import { PresetField } from '../storage/schedule.js';
+import { volumesOf } from './actions.js';
+import { operationStarted } from './operations.js';
+
+/**
+ * @typedef {import('../../lib/types.js').View} View
+ * @typedef {{Name: string, Stack: string, CreatedAt: string, Revision: ?number, Location: string, Hostname: string,
+ *   Volumes: {Name: string, File: string, Bytes: number}[]}} StackBackup
+ * @typedef {{value: string, label: string}} Option
+ */
+
+const LIST_INTERVAL = 60_000;
+const PAGE_ROWS = 20;
+const LOCATION_HINT = 'For example nas:home, pi-2/backups: or /mnt/backups.';
+
+/** @type {(name: string) => boolean} */
+const exists = (name) => stacks().some((stack) => stack.name === name);
+
+/**
+ * Sends a request whose response reports progress until it is done.
+ * @type {(path: string, options: import('../../lib/api.js').Options, report: (text: string) => void) => Promise<void>}
+ */
+async function run(path, options, report) {
+  try {
+    for await (const event of jsonLines(await request(path, { ...options, method: 'POST' }))) {
+      if (event.Error) throw new Error(event.Error);
+      if (event.Done) return;
+      report(sentence(event.Progress ?? ''));
+    }
+    throw new Error('the connection was lost: reload this page to see the result');
+  } finally {
+    report('');
+  }
+}
+
+/**
+ * The stack's own targets, then the nodes without its data, then those with it.
+ * @type {(name: string, signal: AbortSignal) => Promise<Option[]>}
+ */
+async function targetsOf(name, signal) {
+  const services = await Promise.all(servicesOf(name).map(({ id }) => get(url`/services/${id}`, { signal })));
+  const own = new Set(services.flatMap(({ Spec }) => Spec.Labels?.['bramble.backup.to'] || []));
+  const volumes = await volumesOf(name, signal);
+  const nodes = nodeOptions().map(({ value, label }) => {
+    const hasData = volumes.some(({ NodeID }) => NodeID === value);
+    return { hasData, value: `${label}/backups:`, label: `Node ${label}${hasData ? ' (holds the data itself)' : ''}` };
+  });
+  nodes.sort((one, other) => Number(one.hasData) - Number(other.hasData));
+  return [...[...own].map((value) => ({ value, label: value })), ...nodes.filter(({ value }) => !own.has(value))];
+}
+
+/** @type {(props: {name: string, reload: () => unknown, onClose: () => void}) => View} */
+function BackUpDialog({ name, reload, onClose }) {
+  const targets = useResource((signal) => targetsOf(name, signal));
+  const [chosen, setChosen] = useState(/** @type {?string} */ (null));
+  const [progress, setProgress] = useState('');
+  const target = chosen ?? targets.data?.[0]?.value ?? '';
+  /** @type {() => Promise<void>} */
+  const backUp = async () => {
+    await run(url`/bramble/stacks/${name}/backups`, { query: { to: target.trim() } }, setProgress);
+    await reload();
+    toast(`Backed up ${name}`);
+  };
+  return html`<${FormDialog} title="Back up ${name}" submit="Back up" disabled=${!target.trim()} onSubmit=${backUp}
+    onClose=${onClose}>
+    <p>This saves its data, files and secrets, without encryption. Its containers pause while the data is read.</p>
+    <${Resource} of=${targets}>${(options) => html`<${PresetField} label="Store on" otherLabel="Location"
+      hint=${LOCATION_HINT} options=${options} value=${target} onChange=${setChosen} />`}<//>
+    ${progress && html`<${Progress} label=${progress} />`}
+  <//>`;
+}
+
+/** @type {(props: {backup: StackBackup, location: string, onClose: () => void}) => View} */
+function RestoreDialog({ backup, location, onClose }) {
+  const { Stack: stack, Name, CreatedAt, Volumes } = backup;
+  const [mode, setMode] = useState('original');
+  const [copy, setCopy] = useState(`${stack}-copy`);
+  const [progress, setProgress] = useState('');
+  const [isEmpty, setEmpty] = useState(false);
+  const isCopy = mode === 'copy';
+  const name = isCopy ? copy.trim() : stack;
+  const isTaken = isCopy && (name === stack || exists(name));
+  /** @type {() => Promise<void>} */
+  const restore = async () => {
+    const choice = isCopy ? { As: name } : { Overwrite: true, Empty: isEmpty };
+    const body = { Backup: Name, Location: location || null, ...choice };
+    await run(url`/bramble/stacks/${stack}/restore`, { body }, setProgress);
+    operationStarted();
+    navigate(href('stacks', name));
+  };
+  const modes = [
+    { value: 'original', label: `The original, ${stack}` },
+    { value: 'copy', label: 'A copy with another name' },
+  ];
+  const volumes = [...new Set(Volumes.map((volume) => volume.Name))].join(', ');
+  return html`<${FormDialog} title="Restore ${stack}" submit="Restore" danger=${!isCopy} disabled=${isTaken}
+    onSubmit=${restore} onClose=${onClose}>
+    <${SelectField} label="Restore as" value=${mode} options=${modes} onChange=${setMode} />
+    ${isCopy ? html`
+      <${TextField} label="Name" required value=${copy} onInput=${setCopy}
+        error=${isTaken ? 'Another stack has this name.' : undefined} />
+      <${Notice} title="${stack} stays as it is">
+        The copy has the data of ${dateTime(CreatedAt)} in its own volumes, and new port numbers. It has no routes,
+        ${' '}backup schedule or Compose file.
+      <//>` : html`
+      ${Volumes.some(isDumpBackup) && html`<${Checkbox} label="Load dumps into empty volumes" checked=${isEmpty}
+        hint="Use this if the current database is damaged or of a newer version." onChange=${setEmpty} />`}
+      <${Notice} tone="warning" title="Changes since ${dateTime(CreatedAt)} will be lost">
+        The stack ${exists(stack) ? 'restarts' : 'is deployed again'} with the settings and images of the backup.
+        ${volumes && ` This replaces all data in ${volumes}.`}
+      <//>`}
+    ${progress && html`<${Progress} label=${progress} />`}
+  <//>`;
+}
+
+/** @type {(props: {location: string, onChange: (location: string) => void, onClose: () => void}) => View} */
+function LocationDialog({ location, onChange, onClose }) {
+  const [text, setText] = useState(location);
+  return html`<${FormDialog} title="Search a location" submit="Search" onSubmit=${() => onChange(text.trim())}
+    onClose=${onClose}>
+    <${TextField} label="Location" mono value=${text} onInput=${setText}
+      hint="${LOCATION_HINT} Leave it empty for all locations that this cluster has used." />
+  <//>`;
+}
+
+/** @type {(props: {backups: StackBackup[], showsStack: boolean, onRestore: (backup: StackBackup) => void}) => View} */
+function BackupTable({ backups, showsStack, onRestore }) {
+  const [limit, setLimit] = useState(PAGE_ROWS);
+  /** @type {(backup: StackBackup) => View} */
+  const stack = ({ Stack }) => exists(Stack)
+    ? html`<a class="strong" href=${href('stacks', Stack, 'backups')}>${Stack}</a>`
+    : html`<span class="row"><span class="strong">${Stack}</span><${Tag}>Removed<//></span>`;
+  /** @type {(backup: StackBackup) => View} */
+  const restore = (backup) =>
+    html`<${Button} small icon="archive-restore" onClick=${() => onRestore(backup)}>Restore<//>`;
+  const columns = [
+    showsStack && { title: 'Stack', cell: stack },
+    { title: 'Created', cell: (backup) => dateTime(backup.CreatedAt) },
+    { title: 'Revision', wide: true, cell: (backup) => backup.Revision ?? '–' },
+    { title: 'Volumes', wide: true, cell: (backup) => backup.Volumes.length },
+    { title: 'Location', cell: backupLocation },
+    { title: 'Size', align: 'end', cell: ({ Volumes }) => bytes(Volumes.reduce((sum, { Bytes }) => sum + Bytes, 0)) },
+    { title: 'Actions', actions: true, cell: restore },
+  ];
+  const empty = html`<${Empty} icon="archive" title="No stack backups found">
+    Choose Back up now${showsStack && ' on the Backups tab of a stack'}, or schedule backups of its volumes.
+  <//>`;
+  return html`
+    <${Table} label="Stack backups" rows=${backups.slice(0, limit)} columns=${columns} empty=${empty}
+      rowKey=${(backup) => `${backup.Location} ${backup.Name}`} />
+    ${backups.length > limit && html`<div class="card-body">
+      <${Button} onClick=${() => setLimit(limit + PAGE_ROWS)}>Show older stack backups<//>
+    </div>`}`;
+}
+
+/** The backups of the stack `name`, or of all stacks. @type {(props: {name?: string}) => View} */
+export function StackBackups({ name }) {
+  const [location, setLocation] = useState('');
+  const [dialog, setDialog] = useState(/** @type {View} */ (null));
+  const query = { stack: name, location: location || null };
+  const list = useResource((signal) => get('/bramble/stack-backups', { query, signal }), [name, location], {
+    interval: LIST_INTERVAL,
+  });
+  /** @type {(component: Function, props: object) => void} */
+  const open = (component, props) => setDialog(html`<${component} ...${props} onClose=${() => setDialog(null)} />`);
+  const actions = html`
+    <${Button} icon="search" onClick=${() => open(LocationDialog, { location, onChange: setLocation })}>
+      Search a location
+    <//>
+    ${name && html`<${Button} icon="archive" onClick=${() => open(BackUpDialog, { name, reload: list.reload })}>
+      Back up now
+    <//>`}`;
+  return html`
+    ${list.data?.Warnings.length > 0 && html`<${Notice} tone="warning" title="Some stack backups may be missing">
+      ${list.data.Warnings.map(sentence).join(' ')}
+    <//>`}
+    <${Card} flush title=${location ? `Stack backups in ${location}` : 'Stack backups'} actions=${actions}
+      description="Each has an application's data and settings at one moment.">
+      <${Resource} of=${list}>${({ Backups }) => html`<${BackupTable} backups=${Backups} showsStack=${!name}
+        onRestore=${(backup) => open(RestoreDialog, { backup, location })} />`}<//>
+    <//>
+    ${dialog}`;
+}

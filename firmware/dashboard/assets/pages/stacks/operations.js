@@ -1,0 +1,79 @@
+// Restores and rollbacks. The cluster stores their progress and outcome, so both survive a reload.
+
+import { get, post, url } from '../../lib/api.js';
+import { capitalize, errorText, sentence } from '../../lib/format.js';
+import { now } from '../../lib/live.js';
+import { Ago, Button, html, Notice, signal, useEffect, useResource } from '../../ui.js';
+
+/**
+ * @typedef {import('../../lib/types.js').View} View
+ * @typedef {{ID: string, Kind: string, Stacks: string[], Volumes: string[], CreatedAt: string, Phase: string,
+ *   State: 'running' | 'succeeded' | 'failed', Activity: string[], Progress: string[], Error: ?string}} Operation
+ */
+
+const POLL_INTERVAL = 2000;
+const SUCCESS_LIFETIME = 24 * 3600 * 1000;
+const DISMISSED_KEY = 'bramble-dismissed-operations';
+const DISMISSED_MAX = 100;
+const STATES = {
+  running: { tone: 'busy', label: 'in progress' },
+  succeeded: { tone: 'good', label: 'finished' },
+  failed: { tone: 'bad', label: 'failed' },
+};
+
+const dismissed = signal(localStorage.getItem(DISMISSED_KEY)?.split(' ') ?? []);
+const starts = signal(0);
+
+/** Replaces an earlier outcome at once. @type {() => void} */
+export function operationStarted() {
+  starts.value += 1;
+}
+
+/** @type {(id: string) => void} */
+function dismiss(id) {
+  dismissed.value = [...dismissed.value, id].slice(-DISMISSED_MAX);
+  localStorage.setItem(DISMISSED_KEY, dismissed.value.join(' '));
+}
+
+/** @type {(operation: Operation) => string} */
+const subjectOf = ({ Stacks, Volumes }) => (Stacks.length > 0 ? Stacks : Volumes).join(', ') || 'the cluster';
+
+/**
+ * The latest operation of each subject, unless it was dismissed; undefined while loading.
+ * @type {(isWanted: (operation: Operation) => boolean, onEnd?: () => unknown) => Operation[] | undefined}
+ */
+export function useOperations(isWanted, onEnd) {
+  const { data, error } = useResource((signal) => get('/bramble/operations', { signal }), [starts.value], {
+    interval: POLL_INTERVAL,
+  });
+  /** @type {Operation[] | undefined} */
+  const all = data?.filter(isWanted) ?? (error && []);
+  const ended = all?.filter(({ State }) => State !== 'running').map(({ ID }) => ID).join();
+  useEffect(() => {
+    if (ended) onEnd?.();
+  }, [ended]);
+  return all?.filter((operation) => {
+    const isLatest = all.find((other) => subjectOf(other) === subjectOf(operation)) === operation;
+    const isExpired = operation.State === 'succeeded' && now() - Date.parse(operation.CreatedAt) > SUCCESS_LIFETIME;
+    return isLatest && !isExpired && !dismissed.value.includes(operation.ID);
+  });
+}
+
+/** @type {(props: {operation: Operation}) => View} */
+function OperationNotice({ operation }) {
+  const { ID, Kind, State, Phase, CreatedAt, Activity, Progress, Error: error } = operation;
+  const { tone, label } = STATES[State];
+  const cancel = !error && Phase !== 'finishing'
+    && html`<${Button} small onClick=${() => post(url`/bramble/operations/${ID}/cancel`)}>Cancel ${Kind}<//>`;
+  const action = State === 'running' ? cancel : html`<${Button} small onClick=${() => dismiss(ID)}>Dismiss<//>`;
+  const lines = [...Progress, ...Activity].map((line) => sentence(line.replace(/^warning:/, 'Warning:')));
+  return html`<${Notice} tone=${tone} title="${capitalize(Kind)} of ${subjectOf(operation)} ${label}" actions=${action}>
+    ${error && html`<p>${errorText(error)}</p>`}
+    <p>Started <${Ago} time=${CreatedAt} />.${State === 'running' && ' It continues if you close this page.'}</p>
+    ${lines.length > 0 && html`<ul>${lines.map((line) => html`<li>${line}</li>`)}</ul>`}
+  <//>`;
+}
+
+/** @type {(props: {operations?: Operation[]}) => View} */
+export const Operations = ({ operations = [] }) =>
+  operations.map((operation) => html`<${OperationNotice} key=${operation.ID} operation=${operation} />`);
