@@ -1,5 +1,7 @@
 //! Backups restore after a node is lost, and bad input changes nothing.
 
+mod protection;
+
 use std::{
     fs,
     io::Read,
@@ -213,7 +215,8 @@ fn an_adopted_directory_restores_from_old_and_new_backups_and_failures_are_repor
         shell(&lab, 1, "app", &format!("echo {row} > /db/row"));
         volume(&lab, "backup db --now");
     }
-    lab.wait("the warning clears", || !is_warned());
+    assert_eq!(metric("bramble_backup_failed")[0]["value"], 0.0);
+    assert_eq!(metric("bramble_backup_same_disk")[0]["value"], 1.0);
     assert_eq!(lab.bramble(&["volume", "backups", "--quiet"]).lines().count(), 2);
     assert!(try_volume(&lab, "restore db --latest").expect_err("in use").contains("--stop"));
     for (input, row) in [(&*format!("--backup {legacy}"), "legacy"), ("--latest", "new")] {

@@ -56,6 +56,12 @@ fn the_address_the_credentials_and_the_key_restore_a_destroyed_cluster() {
     let old = Site::new(1, disk.path());
     let expected = deploy_shop(&old);
     old.project.run(&offsite("enable"));
+    old.project.run("docker volume create later && docker image prune -af");
+    let rehearsal = old.project.run("bramble rehearse --lose board1");
+    let line = |name: &str| rehearsal.lines().rfind(|line| line.contains(name)).unwrap();
+    assert!(line("shop_data").contains(" in sftp:"), "{rehearsal}");
+    assert!(line("later").contains("no known backup"), "{rehearsal}");
+    assert!(old.project.run("docker image ls").contains("restic"));
     drop(old);
 
     let new = Site::new(1, disk.path());

@@ -430,7 +430,9 @@ async fn tidy(
         let now = Arc::clone(&map.borrow_and_update());
         // Until the first map is here, it is empty.
         if now.generation != Generation::default() {
-            images.set_services(now.images.values().flatten().copied().collect());
+            let mut needed = now.images.clone();
+            images.set_revisions(needed.remove(&NetworkMap::REVISION_IMAGES).unwrap_or_default());
+            images.set_services(needed.into_values().flatten().collect());
         }
         tokio::select! {
             _ = ticks.tick() => drop(images.make_room(false).await),

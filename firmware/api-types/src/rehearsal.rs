@@ -2,6 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::volume::SurvivingBackup;
+
 /// The worst effect that the loss of one node has on a service.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Survival {
@@ -98,6 +100,9 @@ pub struct Volume {
     pub services: Vec<String>,
     /// Its size in bytes, if its node reported it.
     pub size: Option<u64>,
-    /// The time of its last backup; empty if none is known.
+    /// The time of `surviving_backup`; empty if there is none.
     pub backup: String,
+    /// Its newest backup that could be restored after the loss.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub surviving_backup: Option<SurvivingBackup>,
 }

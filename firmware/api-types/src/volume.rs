@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, path::PathBuf};
 
-use bramble_cluster::RESTORED_FROM_LABEL;
+use bramble_cluster::{Medium, RESTORED_FROM_LABEL};
 use serde::{Deserialize, Serialize};
 
 use crate::{json::nullable, replication::Replication};
@@ -46,6 +46,33 @@ pub struct ListedVolume {
     /// Present if it is replicated, or if its last conversion failed. Its node is the primary.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replication: Option<Replication>,
+    /// Whether backups are stored in it.
+    pub holds_backups: bool,
+    /// Its newest backup that would survive the loss of its disk. Only set on request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub surviving_backup: Option<SurvivingBackup>,
+    /// Why its backups do not protect it. Only set on request.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub backup_risk: Option<String>,
+}
+
+/// A backup from which a volume could be restored after a loss.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct SurvivingBackup {
+    /// `file` or `offsite`.
+    pub kind: String,
+    /// The file's name, or the ID of the off-site backup.
+    pub name: String,
+    /// The backup target, or the address of the repository.
+    pub location: String,
+    /// When the volume's data was read.
+    pub created_at: String,
+}
+
+impl SurvivingBackup {
+    /// The `kind` of an off-site backup.
+    pub const OFFSITE: &str = "offsite";
 }
 
 impl ListedVolume {
@@ -123,6 +150,9 @@ pub enum MoveProgress {
     Moved {
         /// The destination's hostname.
         hostname: String,
+        /// The effects on the volumes' backups.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        warnings: Vec<String>,
     },
     /// The migration failed for this reason, and the volume did not move.
     Failed(String),
@@ -161,6 +191,8 @@ pub struct BackupFile {
     pub node: String,
     /// The hostname of its node.
     pub hostname: String,
+    /// What it is stored on.
+    pub medium: Medium,
 }
 
 /// A backup that has just been stored.

@@ -3,6 +3,7 @@
 //! Routes that return a volume's data need write access, because volumes hold keys and databases.
 
 mod offsite;
+mod protection;
 mod stack;
 
 use std::{collections::BTreeSet, str::FromStr, sync::Arc, time::Duration};
@@ -44,7 +45,7 @@ use crate::{
 const RECEIVE_TIMEOUT: Duration = Duration::from_secs(1_800);
 
 pub(crate) fn routes() -> Routes {
-    stack::add_routes(offsite::routes())
+    protection::add_routes(stack::add_routes(offsite::routes()))
         .and_on(Target::NamedNode)
         .change("/bramble/volumes/{name}/restore", post(restore))
         .change("/bramble/volumes/{name}/backups", put(receive_legacy).post(back_up_now))

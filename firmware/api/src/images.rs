@@ -227,7 +227,7 @@ async fn pulled_tags(
 }
 
 async fn needed(State(control): State<Arc<Control>>) -> Json<BTreeSet<String>> {
-    Json(removal::needed_by_services(&control.cluster.state()))
+    Json(removal::needed(&control.cluster.state()))
 }
 
 /// `GET /system/df`. `?type=` selects parts of it.

@@ -84,14 +84,19 @@ async fn list(
     Ok(Json(VolumeList { volumes: volumes::list(&control, &filters).await, warnings: None }))
 }
 
-/// `GET /bramble/volumes[?node=][&all=1]`
+/// `GET /bramble/volumes[?node=][&all=1][&backups=1]`
 async fn list_with_records(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
     headers: HeaderMap,
 ) -> Json<Vec<ListedVolume>> {
     let is_local = headers.contains_key(FORWARDED) || parameters.get("node").is_some();
-    Json(listing::list(&control, Scope { is_local, has_unlisted: parameters.flag("all") }).await)
+    let scope = Scope { is_local, has_unlisted: parameters.flag("all") };
+    let mut volumes = listing::list(&control, scope).await;
+    if parameters.flag("backups") {
+        backups::protection::assess(&control, &mut volumes).await;
+    }
+    Json(volumes)
 }
 
 async fn inspect(
@@ -113,7 +118,8 @@ async fn remove(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<StatusCode, ApiError> {
-    volumes::remove(&control, &name, parameters.flag("force")).await?;
+    let (force, delete_backups) = (parameters.flag("force"), parameters.flag("delete-backups"));
+    volumes::remove(&control, &name, volumes::RemoveOptions { force, delete_backups }).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

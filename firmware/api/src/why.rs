@@ -16,13 +16,19 @@ pub(crate) fn routes() -> Routes {
     Routes::on(Target::Leader).read("/bramble/why", get(explain))
 }
 
-/// `GET /bramble/why[?of=SERVICE|TASK|NODE]`
+/// `GET /bramble/why[?of=SERVICE|TASK|NODE][&backups=1]`
 async fn explain(
     State(control): State<Arc<Control>>,
     parameters: Parameters,
 ) -> Result<Json<Why>, ApiError> {
     Ok(Json(match parameters.non_empty("of") {
-        Some(name) => why::explain(&control, name).await?,
+        Some(name) => {
+            let mut why = why::explain(&control, name).await?;
+            if parameters.flag("backups") {
+                why.facts.extend(why::backup_facts(&control, name).await?);
+            }
+            why
+        }
         None => why::explain_cluster(&control).await,
     }))
 }

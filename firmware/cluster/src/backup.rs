@@ -2,12 +2,14 @@
 //!
 //! They are no part of what tasks run, so that changing them restarts nothing.
 
+mod medium;
 mod name;
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::medium::Medium;
 pub use self::name::{BackupKind, BackupName};
 use crate::{Labels, Rejection, Schedule, Timestamp};
 

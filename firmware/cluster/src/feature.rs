@@ -27,6 +27,8 @@ pub enum Feature {
     Replication,
     /// Off-site backups.
     Offsite,
+    /// The volumes in the report of an off-site backup.
+    OffsiteVolumes,
     /// Routes and their certificates.
     Ingress,
     /// The owners of stacks.
@@ -56,6 +58,11 @@ impl Feature {
             },
             Self::Replication => ReplicationCommand::RequireConsent.into(),
             Self::Offsite => Command::Offsite(OffsiteCommand::Disable),
+            Self::OffsiteVolumes => {
+                let volumes = [Default::default()].into();
+                let report = Box::new(crate::OffsiteReport { volumes, ..Default::default() });
+                Command::Offsite(OffsiteCommand::Report { version: Default::default(), report })
+            }
             Self::Ingress => Command::Ingress(IngressCommand::Enable(Box::default())),
             Self::Operations => Command::Operation(OperationCommand::Start(Vec::new())),
             Self::StackOwners => {
@@ -88,6 +95,7 @@ impl fmt::Display for Feature {
             Self::Prefetch => "image prefetching",
             Self::Replication => "replicated volumes",
             Self::Offsite => "off-site backups",
+            Self::OffsiteVolumes => "off-site status for each volume",
             Self::Ingress => "ingress",
             Self::StackOwners => "stack owners",
             Self::Operations => "restore operations",

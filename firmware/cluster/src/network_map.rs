@@ -182,6 +182,12 @@ pub struct NetworkMapChange {
 }
 
 impl NetworkMap {
+    /// The key in `images` for those that the cluster needs apart from its services. A reserved
+    /// key, unlike a new field, also reaches the nodes of earlier releases.
+    pub const REQUIRED_IMAGES: ServiceId = ServiceId::from_random(u128::MAX);
+    /// The key in `images` for those of stored stack revisions.
+    pub const REVISION_IMAGES: ServiceId = ServiceId::from_random(u128::MAX - 1);
+
     /// What leads from the map before, or from nothing, to this one.
     pub fn change_from(&self, before: Option<&Self>) -> NetworkMapChange {
         let nothing = Self::default();

@@ -1,11 +1,15 @@
 //! Off-site backups: their settings and the outcome of the last attempt.
 
-use std::{collections::BTreeSet, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+};
 
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    BackupHistory, ImageName, Labels, Rejection, Schedule, TIME_ZONE_LABEL, Version, format,
+    BackupHistory, ImageName, Labels, Rejection, Schedule, TIME_ZONE_LABEL, Timestamp, Version,
+    VolumeId, format,
 };
 
 const DEFAULT_IMAGE: &str =
@@ -85,6 +89,8 @@ pub struct OffsiteReport {
     pub history: BackupHistory,
     /// What the last successful backup left undone.
     pub warnings: Vec<String>,
+    /// The volumes in that backup, and when the data of each was read.
+    pub volumes: BTreeMap<VolumeId, Timestamp>,
 }
 
 /// A change to the off-site backups.

@@ -11,9 +11,9 @@ use bramble_cluster::is_network_file_system;
 const ESCAPES: [(&str, &str); 4] =
     [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
 
-/// Mount points and their file system types, in mount order.
+/// Mount points, their file system types and their sources, in mount order.
 #[derive(Debug, Default)]
-pub(crate) struct MountTable(Vec<(PathBuf, String)>);
+pub(crate) struct MountTable(Vec<(PathBuf, String, String)>);
 
 impl MountTable {
     pub(crate) fn read() -> io::Result<Self> {
@@ -22,32 +22,39 @@ impl MountTable {
 
     fn parse(text: &str) -> Self {
         let entries = text.lines().filter_map(|line| {
-            let mut fields = line.split(' ').skip(1);
+            let mut fields = line.split(' ');
+            let source = fields.next()?.to_owned();
             let point = fields.next()?.to_owned();
             let point = ESCAPES.iter().fold(point, |point, (from, to)| point.replace(from, to));
-            Some((point.into(), fields.next()?.to_owned()))
+            Some((point.into(), fields.next()?.to_owned(), source))
         });
         Self(entries.collect())
     }
 
     /// The type of the innermost mount at or above a path.
     pub(crate) fn file_system(&self, path: &Path) -> Option<&str> {
-        let above = self.0.iter().filter(|(point, _)| path.starts_with(point));
-        above.max_by_key(|(point, _)| point.as_os_str().len()).map(|(_, kind)| kind.as_str())
+        self.innermost(path).map(|(kind, _)| kind)
+    }
+
+    /// The type and the source of that mount.
+    pub(crate) fn innermost(&self, path: &Path) -> Option<(&str, &str)> {
+        let above = self.0.iter().filter(|(point, ..)| path.starts_with(point));
+        let (_, kind, source) = above.max_by_key(|(point, ..)| point.as_os_str().len())?;
+        Some((kind, source))
     }
 
     /// The mount points of the given file system types, in mount order.
     pub(crate) fn mount_points(self, kinds: &[&str]) -> impl Iterator<Item = PathBuf> {
         self.0
             .into_iter()
-            .filter(|(_, kind)| kinds.contains(&kind.as_str()))
-            .map(|(point, _)| point)
+            .filter(|(_, kind, _)| kinds.contains(&kind.as_str()))
+            .map(|(point, ..)| point)
     }
 
     /// The mount points that a recursive bind of `path` copies: the innermost one at or above it,
     /// then those below it.
     pub(crate) fn bound_with(&self, path: &Path) -> Vec<&Path> {
-        let points = || self.0.iter().map(|(point, _)| point.as_path());
+        let points = || self.0.iter().map(|(point, ..)| point.as_path());
         let above = points().filter(|point| path.starts_with(point));
         let below = points().filter(|point| point.starts_with(path) && *point != path);
         above.max_by_key(|point| point.as_os_str().len()).into_iter().chain(below).collect()
@@ -59,7 +66,7 @@ impl MountTable {
 
     /// Whether a directory is or contains a mount point.
     pub(crate) fn contains_mount(&self, directory: &Path) -> bool {
-        self.0.iter().any(|(point, _)| point.starts_with(directory))
+        self.0.iter().any(|(point, ..)| point.starts_with(directory))
     }
 
     /// A path without symbolic links. One that is missing or on the network stays as it is.

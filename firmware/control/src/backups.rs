@@ -3,6 +3,7 @@
 mod cluster_access;
 mod coordinator;
 pub mod offsite;
+pub mod protection;
 pub mod report;
 pub mod restore;
 pub mod stack;

@@ -13,6 +13,7 @@ use bramble_api_types::{
     volume::ListedVolume,
 };
 use bramble_cluster::{ClusterState, NodeId, Role, VolumeId, counted};
+use bramble_planner::backup::protection::Loss;
 use bramble_planner::rehearsal::{
     Rehearsal as Rehearsed, VolumeOutcome, rehearse,
     survival::{self, Verdict},
@@ -21,7 +22,9 @@ use futures_util::future::join_all;
 use tokio::sync::Semaphore;
 
 use crate::{
-    Control, ControlError, leader, lookup,
+    Control, ControlError,
+    backups::protection::Protection,
+    leader, lookup,
     volumes::{listing, status},
 };
 
@@ -29,7 +32,7 @@ use crate::{
 static SIMULATIONS: Semaphore = Semaphore::const_new(1);
 
 /// Reports what would happen if the named nodes were lost.
-pub async fn simulate(control: &Control, names: &[String]) -> Result<Rehearsal, ControlError> {
+pub async fn simulate(control: &Arc<Control>, names: &[String]) -> Result<Rehearsal, ControlError> {
     leader::require_quorum(control)?;
     let state = control.cluster.state();
     let lost: Result<BTreeSet<NodeId>, ControlError> =
@@ -55,7 +58,8 @@ pub async fn simulate(control: &Control, names: &[String]) -> Result<Rehearsal, 
     let (rehearsed, volumes, statuses) = tokio::join!(rehearsed, volumes, status::list(control));
     let rehearsed = rehearsed.map_err(|error| ControlError::internal(&error))?;
     let volumes: Vec<ListedVolume> = volumes.into_iter().flatten().flatten().collect();
-    let mut rehearsal = describe(&state, &lost, rehearsed, volumes, &statuses);
+    let mut rehearsal = describe(&state, &lost, rehearsed, volumes.clone(), &statuses);
+    add_backups(control, &lost, volumes, &mut rehearsal.volumes).await;
     if !rehearsal.has_quorum {
         rehearsal.answer += &recovery(&state, &(&copies - &lost));
     }
@@ -85,6 +89,33 @@ pub async fn survival(control: &Control) -> Result<Vec<Survival>, ControlError> 
         reason: it.reason,
     });
     Ok(described.collect())
+}
+
+/// Finds the backups that would remain of the `affected` volumes.
+async fn add_backups(
+    control: &Arc<Control>,
+    lost: &BTreeSet<NodeId>,
+    mut known: Vec<ListedVolume>,
+    affected: &mut [Volume],
+) {
+    if affected.is_empty() {
+        return;
+    }
+    let protection = Protection::survey(control).await;
+    // Only the catalog has bind mounts, and the volumes of nodes that are down.
+    let map = control.node.network_map();
+    let mut records: Vec<_> = map.volumes.values().collect();
+    records.sort_by_key(|record| (!lost.contains(&record.node), record.is_superseded));
+    known.extend(records.into_iter().map(|record| listing::recorded(&map, record)));
+    for volume in affected {
+        let found =
+            known.iter().find(|other| other.name == volume.name && other.hostname == volume.board);
+        if let Some(backup) = found.and_then(|found| protection.surviving(found, Loss::Nodes(lost)))
+        {
+            volume.backup.clone_from(&backup.created_at);
+            volume.surviving_backup = Some(backup);
+        }
+    }
 }
 
 fn voters_or_managers(state: &ClusterState, voters: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
@@ -129,10 +160,9 @@ fn describe(
     };
     let mut volumes: BTreeMap<(String, String), Volume> = BTreeMap::new();
     for volume in listed.into_iter().filter(|it| it.options.is_empty() && !it.is_unused_copy) {
-        let backup = volume.backup.map(|backup| backup.made_at).unwrap_or_default();
         let key = (volume.hostname.clone(), volume.name.clone());
         let (name, board, size) = (volume.name, volume.hostname, volume.size);
-        volumes.insert(key, Volume { name, board, services: Vec::new(), size, backup });
+        volumes.insert(key, Volume { name, board, size, ..Volume::default() });
     }
     for volume in rehearsed.volumes {
         let (board, name) = (name(volume.node), volume.name);

@@ -20,7 +20,8 @@ use bramble_api_types::{
 use bramble_cluster::{Labels, plain_options, replicated_size};
 use bramble_containers::{ANONYMOUS_LABEL, CreateVolumeError, VolumeError};
 use bramble_engine::Event;
-use bramble_planner::volumes::is_needed;
+use bramble_planner::references::matches_volume;
+use bramble_storage::backup::Search;
 
 use crate::{Control, ControlError, filters::Filters};
 
@@ -28,6 +29,15 @@ use crate::{Control, ControlError, filters::Filters};
 const DRIVER: &str = "local";
 /// Fields of an inspected volume, which a request to create one may repeat without effect.
 const OUTPUT_FIELDS: [&str; 5] = ["Mountpoint", "Scope", "CreatedAt", "Status", "UsageData"];
+
+/// How to remove a volume.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct RemoveOptions {
+    /// A missing volume is not an error. This is no consent, because Compose always sets it.
+    pub force: bool,
+    /// The consent to delete the backups that the volume holds.
+    pub delete_backups: bool,
+}
 
 /// Lists the volumes that pass the filters.
 pub async fn list(control: &Control, filters: &Filters) -> Vec<Volume> {
@@ -74,8 +84,12 @@ pub async fn create(
     Ok(with_replication(control, describe(volume)))
 }
 
-/// Removes an unused volume. With `force`, a missing volume is not an error.
-pub async fn remove(control: &Control, name: &str, force: bool) -> Result<(), ControlError> {
+/// Removes an unused volume.
+pub async fn remove(
+    control: &Control,
+    name: &str,
+    options: RemoveOptions,
+) -> Result<(), ControlError> {
     if let Some(users) = users(control).await.get(name) {
         let users = users.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
         return Err(ControlError::Conflict(format!("remove {name}: volume is in use - [{users}]")));
@@ -86,12 +100,17 @@ pub async fn remove(control: &Control, name: &str, force: bool) -> Result<(), Co
     if moving.any(|volume| volume.nodes().any(|node| node == control.cluster.node)) {
         return Err(ControlError::Conflict(format!("remove {name}: volume is being moved")));
     }
-
+    if !options.delete_backups && would_delete_backups(control, name).await? {
+        return Err(ControlError::Conflict(format!(
+            "remove {name}: volume holds backups: list them with `bramble volume backups`, or \
+             delete them with `bramble volume rm --delete-backups {name}`"
+        )));
+    }
     if primary::remove(control, name).await? {
         return Ok(());
     }
     match delete(control, name).await {
-        Ok(false) if !force => Err(missing(name)),
+        Ok(false) if !options.force => Err(missing(name)),
         Ok(_) => Ok(()),
         Err(error @ VolumeError::Mount { .. }) => {
             Err(ControlError::Conflict(bramble_cluster::chain(&error)))
@@ -100,7 +119,8 @@ pub async fn remove(control: &Control, name: &str, force: bool) -> Result<(), Co
     }
 }
 
-/// Removes the volumes that no container or service needs: the anonymous ones, or all.
+/// Removes the volumes that no container or service needs: the anonymous ones, or all. Those that
+/// hold backups stay.
 pub async fn prune(control: &Control, filters: &Filters) -> Result<VolumesPruned, ControlError> {
     let are_all = filters.values("all").any(|value| matches!(value, "true" | "1"));
     let users = users(control).await;
@@ -113,10 +133,12 @@ pub async fn prune(control: &Control, filters: &Filters) -> Result<VolumesPruned
     let mut pruned = VolumesPruned::default();
     for volume in control.engine.volumes().list().await {
         let is_selected = !users.contains_key(&volume.name)
-            && !is_needed(&needed, &volume.name)
+            && !matches_volume(&needed, &volume.name)
             && (are_all || volume.labels.contains_key(ANONYMOUS_LABEL))
             && filters.selects_labels(&volume.labels);
-        if !is_selected {
+        if !is_selected
+            || control.backups.is_stored_in(&volume, Search::Complete).await.unwrap_or(true)
+        {
             continue;
         }
         let size = control.engine.volumes().size(&volume).await.unwrap_or(0);
@@ -159,6 +181,25 @@ async fn users(control: &Control) -> BTreeMap<String, BTreeSet<String>> {
     }
     users.retain(|_, users| !users.is_empty());
     users
+}
+
+async fn would_delete_backups(control: &Control, name: &str) -> Result<bool, ControlError> {
+    let Some(volume) = control.engine.volumes().find(name).await else {
+        // Any node can remove a replicated volume, but only its primary has the files.
+        let Some(record) = primary::record(control, name) else { return Ok(false) };
+        let listed = listing::of_node(control, record.node).await.unwrap_or_default();
+        return Ok(listed.iter().any(|volume| volume.name == name && volume.holds_backups));
+    };
+    // The files of a disk or share are not deleted.
+    if !volume.options.is_empty() {
+        return Ok(false);
+    }
+    control.backups.is_stored_in(&volume, Search::Complete).await.map_err(|error| {
+        ControlError::Conflict(format!(
+            "remove {name}: cannot check the volume for backups: {error}; to remove it anyway, run \
+             `bramble volume rm --delete-backups {name}`"
+        ))
+    })
 }
 
 async fn find(control: &Control, name: &str) -> Result<bramble_containers::Volume, ControlError> {

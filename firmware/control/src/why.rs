@@ -1,5 +1,7 @@
 //! Explains the state of a stack, a service, a task, a node or a replicated volume.
 
+use std::sync::Arc;
+
 use bramble_api_types::{
     json::rfc3339,
     replication::{Replication, ReplicationState},
@@ -13,8 +15,10 @@ use bramble_planner::{
 };
 
 use crate::{
-    Control, ControlError, leader, lookup,
-    volumes::{replication, status},
+    Control, ControlError,
+    backups::protection,
+    leader, lookup,
+    volumes::{listing, replication, status},
 };
 
 /// How many of the latest decisions are shown.
@@ -56,6 +60,33 @@ pub async fn explain(control: &Control, name: &str) -> Result<Why, ControlError>
     decisions.drain(..decisions.len().saturating_sub(DECISIONS));
     why.decisions = decisions;
     Ok(with_quorum(control, why))
+}
+
+/// Describes the backups of the volumes of the object with this name. It reads the backup targets,
+/// so it is not suitable for polling.
+pub async fn backup_facts(control: &Arc<Control>, name: &str) -> Result<Vec<Fact>, ControlError> {
+    let (state, map) = (control.cluster.state(), control.node.network_map());
+    let named = Named::find(&state, name)?;
+    let records = state.volumes().all().values().filter(|volume| match named {
+        Named::Volume(subject) => subject.copy.id == volume.copy.id,
+        _ => !volume.is_superseded && named.involves(&state, volume),
+    });
+    let mut volumes: Vec<_> = records.map(|record| listing::recorded(&map, record)).collect();
+    volumes.sort_by(|one, other| one.name.cmp(&other.name));
+    protection::assess(control, &mut volumes).await;
+    let mut facts = Vec::new();
+    for volume in volumes {
+        let backup = volume.surviving_backup.map(|backup| {
+            format!(
+                "can be restored from its backup of {} in {}",
+                backup.created_at, backup.location
+            )
+        });
+        let risk = volume.backup_risk.map(|risk| format!("is at risk: {risk}"));
+        let texts = backup.into_iter().chain(risk);
+        facts.extend(texts.map(|text| Fact { about: volume.name.clone(), text }));
+    }
+    Ok(facts)
 }
 
 /// Lists all problems of the cluster.
@@ -100,7 +131,7 @@ enum Named<'a> {
 }
 
 impl<'a> Named<'a> {
-    /// Whether a replicated volume belongs among the facts.
+    /// Whether a volume belongs among the facts.
     fn involves(&self, state: &ClusterState, volume: &Volume) -> bool {
         let is_user =
             |service: &Service| state.services_using(volume).iter().any(|it| it.id == service.id);

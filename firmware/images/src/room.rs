@@ -53,6 +53,12 @@ impl ImageStore {
         self.inner.state().services = Some(images);
     }
 
+    /// Sets the images of stored stack revisions. They do not expire, but ten versions of an
+    /// application can fill a card, so copies that can be fetched again yield to a full disk.
+    pub fn set_revisions(&self, images: BTreeSet<Digest>) {
+        self.inner.state().revisions = images;
+    }
+
     /// The free space on the store's disk, in bytes.
     pub fn free_bytes(&self) -> std::io::Result<u64> {
         let stat = rustix::fs::statvfs(&self.inner.folder)?;
@@ -68,8 +74,15 @@ impl ImageStore {
 }
 
 impl Inner {
+    /// The images to keep; `None` until the cluster has named them.
+    fn referenced(&self, is_scarce: bool) -> Option<BTreeSet<Digest>> {
+        let state = self.state();
+        let services = state.services.as_ref()?;
+        Some(if is_scarce { services.clone() } else { services | &state.revisions })
+    }
+
     fn make_room(&self, is_scarce: bool) -> usize {
-        let services = self.state().services.clone();
+        let services = self.referenced(is_scarce);
         let removed = self.change(|images, containers| {
             let candidates = images.values().map(|image| Candidate {
                 image: image.digest,
@@ -102,7 +115,7 @@ impl Inner {
     /// The same for what was passed on from other registries.
     fn forget_mirrored(&self, is_scarce: bool) -> usize {
         let mut removed = 0;
-        let services = self.state().services.clone().unwrap_or_default();
+        let services = self.referenced(is_scarce).unwrap_or_default();
         let changed = self.change_pushed(|pushed| {
             let candidates = pushed.artifacts.iter().map(|(digest, artifact)| Candidate {
                 image: *digest,

@@ -2,6 +2,7 @@
 
 mod capture;
 pub mod offsite;
+pub mod protection;
 mod retention;
 mod rules;
 mod schedule;

@@ -59,6 +59,7 @@ pub mod node;
 pub mod operation;
 pub mod os_update;
 pub mod prefetch;
+pub mod references;
 pub mod rehearsal;
 pub mod restart;
 pub mod timing;

@@ -1,20 +1,18 @@
 //! The map of the cluster's network, as the leader draws it for all boards.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    iter,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use bramble_cluster::{
     Access, Changes, Cluster, ClusterState, ContainerNetwork, DesiredState, Digest, Feature,
-    Generation, Guest, ImageReference, MappedAuthority, MappedBoard, MappedEndpoint, MappedGuest,
-    MappedNetwork, MappedTask, NetworkId, NetworkMap, Node, NodeState, Service, Task, TaskState,
+    Generation, Guest, MappedAuthority, MappedBoard, MappedEndpoint, MappedGuest, MappedNetwork,
+    MappedTask, NetworkId, NetworkMap, Node, NodeState, Service, Task, TaskState,
     template::Context,
 };
 
 use crate::{
     allocator::addresses::{guest_places, places_of_boards},
     ingress,
+    references::References,
 };
 
 /// The label of a service whose clients stay with the task that they came to first.
@@ -83,11 +81,7 @@ pub fn may_alter_map(before: &ClusterState, after: &ClusterState) -> bool {
 
 /// What a service runs, and what it would run again if its last update were taken back.
 fn images(state: &ClusterState, service: &Service) -> BTreeSet<Digest> {
-    let specs = iter::once(&service.spec).chain(service.previous_spec.as_deref());
-    let contents = specs.clone().flat_map(|spec| spec.task.content_images());
-    let references = specs.map(|spec| &spec.task.container.image);
-    let known = |it: &ImageReference| state.image(it).map(|image| image.digest);
-    references.filter_map(|it| it.digest.or_else(|| known(it))).chain(contents).collect()
+    References::of_service(service).images(state)
 }
 
 fn board(state: &ClusterState, node: &Node) -> MappedBoard {

@@ -1,12 +1,11 @@
-//! Decisions about volumes: where a task finds its data, how a migration proceeds, what a node
-//! does with its disk, and what a prune must keep.
+//! Decisions about volumes: where a task finds its data, how a migration proceeds, and what a node
+//! does with its disk.
 
 pub(crate) mod location;
 mod migration;
 pub mod mirror;
 mod node;
 pub(crate) mod replication;
-mod retention;
 
 use bramble_cluster::{
     ClusterState, Command, Feature, NodeState, Task, VolumeCommand, VolumeState,
@@ -15,7 +14,6 @@ use bramble_cluster::{
 pub use self::{
     migration::{MoveError, best_node_for, plan_move},
     node::{LocalCopy, ReportBasis, StorageStep, paths_to_probe, plan_storage},
-    retention::{is_needed, needed_names},
 };
 use crate::{draft::Draft, view::View};
 

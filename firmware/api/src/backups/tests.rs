@@ -30,10 +30,9 @@ async fn due_backups_run_once_and_a_failure_is_reported_until_it_is_fixed() {
         }
         let listed = world.board(2).get("/bramble/backups/files").await.json();
         assert_eq!(listed["Backups"].as_array().unwrap().len(), 2, "{listed}");
-        let warnings = control.backups.warnings();
-        assert!(
-            matches!(&warnings[..], [only] if only.contains("mail") && only.contains("mounted"))
-        );
+        let [films, mail] = control.backups.warnings().try_into().unwrap();
+        assert!(films.contains("films is not protected") && films.contains("same disk"), "{films}");
+        assert!(mail.contains("mail") && mail.contains("mounted"), "{mail}");
     }
     let listed =
         world.board(1).get("/bramble/backups/files?location=board2/backups:of/songs").await;
@@ -42,7 +41,7 @@ async fn due_backups_run_once_and_a_failure_is_reported_until_it_is_fixed() {
     assert!(storage["Volumes"].to_string().contains("volume mail is not backed up"), "{storage}");
     fs::create_dir(unmounted).unwrap();
     assert_eq!(world.board(1).post("/bramble/volumes/mail/backups", &json!({})).await.status, 200);
-    assert_eq!(control.backups.warnings(), [""; 0]);
+    assert_eq!(control.backups.warnings_by_volume(), BTreeMap::new());
 }
 
 #[tokio::test]

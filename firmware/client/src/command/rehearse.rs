@@ -77,10 +77,11 @@ fn data(volume: &Volume, now: Timestamp) -> String {
         services => format!(", used by {}", services.join(", ")),
     };
     let backup = match ago(&volume.backup, now) {
-        age if age.is_empty() => "no known backup".to_owned(),
+        age if age.is_empty() => "no known backup would survive".to_owned(),
         age => format!("last backup {age}"),
     };
-    format!("{size}on {}{services}; {backup}", volume.board)
+    let place = volume.surviving_backup.as_ref().map(|backup| format!(" in {}", backup.location));
+    format!("{size}on {}{services}; {backup}{}", volume.board, place.unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -123,6 +124,7 @@ mod tests {
                 services: vec![text("db")],
                 size: Some(12_300_000),
                 backup: text("2026-01-01T00:00:00Z"),
+                surviving_backup: None,
             }],
             images: vec![text("whoami")],
             ..Rehearsal::default()

@@ -66,6 +66,9 @@ pub enum Volume {
         /// Volume names or IDs
         #[arg(required = true, value_name = "VOLUME")]
         volumes: Vec<String>,
+        /// Also remove volumes that hold backups
+        #[arg(long)]
+        delete_backups: bool,
         #[command(flatten)]
         on: OnNode,
     },
@@ -89,6 +92,14 @@ pub enum Volume {
     Promote(replicate::Promote),
     /// Back up a volume to a local file, or to its configured target with --now
     Backup(backup::Backup),
+    /// Accept the disk or share that a backup target has now, after replacing it
+    AcceptTarget {
+        /// Backup target: /DIRECTORY or VOLUME:DIRECTORY
+        target: String,
+        /// Node that writes to the target (default: the connected node)
+        #[arg(long, value_name = "NODE")]
+        node: Option<String>,
+    },
     /// List stored backups
     Backups(stored::Backups),
     /// Restore a volume from a stored backup or a local file
@@ -121,8 +132,9 @@ impl Volume {
             Self::Ls { on, format } => list::list(client, on.node.as_deref(), &format).await,
             Self::Inspect { volumes, on, format } => {
                 let mut objects = Vec::new();
+                let all = place::list(client, on.node.as_deref(), true).await?;
                 for name in &volumes {
-                    for volume in place::named(client, name, on.node.as_deref()).await? {
+                    for volume in place::require(all.clone(), name, on.node.as_deref())? {
                         objects.push(serde_json::to_value(volume)?);
                     }
                 }
@@ -141,10 +153,11 @@ impl Volume {
                     client.post("/bramble/volumes", &query, &request).await?;
                 print(&format!("{}\n", created.name))
             }
-            Self::Rm { volumes, on } => {
+            Self::Rm { volumes, delete_backups, on } => {
                 for name in &volumes {
                     let place = Place::find_removable(client, name, on.node.as_deref()).await?;
-                    client.delete(&place.path(""), &place.query()).await?;
+                    let query = place.query().with_flag("delete-backups", delete_backups);
+                    client.delete(&place.path(""), &query).await?;
                     print(&format!("{name}\n"))?;
                 }
                 Ok(())
@@ -154,6 +167,7 @@ impl Volume {
             Self::Replicate(replicate) => replicate.run(client).await,
             Self::Promote(promote) => promote.run(client).await,
             Self::Backup(backup) => backup.run(client).await,
+            Self::AcceptTarget { target, node } => accept(client, &target, node.as_deref()).await,
             Self::Backups(backups) => backups.run(client).await,
             Self::Restore(restore) => restore.run(client).await,
             Self::Cp(copy) => copy.run(client).await,
@@ -188,6 +202,14 @@ async fn discard(client: &Client, name: &str, node: Option<&str>) -> Result<()> 
     Ok(())
 }
 
+async fn accept(client: &Client, target: &str, node: Option<&str>) -> Result<()> {
+    let place = Place::new(client, target, node).await?;
+    let query = place.query().with("location", target);
+    client.trigger("/bramble/backups/targets/accept", &query).await?;
+    eprintln!("accepted backup target {target} on {}", place.hostname);
+    Ok(())
+}
+
 async fn post(client: &Client, id: &str, action: &str) -> Result<()> {
     if id.is_empty() {
         bail!("the cluster does not track this volume yet: update all nodes first");
@@ -206,7 +228,10 @@ async fn follow_move(body: Incoming) -> Result<String> {
                 bar.set_length(total);
                 bar.set_position(bytes);
             }
-            MoveProgress::Moved { hostname } => return Some(Ok(hostname)),
+            MoveProgress::Moved { hostname, warnings } => {
+                bar.suspend(|| warn(&warnings));
+                return Some(Ok(hostname));
+            }
             MoveProgress::Failed(reason) => return Some(Err(anyhow!(reason))),
         }
         None

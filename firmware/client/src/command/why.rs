@@ -28,7 +28,7 @@ impl Why {
             Some(name) => Query::new().with("of", resolve(client, name).await?),
             None => Query::new(),
         };
-        let why: Told = client.get("/bramble/why", &query).await?;
+        let why: Told = client.get("/bramble/why", &query.with_flag("backups", true)).await?;
         self.format.print(&why, || print(&describe(&why, Timestamp::now())))
     }
 }

@@ -7,19 +7,21 @@ use std::{
 
 use bramble_api_types::{
     storage::{BackupSchedule, Storage, VolumeReport},
-    volume::{BackupFile, BackupList, ListedVolume},
+    volume::{BackupList, ListedVolume},
 };
 use bramble_cluster::{
-    BACKUP_COMMAND_LABEL, BACKUP_LABEL, BackupName, BackupRule, BackupTarget, Labels, NodeId,
-    TIME_ZONE_LABEL,
+    BACKUP_COMMAND_LABEL, BACKUP_LABEL, BackupRule, BackupTarget, Labels, NodeId, TIME_ZONE_LABEL,
 };
 use bramble_planner::backup::{
-    Candidate, Lineage, SERVICE_KEY, ServiceRules, effective_labels, latest_of, service_rules,
+    Lineage, SERVICE_KEY, ServiceRules, effective_labels, latest_of, service_rules,
 };
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 
-use super::stored;
+use super::{
+    protection::{Protection, candidate},
+    stored,
+};
 use crate::{
     Control, ControlError, leader,
     peer::{self, Call},
@@ -45,12 +47,17 @@ pub async fn local(control: &Arc<Control>) -> LocalReport {
 
 /// Reports on all volumes, from any node. `only` restricts the backups to one location.
 pub async fn all(control: &Arc<Control>, only: Option<BackupTarget>) -> Storage {
-    let (listed, BackupList { mut backups, mut warnings }, own, others) = tokio::join!(
+    let (mut listed, protection, own, others) = tokio::join!(
         listing::list(control, Scope { is_local: false, has_unlisted: true }),
-        stored::list(control, only),
+        Protection::survey(control),
         local(control),
         peer::query_all::<LocalReport>(control, LOCAL_ROUTE),
     );
+    listed.iter_mut().for_each(|volume| protection.assess(volume));
+    let BackupList { mut backups, mut warnings } = match only {
+        Some(only) => stored::list(control, Some(only)).await,
+        None => stored::distinct(protection.stored),
+    };
     let nodes = others.into_iter().chain([(control.cluster.node, own)]);
     let nodes: BTreeMap<_, _> = nodes.map(|(node, report)| (node.to_string(), report)).collect();
     let rules = rules(control).await.unwrap_or_else(|error| {
@@ -82,11 +89,6 @@ pub async fn all(control: &Arc<Control>, only: Option<BackupTarget>) -> Storage 
     };
     let volumes = listed.iter().map(describe).collect();
     Storage { volumes, backups, warnings }
-}
-
-fn candidate(file: &BackupFile) -> Option<Candidate> {
-    let location = format!("{}/{}", file.hostname, file.location);
-    Some(Candidate { name: BackupName::parse(&file.file)?, location })
 }
 
 fn schedule(volume: &ListedVolume, labels: &Labels) -> Option<BackupSchedule> {

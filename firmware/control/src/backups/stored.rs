@@ -26,11 +26,32 @@ pub(super) const LIST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The backups on all nodes, oldest first, from any node. `only` restricts the list to one location,
 /// which no label needs to name.
 pub async fn list(control: &Arc<Control>, only: Option<BackupTarget>) -> BackupList {
-    let (wanted, warnings) = wanted_targets(control, only.as_ref()).await;
+    distinct(search(control, only, LIST_TIMEOUT).await)
+}
+
+/// Sorts a list and merges the files that several nodes see on a share.
+pub(super) fn distinct(mut list: BackupList) -> BackupList {
+    let key = |file: &BackupFile| {
+        (file.created_at.clone(), file.file.clone(), file.location.clone(), file.bytes)
+    };
+    list.backups.sort_by_cached_key(key);
+    list.backups.dedup_by_key(|file| key(file));
+    list
+}
+
+/// The backups that each node lists within `limit`.
+pub(super) async fn search(
+    control: &Arc<Control>,
+    only: Option<BackupTarget>,
+    limit: Duration,
+) -> BackupList {
+    let wanted = timeout(limit, wanted_targets(control, only.as_ref())).await;
+    let (wanted, warnings) = wanted.unwrap_or_else(|_| {
+        (BTreeSet::new(), vec!["no leader listed the configured backup targets".to_owned()])
+    });
     let mut all = BackupList { warnings, ..BackupList::default() };
-    let remote = join_all(others(control).into_iter().map(|node| of_node(control, node, &wanted)));
-    let (own, remote) = tokio::join!(list_local(control, &wanted), remote);
-    for list in [own].into_iter().chain(remote) {
+    let nodes = [control.cluster.node].into_iter().chain(others(control));
+    for list in join_all(nodes.map(|node| of_node(control, node, &wanted, limit))).await {
         all.backups.extend(list.backups);
         all.warnings.extend(list.warnings);
     }
@@ -41,11 +62,6 @@ pub async fn list(control: &Arc<Control>, only: Option<BackupTarget>) -> BackupL
         };
         all.backups.retain(is_there);
     }
-    // Several nodes see the same files on a share.
-    let key =
-        |it: &BackupFile| (it.created_at.clone(), it.file.clone(), it.location.clone(), it.bytes);
-    all.backups.sort_by_cached_key(key);
-    all.backups.dedup_by_key(|file| key(file));
     all
 }
 
@@ -82,6 +98,8 @@ pub async fn list_local(control: &Arc<Control>, wanted: &BTreeSet<String>) -> Ba
     let owners: BTreeMap<_, _> = owners.collect();
     let owner = |series| owners.get(&series).unwrap_or(&series).to_string();
     for (location, listed) in local(control).list(&parse_all(wanted)).await {
+        let Some(target) = BackupTarget::parse(&location) else { continue };
+        let medium = local(control).target_medium(&target).await;
         let describe = |StoredBackup { name, bytes }| BackupFile {
             file: name.to_string(),
             volume_id: name.volume.map(owner).unwrap_or_default(),
@@ -90,6 +108,7 @@ pub async fn list_local(control: &Arc<Control>, wanted: &BTreeSet<String>) -> Ba
             location: location.clone(),
             node: control.cluster.node.to_string(),
             hostname: hostname.clone(),
+            medium: medium.clone(),
         };
         match listed {
             Ok(stored) => list.backups.extend(stored.into_iter().map(describe)),
@@ -99,8 +118,16 @@ pub async fn list_local(control: &Arc<Control>, wanted: &BTreeSet<String>) -> Ba
     list
 }
 
-async fn of_node(control: &Control, node: NodeId, wanted: &BTreeSet<String>) -> BackupList {
-    let listed = timeout(LIST_TIMEOUT, async {
+async fn of_node(
+    control: &Arc<Control>,
+    node: NodeId,
+    wanted: &BTreeSet<String>,
+    limit: Duration,
+) -> BackupList {
+    let listed = timeout(limit, async {
+        if node == control.cluster.node {
+            return Some(list_local(control, wanted).await);
+        }
         let targets = escape(&serde_json::to_string(wanted).ok()?);
         let path = format!("/bramble/backups/local?targets={targets}");
         peer::call(control, node, &Call::get(path)).await.ok()

@@ -5,9 +5,9 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use bramble_api_types::stack::StackSpec;
-use bramble_cluster::{CONTENT_LABEL, ClusterContent, Digest, ImageName, Timestamp, chain};
+use bramble_cluster::{ImageName, Timestamp, chain};
 use bramble_images::StagedBlobs;
+use bramble_planner::references::References;
 use bramble_recovery::{OwnImage, decode_state, for_each_blob};
 use tokio::io::AsyncRead;
 use tokio_util::io::SyncIoBridge;
@@ -23,7 +23,7 @@ use crate::{
 /// One without a tag counts only if a service or a stack revision refers to it.
 pub async fn own_images(control: &Control, state: &[u8]) -> Result<Vec<OwnImage>, ControlError> {
     let mut backup = decode_state(state)?;
-    let references = references(&backup.content);
+    let references = References::of_backup(&backup.content);
     let mut ready = peer::others(control);
     ready.insert(0, control.cluster.node);
     let mut lists: BTreeMap<_, Vec<inventory::LocalImage>> =
@@ -115,37 +115,4 @@ pub(super) fn import_staged(blobs: &mut StagedBlobs, image: &OwnImage) -> Result
 
 fn failed(image: &OwnImage, error: &(dyn std::error::Error + 'static)) -> ControlError {
     ControlError::Internal(format!("cannot restore image {}: {}", image.label(), chain(error)))
-}
-
-/// The images that services use now or would use after a rollback.
-#[derive(Default)]
-struct References {
-    /// Those that containers run.
-    programs: BTreeSet<Digest>,
-    /// Those that hold stack files.
-    files: BTreeSet<Digest>,
-}
-
-fn references(content: &ClusterContent) -> References {
-    let mut found = References::default();
-    for service in &content.services {
-        for spec in [&service.spec].into_iter().chain(service.previous_spec.as_deref()) {
-            found.programs.extend(spec.task.container.image.digest);
-            found.files.extend(spec.task.content_images());
-        }
-    }
-    // A revision that was too large to store is empty, and cannot be rolled back to.
-    let revisions = content.stacks.iter().flat_map(|stack| &stack.revisions);
-    let specs = revisions.filter_map(|it| serde_json::from_slice::<StackSpec>(&it.content).ok());
-    for service in specs.flat_map(|spec| spec.services) {
-        let container = service.task_template.container_spec;
-        found
-            .programs
-            .extend(container.image.rsplit('@').next().and_then(|it| it.parse::<Digest>().ok()));
-        let volumes = container.mounts.iter().filter_map(|it| it.volume_options.as_ref());
-        found
-            .files
-            .extend(volumes.filter_map(|it| it.labels.get(CONTENT_LABEL)?.parse::<Digest>().ok()));
-    }
-    found
 }

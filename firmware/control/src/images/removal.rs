@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bramble_api_types::image::{DeletedImage, ImagesPruned};
 use bramble_cluster::{ClusterState, ImageName};
+use bramble_planner::references::references;
 
 use super::{
     catalog::{self, CatalogImage, Scope, is_tagged},
@@ -14,7 +15,7 @@ use crate::{
     Control, ControlError, filters::Filters, leader, membership::MembershipState, peer::Call,
 };
 
-/// The leader's route for [`needed_by_services`].
+/// The leader's route for [`needed`].
 pub const NEEDED_ROUTE: &str = "/bramble/images/needed";
 /// The length of an ID in Docker's messages.
 const ID_DIGITS: usize = 12;
@@ -65,26 +66,18 @@ pub(super) fn is_unused(entry: &CatalogImage, needed: &BTreeSet<String>) -> bool
     entry.users.is_empty() && !needed.contains(&entry.image.digest)
 }
 
-/// [`needed_by_services`] from any node.
+/// [`needed`] from any node.
 pub(super) async fn fetch_needed(control: &Control) -> Result<BTreeSet<String>, ControlError> {
     if control.membership.state() != MembershipState::Member {
         return Ok(BTreeSet::new());
     }
-    let local = async { Ok(needed_by_services(&control.cluster.state())) };
+    let local = async { Ok(needed(&control.cluster.state())) };
     leader::run(control, Call::get(NEEDED_ROUTE), local).await
 }
 
-/// The digests of the images in the current and previous specifications of all services.
-pub fn needed_by_services(state: &ClusterState) -> BTreeSet<String> {
-    let services = state.services().values();
-    let specs =
-        services.flat_map(|it| std::iter::once(&it.spec).chain(it.previous_spec.as_deref()));
-    let specs: Vec<_> = specs.collect();
-    let contents = specs.iter().flat_map(|spec| spec.task.content_images());
-    let references = specs.iter().map(|spec| &spec.task.container.image);
-    // A pinned image counts even before its node has reported it to the cluster.
-    let digests = references.filter_map(|it| it.digest.or_else(|| Some(state.image(it)?.digest)));
-    digests.chain(contents).map(|digest| digest.to_string()).collect()
+/// The digests of the images that the cluster refers to.
+pub fn needed(state: &ClusterState) -> BTreeSet<String> {
+    references(state).images(state).iter().map(ToString::to_string).collect()
 }
 
 /// Decides what removing this name does, with Docker's rules and error messages.

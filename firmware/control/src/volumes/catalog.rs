@@ -5,8 +5,7 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use bramble_cluster::{
     ClusterState, Command, Feature, NodeId, Version, Volume, VolumeCommand, VolumeId,
 };
-use bramble_planner::volumes::best_node_for;
-pub use bramble_planner::volumes::needed_names;
+use bramble_planner::{references::references, volumes::best_node_for};
 use serde::de::DeserializeOwned;
 use tokio::time::{sleep, timeout};
 
@@ -53,6 +52,11 @@ pub fn nodes_of(state: &ClusterState, name: &str) -> BTreeSet<NodeId> {
         state.services().values().filter(|it| it.spec.task.local_volumes().any(|n| n == name));
     let untracked = users.flat_map(|service| service.volumes.values().map(|place| place.node));
     tracked.map(|volume| volume.node).chain(untracked).collect()
+}
+
+/// The names, possibly with templates, of the volumes that the cluster refers to.
+pub fn needed_names(state: &ClusterState) -> BTreeSet<String> {
+    references(state).volumes
 }
 
 /// [`needed_names`] from any node. A member that cannot reach the leader must not prune.

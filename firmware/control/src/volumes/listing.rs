@@ -11,6 +11,7 @@ use bramble_api_types::{
     volume::{ListedBackup, ListedVolume},
 };
 use bramble_cluster::{NetworkMap, NodeId, ReplicationPhase, Timestamp, VolumeState};
+use bramble_storage::backup::Search;
 
 use super::{catalog, describe, status, users};
 use crate::{
@@ -151,6 +152,8 @@ async fn local(control: &Control) -> Vec<ListedVolume> {
             Some(record) => recorded(&control.node.network_map(), &record),
             None => ListedVolume { status: "ready".to_owned(), ..ListedVolume::default() },
         };
+        let search = if record.replication.is_some() { Search::Records } else { Search::Shallow };
+        let holds_backups = control.backups.is_stored_in(&volume, search).await.unwrap_or(false);
         let described = describe(volume);
         listed.push(ListedVolume {
             node: control.cluster.node.to_string(),
@@ -164,6 +167,7 @@ async fn local(control: &Control) -> Vec<ListedVolume> {
             name: described.name,
             backup,
             is_unused_copy,
+            holds_backups,
             ..record
         });
     }

@@ -5,7 +5,10 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use bramble_api_types::volume::MoveProgress;
 use bramble_cluster::{ClusterState, Command, Feature, NodeId, Version, VolumeCommand, VolumeId};
-use bramble_planner::volumes::{MoveError, plan_move};
+use bramble_planner::{
+    backup::protection::{is_beside, target_of},
+    volumes::{MoveError, plan_move},
+};
 use serde::{Deserialize, Serialize};
 use tokio::{
     sync::mpsc,
@@ -34,6 +37,9 @@ pub struct MigrationPlan {
     /// The epoch that the requested volume's new copy will have.
     #[serde(default)]
     epoch: u64,
+    /// The effects on the volumes' backups.
+    #[serde(default)]
+    warnings: Vec<String>,
 }
 
 /// Starts to move a volume of this node to the node `to`, and returns its progress.
@@ -81,7 +87,16 @@ pub fn plan(
         MoveError::SameNode(..) => ControlError::BadRequest(error.to_string()),
         _ => ControlError::Conflict(error.to_string()),
     })?;
+    let warnings = group.iter().filter_map(|volume| {
+        let target = target_of(state, volume).filter(|target| is_beside(state, to, target))?;
+        Some(format!(
+            "losing {} would lose both volume {} and its backups in {target}; choose another backup \
+             target",
+            to.description.hostname, volume.copy.name
+        ))
+    });
     Ok(MigrationPlan {
+        warnings: warnings.collect(),
         names: group.iter().map(|it| it.copy.name.clone()).collect(),
         to: to.id,
         hostname: to.description.hostname.clone(),
@@ -133,5 +148,5 @@ async fn follow(
     if volume.replication.is_none() {
         let _ = timeout(CLEANUP_TIMEOUT, deleted).await;
     }
-    MoveProgress::Moved { hostname: plan.hostname.clone() }
+    MoveProgress::Moved { hostname: plan.hostname.clone(), warnings: plan.warnings.clone() }
 }

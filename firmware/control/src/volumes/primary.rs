@@ -114,7 +114,7 @@ pub(super) fn options(control: &Control, name: &str) -> Option<Labels> {
 }
 
 /// The volume that a name means on this node, if it is replicated.
-fn record(control: &Control, name: &str) -> Option<Arc<Volume>> {
+pub(super) fn record(control: &Control, name: &str) -> Option<Arc<Volume>> {
     let map = control.node.network_map();
     let here =
         map.volumes.values().filter(|it| it.node == control.cluster.node && it.copy.name == name);

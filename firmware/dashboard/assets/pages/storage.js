@@ -28,7 +28,7 @@ function Summary({ storage: { Volumes, Backups } }) {
   const used = Volumes.filter((volume) => volume.Services.length > 0);
   const size = bytes(Volumes.reduce((sum, volume) => sum + (volume.Size ?? 0), 0));
   const unmeasured = Volumes.filter((volume) => volume.Size === null).length;
-  const backedUp = used.filter((volume) => volume.Schedule && volume.LatestBackup && !volume.BackupWarning);
+  const backedUp = used.filter((volume) => volume.SurvivingBackup && !volume.BackupRisk && !volume.BackupWarning);
   return html`<div class="stats">
     <${Stat} label="Data" icon="hard-drive" value=${size}
       detail="in ${count(Volumes.length, 'volume')}${unmeasured > 0 ? `, ${unmeasured} not measured` : ''}" />
@@ -65,7 +65,7 @@ function VolumeTable({ search, controls }) {
     {
       title: 'Last backup',
       cell: (volume) => html`<${BackupAge} volume=${volume} />`,
-      sort: (volume) => volume.LatestBackup?.CreatedAt ?? '',
+      sort: (volume) => volume.SurvivingBackup?.CreatedAt ?? '',
     },
     {
       title: 'Size',

@@ -27,6 +27,8 @@ pub(crate) struct State {
     pub(crate) steps: Steps,
     /// What the cluster's services run, and would run again; `None` until that was said.
     pub(crate) services: Option<BTreeSet<Digest>>,
+    /// The images of stored stack revisions.
+    pub(crate) revisions: BTreeSet<Digest>,
     /// What was pushed and runs nowhere.
     pub(super) pushed: Pushed,
     /// Blobs that somebody has sent or mounted, and will name in a manifest.

@@ -3,7 +3,7 @@
 use std::{convert::Infallible, sync::Arc};
 
 use bramble_cluster::{NetworkMap, NetworkMapChange};
-use bramble_planner::{may_alter_map, network_map};
+use bramble_planner::{may_alter_map, network_map, references::RetainedImages};
 use tokio::sync::watch;
 
 use crate::consensus_handle::ConsensusHandle;
@@ -29,14 +29,16 @@ impl Drawn {
 pub(super) async fn draw(mut consensus: ConsensusHandle, maps: watch::Sender<Drawn>) -> Infallible {
     // The state and the term that the map is true of.
     let mut drawn = None;
+    let mut retained = RetainedImages::default();
     loop {
         let state = consensus.state.borrow_and_update().clone();
         let leadership = consensus.leadership.borrow_and_update().clone();
         let now = leadership.is_leader_here.then(|| (Arc::clone(&state), leadership.term));
         let is_stale = std::mem::replace(&mut drawn, now)
             .is_none_or(|(before, term)| term != leadership.term || may_alter_map(&before, &state));
-        if leadership.is_leader_here && is_stale {
-            let map = network_map(&state, leadership.term);
+        if leadership.is_leader_here && (retained.update(&state) || is_stale) {
+            let mut map = network_map(&state, leadership.term);
+            retained.add_to(&mut map);
             let last = Arc::clone(&maps.borrow().map);
             let change = map.change_from(Some(&last));
             if !change.is_empty() || last.generation.term != map.generation.term {

@@ -57,6 +57,7 @@ pub fn report(
 ) -> OffsiteReport {
     let mut report = OffsiteReport { answered: offsite.requested, ..offsite.report.clone() };
     if let Ok(finished) = &outcome {
+        report.volumes.clone_from(&finished.saved);
         report.warnings = finished.warnings.iter().take(WARNINGS_MAX).cloned().collect();
     }
     if let Some(rule) = rule(offsite) {

@@ -8,7 +8,10 @@ use bramble_cluster::{
 };
 
 use super::replication::requests::blockage;
-use crate::scheduler::filter::meets;
+use crate::{
+    backup::protection::{is_beside, labelled_target},
+    scheduler::filter::meets,
+};
 
 /// `docker stack deploy` creates services one by one. New data of a stack is placed once no service
 /// has been added for this long, so that the node suits all services that share it.
@@ -83,7 +86,16 @@ impl<'a> Locator<'a> {
         location
             .preferred
             .extend(unbound.iter().filter_map(|it| self.nodes_without_superseded(it)));
+        if !unbound.is_empty() && !self.service.spec.has_copy_per_node() {
+            location.preferred.extend(self.nodes_apart_from_backups());
+        }
         Ok(location)
+    }
+
+    fn nodes_apart_from_backups(&self) -> Option<BTreeSet<NodeId>> {
+        let target = labelled_target(&self.service.spec.labels)?;
+        let apart = self.state.task_nodes().filter(|node| !is_beside(self.state, node, &target));
+        Some(apart.map(|node| node.id).collect())
     }
 
     fn check_replication(&self, source: &DataSource<'_>, volume: &Volume) -> Result<(), Wait> {

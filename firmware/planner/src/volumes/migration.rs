@@ -7,7 +7,11 @@ use bramble_cluster::{
     NodeState, Version, Volume, VolumeCommand, VolumeId, VolumeState,
 };
 
-use crate::{draft::Draft, scheduler::filter::meets};
+use crate::{
+    backup::protection::{is_beside, target_of},
+    draft::Draft,
+    scheduler::filter::meets,
+};
 
 /// A volume cannot be moved to a node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -83,7 +87,7 @@ pub fn plan_move<'a>(
 }
 
 /// The node on which to restore a volume so that its services can run, without overwriting
-/// another volume of the same name.
+/// another volume of the same name. It avoids the node with the backups.
 pub fn best_node_for(state: &ClusterState, volume: &Volume) -> Option<NodeId> {
     let group = companions(state, volume);
     let services: Vec<_> = group.iter().flat_map(|it| state.services_using(it)).collect();
@@ -94,10 +98,12 @@ pub fn best_node_for(state: &ClusterState, volume: &Volume) -> Option<NodeId> {
     let is_suitable =
         |node: &Node| node.has_disk() && services.iter().all(|it| meets(node, &it.spec.task));
     let nodes = state.nodes().values().filter(|it| is_active(it) && is_free(it) && is_suitable(it));
+    let targets: Vec<_> = group.iter().filter_map(|volume| target_of(state, volume)).collect();
     let best = nodes.min_by_key(|node| {
         let has_companion = group.iter().any(|it| it.node == node.id);
         let tasks = state.tasks_on(node.id).filter(|task| task.is_alive()).count();
-        (!has_companion, node.description.hostname != volume.hostname, tasks)
+        let has_backups = targets.iter().any(|target| is_beside(state, node, target));
+        (!has_companion, node.description.hostname != volume.hostname, has_backups, tasks)
     });
     best.map(|node| node.id)
 }

@@ -12,12 +12,10 @@ use bramble_cluster::{
     VolumeReport, format::Vocabulary, snapshot,
 };
 
-use super::{
-    LocalCopy, MoveError, StorageStep, best_node_for, is_needed, needed_names, plan_move,
-    plan_storage,
-};
+use super::{LocalCopy, MoveError, StorageStep, best_node_for, plan_move, plan_storage};
 use crate::{
     assignment, network_map,
+    references::{matches_volume, references},
     rehearsal::rehearse,
     why::why_service,
     world::{World, admission, id, spec},
@@ -363,8 +361,9 @@ fn a_prune_keeps_what_services_mount_would_roll_back_to_or_back_up_to() {
         let labels = [("bramble.backup", "@daily"), ("bramble.backup.to", "pi-2/backups:")];
         spec.labels = labels.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
     });
-    let needed = needed_names(&site.world.state);
-    let kept = ["old", "new-7", "backups", "older", "new"].map(|name| is_needed(&needed, name));
+    let needed = references(&site.world.state).volumes;
+    let kept =
+        ["old", "new-7", "backups", "older", "new"].map(|name| matches_volume(&needed, name));
     assert_eq!(kept, [true, true, true, false, false]);
 }
 
@@ -390,4 +389,20 @@ fn a_node_that_runs_from_memory_gets_no_data() {
     let moved = plan_move(state, volume, state.node(id(2)).unwrap());
     assert!(matches!(moved, Err(MoveError::Diskless(_))));
     assert_eq!(best_node_for(state, volume), None);
+}
+
+#[test]
+fn new_and_restored_data_avoids_the_node_with_its_backups() {
+    for target in 1..=3 {
+        let (mut site, mut spec) = (Site::new(), with("db", 1, &["data"]));
+        spec.labels.insert("bramble.backup.to".into(), format!("pi-{target}/backups:"));
+        let db = site.deploy(spec);
+        let first = site.nodes(db)[0];
+        assert_ne!(first, target);
+        site.world.drain(first);
+        let best = |site: &Site| best_node_for(&site.world.state, site.volume("data", first));
+        assert_eq!(best(&site), Some(id(6 - first - target)));
+        site.world.drain(6 - first - target);
+        assert_eq!(best(&site), Some(id(target)), "it is better than no node");
+    }
 }

@@ -91,6 +91,19 @@ impl Repository {
         Ok(sizes)
     }
 
+    /// Creates an empty file.
+    pub(super) fn mark(&self, marker: &str) -> io::Result<()> {
+        File::create_new(self.path(marker))?.sync_all()?;
+        bramble_durable::sync_directory(&self.path(""))
+    }
+
+    pub(super) fn has_any<'a>(
+        &self,
+        mut files: impl Iterator<Item = &'a String>,
+    ) -> io::Result<bool> {
+        files.try_fold(false, |is_found, file| Ok(is_found || self.path(file).try_exists()?))
+    }
+
     pub(super) fn open(self, name: &str) -> io::Result<OpenBackup> {
         Ok(OpenBackup { file: self.open_file(name)?, _repository: self })
     }

@@ -42,6 +42,7 @@ impl Backups {
         tokio::select! {
             never = schedule => never,
             never = reporting => never,
+            never = self.review_arrivals() => never,
         }
     }
 
@@ -76,7 +77,7 @@ impl Backups {
     }
 
     /// Updates the status of all volumes, and returns the names of those that are due, by target.
-    async fn review(&self) -> BTreeMap<String, Vec<String>> {
+    pub(super) async fn review(&self) -> BTreeMap<String, Vec<String>> {
         let _reviewing = self.state.reviewing.lock().await;
         let volumes = self.engine.volumes().list().await;
         let rules = self.state.saved().rules.clone();
@@ -95,7 +96,8 @@ impl Backups {
                         due.entry(rule.target.to_string()).or_default().push(name.clone());
                     }
                     let is_overdue = is_overdue(&rule, &history, now());
-                    statuses.push(Status { volume: name.clone(), history, is_overdue });
+                    let risk = self.risk(&source).await;
+                    statuses.push(Status { volume: name.clone(), history, is_overdue, risk });
                 }
                 Err(error) => statuses.push(Status::blocked(name, error.to_string())),
             }

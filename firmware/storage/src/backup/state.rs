@@ -19,6 +19,9 @@ use super::{
 
 const FILE: &str = "backups.json";
 
+/// The marker files of a target's accepted disks, and whether each is on the node's own disk.
+pub(super) type Markers = BTreeMap<String, bool>;
+
 /// A node's backup history and status. Losing it costs one extra backup of each volume.
 #[derive(Debug)]
 pub struct BackupState {
@@ -57,6 +60,8 @@ pub(super) struct Saved {
     pub(super) stacks: BTreeMap<String, BackupHistory>,
     /// The repositories that this node has written to, which may outlive their labels.
     pub(super) repositories: BTreeSet<String>,
+    /// Identifies those of them that are directories, disks or shares.
+    pub(super) markers: BTreeMap<String, Markers>,
     /// The names of volumes that were created for a dump that is not loaded yet. A backup of one
     /// would become its latest and hide that dump.
     pub(super) awaiting_dump: BTreeSet<String>,
@@ -83,7 +88,7 @@ impl BackupState {
         })
     }
 
-    /// A health warning for each volume whose backup has failed or is overdue.
+    /// A health warning for each volume whose backup has failed, is overdue or does not protect it.
     pub fn warnings(&self) -> Vec<String> {
         let stacks = self.saved().stacks.clone().into_iter().filter_map(|(stack, history)| {
             Some(format!("stack {stack} is not backed up as a whole: {}", history.error?))
@@ -91,10 +96,10 @@ impl BackupState {
         lock(&self.statuses).iter().filter_map(Status::warning).chain(stacks).collect()
     }
 
-    /// [`Self::warnings`] by volume name.
+    /// The failed and overdue backups, by volume name.
     pub fn warnings_by_volume(&self) -> BTreeMap<String, String> {
         let statuses = lock(&self.statuses);
-        statuses.iter().filter_map(|it| Some((it.volume.clone(), it.warning()?))).collect()
+        statuses.iter().filter_map(|it| Some((it.volume.clone(), it.failure()?))).collect()
     }
 
     /// When each volume that has a schedule was last backed up, by name.

@@ -1,22 +1,35 @@
 //! The health of a volume's backups, as a warning and as metrics.
 
-use bramble_cluster::{BackupHistory, Metric, whole};
+use bramble_cluster::{BACKUP_TARGET_LABEL, BackupHistory, Metric, whole};
 
 #[derive(Debug, Clone, Default)]
 pub(super) struct Status {
     pub(super) volume: String,
     pub(super) history: BackupHistory,
     pub(super) is_overdue: bool,
+    /// Why its backups would be lost together with it.
+    pub(super) risk: Option<String>,
 }
 
 impl Status {
     /// A volume whose backup cannot even be attempted.
     pub(super) fn blocked(volume: &str, reason: impl Into<String>) -> Self {
         let history = BackupHistory { error: Some(reason.into()), ..BackupHistory::default() };
-        Self { volume: volume.to_owned(), history, is_overdue: false }
+        Self { volume: volume.to_owned(), history, ..Self::default() }
     }
 
     pub(super) fn warning(&self) -> Option<String> {
+        self.failure().or_else(|| {
+            Some(format!(
+                "volume {} is not protected: {}; set {BACKUP_TARGET_LABEL} to another node, disk or \
+                 share",
+                self.volume,
+                self.risk.as_ref()?
+            ))
+        })
+    }
+
+    pub(super) fn failure(&self) -> Option<String> {
         let name = &self.volume;
         match &self.history.error {
             Some(error) => Some(format!("volume {name} is not backed up: {error}")),
@@ -51,5 +64,10 @@ pub(super) fn metrics(statuses: &[Status]) -> Vec<Metric> {
         gauge("bramble_backup_overdue", "Whether the volume's backup is overdue.", |it| {
             it.is_overdue.into()
         }),
+        gauge(
+            "bramble_backup_same_disk",
+            "Whether the backups would be lost with the volume.",
+            |status| status.risk.is_some().into(),
+        ),
     ]
 }

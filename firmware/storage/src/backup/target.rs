@@ -94,14 +94,6 @@ impl Backups {
         }
     }
 
-    /// Opens a local repository for writing.
-    pub(super) async fn prepare(&self, target: &BackupTarget) -> Result<Repository> {
-        let repository = self.repository(target, true).await?;
-        let location = target.on_node(None).to_string();
-        self.state.update(|saved| saved.repositories.extend([location])).await;
-        Ok(repository)
-    }
-
     async fn list_one<T: Send + 'static>(
         &self,
         location: &str,
@@ -114,7 +106,11 @@ impl Backups {
         on_thread(move || list(&repository).map_err(cannot(format!("list {target}")))).await
     }
 
-    async fn repository(&self, target: &BackupTarget, may_create: bool) -> Result<Repository> {
+    pub(super) async fn repository(
+        &self,
+        target: &BackupTarget,
+        may_create: bool,
+    ) -> Result<Repository> {
         let (name, folder) = match target.clone() {
             BackupTarget::Folder(path) => return on_thread(move || open_directory(&path)).await,
             BackupTarget::Volume { name, folder, .. } => (name, Path::new("/").join(folder)),

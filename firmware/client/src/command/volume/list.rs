@@ -1,7 +1,7 @@
 //! `bramble volume ls`
 
 use anyhow::Result;
-use bramble_api_types::volume::ListedVolume;
+use bramble_api_types::volume::{ListedVolume, SurvivingBackup};
 
 use super::place;
 use crate::{
@@ -28,7 +28,7 @@ const COLUMNS: &[(&str, &str)] = &[
 ];
 
 pub(super) async fn list(client: &Client, node: Option<&str>, format: &ListFormat) -> Result<()> {
-    let volumes = place::all(client, node).await?;
+    let volumes = place::list(client, node, !format.quiet).await?;
     let are_plain = volumes.iter().all(|it| it.replication.is_none());
     let mut table = Table::new(&COLUMNS[..COLUMNS.len() - usize::from(are_plain)]);
     let now = jiff::Timestamp::now();
@@ -74,6 +74,7 @@ fn users(volume: &ListedVolume, with_ids: bool) -> String {
     let mut users: Vec<&str> = containers.chain(idle).collect();
     // A replica's earlier containers have the same short name.
     users.dedup();
+    users.extend(volume.holds_backups.then_some("(holds backups)"));
     match users.is_empty() && volume.is_unused_copy {
         true => "none (copy left by a move)".to_owned(),
         false => users.join(", "),
@@ -99,8 +100,18 @@ fn replication(volume: &ListedVolume) -> String {
 }
 
 fn last_backup(volume: &ListedVolume, now: jiff::Timestamp) -> String {
-    let Some(backup) = &volume.backup else { return String::new() };
-    let age = ago(&backup.made_at, now);
+    let backup = volume.backup.clone().unwrap_or_default();
+    let surviving = volume.surviving_backup.as_ref().map(|found| {
+        let place = if found.kind == SurvivingBackup::OFFSITE { " (off-site)" } else { "" };
+        format!("{}{place}", ago(&found.created_at, now))
+    });
+    let age = match (surviving, &volume.backup_risk) {
+        (Some(age), None) => age,
+        (Some(age), Some(risk)) => format!("{age}; {risk}"),
+        (None, Some(risk)) => format!("unprotected: {risk}"),
+        // A node of an earlier release reports only this.
+        (None, None) => ago(&backup.made_at, now),
+    };
     match (&backup.error, age.is_empty()) {
         (None, _) => age,
         (Some(error), true) => format!("failed: {error}"),

@@ -98,7 +98,16 @@ impl Place {
 
 /// The volumes of one node or of all, including bind mounts and unavailable volumes.
 pub(super) async fn all(client: &Client, node: Option<&str>) -> Result<Vec<ListedVolume>> {
-    let query = Query::new().with_flag("all", true);
+    list(client, node, false).await
+}
+
+/// [`all`], optionally with each volume's surviving backup, for which nodes read their targets.
+pub(super) async fn list(
+    client: &Client,
+    node: Option<&str>,
+    with_backups: bool,
+) -> Result<Vec<ListedVolume>> {
+    let query = Query::new().with_flag("all", true).with_flag("backups", with_backups);
     let mut all: Vec<ListedVolume> = client.get("/bramble/volumes", &query).await?;
     let Some(node) = resolve_node(client, node).await? else { return Ok(all) };
     // Filtered here, because the node may be down or removed.
@@ -116,7 +125,16 @@ pub(super) async fn named(
     name: &str,
     node: Option<&str>,
 ) -> Result<Vec<ListedVolume>> {
-    let found = matching(all(client, node).await?, name);
+    require(all(client, node).await?, name, node)
+}
+
+/// [`named`] among volumes that are already listed.
+pub(super) fn require(
+    volumes: Vec<ListedVolume>,
+    name: &str,
+    node: Option<&str>,
+) -> Result<Vec<ListedVolume>> {
+    let found = matching(volumes, name);
     match (found.is_empty(), node) {
         (false, _) => Ok(found),
         (true, Some(node)) => bail!("no such volume on node {node}: {name}"),

@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
-use bramble_cluster::{Offsite, OffsiteCommand};
+use bramble_cluster::{Feature, Offsite, OffsiteCommand};
 use bramble_planner::backup::offsite::{is_due, report, warnings};
 use tokio::time::{sleep, timeout};
 
@@ -82,7 +82,10 @@ async fn attempt(control: &Arc<Control>, offsite: &Offsite) {
         Ok(it) => tracing::info!(id = it.id, bytes = it.added_bytes, "off-site backup finished"),
         Err(error) => tracing::warn!(error, "off-site backup failed"),
     }
-    let report = Box::new(report(offsite, outcome, (control.cluster.now)()));
+    let mut report = Box::new(report(offsite, outcome, (control.cluster.now)()));
+    if !control.cluster.state().supports(Feature::OffsiteVolumes) {
+        report.volumes.clear();
+    }
     let command = OffsiteCommand::Report { version: offsite.version, report };
     // An unrecorded backup stays due, and repeating it would expire older ones.
     while let Err(error) = change(control, command.clone()).await {

@@ -61,6 +61,8 @@ function remove(volume, storage) {
   const hosts = replicationOf(volume)?.Copies.map((copy) => copy.Hostname).join(' and ') ?? volume.Hostname;
   const losses = [`All files of ${volume.Name} on ${hosts}${volume.Size ? ` (${bytes(volume.Size)})` : ''}`];
   if (stored > 0) losses.push(`${count(stored, 'backup')} of other volumes, stored in this one`);
+  else if (volume.HoldsBackups) losses.push('The backups that are stored in it');
+  const query = { node: volume.NodeID, 'delete-backups': stored > 0 || volume.HoldsBackups };
   if (volume.Services.length > 0) losses.push(`The data of ${volume.Services.join(', ')}, which will start empty`);
   const device = volume.Options.device;
   return confirm({
@@ -70,7 +72,7 @@ function remove(volume, storage) {
     action: 'Remove volume',
     typeName: displayName(volume),
     run: () => requireUnchanged(volume).then(() => volume.IsAvailable
-      ? del(url`/bramble/volumes/${volume.Name}`, { query: { node: volume.NodeID } })
+      ? del(url`/bramble/volumes/${volume.Name}`, { query })
       : del(url`/bramble/volumes/${volume.ID}`)),
   });
 }

@@ -45,10 +45,12 @@ export function ReplicationState({ volume }) {
 
 /** @type {(props: {volume: Volume}) => View} */
 export function BackupAge({ volume }) {
-  const { LatestBackup, BackupWarning, Schedule, IsAvailable } = volume;
-  const none = Schedule && IsAvailable && !BackupWarning ? 'None yet' : 'None';
+  const { SurvivingBackup: backup, BackupRisk, BackupWarning, Schedule, IsAvailable } = volume;
+  const none = Schedule && IsAvailable && !BackupWarning && !BackupRisk ? 'None yet' : 'None';
   return html`<span class="row">
-    ${LatestBackup ? html`<${Ago} time=${LatestBackup.CreatedAt} />` : html`<span class="muted">${none}</span>`}
+    ${backup ? html`<${Ago} time=${backup.CreatedAt} />` : html`<span class="muted">${none}</span>`}
+    ${backup?.Kind === 'offsite' && html`<span class="muted">off-site</span>`}
+    ${BackupRisk && html`<${Badge} tone="warning" label="At risk" />`}
     ${BackupWarning && html`<${Badge} tone="bad" label="Failing" />`}
   </span>`;
 }

@@ -16,7 +16,8 @@ import { useEffect, useRef, useResource } from '../../ui.js';
  * @typedef {{ID: string, Name: string, NodeID: string, Hostname: string, Status: string, Size: ?number,
  *   CreatedAt: string, Options: Record<string, string>, Users: string[], Services: string[],
  *   Replication?: Replication, IsAvailable: boolean, NeedsRestore: boolean, Schedule: ?Schedule, IsDumped: boolean,
- *   LatestBackup: ?Backup, BackupFiles: string[], BackupWarning: ?string}} Volume
+ *   LatestBackup: ?Backup, BackupFiles: string[], BackupWarning: ?string, BackupRisk?: string,
+ *   SurvivingBackup?: {Kind: string, CreatedAt: string}, HoldsBackups: boolean}} Volume
  * @typedef {{Volumes: Volume[], Backups: Backup[], Warnings: string[]}} Storage
  * @typedef {{volume: Volume, storage: Storage, reload: () => unknown, onClose: () => void}} VolumeDialogProps
  */

@@ -1,7 +1,7 @@
 // Dialogs that change where a volume's data is.
 
 import { get, jsonLines, post, request, url } from '../../lib/api.js';
-import { bytes } from '../../lib/format.js';
+import { bytes, sentence } from '../../lib/format.js';
 import {
   FormDialog, html, Notice, Progress, Resource, SelectField, TextField, toast, useResource, useState,
 } from '../../ui.js';
@@ -10,6 +10,7 @@ import { displayName, nodeOptions, replicationOf, usersOf } from './model.js';
 /**
  * @typedef {import('../../lib/types.js').View} View
  * @typedef {import('./model.js').VolumeDialogProps} VolumeDialogProps
+ * @typedef {{names: string[], warnings?: string[]}} MovePlan
  */
 
 const GIBIBYTE = 2 ** 30;
@@ -17,10 +18,18 @@ const GIBIBYTE = 2 ** 30;
 /** @type {(props: VolumeDialogProps) => View} */
 export function MoveDialog({ volume, storage, reload, onClose }) {
   const options = nodeOptions(volume.NodeID);
-  const [to, setTo] = useState(options[0]?.value ?? '');
+  const [chosen, setTo] = useState('');
   const [progress, setProgress] = useState(/** @type {?object} */ (null));
   const path = url`/bramble/volumes/${volume.Name}`;
-  const plan = useResource((signal) => get(`${path}/together`, { query: { from: volume.NodeID, to }, signal }), [to]);
+  /** @type {(node: string, signal: AbortSignal) => Promise<MovePlan>} */
+  const planFor = (node, signal) => get(`${path}/together`, { query: { from: volume.NodeID, to: node }, signal });
+  // The default is the first node that the server accepts without a warning.
+  const suggested = useResource(async (signal) => {
+    const plans = await Promise.all(options.map(({ value }) => planFor(value, signal).catch(() => null)));
+    return options.find((_, index) => plans[index] && !plans[index].warnings?.length)?.value ?? '';
+  }, []);
+  const to = chosen || suggested.data || (options[0]?.value ?? '');
+  const plan = useResource((signal) => planFor(to, signal), [to]);
   const move = async () => {
     setProgress({ label: 'Preparing' });
     const response = await request(`${path}/move`, { method: 'POST', query: { node: volume.NodeID, to } });
@@ -33,14 +42,15 @@ export function MoveDialog({ volume, storage, reload, onClose }) {
     }
     throw new Error('the connection was lost: close this dialog to see where the volume is');
   };
-  /** @type {(plan: {names: string[]}) => View} */
-  const describe = ({ names }) => {
+  /** @type {(plan: MovePlan) => View} */
+  const describe = ({ names, warnings = [] }) => {
     const moving = storage.Volumes.filter((other) => other.NodeID === volume.NodeID && names.includes(other.Name));
     const users = [...new Set(moving.flatMap(usersOf))].join(', ');
     return html`<p>
       This moves ${names.join(', ')}. ${users && `It stops ${users} until the data has arrived. `}
       If the move fails, everything stays on ${volume.Hostname}.
-    </p>`;
+    </p>
+    ${warnings.map((warning) => html`<${Notice} tone="warning">${sentence(warning)}<//>`)}`;
   };
   return html`<${FormDialog} title="Move ${displayName(volume)}" submit="Move" disabled=${!plan.data}
     onSubmit=${() => move().finally(() => setProgress(null)).finally(reload)} onClose=${onClose}>

@@ -21,7 +21,7 @@ const ActionButton = ({ action, ...rest }) =>
 
 /** @type {(props: {volume: Volume}) => View} */
 function Notices({ volume }) {
-  const { NeedsRestore, Status, BackupWarning, Replication, Schedule, Hostname } = volume;
+  const { NeedsRestore, Status, BackupWarning, BackupRisk, Replication, Hostname } = volume;
   return html`
     ${NeedsRestore && html`<${Notice} tone="bad" title="This volume is unavailable">
       Its services wait. Bring back ${Status === 'missing' ? 'its disk' : Hostname}, restore a backup, or discard it.
@@ -30,10 +30,9 @@ function Notices({ volume }) {
       It was replaced or discarded. Its files stay until you remove them.
     <//>`}
     ${BackupWarning && html`<${Notice} tone="bad" title="Backups are failing">${sentence(BackupWarning)}<//>`}
-    ${Schedule?.Target.startsWith(`${Hostname}/`) && html`
-      <${Notice} tone="warning" title="The backups go to the volume's own node">
-        If ${Hostname} fails, both may be lost. Choose another location in the schedule.
-      <//>`}
+    ${BackupRisk && html`<${Notice} tone="warning" title="The backups do not protect this volume">
+      ${sentence(BackupRisk)}
+    <//>`}
     ${Replication?.Error && html`<${Notice} tone="warning" title="The last conversion or growth failed">
       ${sentence(Replication.Error)}
     <//>`}`;

@@ -1,0 +1,191 @@
+//! Finds the newest backup of a volume that would survive a loss.
+//!
+//! A file counts only if a node lists it now. No node's backup history is involved, so the result
+//! also holds right after a move or a restore.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use bramble_api_types::{
+    json::rfc3339,
+    volume::{BackupFile, BackupList, ListedVolume, SurvivingBackup},
+};
+use bramble_cluster::{
+    BACKUP_COMMAND_LABEL, BACKUP_RESTORE_LABEL, BackupKind, BackupName, BackupTarget, ClusterState,
+    Medium, NodeId,
+};
+use bramble_planner::backup::{
+    Candidate, Lineage, effective_labels, latest_of, offsite::descends_from, protection::Loss,
+    service_rules,
+};
+use bramble_storage::backup::SourceFacts;
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use super::{local, stored};
+use crate::{
+    Control, leader,
+    peer::{self, Call},
+};
+
+/// The route on which a node serves the [`SourceFacts`] of its volumes.
+pub const SOURCES_ROUTE: &str = "/bramble/backups/sources";
+/// The leader's route for [`coverage`].
+pub const COVERAGE_ROUTE: &str = "/bramble/backups/coverage";
+/// Keeps listings and explanations usable while a target hangs.
+const BRIEF_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What the cluster state says about the backups of volumes, by volume ID.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Coverage {
+    offsite: BTreeMap<String, SurvivingBackup>,
+    /// The volumes whose services cannot restore them from a dump.
+    needs_files: BTreeSet<String>,
+}
+
+/// The backups of the cluster at one moment.
+#[derive(Debug, Default)]
+pub(crate) struct Protection {
+    /// A file appears once for each node that sees it.
+    pub(super) stored: BackupList,
+    sources: BTreeMap<NodeId, BTreeMap<String, SourceFacts>>,
+    coverage: Coverage,
+}
+
+/// Sets the surviving backup and the risk of each volume, from any node.
+pub async fn assess(control: &Arc<Control>, volumes: &mut [ListedVolume]) {
+    if !volumes.is_empty() {
+        let protection = Protection::survey_within(control, BRIEF_TIMEOUT).await;
+        volumes.iter_mut().for_each(|volume| protection.assess(volume));
+    }
+}
+
+/// The leader's part of a survey.
+pub fn coverage(state: &ClusterState) -> Coverage {
+    let (mut coverage, mut rules) = (Coverage::default(), BTreeMap::new());
+    for (id, volume) in state.volumes().all() {
+        let rules = rules.entry(volume.node).or_insert_with(|| service_rules(state, volume.node));
+        let labels = effective_labels(rules, &volume.copy.name, &volume.copy.labels);
+        let is_set = |label: &str| labels.get(label).is_some_and(|command| !command.is_empty());
+        let loads_dumps = is_set(BACKUP_COMMAND_LABEL) && is_set(BACKUP_RESTORE_LABEL);
+        if !loads_dumps && !state.services_using(volume).is_empty() {
+            coverage.needs_files.insert(id.to_string());
+        }
+        let Some(offsite) = state.offsite() else { continue };
+        let saved = offsite.report.volumes.iter().filter(|(id, _)| descends_from(volume, **id));
+        if let Some(read_at) = saved.map(|(_, read_at)| *read_at).max() {
+            let backup = SurvivingBackup {
+                kind: SurvivingBackup::OFFSITE.to_owned(),
+                name: offsite.report.history.file.clone(),
+                location: offsite.settings.repository.public_address(),
+                created_at: rfc3339(read_at),
+            };
+            coverage.offsite.insert(id.to_string(), backup);
+        }
+    }
+    coverage
+}
+
+impl Protection {
+    /// Queries all nodes, and waits for disks to spin up.
+    pub(crate) async fn survey(control: &Arc<Control>) -> Self {
+        Self::survey_within(control, stored::LIST_TIMEOUT).await
+    }
+
+    async fn survey_within(control: &Arc<Control>, limit: Duration) -> Self {
+        let backups = local(control);
+        let of_leader = async { Ok(coverage(&control.cluster.state())) };
+        let (stored, own, others, coverage) = tokio::join!(
+            Box::pin(stored::search(control, None, limit)),
+            timeout(limit, Box::pin(backups.source_facts())),
+            peer::query_all(control, SOURCES_ROUTE),
+            timeout(limit, Box::pin(leader::run(control, Call::get(COVERAGE_ROUTE), of_leader))),
+        );
+        let own = (control.cluster.node, own.unwrap_or_default());
+        let coverage = coverage.ok().and_then(Result::ok).unwrap_or_default();
+        Self { stored, sources: others.into_iter().chain([own]).collect(), coverage }
+    }
+
+    /// Judges a volume by the loss of its disk.
+    pub(super) fn assess(&self, volume: &mut ListedVolume) {
+        let SourceFacts { medium, risk, .. } = self.facts(volume);
+        let nothing = Loss::Nodes(&BTreeSet::new());
+        let loss = match volume.node.parse() {
+            Ok(node) if volume.is_available() => Loss::Medium(node, &medium),
+            // The loss has happened, so every listed file has survived it.
+            _ => nothing,
+        };
+        volume.surviving_backup = self.surviving(volume, loss);
+        volume.backup_risk = risk.or_else(|| {
+            if volume.surviving_backup.is_some() {
+                return None;
+            }
+            if self.newest_file(volume, loss, true).is_some() {
+                return Some(format!("it has only dumps, and no {BACKUP_RESTORE_LABEL} for them"));
+            }
+            let was_saved = volume.backup.as_ref().is_some_and(|last| !last.made_at.is_empty())
+                || self.newest_file(volume, nothing, true).is_some();
+            was_saved.then(|| "no backup on another disk is reachable".to_owned())
+        });
+    }
+
+    /// The newest backup from which a volume could be restored after a loss.
+    pub(crate) fn surviving(
+        &self,
+        volume: &ListedVolume,
+        loss: Loss<'_>,
+    ) -> Option<SurvivingBackup> {
+        let accepts_dump = !self.coverage.needs_files.contains(&volume.id);
+        let file = self.newest_file(volume, loss, accepts_dump).and_then(|file| {
+            let node = (!matches!(file.medium, Medium::Share(_))).then_some(&*file.hostname);
+            Some(SurvivingBackup {
+                kind: "file".to_owned(),
+                name: file.file.clone(),
+                location: BackupTarget::parse(&file.location)?.on_node(node).to_string(),
+                created_at: file.created_at.clone(),
+            })
+        });
+        let both = self.coverage.offsite.get(&volume.id).cloned().into_iter().chain(file);
+        // Without their `Z`, times in UTC sort as text whether or not they have a fraction.
+        both.max_by_key(|backup| backup.created_at.trim_end_matches('Z').to_owned())
+    }
+
+    fn newest_file(
+        &self,
+        volume: &ListedVolume,
+        loss: Loss<'_>,
+        accepts_dump: bool,
+    ) -> Option<&BackupFile> {
+        let (mut spared, lost): (Vec<_>, Vec<_>) =
+            self.stored.backups.iter().partition(|file| {
+                file.node.parse().is_ok_and(|node| loss.spares(node, &file.medium))
+            });
+        // Other nodes may mount a directory that the lost disk provides.
+        let lost: BTreeSet<_> = lost.iter().map(|file| (&file.location, &file.file)).collect();
+        spared.retain(|file| {
+            !file.location.starts_with('/') || !lost.contains(&(&file.location, &file.file))
+        });
+        let (files, candidates): (Vec<_>, Vec<_>) = spared
+            .into_iter()
+            .filter_map(|file| Some((file, candidate(file)?)))
+            .filter(|(_, found)| accepts_dump || found.name.kind == BackupKind::Files)
+            .unzip();
+        let id = volume.id.parse().or_else(|_| self.facts(volume).series.parse()).ok();
+        let is_own = |index: usize| files[index].volume_id == volume.id;
+        latest_of(&candidates, id, &Lineage::of(&volume.labels), &is_own).map(|index| files[index])
+    }
+
+    fn facts(&self, volume: &ListedVolume) -> SourceFacts {
+        let of_node = volume.node.parse::<NodeId>().ok().and_then(|node| self.sources.get(&node));
+        of_node.and_then(|facts| facts.get(&volume.name)).cloned().unwrap_or_default()
+    }
+}
+
+pub(super) fn candidate(file: &BackupFile) -> Option<Candidate> {
+    let location = format!("{}/{}", file.hostname, file.location);
+    Some(Candidate { name: BackupName::parse(&file.file)?, location })
+}

@@ -1,0 +1,115 @@
+//! Compares the medium of a volume with that of its backup target.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
+    path::PathBuf,
+    time::Duration,
+};
+
+use bramble_cluster::{BACKUP_TARGET_LABEL, BackupTarget, Labels, Medium, VolumeId};
+use bramble_containers::{medium_of_path, medium_of_volume};
+use bramble_planner::backup::protection::Loss;
+use bramble_threads::blocking;
+use serde::{Deserialize, Serialize};
+use tokio::time::{sleep, timeout};
+
+use super::{context::Backups, source::Source};
+
+/// After this long without a leader's response, the last known rules apply.
+const RULES_TIMEOUT: Duration = Duration::from_secs(1);
+const ARRIVAL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// What only a volume's own node knows about its protection.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SourceFacts {
+    /// The ID in the names of its backups, which it has even if the cluster does not track it.
+    pub series: String,
+    /// What it is stored on.
+    pub medium: Medium,
+    /// Why backups to its target do not protect it.
+    pub risk: Option<String>,
+}
+
+impl Backups {
+    /// The facts of this node's volumes and bind mounts, by name.
+    pub async fn source_facts(&self) -> BTreeMap<String, SourceFacts> {
+        let _ = timeout(RULES_TIMEOUT, self.refresh_rules()).await;
+        let mut names: BTreeSet<String> = self.usable_volumes().into_values().collect();
+        names.extend(self.engine.volumes().list().await.into_iter().map(|volume| volume.name));
+        let mut all = BTreeMap::new();
+        for name in names {
+            let Ok(source) = self.source(&name).await else { continue };
+            let (medium, risk) = (self.source_medium(&source).await, self.risk(&source).await);
+            all.insert(name, SourceFacts { series: source.series.to_string(), medium, risk });
+        }
+        all
+    }
+
+    /// The medium of a target on this node.
+    pub async fn target_medium(&self, target: &BackupTarget) -> Medium {
+        match target {
+            BackupTarget::Folder(path) => self.path_medium(path.into()).await,
+            BackupTarget::Volume { name, .. } => self.volume_medium(self.options(name).await).await,
+        }
+    }
+
+    /// Why the backups of a source would be lost together with it.
+    pub(super) async fn risk(&self, source: &Source) -> Option<String> {
+        let target = BackupTarget::parse(source.labels.get(BACKUP_TARGET_LABEL)?)?;
+        if self.remote_node(&target) != Ok(None) {
+            return None;
+        }
+        let (node, data) = (self.cluster.node(), self.source_medium(source).await);
+        let place = match self.target_medium(&target).await {
+            Medium::Memory => "in memory",
+            // A backup from or to a missing disk fails, and reports that.
+            medium if [&medium, &data].contains(&&Medium::Unknown) => return None,
+            medium if Loss::Medium(node, &data).spares(node, &medium) => return None,
+            _ => "on the same disk",
+        };
+        Some(format!("its backup target {target} is {place}"))
+    }
+
+    /// Updates the health warnings as soon as a move or restore changes this node's volumes.
+    pub(super) async fn review_arrivals(&self) -> Infallible {
+        let mut known = BTreeMap::new();
+        loop {
+            sleep(ARRIVAL_INTERVAL).await;
+            if std::mem::replace(&mut known, self.usable_volumes()) != known {
+                let _ = timeout(RULES_TIMEOUT, self.refresh_rules()).await;
+                self.review().await;
+            }
+        }
+    }
+
+    /// A volume's driver options. A missing target is created without any.
+    pub(super) async fn options(&self, name: &str) -> Labels {
+        self.engine.volumes().find(name).await.map(|volume| volume.options).unwrap_or_default()
+    }
+
+    pub(super) async fn volume_medium(&self, options: Labels) -> Medium {
+        let layout = self.engine.keeper().layout().clone();
+        blocking(move || medium_of_volume(&layout, &options)).await
+    }
+
+    async fn path_medium(&self, path: PathBuf) -> Medium {
+        let layout = self.engine.keeper().layout().clone();
+        blocking(move || medium_of_path(&layout, &path)).await
+    }
+
+    async fn source_medium(&self, source: &Source) -> Medium {
+        match &source.directory {
+            Some(directory) => self.path_medium(directory.clone()).await,
+            None => self.volume_medium(self.options(&source.name).await).await,
+        }
+    }
+
+    fn usable_volumes(&self) -> BTreeMap<VolumeId, String> {
+        let (map, node) = (self.cluster.map(), self.cluster.node());
+        let here = map.volumes.values().filter(|volume| volume.node == node && volume.is_usable());
+        let local = here.filter(|volume| !volume.copy.is_shared);
+        local.map(|volume| (volume.copy.id, volume.copy.name.clone())).collect()
+    }
+}

@@ -1,0 +1,67 @@
+//! Finds out whether a volume holds backups.
+//!
+//! The files decide. Labels go away with their stack, and a node's own records do not follow a
+//! volume that moves.
+
+use std::{collections::VecDeque, fs, io, path::PathBuf};
+
+use bramble_cluster::{BackupName, BackupTarget};
+use bramble_containers::Volume;
+use bramble_durable::if_exists;
+
+use super::state::BackupState;
+
+/// How much of a volume to search for backups. The directories that this node has used come first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Search {
+    /// None of it, because reading could block. The node's records decide.
+    Records,
+    /// Its first entries, which is enough for a listing.
+    Shallow,
+    /// All of it, before it is deleted.
+    Complete,
+}
+
+const SHALLOW_ENTRIES: usize = 200;
+
+impl BackupState {
+    /// Whether a volume of this node holds backups. A disk or share is not mounted to find out.
+    pub async fn is_stored_in(&self, volume: &Volume, search: Search) -> io::Result<bool> {
+        let directory = |location: &String| match BackupTarget::parse(location)? {
+            BackupTarget::Volume { name, folder, .. } if name == volume.name => {
+                Some(volume.path.join(folder))
+            }
+            _ => None,
+        };
+        let mut pending: VecDeque<_> =
+            self.saved().repositories.iter().filter_map(directory).collect();
+        if search == Search::Records || !volume.options.is_empty() {
+            return Ok(!pending.is_empty());
+        }
+        pending.push_back(volume.path.clone());
+        let limit = if search == Search::Shallow { SHALLOW_ENTRIES } else { usize::MAX };
+        bramble_threads::blocking(move || contains_backup(pending, limit)).await
+    }
+}
+
+fn contains_backup(mut pending: VecDeque<PathBuf>, mut limit: usize) -> io::Result<bool> {
+    while let Some(directory) = pending.pop_front().filter(|_| limit > 0) {
+        for entry in if_exists(fs::read_dir(directory))?.into_iter().flatten().take(limit) {
+            let entry = entry?;
+            limit -= 1;
+            if entry.file_type()?.is_dir() {
+                pending.push_back(entry.path());
+            } else if entry.file_name().to_str().is_some_and(is_backup) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
+}
+
+/// A volume's backup or a stack's manifest, also while it is being written as `.NAME~RANDOM`.
+fn is_backup(file: &str) -> bool {
+    let unfinished = file.strip_prefix('.').and_then(|rest| rest.split_once('~'));
+    let name = unfinished.map_or(file, |(name, _)| name);
+    BackupName::parse(name).is_some() || (name.ends_with(".stack.json") && name.contains("Z-"))
+}

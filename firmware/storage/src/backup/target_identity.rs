@@ -1,0 +1,110 @@
+//! Recognizes the disk or share behind a target, so that no backup goes into an empty mount point.
+//!
+//! A node leaves an empty marker file with a random name in the target. Unlike a device or inode
+//! number, it is stable on every file system and across reboots.
+
+use bramble_cluster::{BackupTarget, Labels};
+
+use super::{
+    context::{Backups, on_thread},
+    error::{BackupError, Result, cannot},
+    repository::Repository,
+    state::Markers,
+};
+
+impl Backups {
+    /// Accepts the disk that a target of this node has now. Earlier external disks stay accepted,
+    /// so that they can be rotated.
+    pub async fn accept_target(&self, target: &BackupTarget) -> Result<()> {
+        if self.remote_node(target)?.is_some() {
+            return Err(BackupError::Invalid(format!("{target} is on another node: set --node")));
+        }
+        let repository = self.repository(target, true).await?;
+        let location = target.on_node(None).to_string();
+        let mut markers = self.state.saved().markers.get(&location).cloned().unwrap_or_default();
+        markers.retain(|_, is_own_disk| !*is_own_disk);
+        self.register(target, repository, markers).await.map(drop)
+    }
+
+    /// Opens a local repository for writing, unless its disk is missing or was replaced.
+    pub(super) async fn prepare(&self, target: &BackupTarget) -> Result<Repository> {
+        let location = target.on_node(None).to_string();
+        let (markers, was_used) = {
+            let saved = self.state.saved();
+            (saved.markers.get(&location).cloned(), saved.repositories.contains(&location))
+        };
+        let repository = match self.repository(target, markers.is_none()).await {
+            Err(BackupError::NotFound(_)) if markers.is_some() => Err(self.unrecognized(&location)),
+            opened => opened,
+        }?;
+        let is_marked = markers.is_some();
+        // Earlier releases left no marker, but their backups identify the target too.
+        let needs_backups = was_used
+            && !is_marked
+            && self.can_be_mounted(target).await
+            && self.is_own_disk(target).await;
+        let failed = cannot(format!("read {location}"));
+        let (is_recognized, repository) = on_thread(move || {
+            let is_recognized = match markers {
+                Some(markers) => repository.has_any(markers.keys()),
+                None if needs_backups => repository.list().map(|stored| !stored.is_empty()),
+                None => Ok(true),
+            };
+            Ok((is_recognized.map_err(failed)?, repository))
+        })
+        .await?;
+        match (is_recognized, is_marked) {
+            (false, _) => Err(self.unrecognized(&location)),
+            (true, true) => Ok(repository),
+            (true, false) => self.register(target, repository, Markers::new()).await,
+        }
+    }
+
+    /// Remembers a repository, and adds a marker to `markers` unless it is a plain volume.
+    async fn register(
+        &self,
+        target: &BackupTarget,
+        mut repository: Repository,
+        mut markers: Markers,
+    ) -> Result<Repository> {
+        let location = target.on_node(None).to_string();
+        let needs_marker = self.can_be_mounted(target).await;
+        if needs_marker {
+            let random =
+                getrandom::u64().map_err(|error| BackupError::Failed(error.to_string()))?;
+            let marker = format!(".bramble-target-{random:016x}");
+            markers.insert(marker.clone(), self.is_own_disk(target).await);
+            let failed = cannot(format!("write to {location}"));
+            let mark = move || repository.mark(&marker).map(|()| repository).map_err(failed);
+            repository = on_thread(mark).await?;
+        }
+        let updated = self.state.update(|saved| {
+            saved.markers.remove(&location);
+            saved.markers.extend(needs_marker.then(|| (location.clone(), markers)));
+            saved.repositories.insert(location);
+        });
+        updated.await;
+        Ok(repository)
+    }
+
+    async fn can_be_mounted(&self, target: &BackupTarget) -> bool {
+        match target {
+            BackupTarget::Folder(_) => true,
+            BackupTarget::Volume { name, .. } => !self.options(name).await.is_empty(),
+        }
+    }
+
+    async fn is_own_disk(&self, target: &BackupTarget) -> bool {
+        self.target_medium(target).await == self.volume_medium(Labels::new()).await
+    }
+
+    fn unrecognized(&self, location: &str) -> BackupError {
+        let map = self.cluster.map();
+        let node = map.boards.get(&self.cluster.node());
+        let option = node.map(|node| format!(" --node {}", node.hostname)).unwrap_or_default();
+        BackupError::Conflict(format!(
+            "the disk or share of {location} is not mounted; if you replaced it, run `bramble volume \
+             accept-target {location}{option}`"
+        ))
+    }
+}
