@@ -72,6 +72,7 @@ mod sent_stacks;
 mod slow_disks;
 mod speed;
 mod stack_backups;
+mod stack_data;
 mod stack_files;
 mod stack_restore;
 mod stacks;

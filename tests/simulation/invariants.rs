@@ -5,6 +5,7 @@ mod change;
 mod cold_start_is_pinned;
 mod constraints;
 pub(super) mod converged_plan_is_empty;
+pub(super) mod data_is_handed_over;
 pub(super) mod drained_node_becomes_empty;
 pub(super) mod healed_cluster_converges;
 mod hiccup_restarts_nothing;
@@ -109,6 +110,7 @@ impl Judges {
             self.starts.check(boards, place, task)?;
         }
         self.exclusive.check(boards, place, task)?;
+        data_is_handed_over::check(&boards[place], task)?;
         volume_has_one_user::check(&boards[place], task)
     }
 

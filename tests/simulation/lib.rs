@@ -65,6 +65,10 @@ pub struct Options {
     pub tracks_volumes: bool,
     /// Whether the checker ignores that a person gave up a volume. This shows that it can fail.
     pub ignores_consent: bool,
+    /// Whether people also pass a volume from service to service. Needs `tracks_volumes`.
+    pub renames_services: bool,
+    /// Whether nodes start a task as soon as its volumes are ready. This shows why they must not.
+    pub skips_handover: bool,
 }
 
 /// A run that went well.

@@ -228,7 +228,11 @@ impl World {
         }
         contact.is_sending = false;
         contact.sent = Some(fingerprint(&replica.state, contact.node));
-        let assignment = Arc::new(assignment(&replica.state, contact.node, term));
+        let mut assignment = assignment(&replica.state, contact.node, term);
+        for task in assignment.tasks.iter_mut().filter(|_| self.options.skips_handover) {
+            task.is_withheld &= task.volumes.is_empty();
+        }
+        let assignment = Arc::new(assignment);
         let mut delay = self.random.between(1, 10);
         if self.random.percent(trouble) {
             delay += self.random.between(1, 1_000);

@@ -78,6 +78,18 @@ fn a_start_on_another_volume_without_consent_is_detected() {
     assert_eq!(failure.breach.invariant, "task_finds_its_data", "{failure}");
 }
 
+#[test]
+fn a_volume_has_one_writer_while_services_are_renamed() {
+    let options = Options { tracks_volumes: true, renames_services: true, ..Options::default() };
+    for seed in 1..=12 {
+        simulate(seed, 1, options).unwrap_or_else(|failure| panic!("{failure}"));
+    }
+    let weakened = Options { skips_handover: true, ..options };
+    let failure =
+        (1..20).find_map(|seed| simulate(seed, 1, weakened).err()).expect("a world breaks");
+    assert_eq!(failure.breach.invariant, "data_is_handed_over", "{failure}");
+}
+
 /// `BRAMBLE_REPLICATION_SEEDS=FIRST..END` runs other worlds, and traces a single one.
 #[test]
 fn a_replicated_volume_has_one_writer_loses_nothing_and_recovers() {

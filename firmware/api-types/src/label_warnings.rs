@@ -46,6 +46,7 @@ const KNOWN: &[(&str, &[LabelTarget])] = &[
     ("bramble.network-of", &[Service]),
     ("bramble.new-bind", &[Service]),
     ("bramble.on-partition", &[Service]),
+    ("bramble.overlap", &[Service]),
     ("bramble.pid", &[Service]),
     ("bramble.privileged", &[Service]),
     ("bramble.reload", &[Service]),

@@ -191,6 +191,7 @@ pub use volume::{
     VolumeUser,
     catalog::Volumes,
     command::{MigrationStep, VolumeCommand, VolumeReport},
+    mounted::{MountedData, OVERLAP_LABEL},
     replication::{
         Handover, REPLICATION_AVAILABLE, REPLICATION_LABEL, Replica, ReplicaFailure, Replication,
         ReplicationPhase, ReplicationSecret, RetiredCopy,

@@ -9,6 +9,7 @@
 
 pub(crate) mod catalog;
 pub(crate) mod command;
+pub(crate) mod mounted;
 pub(crate) mod replication;
 pub(crate) mod source;
 

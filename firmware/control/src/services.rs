@@ -78,6 +78,7 @@ pub async fn create(
         return Err(Rejection::NameTaken { kind, name: spec.name, id }.into());
     }
     data::protect(control, &mut spec, None).await?;
+    warnings.extend(data::writer_warnings(&state, &spec));
     let spec = request::pin(&state, spec, None)?;
     ingress::admit(control, id, &spec).await?;
     let command = Command::CreateService { id, spec };
@@ -117,6 +118,7 @@ pub async fn update(
         return Ok(vec![format!("{} {note}", spec.name)]);
     }
     data::protect(control, &mut spec, Some(&service.spec)).await?;
+    warnings.extend(data::writer_warnings(&state, &spec));
     let spec = request::pin(&state, spec, Some(&service.spec))?;
     ingress::admit(control, service.id, &spec).await?;
     let command = |version| Command::UpdateService { id: service.id, version, spec: spec.clone() };

@@ -2,6 +2,7 @@
 
 mod base;
 mod build;
+mod data_plan;
 mod deployer;
 pub mod layout;
 mod location;

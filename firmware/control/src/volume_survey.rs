@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use bramble_cluster::{DIRECTORY_LABEL, Labels, NodeId, NodeState};
+use bramble_cluster::{Labels, NodeId, NodeState};
 use bramble_compose::deploy::inode_identity;
 use bramble_containers::{Layout, host_path};
 use futures_util::future::join_all;
@@ -58,6 +58,10 @@ pub struct FoundVolume {
     pub options: Labels,
     /// Lists the files that the last delivery did not write; empty if there are none.
     pub skipped: String,
+    /// Lists the unmodified files that only earlier deliveries had.
+    pub leftovers: String,
+    /// Whether it is known to have no files.
+    pub is_empty: bool,
 }
 
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -129,12 +133,14 @@ async fn survey_node(
 pub async fn report(control: &Control, query: Query) -> Report {
     let (keeper, mut volumes) = (control.engine.keeper(), Vec::new());
     for volume in control.engine.volumes().list().await {
-        let skipped = match volume.labels.contains_key(DIRECTORY_LABEL) {
-            true => summary(&keeper.skipped_files(&volume.name).await),
-            false => String::new(),
-        };
-        let (name, labels, options) = (volume.name, volume.labels, volume.options);
-        volumes.push(FoundVolume { name, labels, options, skipped });
+        let (skipped, leftovers) = keeper.undelivered_files(&volume.name).await;
+        let (skipped, leftovers) = (summary(&skipped), summary(&leftovers));
+        let (name, labels, options, path) =
+            (volume.name, volume.labels, volume.options, volume.path);
+        // The directory of a disk or share is empty while it is not mounted.
+        let is_empty = options.is_empty()
+            && bramble_threads::blocking(move || is_empty_directory(&path)).await;
+        volumes.push(FoundVolume { name, labels, options, skipped, leftovers, is_empty });
     }
     let layout = keeper.layout().clone();
     let paths = bramble_threads::blocking(move || find(&layout, query)).await;
@@ -184,8 +190,12 @@ fn describe(source: &Path, location: PathBuf) -> Option<FoundPath> {
     let is_file = !metadata.is_dir();
     let is_empty = match is_file {
         true => metadata.len() == 0,
-        false => fs::read_dir(&location).is_ok_and(|mut entries| entries.next().is_none()),
+        false => is_empty_directory(&location),
     };
     let identity = inode_identity(&metadata);
     Some(FoundPath { source: source.to_owned(), location, is_file, is_empty, identity })
+}
+
+fn is_empty_directory(path: &Path) -> bool {
+    fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none())
 }

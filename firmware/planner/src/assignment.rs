@@ -11,7 +11,10 @@ use bramble_cluster::{
     VolumeCopy, plain_options, template::SERVICE_LABELS,
 };
 
-use crate::allocator::addresses::{attachments, home_places};
+use crate::{
+    allocator::addresses::{attachments, home_places},
+    volumes::handover,
+};
 
 /// Everything that a node should run, from the state and the leader's term.
 ///
@@ -91,7 +94,9 @@ pub fn may_alter_assignment(before: &ClusterState, after: &ClusterState, node: N
             .iter()
             .any(|change| change.alters(|it| (&it.spec.registry_login, &it.spec.labels)))
         || changes.services.iter().any(|change| change.alters(pinned::inputs))
-        || tasks.any(|task| task.node == Some(node) || needs_image(task))
+        || tasks.any(|task| {
+            task.node == Some(node) || needs_image(task) || handover::writes_to_share(after, task)
+        })
 }
 
 /// Whether a task's board may be the one that fetches its image for all.
@@ -187,7 +192,10 @@ fn assigned<'a>(task: &'a Task, images: &mut Images<'a>) -> AssignedTask {
         status: task.status.clone(),
         image_holders: if is_fetching { holders.clone() } else { Vec::new() },
         image: *image,
-        is_withheld: is_withheld || volumes.is_none() || (needs_owner && owner.is_none()),
+        is_withheld: is_withheld
+            || volumes.is_none()
+            || (needs_owner && owner.is_none())
+            || handover::holder(state, task).is_some(),
         network_of: owner.map(|owner| owner.id),
         service_labels: template_labels(state, task).cloned().unwrap_or_default(),
         volumes: volumes.unwrap_or_default(),

@@ -16,7 +16,12 @@ use bramble_cluster::{
 
 pub(crate) use self::crash_loop::crash_loop;
 pub use self::{crash_loop::CrashLoop, volume::Condition};
-use crate::{orchestrator::restart, why::words::because};
+use crate::{
+    orchestrator::restart,
+    timing::GOOD_RUN,
+    volumes::{handover, options},
+    why::words::because,
+};
 
 /// A condition that needs attention. An object has at most one of each kind.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,8 +58,10 @@ pub enum Kind {
     RestartsExhausted,
     /// The tasks of a slot keep exiting.
     CrashLoop,
-    /// A task failed, and its policy never restarts it.
+    /// A task failed or a server exited, and its policy does not restart it.
     TaskFailed,
+    /// A service shares its data with its likely predecessor, or has it on the wrong disk.
+    DataAtRisk,
     /// An update or a rollback is paused.
     UpdatePaused,
     /// Tasks are missing for another reason.
@@ -73,6 +80,7 @@ impl Kind {
             Self::RestartsExhausted => ("restarts_exhausted", "out of restart attempts"),
             Self::CrashLoop => ("crash_loop", "in a crash loop"),
             Self::TaskFailed => ("task_failed", "failed"),
+            Self::DataAtRisk => ("data_at_risk", "with data at risk"),
             Self::UpdatePaused => ("update_paused", "update paused"),
             Self::Degraded => ("degraded", "degraded"),
             Self::VolumeUnavailable => ("volume_unavailable", "unavailable"),
@@ -131,17 +139,18 @@ pub fn of_service(state: &ClusterState, now: Timestamp, service: &Service) -> Ve
     if service.is_suspended() {
         return Vec::new();
     }
-    let (mut found, mut accounted_for, mut error) = (Vec::new(), 0, "");
+    let (mut found, mut accounted_for, mut error) = (Vec::new(), 0, String::new());
     for task in state.tasks_of(service.id).filter(|task| task.desired == DesiredState::Running) {
         let is_final = task.status.state.is_terminal() && restart::next_at(task).is_none();
         let problem = match is_final {
-            true => final_failure(task),
+            true => final_failure(task).or_else(|| exited_server(service, task)),
             false => crash_loop(state, now, task).map(|it| (Kind::CrashLoop, it.text)),
         };
         if is_final || problem.is_some() {
             accounted_for += usize::from(!state.runs(task));
         } else if error.is_empty() {
-            error = task.status.error.as_str();
+            error = handover::explain_wait(state, task)
+                .unwrap_or_else(|| task.status.error.to_string());
         }
         found.extend(problem);
     }
@@ -156,9 +165,13 @@ pub fn of_service(state: &ClusterState, now: Timestamp, service: &Service) -> Ve
         let (running, desired) = (replicas.running, counted(replicas.desired, "task"));
         found.push((
             Kind::Degraded,
-            format!("has {running} of {desired} running{}", because(error)),
+            format!("has {running} of {desired} running{}", because(&error)),
         ));
     }
+    let misplaced =
+        options::unapplied(state, &service.spec).map(|text| format!("has misplaced data: {text}"));
+    let risk = handover::rename_problem(state, service).or(misplaced);
+    found.extend(risk.map(|text| (Kind::DataAtRisk, text)));
     found.sort();
     found.dedup_by_key(|(kind, _)| *kind);
     let (object, name) = (Object::Service(service.id), &service.spec.name);
@@ -191,6 +204,18 @@ fn final_failure(task: &Task) -> Option<(Kind, String)> {
     }
     let (attempts, exit) = (policy.max_attempts, crash_loop::last_exit(task));
     Some((Kind::RestartsExhausted, format!("has used up its restart attempts ({attempts}){exit}")))
+}
+
+/// The problem of a server that exited cleanly, as a database does when it shuts itself down. A
+/// Compose file without `restart` does not tell it from a setup command, but those are brief.
+fn exited_server(service: &Service, task: &Task) -> Option<(Kind, String)> {
+    let is_server = !service.spec.mode.is_job()
+        && task.spec.restart.condition == RestartCondition::OnFailure
+        && task.status.since.since(task.started_at?) >= GOOD_RUN
+        && (task.written_data().next().is_some() || !service.spec.endpoint.ports.is_empty());
+    let text = "exited with status 0 and is restarted only after a failure: set `restart: \
+                unless-stopped` for a server, or `restart: \"no\"` for a command that runs once";
+    is_server.then(|| (Kind::TaskFailed, text.to_owned()))
 }
 
 #[cfg(test)]

@@ -22,6 +22,7 @@
 //! - **What is tested** counts as starting until it works, and is stopped when it no longer does: its
 //!   task has failed, and is replaced.
 //! - **What is withheld** does not start; if it has, it runs on, and its reports are told.
+//! - **A task with data** does not start while a container with data runs unknown to the leader.
 //! - **A node that boots without a quorum** follows [`ColdStart`], which wraps these rules.
 //! - **A board cut off from the quorum** starts nothing new, and stops its `on_partition: stop`
 //!   tasks: asked to at [`timing::CUT_OFF_AFTER`], killed at [`timing::CUT_OFF_KILL_AFTER`], before the
@@ -119,9 +120,14 @@ pub fn is_newer(offered: Generation, current: Generation) -> bool {
 
 /// What a board does next. See the module's rules.
 pub fn plan_node(assignment: &Assignment, observed: &Observed, now: Timestamp) -> NodePlan {
-    let mut planning = Planning { observed, now, plan: NodePlan::default() };
     let is_assigned = assignment.generation != Generation::default();
     let orders: BTreeMap<_, _> = assignment.tasks.iter().map(|task| (task.id, task)).collect();
+    let has_stray_writer = observed.tasks.iter().any(|(id, task)| {
+        task.phase.is_live()
+            && orders.get(id).is_none_or(|order| order.status.state.is_terminal())
+            && task.spec.as_ref().is_none_or(|spec| spec.writes_data())
+    });
+    let mut planning = Planning { observed, now, has_stray_writer, plan: NodePlan::default() };
     let nothing = ObservedTask::default();
 
     for id in orders.keys().chain(observed.tasks.keys()).copied().collect::<BTreeSet<_>>() {
@@ -143,6 +149,8 @@ pub fn plan_node(assignment: &Assignment, observed: &Observed, now: Timestamp) -
 struct Planning<'a> {
     observed: &'a Observed,
     now: Timestamp,
+    /// Whether a container that may have data runs although the leader counts it as gone.
+    has_stray_writer: bool,
     plan: NodePlan,
 }
 

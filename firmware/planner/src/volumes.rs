@@ -1,10 +1,13 @@
 //! Decisions about volumes: where a task finds its data, how a migration proceeds, and what a node
 //! does with its disk.
 
+pub mod changes;
+pub mod handover;
 pub(crate) mod location;
 mod migration;
 pub mod mirror;
 mod node;
+pub mod options;
 pub(crate) mod replication;
 
 use bramble_cluster::{

@@ -3,12 +3,15 @@
 use std::sync::Arc;
 
 use bramble_cluster::{
-    Availability, ClusterState, Command, Labels, Mount, MountKind, Node, NodeSpec, ServiceId,
-    ServiceMode, ServiceSpec, TaskSpec, UpdateConfig, Version, Volume, VolumeCommand, VolumeId,
+    Availability, ClusterState, Command, Labels, Mount, MountKind, Node, NodeSpec, STACK_LABEL,
+    ServiceId, ServiceMode, ServiceSpec, StackDeployment, TaskSpec, UpdateConfig, UpdateOrder,
+    Version, Volume, VolumeCommand, VolumeId,
 };
 use bramble_planner::volumes::{best_node_for, plan_move};
 
-use crate::{behaviour::Behaviour, operator::node_wish, world::World};
+use crate::{
+    behaviour::Behaviour, invariants::data_is_handed_over, operator::node_wish, world::World,
+};
 
 const SERVICES: [(&str, &[&str]); 5] = [
     ("db", &["pgdata"]),
@@ -21,6 +24,10 @@ const SERVICES: [(&str, &[&str]); 5] = [
 impl World {
     pub(crate) fn operate_volumes(&mut self) {
         let Some(state) = self.leader().map(|(.., state)| state.clone()) else { return };
+        if self.options.renames_services && self.random.percent(50) {
+            let deployment = self.hand_over(&state);
+            return self.request(Command::DeployStack(Box::new(deployment)));
+        }
         let volumes = Vec::from_iter(state.volumes().all().values());
         let volume = (!volumes.is_empty()).then(|| self.random.pick(&volumes));
         let node = self.random.pick(&Vec::from_iter(state.nodes().values()));
@@ -109,18 +116,40 @@ impl World {
         Command::Volume(command)
     }
 
-    fn deploy(&mut self, state: &ClusterState) -> Command {
-        let (name, volumes) = self.random.pick(&SERVICES);
-        let mode = match name {
-            "global" => ServiceMode::Global,
-            "replicas" => ServiceMode::Replicated { replicas: self.random.pick(&[0, 1, 2, 3]) },
-            _ => ServiceMode::Replicated { replicas: self.random.pick(&[0, 1, 1, 1, 1]) },
+    /// Gives a volume to a service. Its previous user is removed, or stays without the mount.
+    fn hand_over(&mut self, state: &ClusterState) -> StackDeployment {
+        let (names, stack) = (["bank_a", "bank_b", "bank_c"], "bank".to_owned());
+        let owner = self.random.pick(&names);
+        let mut deployment = StackDeployment {
+            name: stack,
+            planned_at: state.version(),
+            ..StackDeployment::default()
         };
+        for name in names {
+            let existing = state.service_by_name(name).map(|service| service.id);
+            if name != owner && self.random.percent(50) {
+                deployment.removed_services.extend(existing);
+                continue;
+            }
+            let volumes = Vec::from_iter((name == owner).then_some(data_is_handed_over::VOLUME));
+            let mut spec = self.stateful(name, ServiceMode::Replicated { replicas: 1 }, &volumes);
+            spec.labels.insert(STACK_LABEL.to_owned(), deployment.name.clone());
+            if name == owner {
+                spec.update.order = UpdateOrder::StartFirst;
+            }
+            let id = existing.unwrap_or_else(|| ServiceId::from_random(self.random.id()));
+            self.behaviours.insert(id, Behaviour::drawn(&mut self.random));
+            deployment.services.push((id, spec));
+        }
+        deployment
+    }
+
+    fn stateful(&self, name: &str, mode: ServiceMode, volumes: &[&str]) -> ServiceSpec {
         let mut task = TaskSpec { force_update: self.now, ..TaskSpec::default() };
         task.container.image.name = "docker.io/library/whoami:latest".into();
         task.container.mounts = volumes.iter().map(|name| mount(name)).collect();
         let update = UpdateConfig { parallelism: 0, ..UpdateConfig::default() };
-        let spec = Box::new(ServiceSpec {
+        ServiceSpec {
             name: name.to_owned(),
             labels: Labels::new(),
             mode,
@@ -129,7 +158,17 @@ impl World {
             update,
             endpoint: Default::default(),
             registry_login: Default::default(),
-        });
+        }
+    }
+
+    fn deploy(&mut self, state: &ClusterState) -> Command {
+        let (name, volumes) = self.random.pick(&SERVICES);
+        let mode = match name {
+            "global" => ServiceMode::Global,
+            "replicas" => ServiceMode::Replicated { replicas: self.random.pick(&[0, 1, 2, 3]) },
+            _ => ServiceMode::Replicated { replicas: self.random.pick(&[0, 1, 1, 1, 1]) },
+        };
+        let spec = Box::new(self.stateful(name, mode, volumes));
         match state.service_by_name(name).map(|service| service.id) {
             Some(id) if self.random.percent(30) => Command::RemoveService { id },
             Some(id) => Command::UpdateService { id, version: Version(0), spec },

@@ -1,6 +1,7 @@
 //! `bramble volume …`
 
 mod backup;
+mod clone;
 mod copy;
 mod list;
 mod place;
@@ -106,6 +107,8 @@ pub enum Volume {
     Restore(restore::Restore),
     /// Copy files between volumes, or between a volume and this computer
     Cp(copy::Copy),
+    /// Copy all files of a volume to another volume, which is created or replaced
+    Clone(clone::CloneVolume),
     /// Move a volume and the services that use it to another node
     #[command(alias = "mv")]
     Move {
@@ -170,6 +173,7 @@ impl Volume {
             Self::AcceptTarget { target, node } => accept(client, &target, node.as_deref()).await,
             Self::Backups(backups) => backups.run(client).await,
             Self::Restore(restore) => restore.run(client).await,
+            Self::Clone(clone) => clone.run(client).await,
             Self::Cp(copy) => copy.run(client).await,
             Self::Move { volume, target, on } => {
                 let target = super::node::resolve(client, &target).await?;

@@ -159,7 +159,7 @@ pub(crate) fn expand(text: &str, values: &[(&str, &str)]) -> String {
     expanded + rest
 }
 
-fn normalize(path: &str) -> String {
+pub(super) fn normalize(path: &str) -> String {
     let mut parts = Vec::new();
     for part in path.split('/') {
         match part {
@@ -171,7 +171,7 @@ fn normalize(path: &str) -> String {
     format!("/{}", parts.join("/"))
 }
 
-fn is_within(path: &str, tree: &str) -> bool {
+pub(super) fn is_within(path: &str, tree: &str) -> bool {
     path.strip_prefix(tree).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 

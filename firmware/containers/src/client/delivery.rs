@@ -41,9 +41,16 @@ impl Keeper {
             .await
     }
 
-    /// The paths that the last delivery to a volume did not write.
-    pub async fn skipped_files(&self, name: &str) -> Vec<PathBuf> {
-        let home = self.layout().volumes().join(name);
-        blocking(move || Record::read(&volumes::replicated::state_directory(&home)).skipped).await
+    /// The paths that the last delivery to a volume did not write, and those that it left behind.
+    pub async fn undelivered_files(&self, name: &str) -> (Vec<PathBuf>, Vec<PathBuf>) {
+        let (directory, name) = (self.layout().volumes(), name.to_owned());
+        blocking(move || {
+            let Record { skipped, mut leftovers, .. } =
+                Record::read(&volumes::replicated::state_directory(&directory.join(&name)));
+            let files = volumes::data(&directory, &name);
+            leftovers.retain(|path| files.join(path).symlink_metadata().is_ok());
+            (skipped, leftovers)
+        })
+        .await
     }
 }

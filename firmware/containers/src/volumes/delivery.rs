@@ -1,11 +1,12 @@
 //! Merges the files of a stack into a volume without touching what services wrote.
 //!
-//! Nothing is ever deleted. A file is replaced only while it still equals an earlier delivery.
+//! A file is replaced or removed only while it still equals an earlier delivery.
 //! `delivery.json` beside the volume lists what was delivered. An extended attribute on each file
 //! repeats that, because attributes survive backups and moves. Files are staged and then renamed,
 //! so an interrupted delivery leaves no partial file and can be repeated.
 
 mod entry;
+mod leftovers;
 mod merge;
 
 use std::{
@@ -50,6 +51,10 @@ pub(crate) struct Record {
     marks: BTreeMap<PathBuf, String>,
     /// The paths of the last image that were not written.
     pub(crate) skipped: Vec<PathBuf>,
+    /// The unmodified files that only earlier images had.
+    pub(crate) leftovers: Vec<PathBuf>,
+    /// The latest images, oldest first, each with the files that it added.
+    history: Vec<(String, Vec<PathBuf>)>,
 }
 
 impl Record {
@@ -104,6 +109,7 @@ pub(super) fn deliver(home: &Path, files: &Path, image: &str, content: &Path) ->
     }
     let mut actions = merge::decide(&comparisons);
     write(&source, &root, &comparisons, &mut actions)?;
+    leftovers::settle(&root, &mut record, image, &comparisons)?;
     record.skipped.clear();
     for (Comparison { path, new, .. }, action) in comparisons.into_iter().zip(actions) {
         match action {

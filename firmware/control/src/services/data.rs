@@ -7,6 +7,7 @@ use bramble_cluster::{
     ServiceMode, ServiceSpec, TaskSpec, has_shared_options,
 };
 use bramble_compose::stack::STACK_LABEL;
+use bramble_planner::volumes::{handover, options::unapplied};
 
 use super::replicated_mounts;
 use crate::{
@@ -43,6 +44,21 @@ pub async fn protect(
         check_options(&state, &survey, spec, previous).map_err(ControlError::Conflict)?;
     }
     Ok(())
+}
+
+/// Warnings for the Docker API, which accepts what a stack deployment refuses or overrides.
+pub(super) fn writer_warnings(state: &ClusterState, spec: &ServiceSpec) -> Vec<String> {
+    let stored = spec.stack().filter(|stack| {
+        state.stacks().contains_key(*stack) && state.service_by_name(&spec.name).is_some()
+    });
+    let twin = handover::twin_warning(state, spec, |other| {
+        stored.is_some() && other.spec.stack() == stored
+    });
+    let twin = twin.map(|warning| format!("{} {warning}", spec.name));
+    [handover::order_warning(state, spec), twin, unapplied(state, spec)]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// Carries the volumes that stand in for anonymous ones over, unless another mount takes the target.
@@ -195,7 +211,7 @@ pub fn check_options(
 ) -> Result<(), String> {
     for (name, options) in changed_options(spec, previous) {
         let copies = survey.volumes().filter(|volume| volume.name == name);
-        // A volume on a lost node's disk is restored as a plain one.
+        // A volume on a lost node's disk is restored as a plain one, which `unapplied` reports.
         let copies = copies.filter(|it| {
             !it.labels.contains_key(RESTORED_FROM_LABEL) || has_shared_options(options)
         });

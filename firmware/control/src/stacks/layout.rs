@@ -16,8 +16,9 @@ use bramble_api_types::{
     service::STACK_LABEL,
     stack::{Layout, LayoutRequest},
 };
-use bramble_cluster::{DIRECTORY_LABEL, ServiceSpec};
+use bramble_cluster::{ClusterState, DIRECTORY_LABEL, ServiceSpec};
 use bramble_images::Credentials;
+use bramble_planner::volumes::options::unapplied;
 use futures_util::future::join_all;
 
 use self::facts::{Facts, Refusal};
@@ -25,7 +26,7 @@ use crate::{
     Control,
     images::declared_volumes,
     services::{data, request},
-    volume_survey::{Query, Survey},
+    volume_survey::{FoundVolume, Query, Survey},
 };
 
 /// Lays out the volumes of a stack without changing anything. Runs on the leader.
@@ -40,7 +41,7 @@ pub async fn plan(
     layout.unwrap_or_else(|it| Layout { refusal: Some(it), ..Layout::default() })
 }
 
-/// Warnings about files that nodes did not deliver. Runs on the leader.
+/// Warnings about files that nodes did not deliver or remove. Runs on the leader.
 pub async fn skipped_files(control: &Control, stack: &str) -> Vec<String> {
     let survey = Survey::take(control, &Query::default()).await;
     let own =
@@ -53,7 +54,26 @@ pub async fn skipped_files(control: &Control, stack: &str) -> Vec<String> {
              to overwrite it"
         )
     });
-    warnings.collect()
+    warnings.chain(leftover_files(&control.cluster.state(), &survey, stack)).collect()
+}
+
+/// Warnings about delivered files that are still in a mounted volume, but no longer in the stack.
+fn leftover_files(state: &ClusterState, survey: &Survey, stack: &str) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for (node, report) in &survey.reports {
+        let host = state.node(*node).map_or("its node", |node| &node.description.hostname);
+        for FoundVolume { name, leftovers, .. } in &report.volumes {
+            let mut mounts =
+                state.services_of(stack).flat_map(|service| data::mounts(&service.spec));
+            if !leftovers.is_empty() && mounts.any(|mount| data::source_of(mount) == name) {
+                warnings.push(format!(
+                    "volume {name} still has {leftovers} from an earlier revision: to delete a \
+                     file, run `docker run --rm -v {name}:/volume busybox rm /volume/FILE` on {host}"
+                ));
+            }
+        }
+    }
+    warnings
 }
 
 async fn gather(
@@ -114,6 +134,7 @@ fn decide(facts: &Facts) -> Result<Layout, Refusal> {
     let (mut layout, mut services) = (Layout::default(), facts.services.clone());
     directories::assign(facts, &mut services, &mut layout)?;
     let Facts { state, survey, .. } = facts;
+    layout.warnings.extend(leftover_files(state, survey, &facts.stack));
     for index in inheritance::order(facts)? {
         inheritance::inherit(facts, &mut services, index)?;
         let (spec, declared) = (&mut services[index], &facts.image_volumes[index]);
@@ -123,6 +144,7 @@ fn decide(facts: &Facts) -> Result<Layout, Refusal> {
         data::check_binds(state, spec, previous)
             .and_then(|()| data::check_external(state, survey, spec))
             .and_then(|()| data::check_options(state, survey, spec, previous))
+            .and_then(|()| unapplied(state, spec).map_or(Ok(()), Err))
             .map_err(|reason| (spec.name.clone(), reason))?;
         warnings.extend(data::copy_warning(state, spec));
         warnings.extend(bramble_api_types::service_label_warnings(spec));

@@ -3,9 +3,10 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use bramble_cluster::{
-    ClusterState, ContainerNetwork, DIRECTORY_LABEL, STACK_LABEL, SUBPATH_LABEL, ServiceMode,
-    ServiceSpec,
+    ClusterState, ContainerNetwork, DIRECTORY_LABEL, Feature, STACK_LABEL, SUBPATH_LABEL,
+    ServiceMode, ServiceSpec, StackDeployment,
 };
+use bramble_planner::volumes::handover;
 
 use crate::services::data::{has_same_target, mounts, source_of};
 
@@ -13,8 +14,10 @@ use crate::services::data::{has_same_target, mounts, source_of};
 pub(super) fn review(
     before: &ClusterState,
     after: &ClusterState,
-    stack: &str,
+    deployment: &StackDeployment,
 ) -> Result<Vec<String>, String> {
+    handover::check_orphans(before, deployment)?;
+    let stack = deployment.name.as_str();
     let (mut warnings, mut holders) = (Vec::new(), BTreeMap::new());
     for spec in after.services_of(stack).map(|service| &service.spec) {
         let name = &spec.name;
@@ -30,7 +33,14 @@ pub(super) fn review(
         }
         let sidecar =
             check_sidecar(after, spec).map_err(|reason| format!("service {name}: {reason}"))?;
-        warnings.extend(sidecar.map(|warning| format!("{name}: {warning}")));
+        // While a node is outdated, the stack is not stored and the order is not overridden.
+        let order = handover::order_warning(
+            if before.supports(Feature::Stacks) { after } else { before },
+            spec,
+        );
+        let twin = handover::twin_warning(after, spec, |other| other.spec.stack() == Some(stack));
+        let found = [sidecar, order, twin].into_iter().flatten();
+        warnings.extend(found.map(|warning| format!("{name}: {warning}")));
         for port in &spec.endpoint.ports {
             for ip in port.host_ips.iter().filter(|ip| !can_publish_on(after, **ip)) {
                 warnings.push(format!(

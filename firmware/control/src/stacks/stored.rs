@@ -92,7 +92,10 @@ pub(super) async fn plan_rollback<'a>(
         ))
     })?;
     let request = DeployRequest { spec, prune: true, unbuilt: Vec::new(), base };
-    Ok((revision.number, Transaction::plan(control, name, request, None).await?))
+    Ok((
+        revision.number,
+        Transaction::plan(control, name, request, None).await?.require_volumes().await?,
+    ))
 }
 
 /// Fails unless the cluster or a registry has all images of a stack.

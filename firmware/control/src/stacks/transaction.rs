@@ -14,7 +14,7 @@ use bramble_images::Credentials;
 use futures_util::future::join_all;
 use hyper::StatusCode;
 
-use super::review;
+use super::{data_plan, review};
 use crate::{
     Control, ControlError,
     images::resolve,
@@ -39,7 +39,11 @@ pub async fn submit(
     let call = Call { is_read: is_check, ..Call::post(path, request) };
     leader::run_unlocked(control, call.with_credentials(credentials.as_ref()), async {
         let transaction = Transaction::plan(control, name, request.clone(), credentials).await?;
-        if is_check { Ok(transaction.accepted) } else { transaction.commit(None).await }
+        if is_check {
+            Ok(transaction.with_data_warnings().await.accepted)
+        } else {
+            transaction.commit(None).await
+        }
     })
     .await
 }
@@ -131,7 +135,8 @@ impl<'a> Transaction<'a> {
         }
         let name = &self.deployment.name;
         let (before, after) = (&self.state, self.outcome()?);
-        let warnings = review::review(before, &after, name).map_err(ControlError::BadRequest)?;
+        let warnings =
+            review::review(before, &after, &self.deployment).map_err(ControlError::BadRequest)?;
         self.accepted.warnings.extend(warnings);
         let record = |state: &ClusterState| {
             let stack = state.stacks().get(name)?;
@@ -142,6 +147,21 @@ impl<'a> Transaction<'a> {
             && before.documents() == after.documents()
             && before.networks() == after.networks();
         Ok(self)
+    }
+
+    /// Adds a warning for each mount that loses its data.
+    pub(super) async fn with_data_warnings(mut self) -> Self {
+        let warnings = data_plan::warnings(self.control, &self.state, &self.deployment).await;
+        self.accepted.warnings.extend(warnings);
+        self
+    }
+
+    /// Fails if the deployment would create a volume that it expects to find.
+    pub(super) async fn require_volumes(mut self) -> Result<Self, ControlError> {
+        let outages =
+            data_plan::require_volumes(self.control, &self.state, &self.deployment).await?;
+        self.accepted.warnings.extend(outages);
+        Ok(self.with_data_warnings().await)
     }
 
     /// Proposes the deployment. Once it is in the log, it needs neither the client nor this leader.

@@ -21,6 +21,7 @@ const NEXT_STEPS = {
   restarts_exhausted: 'Find the cause in the logs, fix it, then restart the service.',
   crash_loop: 'The logs usually show the cause. If this began with a change, roll it back.',
   task_failed: 'Find the cause in the logs, fix it, then restart the service.',
+  data_at_risk: 'Back up its data, then correct the Compose file and deploy again.',
   update_paused: 'Roll the update back, or fix the cause and deploy again.',
   degraded: 'The service page explains what its tasks are waiting for.',
   volume_degraded: 'Keep both nodes running until the second copy is in sync.',

@@ -79,10 +79,21 @@ fn pin(state: &ClusterState, node: &Node, tasks: &[&Task]) -> Option<PinnedSlot>
     {
         return None;
     }
+    if hands_over_data(service, tasks) {
+        return None;
+    }
     let owner = match task.spec.network_of.is_empty() {
         true => None,
         false => Some(state.network_owner(&task.spec)?.id),
     };
     let (task, volumes) = current.and_then(|it| Some((it.id, volumes(state, it)?))).unzip();
     Some(PinnedSlot { task, volumes: volumes.unwrap_or_default(), owner })
+}
+
+/// Whether the node's record may have a task whose data another service can take over.
+fn hands_over_data(service: &Service, tasks: &[&Task]) -> bool {
+    let started = tasks.iter().filter(|task| task.started_at.is_some());
+    let last_start = started.map(|task| task.created).max();
+    let mut recent = tasks.iter().filter(|task| Some(task.created) >= last_start);
+    recent.any(|task| task.written_data().any(|data| !service.writes_to(task.slot, &data)))
 }

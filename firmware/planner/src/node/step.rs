@@ -64,7 +64,10 @@ impl Planning<'_> {
         let is_lost = order.status.state >= TaskState::Starting && task.phase == Phase::Nothing;
         if order.desired != DesiredState::Running || has_ended || is_lost {
             Goal::End
-        } else if order.is_withheld || self.is_cut_off() {
+        } else if order.is_withheld
+            || self.is_cut_off()
+            || (self.has_stray_writer && order.spec.writes_data())
+        {
             Goal::Wait
         } else {
             Goal::Run

@@ -1,8 +1,8 @@
 use std::sync::Arc;
 
 use bramble_cluster::{
-    AssignedTask, ContainerSpec, DesiredState, OnPartition, ServiceId, Slot, TaskSpec, TaskState,
-    TaskStatus, Version,
+    AssignedTask, ContainerSpec, DesiredState, Mount, MountKind, OnPartition, ServiceId, Slot,
+    TaskSpec, TaskState, TaskStatus, Version,
 };
 
 use super::*;
@@ -387,4 +387,18 @@ fn assignments_of_deposed_leaders_and_overtaken_ones_are_refused() {
     assert!(is_newer(generation(2, 6), generation(2, 6)));
     assert!(!is_newer(generation(2, 5), generation(2, 6)));
     assert!(!is_newer(generation(1, 99), generation(2, 6)));
+}
+
+#[test]
+fn a_task_with_data_waits_for_a_writer_that_the_leader_has_given_up_on() {
+    let mut next = order(2, DesiredState::Running, TaskState::Assigned);
+    let kind = MountKind::Bind { source: "/srv/db".into(), propagation: Default::default() };
+    let mount = Mount { kind, target: "/data".into(), is_read_only: false };
+    Arc::make_mut(&mut next.spec).container.mounts.push(mount);
+    for (phase, starts) in [(running(), false), (stopping(None), false), (ended(0, None), true)] {
+        let mut observed = observed(phase);
+        observed.tasks.get_mut(&id(1)).unwrap().spec = Some(Arc::clone(&next.spec));
+        let plan = plan_node(&assignment(vec![next.clone()]), &observed, NOW);
+        assert_eq!(plan.actions.contains(&NodeAction::Prepare(id(2))), starts);
+    }
 }

@@ -19,6 +19,7 @@ use crate::{
     prefetch::gate::{Gate, PULL_FAILED, Readiness},
     scheduler::filter,
     view::{Group, View},
+    volumes::handover::must_stop_first,
 };
 
 /// What a roll-out says while its cluster holds updates back, and when it goes on.
@@ -317,6 +318,7 @@ fn begin<'a>(
     }
     let kept = match config.order {
         UpdateOrder::StopFirst => None,
+        UpdateOrder::StartFirst if must_stop_first(view.state, &service.spec) => None,
         UpdateOrder::StartFirst => {
             let is_running = |task: &&&Task| task.status.state == TaskState::Running;
             claims

@@ -1,4 +1,6 @@
 mod capture;
+mod changes;
+mod handover;
 mod offsite;
 mod replication;
 

@@ -33,6 +33,8 @@ pub fn why_service(state: &ClusterState, now: Timestamp, service: &Service) -> E
     let problems = health::of_service(state, now, service);
     let crash =
         problems.iter().find(|it| matches!(it.kind, Kind::CrashLoop | Kind::RestartsExhausted));
+    let lasting =
+        problems.iter().find(|problem| matches!(problem.kind, Kind::TaskFailed | Kind::DataAtRisk));
     let stopped = service
         .update_status
         .as_ref()
@@ -47,6 +49,8 @@ pub fn why_service(state: &ClusterState, now: Timestamp, service: &Service) -> E
         (false, format!("The update of {name} is paused{message}. {of_all}"))
     } else if let Some(problem) = crash {
         (false, format!("{name} {}.", problem.text))
+    } else if let Some(problem) = lasting.filter(|_| slots.troubles.is_empty()) {
+        (false, format!("{name} {}.", problem.text))
     } else if service.spec.mode.is_job() {
         (slots.troubles.is_empty(), job(&view, service, replicas.completed, replicas.running))
     } else if replicas.desired == 0 {
@@ -58,7 +62,8 @@ pub fn why_service(state: &ClusterState, now: Timestamp, service: &Service) -> E
         (true, format!("{name} is running normally: {} of {tasks}.", replicas.running))
     } else if problems.is_empty() && slots.troubles.is_empty() {
         let completed = counted(replicas.desired - replicas.running, "task");
-        (true, format!("{} {completed} completed.", of_all(replicas, &name)))
+        let cause = "Its restart policy does not restart a task that exits with status 0";
+        (true, format!("{} {completed} completed. {cause}.", of_all(replicas, &name)))
     } else {
         let trouble = (!slots.troubles.is_empty()).then(|| slots.troubles.remove(0));
         let why = trouble.map(|fact| format!(" {} {}.", fact.about, fact.text));

@@ -17,7 +17,7 @@ use crate::{
     orchestrator::restart,
     scheduler::{filter::Demand, task_counts::TaskCounts},
     view::{Board, View},
-    volumes::{data_name, location::Locator},
+    volumes::{data_name, handover, location::Locator},
 };
 
 /// Why a task is where it is, waits or has failed.
@@ -75,6 +75,7 @@ pub(super) fn standing(view: &View<'_>, task: &Task) -> Standing {
             };
             let mut volumes = view.state.volumes().of_task(task).filter_map(|(_, volume)| volume);
             let wait = volumes.find_map(|volume| view.state.replication_wait(volume));
+            let wait = wait.or_else(|| handover::explain_wait(view.state, task));
             (false, wait.unwrap_or_else(|| format!("{what} on {on} for {span}{error}")))
         }
     };

@@ -100,3 +100,28 @@ fn an_interrupted_delivery_is_completed_and_a_damaged_record_loses_nothing() {
     assert_eq!(volume.deliver("two", &[("b", "2"), ("c", "2")]), ["c"]);
     assert_eq!(volume.contents(), "a=\0 b=2 c=service");
 }
+
+#[test]
+fn a_return_to_an_earlier_image_removes_the_text_files_added_since() {
+    let volume = Volume::new();
+    volume.deliver("seed", &[("notes", "1")]);
+    for _ in 0..2 {
+        volume.deliver("good", &[("a", "1")]);
+        assert_eq!(volume.contents(), "a=1 notes=1");
+        assert_eq!(Record::read(volume.0.path()).leftovers, [Path::new("notes")]);
+        volume.deliver("bad", &[("a", "1"), ("conf/bad", "2")]);
+        assert_eq!(volume.contents(), "a=1 conf/bad=2 notes=1");
+    }
+}
+
+#[test]
+fn seeded_data_survives_a_return_to_an_earlier_image() {
+    for (seeded, written) in [("\0", "\0"), ("text", "edited")] {
+        let volume = Volume::new();
+        volume.deliver("one", &[]);
+        volume.deliver("two", &[("table", seeded), ("version", "15")]);
+        put(&volume.files(), &[("table", written)]);
+        volume.deliver("one", &[]);
+        assert_eq!(volume.contents(), format!("table={written} version=15"));
+    }
+}

@@ -21,12 +21,23 @@ pub(super) fn assign(
     if spec.mode.is_job() || spec.may_leave_volumes() {
         return Ok(Vec::new());
     }
-    let warnings = Vec::from_iter((declared.is_none() && previous.is_none()).then(|| {
+    let mut warnings = Vec::from_iter((declared.is_none() && previous.is_none()).then(|| {
         "cannot inspect the image: any volumes that it declares are temporary until the next \
          deployment"
             .to_owned()
     }));
     let mut mounts = spec.task.container.mounts.clone();
+    let is_declared =
+        |path: &Path| declared.into_iter().flatten().any(|target| Path::new(target) == path);
+    for Mount { target, .. } in mounts.iter().filter(|mount| !is_anonymous(mount)) {
+        let path = Path::new(target);
+        if has_temporary_volume(facts, &spec.name, path, is_declared(path)) {
+            warnings.push(format!(
+                "{target} loses the temporary volume of the running task: before you deploy, save \
+                 its files with `docker cp` and add them to the new volume with `bramble volume cp`"
+            ));
+        }
+    }
     for target in declared.into_iter().flatten().map(|target| target.trim_end_matches('/')) {
         let is_mounted = mounts.iter().any(|it| Path::new(&it.target) == Path::new(target));
         if target.starts_with('/') && !is_mounted {
@@ -46,8 +57,7 @@ pub(super) fn assign(
         labels.insert(STACK_LABEL.to_owned(), facts.stack.clone());
         labels.insert(ANONYMOUS_LABEL.to_owned(), target.clone());
         let path = Path::new(target);
-        let is_declared = declared.into_iter().flatten().any(|it| Path::new(it) == path);
-        if has_temporary_volume(facts, &spec.name, path, is_declared) {
+        if has_temporary_volume(facts, &spec.name, path, is_declared(path)) {
             return Err(format!(
                 "{target} gets a new, persistent volume without the files of the running tasks: save \
                  any that you need with `docker cp`, run `bramble service scale {}=0`, and deploy again",

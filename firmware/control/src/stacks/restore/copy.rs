@@ -147,7 +147,9 @@ impl Renamer<'_> {
         for attachment in &mut service.task_template.networks {
             match attachment.target.as_str() {
                 "host" => {
-                    return Err("uses the host network, where it would meet the original".to_owned());
+                    return Err(
+                        "uses the host network, where it would meet the original".to_owned()
+                    );
                 }
                 "none" | "bridge" => {}
                 network => {

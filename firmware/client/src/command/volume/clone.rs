@@ -1,0 +1,106 @@
+//! `bramble volume clone`
+//!
+//! Unlike `volume cp`, it never merges: two databases in one directory would corrupt each other.
+
+use std::path::Path;
+
+use anyhow::{Result, bail, ensure};
+use bramble_api_types::volume::FileInVolume;
+use clap::Args;
+use http_body_util::BodyExt;
+use hyper::Method;
+
+use super::place::{self, Place};
+use crate::api::{Body, Client, Query, is_not_found};
+
+/// Copy all files of a volume to another volume.
+#[derive(Debug, Args)]
+pub struct CloneVolume {
+    /// Volume name or ID, or the path of a bind mount
+    source: String,
+    /// Destination volume. A missing one is created on the source's node
+    destination: String,
+    /// Replace all files of an existing destination, and restart its containers
+    #[arg(long)]
+    overwrite: bool,
+    /// Copy only this file or directory of the source
+    #[arg(long, value_name = "PATH")]
+    from_path: Option<String>,
+    /// Copy to this file or new directory, and keep the destination's other files
+    #[arg(long, value_name = "PATH")]
+    to_path: Option<String>,
+    /// Node of both volumes (default: search all nodes)
+    #[arg(long, value_name = "NODE")]
+    node: Option<String>,
+}
+
+impl CloneVolume {
+    pub(super) async fn run(self, client: &Client) -> Result<()> {
+        let (name, node) = (&self.destination, self.node.as_deref());
+        let source = Place::find(client, &self.source, node).await?;
+        let existing = place::matching(place::all(client, node).await?, name);
+        let destination = if existing.is_empty() {
+            ensure!(!name.starts_with('/'), "no service mounts {name}: deploy it first");
+            Place { volume: name.clone(), ..source.clone() }
+        } else {
+            ensure!(self.overwrite, "volume {name} exists: use --overwrite to replace its files");
+            Place::of(place::choose(&existing)?)
+        };
+        if let Some(path) = &self.to_path {
+            self.copy_to_path(client, &source, &destination, path).await?;
+        } else {
+            ensure!(source != destination, "cannot replace volume {name} with its own files");
+            let archive = download(client, &source, self.contents(&source)).await?;
+            let query = destination.query().with_flag("stop", self.overwrite);
+            client.send(Method::POST, &destination.path("/restore"), &query, archive).await?;
+        }
+        eprintln!("copied {} to {name} on {}", source.volume, destination.hostname);
+        Ok(())
+    }
+
+    /// The request for the contents of the source directory.
+    fn contents(&self, source: &Place) -> Query {
+        match &self.from_path {
+            Some(path) => source.query().with("path", format!("/{path}/.")),
+            None => source.query().with_flag("files", true),
+        }
+    }
+
+    async fn copy_to_path(
+        &self,
+        client: &Client,
+        source: &Place,
+        destination: &Place,
+        path: &str,
+    ) -> Result<()> {
+        let from = self.from_path.as_deref().unwrap_or_default();
+        if source == destination && Path::new(path).starts_with(from) {
+            bail!(
+                "cannot copy a directory into itself: clone the volume first, and copy from the clone"
+            );
+        }
+        if is_directory(client, destination, path).await? {
+            bail!(
+                "directory {path} exists in volume {}: remove or rename it first",
+                destination.volume
+            );
+        }
+        let request = source.query().with("path", format!("/{from}")).with("name", path);
+        let archive = download(client, source, request).await?;
+        let query = destination.query().with("path", "/");
+        client.send(Method::PUT, &destination.path("/archive"), &query, archive).await.map(drop)
+    }
+}
+
+async fn download(client: &Client, source: &Place, query: Query) -> Result<Body> {
+    let response = client.open(&source.path("/archive"), &query).await?;
+    Ok(response.into_body().map_err(std::io::Error::other).boxed())
+}
+
+async fn is_directory(client: &Client, place: &Place, path: &str) -> Result<bool> {
+    let query = place.query().with("path", format!("/{path}"));
+    match client.get::<FileInVolume>(&place.path("/file"), &query).await {
+        Err(error) if is_not_found(&error) => Ok(false),
+        found => Ok(found?.is_directory),
+    }
+}

@@ -1,0 +1,205 @@
+//! The part of a plan that concerns data: mounts that start empty, and volumes that are gone.
+
+use std::{
+    collections::BTreeSet,
+    path::{Component, Path, PathBuf},
+};
+
+use bramble_cluster::{
+    ClusterState, DIRECTORY_LABEL, MountedData, ServiceMode, Slot, StackDeployment, Volume,
+};
+use bramble_planner::volumes::changes::{MountChange, data_of, mount_changes};
+
+use crate::{
+    Control, ControlError,
+    volume_survey::{Query, Survey},
+};
+
+/// Names each mount that loses its data, with the command that carries the data over.
+pub(super) async fn warnings(
+    control: &Control,
+    state: &ClusterState,
+    deployment: &StackDeployment,
+) -> Vec<String> {
+    let changes = mount_changes(state, deployment);
+    if changes.is_empty() {
+        return Vec::new();
+    }
+    let names = changes.iter().filter_map(|change| Some(&change.new.as_ref()?.name));
+    let paths = names.filter(|name| name.starts_with('/')).map(Into::into).collect();
+    let survey = Survey::take(control, &Query { paths, ..Query::default() }).await;
+    let inventory = Inventory { state, survey };
+    changes.iter().filter_map(|change| inventory.describe(change)).collect()
+}
+
+/// Refuses a rollback that would create one of its volumes again, and names unavailable ones.
+pub(super) async fn require_volumes(
+    control: &Control,
+    state: &ClusterState,
+    deployment: &StackDeployment,
+) -> Result<Vec<String>, ControlError> {
+    let (mut missing, mut outages) = (BTreeSet::new(), BTreeSet::new());
+    for (id, spec) in &deployment.services {
+        if spec.may_leave_volumes() || spec.mode == (ServiceMode::Replicated { replicas: 0 }) {
+            continue;
+        }
+        for (slot, data) in data_of(state, *id, spec) {
+            let bound = state.volumes().bound(&data.name, &spec.name, slot);
+            let outage = bound.and_then(|volume| state.volume_outage(volume));
+            outages.extend(outage.map(|outage| format!("{} {outage}", spec.name)));
+            // A global service need not have run on every node.
+            let is_optional =
+                matches!(slot, Slot::Node(node) if data.name.contains(&node.to_string()));
+            if is_plain(&data) && !is_optional && copies(state, &data.name).is_empty() {
+                missing.insert(data.name);
+            }
+        }
+    }
+    // The volumes of a service that has not started yet do not exist either.
+    for service in state.services_of(&deployment.name).filter(|service| {
+        !service.is_stopped && service.spec.mode != ServiceMode::Replicated { replicas: 0 }
+    }) {
+        for (_, data) in data_of(state, service.id, &service.spec) {
+            missing.remove(&data.name);
+        }
+    }
+    if !missing.is_empty() {
+        let survey = Survey::take(control, &Query::default()).await;
+        missing.retain(|name| survey.volumes().all(|volume| volume.name != *name));
+    }
+    let remedies = missing.iter().map(|name| {
+        format!(
+            "volume {name} no longer exists: restore it with `bramble volume restore {name} \
+             --latest`, or start empty with `bramble volume create {name}`"
+        )
+    });
+    match missing.is_empty() {
+        true => Ok(Vec::from_iter(outages)),
+        false => Err(ControlError::Conflict(Vec::from_iter(remedies).join("; "))),
+    }
+}
+
+/// Whether it is a volume whose files Bramble stores, as opposed to a host path, disk or share.
+fn is_plain(data: &MountedData<'_>) -> bool {
+    data.device.is_none() && !data.name.starts_with('/')
+}
+
+fn copies<'a>(state: &'a ClusterState, name: &str) -> Vec<&'a Volume> {
+    state.volumes().named(name).filter(|volume| !volume.is_superseded && !volume.is_new()).collect()
+}
+
+/// The catalog, and what the nodes find on their disks.
+struct Inventory<'a> {
+    state: &'a ClusterState,
+    survey: Survey,
+}
+
+impl Inventory<'_> {
+    fn may_have_files(&self, name: &str) -> bool {
+        let is_unchecked = |volume: &&Volume| {
+            volume.replication.is_some()
+                || !self.survey.reports.contains_key(&volume.node)
+                || (volume.copy.is_path() && !volume.users.is_empty())
+        };
+        let mut paths = self.survey.reports.values().flat_map(|report| &report.paths);
+        self.survey.volumes().any(|volume| volume.name == name && !volume.is_empty)
+            || paths.any(|path| path.source.as_os_str() == name && !path.is_empty)
+            || copies(self.state, name).iter().any(is_unchecked)
+    }
+
+    fn describe(&self, change: &MountChange<'_>) -> Option<String> {
+        let MountChange { service, target, old, old_subpath, new } = change;
+        if !self.may_have_files(old) {
+            return None;
+        }
+        let source = join(old, old_subpath);
+        let Some(new) = new else {
+            return Some(format!(
+                "{service}: {target} no longer has the data in {source}, which is kept: mount it \
+                 again, or save it with `bramble volume backup {} --files`",
+                quote(old)
+            ));
+        };
+        let (has_files, is_whole) = (self.may_have_files(&new.name), *old_subpath == new.subpath);
+        if (has_files && (is_whole || new.subpath.is_empty())) || is_same_directory(old, new) {
+            return None;
+        }
+        let condition = if has_files || new.device.is_some() { "may be" } else { "starts" };
+        let moment = match is_plain(new) {
+            false => "after this deployment, ",
+            true if is_whole || new.subpath.is_empty() => "",
+            true => "before this deployment, ",
+        };
+        Some(format!(
+            "{service}: {target} {condition} empty in {}, and the earlier data stays in {source}. To \
+             carry it over, {moment}run `{}` and then deploy",
+            join(&new.name, new.subpath),
+            self.commands(change, new).join(" && ")
+        ))
+    }
+
+    /// Stops the writers of the old data, so that no later write is left behind, and copies it.
+    fn commands(&self, change: &MountChange<'_>, new: &MountedData<'_>) -> Vec<String> {
+        let writers = self.state.services().values().filter(|service| {
+            let mut mounted = data_of(self.state, service.id, &service.spec).into_iter();
+            mounted.any(|(_, data)| data.name == change.old)
+        });
+        let stacks: BTreeSet<_> = writers.filter_map(|service| service.spec.stack()).collect();
+        let mut commands = Vec::from_iter(
+            stacks.iter().map(|stack| format!("bramble stack stop {}", quote(stack))),
+        );
+        let mut used = copies(self.state, &change.old);
+        used.retain(|volume| !volume.users.is_empty());
+        for clone in clone_commands(change, new) {
+            match used.len() {
+                ..=1 => commands.push(clone),
+                _ => commands.extend(
+                    used.iter().map(|volume| format!("{clone} --node {}", volume.hostname)),
+                ),
+            }
+        }
+        commands
+    }
+}
+
+fn clone_commands(change: &MountChange<'_>, new: &MountedData<'_>) -> Vec<String> {
+    let clone =
+        |from: &str, to: &str| format!("bramble volume clone {} {}", quote(from), quote(to));
+    let (old, mut options) = (&change.old, " --overwrite".to_owned());
+    if change.old_subpath == new.subpath {
+        return vec![clone(old, &new.name) + &options];
+    }
+    for (option, path) in [("from", change.old_subpath), ("to", new.subpath)] {
+        if !path.is_empty() {
+            options = format!("{options} --{option}-path {}", quote(path));
+        }
+    }
+    // A bind mount can only be read whole, and a directory cannot be copied into itself.
+    let is_nested = *old == new.name && Path::new(new.subpath).starts_with(change.old_subpath);
+    if old.starts_with('/') || is_nested {
+        let copy = format!("{}.previous", new.name);
+        return vec![clone(old, &copy), clone(&copy, &new.name) + &options];
+    }
+    vec![clone(old, &new.name) + &options]
+}
+
+/// Whether a bind source is the absolute form of a stack's relative path, which the layout adopts.
+fn is_same_directory(source: &str, new: &MountedData<'_>) -> bool {
+    new.mount.label(DIRECTORY_LABEL).is_some_and(|root| {
+        let path = Path::new(root).join(new.subpath);
+        let names = path.components().filter(|part| matches!(part, Component::Normal(_)));
+        source.starts_with('/') && Path::new(source).ends_with(names.collect::<PathBuf>())
+    })
+}
+
+fn join(name: &str, subpath: &str) -> String {
+    if subpath.is_empty() { name.to_owned() } else { format!("{name}/{subpath}") }
+}
+
+/// Quotes a word for a POSIX shell.
+fn quote(word: &str) -> String {
+    match word.chars().all(|letter| letter.is_ascii_alphanumeric() || "/._-".contains(letter)) {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
+}

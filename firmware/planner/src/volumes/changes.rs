@@ -1,0 +1,164 @@
+//! Finds the mounts that a deployment separates from their data.
+//!
+//! A service is compared with its previous specification. A new service may be a renamed one, so it
+//! is compared with the services that the deployment drops, and then with the catalog, which
+//! remembers the users of a volume after they are removed.
+
+use std::{collections::BTreeSet, path::Path};
+
+use bramble_cluster::{
+    ClusterState, MountedData, Service, ServiceId, ServiceMode, ServiceSpec, Slot, StackDeployment,
+};
+
+use super::handover::has_same_repository;
+
+/// A mount that no longer shows the files that it, or its likely predecessor, had.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MountChange<'a> {
+    /// The deployed service.
+    pub service: &'a str,
+    /// The path in the container.
+    pub target: &'a str,
+    /// The volume or bind source that has the files.
+    pub old: String,
+    /// Their path in that volume; empty for all of it.
+    pub old_subpath: &'a str,
+    /// The data that is mounted there now, if any.
+    pub new: Option<MountedData<'a>>,
+}
+
+/// The data that the slots of a service mount. Read-only binds hold nothing that it wrote.
+pub fn data_of<'a>(
+    state: &ClusterState,
+    id: ServiceId,
+    spec: &'a ServiceSpec,
+) -> Vec<(Slot, MountedData<'a>)> {
+    let slots: Vec<Slot> = match spec.mode {
+        _ if spec.task.container.mounts.is_empty() => Vec::new(),
+        ServiceMode::Replicated { replicas } => (1..=replicas.max(1)).map(Slot::Replica).collect(),
+        ServiceMode::ReplicatedJob { .. } => vec![Slot::Replica(1)],
+        _ => state.task_nodes().map(|node| Slot::Node(node.id)).collect(),
+    };
+    let mut seen = BTreeSet::new();
+    let all = slots
+        .into_iter()
+        .flat_map(|slot| spec.mounted_data(id, slot).map(move |data| (slot, data)));
+    all.filter(|(_, data)| !(data.mount.is_read_only && data.name.starts_with('/')))
+        .filter(|(_, data)| seen.insert((data.name.clone(), &data.mount.target)))
+        .collect()
+}
+
+/// The changed mounts of a deployment. Only the nodes know whether their new volumes are empty.
+pub fn mount_changes<'a>(
+    state: &'a ClusterState,
+    deployment: &'a StackDeployment,
+) -> Vec<MountChange<'a>> {
+    let mounted = deployment.services.iter().flat_map(|(id, spec)| data_of(state, *id, spec));
+    let search = Search { state, deployment, kept: mounted.map(|(_, data)| data.name).collect() };
+    let mut changes = Vec::new();
+    for (id, spec) in &deployment.services {
+        let (service, previous) = (spec.name.as_str(), state.service(*id));
+        let current = data_of(state, *id, spec);
+        for (slot, new) in &current {
+            let sources = match previous {
+                Some(previous) => Vec::from_iter(search.replaced(previous, *slot, new)),
+                None => search.inherited(spec, *slot, new),
+            };
+            changes.extend(sources.into_iter().map(|(old, old_subpath)| {
+                let target = &new.mount.target;
+                MountChange { service, target, old, old_subpath, new: Some(new.clone()) }
+            }));
+        }
+        let earlier = previous.into_iter().flat_map(|previous| data_of(state, *id, &previous.spec));
+        for (_, old) in earlier {
+            if !spec.mounted_data(*id, Slot::Replica(1)).any(|new| has_same_target(&new, &old)) {
+                let (target, old_subpath) = (&old.mount.target, old.subpath);
+                changes.push(MountChange {
+                    service,
+                    target,
+                    old: old.name,
+                    old_subpath,
+                    new: None,
+                });
+            }
+        }
+    }
+    changes
+}
+
+/// A volume or bind source, and a path in it.
+type Source<'a> = (String, &'a str);
+
+struct Search<'a> {
+    state: &'a ClusterState,
+    deployment: &'a StackDeployment,
+    /// The names that the deployed services mount.
+    kept: BTreeSet<String>,
+}
+
+impl<'a> Search<'a> {
+    /// The different data that a service has at the target of `new`.
+    fn replaced(
+        &self,
+        service: &'a Service,
+        slot: Slot,
+        new: &MountedData<'_>,
+    ) -> Option<Source<'a>> {
+        let old =
+            service.spec.mounted_data(service.id, slot).find(|old| has_same_target(old, new))?;
+        // A restored volume is a plain directory, whatever its options declare.
+        let mut copies =
+            self.state.volumes().named(&old.name).filter(|volume| !volume.is_superseded);
+        let is_on_device = copies.all(|volume| volume.copy.is_mount);
+        let location = old.device.as_ref().filter(|_| is_on_device).unwrap_or(&old.name);
+        let is_same = old.name == new.name || location == new.device.as_ref().unwrap_or(&new.name);
+        (!is_same || old.subpath != new.subpath).then_some((old.name, old.subpath))
+    }
+
+    /// The data that a new service would have had under an earlier name.
+    fn inherited(&self, spec: &ServiceSpec, slot: Slot, new: &MountedData<'a>) -> Vec<Source<'a>> {
+        let dropped = self
+            .state
+            .services_of(&self.deployment.name)
+            .filter(|service| self.deployment.services.iter().all(|(id, _)| *id != service.id));
+        let replaced = dropped.filter_map(|service| self.replaced(service, slot, new));
+        let found: Vec<_> = replaced.filter(|(name, _)| !self.kept.contains(name)).collect();
+        if !found.is_empty() || new.device.is_some() || new.name.starts_with('/') {
+            return found;
+        }
+        let volumes = self.state.volumes().all().values();
+        let left = volumes.filter(|volume| {
+            let (name, mut users) = (&volume.copy.name, volume.users.iter());
+            !(volume.is_superseded || self.kept.contains(name))
+                && users.any(|user| {
+                    user.slot == slot
+                        && self.is_predecessor((&user.service, name), (spec, &new.name))
+                })
+        });
+        let names: BTreeSet<_> = left.map(|volume| volume.copy.name.clone()).collect();
+        names.into_iter().map(|name| (name, new.subpath)).collect()
+    }
+
+    /// Whether a service and its volume differ from a new pair by one rename.
+    fn is_predecessor(&self, (user, old): (&str, &str), (spec, new): (&ServiceSpec, &str)) -> bool {
+        let stack = self.deployment.name.as_str();
+        let has_same_rest = |old_prefix: &str, new_prefix: &str| {
+            old.strip_prefix(old_prefix)
+                .is_some_and(|rest| new.strip_prefix(new_prefix) == Some(rest))
+        };
+        let old_stack = spec.name.strip_prefix(stack).and_then(|key| user.strip_suffix(key));
+        let is_renamed_stack = old_stack.is_some_and(|old_stack| has_same_rest(old_stack, stack));
+        match self.state.service_by_name(user) {
+            Some(running) => is_renamed_stack && has_same_repository(&running.spec, spec),
+            None => {
+                let is_renamed_service =
+                    user.starts_with(&format!("{stack}_")) && has_same_rest(user, &spec.name);
+                user == spec.name || is_renamed_stack || is_renamed_service
+            }
+        }
+    }
+}
+
+fn has_same_target(one: &MountedData<'_>, other: &MountedData<'_>) -> bool {
+    Path::new(&one.mount.target) == Path::new(&other.mount.target)
+}

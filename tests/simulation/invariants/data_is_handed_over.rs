@@ -1,0 +1,26 @@
+//! **Data is handed over.** No two services have live containers on a volume that only one service
+//! mounts at a time, however that service is renamed, removed, recreated or edited.
+
+use bramble_cluster::TaskId;
+
+use super::verdict::{Verdict, broken};
+use crate::board::{Board, Container};
+
+const NAME: &str = "data_is_handed_over";
+/// The volume that the workload passes from service to service.
+pub(crate) const VOLUME: &str = "ledger";
+
+/// `task` just came alive on the node.
+pub(super) fn check(board: &Board, task: TaskId) -> Verdict {
+    let mounts = |container: &Container| container.spec.local_volumes().any(|name| name == VOLUME);
+    if !mounts(&board.containers[&task]) {
+        return Ok(());
+    }
+    let mut others = board.containers.iter().filter(|(id, _)| **id != task && board.is_live(**id));
+    match others.find(|(_, other)| mounts(other)) {
+        Some((id, _)) => {
+            broken(NAME, format!("{task} starts on the volume that {id} still writes to"))
+        }
+        None => Ok(()),
+    }
+}
