@@ -75,6 +75,7 @@ mod stack_backups;
 mod stack_data;
 mod stack_files;
 mod stack_restore;
+mod stack_rollback;
 mod stacks;
 mod status;
 mod stored_stacks;

@@ -161,6 +161,8 @@ pub struct DeployRequest {
     pub unbuilt: Vec<String>,
     /// The state that the stack must be in.
     pub base: Option<Base>,
+    /// Whether the leader rolls the deployment back if it fails to converge.
+    pub rollback: bool,
 }
 
 /// The response to a [`DeployRequest`] or a rollback.
@@ -171,6 +173,8 @@ pub struct Accepted {
     pub revision: u64,
     /// A node that must be updated before the cluster can store stacks.
     pub outdated_node: Option<String>,
+    /// The ID of the operation that watches a rollback; `None` while a node runs an earlier release.
+    pub operation: Option<String>,
     /// Warnings for the user.
     pub warnings: Vec<String>,
 }
@@ -189,6 +193,31 @@ pub struct Revision {
     pub size: usize,
     /// The image of each service.
     pub images: BTreeMap<String, String>,
+    /// Whether its services came up.
+    pub outcome: Outcome,
+    /// Why they did not.
+    pub error: Option<String>,
+}
+
+/// Whether the services of a [`Revision`] came up.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Outcome {
+    /// It was replaced or edited first, or an earlier release deployed it.
+    #[default]
+    Unknown,
+    /// They are starting.
+    Pending,
+    /// All of them converged.
+    Succeeded,
+    /// One failed to converge.
+    Failed,
+}
+
+impl fmt::Display for Outcome {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(formatter)
+    }
 }
 
 /// The metadata of a file in [`StackSources`].

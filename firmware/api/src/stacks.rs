@@ -21,7 +21,7 @@ use bramble_control::{
     Control, ControlError,
     backups::offsite::Events,
     images::bring,
-    stacks::{self, DeployOptions, layout, stored, transaction, updates, upload},
+    stacks::{self, DeployOptions, layout, rollback, stored, transaction, updates, upload},
     transfers::async_reader,
     volume_survey,
 };
@@ -123,7 +123,7 @@ async fn roll_back(
     Path(name): Path<String>,
     parameters: Parameters,
 ) -> Result<Json<Accepted>, ApiError> {
-    Ok(Json(stored::roll_back(&control, &name, revision(&parameters)?, base(&parameters)?).await?))
+    Ok(Json(rollback::start(&control, &name, revision(&parameters)?, base(&parameters)?).await?))
 }
 
 async fn preview_rollback(

@@ -14,6 +14,7 @@ mod operations;
 mod os_rollout;
 mod prefetch;
 mod restore;
+mod rollback;
 mod services;
 mod stacks;
 mod tasks;
@@ -142,6 +143,9 @@ impl ClusterState {
             Command::Ingress(command) => self.apply_ingress(command, stamp),
             Command::Acme(command) => self.apply_acme(command, stamp),
             Command::OsRollout(command) => self.apply_os_rollout(command, stamp),
+            Command::SetRevisionOutcome { name, version, outcome } => {
+                self.set_revision_outcome(name, *version, outcome)
+            }
             Command::DeployStack(deployment) => self.deploy_stack(deployment, stamp),
             Command::SetStackOwner { name, owner } => self.set_stack_owner(name, *owner),
             Command::SetStackStopped { name, is_stopped } => {

@@ -360,6 +360,15 @@ pub enum Command {
     },
     /// Starts, advances or cancels operations.
     Operation(crate::operation::OperationCommand),
+    /// Records the outcome of a stack's current revision.
+    SetRevisionOutcome {
+        /// The stack's name.
+        name: String,
+        /// The version of the stack that was judged.
+        version: Version,
+        /// The outcome.
+        outcome: crate::RevisionOutcome,
+    },
 }
 
 /// A board that is let in.

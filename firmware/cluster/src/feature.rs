@@ -35,6 +35,8 @@ pub enum Feature {
     StackOwners,
     /// Operations.
     Operations,
+    /// The outcomes of revisions, and rollbacks as operations.
+    Rollbacks,
 }
 
 /// A member's release lacks a feature.
@@ -65,6 +67,11 @@ impl Feature {
             }
             Self::Ingress => Command::Ingress(IngressCommand::Enable(Box::default())),
             Self::Operations => Command::Operation(OperationCommand::Start(Vec::new())),
+            Self::Rollbacks => Command::SetRevisionOutcome {
+                name: String::new(),
+                version: Default::default(),
+                outcome: Default::default(),
+            },
             Self::StackOwners => {
                 Command::SetStackOwner { name: String::new(), owner: StackOwner::System }
             }
@@ -97,6 +104,7 @@ impl fmt::Display for Feature {
             Self::Offsite => "off-site backups",
             Self::OffsiteVolumes => "off-site status for each volume",
             Self::Ingress => "ingress",
+            Self::Rollbacks => "rollbacks by the leader",
             Self::StackOwners => "stack owners",
             Self::Operations => "restore operations",
         })

@@ -178,7 +178,7 @@ pub use spec::{
     MountKind, NetworkAttachment, OnPartition, Placement, Propagation, ResourceLimits,
     RestartCondition, RestartPolicy, SpreadPreference, TaskSpec, Ulimit,
 };
-pub use stack::{STACK_LABEL, Stack, StackDeployment, StackOwner, StackRevision};
+pub use stack::{RevisionOutcome, STACK_LABEL, Stack, StackDeployment, StackOwner, StackRevision};
 pub use stack_files::{CONTENT_LABEL, CONTENT_ROOT, SUBPATH_LABEL};
 pub use state::ClusterState;
 pub use subnet::{ParseSubnetError, Subnet};

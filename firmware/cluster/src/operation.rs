@@ -4,13 +4,17 @@
 //! the result, so a step may run twice and must be idempotent.
 
 mod restore;
+mod rollback;
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
 pub use self::restore::{BackupForm, Import, PartAction, Restore, RestorePart, RestoreSource};
-use crate::{ClusterState, OperationId, ServiceSpec, Timestamp, Version, VolumeCopy};
+pub use self::rollback::Rollback;
+use crate::{
+    ClusterState, OperationId, ServiceSpec, StackDeployment, Timestamp, Version, VolumeCopy,
+};
 
 /// Work on one application.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,6 +50,8 @@ pub enum Work {
     Restore(Restore),
     /// Installs the cluster state that the restores of its batch need.
     Import(Import),
+    /// Returns a stack to an earlier state, on request or if a deployment fails.
+    Rollback(Rollback),
 }
 
 /// The phases of an operation. Variants are only ever appended.
@@ -116,6 +122,8 @@ pub enum OperationStep {
         /// Whether the backup could not be read; see [`Import::requires_all`].
         is_unreadable: bool,
     },
+    /// A rollback deploys the previous state.
+    Revert(Box<StackDeployment>),
 }
 
 impl Default for Work {
@@ -129,12 +137,21 @@ impl Operation {
     pub const fn kind(&self) -> &'static str {
         match self.work {
             Work::Restore(_) | Work::Import(_) => "restore",
+            Work::Rollback(_) => "rollback",
         }
     }
 
     /// Its work, if it is a restore.
     pub const fn restore(&self) -> Option<&Restore> {
         if let Work::Restore(restore) = &self.work { Some(restore) } else { None }
+    }
+
+    /// Its work, if it is a rollback that has not ended.
+    pub const fn active_rollback(&self) -> Option<&Rollback> {
+        match &self.work {
+            Work::Rollback(rollback) if !matches!(self.phase, Phase::Finished) => Some(rollback),
+            _ => None,
+        }
     }
 
     /// The volumes that it writes.
@@ -145,6 +162,7 @@ impl Operation {
     /// Whether other changes to its application are refused.
     pub const fn is_locking(&self) -> bool {
         !matches!(self.phase, Phase::Finishing | Phase::Finished)
+            && self.active_rollback().is_none()
     }
 
     /// Whether it keeps its services from running.

@@ -47,6 +47,34 @@ pub struct StackRevision {
     pub restores: Option<u64>,
     /// The files, variables and objects, including secrets. Empty if they exceeded the size limit.
     pub content: Content,
+    /// Whether its services came up.
+    pub outcome: RevisionOutcome,
+}
+
+/// Whether the services of a revision came up. Variants are only ever appended.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RevisionOutcome {
+    /// They are still starting, or the revision was replaced first.
+    #[default]
+    Unknown,
+    /// All of them converged.
+    Succeeded,
+    /// One did not, for this reason.
+    Failed(String),
+}
+
+impl StackRevision {
+    /// Whether its outcome is [`RevisionOutcome::Failed`].
+    pub const fn has_failed(&self) -> bool {
+        matches!(self.outcome, RevisionOutcome::Failed(_))
+    }
+}
+
+impl Stack {
+    /// The default target of a rollback: the newest earlier revision that did not fail.
+    pub fn previous_revision(&self) -> Option<&StackRevision> {
+        self.revisions.iter().rev().skip(1).find(|revision| !revision.has_failed())
+    }
 }
 
 /// All changes of one deployment. An object is created if its ID is new, and updated otherwise.

@@ -8,11 +8,13 @@ pub mod layout;
 mod location;
 pub mod restore;
 mod review;
+pub mod rollback;
 mod sources;
 pub mod stored;
 pub mod transaction;
 pub mod updates;
 pub mod upload;
+mod watched;
 
 use std::sync::Arc;
 
@@ -63,13 +65,13 @@ pub async fn deploy(
     result.map_err(|error| location::locate(error, Some(&stack), &files))
 }
 
-/// The changes that [`stored::roll_back`] would make. Runs on the leader.
+/// The changes that [`rollback::start`] would make. Runs on the leader.
 pub async fn preview_rollback(
     control: &Arc<Control>,
     name: String,
     number: Option<u64>,
 ) -> Result<StackPlan, ControlError> {
-    let (number, transaction) = stored::plan_rollback(control, &name, number, None).await?;
+    let (number, transaction) = rollback::plan(control, &name, number, None).await?;
     let stack = Stack::stored(name.clone(), stored::spec(control, &name, Some(number))?);
     let deployer = Deployer::new(control, None);
     let existing = existing(&deployer, &name).await?;
@@ -127,7 +129,7 @@ async fn deploy_loaded(
         }
         let steps = plan(&stack, &existing, prunes);
         let task = bramble_threads::spawn(async move {
-            commit(&deployer, (&stack, &checked), &steps, prunes).await
+            commit(&deployer, (&stack, &checked), &steps, prunes, false).await
         });
         task.await.map_err(|error| ControlError::internal(&error))??;
     }

@@ -17,6 +17,7 @@ use crate::{
     history, liveness, membership,
     orchestrator::{self, rebalance},
     plan::Plan,
+    revision,
     scheduler::{self, dependency},
     sidecars::Sidecars,
     tally::Tally,
@@ -84,6 +85,7 @@ impl Planner {
         rebalance::improve(&view, &self.grouped, &mut self.agenda.balanced, &mut draft);
         scheduler::schedule(&mut view, &sidecars, &mut draft);
         history::prune(&view, &mut draft);
+        revision::record_outcomes(state, &mut draft);
         authority::settle(state, &mut draft);
         membership::set_roles(&view, &mut draft);
         let voters = membership::choose_voters(&view, &mut draft);

@@ -62,6 +62,7 @@ pub mod prefetch;
 pub mod references;
 pub mod rehearsal;
 pub mod restart;
+pub mod revision;
 pub mod timing;
 pub mod volumes;
 pub mod why;

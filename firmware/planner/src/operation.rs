@@ -5,6 +5,7 @@ pub mod dump;
 mod placement;
 mod request;
 mod restore;
+mod rollback;
 
 use bramble_cluster::{
     ClusterState, NodeId, Timestamp,
@@ -35,6 +36,8 @@ pub enum Next {
     },
     /// Install the backup's state and images, and record the result.
     Import,
+    /// Plan the deployment of a stack's previous state, and record it.
+    Revert,
 }
 
 impl Next {
@@ -51,6 +54,7 @@ impl Next {
 pub fn next_step(state: &ClusterState, operation: &Operation, now: Timestamp) -> Next {
     match &operation.work {
         Work::Restore(work) => restore::Progress { state, operation, work, now }.next(),
+        Work::Rollback(work) => rollback::next(state, operation, work, now),
         Work::Import(import) => {
             let is_staging =
                 |other: &Operation| other.phase == Phase::Staging && other.id != operation.id;

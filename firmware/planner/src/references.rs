@@ -83,6 +83,9 @@ impl References {
         if let Work::Import(import) = &operation.work {
             import.repository.iter().for_each(|restic| self.add_image(restic.image_name()));
         }
+        if let Some(rollback) = operation.active_rollback() {
+            self.add_revision(&rollback.objects);
+        }
         let Some(restore) = operation.restore() else { return };
         restore.repository.iter().for_each(|restic| self.add_image(restic.image_name()));
         for (_, spec) in restore.deployment.iter().flat_map(|deployment| &deployment.services) {

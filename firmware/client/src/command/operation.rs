@@ -62,6 +62,7 @@ pub(super) struct Follower<'a> {
     /// The operation's ID.
     pub(super) id: String,
     printed: BTreeSet<String>,
+    is_quiet: bool,
     /// Whether the cluster has reported the operation.
     pub(super) exists: bool,
 }
@@ -99,6 +100,11 @@ pub(super) async fn follow(client: &Client, id: &str) -> Result<()> {
     succeeded(Follower::of(client, id).wait().await?)
 }
 
+/// [`follow`], but `is_quiet` prints only warnings.
+pub(super) async fn follow_unless_quiet(client: &Client, id: &str, is_quiet: bool) -> Result<()> {
+    succeeded(Follower { is_quiet, ..Follower::of(client, id) }.wait().await?)
+}
+
 impl<'a> Follower<'a> {
     /// Chooses the ID for an operation that a request may start.
     pub(super) fn new(client: &'a Client) -> Result<Self> {
@@ -109,7 +115,7 @@ impl<'a> Follower<'a> {
     }
 
     fn of(client: &'a Client, id: &str) -> Self {
-        Self { client, id: id.to_owned(), printed: BTreeSet::new(), exists: true }
+        Self { client, id: id.to_owned(), printed: BTreeSet::new(), is_quiet: false, exists: true }
     }
 
     /// Prints progress during a request that responds when its operation has ended. If the response
@@ -158,7 +164,8 @@ impl<'a> Follower<'a> {
         let status: OperationStatus = self.client.get(&path, &Query::new()).await?;
         self.exists = true;
         for line in status.progress.iter().chain(&status.activity) {
-            if self.printed.insert(line.clone()) {
+            if self.printed.insert(line.clone()) && (!self.is_quiet || line.starts_with("warning"))
+            {
                 eprintln!("{line}");
             }
         }

@@ -120,8 +120,8 @@ pub struct Deploy {
     /// Redeploy whenever a file changes, until Ctrl-C
     #[arg(short, long, conflicts_with_all = ["detach", "dry_run"])]
     watch: bool,
-    /// Roll back if a service fails to converge
-    #[arg(long, conflicts_with = "detach")]
+    /// Roll back if a service fails to converge, even after this command has exited
+    #[arg(long)]
     rollback: bool,
     #[command(flatten)]
     wait: WaitOptions,
@@ -190,17 +190,11 @@ impl Deploy {
             return diff(client, wanted, &disk, self.prune, &self.format).await.map(drop);
         }
         let has_files = !wanted.relative_paths.is_empty();
-        let skipped = format!("/bramble/stacks/{}/skipped-files", wanted.name);
         let deployment = self.apply(client, wanted, &disk, false).await?;
         if self.wait.detach {
             return Ok(());
         }
-        let converged = deployment.wait(client).await;
-        if has_files && let Ok(warnings) = client.get::<Vec<String>>(&skipped, &Query::new()).await
-        {
-            warn(&warnings);
-        }
-        converged
+        if has_files { deployment.finish(client).await } else { deployment.wait(client).await }
     }
 
     /// Makes a stack what it is to be. `is_again` shows what differs, and touches nothing if nothing does.
@@ -235,7 +229,16 @@ impl Deploy {
         if is_again && preview.is_unchanged() {
             steps.clear();
         }
-        commit(client, (wanted, &checked), &steps, self.prune).await?;
+        let rollback = self.rollback && !steps.is_empty();
+        let accepted = commit(client, (wanted, &checked), &steps, self.prune, rollback).await?;
+        let is_unwatched = rollback && accepted.operation.is_none();
+        if is_unwatched {
+            let limit = match checked.outdated_node.is_some() || self.wait.detach {
+                true => "has no effect",
+                false => "works only while this command runs",
+            };
+            warn(&[format!("until all nodes are updated, --rollback {limit}")]);
+        }
         if is_again {
             print_changes(&preview.changes, &self.format)?;
         } else {
@@ -247,9 +250,10 @@ impl Deploy {
         });
         Ok(Deployment {
             name: wanted.name.clone(),
-            services: services.collect(),
-            before: existing,
-            goes_back: self.rollback,
+            services: Some(services.collect()),
+            operation: accepted.operation,
+            reverts: (is_unwatched && !preview.is_unchanged()).then_some(accepted.revision),
+            warnings: wanted.warnings.clone(),
             is_quiet: self.wait.quiet,
         })
     }

@@ -123,7 +123,9 @@ impl ClusterState {
                 self.check_volume_unlocked(&part.name)?;
                 part.existing.map(|id| self.available_volume(id)).transpose()?;
             }
-            next.put_operation(Operation { created_at: stamp.at, ..operation.clone() }, stamp);
+            let mut operation = Operation { created_at: stamp.at, ..operation.clone() };
+            next.begin_rollback(&mut operation, stamp)?;
+            next.put_operation(operation, stamp);
         }
         Ok(next)
     }
@@ -140,6 +142,10 @@ impl ClusterState {
 
     fn take_step(&mut self, operation: &mut Operation, step: &OperationStep, stamp: Stamp) {
         match step {
+            _ if operation.active_rollback().is_some() => {
+                self.step_rollback(operation, step, stamp)
+            }
+            OperationStep::Revert(_) => {}
             OperationStep::Enter(phase) => operation.phase = *phase,
             OperationStep::Done { part, action, copy } => {
                 if let Work::Restore(restore) = &mut operation.work
@@ -223,13 +229,22 @@ impl ClusterState {
         stamp: Stamp,
     ) -> Result<(), Rejection> {
         self.batch(batch).next().ok_or_else(|| Rejection::not_found(Kind::Operation, batch))?;
-        let open: Vec<_> =
-            self.batch(batch).filter(|member| member.is_locking()).cloned().collect();
+        let open: Vec<_> = self
+            .batch(batch)
+            .filter(|member| member.is_locking() || member.active_rollback().is_some())
+            .cloned()
+            .collect();
         if open.is_empty() {
             return Err(Rejection::invalid("request", "the operation's outcome is already final"));
         }
         for mut operation in open {
             match operation.phase {
+                _ if operation.active_rollback().is_some() => {
+                    operation.error = Some(
+                        "the operation was cancelled, and the stack stays as it is".to_owned(),
+                    );
+                    operation.phase = Phase::Finished;
+                }
                 Phase::Undoing if is_forced => self.abandon(&mut operation, stamp),
                 Phase::Undoing => {}
                 _ => fail(&mut operation, "the operation was cancelled"),
@@ -259,8 +274,9 @@ impl ClusterState {
         (operation.version, operation.updated_at) = (stamp.version, stamp.at);
         let surplus = operation.progress.len().saturating_sub(limits::OPERATION_MESSAGES);
         operation.progress.drain(..surplus);
-        if !operation.is_locking() {
+        if matches!(operation.phase, Phase::Finishing | Phase::Finished) {
             match &mut operation.work {
+                Work::Rollback(rollback) => rollback.objects = Default::default(),
                 Work::Restore(restore) => (restore.repository, restore.deployment) = (None, None),
                 Work::Import(import) => import.repository = None,
             }

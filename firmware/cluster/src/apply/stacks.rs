@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::Stamp;
 use crate::{
-    Applied, ClusterState, Kind, NetworkId, Objects, Outcome, PortConfig, Rejection, Service,
-    ServiceId, ServiceSpec, Stack, StackDeployment, StackOwner, StackRevision, Timestamp, Version,
-    limits,
+    Applied, ClusterState, Kind, NetworkId, Objects, Outcome, PortConfig, Rejection,
+    RevisionOutcome, Service, ServiceId, ServiceSpec, Stack, StackDeployment, StackOwner,
+    StackRevision, Timestamp, Version, limits, rejection::check_version,
 };
 
 /// The kind and name of the object that made a deployment fail, and the reason.
@@ -61,6 +61,26 @@ impl ClusterState {
     pub(super) fn set_stack_owner(&mut self, name: &str, owner: StackOwner) -> Outcome {
         let stack = self.stacks.get(name).ok_or_else(|| Rejection::not_found(Kind::Stack, name))?;
         let stack = Stack { owner, ..Stack::clone(stack) };
+        self.stacks.insert(name.to_owned(), Arc::new(stack));
+        Ok(Applied::Done)
+    }
+
+    pub(super) fn set_revision_outcome(
+        &mut self,
+        name: &str,
+        version: Version,
+        outcome: &RevisionOutcome,
+    ) -> Outcome {
+        let stack = self.stacks.get(name).ok_or_else(|| Rejection::not_found(Kind::Stack, name))?;
+        check_version(Kind::Stack, name, version, stack.version)?;
+        let mut stack = Stack::clone(stack);
+        let Some(current) = stack.revisions.last_mut() else { return Ok(Applied::Unchanged) };
+        current.outcome = match outcome {
+            RevisionOutcome::Failed(reason) => {
+                RevisionOutcome::Failed(limits::bounded(reason).into())
+            }
+            other => other.clone(),
+        };
         self.stacks.insert(name.to_owned(), Arc::new(stack));
         Ok(Applied::Done)
     }
@@ -177,8 +197,11 @@ impl ClusterState {
                 created_at: stamp.at,
                 restores: *restores,
                 content: content.clone(),
+                outcome: RevisionOutcome::Unknown,
             });
-            stack.revisions.drain(..stack.revisions.len().saturating_sub(limits::STACK_REVISIONS));
+            while stack.revisions.len() > limits::STACK_REVISIONS {
+                drop_oldest(&mut stack.revisions);
+            }
         }
         let mut retired_networks = retired_networks.clone();
         retired_networks.retain(|id| self.networks().contains_key(id));
@@ -198,11 +221,18 @@ impl ClusterState {
                 return Err(Rejection::over("total bytes of stored stacks", limits::STACKS_BYTES));
             };
             let mut stack = Stack::clone(largest);
-            stack.revisions.remove(0);
+            drop_oldest(&mut stack.revisions);
             self.stacks.insert(stack.name.clone(), Arc::new(stack));
         }
         Ok(Applied::Done)
     }
+}
+
+/// A series of failed deployments does not displace the last revision that worked.
+fn drop_oldest(revisions: &mut Vec<StackRevision>) {
+    let last_good =
+        revisions.iter().rposition(|revision| revision.outcome == RevisionOutcome::Succeeded);
+    revisions.remove(usize::from(last_good == Some(0) && revisions.len() > 2));
 }
 
 fn about(kind: Kind, name: &str) -> impl FnOnce(Rejection) -> Refusal {

@@ -33,7 +33,7 @@ pub async fn check<C: Cluster>(
     builds: &[ImageBuild],
 ) -> Result<Accepted, C::Error> {
     let unbuilt = builds.iter().flat_map(|build| &build.tags).cloned().collect();
-    let request = DeployRequest { spec: spec(stack), prune, unbuilt, base: None };
+    let request = DeployRequest { spec: spec(stack), prune, unbuilt, ..DeployRequest::default() };
     let mut accepted = cluster.submit(&stack.name, &request, true).await?.unwrap_or_else(|| {
         Accepted { outdated_node: Some("the leader".to_owned()), ..Accepted::default() }
     });
@@ -62,22 +62,24 @@ pub async fn commit<C: Cluster>(
     (stack, checked): (&Stack, &Accepted),
     steps: &[Step],
     prune: bool,
-) -> Result<(), C::Error> {
+    rollback: bool,
+) -> Result<Accepted, C::Error> {
     // Adopting a directory only names it on its node, which is outside the log.
     let (adoptions, others): (Vec<_>, Vec<_>) =
         steps.iter().partition(|step| matches!(step, Step::CreateVolume { .. }));
     for step in adoptions {
         cluster.apply(step).await?;
     }
-    let request = DeployRequest { spec: spec(stack), prune, unbuilt: Vec::new(), base: None };
-    if checked.outdated_node.is_some()
-        || cluster.submit(&stack.name, &request, false).await?.is_none()
+    let request = DeployRequest { spec: spec(stack), prune, rollback, ..DeployRequest::default() };
+    if checked.outdated_node.is_none()
+        && let Some(accepted) = cluster.submit(&stack.name, &request, false).await?
     {
-        for step in others {
-            cluster.apply(step).await?;
-        }
+        return Ok(accepted);
     }
-    Ok(())
+    for step in others {
+        cluster.apply(step).await?;
+    }
+    Ok(checked.clone())
 }
 
 fn spec(stack: &Stack) -> StackSpec {

@@ -16,7 +16,7 @@ use futures_util::{StreamExt, stream::FuturesUnordered};
 use tokio::time::{sleep, timeout};
 
 use super::jobs::{Job, JobFailure, JobOutput};
-use crate::{Control, ControlError, backups::offsite, leader_loop};
+use crate::{Control, ControlError, backups::offsite, leader_loop, stacks::rollback};
 
 /// How often a waiting operation checks its deadlines, and a failed request is repeated.
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -114,6 +114,7 @@ impl Driver<'_> {
     async fn carry_out(&self, operation: &Operation, next: &Next) -> Outcome {
         match next.clone() {
             Next::Record(step, notes) => return (step, notes),
+            Next::Revert => return Box::pin(rollback::revert(self.control, operation)).await,
             Next::Import => {
                 return match Box::pin(offsite::import(self.control, operation)).await {
                     Ok(notes) => (OperationStep::Commit, notes),

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 
 use bramble_api_types::{
     json::rfc3339,
-    stack::{Accepted, Base, DeployRequest, ListedStack, Revision, StackSources, StackSpec},
+    stack::{ListedStack, Outcome, Revision, StackSources, StackSpec},
 };
-use bramble_cluster::{CONTENT_LABEL, ClusterState, Command, Feature, StackRevision};
+use bramble_cluster::{
+    CONTENT_LABEL, ClusterState, Command, Feature, RevisionOutcome, StackRevision,
+};
 use bramble_images::Credentials;
+use bramble_planner::revision::is_open;
 use futures_util::future::try_join_all;
 
-use super::transaction::Transaction;
 use crate::{Control, ControlError, images::resolve, leader, lookup, services::request};
 
 /// Lists the stacks that have services, whichever client deployed them.
@@ -37,17 +39,30 @@ pub fn list(control: &Control) -> Result<Vec<ListedStack>, ControlError> {
 
 /// Describes the revisions of a stack, oldest first, without their files and variables.
 pub fn history(control: &Control, name: &str) -> Result<Vec<Revision>, ControlError> {
+    let state = control.cluster.state();
+    let open = state.stacks().get(name).filter(|stack| is_open(&state, stack));
+    let pending = open.and_then(|stack| Some(stack.revisions.last()?.number));
     let describe = |revision: &StackRevision| {
+        let (outcome, error) = match &revision.outcome {
+            RevisionOutcome::Unknown if pending == Some(revision.number) => {
+                (Outcome::Pending, None)
+            }
+            RevisionOutcome::Unknown => (Outcome::Unknown, None),
+            RevisionOutcome::Succeeded => (Outcome::Succeeded, None),
+            RevisionOutcome::Failed(reason) => (Outcome::Failed, Some(reason.clone())),
+        };
         let services = decode(revision).unwrap_or_default().services.into_iter();
         Revision {
             revision: revision.number,
             created_at: rfc3339(revision.created_at),
             restores: revision.restores,
+            outcome,
+            error,
             size: revision.content.len(),
             images: services.map(|it| (it.name, it.task_template.container_spec.image)).collect(),
         }
     };
-    Ok(revisions(&control.cluster.state(), name)?.iter().map(describe).collect())
+    Ok(revisions(&state, name)?.iter().map(describe).collect())
 }
 
 /// The files and variables of a revision, by default the current one. They may hold secrets.
@@ -61,41 +76,7 @@ pub fn export(
 
 /// All that is stored of a revision, by default the current one. It may hold secrets.
 pub fn spec(control: &Control, name: &str, number: Option<u64>) -> Result<StackSpec, ControlError> {
-    decode(find(&control.cluster.state(), name, number, 0)?)
-}
-
-/// Deploys a revision again as a new one, by default the previous revision. Volumes are not changed.
-pub async fn roll_back(
-    control: &Control,
-    name: &str,
-    number: Option<u64>,
-    base: Option<Base>,
-) -> Result<Accepted, ControlError> {
-    let (number, transaction) = plan_rollback(control, name, number, base).await?;
-    transaction.commit(Some(number)).await
-}
-
-/// Validates a rollback. Also returns the number of the revision that it restores.
-pub(super) async fn plan_rollback<'a>(
-    control: &'a Control,
-    name: &str,
-    number: Option<u64>,
-    base: Option<Base>,
-) -> Result<(u64, Transaction<'a>), ControlError> {
-    let state = control.cluster.state();
-    let revision = find(&state, name, number, 1)?;
-    let spec = decode(revision)?;
-    require_images(control, &spec).await.map_err(|error| {
-        ControlError::Conflict(format!(
-            "cannot restore revision {}: {error}; export it and deploy its files",
-            revision.number
-        ))
-    })?;
-    let request = DeployRequest { spec, prune: true, unbuilt: Vec::new(), base };
-    Ok((
-        revision.number,
-        Transaction::plan(control, name, request, None).await?.require_volumes().await?,
-    ))
+    decode(find(&control.cluster.state(), name, number)?)
 }
 
 /// Fails unless the cluster or a registry has all images of a stack.
@@ -134,27 +115,23 @@ fn revisions<'a>(state: &'a ClusterState, name: &str) -> Result<&'a [StackRevisi
     }
 }
 
-/// The revision with a number, or else the one `back` places before the current one.
-fn find<'a>(
+/// The revision with a number, or else the current one.
+pub(super) fn find<'a>(
     state: &'a ClusterState,
     name: &str,
     number: Option<u64>,
-    back: usize,
 ) -> Result<&'a StackRevision, ControlError> {
     let all = revisions(state, name)?;
     let found = match number {
         Some(number) => all.iter().find(|revision| revision.number == number),
-        None => all.iter().nth_back(back),
+        None => all.last(),
     };
     found.ok_or_else(|| {
         ControlError::Missing(match number {
-            _ if all.is_empty() => {
-                format!("stack {name} has no stored files: deploy it with `bramble stack deploy`")
-            }
-            Some(number) => {
+            Some(number) if !all.is_empty() => {
                 format!("stack {name} has no revision {number}: see `bramble stack history {name}`")
             }
-            None => format!("stack {name} has no previous revision"),
+            _ => format!("stack {name} has no stored files: deploy it with `bramble stack deploy`"),
         })
     })
 }

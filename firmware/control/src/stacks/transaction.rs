@@ -9,12 +9,14 @@ use bramble_api_types::{
 use bramble_cluster::{
     ClusterState, Command, Content, DocumentId, DocumentKind, Feature, ImageName, Kind, Labels,
     NetworkId, STACK_LABEL, ServiceId, ServiceSpec, StackDeployment, limits,
+    operation::OperationCommand,
 };
 use bramble_images::Credentials;
+use bramble_planner::revision::closing_command;
 use futures_util::future::join_all;
 use hyper::StatusCode;
 
-use super::{data_plan, review};
+use super::{data_plan, review, watched};
 use crate::{
     Control, ControlError,
     images::resolve,
@@ -42,7 +44,7 @@ pub async fn submit(
         if is_check {
             Ok(transaction.with_data_warnings().await.accepted)
         } else {
-            transaction.commit(None).await
+            transaction.commit().await
         }
     })
     .await
@@ -52,9 +54,11 @@ pub async fn submit(
 pub(super) struct Transaction<'a> {
     control: &'a Control,
     state: Arc<ClusterState>,
-    deployment: StackDeployment,
+    pub(super) deployment: StackDeployment,
     pub(super) accepted: Accepted,
     is_unchanged: bool,
+    /// Whether it is rolled back if it fails to converge.
+    rollback: bool,
     /// In a restore, the volumes that arrive with the deployment.
     restored: Option<BTreeSet<String>>,
 }
@@ -110,14 +114,23 @@ impl<'a> Transaction<'a> {
             ..StackDeployment::default()
         };
         let accepted = Accepted { outdated_node, ..Accepted::default() };
-        Self { control, state, deployment, accepted, is_unchanged: false, restored: None }
+        Self {
+            control,
+            state,
+            deployment,
+            accepted,
+            is_unchanged: false,
+            rollback: false,
+            restored: None,
+        }
     }
 
     async fn complete(
         mut self,
-        DeployRequest { mut spec, prune, unbuilt, .. }: DeployRequest,
+        DeployRequest { mut spec, prune, unbuilt, rollback, .. }: DeployRequest,
         credentials: Option<Credentials>,
     ) -> Result<Self, ControlError> {
+        self.rollback = rollback;
         self.add_networks(&spec)?;
         self.add_documents(&spec)?;
         self.add_services(&mut spec, &unbuilt, credentials).await?;
@@ -165,16 +178,28 @@ impl<'a> Transaction<'a> {
     }
 
     /// Proposes the deployment. Once it is in the log, it needs neither the client nor this leader.
-    pub(super) async fn commit(self, restores: Option<u64>) -> Result<Accepted, ControlError> {
-        let Self { control, state, deployment, accepted, is_unchanged, .. } = self;
+    pub(super) async fn commit(self) -> Result<Accepted, ControlError> {
+        let Self { control, state, deployment, mut accepted, is_unchanged, rollback, .. } = self;
         state.require(Feature::Stacks)?;
         if deployment.services.iter().any(|(_, spec)| spec.has_route_labels()) {
             crate::ingress::enable(control).await?;
         }
         let (name, retired) = (deployment.name.clone(), deployment.retired_networks.clone());
-        if !is_unchanged {
-            let command =
-                Command::DeployStack(Box::new(StackDeployment { restores, ..deployment }));
+        let is_watched =
+            (rollback || deployment.restores.is_some()) && state.supports(Feature::Rollbacks);
+        if is_watched || !is_unchanged {
+            let closing = closing_command(&state, &name, (control.cluster.now)());
+            let command = if is_watched {
+                let operation = watched::operation(&state, deployment, closing.is_some())?;
+                accepted.operation = Some(operation.batch.to_string());
+                Command::Operation(OperationCommand::Start(vec![operation]))
+            } else {
+                Command::DeployStack(Box::new(deployment))
+            };
+            if let Some(closing) = closing {
+                // Whatever rejects this also rejects the deployment.
+                let _ = control.cluster.change(closing).await;
+            }
             control.cluster.change(command).await.map_err(|error| match error.status() {
                 StatusCode::NOT_FOUND => ControlError::Conflict(error.to_string()),
                 _ => error,

@@ -1,6 +1,8 @@
 //! Restores an application on two nodes with every fault at every step, and with seeded pairs of
 //! faults. The planners and `apply` are the real ones; disks and jobs are simulated.
 
+mod rollback;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

@@ -38,7 +38,7 @@ impl Export {
     pub(super) async fn run(self, client: &Client) -> Result<()> {
         let query = Query::new().with_optional("revision", self.revision.map(|it| it.to_string()));
         let sources: StackSources =
-            client.get(&super::stored::path(&self.name, "export"), &query).await?;
+            client.get(&super::waiting::path(&self.name, "export"), &query).await?;
         ensure!(
             !sources.compose.is_empty(),
             "stack {} was restored without Compose files",

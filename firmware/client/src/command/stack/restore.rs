@@ -5,7 +5,7 @@ use bramble_api_types::{offsite::OffsiteEvent, stack_restore::StackRestore};
 use clap::Args;
 use hyper::Method;
 
-use super::stored::{converge, path};
+use super::{stored::converge, waiting::path};
 use crate::{
     api::{Client, Query, is_not_found, json_body, lines::Lines},
     command::{

@@ -8,13 +8,12 @@ use bramble_api_types::{
     service::STACK_LABEL,
     stack::{Accepted, ListedStack, Revision},
 };
-use bramble_compose::deploy::existing;
 use clap::Subcommand;
 use hyper::Method;
 
-use super::waiting::Deployment;
+use super::waiting::{Deployment, path};
 use crate::{
-    api::{Client, Query, escape, no_body},
+    api::{Client, Query, no_body},
     command::{
         human,
         output::{ListFormat, Table, print, warn},
@@ -39,7 +38,7 @@ pub enum Stored {
         /// Stack name
         #[arg(value_name = "STACK")]
         name: String,
-        /// Revision number (default: the previous revision)
+        /// Revision number (default: the newest earlier revision that did not fail)
         revision: Option<u64>,
         #[command(flatten)]
         wait: WaitOptions,
@@ -73,7 +72,9 @@ impl Stored {
                     client.call(Method::POST, &path(&name, "rollback"), &query, no_body()).await?;
                 warn(&accepted.warnings);
                 print(&format!("Rolled back {name} as revision {}\n", accepted.revision))?;
-                converge(client, name, wait).await
+                let (operation, is_quiet) = (accepted.operation, wait.quiet);
+                let rollback = Deployment { name, operation, is_quiet, ..Deployment::default() };
+                if wait.detach { Ok(()) } else { rollback.finish(client).await }
             }
             Self::Stop { name, wait } => {
                 client.trigger(&path(&name, "stop"), &Query::new()).await?;
@@ -109,15 +110,12 @@ pub(super) async fn list(client: &Client, format: &ListFormat) -> Result<()> {
     table.print(format)
 }
 
-pub(super) fn path(stack: &str, operation: &str) -> String {
-    format!("/bramble/stacks/{}/{operation}", escape(stack))
-}
-
 async fn history(client: &Client, name: &str, format: &ListFormat) -> Result<()> {
     let mut table = Table::new(&[
         ("REVISION", "Revision"),
         ("CREATED", "CreatedSince"),
         ("ACTION", "Action"),
+        ("OUTCOME", "Outcome"),
         ("IMAGES", "Images"),
     ]);
     for it in client.get::<Vec<Revision>>(&path(name, "history"), &Query::new()).await? {
@@ -131,6 +129,8 @@ async fn history(client: &Client, name: &str, format: &ListFormat) -> Result<()>
                 "Action",
                 it.restores.map_or_else(|| "deploy".to_owned(), |it| format!("rollback to {it}")),
             ),
+            ("Outcome", it.outcome.to_string()),
+            ("Error", it.error.unwrap_or_default()),
             ("Images", Vec::from_iter(images).join(", ")),
         ]);
     }
@@ -141,9 +141,7 @@ pub(super) async fn converge(client: &Client, name: String, wait: WaitOptions) -
     if wait.detach {
         return Ok(());
     }
-    let before = existing(client, &name).await?;
-    let services = before.services.iter().map(|service| service.spec.name.clone()).collect();
-    Deployment { name, services, before, goes_back: false, is_quiet: wait.quiet }.wait(client).await
+    Deployment { name, is_quiet: wait.quiet, ..Deployment::default() }.wait(client).await
 }
 
 /// Waits for the tasks on ready nodes. A node that is down stops its tasks when it returns.

@@ -1,98 +1,135 @@
-//! Waiting until a stack runs, and what happens when it does not get there.
+//! Waits until a stack runs, and shows why it does not.
 
-use anyhow::{Result, bail};
-use bramble_api_types::{self as types, service::Service};
-use bramble_compose::{deploy::existing, stack::Existing};
+use std::{collections::BTreeSet, time::Duration};
+
+use anyhow::{Context, Result, bail};
+use bramble_api_types::{
+    self as types, operation::OperationStatus, service::STACK_LABEL, stack::Accepted,
+};
+use bramble_compose::deploy::existing;
+use hyper::Method;
 
 use super::super::{
     logs::Logs,
+    operation,
+    output::warn,
     ps,
     service::{Stuck, wait_for_all},
 };
-use crate::api::{Client, Query, json_body};
+use crate::api::{Client, Query, escape, no_body};
 
-/// Lines of a log that tell why something does not run.
+/// The number of log lines that are shown for a failed task.
 const LAST_LINES: u32 = 10;
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A deployment that was just made.
+#[derive(Default)]
 pub(super) struct Deployment {
     /// The stack.
     pub(super) name: String,
-    /// The services that it created or changed.
-    pub(super) services: Vec<String>,
-    /// What there was before.
-    pub(super) before: Existing,
-    /// Whether to go back to that if a service does not get going.
-    pub(super) goes_back: bool,
+    /// The services that it created or changed; `None` for all.
+    pub(super) services: Option<Vec<String>>,
+    /// The operation in which the leader watches it.
+    pub(super) operation: Option<String>,
+    /// Its revision, if this client must request the rollback because a node runs an earlier release.
+    pub(super) reverts: Option<u64>,
+    /// The warnings that were already printed.
+    pub(super) warnings: Vec<String>,
     /// Whether to show no progress.
     pub(super) is_quiet: bool,
 }
 
 impl Deployment {
-    /// Waits until all its services run. If one does not get there, shows what it said last.
-    pub(super) async fn wait(&self, client: &Client) -> Result<()> {
-        let now = existing(client, &self.name).await?;
-        let ids = self.services.iter().filter_map(|name| Some(now.service(name)?.id.clone()));
-        let stuck = wait_for_all(client, &ids.collect::<Vec<_>>(), self.is_quiet).await?;
-        if stuck.is_empty() {
-            return Ok(());
+    /// Waits until all its services run, and warns about files that were not delivered or removed.
+    pub(super) async fn finish(&self, client: &Client) -> Result<()> {
+        let converged = self.wait(client).await;
+        if let Ok(mut warnings) =
+            client.get::<Vec<String>>(&path(&self.name, "skipped-files"), &Query::new()).await
+        {
+            warnings.retain(|warning| !self.warnings.contains(warning));
+            warn(&warnings);
         }
-        for service in &stuck {
-            show_last_lines(client, &service.service).await;
-        }
-        let reasons: Vec<String> = stuck.into_iter().map(|Stuck { reason, .. }| reason).collect();
-        let mut reasons = reasons.join("; ");
-        if self.goes_back {
-            reasons = format!("{reasons}: {}", self.go_back(client).await?);
-        }
-        bail!(reasons)
+        converged
     }
 
-    /// Lets the services that were changed be what they were before.
-    async fn go_back(&self, client: &Client) -> Result<String> {
-        let now = existing(client, &self.name).await?;
-        let (mut changed, mut new) = (Vec::new(), Vec::new());
-        for service in &now.services {
-            let id = &service.id;
-            match self.before.services.iter().find(|before| before.id == *id) {
-                None => new.push(service.spec.name.as_str()),
-                Some(before) if is_changed(before, service) => {
-                    let query = Query::new()
-                        .with("rollback", "previous")
-                        .with("version", service.version.index.to_string());
-                    let path = format!("/services/{id}/update");
-                    let body = json_body(&service.spec)?;
-                    client.send(hyper::Method::POST, &path, &query, body).await?;
-                    changed.push(id.to_owned());
-                }
-                Some(_) => {}
+    /// Waits until all its services run. If one fails, shows its last log lines.
+    pub(super) async fn wait(&self, client: &Client) -> Result<()> {
+        if let Some(id) = &self.operation {
+            return self.follow(client, id).await;
+        }
+        let Some(reason) = self.failure(client, self.services.as_deref()).await? else {
+            return Ok(());
+        };
+        let Some(revision) = self.reverts else { bail!(reason) };
+        let (path, query) =
+            (path(&self.name, "rollback"), Query::new().with("base", revision.to_string()));
+        let accepted: Result<Accepted> = client.call(Method::POST, &path, &query, no_body()).await;
+        warn(&accepted.with_context(|| format!("{reason}: the rollback was refused"))?.warnings);
+        match self.failure(client, None).await? {
+            Some(second) => {
+                bail!("{reason}: the previous version also failed to converge: {second}")
+            }
+            None => bail!("{reason}: rolled back to the previous version"),
+        }
+    }
+
+    /// Waits for the services, and returns why they did not converge.
+    async fn failure(&self, client: &Client, names: Option<&[String]>) -> Result<Option<String>> {
+        let mut services = existing(client, &self.name).await?.services;
+        services.retain(|service| names.is_none_or(|names| names.contains(&service.spec.name)));
+        let ids = Vec::from_iter(services.into_iter().map(|service| service.id));
+        let mut reasons = Vec::new();
+        for Stuck { service, reason } in wait_for_all(client, &ids, self.is_quiet).await? {
+            show_last_lines(client, &service).await;
+            reasons.push(reason);
+        }
+        Ok((!reasons.is_empty()).then(|| reasons.join("; ")))
+    }
+
+    /// A rollback removes new services with their logs, so failures are shown as they happen.
+    async fn follow(&self, client: &Client, id: &str) -> Result<()> {
+        let mut shown = BTreeSet::new();
+        let showing = async {
+            loop {
+                // The operation's follower reports an unavailable cluster.
+                let _ = self.show_failures(client, id, &mut shown).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        };
+        let result = tokio::select! {
+            result = operation::follow_unless_quiet(client, id, self.is_quiet) => result,
+            () = showing, if !self.is_quiet => unreachable!("the loop has no end"),
+        };
+        if result.is_err() {
+            let _ = self.show_failures(client, id, &mut shown).await;
+        }
+        result
+    }
+
+    /// Shows the log of each service's first failure during an operation.
+    async fn show_failures(
+        &self,
+        client: &Client,
+        id: &str,
+        shown: &mut BTreeSet<String>,
+    ) -> Result<()> {
+        let operation: OperationStatus =
+            client.get(&format!("/bramble/operations/{id}"), &Query::new()).await?;
+        for task in ps::tasks(client, &[format!("label={STACK_LABEL}={}", self.name)]).await? {
+            if task.status.state == "failed"
+                && task.created_at >= operation.created_at
+                && shown.insert(task.service_id.clone())
+            {
+                show_log(client, task).await;
             }
         }
-        let stays = match new.as_slice() {
-            [] => String::new(),
-            new => format!("; new services were kept: {}", new.join(", ")),
-        };
-        if changed.is_empty() {
-            return Ok(format!("no previous version to roll back to{stays}"));
-        }
-        let stuck = wait_for_all(client, &changed, self.is_quiet).await?;
-        if let Some(stuck) = stuck.first() {
-            bail!("the previous version also failed to converge: {}", stuck.reason);
-        }
-        Ok(format!("rolled back to the previous version{stays}"))
+        Ok(())
     }
 }
 
-/// Whether a service was changed since. New content of a secret rolls it out, too.
-fn is_changed(before: &Service, now: &Service) -> bool {
-    let began = |of: &Service| of.update_status.as_ref().and_then(|it| it.started_at.clone());
-    // A second rollback would restore the version that failed.
-    let is_rolled_back =
-        now.update_status.as_ref().is_some_and(|it| it.state.starts_with("rollback"));
-    if is_rolled_back && before.spec == now.spec {
-        return false;
-    }
-    now.previous_spec.is_some() && (before.spec != now.spec || began(before) != began(now))
+/// The API path of an action on a stack.
+pub(super) fn path(stack: &str, action: &str) -> String {
+    format!("/bramble/stacks/{}/{action}", escape(stack))
 }
 
 /// Shows what the newest task of a service that has run said last. It is help, and no error if it fails.
@@ -105,7 +142,12 @@ async fn show_last_lines(client: &Client, service: &str) {
     };
     let newest =
         tasks.filter(has_failed).max_by(|one, other| one.created_at.cmp(&other.created_at));
-    let Some(task) = newest else { return };
+    if let Some(task) = newest {
+        show_log(client, task).await;
+    }
+}
+
+async fn show_log(client: &Client, task: types::task::Task) {
     eprintln!("last log lines of {}:", task.name);
     if let Err(error) = Logs::last_lines(task.id, LAST_LINES).run(client).await {
         eprintln!("warning: failed to read the logs: {error:#}");

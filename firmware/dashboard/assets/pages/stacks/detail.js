@@ -42,8 +42,10 @@ export function StackPage({ name, tab }) {
       <${Operations} operations=${operations} />
       ${isExpected ? html`<${Loading} />` : missing}`;
   }
-  /** @type {(revision: number) => Promise<void>} */
-  const planRollback = async (revision) => {
+  /** @type {(chosen?: number) => Promise<void>} */
+  const planRollback = async (chosen) => {
+    const earlier = chosen ? [] : (await get(url`/bramble/stacks/${name}/history`)).slice(0, -1);
+    const revision = chosen ?? earlier.findLast((row) => row.Outcome !== 'failed')?.Revision;
     const query = { revision, base: revisionOf(name) };
     const plan = await get(url`/bramble/stacks/${name}/rollback-plan`, { query: { revision } });
     const apply = () => track(name, 'Rollback', () => post(url`/bramble/stacks/${name}/rollback`, null, { query }));

@@ -1,7 +1,7 @@
 // The stored revisions of a stack.
 
 import { get, url } from '../../lib/api.js';
-import { imageName, shortId } from '../../lib/format.js';
+import { capitalize, imageName, shortId } from '../../lib/format.js';
 import { href } from '../../lib/router.js';
 import { Ago, Button, Card, Dialog, Empty, Facts, html, Resource, Table, Tag } from '../../ui.js';
 import { useResource, useState } from '../../ui.js';
@@ -12,7 +12,7 @@ import { Workspace } from './workspace.js';
 /**
  * @typedef {import('../../lib/types.js').View} View
  * @typedef {{Revision: number, CreatedAt: string, Restores: number | null, Size: number,
- *   Images: Record<string, string>}} Revision
+ *   Images: Record<string, string>, Outcome?: string, Error?: string | null}} Revision
  */
 
 /**
@@ -34,6 +34,7 @@ export function History({ name, onRollBack }) {
     { title: 'Revision', cell: title },
     { title: 'Deployed', cell: (row) => html`<${Ago} time=${row.CreatedAt} />` },
     { title: 'Change', cell: (row) => summarize(row, history.data.find((it) => it.Revision === row.Revision - 1)) },
+    { title: 'Outcome', cell: (row) => [capitalize(row.Outcome ?? 'unknown'), row.Error].filter(Boolean).join(': ') },
     { title: 'Actions', actions: true, cell: actions },
   ];
   const empty = html`<${Empty} icon="history" title="No revisions">

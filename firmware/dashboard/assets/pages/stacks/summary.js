@@ -23,7 +23,7 @@ import { lacksFiles, revisionOf } from './progress.js';
 const MAX_EXPLAINED = 3;
 
 /**
- * @param {{name: string, onRollBack?: (revision: number) => Promise<void>}} props
+ * @param {{name: string, onRollBack?: () => Promise<void>}} props
  * @returns {View}
  */
 export function Summary({ name, onRollBack }) {
@@ -32,7 +32,7 @@ export function Summary({ name, onRollBack }) {
   // A rollback does not help a service that only waits for its node.
   const hasFailed = failing.some((service) => problemsOf(service.id).some((problem) => problem.kind !== 'degraded'));
   const rollBack = onRollBack && hasFailed && revisionOf(name) > 1
-    && html`<${Button} small icon="undo-2" onClick=${() => onRollBack(revisionOf(name) - 1)}>Roll back<//>`;
+    && html`<${Button} small icon="undo-2" onClick=${() => onRollBack()}>Roll back<//>`;
   const isRunning = failing.length === 0 && services.some((service) => service.running > 0);
   return html`
     ${failing.length > 0 && html`<${Card} title="Needs attention" actions=${rollBack}><div class="column">
