@@ -38,6 +38,7 @@ pub(crate) fn postgres() -> ImageBuilder {
         .folder("/var/lib/postgresql/data", 0o755)
         .env(&format!("BIN={}/bin", home.display()))
         .env("PGDATA=/var/lib/postgresql/data/pgdata")
+        .expose("5432/tcp")
         .stop_signal("SIGINT")
         .command(["/entrypoint"])
 }
@@ -52,6 +53,7 @@ pub(crate) fn mariadb() -> ImageBuilder {
         .file("/entrypoint", text(include_str!("images/mariadb.sh")), 0o755)
         .folder("/run/mysqld", 0o1777)
         .folder("/var/lib/mysql", 0o755)
+        .expose("3306/tcp")
         .command(["/entrypoint"])
 }
 

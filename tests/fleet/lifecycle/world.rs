@@ -12,6 +12,7 @@ use std::{
 };
 
 use bramble_simulation::Random;
+use bramble_tests::figures;
 use jiff::Timestamp;
 use serde_json::Value;
 use tempfile::TempDir;
@@ -298,6 +299,11 @@ impl Drop for World {
                 self.seed,
                 self.sequence.join(" ")
             );
+            let seconds = figures::length("BRAMBLE_LIFECYCLE_HOLD", 0);
+            if seconds > 0 {
+                println!("the lab stays up for {seconds} s in {}", self.lab().folder().display());
+                thread::sleep(Duration::from_secs(seconds));
+            }
         }
     }
 }
