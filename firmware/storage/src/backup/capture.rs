@@ -91,11 +91,10 @@ impl Backups {
         let producer = Producer { has_written: Arc::default(), outcome };
         let has_written = Arc::downgrade(&producer.has_written);
         spawn_thread(move || {
-            let mut watched =
-                Watched { output: Compressor::new(&mut writer, compression), has_written };
-            let written = write(&mut watched).and_then(|()| {
-                watched.output.finish().map(drop).map_err(cannot("write the backup"))
-            });
+            let mut output = Compressor::new(&mut writer, compression);
+            let written = write(&mut Watched { output: &mut output, has_written });
+            let written = written
+                .and_then(|()| output.finish().map(drop).map_err(cannot("write the backup")));
             let closed = writer.close(written.map_err(|error| error.to_string()));
             let _ = finished.send(closed.map_err(BackupError::Failed));
         })?;

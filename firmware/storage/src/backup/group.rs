@@ -21,7 +21,7 @@ use super::{
     repository::{Deposit, StoredBackup},
     source::Source,
     spool::SpoolReader,
-    state::Turn,
+    state::Activity,
     target,
 };
 
@@ -68,7 +68,7 @@ impl Backups {
     ) -> Result<BTreeMap<VolumeId, StoredBackup>> {
         self.check_target(&sources, target).await?;
         let moment = self.plan_moment(sources.clone(), participant).await?;
-        let mut turns = self.take_turns(&moment, &[Turn::Store, Turn::Read]).await?;
+        let mut locks = self.lock_volumes(&moment, &[Activity::Store, Activity::Read]).await?;
         // These come first, so that the newest backup is one that restores.
         let mut extras = Ok(());
         for dump in &moment.extra_dumps {
@@ -83,7 +83,7 @@ impl Backups {
         let (output, mut streams) = mpsc::channel(deposits.len().max(1));
         let reading = async {
             self.read_group(&moment, &output).await?;
-            turns.retain(|(kind, _)| *kind == Turn::Store);
+            locks.retain(|(kind, _)| *kind == Activity::Store);
             Ok::<_, BackupError>(())
         };
         let storing = async {

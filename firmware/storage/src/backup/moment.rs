@@ -21,11 +21,11 @@ use super::{
     error::{BackupError, Result, cannot},
     source::Source,
     spool::SpoolReader,
-    state::Turn,
+    state::Activity,
 };
 
 /// How long a backup waits for another backup of the same volume.
-const TURN_TIMEOUT: Duration = Duration::from_secs(1_800);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// How long a volume's disk may take to respond.
 pub(super) const DISK_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -54,8 +54,8 @@ pub(super) struct Paused {
     holds: BTreeMap<PathBuf, HeldVolume>,
 }
 
-/// The turns that a backup has taken.
-pub(super) type Turns = Vec<(Turn, OwnedMutexGuard<()>)>;
+/// The locks that a backup has taken.
+pub(super) type Locks = Vec<(Activity, OwnedMutexGuard<()>)>;
 
 impl Backups {
     /// The name of a volume that this node can read.
@@ -116,26 +116,26 @@ impl Backups {
 
     /// Waits for other backups of the volumes. Locks are taken in the order of nodes, kinds and
     /// volumes, so two backups of one application cannot deadlock.
-    pub(super) async fn take_turns(&self, moment: &Moment, kinds: &[Turn]) -> Result<Turns> {
+    pub(super) async fn lock_volumes(&self, moment: &Moment, kinds: &[Activity]) -> Result<Locks> {
         let participant = moment.participant.as_ref();
         let (rank, nodes) = participant.map_or((0, 1), |own| (own.rank, own.nodes));
         let sources = moment.files.iter().chain(moment.dumps.iter().map(|dump| &dump.source));
         let names: BTreeMap<_, _> = sources.map(|source| (source.id, &source.name)).collect();
         self.reach(participant, rank + 1).await?;
-        let mut turns = Turns::new();
+        let mut locks = Locks::new();
         for kind in kinds {
             for (id, name) in &names {
-                let turn = timeout(TURN_TIMEOUT, self.state.exclusive(*id, *kind)).await;
+                let turn = timeout(LOCK_TIMEOUT, self.state.exclusive(*id, *kind)).await;
                 let busy = format!("another backup of volume {name} is still running");
-                turns.push((*kind, turn.map_err(|_| BackupError::Unavailable(busy))?));
+                locks.push((*kind, turn.map_err(|_| BackupError::Unavailable(busy))?));
             }
         }
         self.reach(participant, nodes + 1).await?;
-        Ok(turns)
+        Ok(locks)
     }
 
     /// Pauses the users of the files, and sends each dump to `output`, which must have room for all.
-    /// It follows [`Self::take_turns`].
+    /// It follows [`Self::lock_volumes`].
     pub(super) async fn pause(
         &self,
         moment: &Moment,

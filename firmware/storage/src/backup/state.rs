@@ -34,15 +34,15 @@ pub struct BackupState {
     pub(super) status_changed: Notify,
     /// Held while statuses are computed, so that older ones never overwrite newer ones.
     pub(super) reviewing: AsyncMutex<()>,
-    running: Mutex<BTreeMap<(VolumeId, Turn), TurnLock>>,
+    running: Mutex<BTreeMap<(VolumeId, Activity), ActivityLock>>,
 }
 
-type TurnLock = Arc<AsyncMutex<()>>;
+type ActivityLock = Arc<AsyncMutex<()>>;
 
 /// What only one backup of a volume may do at a time. The two are separate, so that a hung target
 /// does not block off-site backups.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Turn {
+pub(super) enum Activity {
     /// Writing to a target.
     Store,
     /// Reading the volume.
@@ -149,12 +149,16 @@ impl BackupState {
         }
     }
 
-    /// Waits until no other backup of the volume has the turn.
-    pub(super) async fn exclusive(&self, volume: VolumeId, turn: Turn) -> OwnedMutexGuard<()> {
+    /// Waits until no other backup of the volume performs the activity.
+    pub(super) async fn exclusive(
+        &self,
+        volume: VolumeId,
+        activity: Activity,
+    ) -> OwnedMutexGuard<()> {
         let turn = {
             let mut running = lock(&self.running);
             running.retain(|_, turn| Arc::strong_count(turn) > 1);
-            Arc::clone(running.entry((volume, turn)).or_default())
+            Arc::clone(running.entry((volume, activity)).or_default())
         };
         turn.lock_owned().await
     }

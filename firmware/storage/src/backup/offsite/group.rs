@@ -20,7 +20,7 @@ use crate::backup::{
     moment::{Moment, replaced},
     source::Source,
     spool::SpoolReader,
-    state::Turn,
+    state::Activity,
 };
 
 impl Backups {
@@ -54,9 +54,9 @@ impl Backups {
         let dumped = merge_dumps(&mut moment);
         let (output, streams) = mpsc::channel(dumped.len().max(1));
         let pause = async {
-            let turns = self.take_turns(&moment, &[Turn::Read]).await?;
+            let locks = self.lock_volumes(&moment, &[Activity::Read]).await?;
             let paused = self.pause(&moment, max_pause, Compression::None, &output).await?;
-            Ok::<_, BackupError>((paused, turns))
+            Ok::<_, BackupError>((paused, locks))
         };
         let has_saved_files = AtomicBool::new(moment.files.is_empty());
         let files = async {

@@ -13,6 +13,7 @@ use super::{Loader, RestoreInput};
 use crate::backup::{
     context::Backups,
     error::{BackupError, Result},
+    state::Activity,
 };
 
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(15);
@@ -39,7 +40,7 @@ impl Backups {
             .state
             .exclusive(
                 VolumeId::derive(self.cluster.node(), &volume.part.name, u64::MAX),
-                crate::backup::state::Turn::Store,
+                Activity::Store,
             )
             .await;
         let held = volume.hold().await?;
