@@ -1,13 +1,13 @@
 //! Which service loads a dump, which volumes that changes, and whether the load succeeded.
 
 use bramble_cluster::{
-    BACKUP_COMMAND_LABEL, BACKUP_RESTORE_LABEL, ClusterState, DataSource, Labels, Service, Slot,
+    BACKUP_COMMAND_LABEL, BACKUP_DUMPS_LABEL, BACKUP_RESTORE_LABEL, ClusterState, DataSource,
+    Labels, Service, Slot,
     operation::{RestorePart, RestoreSource},
 };
 
 use super::request::{part_for, slot_volume, users};
-
-const BACKUP_DUMPS_LABEL: &str = "bramble.backup.dumps";
+use crate::backup::dumped_names;
 
 /// The command in a volume's label, or else in its service's. An empty label turns it off.
 pub fn command<'a>(volume: &'a Labels, service: &'a Labels, label: &str) -> Option<&'a str> {
@@ -65,7 +65,7 @@ pub(super) fn assign_loaders(
             let volume = slot_volume(state, service, slot, &source.name);
             let other = part_for(state, &source.name, volume, RestoreSource::SharedDump);
             let holds_database = match service.spec.labels.get(BACKUP_DUMPS_LABEL) {
-                Some(list) => is_listed(list, &source),
+                Some(_) => dumped_names(state, service, slot).contains(&source.name),
                 // A lost volume is never replaced by an empty one on a guess.
                 None => other.existing.is_some() && users(state, &other).len() == 1,
             };
@@ -78,11 +78,6 @@ pub(super) fn assign_loaders(
         }
     }
     Ok(())
-}
-
-fn is_listed(list: &str, source: &DataSource<'_>) -> bool {
-    let mut entries = list.split(',').map(|entry| entry.trim().trim_end_matches('/'));
-    entries.any(|entry| entry == source.name || entry == source.mount.target.trim_end_matches('/'))
 }
 
 fn written<'a>(

@@ -8,7 +8,10 @@ use bramble_cluster::{
 };
 
 use super::request::{origin, part_for, slot_volume, users};
-use crate::{scheduler::filter::meets, volumes::best_node_for};
+use crate::{
+    backup::protection::{is_beside, target_of},
+    scheduler::filter::meets,
+};
 
 /// Chooses a node where the part's services can run and will find their other volumes. `placed` has
 /// the earlier parts of the request.
@@ -26,7 +29,8 @@ pub(super) fn choose(
         });
         local.is_none() && !placed.iter().any(|other| other.node == node.id && other.name == *name)
     };
-    let mut ready = state.task_nodes().filter(|node| node.status.state == NodeState::Ready);
+    let mut ready =
+        state.task_nodes().filter(|node| node.status.state == NodeState::Ready && node.has_disk());
     if let Some(id) = chosen {
         let host = state.hostname(id);
         return match ready.find(|node| node.id == id) {
@@ -44,13 +48,13 @@ pub(super) fn choose(
             && is_free(node)
             && services.values().all(|service| meets(node, &service.spec.task))
     });
-    let preferred = lost.and_then(|lost| best_node_for(state, lost));
+    let target = lost.and_then(|lost| target_of(state, lost));
     let best = suitable.min_by_key(|node| {
         (
             !companions.contains(&node.id),
             lost.is_none_or(|lost| lost.hostname != node.description.hostname),
             matches!(&part.source, RestoreSource::Stored { holder, .. } if *holder == node.id),
-            preferred != Some(node.id),
+            target.as_ref().is_some_and(|target| is_beside(state, node, target)),
             state.running_on(node.id) + placed.iter().filter(|other| other.node == node.id).count(),
         )
     });
