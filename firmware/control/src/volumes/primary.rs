@@ -63,7 +63,12 @@ pub(super) async fn create(
     let result = converted.await;
     if result.is_err()
         && record(control, name).is_none()
-        && let Err(error) = super::remove(control, name, true).await
+        && let Err(error) = super::remove(
+            control,
+            name,
+            super::RemoveOptions { force: true, delete_backups: false },
+        )
+        .await
     {
         tracing::warn!(name, %error, "failed to remove a volume that could not be replicated");
     }
