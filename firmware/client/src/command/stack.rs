@@ -31,7 +31,7 @@ use super::{
     ps::{self, TaskFormat},
     service::{self, WaitOptions},
 };
-use crate::api::{Client, Query};
+use crate::api::Client;
 
 /// Stacks: whole applications from Compose files.
 #[derive(Debug, Subcommand)]
