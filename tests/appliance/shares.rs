@@ -61,6 +61,7 @@ fn services_keep_their_data_on_a_disk_station_and_backups_go_there() {
     }
     let backups = || {
         let found = fs::read_dir(station.share().join("backups")).into_iter().flatten().flatten();
+        let found = found.filter(|entry| !entry.file_name().to_string_lossy().starts_with('.'));
         found.map(|entry| entry.path()).collect::<Vec<_>>()
     };
     observer.wait("both volumes are backed up", || {

@@ -91,6 +91,26 @@ def remove_volume(ui: Dashboard, name: str, loss: str) -> None:
     expect(ui.page.get_by_role("heading", level=1)).to_have_text("Storage")
 
 
+def protection(ui: Dashboard) -> None:
+    volume = {"Name": "exposed", "Labels": {"bramble.backup.to": "board1/safe:"}}
+    ui.api("POST", "/bramble/volumes?node=board2", volume)
+
+    def is_tracked() -> bool:
+        return any(listed["Name"] == "exposed" and listed["ID"] for listed in ui.api("GET", "/bramble/volumes"))
+
+    ui.wait("the volume is tracked", is_tracked)
+    ui.page.reload()
+    ui.page.get_by_role("link", name="exposed", exact=True).click()
+    ui.menu("Actions for exposed", "Move to node")
+    expect(ui.dialog.locator("option:checked")).to_have_text("board3")
+    ui.dialog.get_by_label("Destination").select_option(label="board1")
+    expect(ui.dialog).to_contain_text("Losing board1 would lose both")
+    ui.confirm("Move")
+    expect(ui.page.get_by_text("is on the same disk")).to_be_visible()
+    ui.open("#/storage")
+    remove_volume(ui, "exposed", "All files of exposed")
+
+
 def volumes(ui: Dashboard) -> None:
     ui.deploy("depot", COMPOSE)
     ui.open("#/storage")
@@ -126,6 +146,7 @@ def volumes(ui: Dashboard) -> None:
     ui.open("#/storage")
     remove_volume(ui, VOLUME, f"All files of {VOLUME}")
     remove_volume(ui, "depot-backups", "of other volumes")
+    protection(ui)
 
 
 def download_cluster_backup(ui: Dashboard) -> tuple[bytes, bytes]:

@@ -50,7 +50,7 @@ fn is_warned(lab: &Lab) -> bool {
 #[test]
 fn only_surviving_backups_count_and_no_prune_deletes_them() {
     let lab = with_one_manager(2);
-    lab.docker(1, &["run", "--name=base", "busybox", "touch", "/database"]);
+    lab.docker(1, &["run", "--name=base", "busybox", "sh", "-c", ": > /database"]);
     lab.docker(1, &["commit", "base", "database"]);
     deploy(&lab, &format!("{WEB}{DB}"));
     assert_eq!(node_of(&lab, "shop_db", &[]), 2, "new data avoids the node with its backups");
@@ -71,6 +71,7 @@ fn only_surviving_backups_count_and_no_prune_deletes_them() {
 
     backups_outlive_their_stack(&lab);
     every_form_of_target_is_checked(&lab);
+    a_node_without_its_disk_stores_nothing(&lab);
 }
 
 fn a_move_changes_the_verdict(lab: &Lab) {
@@ -142,4 +143,19 @@ fn every_form_of_target_is_checked(lab: &Lab) {
         volume(lab, &format!("accept-target {target} --node board1"));
         volume(lab, &format!("backup {name} --now"));
     }
+}
+
+fn a_node_without_its_disk_stores_nothing(lab: &Lab) {
+    // An appliance creates this file when it runs from memory.
+    fs::write(lab.folder().join("1/data/diskless"), "").unwrap();
+    lab.kill(1);
+    lab.start(1);
+    lab.wait("the node reports it", || {
+        lab.get(1, "/nodes").unwrap_or_default().to_string().contains("board.diskless")
+    });
+    assert!(try_volume(lab, "create new").unwrap_err().contains("no usable data partition"));
+    lab.docker(1, &["service", "create", "-d", "--name=late", "--mount=src=new,dst=/n", "busybox"]);
+    lab.wait("the task waits", || {
+        both(&lab.try_bramble(&["why", "late"])).contains("cannot use the data partition")
+    });
 }

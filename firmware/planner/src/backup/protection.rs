@@ -6,7 +6,7 @@ use bramble_cluster::{
     BACKUP_TARGET_LABEL, BackupTarget, ClusterState, Labels, Medium, Node, NodeId, Volume,
 };
 
-use super::rules::{effective_labels, service_rules};
+use super::rules::{effective_labels, inherited_labels};
 
 /// What fails.
 #[derive(Debug, Clone, Copy)]
@@ -35,7 +35,7 @@ impl Loss<'_> {
 
 /// The backup target of a volume.
 pub fn target_of(state: &ClusterState, volume: &Volume) -> Option<BackupTarget> {
-    let rules = service_rules(state, volume.node);
+    let rules = inherited_labels(state, volume.node);
     labelled_target(&effective_labels(&rules, &volume.copy.name, &volume.copy.labels))
 }
 

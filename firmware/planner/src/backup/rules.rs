@@ -116,7 +116,7 @@ fn rules_of(
 
 /// Among services that share a volume, one with a schedule wins, then a writer, then the first by
 /// name. The dump labels come from the service whose dump stands for the volume.
-fn inherited_labels(state: &ClusterState, node: NodeId) -> ServiceRules {
+pub(super) fn inherited_labels(state: &ClusterState, node: NodeId) -> ServiceRules {
     let mut offers = BTreeMap::<String, BTreeMap<_, Labels>>::new();
     for service in state.services().values() {
         let all = &service.spec.labels;
