@@ -26,7 +26,7 @@ pub(super) struct Revision {
     pub(super) database: &'static str,
     pub(super) has_database: bool,
     pub(super) has_worker: bool,
-    /// The database ignores its stop signal, so it outlives a successor that does not wait for it.
+    /// The database delays its shutdown, so it outlives a successor that does not wait for it.
     pub(super) stops_slowly: bool,
 }
 
@@ -93,7 +93,8 @@ impl Revision {
             *database = self.service("postgres", &mounts);
             database["deploy"]["update_config"]["order"] = json!("start-first");
             if self.stops_slowly {
-                database["stop_signal"] = json!("SIGHUP");
+                let script = "trap 'sleep 1.5; kill -INT $$!; wait' INT; /entrypoint & wait";
+                database["command"] = json!(["sh", "-c", script]);
             }
             if layout.has_dumps {
                 let labels = &mut database["deploy"]["labels"];
