@@ -77,6 +77,10 @@ fn the_command_in_a_plan_carries_the_data_over() {
     project.run("bramble stack deploy b");
     assert_data("b_sql");
 
+    let curl =
+        "curl -s --unix-socket ${DOCKER_HOST#unix://} localhost/bramble/stacks/b/rollback-plan";
+    assert!(project.run(curl).contains("returns to b_data, without the later writes to b_other"));
+
     compose(&project, "web", "volumes: []");
     project.run("bramble stack deploy b --prune");
     project.await_output("bramble volume rm b_other && echo removed", "removed");

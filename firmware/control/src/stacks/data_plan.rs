@@ -15,11 +15,13 @@ use crate::{
     volume_survey::{Query, Survey},
 };
 
-/// Names each mount that loses its data, with the command that carries the data over.
+/// Names each mount that loses its data, with the command that carries the data over. For a
+/// rollback, also names those that return to a volume with older files.
 pub(super) async fn warnings(
     control: &Control,
     state: &ClusterState,
     deployment: &StackDeployment,
+    is_rollback: bool,
 ) -> Vec<String> {
     let changes = mount_changes(state, deployment);
     if changes.is_empty() {
@@ -28,7 +30,7 @@ pub(super) async fn warnings(
     let names = changes.iter().filter_map(|change| Some(&change.new.as_ref()?.name));
     let paths = names.filter(|name| name.starts_with('/')).map(Into::into).collect();
     let survey = Survey::take(control, &Query { paths, ..Query::default() }).await;
-    let inventory = Inventory { state, survey };
+    let inventory = Inventory { state, survey, is_rollback };
     changes.iter().filter_map(|change| inventory.describe(change)).collect()
 }
 
@@ -92,6 +94,7 @@ fn copies<'a>(state: &'a ClusterState, name: &str) -> Vec<&'a Volume> {
 struct Inventory<'a> {
     state: &'a ClusterState,
     survey: Survey,
+    is_rollback: bool,
 }
 
 impl Inventory<'_> {
@@ -121,7 +124,16 @@ impl Inventory<'_> {
             ));
         };
         let (has_files, is_whole) = (self.may_have_files(&new.name), *old_subpath == new.subpath);
-        if (has_files && (is_whole || new.subpath.is_empty())) || is_same_directory(old, new) {
+        if is_same_directory(old, new) {
+            return None;
+        }
+        let destination = join(&new.name, new.subpath);
+        if has_files && self.is_rollback {
+            return Some(format!(
+                "{service}: {target} returns to {destination}, without the later writes to {source}"
+            ));
+        }
+        if has_files && (is_whole || new.subpath.is_empty()) {
             return None;
         }
         let condition = if has_files || new.device.is_some() { "may be" } else { "starts" };
@@ -131,9 +143,8 @@ impl Inventory<'_> {
             true => "before this deployment, ",
         };
         Some(format!(
-            "{service}: {target} {condition} empty in {}, and the earlier data stays in {source}. To \
-             carry it over, {moment}run `{}` and then deploy",
-            join(&new.name, new.subpath),
+            "{service}: {target} {condition} empty in {destination}, and the earlier data stays in \
+             {source}. To carry it over, {moment}run `{}` and then deploy",
             self.commands(change, new).join(" && ")
         ))
     }

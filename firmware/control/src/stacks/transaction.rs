@@ -42,7 +42,7 @@ pub async fn submit(
     leader::run_unlocked(control, call.with_credentials(credentials.as_ref()), async {
         let transaction = Transaction::plan(control, name, request.clone(), credentials).await?;
         if is_check {
-            Ok(transaction.with_data_warnings().await.accepted)
+            Ok(transaction.with_data_warnings(false).await.accepted)
         } else {
             transaction.commit().await
         }
@@ -163,8 +163,9 @@ impl<'a> Transaction<'a> {
     }
 
     /// Adds a warning for each mount that loses its data.
-    pub(super) async fn with_data_warnings(mut self) -> Self {
-        let warnings = data_plan::warnings(self.control, &self.state, &self.deployment).await;
+    pub(super) async fn with_data_warnings(mut self, is_rollback: bool) -> Self {
+        let warnings =
+            data_plan::warnings(self.control, &self.state, &self.deployment, is_rollback).await;
         self.accepted.warnings.extend(warnings);
         self
     }
@@ -174,7 +175,7 @@ impl<'a> Transaction<'a> {
         let outages =
             data_plan::require_volumes(self.control, &self.state, &self.deployment).await?;
         self.accepted.warnings.extend(outages);
-        Ok(self.with_data_warnings().await)
+        Ok(self.with_data_warnings(true).await)
     }
 
     /// Proposes the deployment. Once it is in the log, it needs neither the client nor this leader.
