@@ -20,7 +20,7 @@ pub(crate) fn directory(node: u8, volume: &str) -> String {
 pub(crate) fn assert_same(found: &str, expected: &str) {
     let only = |first: &str, second: &str| {
         let lines = first.lines().filter(|line| !second.contains(line));
-        lines.collect::<Vec<_>>().join("\n")
+        lines.take(20).collect::<Vec<_>>().join("\n")
     };
     let (extra, missing) = (only(found, expected), only(expected, found));
     assert!(found == expected, "found:\n{extra}\nexpected:\n{missing}");

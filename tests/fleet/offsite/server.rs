@@ -48,7 +48,12 @@ impl RestSite {
 
     /// Lasts until the node restarts.
     pub(crate) fn set_resolver(&self) {
-        self.site.project.write("../1/resolv.conf", "nameserver 10.67.0.200\n");
+        let project = &self.site.project;
+        project.write("resolv.conf", "nameserver 10.67.0.200\n");
+        let node = project.lab.keeper(1);
+        project.run(&format!(
+            "nsenter --mount --target {node} mount --bind $PWD/resolv.conf /etc/resolv.conf"
+        ));
     }
 
     /// A file of the server, which the shell sees in `disk`.

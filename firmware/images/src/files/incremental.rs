@@ -198,8 +198,9 @@ fn write(packer: &mut Packer<'_, impl Write>, visit: &Visit<'_>) -> Result<(), F
 }
 
 /// GNU tar's "dumpdir": each name between a type letter and a NUL byte, and a final NUL byte.
+/// GNU tar needs the names sorted, or it deletes files that are listed.
 fn listing(directory: &Level) -> rustix::io::Result<Vec<u8>> {
-    let (directory, mut listing) = (directory.entries.fd()?, Vec::new());
+    let (directory, mut names) = (directory.entries.fd()?, BTreeMap::new());
     for entry in Dir::read_from(directory)? {
         let entry = entry?;
         let (name, mut kind) = (entry.file_name(), entry.file_type());
@@ -208,9 +209,13 @@ fn listing(directory: &Level) -> rustix::io::Result<Vec<u8>> {
             kind = FileType::from_raw_mode(stat.st_mode);
         }
         if kind != FileType::Socket && !matches!(name.to_bytes(), b"." | b"..") {
-            listing.push(if kind.is_dir() { b'D' } else { b'Y' });
-            listing.extend_from_slice(name.to_bytes_with_nul());
+            names.insert(name.to_owned(), if kind.is_dir() { b'D' } else { b'Y' });
         }
+    }
+    let mut listing = Vec::new();
+    for (name, letter) in names {
+        listing.push(letter);
+        listing.extend_from_slice(name.as_bytes_with_nul());
     }
     listing.push(0);
     Ok(listing)

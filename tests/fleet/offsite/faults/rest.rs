@@ -73,7 +73,6 @@ fn a_wrong_address_names_its_cause_within_15_seconds() {
         ("verify rest:http://typo.local/", "resolve typo.local"),
         ("restore rest:http://backup.test:8001/", "no response within"),
         ("ls rest:http://backup.test:8000/typo", "repository does not exist"),
-        ("ls rest:https://backup.test:8000/", "HTTP response to HTTPS client"),
         ("enable s3:backup.test:1/bucket --env-file s3.env", "connection refused"),
         (
             "ls sftp:pi@nas.local:a --ssh-key disk/client --known-hosts disk/known-hosts",

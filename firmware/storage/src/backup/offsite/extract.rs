@@ -27,6 +27,7 @@ pub(in crate::backup) async fn extract(
     let (path, mut snapshots) = (snapshot_path(volume.id), volume.snapshots());
     let base = snapshots.next().unwrap_or_default();
     let target = if volume.form == Form::File { "/volumes" } else { &path };
+    let setup = &for_speed(setup.clone());
     let restic = Restic::start(setup, vec![bind(staging, target.to_owned(), false)]).await?;
     let mut warnings = restic.restore(base, &path).await?;
 
@@ -49,4 +50,15 @@ pub(in crate::backup) async fn extract(
         warnings.extend(applied.await?);
     }
     Ok(warnings)
+}
+
+/// Backups run in the background, but an application waits for its restore. restic therefore gets
+/// more CPUs, and collects garbage eagerly only above half of its memory.
+fn for_speed(mut setup: ResticSetup) -> ResticSetup {
+    let cpus = std::thread::available_parallelism().map_or(1, |cpus| cpus.get().min(4));
+    let memory = setup.repository.memory_bytes / 2;
+    for (name, value) in [("GOMAXPROCS", cpus as u64), ("GOGC", 200), ("GOMEMLIMIT", memory)] {
+        setup.repository.environment.entry(name.to_owned()).or_insert_with(|| value.to_string());
+    }
+    setup
 }
