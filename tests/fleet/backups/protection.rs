@@ -99,7 +99,7 @@ fn a_rollback_follows_a_prune(lab: &Lab) {
 }
 
 fn backups_outlive_their_stack(lab: &Lab) {
-    lab.docker(1, &["stack", "rm", "shop"]);
+    lab.docker(1, &["service", "rm", "shop_db", "shop_web"]);
     // This node has no record of the backups in `copied`.
     volume(lab, "create copied");
     volume(lab, "create unused");
