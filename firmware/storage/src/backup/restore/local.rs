@@ -130,7 +130,7 @@ impl Backups {
         containers.sort_by_key(|container| !container.is_running());
         let mut loaders = containers.iter().map(|container| Loader {
             spec: container.effective_spec(),
-            image: container.image_id,
+            image: container.image,
             files: Vec::new(),
             names: vec![container.name.clone()],
             restore: restore.to_owned(),
