@@ -187,6 +187,11 @@ impl Replacement {
         self.has(SWITCHING)
     }
 
+    /// Whether the staging directory may hold the previous files.
+    pub fn may_hold_previous(&self) -> io::Result<bool> {
+        Ok(self.has(SWITCHING)? && !self.has(UNDONE)?)
+    }
+
     /// Puts the staged files in place. No container may be using the volume.
     pub(crate) fn switch(&self) -> io::Result<()> {
         if self.has(UNDONE)? {

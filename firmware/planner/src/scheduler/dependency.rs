@@ -14,15 +14,14 @@ pub(super) fn missing(state: &ClusterState, service: &Service) -> Option<String>
     if state.tasks_of(service.id).any(|task| has_started(service, task)) {
         return None;
     }
+    // A service that ran without a dependency before a restore does not wait for it afterwards.
+    let is_resuming = service.resumed > service.spec_version;
     needed.split_whitespace().find_map(|needed| {
         let (name, condition) = needed.split_once('=').unwrap_or((needed, "started"));
         let Some(other) = state.service_by_name(name) else {
-            return Some(format!("waits for {name}, which does not exist"));
+            return (!is_resuming).then(|| format!("waits for {name}, which does not exist"));
         };
-        // The service ran without it before the restore.
-        if service.resumed > service.spec_version
-            && other.spec.mode == (ServiceMode::Replicated { replicas: 0 })
-        {
+        if is_resuming && other.spec.mode == (ServiceMode::Replicated { replicas: 0 }) {
             return None;
         }
         let mut tasks = state.tasks_of(other.id);

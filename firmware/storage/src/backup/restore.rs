@@ -137,7 +137,15 @@ impl StagedVolume {
     /// Restarts the standalone containers, and deletes the files that are not in place.
     pub async fn clean(&self, is_committed: bool) -> Result<()> {
         let restarted = self.restart_users().await;
-        self.on_disk("delete the staging directory", |staging| {
+        self.on_disk("delete the staging directory", move |staging| {
+            // A cluster that was recovered from an outdated log may not know of the switch.
+            if !is_committed && staging.may_hold_previous()? {
+                let path = staging.files();
+                return Err(io::Error::other(format!(
+                    "{} may hold the previous files",
+                    path.display()
+                )));
+            }
             // First, so that no late job takes what remains for a whole backup.
             bramble_durable::remove_file(&staging.file(STAGED))?;
             staging.discard()
