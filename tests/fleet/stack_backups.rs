@@ -136,6 +136,10 @@ fn rows_and_files_on_two_nodes_agree_and_only_complete_backups_are_listed() {
 
     project.run("bramble stack stop shop");
     project.lab.wait("the database stops", || project.lab.container_processes(1).is_empty());
+    assert!(
+        !project.lab.get(1, "/bramble/storage").unwrap().to_string().contains(r#""IsDumped":true"#)
+    );
+    project.refused("bramble volume backup shop_rows --to rows.dump.zst", "is saved as files");
     let third = project.run("bramble stack backup shop");
     let rows = file_of(&manifest(&project, &third), "shop_rows");
     assert!(rows.ends_with(".tar.zst") && read(&project, &rows).contains("row\n"));
@@ -183,6 +187,12 @@ volumes: {{rows: {{}}, photos: {{}}}}"
         assert!(read(&project, &file_of(&saved, volume)).contains(text), "{volume}");
     }
     assert_eq!(read(&project, &format!("{TARGET}/*.dump.zst")), "dumped\n");
+    project.run(
+        "docker service update -d --label-add bramble.backup.command=false \
+         --label-add bramble.backup=@yearly --label-add bramble.backup.to=other: shop_db",
+    );
+    project.refused("bramble volume backup shop_rows --now", "its files were saved, but");
+    assert!(project.run("bramble volume backups shop_rows -q --from other:").ends_with(".tar.zst"));
     assert_eq!(
         saved["Spec"]["Services"][0]["TaskTemplate"]["Networks"][0]["Target"],
         "shop_default"

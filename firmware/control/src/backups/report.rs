@@ -37,12 +37,15 @@ pub const LOCAL_ROUTE: &str = "/bramble/storage/local";
 pub struct LocalReport {
     bind_sizes: BTreeMap<String, u64>,
     warnings: BTreeMap<String, String>,
+    /// The volumes that are saved as files, because no container can run their dump command.
+    idle_databases: BTreeSet<String>,
 }
 
 /// This node's part of the report.
 pub async fn local(control: &Arc<Control>) -> LocalReport {
     let bind_sizes = super::local(control).bind_sizes().await;
-    LocalReport { bind_sizes, warnings: control.backups.warnings_by_volume() }
+    let idle_databases = super::local(control).idle_databases().await;
+    LocalReport { bind_sizes, idle_databases, warnings: control.backups.warnings_by_volume() }
 }
 
 /// Reports on all volumes, from any node. `only` restricts the backups to one location.
@@ -81,7 +84,8 @@ pub async fn all(control: &Arc<Control>, only: Option<BackupTarget>) -> Storage 
             is_available: volume.is_available(),
             needs_restore: volume.needs_restore(&listed),
             schedule: schedule(volume, &labels),
-            is_dumped: labels.get(BACKUP_COMMAND_LABEL).is_some_and(|it| !it.is_empty()),
+            is_dumped: labels.get(BACKUP_COMMAND_LABEL).is_some_and(|it| !it.is_empty())
+                && node.is_none_or(|report| !report.idle_databases.contains(name)),
             latest_backup: latest.map(|index| backups[index].clone()),
             backup_files: named.map(|(file, _)| file.file.clone()).collect(),
             backup_warning: node.and_then(|it| it.warnings.get(name).cloned()),

@@ -2,9 +2,9 @@
 //!
 //! Messages never quote a command, because it may contain a password.
 
-use std::{io::Write, time::Duration};
+use std::{collections::BTreeSet, io::Write, time::Duration};
 
-use bramble_cluster::{BACKUP_TIMEOUT_LABEL, ContainerId};
+use bramble_cluster::{BACKUP_COMMAND_LABEL, BACKUP_TIMEOUT_LABEL, ContainerId};
 use bramble_containers::{ExecIo, ExecRequest, RunningExec};
 use bramble_planner::backup::SERVICE_KEY;
 use bramble_units::{DurationSyntax, format_duration, parse_duration};
@@ -77,6 +77,22 @@ impl Backups {
             return Err(BackupError::Conflict("the backup command wrote nothing".to_owned()));
         };
         Ok(Dump { first, output, process, runtime: Handle::current(), silence, running })
+    }
+
+    /// The names of the volumes that have a dump command and no running container for it.
+    pub async fn idle_databases(&self) -> BTreeSet<String> {
+        let mut names: BTreeSet<_> = self.state.saved().rules.keys().cloned().collect();
+        names.extend(self.engine.volumes().list().await.into_iter().map(|volume| volume.name));
+        let mut idle = BTreeSet::new();
+        for name in names {
+            if let Ok(source) = self.source(&name).await
+                && source.command(BACKUP_COMMAND_LABEL).is_some()
+                && self.container(&source).await.is_none()
+            {
+                idle.insert(name);
+            }
+        }
+        idle
     }
 
     /// A running container that uses the volume, of the labelled service if there is one.

@@ -70,9 +70,9 @@ impl Backups {
         let moment = self.plan_moment(sources.clone(), participant).await?;
         let mut locks = self.lock_volumes(&moment, &[Activity::Store, Activity::Read]).await?;
         // These come first, so that the newest backup is one that restores.
-        let mut extras = Ok(());
+        let mut extras = BTreeMap::new();
         for dump in &moment.extra_dumps {
-            extras = extras.and(self.store_extra_dump(&moment, dump, target).await);
+            extras.insert(dump.source.id, self.store_extra_dump(&moment, dump, target).await);
         }
         let dumps = moment.dumps.iter().map(|dump| (&dump.source, BackupKind::Dump));
         let files = moment.files.iter().map(|source| (source, BackupKind::Files));
@@ -97,9 +97,12 @@ impl Backups {
         for source in &sources {
             if let Some(rule) = rule_for(source, target) {
                 self.record(source, &rule, Ok(&stored[&source.id])).await;
+                if let Some(Err(error)) = extras.get(&source.id) {
+                    self.record_missing_dump(source, error).await;
+                }
             }
         }
-        extras.map(|()| stored)
+        Ok(stored)
     }
 
     /// An unusable target must pause nothing.

@@ -135,7 +135,17 @@ impl Backups {
             self.record(source, rule, Err(error.clone())).await;
         }
         let StoredBackup { name, bytes } = &stored?[&source.id];
-        Ok((rule.target.join(name), *bytes))
+        match self.state.history(source.series).and_then(|history| history.error) {
+            Some(missing_dump) => Err(BackupError::Conflict(missing_dump)),
+            None => Ok((rule.target.join(name), *bytes)),
+        }
+    }
+
+    /// Warns without a retry, because each retry would expire an older archive.
+    pub(super) async fn record_missing_dump(&self, source: &Source, error: &BackupError) {
+        let message = format!("its files were saved, but its dump failed: {error}");
+        self.update_history(source, |history| history.error = Some(message)).await;
+        self.review().await;
     }
 
     pub(super) async fn record(
