@@ -14,9 +14,10 @@ use std::sync::Arc;
 use bramble_api_types::volume::FinishedBackup;
 use bramble_cluster::{BackupName, BackupTarget, ClusterState};
 use bramble_storage::backup::{self, Backups, ServiceRules};
+use serde::de::DeserializeOwned;
 
 pub use self::coordinator::BARRIER_ROUTE;
-use crate::{Control, ControlError, lookup};
+use crate::{Control, ControlError, lookup, volumes::catalog::read_from_leader};
 
 /// This node's backup operations and scheduler.
 pub fn local(control: &Arc<Control>) -> Backups {
@@ -55,4 +56,16 @@ pub fn location(text: &str) -> Result<BackupTarget, ControlError> {
         let expected = "expected /DIRECTORY or [NODE/]VOLUME:[DIRECTORY]";
         ControlError::BadRequest(format!("invalid backup location `{text}`: {expected}"))
     })
+}
+
+/// [`read_from_leader`], except that a node outside a cluster gets the default.
+async fn read_or_default<T: DeserializeOwned + Default>(
+    control: &Control,
+    path: &str,
+    compute: impl FnOnce(&ClusterState) -> T,
+) -> Result<T, ControlError> {
+    match read_from_leader(control, path, |state| Ok(compute(state))).await {
+        Err(ControlError::Standalone | ControlError::Discovering) => Ok(T::default()),
+        result => result,
+    }
 }

@@ -24,7 +24,7 @@ fn a_hanging_application_keeps_its_previous_set_and_is_retried_alone() {
     let site = Site::new(2, disk.path());
     let project = &site.project;
     let shop = Shop::deploy(project, 1, 2);
-    project.run("for name in app db; do docker service update -d --label-rm bramble.backup shop_$name; done");
+    project.run("bramble stack backup shop");
     project.run("bramble service create --name notes --mount src=notes,dst=/notes busybox");
     project.run(&offsite("enable"));
     let first = snapshots(&site);
@@ -39,6 +39,8 @@ fn a_hanging_application_keeps_its_previous_set_and_is_retried_alone() {
     let retried = snapshots(&site);
     assert!(retried[0] != first[0] && retried[1] != first[1] && retried[2] == partial[2]);
 
+    let tasks = project.run("docker service ps -q shop_app | wc -l");
+    assert_eq!(tasks, "1", "a restart would leave a file without a row");
     project.run("docker service scale -d shop_app=0");
     project.run("bramble offsite restore --volume shop_rows --volume shop_photos --overwrite");
     let count = |file| project.run(&format!("wc -l < ../{file}")).parse::<u64>().unwrap();

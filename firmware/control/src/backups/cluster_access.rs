@@ -5,21 +5,19 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use bramble_api_types::{stack_backup::StackBackupEvent, volume::FinishedBackup};
 use bramble_cluster::{
-    BackupName, BackupTarget, ClusterState, Command, DesiredState, NetworkMap, NodeId, TaskId,
+    BackupName, BackupTarget, Command, DesiredState, NetworkMap, NodeId, TaskId,
 };
 use bramble_storage::backup::{
     Arrival, BackupError, ClusterAccess, Deposit, LocalTask, ServiceRules, SpoolReader,
     StoredBackup, service_rules,
 };
 use hyper::{Request, StatusCode};
-use serde::de::DeserializeOwned;
 
-use super::{BARRIER_ROUTE, stack};
+use super::{BARRIER_ROUTE, read_or_default, stack};
 use crate::{
     Control, ControlError, leader,
     peer::{self, Call, escape},
     transfers::streamed,
-    volumes::catalog::read_from_leader,
 };
 
 /// How often a node that waits for a stack backup checks that the leader is the same.
@@ -132,18 +130,6 @@ async fn scheduled_backup(
         () = replaced => return Ok(None),
     };
     Ok(serde_json::Deserializer::from_slice(&lines).into_iter().map_while(Result::ok).last())
-}
-
-/// [`read_from_leader`], except that a node outside a cluster gets the default.
-pub(super) async fn read_or_default<T: DeserializeOwned + Default>(
-    control: &Control,
-    path: &str,
-    compute: impl FnOnce(&ClusterState) -> T,
-) -> Result<T, ControlError> {
-    match read_from_leader(control, path, |state| Ok(compute(state))).await {
-        Err(ControlError::Standalone | ControlError::Discovering) => Ok(T::default()),
-        result => result,
-    }
 }
 
 pub(super) fn file_path(name: &BackupName, location: &str) -> String {

@@ -15,7 +15,7 @@ use bramble_storage::backup::{StoredBackup, series_of, targets};
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
-use super::{cluster_access::read_or_default, local, location};
+use super::{local, location, read_or_default};
 use crate::{
     Control,
     peer::{self, Call, escape, others},

@@ -40,3 +40,7 @@ pub(super) type Result<T> = std::result::Result<T, BackupError>;
 pub(super) fn cannot<E: Error + 'static>(action: impl Display) -> impl FnOnce(E) -> BackupError {
     move |error| BackupError::Failed(format!("cannot {action}: {}", chain(&error)))
 }
+
+pub(super) fn replaced() -> BackupError {
+    BackupError::Unavailable("a volume was moved, replaced or removed during the backup".to_owned())
+}

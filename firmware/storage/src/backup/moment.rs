@@ -11,14 +11,14 @@ use bramble_images::Compression;
 use bramble_planner::backup::{Method, method};
 use tokio::{
     sync::{OwnedMutexGuard, mpsc},
-    time::timeout,
+    time::{sleep, timeout},
 };
 
 use super::{
     barrier::{LAST_STEP, Participant},
     context::{Backups, on_thread},
     dump::{DUMP_TIMEOUT, PAUSED_DUMP_TIMEOUT},
-    error::{BackupError, Result, cannot},
+    error::{BackupError, Result, cannot, replaced},
     source::Source,
     spool::SpoolReader,
     state::Activity,
@@ -28,6 +28,9 @@ use super::{
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1_800);
 /// How long a volume's disk may take to respond.
 pub(super) const DISK_TIMEOUT: Duration = Duration::from_secs(120);
+
+const MAP_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// One node's part of a group.
 #[derive(Default)]
@@ -68,8 +71,7 @@ impl Backups {
 
     /// Finds the volumes that a coordinator has asked for.
     pub(super) async fn sources(&self, volumes: &[VolumeId]) -> Result<Vec<Source>> {
-        super::offsite::wait_for_map(|| volumes.iter().all(|id| self.local_name(*id).is_some()))
-            .await;
+        wait_for_map(|| volumes.iter().all(|id| self.local_name(*id).is_some())).await;
         self.refresh_rules().await?;
         let mut sources = Vec::new();
         for id in volumes {
@@ -165,7 +167,7 @@ impl Backups {
         tokio::select! {
             result = steps => result?,
             error = self.cancelled(participant) => return Err(error),
-            () = tokio::time::sleep(max_pause), if !moment.files.is_empty() => {
+            () = sleep(max_pause), if !moment.files.is_empty() => {
                 return Err(BackupError::Failed(format!(
                     "the services were resumed after waiting {} s for dumps and other nodes: \
                      remove the dump labels or, for off-site backups, raise --max-pause",
@@ -217,12 +219,19 @@ impl Paused {
     }
 }
 
-pub(super) fn replaced() -> BackupError {
-    BackupError::Unavailable("a volume was moved, replaced or removed during the backup".to_owned())
-}
-
 async fn responsive<T>(source: &Source, access: impl Future<Output = T>) -> Result<T> {
     timeout(DISK_TIMEOUT, access).await.map_err(|_| {
         BackupError::Unavailable(format!("the disk of volume {} does not respond", source.name))
     })
+}
+
+/// A job can arrive before the map that the leader planned it from. After a timeout, the job goes
+/// ahead and reports its own error.
+async fn wait_for_map(is_current: impl Fn() -> bool) {
+    let current = async {
+        while !is_current() {
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    let _ = timeout(MAP_TIMEOUT, current).await;
 }

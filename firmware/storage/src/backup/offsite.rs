@@ -13,7 +13,6 @@ use std::time::Duration;
 use bramble_cluster::VolumeId;
 pub use bramble_cluster::operation::BackupForm as Form;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
-use tokio::time::{sleep, timeout};
 
 pub(super) use self::extract::extract;
 pub use self::{
@@ -26,7 +25,6 @@ pub use self::{
 pub(super) const DUMP_FILE: &str = "/dump";
 /// The name of an incremental archive in its snapshot.
 const CHANGES_FILE: &str = "/changes.tar";
-const MAP_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A volume's entry in a manifest.
@@ -49,17 +47,6 @@ impl SavedVolume {
     pub fn snapshots(&self) -> impl Iterator<Item = &str> {
         self.snapshot.split('+')
     }
-}
-
-/// A job can arrive before the map that the leader planned it from. After a timeout, the job goes
-/// ahead and reports its own error.
-pub(super) async fn wait_for_map(is_current: impl Fn() -> bool) {
-    let current = async {
-        while !is_current() {
-            sleep(POLL_INTERVAL).await;
-        }
-    };
-    let _ = timeout(MAP_TIMEOUT, current).await;
 }
 
 fn snapshot_path(volume: VolumeId) -> String {

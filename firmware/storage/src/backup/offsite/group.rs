@@ -16,8 +16,8 @@ use super::{DUMP_FILE, Form, POLL_INTERVAL, Restic, ResticSetup, SavedGroup};
 use crate::backup::{
     barrier::Participant,
     context::{Backups, on_thread},
-    error::{BackupError, Result, cannot},
-    moment::{Moment, replaced},
+    error::{BackupError, Result, cannot, replaced},
+    moment::Moment,
     source::Source,
     spool::SpoolReader,
     state::Activity,

@@ -29,8 +29,7 @@ use super::{
 };
 use crate::backup::{
     context::{Backups, on_thread},
-    error::{BackupError, Result, cannot},
-    moment::replaced,
+    error::{BackupError, Result, cannot, replaced},
     source::Source,
     spool::{CHUNK_BYTES, SpoolReader, SpoolWriter, spool, unnamed_file},
 };
