@@ -226,12 +226,12 @@ impl Way {
     }
 }
 
-/// The name and progress of each service, in three requests.
+/// The name and progress of each service.
 async fn poll(client: &Client, ids: &[String]) -> Result<Vec<(String, Progress)>> {
     let filters = |key: &str| ids.iter().map(|id| format!("{key}={id}")).collect::<Vec<_>>();
     let mut task_filters = filters("service");
     let mut tasks: BTreeMap<String, Vec<Task>> = BTreeMap::new();
-    for task in ps::tasks(client, &task_filters).await? {
+    for task in without_stranded(client, ps::tasks(client, &task_filters).await?).await? {
         tasks.entry(task.service_id.clone()).or_default().push(task);
     }
     task_filters.push("_up-to-date=true".to_owned());
@@ -250,6 +250,21 @@ async fn poll(client: &Client, ids: &[String]) -> Result<Vec<(String, Progress)>
     Ok(polled)
 }
 
+/// Leaves out replaced tasks on nodes that are down, which cannot report that they have stopped.
+async fn without_stranded(client: &Client, mut tasks: Vec<Task>) -> Result<Vec<Task>> {
+    if tasks.iter().any(is_stopping) {
+        let nodes: Vec<types::node::Node> = client.get("/nodes", &Query::new()).await?;
+        let is_up =
+            |id: &str| nodes.iter().any(|node| node.id == id && node.status.state != "down");
+        tasks.retain(|task| !is_stopping(task) || is_up(&task.node_id));
+    }
+    Ok(tasks)
+}
+
+fn is_stopping(task: &Task) -> bool {
+    task.status.state == "running" && task.desired_state != "running"
+}
+
 fn judge(
     service: &types::service::Service,
     tasks: &[types::task::Task],
@@ -266,7 +281,7 @@ fn judge(
     }
     let counted = service.service_status.unwrap_or_default();
     let running = || tasks.iter().filter(|task| task.status.state == "running");
-    let leftover = running().any(|task| task.desired_state != "running");
+    let leftover = tasks.iter().any(is_stopping);
     let old =
         running().filter(|task| task.desired_state == "running" && !current.contains(&task.id));
     let running = counted.running_tasks.saturating_sub(old.count() as u64);
