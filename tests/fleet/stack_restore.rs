@@ -86,6 +86,7 @@ fn a_running_stopped_or_removed_stack_returns_and_its_copy_is_separate() {
     assert!(project.reaches(1, "10.67.0.1:8080/newer.row"));
     assert!(project.reaches(1, "10.67.0.1:30000/copy.row"));
     project.refused("bramble stack backup trial", "--to");
+    assert!(!project.run("docker volume inspect trial_data").contains("shop"));
     project.run("bramble stack rm trial");
     assert_eq!(read(site, "shop"), newer);
 

@@ -131,6 +131,22 @@ impl ClusterState {
     }
 }
 
+impl ClusterBackup {
+    /// Its applications, images and volumes as a state to query. It has no nodes and takes no commands.
+    pub fn into_view(self) -> ClusterState {
+        let (mut state, content) = (ClusterState::default(), self.content);
+        content.networks.into_iter().for_each(|network| state.networks.put(network));
+        content.documents.into_iter().for_each(|document| state.documents.put(document));
+        content.services.into_iter().for_each(|service| state.services.put(service));
+        content.volumes.into_iter().for_each(|volume| state.volumes.put(volume));
+        let stacks = content.stacks.into_iter();
+        state.stacks = stacks.map(|stack| (stack.name.clone(), Arc::new(stack))).collect();
+        state.images =
+            self.images.into_iter().map(|image| (image.digest, Arc::new(image))).collect();
+        state
+    }
+}
+
 fn copies<Id: Ord, T: Clone>(objects: &Objects<Id, T>) -> Vec<T> {
     objects.values().map(|object| T::clone(object)).collect()
 }

@@ -11,8 +11,8 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Access, ClusterId, ClusterSpec, ClusterState, Document, Image, Labels, Network, NodeId,
-    PasswordHash, Service, Stack, Timestamp, Version, Volume, acme::Acme, ingress::IngressSettings,
+    Access, ClusterId, ClusterSpec, Document, Image, Labels, Network, NodeId, PasswordHash,
+    Service, Stack, Timestamp, Version, Volume, acme::Acme, ingress::IngressSettings,
     snapshot::written_task::WrittenTask,
 };
 
@@ -89,20 +89,6 @@ pub(crate) struct RestoreState {
 }
 
 impl ClusterBackup {
-    /// Its applications, images and volumes as a state to query. It has no nodes and takes no commands.
-    pub fn into_view(self) -> ClusterState {
-        let (mut state, content) = (ClusterState::default(), self.content);
-        content.networks.into_iter().for_each(|network| state.networks.put(network));
-        content.documents.into_iter().for_each(|document| state.documents.put(document));
-        content.services.into_iter().for_each(|service| state.services.put(service));
-        content.volumes.into_iter().for_each(|volume| state.volumes.put(volume));
-        let stacks = content.stacks.into_iter();
-        state.stacks = stacks.map(|stack| (stack.name.clone(), Arc::new(stack))).collect();
-        state.images =
-            self.images.into_iter().map(|image| (image.digest, Arc::new(image))).collect();
-        state
-    }
-
     /// The steps that restore it. Each fits in a log entry.
     pub fn steps(&self) -> Vec<RestoreStep> {
         let parts = self.content.clone().split();

@@ -3,7 +3,8 @@
 use std::{collections::BTreeSet, path::Path};
 
 use bramble_cluster::{
-    ClusterState, Labels, NodeId, Service, ServiceMode, Slot, Volume, VolumeId,
+    ClusterState, Labels, NodeId, RESTORED_FROM_LABEL, Service, ServiceMode, Slot, Volume,
+    VolumeId,
     operation::{Operation, Restore, RestorePart, RestoreSource, Work},
 };
 
@@ -121,9 +122,15 @@ impl<'a> RestorePlanner<'a> {
             }
         };
         let mut part = part_for(state, name, volume, wanted.source.clone());
+        // The original's backups do not count as a copy's.
+        let is_copy = wanted.saved.is_none() && wanted.destination == Destination::Current;
+        if is_copy {
+            part.labels.remove(RESTORED_FROM_LABEL);
+        }
         let Some(volume) = volume else {
+            let backup = wanted.source.backup_name().filter(|_| !is_copy);
             part.labels.clone_from(&wanted.labels);
-            Lineage::extend(&mut part.labels, wanted.saved, wanted.source.backup_name().as_ref());
+            Lineage::extend(&mut part.labels, wanted.saved, backup.as_ref());
             return Ok(part);
         };
         let reason = match (wanted.destination, part.existing) {

@@ -63,11 +63,13 @@ export function useOperations(isWanted, onEnd) {
 function OperationNotice({ operation }) {
   const { ID, Kind, State, Phase, CreatedAt, Activity, Progress, Error: error } = operation;
   const { tone, label } = STATES[State];
-  const cancel = !error && Phase !== 'finishing'
-    && html`<${Button} small onClick=${() => post(url`/bramble/operations/${ID}/cancel`)}>Cancel ${Kind}<//>`;
+  // A rollback operation also watches deployments that turn out not to need one.
+  const noun = Kind === 'rollback' ? 'Deployment' : capitalize(Kind);
+  const cancel = Kind === 'restore' && !error && Phase !== 'finishing'
+    && html`<${Button} small onClick=${() => post(url`/bramble/operations/${ID}/cancel`)}>Cancel restore<//>`;
   const action = State === 'running' ? cancel : html`<${Button} small onClick=${() => dismiss(ID)}>Dismiss<//>`;
   const lines = [...Progress, ...Activity].map((line) => sentence(line.replace(/^warning:/, 'Warning:')));
-  return html`<${Notice} tone=${tone} title="${capitalize(Kind)} of ${subjectOf(operation)} ${label}" actions=${action}>
+  return html`<${Notice} tone=${tone} title="${noun} of ${subjectOf(operation)} ${label}" actions=${action}>
     ${error && html`<p>${errorText(error)}</p>`}
     <p>Started <${Ago} time=${CreatedAt} />.${State === 'running' && ' It continues if you close this page.'}</p>
     ${lines.length > 0 && html`<ul>${lines.map((line) => html`<li>${line}</li>`)}</ul>`}
