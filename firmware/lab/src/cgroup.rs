@@ -23,6 +23,16 @@ pub(crate) fn remove(name: &str) -> Result<()> {
     Ok(())
 }
 
+/// Resumes the paused containers below the group `name`. With cgroup v1, a frozen process does not
+/// act on `SIGKILL`.
+pub(crate) fn thaw(name: &str) {
+    let containers = fs::read_dir(format!("{ROOT}/freezer/{name}"));
+    for container in containers.into_iter().flatten().flatten() {
+        // The directory also has plain files, and a group may have been removed.
+        let _ = fs::write(container.path().join("freezer.state"), "THAWED");
+    }
+}
+
 /// With cgroup v2 alone the root is the one hierarchy; with v1 or hybrid, each directory in it is one.
 fn hierarchies() -> Vec<PathBuf> {
     let directories = fs::read_dir(ROOT).into_iter().flatten().flatten().map(|entry| entry.path());

@@ -18,7 +18,7 @@ use nix::{
     unistd::Pid,
 };
 
-use crate::{directory::LabDirectory, mounts};
+use crate::{cgroup, directory::LabDirectory, mounts};
 
 /// The file that marks a node's cable as unplugged.
 const UNPLUGGED: &str = "unplugged";
@@ -125,6 +125,7 @@ impl Node {
                 bail!("node {}: process {pid} did not exit", self.number);
             }
             tokio::time::sleep(Duration::from_millis(2)).await;
+            cgroup::thaw(&self.cgroup());
         }
         Ok(())
     }
