@@ -16,7 +16,10 @@ const ENDED: [&str; 5] = ["complete", "shutdown", "failed", "rejected", "orphane
 
 impl World {
     pub(super) fn check(&mut self, effect: &Effect) {
-        assert!(!self.has_running_operation(), "the command exited before its operation ended");
+        assert!(
+            self.running_operation().is_none(),
+            "the command exited before its operation ended"
+        );
         let found = self.deployed();
         let matches = |stack: Stack| found == (stack.services(), stack.is_stopped());
         let (is_done, is_undone) =
@@ -48,7 +51,7 @@ impl World {
         // Once this has committed, so has any change that a killed client had submitted.
         let change = format!("bramble node update --label-add step={} board1", self.step_number());
         self.lab().wait("a change commits", || self.site.project.shell(&change).status.success());
-        self.lab().wait("operations end", || !self.has_running_operation());
+        self.lab().wait("operations end", || self.running_operation().is_none());
         self.lab().wait("every node responds", || {
             self.get("/bramble/backups/files")["Warnings"].as_array().is_some_and(Vec::is_empty)
         });
@@ -97,15 +100,15 @@ impl World {
         (editions.collect(), is_stopped)
     }
 
-    fn has_running_operation(&self) -> bool {
+    pub(super) fn running_operation(&self) -> Option<Value> {
         let socket = self.lab().socket(self.site.project.node);
         let response = self.until("the list of operations", || {
             let response = ask(&socket, "GET", "/bramble/operations", None, Duration::from_secs(5));
             // `--binary` can name a release without operations.
             response.filter(|response| matches!(response.status, 200 | 404))
         });
-        let is_running = |operation: &Value| operation["State"] == "running";
-        response.status == 200 && response.body.as_array().unwrap().iter().any(is_running)
+        let operations = (response.status == 200).then(|| response.body.as_array().unwrap())?;
+        operations.iter().find(|operation| operation["State"] == "running").cloned()
     }
 
     /// The database's entrypoint leaves a file if it finds its volume locked.

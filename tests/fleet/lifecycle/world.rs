@@ -28,6 +28,7 @@ use crate::{images, lab::Lab, offsite::site::Site};
 
 pub(super) const NODES: [u8; 3] = [1, 2, 3];
 const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/empty-repository.tar.zst");
+const RESTORE_PHASES: [&str; 4] = ["stopping", "loading", "switching", "finishing"];
 /// The assumed duration of a command that has not run yet.
 const TYPICAL_DURATION: Duration = Duration::from_secs(2);
 
@@ -168,11 +169,9 @@ impl World {
         if let Some(fault) = self.current.1.take() {
             let volume = self.random.pick(&BOTH);
             let node = self.volume(volume).map_or(1, |placed| placed.node);
-            let usual = self.durations.get(self.current.0).unwrap_or(&TYPICAL_DURATION);
-            let delay = *usual * u32::try_from(self.random.between(1, 90)).unwrap() / 100;
             let mut child = self.spawn(line);
-            thread::sleep(delay);
-            self.transcript.push(format!("# {} after {delay:.2?}", fault.name));
+            let moment = self.wait_for_fault(&mut child);
+            self.note(format!("# {} {moment}", fault.name));
             (fault.inject)(self, &mut child, node);
             may_be_undone = !self.finish(child);
             self.wait_until_idle();
@@ -260,6 +259,25 @@ impl World {
                 self.run(&format!("bramble image load -i disk/{name}.tar"));
             }
         }
+    }
+
+    /// Waits for a random moment of a command, and describes it. The critical phases of a restore
+    /// are too short to hit by time alone.
+    fn wait_for_fault(&mut self, child: &mut Child) -> String {
+        if self.current.0.starts_with("restore") && self.random.percent(75) {
+            let phases = &RESTORE_PHASES[self.random.index(RESTORE_PHASES.len())..];
+            return self.until("the restore reaches a phase", || {
+                if child.try_wait().unwrap().is_some() {
+                    return Some("after the command".to_owned());
+                }
+                let phase = text(&self.running_operation()?["Phase"]);
+                phases.contains(&phase.as_str()).then(|| format!("while {phase}"))
+            });
+        }
+        let usual = self.durations.get(self.current.0).unwrap_or(&TYPICAL_DURATION);
+        let delay = *usual * u32::try_from(self.random.between(1, 90)).unwrap() / 100;
+        thread::sleep(delay);
+        format!("after {delay:.2?}")
     }
 
     fn leader(&self) -> u8 {
