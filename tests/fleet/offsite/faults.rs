@@ -22,7 +22,7 @@ fn damage_changes_nothing_and_an_interrupted_restore_can_be_repeated() {
     old.exec("db", "echo row > /db/rows");
     let first = old.project.run(&offsite("enable"));
     old.exec("shop_app", "head -c 3000000 /dev/urandom > /data/later");
-    old.project.run("touch mark && bramble offsite run");
+    old.project.run("sleep 3 && touch mark && bramble offsite run");
     let pack = old.project.run("find disk/files/repository/data -newer mark -size +2M");
     old.project.run(&format!("printf damage | dd of={pack} bs=1 seek=1000000 conv=notrunc"));
     old.project.refused("bramble offsite verify", "damaged");
