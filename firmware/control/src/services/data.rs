@@ -213,7 +213,9 @@ pub fn check_options(
         let copies = survey.volumes().filter(|volume| volume.name == name);
         // A volume on a lost node's disk is restored as a plain one, which `unapplied` reports.
         let copies = copies.filter(|it| {
-            !it.labels.contains_key(RESTORED_FROM_LABEL) || has_shared_options(options)
+            !it.labels.contains_key(RESTORED_FROM_LABEL)
+                || has_shared_options(options)
+                || it.options == *options
         });
         let mut current: Vec<&Labels> = copies.map(|volume| &volume.options).collect();
         if current.is_empty() && (name.contains("{{") || !survey.unreachable.is_empty()) {

@@ -138,7 +138,7 @@ impl Inventory<'_> {
         }
         let condition = if has_files || new.device.is_some() { "may be" } else { "starts" };
         let moment = match is_plain(new) {
-            false => "after this deployment, ",
+            false => "replacing all files there, first deploy, then ",
             true if is_whole || new.subpath.is_empty() => "",
             true => "before this deployment, ",
         };
