@@ -1,5 +1,4 @@
-//! Opening a conversation with a member: all its addresses are tried, the first that answers with
-//! the right certificate wins.
+//! Connects to a member by racing its addresses. The first to present the right certificate wins.
 
 use std::{
     fmt,
@@ -32,66 +31,66 @@ use crate::{
     trust::{Trust, certificate, chain},
 };
 
-/// How long an address has to accept a connection.
+/// TCP connect timeout for each address.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How long the next address waits for the ones before it.
+/// Delay before the next address is tried.
 const STAGGER: Duration = Duration::from_millis(100);
 
 /// A member could not be reached.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// This board is no member of a cluster.
+    /// This node is not a member of a cluster.
     #[error("this node is not a member of a cluster")]
     NotMember,
-    /// Nobody knows where the node is.
+    /// The node has no known address.
     #[error("no known address for node {node}")]
     NoAddress {
-        /// Which.
+        /// The target node.
         node: NodeId,
     },
-    /// It does not answer at any of its addresses.
+    /// The node did not respond at any address.
     #[error("node {node} cannot be reached: {attempts}")]
     Unreachable {
-        /// Which.
+        /// The target node.
         node: NodeId,
-        /// What was tried.
+        /// The failed attempts.
         attempts: Attempts,
     },
-    /// It answers, and does not want to talk.
+    /// The node rejected the connection.
     #[error("node {node} rejected the connection")]
     Refused {
-        /// Which.
+        /// The target node.
         node: NodeId,
-        /// Why.
+        /// The cause.
         #[source]
         refusal: Refusal,
     },
-    /// Our own certificate is of no use.
+    /// This node's certificate is unusable.
     #[error("this node's certificate cannot be used")]
     Certificate(#[source] MembershipError),
 }
 
-/// What was tried, and why it failed.
+/// The addresses tried, each with its error.
 #[derive(Debug)]
 pub struct Attempts(pub Vec<(SocketAddr, AttemptError)>);
 
-/// Why one address did not do.
+/// Why connecting to one address failed.
 #[derive(Debug, thiserror::Error)]
 pub enum AttemptError {
-    /// No answer in time.
+    /// The attempt timed out.
     #[error("timed out")]
     TimedOut,
-    /// No connection.
+    /// The TCP connection failed.
     #[error("connection failed")]
     Tcp(#[source] io::Error),
-    /// No TLS: another node lives there now, or a certificate was refused.
+    /// TLS failed: another node now has the address, or a certificate was rejected.
     #[error("TLS handshake failed")]
     Tls(#[source] io::Error),
-    /// Its certificate names the node, and another key than the node's.
+    /// The certificate has the node's ID but the wrong key.
     #[error("the peer's key does not match the node's identity")]
     Impostor,
-    /// Its certificate ran out, and this board has not heard that it is a member.
+    /// The certificate has expired and the peer is not a known member.
     #[error("the peer's certificate has expired")]
     RanOut,
     /// The greeting could not be sent.
@@ -100,7 +99,7 @@ pub enum AttemptError {
     /// The greeting was not answered.
     #[error("no handshake response")]
     Reception(#[source] ReceiveError),
-    /// It was answered with a refusal.
+    /// The peer rejected the greeting.
     #[error("refused")]
     Refused(#[source] Refusal),
 }
@@ -115,7 +114,7 @@ impl fmt::Display for Attempts {
     }
 }
 
-/// Opens conversations. Cheap to clone.
+/// Opens connections to members. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Dialer {
     pub(crate) trust: Trust,
@@ -123,7 +122,7 @@ pub(crate) struct Dialer {
     pub(crate) connections: ConnectionTable,
     pub(crate) problems: Problems,
     pub(crate) instance: Instance,
-    /// Where this board itself listens.
+    /// This node's listen address.
     pub(crate) listen: SocketAddr,
 }
 
@@ -162,7 +161,7 @@ impl Dialer {
         Ok(PeerStream::new(stream.into(), buffer, node, &entry))
     }
 
-    /// Where the node may be: what the directory knows, then what the caller knows.
+    /// Candidate addresses: the directory's first, then the caller's.
     fn candidates(&self, peer: &Peer) -> Vec<SocketAddr> {
         if peer.id == self.trust.node() {
             return vec![loopback(self.listen)];
@@ -203,9 +202,9 @@ impl Dialer {
         Ok((stream, buffer, introduction))
     }
 
-    /// Whether the board that answers is a member now. One that was not heard of is believed: after a long time
-    /// away all members may be others. And who has heard nothing yet has to begin with somebody, whatever the
-    /// time is.
+    /// Checks the peer against the member list. An unknown peer with an unexpired certificate is
+    /// trusted, because all members may have changed while this node was offline. Without any list,
+    /// expiry is ignored too, so that a first connection is possible.
     fn check(&self, stream: &TlsStream<TcpStream>) -> Result<(), AttemptError> {
         let shown = certificate::shown(stream.get_ref().1);
         let shown = shown.and_then(|shown| NodeCertificate::read(chain::first(&shown)).ok());
@@ -219,7 +218,7 @@ impl Dialer {
         }
     }
 
-    /// A refusal says more than a missing answer, whichever address gave it.
+    /// Builds the error, preferring a refusal from any address as the most informative.
     fn explain(&self, node: NodeId, attempts: Attempts) -> ConnectError {
         let refusal = attempts.0.iter().find_map(|(_, error)| match error {
             AttemptError::Refused(refusal) => Some(refusal.clone()),
@@ -235,7 +234,7 @@ impl Dialer {
     }
 }
 
-/// Connects and agrees on TLS.
+/// Connects and completes the TLS handshake.
 pub(crate) async fn handshake(
     connector: TlsConnector,
     name: ServerName<'static>,
@@ -249,8 +248,8 @@ pub(crate) async fn handshake(
     agreed.map_err(|_| AttemptError::TimedOut)?.map_err(AttemptError::Tls)
 }
 
-/// Tries all addresses, each a little after the one before, and takes the first that succeeds. The
-/// next starts at once when one fails.
+/// Tries the addresses with staggered starts and returns the first success. A failure starts the
+/// next attempt immediately.
 pub(crate) async fn race<T, F>(
     addresses: &[SocketAddr],
     attempt: impl Fn(SocketAddr) -> F,
@@ -285,7 +284,7 @@ where
     Err(Attempts(failures))
 }
 
-/// How this board reaches itself.
+/// The address at which this node reaches itself.
 fn loopback(listen: SocketAddr) -> SocketAddr {
     let ip = match listen {
         _ if !listen.ip().is_unspecified() => listen.ip(),

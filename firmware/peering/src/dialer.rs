@@ -1,5 +1,4 @@
-//! How to reach other boards, as a value: whoever is handed a [`Dial`] need not know what opens
-//! connections, and tests hand over pipes.
+//! [`Dial`] hides how connections to other nodes are opened, so that tests can substitute pipes.
 
 use std::{io, sync::Arc};
 
@@ -9,19 +8,19 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::{Peering, Protocol};
 
-/// A stream of bytes to another board.
+/// A stream of bytes to another node.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Stream for S {}
 
-/// A stream of bytes to another board, of whatever kind.
+/// A type-erased byte stream to another node.
 pub type BoxedStream = Box<dyn Stream>;
 
-/// Opens a connection to a board, which has shown its certificate then.
+/// Opens an authenticated connection to a node.
 pub type Dial = Arc<dyn Fn(Peer) -> BoxFuture<'static, io::Result<BoxedStream>> + Send + Sync>;
 
 impl Peering {
-    /// Opens conversations of one kind, as [`Peering::connect`] does.
+    /// Returns a dialer that calls [`Peering::connect`] with `protocol`.
     pub fn dial(&self, protocol: Protocol) -> Dial {
         let peering = self.clone();
         Arc::new(move |peer| {

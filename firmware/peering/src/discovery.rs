@@ -1,4 +1,4 @@
-//! Finding other boards, and being found, by mDNS.
+//! Node discovery and announcement over mDNS.
 
 pub(crate) mod announcement;
 pub(crate) mod directory;
@@ -32,29 +32,29 @@ use crate::{
     trust::{Trust, current_key::CurrentKey},
 };
 
-/// What boards are found by.
+/// The service type that every node announces.
 const SERVICE: &str = "_bramble._tcp.local.";
-/// What the leader is found by; it carries the name `bramble.local`.
+/// The service type that the leader announces, with the host name `bramble.local`.
 const LEADER_SERVICE: &str = "_bramble-leader._tcp.local.";
 const LEADER_HOST: &str = "bramble.local.";
-/// How many neighbours are remembered; a home has fewer boards.
+/// Maximum tracked neighbours, more than a home LAN has.
 const NEIGHBOURS: usize = 256;
-/// How often interfaces are looked at, in seconds: a new lease is announced as soon.
+/// Interface poll interval in seconds. Bounds the delay in announcing a new lease.
 const INTERFACES_EVERY: u32 = 1;
 /// How long to wait before mDNS is started again.
 const RESTART: Duration = Duration::from_secs(1);
-/// How long a doubted neighbour has to say that it is there.
+/// How long a suspect neighbour has to respond.
 const DOUBT: Duration = Duration::from_secs(2);
-/// How long the farewell may take.
+/// Timeout for the mDNS goodbye.
 const FAREWELL: Duration = Duration::from_millis(500);
 
-/// Finds other boards, and announces this one.
+/// Finds other nodes, and announces this one.
 #[derive(Debug)]
 pub(crate) struct Mdns {
     pub(crate) interfaces: Interfaces,
     pub(crate) listen: SocketAddr,
     pub(crate) key: CurrentKey,
-    /// Whether boards of any key are neighbours, as long as this one has none.
+    /// Whether to accept neighbours with any cluster key while this node has none.
     pub(crate) hears_all: bool,
     pub(crate) instance: Instance,
     pub(crate) trust: Trust,
@@ -62,7 +62,7 @@ pub(crate) struct Mdns {
     pub(crate) problems: Problems,
     pub(crate) status: watch::Receiver<MemberStatus>,
     pub(crate) neighbours: watch::Sender<Arc<Neighbours>>,
-    /// Nodes that should answer and do not.
+    /// Unresponsive nodes to verify.
     pub(crate) doubts: mpsc::Receiver<NodeId>,
     pub(crate) farewell: mpsc::Receiver<tokio::sync::oneshot::Sender<()>>,
 }
@@ -92,7 +92,7 @@ impl Mdns {
             tokio::select! {
                 event = events.recv_async() => match event {
                     Ok(event) => self.take(event),
-                    // We were too slow for it once; what is known comes again.
+                    // The receiver fell behind. Browsing again replays the cached records.
                     Err(_) => events = daemon.browse(SERVICE)?,
                 },
                 _ = membership.changed() => {
@@ -123,7 +123,7 @@ impl Mdns {
         }
     }
 
-    /// The interfaces to use; asked anew whenever they change.
+    /// The interface filter, evaluated whenever interfaces change.
     fn selection(&self) -> IfKind {
         let interfaces = self.interfaces.clone();
         let is_v4_only = self.listen.is_ipv4();
@@ -133,7 +133,7 @@ impl Mdns {
         }))
     }
 
-    /// Announces this board, or announces it anew.
+    /// Publishes or updates this node's announcement.
     fn announce(
         &mut self,
         daemon: &ServiceDaemon,
@@ -212,7 +212,7 @@ impl Mdns {
         });
     }
 
-    /// Where the other board with our identity is: an address that is not ours.
+    /// Finds the address of another node with this identity: one that is not local.
     fn elsewhere(&self, addresses: &[SocketAddr]) -> Option<SocketAddr> {
         let ours = self.interfaces.addresses(self.listen.port());
         addresses.iter().find(|address| !ours.contains(address)).copied()
@@ -223,8 +223,8 @@ impl Mdns {
     }
 }
 
-/// A service of this board. Node ids are unique, so nobody is asked whether the name is free: a
-/// second board with the same identity is noticed by its instance.
+/// Builds a service record. Name probing is skipped because node IDs are unique; a duplicate
+/// identity is detected by its instance ID.
 fn service(
     kind: &str,
     node: NodeId,
@@ -237,7 +237,7 @@ fn service(
     Ok(service.enable_addr_auto())
 }
 
-/// Where a service is, IPv4 first, as many as are of use.
+/// A bounded list of the service's addresses, IPv4 first.
 fn addresses(service: &ResolvedService) -> Vec<SocketAddr> {
     let address = |scoped: &ScopedIp| match scoped {
         ScopedIp::V6(v6) if v6.addr().is_unicast_link_local() => {
@@ -256,17 +256,17 @@ fn addresses(service: &ResolvedService) -> Vec<SocketAddr> {
     addresses
 }
 
-/// Ends the daemon's thread, which would go on without us.
+/// Stops the mDNS thread on drop, which would otherwise keep running.
 struct Guard(ServiceDaemon);
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        // Nobody waits for it, and there is nobody left to tell if it has ended already.
+        // The thread may already have exited, and nothing waits for it.
         let _ = self.0.shutdown();
     }
 }
 
-/// Tells the others that this board goes.
+/// Sends the mDNS goodbye and stops the responder.
 async fn bid_farewell(daemon: &ServiceDaemon, node: NodeId) {
     let said = [SERVICE, LEADER_SERVICE].map(|kind| daemon.unregister(&format!("{node}.{kind}")));
     for said in said.into_iter().flatten() {

@@ -1,5 +1,4 @@
-//! The first frames of every conversation between members: which run of the firmware this is, what
-//! time it has, and whether it is welcome.
+//! The first frames on a connection between members: instance ID, time, and acceptance or refusal.
 
 use std::time::Duration;
 
@@ -8,30 +7,29 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Instance, Refusal};
 
-/// A greeting is no longer than this.
+/// Maximum size of a greeting.
 pub(crate) const GREETING_BYTES: usize = 512;
 
-/// How long TLS and the greetings may take, even on a small board that unpacks an image meanwhile.
+/// Timeout for TLS and the greetings. Allows for a slow board that is unpacking an image.
 pub(crate) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What both sides say of themselves.
+/// The details that both sides exchange.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Introduction {
-    /// Which run of the firmware this is.
     pub(crate) instance: Instance,
-    /// What time it has.
+    /// The sender's current time.
     pub(crate) at: Timestamp,
-    /// The port on which it listens.
+    /// The sender's listen port.
     pub(crate) port: u16,
 }
 
-/// What the side that connects says first.
+/// The client's first message.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Greeting {
     V1(Introduction),
 }
 
-/// What the other side answers.
+/// The server's response.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Reception {
     Welcome(Introduction),
@@ -43,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_format_on_the_wire_does_not_change() -> anyhow::Result<()> {
+    fn the_wire_format_is_stable() -> anyhow::Result<()> {
         let introduction =
             Introduction { instance: Instance(5), at: Timestamp::from_millis(6), port: 7420 };
         let hex = |bytes: Vec<u8>| hex::encode(bytes);

@@ -1,11 +1,11 @@
-//! `bramble-join/1`: how a board gets its certificate, the first and the later ones.
+//! `bramble-join/1`: issues and renews node certificates.
 //!
-//! The only conversation open to strangers. Both ends prove that they know the same secret (the
-//! cluster key, or a token's) by an HMAC over the TLS exporter, which is different on every
-//! connection: a proof overheard, sent back or passed on proves nothing, so a machine in the middle
-//! gains nothing and learns nothing. The secret itself never leaves a board. Who is a member already
-//! shows its certificate instead, even one that ran out, and gets the next. Who has nothing to show waits
-//! for the owner's consent, and believes the first cluster that gives it.
+//! This is the only protocol open to untrusted peers. Both ends prove knowledge of the cluster key
+//! or token secret with an HMAC over the TLS exporter, which is unique to the connection. A
+//! replayed, reflected or relayed proof is invalid, so a man in the middle gains nothing. The
+//! secret is never sent. A member renews by presenting its certificate instead, even an expired
+//! one. A node without credentials waits for the administrator's approval and trusts the first
+//! cluster that grants it.
 
 pub(crate) mod applicants;
 pub(crate) mod messages;
@@ -40,87 +40,87 @@ use crate::{
     },
 };
 
-/// How long the board that was asked has to answer: the admission is agreed by a quorum first.
+/// Response timeout, which includes the time for a quorum to commit the admission.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// How often one board may send us to others.
+/// Maximum hops when following redirects.
 const HOPS: usize = 3;
 
-/// How long to wait after nobody renewed it.
+/// Retry delay after a failed renewal.
 const RETRY: Duration = Duration::from_secs(10);
-/// The same when it has run out: nothing works without.
+/// Retry delay once the certificate has expired, when renewal is urgent.
 const RETRY_EXPIRED: Duration = Duration::from_secs(2);
-/// How long a manager may know less than the map of the network says.
+/// How far a manager's state may lag behind the network map.
 const LAGGING: Duration = Duration::from_millis(500);
-/// Between two steps at least.
+/// Minimum delay between renewal steps.
 const BREATH: Duration = Duration::from_millis(100);
-/// The clock may jump: never sleep longer than this without looking at it.
+/// Maximum sleep, because the clock may jump.
 const LOOK_AGAIN: Duration = Duration::from_secs(3_600);
 
-/// A board could not join, or not get its next certificate.
+/// Joining or certificate renewal failed.
 #[derive(Debug, thiserror::Error)]
 pub enum JoinError {
-    /// It has no cluster key to join by.
+    /// This node has no cluster key.
     #[error("this node has no cluster key: use a join token")]
     NoKey,
-    /// It is a member of a cluster already.
+    /// This node is already a member of a cluster.
     #[error("this node is already a member of a cluster")]
     AlreadyMember,
-    /// It is not a member of a cluster.
+    /// This node is not a member of a cluster.
     #[error("this node is not a member of a cluster")]
     NotMember,
-    /// Nobody answers.
+    /// No node responded.
     #[error("no node responded: {0}")]
     Unreachable(Attempts),
-    /// The question could not be sent.
+    /// The request could not be sent.
     #[error("failed to send the join request to {address}")]
     Ask {
-        /// Whom.
+        /// The peer's address.
         address: SocketAddr,
-        /// Why not.
+        /// The cause.
         #[source]
         source: SendError,
     },
-    /// The question was not answered.
+    /// No valid response arrived.
     #[error("no valid response from {address}")]
     NoAnswer {
-        /// Who.
+        /// The peer's address.
         address: SocketAddr,
-        /// What came instead.
+        /// The cause.
         #[source]
         source: ReceiveError,
     },
-    /// The question was not answered in time.
+    /// The request timed out.
     #[error("timed out waiting for {address}")]
     TimedOut {
-        /// Who.
+        /// The peer's address.
         address: SocketAddr,
     },
-    /// The other board answered without knowing the secret.
+    /// The peer did not prove knowledge of the secret.
     #[error(
         "failed to authenticate {address}: wrong cluster key or join token, or the connection \
          was intercepted"
     )]
     NotProven {
-        /// Who.
+        /// The peer's address.
         address: SocketAddr,
     },
-    /// The other board refuses.
+    /// The peer rejected the request.
     #[error("{address} rejected the request")]
     Refused {
-        /// Who.
+        /// The peer's address.
         address: SocketAddr,
-        /// Why.
+        /// The cause.
         #[source]
         refusal: JoinRefusal,
     },
-    /// No manager could be asked.
+    /// No manager was reachable.
     #[error("{address} is a worker and knows no reachable manager")]
     NoManager {
-        /// Who.
+        /// The address of the worker that responded.
         address: SocketAddr,
     },
-    /// What was answered does not make this board a member.
+    /// The membership in the response could not be installed.
     #[error("failed to join the cluster")]
     Membership(#[source] MembershipError),
     /// TLS offers no channel binding.
@@ -129,7 +129,7 @@ pub enum JoinError {
 }
 
 impl JoinError {
-    /// Whether somebody answered who is of another cluster than the token.
+    /// Whether a peer responded from a cluster other than the token's.
     pub fn is_of_another_cluster(&self) -> bool {
         let Self::Unreachable(Attempts(attempts)) = self else { return false };
         attempts.iter().any(|(_, error)| {
@@ -139,7 +139,7 @@ impl JoinError {
         })
     }
 
-    /// What a person must know of this.
+    /// The corresponding health warning, if any.
     pub(crate) const fn problem(&self) -> Option<Problem> {
         match self {
             Self::Refused { refusal: JoinRefusal::Removed, .. } => Some(Problem::Removed),
@@ -148,7 +148,7 @@ impl JoinError {
     }
 }
 
-/// What a board shows to be let in.
+/// The credential that a joining node presents.
 #[derive(Debug, Clone)]
 pub(crate) enum Credential {
     Key(ClusterKey),
@@ -184,7 +184,7 @@ impl Credential {
     }
 }
 
-/// Asks until a manager answers, and returns the membership it gives.
+/// Follows redirects to a manager and returns the membership that it grants.
 pub(crate) async fn ask(
     trust: &Trust,
     credential: &Credential,
@@ -243,7 +243,7 @@ async fn ask_one(
         Answer::Admitted(admitted) => {
             let Admitted { proof, cluster, founded_at, certificate, authority, managers, at } =
                 *admitted;
-            // Whoever answers must be a member of the cluster it lets us into.
+            // The peer must belong to the cluster that it admits this node to.
             let shown = certificate::shown(stream.get_ref().1);
             let shown = shown.ok_or(JoinError::NotProven { address })?;
             let shown = NodeCertificate::verify(&shown, &authority)
@@ -311,7 +311,7 @@ async fn converse(
         .map_err(|source| JoinError::NoAnswer { address, source })
 }
 
-/// The managers, and among them the one that answered where it did.
+/// Adds the responding manager to `managers`, with its working address first.
 fn with(mut managers: Vec<Peer>, node: NodeId, address: SocketAddr) -> Vec<Peer> {
     match managers.iter_mut().find(|manager| manager.id == node) {
         Some(manager) => {
@@ -323,7 +323,7 @@ fn with(mut managers: Vec<Peer>, node: NodeId, address: SocketAddr) -> Vec<Peer>
     managers
 }
 
-/// Keeps this board's certificate fresh.
+/// Renews this node's certificate.
 #[derive(Debug)]
 pub(crate) struct Renewal {
     pub(crate) dialer: Dialer,
@@ -337,9 +337,9 @@ impl Renewal {
         let (mut membership, mut authority) = (trust.membership(), trust.authority());
         loop {
             let pause = self.step().await.max(BREATH);
-            // Its own renewal is no news to it.
+            // Ignore the change caused by this renewal.
             membership.mark_unchanged();
-            // The senders live as long as the trust that this loop holds.
+            // The senders cannot close while this loop holds `trust`.
             tokio::select! {
                 () = sleep(pause) => {}
                 _ = membership.changed() => sleep(BREATH).await,
@@ -348,7 +348,7 @@ impl Renewal {
         }
     }
 
-    /// Renews if it is time to, and says when to look again.
+    /// Renews the certificate if due. Returns the delay until the next check.
     async fn step(&self) -> Duration {
         let trust = &self.dialer.trust;
         let (Some(member), Some(certificate)) = (trust.member(), trust.certificate()) else {
@@ -364,7 +364,7 @@ impl Renewal {
             Ok(()) => {
                 tracing::info!("renewed this node's certificate");
                 if is_replaced {
-                    // The manager that signed it may not know of the present authority yet.
+                    // The signing manager may not have the current CA yet.
                     sleep(LAGGING).await;
                 }
                 trust.certificate().map_or(Duration::ZERO, |renewed| after_renewal(&renewed, now))
@@ -398,14 +398,14 @@ impl Renewal {
     }
 }
 
-/// Whom to ask: the managers known now, or else those known at the last start.
+/// The currently known managers, or the saved ones if there are none.
 fn managers(directory: &Directory, member: &Member) -> Vec<Peer> {
     let known = directory.managers();
     if known.is_empty() { member.managers.clone() } else { known }
 }
 
-/// When to look at a new certificate. One that is due already is short-lived, or signed by a board whose clock is
-/// behind ours: the next one would be no better.
+/// The delay before checking a new certificate. If it is already due, it is short-lived or the
+/// signer's clock is behind, so renewing immediately would not help.
 fn after_renewal(renewed: &NodeCertificate, now: Timestamp) -> Duration {
     let left = renewed.not_after.since(now);
     match now < renewed.renew_at() {

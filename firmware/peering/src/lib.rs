@@ -1,42 +1,42 @@
-//! Finds, trusts and talks to other boards.
+//! Node discovery, authentication and connections.
 //!
-//! This crate owns a board's identity, its membership in a cluster, the one port on which boards
-//! talk to each other, and mDNS. It decides nothing about when to join or to found: that is
-//! `planner::founding`, driven by the wiring, which looks at [`Peering::neighbours`] and calls
-//! [`Peering::join`], [`Peering::draft_founding`] or [`Peering::leave`]. It agrees on nothing: a
-//! board is let in by the manager, which takes [`Peering::admissions`].
+//! This crate owns the node's identity, its cluster membership, the peer port and mDNS. It does not
+//! decide when to join or bootstrap: `planner::founding` does, and its caller watches
+//! [`Peering::neighbours`] and calls [`Peering::join`], [`Peering::draft_founding`] or
+//! [`Peering::leave`]. Nor does it run consensus: the manager takes [`Peering::admissions`] and
+//! admits nodes.
 //!
 //! # Terms
-//! - **identity**: a key pair and a node id, made at the first boot; **instance**: one run of the
-//!   firmware. **neighbour**: a board that mDNS found.
-//! - **cluster key**: 32 bytes on every card of a batch; its **tag** is announced, so that equal keys
-//!   find each other. **join token**: the same for routed networks, one a role.
-//! - **authority**: the cluster's own certificate authority, in the replicated state. It signs for
-//!   nodes, and for the Engine API (`trust/access`). **membership**:
-//!   the certificate it signed for this board.
-//! - **conversation**: one TLS connection with one purpose, named by its [`Protocol`].
-//! - **directory**: the addresses at which nodes were found. **status**: what this board is in its
-//!   cluster, as announced.
+//! - **identity**: a key pair and node ID, generated at first boot. **instance**: one run of the
+//!   daemon. **neighbour**: a node discovered by mDNS.
+//! - **cluster key**: 32 bytes shared by a batch of SD cards. Nodes announce its **tag** to find
+//!   others with the same key. **join token**: the equivalent for routed networks, one per role.
+//! - **authority**: the cluster's certificate authority (CA), stored in the replicated state. It
+//!   signs for nodes and for the Engine API (`trust/access`). **membership**: the certificate that
+//!   it issued to this node.
+//! - **protocol**: the single purpose of a TLS connection; see [`Protocol`].
+//! - **directory**: the known node addresses. **status**: this node's announced role.
 //!
-//! # Where
-//! - `discovery` finds boards; `trust` knows who this one is and whom to believe; `connection` is a
-//!   stream to a member. `dial` opens one, `listen` takes those of others, `join` lets boards in.
-//! - `protocol`, `hello`, `session` and `join/messages` are what goes over the wire.
-//! - [`Peering`] is what the rest of the firmware sees; `start` puts it together.
+//! # Modules
+//! - `discovery` finds nodes, `trust` holds the identity and verifies peers, and `connection` is a
+//!   stream to a member. `dial` opens connections, `listen` accepts them, and `join` admits nodes.
+//! - `protocol`, `hello`, `session` and `join/messages` define the wire format.
+//! - [`Peering`] is the public interface, and `start` constructs it.
 //!
 //! # Invariants
-//! - Addresses and mDNS find, they never authenticate. A node is who its certificate says.
-//! - Neither the cluster key nor a token's secret ever leaves a board. Both ends prove them by an
-//!   HMAC over the TLS exporter, so that a proof is worth nothing on any other connection.
-//! - Every conversation but `bramble-join/1` needs a certificate of our cluster on both sides that
-//!   has not run out. It shows who was a member; who is one now, and with which key, the [`MemberList`] says.
-//!   A removed node's connections end at once.
-//! - Everything that strangers can send or cause is bounded: frames, handshakes under way, failures,
-//!   neighbours, addresses, queues.
-//! - Nothing is written in operation but a new certificate, a new list of managers or members, and the time
-//!   with a certificate and at shutdown.
+//! - Addresses and mDNS discover peers and never authenticate them. Certificates identify nodes.
+//! - A join never sends the cluster key or a token's secret. Both ends prove knowledge of it with
+//!   an HMAC over the TLS exporter, so a proof is invalid on any other connection.
+//! - Every protocol except `bramble-join/1` requires a certificate of this cluster on both sides. A
+//!   certificate proves past membership; the [`MemberList`] holds the current members and keys. A
+//!   client that is not listed needs an unexpired certificate. A removed node's connections close
+//!   immediately.
+//! - Everything that untrusted peers can send or cause is bounded: frames, pending handshakes,
+//!   failures, neighbours, addresses and queues.
+//! - In normal operation, the only disk writes are a new certificate, a changed manager or member
+//!   list, and the time (with each certificate and at shutdown).
 //!
-//! # How it is driven
+//! # Example
 //! ```no_run
 //! # async fn example(
 //! #     config: bramble_peering::PeeringConfig, cluster: bramble_cluster::Cluster,
@@ -54,7 +54,7 @@
 //!     };
 //!     peering.join(&peer.peer()).await?;
 //! }
-//! // On a manager: let boards in.
+//! // On a manager: admit nodes.
 //! let mut admissions = peering.admissions().ok_or("taken already")?;
 //! while let Some(request) = admissions.recv().await {
 //!     // Commit Command::AdmitNode(request.node.clone()), then:

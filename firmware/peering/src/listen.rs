@@ -1,4 +1,4 @@
-//! The one port: takes connections, agrees on TLS, greets members and hands conversations on.
+//! The peer port: accepts connections, completes TLS and the greeting, and dispatches by protocol.
 //!
 //! The listener runs on the Raft runtime. Once the client has named its protocol, any handshake but
 //! Raft's moves to the general runtime, so that many reconnecting workers delay no heartbeat.
@@ -36,13 +36,13 @@ use crate::{
     trust::certificate,
 };
 
-/// How long to wait when the operating system has no more file descriptors.
+/// Retry delay after running out of file descriptors.
 const BREATH: Duration = Duration::from_millis(100);
 
-/// Conversations that wait to be taken up; more are turned away.
+/// Maximum queued connections per protocol. Further ones are rejected.
 const WAITING: usize = 64;
 
-/// Takes connections.
+/// Accepts peer connections.
 #[derive(Debug, Clone)]
 pub(crate) struct Listener {
     pub(crate) dialer: Dialer,
@@ -52,7 +52,7 @@ pub(crate) struct Listener {
     pub(crate) general_runtime: Handle,
 }
 
-/// A connection came to nothing.
+/// An incoming connection failed.
 #[derive(Debug, thiserror::Error)]
 enum AcceptError {
     #[error("timed out")]
@@ -172,7 +172,7 @@ impl Listener {
         }
     }
 
-    /// Agrees on TLS.
+    /// Completes the TLS handshake.
     async fn agree(
         &self,
         protocol: Protocol,
@@ -184,7 +184,7 @@ impl Listener {
         Ok(stream)
     }
 
-    /// Greets a member and hands the conversation on.
+    /// Exchanges greetings with a member and queues the connection for its protocol.
     async fn receive(
         &self,
         mut stream: TlsStream<TcpStream>,
@@ -230,13 +230,13 @@ impl Listener {
         Ok(())
     }
 
-    /// Whether a node with a certificate of the authority is a member now.
+    /// Checks that a node with a CA-signed certificate is currently a member.
     async fn admit(&self, shown: &NodeCertificate, protocol: Protocol) -> Result<(), Refusal> {
         let Dialer { trust, connections, .. } = &self.dialer;
         let key = shown.public_key.digest();
         let has_run_out = shown.has_run_out(trust.clock().now());
-        // The consensus judges by itself whom it has not heard of: a manager that was cut off learns who joined
-        // from one of them.
+        // Raft vets unknown nodes itself, because a partitioned manager may learn of new members
+        // only from one of them.
         let standing = match protocol {
             Protocol::Raft => connections.standing(shown.node, key),
             _ => connections.settled_standing(shown.node, key).await,
@@ -265,7 +265,7 @@ async fn read_hello(
     Ok((protocol, start))
 }
 
-/// The queues of incoming conversations.
+/// One queue of incoming connections per protocol.
 #[derive(Debug)]
 pub(crate) struct IncomingQueues(Vec<Queue>);
 
@@ -284,13 +284,13 @@ impl IncomingQueues {
         Self(Protocol::ALL.iter().map(queue).collect())
     }
 
-    /// The queue of a protocol, once.
+    /// Takes a protocol's queue. Returns `None` after the first call.
     pub(crate) fn take(&self, protocol: Protocol) -> Option<mpsc::Receiver<PeerStream>> {
         let queue = self.0.get(protocol.index())?;
         queue.receiver.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    /// A place in the queue of a protocol.
+    /// Reserves a slot in a protocol's queue.
     pub(crate) fn reserve(&self, protocol: Protocol) -> Result<OwnedPermit<PeerStream>, Refusal> {
         let queue = self.0.get(protocol.index()).ok_or(Refusal::NotServed)?;
         if queue.receiver.lock().unwrap_or_else(PoisonError::into_inner).is_some() {

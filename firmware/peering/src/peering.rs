@@ -1,4 +1,4 @@
-//! [`Peering`]: what the rest of the firmware sees of this crate.
+//! [`Peering`], the crate's public interface.
 
 use std::{
     collections::BTreeSet,
@@ -34,48 +34,48 @@ use crate::{
     },
 };
 
-/// A board could not found a cluster.
+/// Bootstrapping a cluster failed.
 #[derive(Debug, thiserror::Error)]
 pub enum FoundError {
-    /// It is a member of one already.
+    /// This node is already a member of a cluster.
     #[error("this node is already a member of a cluster")]
     AlreadyMember,
-    /// The authority could not be made or used.
+    /// The CA could not be created or used.
     #[error("cannot create the cluster's certificate authority")]
     Authority(#[source] AuthorityError),
-    /// The membership could not be kept.
+    /// The membership could not be saved.
     #[error("failed to become a cluster member")]
     Membership(#[source] MembershipError),
-    /// The operating system has no randomness.
+    /// The system random number generator failed.
     #[error("failed to get random bytes from the operating system")]
     Randomness,
 }
 
-/// A cluster that could be: the first command of its log.
+/// A proposed cluster: the content of its first log entry.
 #[derive(Debug, Clone)]
 pub struct Founding {
-    /// The cluster, its authority and secrets drawn.
+    /// The cluster, with a generated CA and secrets.
     pub cluster: Cluster,
-    /// Its founder: this board.
+    /// This node, the first member.
     pub node: NodeAdmission,
 }
 
-/// A place in a cluster, given and not taken yet.
+/// A membership that has been granted but not yet installed.
 #[derive(Debug)]
 pub struct Place(Member);
 
 impl Place {
-    /// In which cluster.
+    /// The cluster that granted it.
     pub fn cluster(&self) -> ClusterId {
         self.0.cluster
     }
 }
 
-/// Finds, trusts and talks to other boards. Cheap to clone; all clones are the same.
+/// Discovers, authenticates and connects to other nodes. Clones share state.
 #[derive(Debug, Clone)]
 pub struct Peering(pub(crate) Arc<Parts>);
 
-/// What a running peering consists of.
+/// The components of a running instance.
 #[derive(Debug)]
 pub(crate) struct Parts {
     pub(crate) dialer: Dialer,
@@ -92,33 +92,33 @@ pub(crate) struct Parts {
     pub(crate) tasks: Mutex<JoinSet<Infallible>>,
 }
 
-/// The way to and from mDNS. Without mDNS, nobody is found and nobody listens.
+/// Channels to and from the mDNS task. Inactive if mDNS is off.
 #[derive(Debug)]
 pub(crate) struct DiscoveryHandle {
     pub(crate) neighbours: watch::Receiver<Arc<Neighbours>>,
     pub(crate) doubts: mpsc::Sender<NodeId>,
     pub(crate) farewell: mpsc::Sender<oneshot::Sender<()>>,
-    /// Keeps `neighbours` open, so that whoever waits for a change waits.
+    /// Keeps `neighbours` open, so that watchers block instead of failing.
     pub(crate) _open: watch::Sender<Arc<Neighbours>>,
 }
 
 impl Peering {
-    /// Which node this board is, in whatever cluster.
+    /// This node's ID, which does not depend on the cluster.
     pub fn node_id(&self) -> NodeId {
         self.0.dialer.trust.node()
     }
 
-    /// The key for what this board keeps of its cluster on its disk.
+    /// The key that encrypts this node's cluster data at rest.
     pub fn disk_key(&self) -> DiskKey {
         self.0.dialer.trust.identity().disk_key()
     }
 
-    /// Which run of the firmware this is.
+    /// The ID of this daemon run.
     pub fn instance(&self) -> Instance {
         self.0.dialer.instance
     }
 
-    /// Where this board listens.
+    /// This node's listen address.
     pub fn listen_address(&self) -> SocketAddr {
         self.0.dialer.listen
     }
@@ -128,23 +128,23 @@ impl Peering {
         &self.0.raft_runtime
     }
 
-    /// The time by which certificates are judged.
+    /// The clock used to validate certificates.
     pub fn clock(&self) -> &Clock {
         self.0.dialer.trust.clock()
     }
 
-    /// What this board says of itself, with the addresses it has now.
+    /// This node's description, with its current addresses.
     pub fn description(&self) -> NodeDescription {
         let authority = self.0.dialer.trust.signed_by();
         NodeDescription { authority, ..self.0.description.current() }
     }
 
-    /// From now on this board says of itself that it has this label, or none of this name.
+    /// Sets a label in this node's description, or removes it if `value` is `None`.
     pub fn set_label(&self, name: &str, value: Option<String>) {
         self.0.description.set_label(name, value);
     }
 
-    /// From now on this board says of itself that it understands this.
+    /// Sets the schema capabilities that this node advertises.
     pub fn set_vocabulary(&self, understands: Vocabulary) {
         self.0.description.set_vocabulary(understands);
     }
@@ -154,41 +154,40 @@ impl Peering {
         self.0.description.set_witness_addresses(addresses);
     }
 
-    /// What the cluster says that nodes should have certificates of: this board gets one if it has another.
+    /// Sets the cluster's current CA. This node renews its certificate if another CA signed it.
     pub fn set_authority(&self, authority: Option<MappedAuthority>) {
         self.0.dialer.trust.set_authority(authority);
     }
 
-    /// Whether this board is a member of a cluster, and of which.
+    /// Watches this node's cluster membership.
     pub fn membership(&self) -> watch::Receiver<Membership> {
         self.0.dialer.trust.membership()
     }
 
-    /// What a person must know and nobody here can mend.
+    /// Watches the health warnings that need an administrator's action.
     pub fn problems(&self) -> watch::Receiver<BTreeSet<Problem>> {
         self.0.dialer.problems.watch()
     }
 
-    /// The boards with our cluster key, or of our cluster, that mDNS found. Hints, not truth.
+    /// Watches the discovered nodes with the same cluster key or cluster. They are unauthenticated.
     pub fn neighbours(&self) -> watch::Receiver<Arc<Neighbours>> {
         self.0.discovery.neighbours.clone()
     }
 
-    /// A neighbour that should answer does not: asks it by mDNS whether it is still there, and
-    /// forgets it if it says nothing within two seconds.
+    /// Queries an unresponsive neighbour by mDNS and forgets it unless it replies in two seconds.
     pub fn doubt(&self, node: NodeId) {
         let _ = self.0.discovery.doubts.try_send(node);
     }
 
-    /// Joins the cluster of this neighbour by the cluster key, or by its owner's consent.
+    /// Joins a neighbour's cluster with the cluster key or the administrator's approval.
     pub async fn join(&self, peer: &Peer) -> Result<(), JoinError> {
         self.check_seeking()?;
         let place = self.ask_for_place(peer).await?;
         self.take_place(place)
     }
 
-    /// Asks the cluster of this neighbour for a place, and gets it, without taking it yet: for a
-    /// member of a cluster that is to be dissolved into that one.
+    /// Obtains a membership in a neighbour's cluster without installing it. Used when this node's
+    /// cluster is about to be merged into that one.
     pub async fn ask_for_place(&self, peer: &Peer) -> Result<Place, JoinError> {
         let credential = match self.0.key.get() {
             Some(key) => Credential::Key(key),
@@ -202,9 +201,8 @@ impl Peering {
         asked
     }
 
-    /// Takes the place that another cluster gave: from now on, and after any restart, this board is
-    /// a member of that one and none of its own. Wipe the log after, not before: a log of a cluster
-    /// that is not the one in [`Peering::membership`] is to be wiped at any start.
+    /// Durably replaces this node's membership with the granted one. Wipe the log afterwards, not
+    /// before: startup must wipe any log whose cluster differs from [`Peering::membership`].
     pub fn take_place(&self, place: Place) -> Result<(), JoinError> {
         let Dialer { trust, directory, .. } = &self.0.dialer;
         let managers = place.0.managers.clone();
@@ -225,13 +223,13 @@ impl Peering {
         self.take_place(place)
     }
 
-    /// Asks the cluster of a token for a place, as [`Peering::ask_for_place`] does by the key.
+    /// Like [`Peering::ask_for_place`], but with a join token.
     pub async fn ask_by_token(
         &self,
         token: &JoinToken,
         addresses: &[SocketAddr],
     ) -> Result<Place, JoinError> {
-        // Whose addresses these are, only the certificate tells.
+        // The node ID is unknown until the peer presents its certificate.
         let peer = Peer { id: NodeId::default(), addresses: addresses.to_vec() };
         self.ask(Credential::Token(token.clone()), peer).await
     }
@@ -252,8 +250,8 @@ impl Peering {
         asked.map(Place)
     }
 
-    /// Draws up a new cluster with this board as its founder. Nothing is changed or kept yet: put
-    /// it into the log as `Command::Found`, then [`Peering::adopt`] the cluster.
+    /// Prepares a new cluster with this node as its first member, without changing any state.
+    /// Commit it as `Command::Found`, then call [`Peering::adopt`].
     pub fn draft_founding(&self) -> Result<Founding, FoundError> {
         if self.0.dialer.trust.member().is_some() {
             return Err(FoundError::AlreadyMember);
@@ -281,9 +279,9 @@ impl Peering {
         Ok(Founding { cluster, node })
     }
 
-    /// Becomes a member of a cluster whose authority this board holds: its founder, or a manager
-    /// that finds the cluster in its log and no membership beside it. Takes the cluster as the state
-    /// has it, since its founding time is announced.
+    /// Issues this node a membership with the cluster's CA key. Used at bootstrap, and by a manager
+    /// that has a log but no membership file. Pass the cluster from the applied state, because its
+    /// creation time is announced.
     pub fn adopt(&self, cluster: &Cluster) -> Result<(), FoundError> {
         let trust = &self.0.dialer.trust;
         let (node, key) = (self.node_id(), trust.identity().public_key());
@@ -295,8 +293,8 @@ impl Peering {
         trust.enter(member).map_err(FoundError::Membership)
     }
 
-    /// Leaves the cluster, or dissolves one that was never used: ends all connections and seeks
-    /// again, under the same identity.
+    /// Leaves the cluster, or dissolves an unused one. Closes all connections and restarts
+    /// discovery with the same identity.
     pub fn leave(&self) -> Result<(), MembershipError> {
         self.0.dialer.trust.leave()?;
         self.forget_cluster();
@@ -313,19 +311,18 @@ impl Peering {
         self.set_status(MemberStatus::default());
     }
 
-    /// What the manager knows of this board's place in the cluster, to be announced.
+    /// Sets the role that this node announces.
     pub fn set_status(&self, status: MemberStatus) {
         self.0.is_manager.send_replace(status.is_manager);
         self.0.status.send_if_modified(|known| std::mem::replace(known, status) != status);
     }
 
-    /// The join secrets that hold now; only a manager knows them.
+    /// Sets the current join secrets, which only managers know.
     pub fn set_join_secrets(&self, secrets: Option<JoinSecrets>) {
         self.0.join_server.set_secrets(secrets);
     }
 
-    /// The key that lets boards into the cluster by now. The one on this board's card counts again when it is in
-    /// no cluster.
+    /// Sets the cluster's current key. The configured key applies again once this node leaves.
     pub fn set_cluster_key(&self, key: ClusterKey) {
         let Some(member) = self.0.dialer.trust.member() else { return };
         if let Err(error) = self.0.key.replace(member.cluster, key) {
@@ -333,7 +330,7 @@ impl Peering {
         }
     }
 
-    /// Who is a member from now on. The connections of others end now, and they get no new ones.
+    /// Updates the member list. Other nodes are disconnected and cannot reconnect.
     pub fn set_members(&self, members: MemberList) {
         let Dialer { trust, directory, connections, .. } = &self.0.dialer;
         let members = connections.set_members(members);
@@ -346,17 +343,17 @@ impl Peering {
         }
     }
 
-    /// Whether this board has heard of a node: false of one that joined a moment ago, or of a stranger.
+    /// Whether the node is known. False for untrusted peers and nodes that have just joined.
     pub fn knows(&self, node: NodeId) -> bool {
         self.0.dialer.connections.knows(node)
     }
 
-    /// Who is where.
+    /// Returns the address directory.
     pub fn directory(&self) -> Directory {
         self.0.dialer.directory.clone()
     }
 
-    /// Opens a conversation with a member; all addresses known of it are tried.
+    /// Connects to a member, trying all of its known addresses.
     pub async fn connect(
         &self,
         peer: &Peer,
@@ -365,7 +362,7 @@ impl Peering {
         self.0.dialer.connect(peer, protocol).await
     }
 
-    /// The same, with no more than the directory knows.
+    /// Connects to a member using only the directory's addresses.
     pub async fn connect_to(
         &self,
         node: NodeId,
@@ -374,29 +371,29 @@ impl Peering {
         self.connect(&Peer { id: node, addresses: Vec::new() }, protocol).await
     }
 
-    /// The conversations that others open, once: `None` the second time. Until it is taken, they
-    /// are refused.
+    /// Takes the queue of incoming connections for `protocol`, or returns `None` if already taken.
+    /// Connections are rejected until it is taken.
     pub fn incoming(&self, protocol: Protocol) -> Option<mpsc::Receiver<PeerStream>> {
         self.0.queues.take(protocol)
     }
 
-    /// The boards that ask to be let in, once. They come here while [`MemberStatus::is_manager`]
-    /// holds; otherwise they are sent to the managers.
+    /// Takes the queue of join requests, or returns `None` if already taken. Requests arrive while
+    /// [`MemberStatus::is_manager`] is set, and are redirected to the managers otherwise.
     pub fn admissions(&self) -> Option<mpsc::Receiver<AdmissionRequest>> {
         self.0.join_server.take()
     }
 
-    /// The boards that have asked this one to be let in, and have nothing to show.
+    /// Lists the nodes that have asked this node to join without credentials.
     pub fn applicants(&self) -> Vec<Applicant> {
         self.0.join_server.applicants().list(Instant::now())
     }
 
-    /// Lets the applicant with this key in when it asks next; whether there is one.
+    /// Approves the next request of the pending node with this key. Returns whether it exists.
     pub fn consent(&self, key: Digest) -> bool {
         self.0.join_server.applicants().consent(key, Instant::now())
     }
 
-    /// Waits until a part of peering ends, which none should: the daemon ends then too.
+    /// Waits for a background task to fail, which is fatal to the daemon.
     pub async fn failed(&self) -> tokio::task::JoinError {
         std::future::poll_fn(|context| {
             let mut tasks = self.0.tasks.lock().unwrap_or_else(PoisonError::into_inner);
@@ -408,7 +405,7 @@ impl Peering {
         .await
     }
 
-    /// Says farewell by mDNS, keeps the time and ends everything.
+    /// Sends the mDNS goodbye, saves the time, and stops all connections and tasks.
     pub async fn shut_down(&self) {
         let (done, said) = oneshot::channel();
         if self.0.discovery.farewell.try_send(done).is_ok() {

@@ -1,19 +1,19 @@
-//! What a person must know and nobody here can mend.
+//! Health warnings about identity and membership.
 
 use std::{collections::BTreeSet, net::SocketAddr};
 
 use tokio::sync::watch;
 
-/// What a person must know and nobody here can mend.
+/// A health warning that needs an administrator's action.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum Problem {
-    /// Two boards have the same identity.
+    /// Two nodes have the same identity.
     #[error(
         "another node, at {address}, has the same identity as this one: an SD card was cloned \
          after its first boot; flash one of the two cards again"
     )]
     SameIdentity {
-        /// Where the other one is.
+        /// The other node's address.
         address: SocketAddr,
     },
     /// This node was removed from its cluster.
@@ -21,15 +21,15 @@ pub enum Problem {
     Removed,
 }
 
-/// How many problems are kept.
+/// Maximum stored warnings.
 const PROBLEMS: usize = 16;
 
-/// The problems of this board. Cheap to clone; all clones are the same.
+/// This node's health warnings. Clones share state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Problems(watch::Sender<BTreeSet<Problem>>);
 
 impl Problems {
-    /// Tells of a problem, once.
+    /// Records and logs a warning unless it is already present.
     pub(crate) fn report(&self, problem: Option<Problem>) {
         let Some(problem) = problem else { return };
         self.0.send_if_modified(|problems| {

@@ -1,39 +1,39 @@
-//! The conversations between boards. ALPN names them, so that all share one port.
+//! The protocols between nodes. ALPN selects one, so all share a port.
 
 use std::{io, os::fd::AsFd, time::Duration};
 
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::net::TcpStream;
 
-/// How long data of an urgent conversation may stay unacknowledged: longer than a node may be
-/// silent before it counts as down, so that TCP never decides before the leader does.
+/// TCP user timeout for latency-sensitive protocols. Longer than the node heartbeat timeout, so
+/// that TCP never gives up before the leader does.
 const URGENT_TIMEOUT: Duration = Duration::from_millis(2_500);
-/// The same for bulk, which should survive a stall of the radio.
+/// TCP user timeout for bulk transfers, which should survive a Wi-Fi stall.
 const BULK_TIMEOUT: Duration = Duration::from_secs(10);
-/// The same for what people send. To the kernel, a board that reads nothing while it writes to its card
-/// is as silent as one without a cable.
+/// TCP user timeout for API traffic. The kernel treats a peer that stops reading during a slow SD
+/// card write like a disconnected one.
 const API_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A conversation.
+/// The purpose of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Protocol {
-    /// The consensus of the managers.
+    /// Raft traffic between managers.
     Raft,
     /// A node and the leader: assignments, reports, heartbeats.
     Session,
     /// Image blobs.
     Blob,
-    /// Joining and renewing certificates; the only one open to strangers.
+    /// Joining and certificate renewal. The only protocol open to untrusted peers.
     Join,
-    /// The API, passed on byte by byte.
+    /// Proxied API connections.
     Api,
 }
 
 impl Protocol {
-    /// All of them.
+    /// All protocols.
     pub const ALL: [Self; 5] = [Self::Raft, Self::Session, Self::Blob, Self::Join, Self::Api];
 
-    /// The ALPN name. The number is the version of the conversation.
+    /// The ALPN name, which ends in the protocol version.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Raft => "bramble-raft/1",
@@ -44,12 +44,12 @@ impl Protocol {
         }
     }
 
-    /// The conversation of this ALPN name.
+    /// Looks up a protocol by ALPN name.
     pub(crate) fn from_name(name: &[u8]) -> Option<Self> {
         Self::ALL.into_iter().find(|protocol| protocol.name().as_bytes() == name)
     }
 
-    /// How long the other side may be silent.
+    /// How long the peer may be unresponsive.
     const fn timeout(self) -> Duration {
         match self {
             Self::Raft | Self::Session | Self::Join => URGENT_TIMEOUT,
@@ -62,8 +62,7 @@ impl Protocol {
         self as usize
     }
 
-    /// Prepares a TCP connection for this conversation: quick to give up, so that a pulled cable is
-    /// noticed.
+    /// Sets short keepalive and user timeouts, so that a lost link is detected quickly.
     pub(crate) fn prepare(self, stream: &TcpStream) -> io::Result<()> {
         let milliseconds = u32::try_from(self.timeout().as_millis()).unwrap_or(u32::MAX);
         stream.set_nodelay(true)?;

@@ -17,7 +17,7 @@ use std::{
 
 use tokio::sync::Semaphore;
 
-/// Beats until it is dropped.
+/// A timer that ticks until it is dropped.
 #[derive(Debug)]
 pub struct Pulse {
     beats: Arc<Semaphore>,
@@ -25,7 +25,7 @@ pub struct Pulse {
 }
 
 impl Pulse {
-    /// The first beat comes after one period.
+    /// Starts the timer. The first tick comes after one period.
     pub fn every(period: Duration) -> io::Result<Self> {
         let (running, stopped) = mpsc::channel();
         let beats = Arc::new(Semaphore::new(0));
@@ -40,7 +40,7 @@ impl Pulse {
         Ok(Self { beats, _running: running })
     }
 
-    /// Waits for the next beat; all that were missed are one. Cancel-safe.
+    /// Waits for the next tick. Missed ticks are coalesced. Cancel-safe.
     pub async fn beat(&self) -> io::Result<()> {
         self.beats.acquire().await.map_err(io::Error::other)?.forget();
         Ok(())
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn beats_that_were_missed_are_not_made_up_for() {
+    async fn missed_ticks_are_coalesced() {
         let period = Duration::from_millis(10);
         let pulse = Pulse::every(period).unwrap();
         tokio::time::sleep(period * 10).await;

@@ -1,13 +1,12 @@
-//! `bramble-session/1`: what a node and the leader say to each other over one connection.
+//! `bramble-session/1`: the protocol between a node and the leader.
 //!
-//! The node opens the connection and says [`NodeMessage::Hello`]. A manager that leads answers
-//! [`LeaderMessage::Welcome`], then everything that the node should have and know, and from then on
-//! what becomes different in it; any other board answers [`LeaderMessage::NotLeader`] with what it knows and hangs up.
-//! Nothing here survives the connection: after a cut the node starts again with `Hello`, and says
-//! everything that was not acknowledged again.
+//! The node connects and sends [`NodeMessage::Hello`]. The leader responds with
+//! [`LeaderMessage::Welcome`], then the full assignment and network map, then deltas. Any other
+//! node responds with [`LeaderMessage::NotLeader`] and disconnects. No state outlives the
+//! connection: a reconnecting node starts with `Hello` and resends all unacknowledged data.
 //!
-//! Every frame is a length (4 bytes, big endian) and one message in the encoding of [`mod@format`]:
-//! boards of different versions leave out what they do not know of each other.
+//! Each frame is a four-byte big-endian length and one message encoded with [`mod@format`], which
+//! lets nodes of different versions skip unknown content.
 
 use std::{fmt, io, marker::PhantomData, sync::Arc, time::Duration};
 
@@ -22,75 +21,74 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
 
-/// A frame is refused beyond this many bytes: the map of as many tasks as a cluster may have fits.
+/// Maximum frame size. Fits the network map of a cluster at the task limit.
 pub const FRAME_BYTES: usize = 32 * 1024 * 1024;
 
-/// What a node says to the leader.
+/// A message from a node to the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum NodeMessage {
-    /// The first message, and only the first.
+    /// The first message, sent exactly once.
     Hello(Hello),
-    /// Says that the node is there, every 200 ms.
+    /// A liveness signal, sent every 200 ms.
     Heartbeat {
-        /// Counts up from 1 in a session; the answer repeats it.
+        /// Starts at 1 in each session. Echoed in the response.
         number: u64,
-        /// What the board's sensors say, with every 50th heartbeat.
+        /// Sensor readings, sent with every 50th heartbeat.
         vitals: Option<Vitals>,
     },
-    /// Where tasks are. Said again, with a new number, until it was taken.
+    /// Task status reports. Resent with a new sequence number until acknowledged.
     Reports {
-        /// Counts up from 1 in a session; the answer repeats it.
+        /// Starts at 1 in each session. Echoed in the response.
         sequence: u64,
-        /// The latest of each task.
+        /// The latest report for each task.
         reports: Vec<TaskReport>,
     },
-    /// All images that the node holds; replaces what it said before.
+    /// All images on the node. Replaces the previous list.
     Images {
-        /// Chosen by the node; the answer repeats it.
+        /// Chosen by the node. Echoed in the response.
         sequence: u64,
         /// Their `holders` are ignored.
         images: Vec<Image>,
     },
-    /// What the node says of itself has changed (a new address, for one).
+    /// The node's description has changed, for example its address.
     Describe(NodeDescription),
-    /// The board is about to go: start its tasks elsewhere first.
+    /// The node is about to shut down, so its tasks should start elsewhere first.
     Leaving,
     /// The result of a prefetch. Repeated until the orders reflect it.
     Prefetched(PrefetchReport),
 }
 
-/// How a node introduces itself. Who it is, its certificate has said.
+/// Opens a session. The node's ID comes from its certificate.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Hello {
-    /// Drawn at each start of the daemon: tells a restarted daemon from a second board with a
-    /// copied identity.
+    /// Generated at each daemon start. Distinguishes a restart from a duplicate identity.
     pub instance: u128,
-    /// What the node says of itself.
+    /// The node's description.
     pub description: NodeDescription,
 }
 
-/// What the leader (or who was taken for it) says to a node.
+/// A message to a node from the leader, or from the peer that it assumed to be the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LeaderMessage {
     /// The session is open.
     Welcome(Welcome),
-    /// Try elsewhere; the connection ends here.
+    /// A redirect, after which the connection closes.
     NotLeader {
-        /// The leader, as far as this board knows.
+        /// The last known leader.
         leader: Option<Peer>,
-        /// The managers, as far as this board knows.
+        /// The last known managers.
         managers: Vec<Peer>,
     },
-    /// The node may not open a session; the connection ends here.
+    /// The session is rejected and the connection closes.
     Refused {
-        /// Why, in a person's words.
+        /// A human-readable reason.
         reason: String,
     },
-    /// What became different in what the node should have; the first says everything.
+    /// An assignment delta. The first in a session is complete.
     Assignment(Box<AssignmentChange>),
-    /// Reports are in the log of a quorum.
+    /// Acknowledges that reports are committed.
     ReportsTaken {
-        /// The number of the last message they came in.
+        /// The sequence number of the last message covered.
         sequence: u64,
     },
     /// Answers a heartbeat. Only a leader with a live quorum does.
@@ -99,54 +97,53 @@ pub enum LeaderMessage {
         number: u64,
         /// The cluster clock.
         now: Timestamp,
-        /// How long ago a quorum last followed this leader.
+        /// Time since a quorum last acknowledged this leader.
         quorum_age: Duration,
     },
     /// The managers have changed.
     Managers(Vec<Peer>),
-    /// The node's images are in the log of a quorum.
+    /// Acknowledges that the node's image list is committed.
     ImagesTaken {
         /// The number of the message.
         sequence: u64,
     },
-    /// The node said that it leaves, and nothing more is gained by waiting: its tasks run
-    /// elsewhere, or there is no elsewhere.
+    /// The leaving node may shut down: its tasks run elsewhere, or no other node can take them.
     MayLeave,
-    /// What became different in the map of the network; the first says everything.
+    /// A network map delta. The first in a session is complete.
     NetworkMap(Arc<NetworkMapChange>),
     /// All images that the node should fetch in advance. A session starts with none.
     Prefetches(Vec<PrefetchOrder>),
 }
 
-/// What a node learns when its session opens.
+/// The leader's first message in a session.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Welcome {
-    /// Who leads.
+    /// The leader's ID.
     pub leader: NodeId,
-    /// In which term.
+    /// The Raft term.
     pub term: u64,
     /// The cluster clock.
     pub now: Timestamp,
-    /// The managers: whom to ask when this session breaks.
+    /// The managers to contact if this session fails.
     pub managers: Vec<Peer>,
 }
 
-/// A session broke.
+/// A session failed.
 #[derive(Debug, thiserror::Error)]
 pub enum SessionError {
     /// The connection failed.
     #[error("the session's connection failed")]
     Connection(#[source] io::Error),
-    /// What arrived is no message of this protocol.
+    /// A frame could not be decoded.
     #[error("a frame of {bytes} bytes is not a valid bramble-session/1 message")]
     Decode {
         /// The frame's size.
         bytes: usize,
-        /// What is wrong with it.
+        /// The cause.
         #[source]
         source: FormatError,
     },
-    /// A message is larger than the other side would take.
+    /// A message exceeds the frame size limit.
     #[error("a message of {bytes} bytes is over the limit of {FRAME_BYTES}")]
     TooLarge {
         /// Its size.
@@ -227,14 +224,14 @@ impl<M: Serialize> Sender<M> {
 }
 
 impl<M: DeserializeOwned> Receiver<M> {
-    /// The next message, or `None` once the other side has hung up. Cancel-safe.
+    /// Returns the next message, or `None` once the peer has disconnected. Cancel-safe.
     pub async fn receive(&mut self) -> Result<Option<M>, SessionError> {
         loop {
             let Some(frame) = self.frames.next().await else { return Ok(None) };
             let frame = frame.map_err(SessionError::Connection)?;
             match format::decode(&frame) {
                 Ok(message) => return Ok(Some(message)),
-                // Whoever sends it can do without an older firmware's answer.
+                // Newer senders do not depend on a response from older firmware.
                 Err(FormatError::Newer(what)) => {
                     tracing::debug!(what, "ignoring a message from a newer version");
                 }

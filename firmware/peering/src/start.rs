@@ -1,4 +1,4 @@
-//! Starting peering: what it is told, what is loaded, what runs.
+//! Startup: configuration, persisted state and background tasks.
 
 use std::{
     convert::Infallible,
@@ -33,39 +33,39 @@ use crate::{
     trust::{Trust, current_key::CurrentKey, identity, private_file},
 };
 
-/// The port on which boards talk to each other.
+/// The port for connections between nodes.
 pub const PORT: u16 = 7420;
 
-/// What peering is told at its start.
+/// Startup configuration.
 #[derive(Debug, Clone)]
 pub struct PeeringConfig {
-    /// Where the identity, the membership and the time are kept; a directory of peering's own.
+    /// A dedicated directory for the identity, membership and saved time.
     pub directory: PathBuf,
-    /// Where to listen; port 0 takes a free one.
+    /// The listen address. Port 0 selects a free port.
     pub listen: SocketAddr,
-    /// The key of the batch of cards; without it, only a token lets this board in.
+    /// The configured cluster key. Without it, joining needs a token or approval.
     pub cluster_key: Option<ClusterKey>,
-    /// Whether, without a key, it hears of all clusters and asks their owners to let it in.
+    /// Whether a node without a key discovers all clusters and requests approval to join.
     pub applies: bool,
-    /// How boards are found.
+    /// The discovery method.
     pub discovery: Discovery,
-    /// What the board says of itself; peering fills in the addresses.
+    /// The node's description. Addresses are filled in automatically.
     pub description: NodeDescription,
-    /// When the firmware was made: it is not earlier now.
+    /// The firmware's build time, a lower bound for the clock.
     pub built_at: Timestamp,
 }
 
-/// How boards are found.
+/// How nodes are discovered.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Discovery {
     /// By mDNS on these interfaces.
     Mdns(Interfaces),
-    /// Not at all: addresses are told.
+    /// No discovery: addresses must be supplied.
     Off,
 }
 
 impl Discovery {
-    /// The interfaces that lead to other boards.
+    /// The interfaces for cluster traffic.
     pub fn interfaces(&self) -> Interfaces {
         match self {
             Self::Mdns(interfaces) => interfaces.clone(),
@@ -74,16 +74,16 @@ impl Discovery {
     }
 }
 
-/// How many neighbours may be doubted at a time.
+/// Maximum neighbours queued for verification.
 const DOUBTS: usize = 64;
 
-/// Changes of the managers come in bursts; one write does for all of them.
+/// Debounce delay for saving the manager list, which changes in bursts.
 const MANAGERS_SETTLED_AFTER: Duration = Duration::from_secs(2);
 
 /// Peering could not be started.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Its directory cannot be used.
+    /// The state directory is inaccessible.
     #[error("cannot access the peering directory")]
     Directory(#[source] StoreError),
     /// The identity cannot be loaded.
@@ -92,23 +92,22 @@ pub enum StartError {
     /// The membership cannot be loaded.
     #[error("failed to load this node's membership")]
     Membership(#[source] MembershipError),
-    /// The port is taken, or the address is not ours.
+    /// The port is in use, or the address is not local.
     #[error("cannot listen on {address}")]
     Listen {
-        /// Where.
+        /// The listen address.
         address: SocketAddr,
-        /// Why not.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// The operating system has no randomness.
+    /// The system random number generator failed.
     #[error("failed to get random bytes from the operating system")]
     Randomness,
 }
 
 impl StartError {
-    /// Whether what this board kept is there and is no longer what it wrote: trying again fails the
-    /// same way.
+    /// Whether persisted state is corrupt, so that retrying cannot help.
     pub fn is_damage(&self) -> bool {
         let (Self::Directory(store) | Self::Identity(IdentityError::Store(store))) = self else {
             return matches!(self, Self::Identity(IdentityError::Damaged { .. }));
@@ -118,8 +117,8 @@ impl StartError {
 }
 
 impl Peering {
-    /// Starts: loads or makes the identity, listens, announces this board and looks for others.
-    /// Needs a tokio runtime; runs until [`Peering::shut_down`].
+    /// Loads or creates the identity, listens and starts discovery. Requires a tokio runtime and
+    /// runs until [`Peering::shut_down`].
     pub async fn start(config: PeeringConfig) -> Result<Self, StartError> {
         Self::start_with_raft_runtime(config, Handle::current()).await
     }
@@ -201,7 +200,7 @@ async fn bind(address: SocketAddr, runtime: &Handle) -> io::Result<TcpListener> 
     TcpListener::from_std(listener)
 }
 
-/// Loads what is kept from earlier runs.
+/// Loads the persisted state.
 fn load(config: &PeeringConfig) -> Result<Trust, StartError> {
     let directory = &config.directory;
     private_file::create_directory(directory).map_err(StartError::Directory)?;
@@ -210,7 +209,7 @@ fn load(config: &PeeringConfig) -> Result<Trust, StartError> {
     Trust::load(directory, identity, clock).map_err(StartError::Membership)
 }
 
-/// Starts mDNS, if wanted.
+/// Starts mDNS if enabled.
 fn discover(
     tasks: &mut JoinSet<Infallible>,
     dialer: &Dialer,
@@ -243,8 +242,7 @@ fn discover(
     DiscoveryHandle { neighbours, doubts, farewell, _open: sender }
 }
 
-/// Keeps who manages, so that this board finds its cluster after a restart where mDNS does not
-/// reach.
+/// Persists the manager list, so that a restarted node finds its cluster without mDNS.
 async fn keep_managers(trust: Trust, directory: Directory) -> Infallible {
     let mut changes = directory.changes();
     changes.mark_changed();

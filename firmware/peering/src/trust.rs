@@ -1,4 +1,4 @@
-//! Whom this board trusts and how it shows who it is: its membership and the TLS that follows.
+//! This node's membership and the TLS configurations derived from it.
 
 pub mod access;
 pub mod authority;
@@ -38,16 +38,15 @@ use crate::{
     },
 };
 
-/// Where the membership is kept.
 const MEMBERSHIP_FILE: &str = "membership";
 
-/// Whether this board is a member.
+/// Whether this node is a member.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Membership {
-    /// It is not: it looks for a cluster, or founds one.
+    /// The node is discovering or bootstrapping a cluster.
     #[default]
     Seeking,
-    /// It is.
+    /// The node belongs to a cluster.
     Member(Arc<Member>),
 }
 
@@ -61,25 +60,23 @@ impl Membership {
     }
 }
 
-/// What makes this board a member.
+/// This node's membership credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
-    /// Of which cluster.
+    /// The cluster ID.
     pub cluster: ClusterId,
-    /// When it was founded.
+    /// When the cluster was bootstrapped.
     pub founded_at: Timestamp,
-    /// The certificate of the cluster's authority, DER. Behind it are those of former ones that are still
-    /// trusted.
+    /// The CA certificate in DER, followed by those of previous CAs that are still trusted.
     pub authority: Vec<u8>,
-    /// This node's certificate, DER. Behind it is what leads from former authorities to the one that signed
-    /// it.
+    /// This node's certificate in DER, followed by cross-signed certificates from previous CAs.
     pub certificate: Vec<u8>,
-    /// The managers when this was last written: whom to ask after a restart.
+    /// The last saved managers, to contact after a restart.
     pub managers: Vec<Peer>,
 }
 
 impl Member {
-    /// Whether its certificate, and what it trusts, are as the cluster wants them.
+    /// Whether the issuer and the trusted CAs match the cluster's.
     pub(crate) fn is_certified_by(&self, wanted: &MappedAuthority) -> bool {
         let trusted = chain::split(&self.authority);
         let first = trusted.first().map(|first| authority::fingerprint(first));
@@ -88,24 +85,24 @@ impl Member {
     }
 }
 
-/// This board could not become, or go on as, a member.
+/// A membership could not be installed or renewed.
 #[derive(Debug, thiserror::Error)]
 pub enum MembershipError {
-    /// The membership could not be kept.
+    /// The membership could not be saved.
     #[error("failed to save this node's membership")]
     Store(#[source] StoreError),
-    /// The certificate is not to be believed.
+    /// The certificate failed verification.
     #[error("the certificate was rejected")]
     Certificate(#[source] CertificateError),
     /// The certificate names another node, cluster or key.
     #[error("the certificate is not for this node")]
     NotOurs,
-    /// The keys and certificates do not make a TLS configuration.
+    /// The keys and certificates do not form a valid TLS configuration.
     #[error("the certificate cannot be used")]
     Tls(#[source] rustls::Error),
 }
 
-/// Membership and TLS configurations. Cheap to clone; all clones are the same.
+/// Membership and TLS configurations. Clones share state.
 #[derive(Clone)]
 pub(crate) struct Trust(Arc<Inner>);
 
@@ -115,12 +112,11 @@ struct Inner {
     file: MembershipFile,
     provider: Arc<CryptoProvider>,
     membership: watch::Sender<Membership>,
-    /// What the cluster says that nodes should have certificates of.
+    /// The CA that the cluster currently requires.
     authority: watch::Sender<Option<MappedAuthority>>,
-    /// Made anew with each certificate.
+    /// Rebuilt for each new certificate.
     servers: Mutex<Option<Servers>>,
-    /// Whether this board has gone from one cluster to another since it started. Held while the membership
-    /// is written.
+    /// Whether this node has switched clusters since startup. Locked while saving the membership.
     has_moved: Mutex<bool>,
 }
 
@@ -146,8 +142,8 @@ impl Trust {
         let inner =
             Inner { identity, clock, file, provider, membership, authority, servers, has_moved };
         let trust = Self(Arc::new(inner));
-        // One that ran out while the board was off still serves to ask for the next. One that is
-        // damaged, or of an identity that was given up, is forgotten: the key lets the board in again.
+        // An expired certificate can still be renewed. A membership that is corrupt or belongs to a
+        // discarded identity is deleted, and the node rejoins with the cluster key.
         let usable = match loaded {
             Ok(None) => return Ok(trust),
             Ok(Some(member)) => trust.check(&member).map(|_| member),
@@ -180,7 +176,7 @@ impl Trust {
         self.0.identity.id()
     }
 
-    /// Takes in what a member's own clock shows. This board itself is no witness.
+    /// Records a member's clock reading. This node's own readings are ignored.
     pub(crate) fn learn_time(&self, member: NodeId, told: Timestamp) {
         if member != self.node() {
             self.0.clock.learn(member, told);
@@ -195,13 +191,13 @@ impl Trust {
         self.0.membership.borrow().member().cloned()
     }
 
-    /// What our own certificate says; `None` while seeking.
+    /// This node's parsed certificate, or `None` if it is not a member.
     pub(crate) fn certificate(&self) -> Option<NodeCertificate> {
         let member = self.member()?;
         self.check(&member).ok()
     }
 
-    /// What the cluster says that nodes should have certificates of, and trust.
+    /// Sets the CA that the cluster currently requires.
     pub(crate) fn set_authority(&self, authority: Option<MappedAuthority>) {
         self.0.authority.send_if_modified(|known| std::mem::replace(known, authority) != authority);
     }
@@ -211,7 +207,7 @@ impl Trust {
         self.0.authority.subscribe()
     }
 
-    /// The authority that signed our certificate, once the cluster has had more than one.
+    /// The CA that signed this node's certificate. `None` until the first CA rotation.
     pub(crate) fn signed_by(&self) -> Option<Digest> {
         let member = self.member()?;
         let has_links = chain::split(&member.certificate).len() > 1;
@@ -219,9 +215,9 @@ impl Trust {
         is_known.then(|| authority::fingerprint(chain::first(&member.authority)))
     }
 
-    /// Becomes, or goes on as, a member: kept on disk before anyone is told.
+    /// Installs a new or renewed membership, saving it before watchers are notified.
     pub(crate) fn enter(&self, member: Member) -> Result<(), MembershipError> {
-        // By whose clock it has run out, ours or the signer's, nobody knows.
+        // Expiry is not checked, because either this clock or the signer's may be wrong.
         self.check(&member)?;
         let mut has_moved = self.0.has_moved.lock().unwrap_or_else(PoisonError::into_inner);
         self.0.file.save(&member).map_err(MembershipError::Store)?;
@@ -241,12 +237,12 @@ impl Trust {
         })
     }
 
-    /// Keeps who manages, for the next start. Writes only if one came or went, or is nowhere where
-    /// it was: the order in which addresses answer changes all the time.
+    /// Saves the managers for the next start. Writes only if the set changed or a manager has none
+    /// of its saved addresses, because address order changes constantly.
     pub(crate) fn remember_managers(&self, managers: Vec<Peer>) -> Result<(), MembershipError> {
         let has_moved = self.0.has_moved.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(member) = self.member() else { return Ok(()) };
-        // The log of the cluster that it gave up says so until the daemon has ended.
+        // The previous cluster's log lists this node as sole manager until the daemon exits.
         if *has_moved && managers.iter().all(|manager| manager.id == self.0.identity.id()) {
             return Ok(());
         }
@@ -265,7 +261,7 @@ impl Trust {
         self.install(member)
     }
 
-    /// Ceases to be a member.
+    /// Deletes the membership.
     pub(crate) fn leave(&self) -> Result<(), MembershipError> {
         self.0.file.remove().map_err(MembershipError::Store)?;
         *self.servers() = None;
@@ -273,7 +269,7 @@ impl Trust {
         Ok(())
     }
 
-    /// How to serve a conversation; `None` while seeking.
+    /// The TLS server configuration, or `None` if this node is not a member.
     pub(crate) fn server(&self, protocol: Protocol) -> Option<Arc<ServerConfig>> {
         let servers = self.servers();
         let servers = servers.as_ref()?;
@@ -283,8 +279,8 @@ impl Trust {
         })
     }
 
-    /// How to open a conversation with a member; `None` while seeking. Whether a certificate that ran out will
-    /// do is judged afterwards.
+    /// The TLS client configuration, or `None` if this node is not a member. The caller checks
+    /// certificate expiry after the handshake.
     pub(crate) fn client(
         &self,
         protocol: Protocol,
@@ -305,8 +301,8 @@ impl Trust {
         Ok(Some(finish(config, protocol)))
     }
 
-    /// How to ask a board that we do not know yet to let us in. With a fingerprint, it must belong
-    /// to the cluster of that authority.
+    /// The TLS client configuration for joining. Given a CA fingerprint, the peer's certificate
+    /// must chain to that CA.
     pub(crate) fn stranger(
         &self,
         authority: Option<Digest>,
@@ -376,7 +372,7 @@ impl Trust {
     ) -> (Vec<CertificateDer<'static>>, PrivatePkcs8KeyDer<'static>) {
         let mut chain = chain::split(&member.certificate);
         if has_authority {
-            // For those who know the authority by its fingerprint alone.
+            // For clients that have only the CA's fingerprint.
             chain.extend(chain::split(&member.authority));
         }
         let chain = chain.into_iter().map(CertificateDer::into_owned).collect();
@@ -449,7 +445,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_format_on_disk_does_not_change() -> anyhow::Result<()> {
+    fn the_disk_format_is_stable() -> anyhow::Result<()> {
         let member = Member {
             cluster: ClusterId::from_random(5),
             founded_at: Timestamp::from_millis(9),

@@ -1,4 +1,4 @@
-//! Frames: four bytes of length, big endian, and one postcard value.
+//! Framing: a four-byte big-endian length followed by one postcard value.
 
 use std::io;
 
@@ -11,21 +11,21 @@ const HEADER_BYTES: usize = 4;
 /// A frame could not be received.
 #[derive(Debug, thiserror::Error)]
 pub enum ReceiveError {
-    /// The other side ended the conversation between two frames.
+    /// The peer closed the connection at a frame boundary.
     #[error("the peer closed the connection")]
     Closed,
     /// The connection broke.
     #[error("the connection was lost")]
     Io(#[source] io::Error),
-    /// The frame is longer than allowed here.
+    /// The frame exceeds the size limit.
     #[error("a frame of {bytes} bytes exceeds the limit of {limit}")]
     TooLong {
-        /// What the frame claims.
+        /// The declared length.
         bytes: usize,
-        /// What is allowed.
+        /// The limit in bytes.
         limit: usize,
     },
-    /// The frame's bytes are not what is expected here.
+    /// The frame could not be decoded.
     #[error("invalid frame")]
     Malformed(#[source] postcard::Error),
 }
@@ -36,15 +36,15 @@ pub enum SendError {
     /// The connection broke.
     #[error("the connection was lost")]
     Io(#[source] io::Error),
-    /// The message is longer than a frame may be.
+    /// The message exceeds the frame size limit.
     #[error("a message of {bytes} bytes exceeds the limit of {limit}")]
     TooLong {
-        /// What it takes.
+        /// The encoded length.
         bytes: usize,
-        /// What is allowed.
+        /// The limit in bytes.
         limit: usize,
     },
-    /// The message cannot be put into bytes.
+    /// The message could not be encoded.
     #[error("failed to encode a message")]
     Unencodable(#[source] postcard::Error),
 }
@@ -67,7 +67,7 @@ pub(crate) fn encode<T: Serialize>(
     Ok(())
 }
 
-/// Takes the first frame out of what was received; `None` if it is not whole yet.
+/// Removes and decodes the first frame in `buffer`. Returns `None` if it is incomplete.
 pub(crate) fn decode<T: DeserializeOwned>(
     buffer: &mut BytesMut,
     limit: usize,
@@ -85,8 +85,7 @@ pub(crate) fn decode<T: DeserializeOwned>(
     postcard::from_bytes(&body).map(Some).map_err(ReceiveError::Malformed)
 }
 
-/// Receives one frame. What was read beyond it stays in `buffer`; nothing is lost if the future is
-/// dropped.
+/// Receives one frame, leaving any further bytes in `buffer`. Cancel-safe.
 pub(crate) async fn receive<T: DeserializeOwned>(
     source: &mut (impl AsyncRead + Unpin),
     buffer: &mut BytesMut,
@@ -105,7 +104,7 @@ pub(crate) async fn receive<T: DeserializeOwned>(
     }
 }
 
-/// Writes all of `buffer`; if the future is dropped, `buffer` holds what is still to be written.
+/// Writes all of `buffer`. On cancellation, the unwritten bytes remain in it.
 pub(crate) async fn flush(
     sink: &mut (impl AsyncWrite + Unpin),
     buffer: &mut BytesMut,
@@ -126,7 +125,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn messages_arrive_however_the_bytes_are_cut(
+        fn messages_decode_across_any_chunk_boundary(
             messages in proptest::collection::vec(any::<String>(), 1..5), cut in 1usize..20,
         ) {
             let mut sent = BytesMut::new();
@@ -145,7 +144,7 @@ mod tests {
         }
 
         #[test]
-        fn no_bytes_make_the_decoder_panic(bytes in proptest::collection::vec(any::<u8>(), 0..99)) {
+        fn decoding_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..99)) {
             let mut buffer = BytesMut::from(bytes.as_slice());
             while let Ok(Some(_)) = decode::<(String, Vec<u64>)>(&mut buffer, 64) {}
         }
@@ -161,7 +160,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_end_within_a_frame_is_not_a_clean_one() {
+    async fn eof_inside_a_frame_is_an_io_error() {
         let mut source = [0, 0, 0, 9, 1].as_slice();
         let broken = receive::<String>(&mut source, &mut BytesMut::new(), 64).await;
         assert!(matches!(broken, Err(ReceiveError::Io(_))), "{broken:?}");

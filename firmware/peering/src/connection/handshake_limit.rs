@@ -1,11 +1,11 @@
-//! How many handshakes may be under way, and how often one source may fail.
+//! Limits concurrent handshakes and the failure rate of each source address.
 //!
-//! A handshake costs a board milliseconds, and a guess at a secret must not be cheap: each source
-//! may have few handshakes under way, and after some failures must wait between attempts.
+//! A handshake costs milliseconds of CPU time, and guessing a secret must be expensive. Each source
+//! gets a few concurrent handshakes and is throttled after repeated failures.
 //!
-//! Nobody can keep others out by it. Where there is no room, the source that holds the most places loses its
-//! oldest one to whoever comes; a handshake that is meant seriously is over long before. And an address at which
-//! a member answered need not wait for what somebody else did there: a container may share it.
+//! The limits cannot be used to lock out other peers. At capacity, a new handshake evicts the
+//! oldest one of the source that has the most; a legitimate handshake finishes long before that. A
+//! member's confirmed address is never throttled, because a container may share it.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -16,46 +16,46 @@ use std::{
 
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
-/// Handshakes under way at a time, all sources together.
+/// Maximum concurrent handshakes across all sources.
 const PENDING: usize = 256;
-/// Handshakes under way at a time, one source.
+/// Maximum concurrent handshakes per source.
 const PENDING_OF_SOURCE: usize = 16;
-/// Failures that a source has free before it must wait.
+/// Failures allowed before a source is throttled.
 const FAILURES: u32 = 20;
-/// How long it takes for one failure to be forgiven.
+/// Time for one failure to expire.
 const FORGIVEN_AFTER: Duration = Duration::from_millis(500);
-/// Sources that are remembered; beyond, the one with the fewest failures is forgotten.
+/// Maximum tracked sources. Beyond this, the one with the fewest failures is evicted.
 const SOURCES: usize = 1_024;
 
-/// Counts handshakes and failures by source. Cheap to clone; all clones are the same.
+/// Counts handshakes and failures per source. Clones share state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct HandshakeLimit(Arc<Mutex<Book>>);
 
 #[derive(Debug, Default)]
 struct Book {
-    /// Permits are numbered, the oldest first.
+    /// Sequence number of the latest permit.
     last: u64,
     sources: BTreeMap<IpAddr, Source>,
 }
 
 #[derive(Debug)]
 struct Source {
-    /// Its handshakes under way, the oldest first, and what ends each.
+    /// Pending handshakes with their cancellation tokens, oldest first.
     pending: VecDeque<(u64, CancellationToken)>,
-    /// When all of the source's failures are forgiven.
+    /// When all of the source's failures will have expired.
     forgiven_at: Instant,
 }
 
-/// Whose handshake it may be.
+/// The kind of address that a handshake comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// A member has answered at this address.
+    /// A member's confirmed address.
     Member,
-    /// Anybody's.
+    /// Any other address.
     Anywhere,
 }
 
-/// Permission for one handshake; given back when dropped.
+/// A permit for one handshake, released on drop.
 #[derive(Debug)]
 pub(crate) struct HandshakePermit {
     limit: HandshakeLimit,
@@ -65,7 +65,7 @@ pub(crate) struct HandshakePermit {
 }
 
 impl HandshakeLimit {
-    /// Lets a stranger try a handshake; `None` turns it away.
+    /// Grants a handshake permit, or returns `None` if the source is throttled.
     pub(crate) fn permit(
         &self,
         source: IpAddr,
@@ -96,12 +96,12 @@ impl HandshakeLimit {
 }
 
 impl HandshakePermit {
-    /// Comes true when somebody else needs the place more. Never after it was given back.
+    /// Resolves when the permit is evicted. Never resolves after the permit is released.
     pub(crate) fn lost(&self) -> WaitForCancellationFutureOwned {
         self.end.clone().cancelled_owned()
     }
 
-    /// The handshake failed, or the stranger turned out to be one.
+    /// Records a failed handshake or authentication.
     pub(crate) fn failed(&self, now: Instant) {
         let mut book = self.limit.lock();
         let entry = book.source(self.source, now);
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_that_fails_on_must_wait_and_others_need_not() {
+    fn repeated_failures_throttle_only_their_source() {
         let (limit, now) = (HandshakeLimit::default(), Instant::now());
         let mut attempts = 0;
         while let Some(permit) = anybody(&limit, 1, now) {
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_board_need_not_wait_for_what_a_container_at_its_address_did() {
+    fn a_member_is_not_throttled_for_a_container_at_its_address() {
         let (limit, now) = (HandshakeLimit::default(), Instant::now());
         while let Some(permit) = anybody(&limit, 1, now) {
             permit.failed(now);
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn forty_five_strangers_keep_no_board_out() {
+    fn many_untrusted_sources_cannot_lock_out_a_node() {
         let (limit, now) = (HandshakeLimit::default(), Instant::now());
         let strangers: Vec<_> =
             (0..1_000).filter_map(|number| anybody(&limit, 1 + number % 45, now)).collect();
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn the_memory_of_sources_is_bounded() {
+    fn the_source_table_is_bounded() {
         let (limit, now) = (HandshakeLimit::default(), Instant::now());
         for number in 0..5_000 {
             anybody(&limit, number, now).expect("welcome").failed(now);

@@ -1,4 +1,4 @@
-//! Who is in the cluster, and by which key each is known.
+//! The cluster's members and their keys.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,38 +10,38 @@ use serde::{Deserialize, Serialize};
 
 use crate::trust::private_file::{self, StoreError};
 
-/// The nodes of the cluster, as this board last heard.
+/// This node's latest view of the cluster's members.
 ///
-/// A certificate shows who was a member when it was signed. This says who is one now, and with which key, so
-/// that a board that was removed, or has the key of the authority, gains nothing by it.
+/// A certificate proves membership only at the time of signing. This list holds the current members
+/// and their keys, so neither an old certificate nor the CA key is enough to connect.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct MemberList {
-    /// The cluster's version that this is of. A board that starts may have an older state than the one that it
-    /// had heard of members by: whoever joined in between was not removed.
+    /// The cluster version of this list. A restarting node may load a state older than its saved
+    /// list, and must not treat nodes that joined in between as removed.
     pub version: Version,
-    /// The digest of each node's key; none at all if nothing was heard yet.
+    /// The digest of each node's key. Empty until the first list arrives.
     pub keys: BTreeMap<NodeId, Digest>,
     /// The nodes that were removed.
     pub removed: BTreeSet<NodeId>,
 }
 
-/// What the list says of a node.
+/// A node's membership state according to the list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Standing {
-    /// It is a member. Then it does not matter for how long it was away, and whether its certificate ran out.
+    /// A member, however long it was offline and even if its certificate has expired.
     Member,
-    /// It was removed.
+    /// Removed from the cluster.
     Removed,
-    /// It shows another key than the member of this name.
+    /// The key does not match the member with this ID.
     Impostor,
-    /// There is no list yet: its certificate has to do.
+    /// There is no list yet, so only the certificate can be checked.
     Unheard,
-    /// It is not in the list. It may have joined a moment ago.
+    /// Not in the list, possibly because it has just joined.
     Unknown,
 }
 
 impl MemberList {
-    /// What it says of a node with this key.
+    /// Returns the membership state of a node that presents `key`.
     pub(crate) fn standing(&self, node: NodeId, key: Digest) -> Standing {
         match self.keys.get(&node) {
             _ if self.removed.contains(&node) => Standing::Removed,
@@ -52,7 +52,7 @@ impl MemberList {
         }
     }
 
-    /// Takes the place of an older list: whoever was in that one, and is not in this one, was removed.
+    /// Applies a newer list. Previous members that it omits count as removed.
     pub(crate) fn replace(&mut self, newer: Self) {
         if newer.version < self.version {
             return;
@@ -79,7 +79,7 @@ enum Stored {
     },
 }
 
-/// The file that holds the list, for a board that starts and has nobody to ask yet.
+/// Persists the list for use at startup, before any peer is reachable.
 #[derive(Debug)]
 pub(crate) struct MembersFile(PathBuf);
 
@@ -88,7 +88,7 @@ impl MembersFile {
         Self(directory.join("members"))
     }
 
-    /// The list of this cluster. One that is damaged, or of another cluster, says nothing.
+    /// Loads the list. Returns an empty one if the file is corrupt or from another cluster.
     pub(crate) fn load(&self, cluster: ClusterId) -> Result<MemberList, StoreError> {
         match private_file::read_cached(&self.0)? {
             Some(Stored::V1 { cluster: its, version, keys, removed }) if its == cluster => {
@@ -98,7 +98,7 @@ impl MembersFile {
         }
     }
 
-    /// Keeps a list, unless it is there already.
+    /// Saves the list if it has changed.
     pub(crate) fn save(&self, cluster: ClusterId, members: &MemberList) -> Result<(), StoreError> {
         if self.load(cluster).is_ok_and(|kept| kept == *members) {
             return Ok(());
@@ -138,21 +138,21 @@ mod tests {
     }
 
     #[test]
-    fn a_board_that_starts_with_an_older_state_takes_nobody_for_removed() {
+    fn an_older_list_removes_no_members() {
         let mut members = MemberList { version: Version(9), ..list(&[1, 2]) };
         members.replace(MemberList { version: Version(8), ..list(&[1]) });
         assert_eq!(members.standing(node(2), key(2)), Standing::Member);
     }
 
     #[test]
-    fn whoever_tells_of_no_members_removes_none() {
+    fn an_empty_list_implies_no_removals() {
         let mut members = list(&[1, 2]);
         members.replace(MemberList { removed: BTreeSet::from([node(2)]), ..MemberList::default() });
         assert_eq!(members, MemberList { removed: BTreeSet::from([node(2)]), ..list(&[1]) });
     }
 
     #[test]
-    fn a_board_that_starts_knows_the_members_of_its_own_cluster() -> anyhow::Result<()> {
+    fn the_saved_list_applies_only_to_its_cluster() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
         let file = MembersFile::new(directory.path());
         let (ours, other) = (ClusterId::from_random(1), ClusterId::from_random(2));

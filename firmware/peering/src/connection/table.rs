@@ -1,8 +1,7 @@
-//! Which members are connected, which instance of each, and who is turned away.
+//! Tracks connected members and their instances, and decides which connections to reject.
 //!
-//! Each start of a board's firmware draws an **instance**. A restarted board comes with a new one and
-//! never with an old one again; so an instance that comes back after another took its place shows
-//! that two boards have the same identity.
+//! Each daemon start generates a random **instance** ID that is never reused. If an instance
+//! reappears after being replaced, two nodes share one identity.
 
 use std::{
     collections::BTreeMap,
@@ -22,13 +21,13 @@ use crate::{
     connection::member_list::{MemberList, Standing},
 };
 
-/// A connection that the former self of a restarted board began may still arrive for this long.
+/// How long connections from a restarted node's previous instance may still arrive.
 const SETTLED_AFTER: Duration = Duration::from_secs(2);
 
-/// How long the news of a board that has joined may take to come here.
+/// How long to wait for a newly joined node to appear in the member list.
 const NEWS_WITHIN: Duration = Duration::from_secs(1);
 
-/// Names one run of one board's firmware.
+/// Identifies one run of a node's daemon.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Instance(pub u128);
 
@@ -38,33 +37,33 @@ impl fmt::Debug for Instance {
     }
 }
 
-/// Why a member is turned away.
+/// The reason for rejecting a member's connection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     /// The node was removed from the cluster.
     #[error("this node was removed from the cluster")]
     Removed,
-    /// Another board has the same identity.
+    /// Another node has the same identity.
     #[error(
         "another node, at {address}, has the same identity: remove the identity of one of them"
     )]
     SameIdentity {
-        /// Where the other one is.
+        /// The other node's address.
         address: SocketAddr,
     },
-    /// This conversation is not served here at present.
+    /// The protocol is not currently served.
     #[error("the node is not currently serving this protocol")]
     NotServed,
-    /// There is no room for one more.
+    /// The node cannot accept another connection now.
     #[error("the node is busy")]
     Busy,
-    /// The cluster knows no such node with this key, as far as this board has heard.
+    /// The local member list has no node with this ID and key.
     #[error("this node is not a member of the cluster, or has only just joined")]
     Unknown,
 }
 
 impl Refusal {
-    /// What a person must know of this.
+    /// The corresponding health warning, if any.
     pub(crate) const fn problem(&self) -> Option<Problem> {
         match self {
             Self::Removed => Some(Problem::Removed),
@@ -74,14 +73,14 @@ impl Refusal {
     }
 }
 
-/// Which members are connected. Cheap to clone; all clones are the same.
+/// The connected members. Clones share state.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ConnectionTable(Arc<Inner>);
 
 #[derive(Debug, Default)]
 struct Inner {
     lists: Mutex<Lists>,
-    /// Tells that the members are others now.
+    /// Signals a change of the member list.
     news: Notify,
 }
 
@@ -94,26 +93,26 @@ struct Lists {
 /// A node that is, or was, connected.
 #[derive(Debug, Default)]
 struct Connected {
-    /// Ends all connections of the node.
+    /// Closes all of the node's connections.
     end: CancellationToken,
     current: Option<(Instance, SocketAddr)>,
     replaced: Option<(Instance, Instant)>,
     barred: Option<Instance>,
 }
 
-/// A connection's entry in the table: says when the connection must end.
+/// A connection's table entry, which signals when it must close.
 #[derive(Debug, Clone)]
 pub(crate) struct ConnectionEntry(CancellationToken);
 
 impl ConnectionEntry {
-    /// Comes true when the connection must end.
+    /// Resolves when the connection must close.
     pub(crate) fn ended(&self) -> WaitForCancellationFutureOwned {
         self.0.clone().cancelled_owned()
     }
 }
 
 impl ConnectionTable {
-    /// Lists a connection to `node`, which says which instance of it this is, and where.
+    /// Registers a connection to `instance` of `node` at `address`.
     pub(crate) fn insert(
         &self,
         node: NodeId,
@@ -136,7 +135,7 @@ impl ConnectionTable {
                     return Err(Refusal::Busy);
                 }
                 tracing::error!(%node, here = %address, there = %at, "two nodes have the same identity");
-                // Who was here first stays.
+                // The instance that connected first wins.
                 member.barred = Some(current);
                 member.replace(now);
             }
@@ -147,8 +146,8 @@ impl ConnectionTable {
         Ok(ConnectionEntry(member.end.clone()))
     }
 
-    /// What is known of a node that shows this key. One that is not in the list is waited for: it may have joined
-    /// a moment ago, and the news of it be under way.
+    /// Returns a node's membership state. Waits briefly if the node is unknown, because it may have
+    /// just joined.
     pub(crate) async fn settled_standing(&self, node: NodeId, key: Digest) -> Standing {
         let heard = async {
             loop {
@@ -162,13 +161,12 @@ impl ConnectionTable {
         timeout(NEWS_WITHIN, heard).await.unwrap_or(Standing::Unknown)
     }
 
-    /// What is known of a node that shows this key.
+    /// Returns the membership state of a node that presents `key`.
     pub(crate) fn standing(&self, node: NodeId, key: Digest) -> Standing {
         self.lock().members.standing(node, key)
     }
 
-    /// Who is a member from now on. Nodes that no longer are lose the connections that they have. Returns all
-    /// that is known of members by now.
+    /// Updates the member list and disconnects removed nodes. Returns the merged list.
     pub(crate) fn set_members(&self, members: MemberList) -> MemberList {
         let mut lists = self.lock();
         lists.members.replace(members);
@@ -183,18 +181,17 @@ impl ConnectionTable {
         members
     }
 
-    /// Whether the node was removed.
     pub(crate) fn is_removed(&self, node: NodeId) -> bool {
         self.lock().members.removed.contains(&node)
     }
 
-    /// Whether this was heard of as a member, or nothing was heard of members yet.
+    /// Whether the node is a known member, or no member list has arrived yet.
     pub(crate) fn knows(&self, node: NodeId) -> bool {
         let lists = self.lock();
         lists.members.keys.is_empty() || lists.members.keys.contains_key(&node)
     }
 
-    /// Ends all connections.
+    /// Closes all connections.
     pub(crate) fn clear(&self) {
         let connected = std::mem::take(&mut self.lock().connected);
         for connected in connected.values() {
@@ -202,7 +199,7 @@ impl ConnectionTable {
         }
     }
 
-    /// The same, and forgets who the members are: this board is no longer one of them.
+    /// Closes all connections and clears the member list, after this node has left the cluster.
     pub(crate) fn forget(&self) {
         self.clear();
         self.lock().members = MemberList::default();
@@ -237,24 +234,24 @@ mod tests {
     }
 
     #[test]
-    fn a_restarted_board_replaces_its_former_self() {
+    fn a_restarted_node_replaces_its_previous_instance() {
         let (table, now) = (ConnectionTable::default(), Instant::now());
         let before = table.insert(NODE, Instance(1), address(1), now).expect("welcome");
         let also = table.insert(NODE, Instance(1), address(2), now).expect("welcome");
         let after = table.insert(NODE, Instance(2), address(1), now).expect("welcome");
         assert!(before.0.is_cancelled() && also.0.is_cancelled());
-        // What the former self had begun arrives late: that alone betrays nothing.
+        // A late connection from the previous instance does not imply a duplicate.
         let late = table.insert(NODE, Instance(1), address(1), now + SETTLED_AFTER / 2);
         assert_eq!(late.err(), Some(Refusal::Busy));
         assert!(!after.0.is_cancelled());
     }
 
     #[test]
-    fn an_instance_that_comes_back_betrays_a_copied_identity() {
+    fn a_returning_instance_reveals_a_duplicate_identity() {
         let (table, start) = (ConnectionTable::default(), Instant::now());
         table.insert(NODE, Instance(1), address(1), start).expect("welcome");
         let copy = table.insert(NODE, Instance(2), address(2), start).expect("welcome");
-        // The original is there after all: it stays, and the copy is turned away from now on.
+        // The original is still running, so it stays and the copy is rejected.
         let now = start + SETTLED_AFTER;
         let original = table.insert(NODE, Instance(1), address(1), now).expect("welcome");
         assert!(copy.0.is_cancelled());
@@ -264,7 +261,7 @@ mod tests {
             assert_eq!(refused.err(), Some(Refusal::SameIdentity { address: address(1) }));
         }
         assert!(!original.0.is_cancelled());
-        // The original is switched off and the copy started again: nothing is wrong any more.
+        // Stopping the original and restarting the copy resolves the conflict.
         table.insert(NODE, Instance(3), address(2), now).expect("welcome");
     }
 

@@ -1,6 +1,6 @@
-//! What a board announces of itself by mDNS, and what is made of what others announce.
+//! Encoding and parsing of mDNS announcements.
 //!
-//! Anybody on the network can announce anything: this is for finding boards, never for trusting them.
+//! Announcements are unauthenticated: use them for discovery, never for trust.
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
@@ -8,69 +8,68 @@ use bramble_cluster::{ClusterId, NodeId, Peer, Timestamp};
 
 use crate::{ClusterTag, Instance};
 
-/// The version of the records, and the only one understood.
+/// The only supported record version.
 const VERSION: &str = "1";
 
-/// What a board announces.
+/// A node's mDNS announcement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Announcement {
-    /// Which board.
+    /// The node ID.
     pub node: NodeId,
-    /// Which run of its firmware.
+    /// The daemon instance.
     pub instance: Instance,
     /// The tag of its cluster key, if it has one.
     pub tag: Option<ClusterTag>,
-    /// The cluster it is a member of; `None` while it seeks one.
+    /// The node's cluster, or `None` during discovery.
     pub cluster: Option<ClusterFacts>,
 }
 
-/// What a member announces of its cluster.
+/// Cluster details in a member's announcement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClusterFacts {
-    /// Which cluster.
+    /// The cluster ID.
     pub id: ClusterId,
-    /// When it was founded.
+    /// When the cluster was bootstrapped.
     pub founded_at: Timestamp,
-    /// Whether anything was ever created in it. Only a manager knows: from others, false means
-    /// nothing.
+    /// Whether anything was ever created in the cluster. `false` is reliable only from a manager.
     pub is_used: bool,
-    /// Whether the board manages it.
+    /// Whether the node is a manager.
     pub is_manager: bool,
 }
 
-/// What this board is in its cluster, for those who look for one.
+/// This node's role, as announced to nodes looking for a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct MemberStatus {
-    /// Whether it manages, and so can let boards in.
+    /// Whether the node is a manager and can therefore admit nodes.
     pub is_manager: bool,
-    /// Whether it leads, and so answers to `bramble.local`.
+    /// Whether the node is the leader and therefore answers to `bramble.local`.
     pub is_leader: bool,
-    /// Whether anything was ever created in the cluster. One that was never used may be dissolved
-    /// into another; only a manager knows.
+    /// Whether anything was ever created in the cluster. An unused cluster may be merged into
+    /// another. Known only to managers.
     pub is_used: bool,
 }
 
-/// A board that was found, with our tag or of our cluster.
+/// A discovered node with the same key tag or in the same cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Neighbour {
-    /// What it announces.
+    /// Its announcement.
     pub announcement: Announcement,
-    /// Where it listens.
+    /// Its listen addresses.
     pub addresses: Vec<SocketAddr>,
 }
 
 impl Neighbour {
-    /// The board and where to reach it.
+    /// Returns the node's ID and addresses.
     pub fn peer(&self) -> Peer {
         Peer { id: self.announcement.node, addresses: self.addresses.clone() }
     }
 }
 
-/// The boards that were found, this one not among them.
+/// The discovered nodes, excluding this one.
 pub type Neighbours = BTreeMap<NodeId, Neighbour>;
 
 impl Announcement {
-    /// As TXT properties.
+    /// Encodes the announcement as TXT properties.
     pub(crate) fn properties(&self) -> Vec<(&'static str, String)> {
         let flag = |is_true: bool| if is_true { "1" } else { "0" }.to_owned();
         let mut properties = vec![
@@ -89,7 +88,7 @@ impl Announcement {
         properties
     }
 
-    /// From TXT properties; `None` if they are not ours.
+    /// Parses TXT properties. Returns `None` if they are invalid or unsupported.
     pub(crate) fn parse<'a>(property: impl Fn(&str) -> Option<&'a [u8]>) -> Option<Self> {
         let text = |name| property(name).and_then(|value| std::str::from_utf8(value).ok());
         if text("v")? != VERSION {
@@ -153,18 +152,18 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_announcement_reads_back_as_itself(announcement in announcements()) {
+        fn announcements_round_trip(announcement in announcements()) {
             let properties = announcement.properties().into_iter();
             let properties: Vec<_> =
                 properties.map(|(key, value)| (key.to_owned(), value.into_bytes())).collect();
-            // One TXT record of at most 400 bytes: a packet holds several boards.
+            // One TXT record of at most 400 bytes: a packet holds several nodes.
             let bytes: usize = properties.iter().map(|(key, value)| 2 + key.len() + value.len()).sum();
             proptest::prop_assert!(bytes < 400, "{}", bytes);
             prop_assert_eq!(parse(&properties), Some(announcement));
         }
 
         #[test]
-        fn no_records_make_the_parser_panic(
+        fn arbitrary_records_do_not_panic_the_parser(
             announcement in announcements(),
             damaged in 0usize..8,
             value in proptest::collection::vec(any::<u8>(), 0..255),
@@ -183,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn records_of_another_version_or_state_are_not_ours() {
+    fn unsupported_or_invalid_records_are_ignored() {
         let announcement = Announcement {
             node: NodeId::from_random(1),
             instance: Instance(2),

@@ -1,8 +1,8 @@
-//! Who is where: the addresses at which nodes were found, who manages, who leads.
+//! The known node addresses, managers and leader.
 //!
-//! Addresses are hints and never identity: a wrong one costs a failed attempt, since whoever answers
-//! must show the right certificate. They come from the cluster's state, from sessions and from mDNS;
-//! the latest to be confirmed is tried first.
+//! Addresses are only hints. A wrong one costs a failed attempt, because the peer must present the
+//! right certificate. They come from the cluster state, sessions and mDNS. The most recently
+//! confirmed address is tried first.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,12 +13,12 @@ use std::{
 use bramble_cluster::{NodeId, Peer, limits};
 use tokio::sync::watch;
 
-/// How many hints on one node's address are remembered.
+/// Maximum address hints per node.
 pub(crate) const HINTS: usize = 8;
-/// How many addresses at which it answered.
+/// Maximum confirmed addresses per node.
 pub(crate) const CONFIRMED: usize = 4;
 
-/// Who is where. Cheap to clone; all clones are the same directory.
+/// The known node addresses, managers and leader. Clones share state.
 #[derive(Debug, Clone, Default)]
 pub struct Directory(Arc<Inner>);
 
@@ -35,51 +35,51 @@ struct Book {
     leader: Option<NodeId>,
 }
 
-/// Where one node may be. Hints are anybody's word, so they never push out what worked.
+/// One node's addresses. Hints are unauthenticated, so they never evict confirmed addresses.
 #[derive(Debug, Default)]
 struct Places {
-    /// Where it showed its certificate, the latest first.
+    /// Addresses at which the node authenticated, most recent first.
     confirmed: Vec<SocketAddr>,
-    /// Where it may be, the most promising first.
+    /// Unconfirmed addresses, most promising first.
     hinted: Vec<SocketAddr>,
 }
 
 impl Directory {
-    /// Where the node was found, most promising first.
+    /// Returns the node's addresses, most promising first.
     pub fn addresses(&self, node: NodeId) -> Vec<SocketAddr> {
         self.book().addresses(node)
     }
 
-    /// The node and where it was found.
+    /// Returns the node with its known addresses.
     pub fn peer(&self, node: NodeId) -> Peer {
         Peer { id: node, addresses: self.addresses(node) }
     }
 
-    /// Whether a node showed its certificate at this address, on whatever port.
+    /// Whether any node has authenticated at this IP address, on any port.
     pub(crate) fn has_answered_at(&self, ip: IpAddr) -> bool {
         let book = self.book();
         let mut confirmed = book.places.values().flat_map(|places| &places.confirmed);
         confirmed.any(|address| address.ip() == ip)
     }
 
-    /// The managers, as this board last heard.
+    /// The last known managers.
     pub fn managers(&self) -> Vec<Peer> {
         let book = self.book();
         let peer = |id: &NodeId| Peer { id: *id, addresses: book.addresses(*id) };
         book.managers.iter().map(peer).collect()
     }
 
-    /// The leader, as this board last heard.
+    /// The last known leader.
     pub fn leader(&self) -> Option<NodeId> {
         self.book().leader
     }
 
-    /// Counts up whenever anything in the directory changes.
+    /// A counter that increases with every change to the directory.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.0.changes.subscribe()
     }
 
-    /// Someone answered at this address and showed the node's certificate: it comes first.
+    /// Records that the node authenticated at `address`, which moves to the front.
     pub fn confirm(&self, node: NodeId, address: SocketAddr) {
         if !is_somewhere(&address) {
             return;
@@ -87,7 +87,7 @@ impl Directory {
         self.change(|book| book.places(node).is_some_and(|places| places.confirm(address)));
     }
 
-    /// Someone says that the node may be at these addresses.
+    /// Adds unconfirmed addresses for the node.
     pub fn hint(&self, node: NodeId, addresses: &[SocketAddr]) {
         self.change(|book| {
             let Some(places) = book.places(node) else { return false };
@@ -99,13 +99,12 @@ impl Directory {
         });
     }
 
-    /// The board itself seems to announce, here and now, that it is at these addresses: the first
-    /// among the hints.
+    /// Puts the addresses from a node's current announcement ahead of its other hints.
     pub(crate) fn announced(&self, node: NodeId, addresses: &[SocketAddr]) {
         self.change(|book| book.places(node).is_some_and(|places| places.announce(addresses)));
     }
 
-    /// Who manages now; their addresses are hints.
+    /// Sets the managers and adds their addresses as hints.
     pub fn set_managers(&self, managers: &[Peer]) {
         for manager in managers.iter().take(limits::NODES) {
             self.hint(manager.id, &manager.addresses);
@@ -114,12 +113,12 @@ impl Directory {
         self.change(|book| std::mem::replace(&mut book.managers, ids) != book.managers);
     }
 
-    /// Who leads now.
+    /// Sets the leader.
     pub fn set_leader(&self, leader: Option<NodeId>) {
         self.change(|book| std::mem::replace(&mut book.leader, leader) != book.leader);
     }
 
-    /// Forgets a node that is gone for good.
+    /// Forgets a permanently removed node.
     pub fn forget(&self, node: NodeId) {
         self.change(|book| {
             let was_known = book.places.remove(&node).is_some();
@@ -127,7 +126,7 @@ impl Directory {
         });
     }
 
-    /// Forgets everything: this board left its cluster.
+    /// Forgets everything: this node left its cluster.
     pub(crate) fn clear(&self) {
         self.change(|book| {
             *book = Book::default();
@@ -193,7 +192,7 @@ impl Places {
     }
 }
 
-/// Whether one board can be there: 0.0.0.0 would be ourselves.
+/// Whether the address can identify one node. 0.0.0.0 would connect to the local host.
 fn is_somewhere(address: &SocketAddr) -> bool {
     let ip = address.ip();
     address.port() != 0 && !ip.is_unspecified() && !ip.is_multicast()
@@ -210,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_confirmed_last_is_tried_first() {
+    fn the_last_confirmed_address_is_tried_first() {
         let directory = Directory::default();
         directory.hint(NODE, &[address(1), address(2)]);
         directory.confirm(NODE, address(3));
@@ -222,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_of_hints_does_not_push_out_what_works() {
+    fn hints_do_not_evict_confirmed_addresses() {
         let directory = Directory::default();
         directory.confirm(NODE, address(1));
         for port in 100..200 {
@@ -238,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn nowhere_is_no_address() {
+    fn unusable_addresses_are_ignored() {
         let directory = Directory::default();
         for text in ["0.0.0.0:7420", "[::]:7420", "10.0.0.1:0", "224.0.0.251:7420"] {
             let address = text.parse().expect("an address");
@@ -250,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn only_changes_are_told() {
+    fn watchers_are_notified_only_of_changes() {
         let directory = Directory::default();
         let mut changes = directory.changes();
         directory.confirm(NODE, address(1));

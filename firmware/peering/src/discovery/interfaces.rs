@@ -1,5 +1,5 @@
-//! Which of the board's interfaces lead to other boards, and what this board says of itself: its
-//! addresses on them come and go, and some labels are set later.
+//! Selects the interfaces for cluster traffic and maintains this node's description, whose
+//! addresses and labels change at run time.
 
 use std::{
     collections::BTreeSet,
@@ -14,22 +14,22 @@ use nix::{
 };
 use tokio::sync::watch;
 
-/// Which interfaces lead to other boards. Bridges, containers' and virtual interfaces do not, unless
-/// they are named.
+/// The interfaces for cluster traffic. Bridges, container links and other virtual interfaces are
+/// excluded unless named.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Interfaces {
-    /// Those with a device behind them: Ethernet, Wi-Fi. Read from `/sys`, which must be that of this
-    /// network namespace.
+    /// Interfaces backed by a device, such as Ethernet or Wi-Fi. Read from `/sys`, which must
+    /// belong to this network namespace.
     #[default]
     Physical,
-    /// These.
+    /// The named interfaces.
     Named(Vec<String>),
-    /// Those of this VLAN: `eth0.10`, or `vlan10` where the interface's own name is long.
+    /// The interfaces of a VLAN: `eth0.10`, or `vlan10` if the parent's name is too long.
     Tagged(u16),
 }
 
 impl Interfaces {
-    /// Whether the interface is one of them. Asks the kernel, since interfaces come and go.
+    /// Whether the interface is selected. Queries the kernel, because interfaces can change.
     pub fn contains(&self, name: &str) -> bool {
         match self {
             Self::Physical => {
@@ -43,9 +43,8 @@ impl Interfaces {
         }
     }
 
-    /// Where other boards reach this one, on `port`: what a node says of itself. Without IPv6
-    /// link-local addresses, which mean nothing elsewhere, and without the address that boards share: the
-    /// kernel names it by a label of its own, which is no interface's.
+    /// The addresses to advertise, with `port`. Excludes IPv6 link-local addresses, which are
+    /// meaningless on other hosts, and the floating IP, whose label matches no interface.
     pub fn addresses(&self, port: u16) -> Vec<SocketAddr> {
         let Ok(interfaces) = getifaddrs() else { return Vec::new() };
         let mut addresses = Vec::new();
@@ -72,8 +71,8 @@ impl Interfaces {
     }
 }
 
-/// The networks that this board is on by itself: those of its addresses, but for the addresses that
-/// Bramble gives, which name no network. Routed subnets and resolvers follow them.
+/// The subnets of this node's addresses, followed by routed subnets and resolvers. Excludes the
+/// host addresses that Bramble assigns.
 fn networks() -> Vec<Subnet> {
     let Ok(interfaces) = getifaddrs() else { return Vec::new() };
     let network = |interface: InterfaceAddress| {
@@ -103,12 +102,11 @@ fn networks() -> Vec<Subnet> {
     networks
 }
 
-/// What this board says of itself. Clones share it.
+/// This node's description. Clones share state.
 #[derive(Debug, Clone)]
 pub(crate) struct OwnDescription {
     description: watch::Sender<NodeDescription>,
     interfaces: Interfaces,
-    /// Where it listens.
     listen: SocketAddr,
 }
 
@@ -121,7 +119,7 @@ impl OwnDescription {
         Self { description: watch::Sender::new(description), interfaces, listen }
     }
 
-    /// From now on it has this label, or none of this name.
+    /// Sets a label, or removes it if `value` is `None`.
     pub(crate) fn set_label(&self, name: &str, value: Option<String>) {
         self.description.send_modify(|description| {
             description.engine_labels.remove(name);
@@ -129,7 +127,7 @@ impl OwnDescription {
         });
     }
 
-    /// From now on it understands this.
+    /// Sets the advertised schema capabilities.
     pub(crate) fn set_vocabulary(&self, understands: Vocabulary) {
         self.description.send_modify(|description| description.understands = understands);
     }
@@ -138,7 +136,7 @@ impl OwnDescription {
         self.description.send_modify(|description| description.addresses = addresses);
     }
 
-    /// With the addresses and networks that it has now.
+    /// Returns the description with the current addresses and subnets.
     pub(crate) fn current(&self) -> NodeDescription {
         // A witness may be behind a port mapping, and its host's subnets do not concern the mesh.
         if self.description.borrow().is_witness {
@@ -146,7 +144,7 @@ impl OwnDescription {
         }
         let addresses = if self.listen.ip().is_unspecified() {
             let mut addresses = self.interfaces.addresses(self.listen.port());
-            // [::] takes IPv4 as well, 0.0.0.0 takes nothing else.
+            // [::] also accepts IPv4, but 0.0.0.0 does not accept IPv6.
             addresses.retain(|address| address.is_ipv4() || self.listen.is_ipv6());
             addresses
         } else {
@@ -166,15 +164,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_interfaces_of_a_vlan_are_known_by_its_number() {
+    fn vlan_interfaces_are_matched_by_id() {
         let tagged = Interfaces::Tagged(10);
         assert!(tagged.contains("eth0.10") && tagged.contains("vlan10"));
         assert!(!tagged.contains("eth0") && !tagged.contains("eth0.110") && !tagged.contains("lo"));
     }
 
     #[test]
-    fn the_address_that_boards_share_is_on_no_interface_that_leads_to_others() {
-        // Its label, in place of an interface's name.
+    fn the_floating_ip_label_matches_no_interface() {
+        // The kernel reports the address label instead of the interface name.
         let label = "bramble-shared";
         assert!(!Interfaces::Physical.contains(label) && !Interfaces::Tagged(10).contains(label));
         assert!(!Interfaces::Named(vec!["eth0".to_owned()]).contains(label));
@@ -191,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_label_comes_and_goes_and_leaves_the_others_alone() {
+    fn setting_and_removing_a_label_preserves_other_labels() {
         let labels = [("room".to_owned(), "attic".to_owned())].into();
         let description = NodeDescription { engine_labels: labels, ..NodeDescription::default() };
         let listen = SocketAddr::from(([192, 0, 2, 1], 7420));

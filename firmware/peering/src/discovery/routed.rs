@@ -1,4 +1,5 @@
-//! The private IPv4 addresses that a node needs beyond its own subnets: routes, gateways and resolvers.
+//! The private IPv4 addresses that a node needs beyond its own subnets: routes, gateways and
+//! resolvers.
 
 use std::{
     collections::BTreeSet,
@@ -8,7 +9,8 @@ use std::{
 
 use bramble_cluster::{Subnet, limits};
 
-/// The prefixes of Bramble's tunnels and container links, and the name shown for unreachable routes.
+/// The prefixes of Bramble's tunnels and container links, and the name shown for unreachable
+/// routes.
 const OWN_INTERFACES: [&str; 3] = ["bramble", "brv-", "*"];
 
 const ROUTES: &str = "/proc/thread-self/net/route";

@@ -1,7 +1,7 @@
-//! Boards that have no secret to show, and wait until the cluster's owner lets them in.
+//! Pending nodes, which have no credentials and wait for the administrator's approval.
 //!
-//! Anybody on the network may ask, under any name. So nothing of it is written down, the list is short, and
-//! the owner's consent is for one key.
+//! Any host on the network can apply under any name. The list is therefore short and never
+//! persisted, and an approval is bound to one key.
 
 use std::{
     net::IpAddr,
@@ -10,34 +10,34 @@ use std::{
 
 use bramble_cluster::{Digest, NodeAdmission, NodeId};
 
-/// Boards that may wait at a time.
+/// Maximum pending nodes.
 const APPLICANTS: usize = 32;
-/// One that has not asked for this long is forgotten, and the consent with it.
+/// A pending node and its approval expire after this long without a request.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(60);
-/// Letters of a name that are shown.
+/// Maximum displayed host name length.
 const NAME: usize = 63;
 
-/// A board that wants to join.
+/// A node waiting for approval to join.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applicant {
     /// The digest of its public key.
     pub key: Digest,
-    /// What it calls itself.
+    /// Its self-reported host name.
     pub hostname: String,
-    /// From where it asks.
+    /// The source address of its request.
     pub address: IpAddr,
-    /// Which node it would be.
+    /// Its node ID.
     pub node: NodeId,
-    /// Whether it is let in when it asks next.
+    /// Whether it is approved, so that its next request succeeds.
     pub has_consent: bool,
 }
 
-/// Who waits, and when each asked last.
+/// The pending nodes, each with the time of its last request.
 #[derive(Debug, Default)]
 pub(crate) struct Applicants(Vec<(Applicant, Instant)>);
 
 impl Applicants {
-    /// Notes that a board asks; whether it has the owner's consent.
+    /// Records a request and returns whether the node is approved.
     pub(crate) fn ask(&mut self, node: &NodeAdmission, address: IpAddr, now: Instant) -> bool {
         self.forget(now);
         let is_it = |it: &Applicant| (it.key, it.node) == (node.key, node.id);
@@ -57,7 +57,7 @@ impl Applicants {
         false
     }
 
-    /// Lets in whoever has this key; whether anybody waits who has.
+    /// Approves the pending node with this key. Returns `false` if there is none.
     pub(crate) fn consent(&mut self, key: Digest, now: Instant) -> bool {
         self.forget(now);
         let found = self.0.iter_mut().find(|(it, _)| it.key == key);
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn consent_is_for_one_key_and_does_not_last() {
+    fn approval_is_bound_to_one_key_and_expires() {
         let (mut all, now, pi) = (Applicants::default(), Instant::now(), board(1, 1));
         assert!(!all.consent(pi.key, now), "nobody is let in before he asks");
         assert!(!all.ask(&pi, at(1), now) && !all.ask(&pi, at(1), now));
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn strangers_get_one_place_each_and_push_nobody_out() {
+    fn each_address_gets_one_entry_and_evicts_no_other() {
         let (mut all, now) = (Applicants::default(), Instant::now());
         all.ask(&board(1, 1), at(1), now);
         assert!(!(2..200).any(|key| all.ask(&board(2, key), at(2), now)));

@@ -1,4 +1,4 @@
-//! What is said in `bramble-join/1`. Variants are only ever appended.
+//! The messages of `bramble-join/1`. Enum variants are append-only.
 
 use bramble_cluster::{ClusterId, NodeDescription, NodeId, Peer, Role, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -8,38 +8,38 @@ use crate::{
     trust::secrets::{ChannelBinding, Proof},
 };
 
-/// Neither the question nor the answer is longer than this.
+/// Maximum size of a request or response.
 pub(crate) const JOIN_FRAME_BYTES: usize = 64 * 1_024;
 
-/// The question.
+/// The join request.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Ask {
     V1 {
         credential: CredentialProof,
         node: NodeId,
-        /// It grows, other than the rest.
+        /// Unlike the rest of the message, this type gains fields over time.
         #[serde(with = "bramble_cluster::format::embedded")]
         description: NodeDescription,
         public_key: PublicKey,
-        /// The signature of [`possession_message`]: whoever asks has the private key.
+        /// A signature of [`possession_message`], proving possession of the private key.
         possession: Vec<u8>,
     },
 }
 
-/// What the asking board shows.
+/// How the joining node authenticates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum CredentialProof {
-    /// That it knows the cluster key.
+    /// Proof of the cluster key.
     Key(Proof),
-    /// That it knows a join secret.
+    /// Proof of a join secret.
     Token(Proof),
-    /// A certificate, in TLS.
+    /// A TLS client certificate.
     Certificate,
-    /// Nothing: the owner has to let it in.
+    /// No credential: the administrator must approve the node.
     Nothing,
 }
 
-/// The answer.
+/// The join response.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Answer {
     Admitted(Box<Admitted>),
@@ -47,10 +47,10 @@ pub(crate) enum Answer {
     Refused(JoinRefusal),
 }
 
-/// The board is let in.
+/// The response to an admitted node.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Admitted {
-    /// That the answering board knows the secret too.
+    /// Proof that the responder also knows the secret.
     pub(crate) proof: Option<Proof>,
     pub(crate) cluster: ClusterId,
     pub(crate) founded_at: Timestamp,
@@ -60,23 +60,23 @@ pub(crate) struct Admitted {
     pub(crate) at: Timestamp,
 }
 
-/// The board that was asked is a worker; these may let the board in.
+/// A worker's redirect to the managers.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Elsewhere {
     pub(crate) proof: Option<Proof>,
     pub(crate) managers: Vec<Peer>,
 }
 
-/// Why a board is not let in.
+/// The reason for rejecting a join request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum JoinRefusal {
-    /// The proof does not hold: another key, a wrong or rotated token, a proof heard elsewhere.
+    /// Invalid proof: a wrong key, a wrong or rotated token, or a replay.
     #[error("wrong cluster key, or the join token is invalid or was rotated")]
     NotProven,
-    /// The board that was asked is a worker and cannot check tokens.
+    /// The responder is a worker and cannot verify tokens.
     #[error("the node is a worker: use a manager's address")]
     NotManager,
-    /// There is too much to do.
+    /// The responder is overloaded.
     #[error("the node is busy")]
     Busy,
     /// The node was removed from the cluster.
@@ -85,28 +85,28 @@ pub enum JoinRefusal {
     /// The node's id belongs to another key.
     #[error("another node has this node ID")]
     SameIdentity,
-    /// The cluster could not agree on it: no quorum, a limit.
+    /// The admission was not committed, for example for lack of a quorum or because of a limit.
     #[error("{0}")]
     Failed(String),
-    /// It has shown nothing, and nobody has let it in yet.
+    /// The node has no credential and is not approved yet.
     #[error("waiting for approval on the dashboard or with `bramble node admit`")]
     Waiting,
 }
 
-/// By what right a board is let in.
+/// How a joining node was authorized.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum JoinMethod {
-    /// It knows the cluster key.
+    /// By the cluster key.
     Key,
-    /// It knows the join secret of a role.
+    /// By the join token for a role.
     Token(Role),
-    /// It is a member and needs its next certificate.
+    /// By its certificate, for a renewal.
     Certificate,
-    /// The owner has let it in.
+    /// By the administrator's approval.
     Consent,
 }
 
-/// What a board signs to show that it has its private key, on this connection.
+/// The message that a node signs to prove possession of its private key on this connection.
 pub(crate) fn possession_message(binding: &ChannelBinding) -> Vec<u8> {
     [b"bramble join 1 possession".as_slice(), &binding.0].concat()
 }
@@ -119,14 +119,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_make_the_decoder_panic(bytes in proptest::collection::vec(any::<u8>(), 0..500)) {
+        fn decoding_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..500)) {
             let _ = postcard::from_bytes::<Ask>(&bytes);
             let _ = postcard::from_bytes::<Answer>(&bytes);
         }
     }
 
     #[test]
-    fn the_format_on_the_wire_does_not_change() -> anyhow::Result<()> {
+    fn the_wire_format_is_stable() -> anyhow::Result<()> {
         let ask = Ask::V1 {
             credential: CredentialProof::Token(Proof([1; 32])),
             node: NodeId::from_random(2),

@@ -1,4 +1,4 @@
-//! The side that lets boards in: checks what they show, asks the manager, answers.
+//! The join server: verifies credentials, passes requests to the manager and responds.
 
 use std::{
     fmt,
@@ -36,38 +36,38 @@ use crate::{
     },
 };
 
-/// Admissions that wait for the manager; more boards are told to come again.
+/// Maximum admissions queued for the manager. Further nodes must retry.
 const WAITING: usize = 64;
 
-/// How long the manager has to agree on an admission.
+/// Timeout for the manager to commit an admission.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// A board asks to be let in, or for its next certificate. What it showed was checked; the manager
-/// commits [`AdmissionRequest::node`] and answers.
+/// An authenticated request to join or to renew a certificate. The manager commits
+/// [`AdmissionRequest::node`] and responds.
 #[derive(Debug)]
 pub struct AdmissionRequest {
-    /// The node, as [`bramble_cluster::Command::AdmitNode`] wants it.
+    /// The argument for [`bramble_cluster::Command::AdmitNode`].
     pub node: NodeAdmission,
-    /// Its key, which the certificate must name.
+    /// The key to certify.
     pub public_key: PublicKey,
-    /// By what right it asks. With [`JoinMethod::Certificate`] it is a member already: if the state
-    /// knows the node, nothing needs to be committed.
+    /// How the node was authorized. [`JoinMethod::Certificate`] is a renewal and needs no commit if
+    /// the node is already in the state.
     pub method: JoinMethod,
-    /// From where it asks.
+    /// The source address.
     pub from: SocketAddr,
     reply: oneshot::Sender<Result<Admission, JoinRefusal>>,
 }
 
-/// What makes a board a member.
+/// The credentials issued to an admitted node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Admission {
-    /// Of which cluster.
+    /// The cluster ID.
     pub cluster: ClusterId,
-    /// When it was founded.
+    /// When the cluster was bootstrapped.
     pub founded_at: Timestamp,
-    /// The certificate of its authority, DER, and further ones as [`crate::Member`] has them.
+    /// The trusted CA certificates as concatenated DER, as in [`crate::Member`].
     pub authority: Vec<u8>,
-    /// The node's certificate, DER, and further ones in the same way.
+    /// The node's certificate chain as concatenated DER.
     pub certificate: Vec<u8>,
 }
 
@@ -89,13 +89,13 @@ impl Admission {
 }
 
 impl AdmissionRequest {
-    /// Signs what the board asks for. Commit the admission first.
+    /// Signs the requested certificate. Commit the admission first.
     pub fn sign(&self, cluster: &Cluster, now: Timestamp) -> Result<Admission, AuthorityError> {
         let lifetime = cluster.spec.certificate_lifetime.unwrap_or(CERTIFICATE_LIFETIME);
         self.sign_for(cluster, now, lifetime)
     }
 
-    /// The same, for a certificate of another lifetime.
+    /// Signs the requested certificate with a custom lifetime.
     pub fn sign_for(
         &self,
         cluster: &Cluster,
@@ -105,19 +105,19 @@ impl AdmissionRequest {
         Admission::issue(cluster, self.node.id, self.public_key, now, lifetime)
     }
 
-    /// Lets the board in.
+    /// Admits the node.
     pub fn admit(self, admission: Admission) {
-        // A board that hung up meanwhile asks again.
+        // A node that has disconnected will retry.
         let _ = self.reply.send(Ok(admission));
     }
 
-    /// Turns the board away.
+    /// Rejects the request.
     pub fn refuse(self, refusal: JoinRefusal) {
         let _ = self.reply.send(Err(refusal));
     }
 }
 
-/// Where boards are let in.
+/// Serves join requests.
 pub(crate) struct JoinServer {
     trust: Trust,
     directory: Directory,
@@ -152,22 +152,21 @@ impl JoinServer {
         }
     }
 
-    /// The queue of admissions, once.
+    /// Takes the admission queue. Returns `None` after the first call.
     pub(crate) fn take(&self) -> Option<mpsc::Receiver<AdmissionRequest>> {
         self.receiver.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    /// The join secrets that hold now.
     pub(crate) fn set_secrets(&self, secrets: Option<JoinSecrets>) {
         *self.secrets.lock().unwrap_or_else(PoisonError::into_inner) = secrets;
     }
 
-    /// Who waits for the owner's consent.
+    /// The nodes waiting for approval.
     pub(crate) fn applicants(&self) -> MutexGuard<'_, Applicants> {
         self.applicants.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Serves one conversation. TLS is agreed; everything else is to be checked.
+    /// Serves one connection after the TLS handshake. The peer is not yet authenticated.
     pub(crate) async fn serve(
         &self,
         mut stream: TlsStream<TcpStream>,
@@ -189,7 +188,7 @@ impl JoinServer {
         };
         let answer = match judged {
             Ok((method, proof)) => {
-                // No stranger any more: the time it takes to agree is not its fault.
+                // The peer is authenticated, so the commit time does not count against its limit.
                 drop(permit);
                 let admission = admission(node, description, public_key, method);
                 self.answer(admission, public_key, method, proof, from).await
@@ -211,7 +210,7 @@ impl JoinServer {
         sent.map_err(|error| ServeError::Send(frame::SendError::Io(error)))
     }
 
-    /// Asks our own manager for our own next certificate, if this board has one.
+    /// Renews this node's certificate locally. Returns `None` unless it is a manager.
     pub(crate) async fn renew_here(
         &self,
         description: NodeDescription,
@@ -227,14 +226,14 @@ impl JoinServer {
         Some(self.request(node, public_key, method, from).await)
     }
 
-    /// What the board's TLS certificate says, if it showed one; TLS has verified it.
+    /// The peer's verified TLS certificate, if it presented one.
     fn shown(&self, stream: &TlsStream<TcpStream>) -> Option<NodeCertificate> {
         let certificate = certificate::shown(stream.get_ref().1)?;
         let member = self.trust.member()?;
         NodeCertificate::verify(&certificate, &member.authority).ok()
     }
 
-    /// By what right the board asks, and our own proof of the same secret.
+    /// Authenticates the request. Returns the method and this side's proof of the same secret.
     fn judge(
         &self,
         question: &Question<'_>,
@@ -324,7 +323,7 @@ impl JoinServer {
         }
     }
 
-    /// The managers, as many as fit into an answer.
+    /// As many managers as fit in a response.
     fn managers(&self) -> Vec<Peer> {
         const MANAGERS: usize = 16;
         self.directory.managers().into_iter().take(MANAGERS).collect()
@@ -346,7 +345,7 @@ fn admission(
     public_key: PublicKey,
     method: JoinMethod,
 ) -> NodeAdmission {
-    // Whoever shows a token was told what the board is to be.
+    // A token determines the node's role.
     let role = match method {
         JoinMethod::Token(role) => Some(role),
         JoinMethod::Key | JoinMethod::Certificate | JoinMethod::Consent => None,
@@ -355,7 +354,7 @@ fn admission(
     NodeAdmission { id, spec, description: description.for_admission(), key: public_key.digest() }
 }
 
-/// A conversation with a board that wants in came to nothing.
+/// A join connection failed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ServeError {
     #[error("TLS channel binding failed")]

@@ -1,4 +1,4 @@
-//! The session's frames: what they look like on the wire, and that bad ones end the session.
+//! Tests of the session wire format and of invalid frames.
 
 use bramble_cluster::{Assignment, Generation, Platform, Resources, Version};
 use tokio::io::AsyncWriteExt;
@@ -24,7 +24,7 @@ fn hello() -> NodeMessage {
     })
 }
 
-/// These bytes are what released boards speak. What is added to a message leaves them as they are.
+/// Released firmware uses these bytes. Extending a message must not change them.
 #[test]
 fn the_wire_format_is_frozen() {
     let said = [
@@ -81,7 +81,7 @@ fn the_wire_format_is_frozen() {
 }
 
 #[tokio::test]
-async fn messages_arrive_in_order_and_the_end_is_seen() {
+async fn messages_arrive_in_order_followed_by_eof() {
     let (near, far) = tokio::io::duplex(64);
     let (mut sender, _receiver) = node_side(near);
     let (_sender, mut receiver) = leader_side(far);
@@ -97,7 +97,7 @@ async fn messages_arrive_in_order_and_the_end_is_seen() {
 }
 
 #[tokio::test]
-async fn a_frame_that_is_no_message_ends_the_session() {
+async fn an_invalid_frame_ends_the_session() {
     let (mut near, far) = tokio::io::duplex(64);
     let (_sender, mut receiver) = leader_side(far);
     near.write_all(&[0, 0, 0, 3, 0, 99, 1]).await.expect("writes");

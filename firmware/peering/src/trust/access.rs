@@ -1,12 +1,11 @@
-//! Who may use the Engine API from a computer that is no board, and what the boards show there.
+//! Client and server certificates for the remote Engine API.
 //!
-//! The cluster's authority signs both kinds of certificates. Neither passes for a node's, nor a node's
-//! for one of these: a node has an Ed25519 key and the name `bramble://…`, these have a P-256 key, as
-//! browsers want it, and other names; and each is marked for one side of a connection alone.
+//! The cluster CA signs both kinds. Neither is interchangeable with a node certificate, which has
+//! an Ed25519 key and a `bramble://…` name. These have P-256 keys, for browsers, and different
+//! names, and each is restricted to client or server authentication.
 //!
-//! An access is known by its key, which is in the map: its certificate is as good as on the first day when
-//! another authority has taken the place of the one that signed it, or when a backup has been restored
-//! into another cluster.
+//! Client credentials are identified by their key in the network map. They therefore survive CA
+//! rotation and the restore of a backup into another cluster.
 
 use std::{fmt, net::IpAddr, sync::Arc, time::Duration};
 
@@ -42,13 +41,13 @@ use crate::trust::{
     identity::sha256,
 };
 
-/// How long a board shows a certificate at its API; it asks for the next one long before.
+/// Lifetime of an API server certificate. Nodes renew it well before expiry.
 pub const SERVER_LIFETIME: Duration = Duration::from_secs(30 * 86_400);
 
-/// What every board's certificate is good for, beside its own names and addresses.
+/// Names in every server certificate, in addition to the node's own names and addresses.
 const COMMON_NAMES: [&str; 2] = ["bramble.local", "localhost"];
 
-/// What a computer shows to use an access. Nobody keeps it here.
+/// A client's certificate and private key. The cluster stores neither.
 pub struct Credentials {
     /// The certificate, PEM.
     pub certificate: String,
@@ -64,7 +63,7 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// A certificate as text; several, one behind another, give as many texts.
+/// Converts concatenated DER certificates to PEM blocks.
 pub fn pem(certificates: &[u8]) -> String {
     let config = EncodeConfig::new().set_line_ending(LineEnding::LF);
     let certificates = chain::split(certificates);
@@ -73,7 +72,7 @@ pub fn pem(certificates: &[u8]) -> String {
 }
 
 impl Authority {
-    /// Draws a key for an access and signs its certificate, which holds until the access runs out.
+    /// Generates a client key and signs a certificate that expires with `access`.
     pub fn issue(
         &self,
         cluster: ClusterId,
@@ -97,7 +96,7 @@ impl Authority {
         })
     }
 
-    /// Signs what a board shows at its API (PEM), for a key from [`ServerKey::public_key`].
+    /// Signs an API server certificate (PEM) for a key from [`ServerKey::public_key`].
     pub fn sign_server(
         &self,
         public_key: &str,
@@ -129,7 +128,7 @@ impl Authority {
     }
 }
 
-/// A host's name, as a certificate may have it.
+/// Whether `name` is valid as a DNS name in a certificate.
 fn is_domain(name: &str) -> bool {
     let is_sound = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'.';
     (1..=200).contains(&name.len())
@@ -137,22 +136,22 @@ fn is_domain(name: &str) -> bool {
         && name.split('.').all(|label| !label.is_empty())
 }
 
-/// The key of a board's API: drawn at each start, kept in memory alone.
+/// The API server's key, generated at each start and held only in memory.
 #[derive(Debug)]
 pub struct ServerKey(KeyPair);
 
 impl ServerKey {
-    /// Draws one.
+    /// Generates a key.
     pub fn draw() -> Result<Self, AuthorityError> {
         KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map(Self).map_err(AuthorityError::Key)
     }
 
-    /// Its public half, PEM.
+    /// The public key in PEM.
     pub fn public_key(&self) -> String {
         self.0.public_key_pem()
     }
 
-    /// The key with the certificate (PEM) that was signed for it, and those behind that.
+    /// Combines the key with its PEM certificate chain.
     pub fn certified(&self, certificates: &str) -> Result<CertifiedKey, TlsError> {
         let certificates = CertificateDer::pem_slice_iter(certificates.as_bytes());
         let certificates: Result<Vec<_>, _> = certificates.collect();
@@ -162,12 +161,12 @@ impl ServerKey {
     }
 }
 
-/// The name of an access in its certificate: a URI.
+/// The URI that identifies client credentials in their certificate.
 fn subject_name(cluster: ClusterId, access: AccessId) -> String {
     format!("bramble-access://{cluster}/{access}")
 }
 
-/// What a computer's certificate says.
+/// A parsed client certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AccessCertificate {
     access: AccessId,
@@ -175,7 +174,7 @@ pub struct AccessCertificate {
 }
 
 impl AccessCertificate {
-    /// Reads a certificate without judging it; `None` if it names no access.
+    /// Parses a certificate without verifying it. Returns `None` if it has no credential ID.
     pub fn read(certificate: &[u8]) -> Option<Self> {
         let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
         let names = parsed.subject_alternative_name().ok()??;
@@ -184,13 +183,13 @@ impl AccessCertificate {
             let (_cluster, access) = uri.strip_prefix("bramble-access://")?.split_once('/')?;
             access.parse().ok()
         })?;
-        // The very key by which the connection's signatures are judged.
+        // Use exactly the key that rustls verifies handshake signatures with.
         let certificate = CertificateDer::from(certificate);
         let key = ParsedCertificate::try_from(&certificate).ok()?.subject_public_key_info();
         Some(Self { access, key: sha256(&key) })
     }
 
-    /// The access that it is for, if there is one and it has not run out.
+    /// Returns the matching client credentials, unless they have expired.
     pub fn find<'all>(&self, accesses: &'all Accesses, now: Timestamp) -> Option<&'all Access> {
         let access = accesses.get(&self.access)?;
         let key = access.metrics_only.map_or(access.key, |digests| digests.key);
@@ -198,8 +197,8 @@ impl AccessCertificate {
     }
 }
 
-/// How a board serves its API to computers that are no boards: none gets further than the handshake
-/// without the certificate of an access that is in the map.
+/// The TLS configuration of the remote API. The handshake succeeds only with client credentials
+/// that are in the network map.
 pub fn server_config(
     clock: Clock,
     maps: watch::Receiver<Arc<NetworkMap>>,
@@ -208,8 +207,8 @@ pub fn server_config(
     config(clock, maps, certificate, true)
 }
 
-/// The same for what can be reached by other means, too, such as a password: a computer may show no
-/// certificate, but no wrong one.
+/// The TLS configuration for endpoints with other authentication, such as a password. A client
+/// certificate is optional, but must be valid if presented.
 pub fn optional_server_config(
     clock: Clock,
     maps: watch::Receiver<Arc<NetworkMap>>,
@@ -238,13 +237,13 @@ fn config(
     Ok(config)
 }
 
-/// Believes the computers that have an access.
+/// Accepts the client credentials in the network map.
 #[derive(Debug)]
 struct AccessVerifier {
     provider: Arc<CryptoProvider>,
     clock: Clock,
     maps: watch::Receiver<Arc<NetworkMap>>,
-    /// Whether nobody gets in without.
+    /// Whether a client certificate is mandatory.
     is_needed: bool,
 }
 
@@ -253,7 +252,7 @@ impl ClientCertVerifier for AccessVerifier {
         self.is_needed
     }
 
-    /// None: some clients show no certificate if they take the list for one of others.
+    /// Empty, because some clients withhold a certificate that does not seem to match the hints.
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }

@@ -1,4 +1,4 @@
-//! The cluster's own certificate authority. Every manager holds its key, so that any may sign.
+//! The cluster's certificate authority (CA). Every manager holds its key and can sign.
 
 use std::{fmt, time::Duration};
 
@@ -17,48 +17,48 @@ use crate::trust::{
     identity::{self, PublicKey},
 };
 
-/// How long a node's certificate holds.
+/// Default lifetime of a node certificate.
 pub const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(30 * 86_400);
 
-/// How far certificates are dated back, for boards whose clock is behind.
+/// How far certificates are backdated, for nodes whose clock is behind.
 pub const BACK_DATED: Duration = Duration::from_secs(86_400);
 
-/// Whom a certificate names.
+/// The subject of a node certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Subject {
-    /// Which cluster it makes a member of.
+    /// The cluster ID.
     pub cluster: ClusterId,
-    /// Which node.
+    /// The node ID.
     pub node: NodeId,
-    /// Whose key.
+    /// The node's public key.
     pub public_key: PublicKey,
 }
 
-/// The authority could not be made or used.
+/// The CA could not be created or used.
 #[derive(Debug, thiserror::Error)]
 pub enum AuthorityError {
-    /// The operating system has no randomness.
+    /// The system random number generator failed.
     #[error("failed to get random bytes from the operating system")]
     Randomness,
-    /// A key could not be made.
+    /// Key generation failed.
     #[error("cannot generate the CA key")]
     Key(#[source] rcgen::Error),
-    /// The stored authority is not one.
+    /// The stored CA is corrupt.
     #[error("the cluster's certificate authority is corrupt")]
     Damaged(#[source] rcgen::Error),
     /// A certificate could not be signed.
     #[error("cannot sign a certificate for {subject}")]
     Sign {
-        /// For whom.
+        /// The certificate's subject.
         subject: String,
-        /// Why not.
+        /// The cause.
         #[source]
         source: rcgen::Error,
     },
 }
 
-/// Makes the certificate authority of a new cluster. Its certificate holds at any time: a founder
-/// need not know the date.
+/// Creates a new cluster's CA. Its certificate is valid at any date, because the bootstrapping
+/// node's clock may not be set.
 pub fn create(cluster: ClusterId) -> Result<CertificateAuthority, AuthorityError> {
     let key = KeyPair::generate_for(&PKCS_ED25519).map_err(AuthorityError::Key)?;
     let certificate = parameters(format!("Bramble cluster {cluster}"))
@@ -75,28 +75,28 @@ fn parameters(name: String) -> CertificateParams {
     parameters.not_before = date_time_ymd(1975, 1, 1);
     parameters.not_after = date_time_ymd(4096, 1, 1);
     parameters.distinguished_name = named(name);
-    // It may have to vouch for the one after it.
+    // The CA may have to cross-sign its successor.
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     parameters
 }
 
-/// An authority that is to take the place of another.
+/// The next CA in a rotation.
 #[derive(Debug, Clone)]
 pub struct Successor {
-    /// The authority.
+    /// The new CA.
     pub authority: CertificateAuthority,
     /// The fingerprint of its certificate.
     pub digest: Digest,
-    /// The same authority's certificate, signed by the one before: it leads those who know that one alone.
+    /// Its certificate cross-signed by the previous CA, for peers that trust only that one.
     pub link: Vec<u8>,
 }
 
-/// Makes the authority that is to take the place of a cluster's present one.
+/// Creates the CA that will replace the cluster's current one.
 pub fn succeed(cluster: &Cluster) -> Result<Successor, AuthorityError> {
     let before = Authority::load(&cluster.authority)?;
     let key = KeyPair::generate_for(&PKCS_ED25519).map_err(AuthorityError::Key)?;
-    // Whoever looks for the signer of a certificate goes by names first.
+    // Verifiers look up issuers by name, so each CA needs a distinct one.
     let number = identity::draw().ok_or(AuthorityError::Randomness)? >> 96;
     let mut parameters = parameters(format!("Bramble cluster {} {number:08x}", cluster.id));
     let subject = || format!("the next CA of cluster {}", cluster.id);
@@ -109,31 +109,31 @@ pub fn succeed(cluster: &Cluster) -> Result<Successor, AuthorityError> {
     Ok(Successor { authority, digest, link })
 }
 
-/// What nodes of a cluster should trust: its authority, and the former ones that still count.
+/// The trust roots: the current CA and the previous ones that are still trusted.
 pub(crate) fn trusted(cluster: &Cluster) -> Vec<u8> {
     let former = cluster.former_authorities.iter().filter(|former| former.is_trusted);
     let former = former.flat_map(|former| &former.certificate);
     cluster.authority.certificate.iter().chain(former).copied().collect()
 }
 
-/// What leads those who know a former authority alone to the present one.
+/// The cross-signed certificates that chain previous CAs to the current one.
 pub fn links(cluster: &Cluster) -> Vec<u8> {
     cluster.former_authorities.iter().flat_map(|former| &former.successor).copied().collect()
 }
 
-/// How an authority names itself and its key, DER, as others repeat it.
+/// Returns a CA certificate's subject and public key in DER.
 pub fn signer(certificate: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
     let (_, read) = X509Certificate::from_der(certificate).ok()?;
     Some((read.subject().as_raw().to_vec(), read.public_key().raw.to_vec()))
 }
 
-/// Draws the join secrets of a new cluster, or those that replace them.
+/// Generates join secrets for a new cluster or a token rotation.
 pub fn draw_join_secrets() -> Result<JoinSecrets, AuthorityError> {
     let draw = || identity::draw().map(u128::to_le_bytes).ok_or(AuthorityError::Randomness);
     Ok(JoinSecrets { worker: draw()?, manager: draw()? })
 }
 
-/// The fingerprint of an authority's certificate, as it stands in join tokens.
+/// The fingerprint of a CA certificate, as used in join tokens.
 pub fn fingerprint(certificate: &[u8]) -> Digest {
     identity::sha256(certificate)
 }
@@ -144,7 +144,7 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// Loads the authority from the cluster's state.
+    /// Loads the CA from the cluster state.
     pub fn load(authority: &CertificateAuthority) -> Result<Self, AuthorityError> {
         let key = PrivatePkcs8KeyDer::from(authority.private_key.as_slice());
         let key = KeyPair::from_pkcs8_der_and_sign_algo(&key, &PKCS_ED25519)
@@ -155,8 +155,8 @@ impl Authority {
         Ok(Self { issuer })
     }
 
-    /// Signs a node's certificate (DER) that holds from [`BACK_DATED`] before `now` until `lifetime`
-    /// after it; [`CERTIFICATE_LIFETIME`] unless a test wants otherwise.
+    /// Signs a node certificate (DER), valid from [`BACK_DATED`] before `now` until `lifetime`
+    /// after it. The usual lifetime is [`CERTIFICATE_LIFETIME`].
     pub fn sign(
         &self,
         subject: &Subject,
@@ -175,7 +175,7 @@ impl Authority {
         self.certify(parameters, &subject.public_key, now, now + lifetime).map_err(error)
     }
 
-    /// Signs a certificate (DER) that holds from [`BACK_DATED`] before `now` until an instant.
+    /// Signs a certificate (DER), valid from [`BACK_DATED`] before `now` to `until`.
     pub(super) fn certify(
         &self,
         mut parameters: CertificateParams,

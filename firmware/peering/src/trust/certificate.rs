@@ -1,4 +1,4 @@
-//! What a node's certificate says, whether to believe it, and so the answers to rustls's questions.
+//! Parsing and verification of node certificates, and the rustls verifiers built on them.
 
 use std::{fmt, sync::Arc};
 
@@ -29,31 +29,31 @@ use crate::trust::{
     identity::{self, PublicKey},
 };
 
-/// What a verified certificate says.
+/// The contents of a verified node certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeCertificate {
-    /// Which cluster the node is a member of.
+    /// The cluster ID.
     pub cluster: ClusterId,
-    /// Which node.
+    /// The node ID.
     pub node: NodeId,
     /// The node's key.
     pub public_key: PublicKey,
-    /// From when it holds.
+    /// Start of the validity period.
     pub not_before: Timestamp,
-    /// Until when it holds.
+    /// End of the validity period.
     pub not_after: Timestamp,
 }
 
-/// Why a certificate is not believed.
+/// Why a certificate was rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum CertificateError {
-    /// It cannot be read.
+    /// The certificate is malformed.
     #[error("the certificate is malformed")]
     Unreadable,
-    /// It names no node of a cluster.
+    /// The certificate has no cluster and node ID.
     #[error("the certificate contains no node ID")]
     Nameless,
-    /// Another authority signed it, or none.
+    /// The cluster's CA did not sign the certificate.
     #[error("the certificate is not signed by the cluster's CA")]
     Foreign(#[source] rustls::Error),
 }
@@ -64,11 +64,11 @@ pub(crate) fn subject_name(cluster: ClusterId, node: NodeId) -> String {
 }
 
 impl NodeCertificate {
-    /// Judges a certificate by the authority's. Behind either of them there may be others: those that lead from
-    /// one authority to the next, and further ones that are trusted.
+    /// Verifies a certificate against a CA. Cross-signed certificates may follow `certificate`, and
+    /// further trust roots may follow `authority`.
     ///
-    /// It says nothing of the time: see [`Self::has_run_out`]. One that does not hold *yet* is believed: the
-    /// authority signed it, so it is our clock that is behind.
+    /// Does not check the validity period; see [`Self::has_run_out`]. A certificate that is not
+    /// *yet* valid is trusted: the CA signed it, so the local clock must be behind.
     pub fn verify(certificate: &[u8], authority: &[u8]) -> Result<Self, CertificateError> {
         let read = Self::read(chain::first(certificate))?;
         let mut roots = RootCertStore::empty();
@@ -89,17 +89,17 @@ impl NodeCertificate {
         Ok(read)
     }
 
-    /// Whether it has run out: whoever shows it may have slept too long, or this clock be wrong.
+    /// Whether the certificate has expired. Its holder may have been offline, or `now` be wrong.
     pub fn has_run_out(&self, now: Timestamp) -> bool {
         now > self.not_after
     }
 
-    /// When to ask for the next one: after two thirds of its life.
+    /// The renewal time, two thirds into the validity period.
     pub fn renew_at(&self) -> Timestamp {
         self.not_before + self.not_after.since(self.not_before) * 2 / 3
     }
 
-    /// Reads a certificate without judging it.
+    /// Parses a certificate without verifying it.
     pub(crate) fn read(certificate: &[u8]) -> Result<Self, CertificateError> {
         let (rest, parsed) =
             X509Certificate::from_der(certificate).map_err(|_| CertificateError::Unreadable)?;
@@ -133,16 +133,16 @@ fn parse_name(name: &GeneralName<'_>) -> Option<(ClusterId, NodeId)> {
     Some((cluster.parse().ok()?, node.parse().ok()?))
 }
 
-/// What is appended to a node id to make it a server name.
+/// Appended to a node ID to form its TLS server name.
 const SUFFIX: &str = ".bramble.internal";
 
-/// The name under which a client expects a node.
+/// A node's TLS server name.
 pub(crate) fn server_name(node: NodeId) -> Option<ServerName<'static>> {
     ServerName::try_from(format!("{node}{SUFFIX}")).ok()
 }
 
-/// Believes those whom a cluster's authority has certified at some time. Whether they are members now, the
-/// [`crate::MemberList`] says.
+/// Accepts any node that the cluster's CA has ever certified. [`crate::MemberList`] decides whether
+/// it is still a member.
 pub(crate) struct MemberVerifier {
     provider: Arc<CryptoProvider>,
     cluster: ClusterId,
@@ -215,8 +215,7 @@ impl ServerCertVerifier for MemberVerifier {
     }
 }
 
-/// Believes the same members when they connect to this board. Unless a certificate is required, who
-/// shows none may go on: that is how boards join.
+/// Verifies members that connect to this node. The certificate can be optional, to allow joins.
 #[derive(Debug)]
 pub(crate) struct ClientVerifier {
     members: MemberVerifier,
@@ -272,8 +271,8 @@ impl ClientCertVerifier for ClientVerifier {
     }
 }
 
-/// What a board that wants in believes of the board it asks: anything, since both will prove the
-/// cluster key; or, with a token, a certificate of the token's authority.
+/// Verifies the server during a join. With a token, the certificate must chain to the token's CA.
+/// Otherwise any is accepted, because both sides then prove the cluster key.
 pub(crate) struct JoinVerifier {
     provider: Arc<CryptoProvider>,
     authority: Option<Digest>,
@@ -333,7 +332,7 @@ fn joined(certificate: &CertificateDer<'_>, others: &[CertificateDer<'_>]) -> Ve
     std::iter::once(certificate).chain(others).flat_map(|it| it.iter().copied()).collect()
 }
 
-/// The certificates that the other side of a connection has shown, one behind another.
+/// The peer's certificate chain as concatenated DER.
 pub(crate) fn shown<Data>(connection: &ConnectionCommon<Data>) -> Option<Vec<u8>> {
     let (first, others) = connection.peer_certificates()?.split_first()?;
     Some(joined(first, others))
@@ -386,7 +385,7 @@ mod tests {
     }
 
     #[test]
-    fn a_signed_certificate_says_what_was_signed() -> anyhow::Result<()> {
+    fn a_signed_certificate_contains_its_subject_and_validity() -> anyhow::Result<()> {
         let (cluster, certificate) = signed()?;
         let read = NodeCertificate::verify(&certificate, &cluster.certificate)?;
         let Subject { cluster, node, public_key } = subject();
@@ -400,7 +399,7 @@ mod tests {
     #[test]
     fn another_clusters_certificate_is_refused() -> anyhow::Result<()> {
         let (_, certificate) = signed()?;
-        // The same names, another key: names are not what is trusted.
+        // Same names but a different key: trust does not depend on names.
         let other = authority::create(subject().cluster)?;
         let refused = NodeCertificate::verify(&certificate, &other.certificate);
         assert!(matches!(refused, Err(CertificateError::Foreign(_))), "{refused:?}");
@@ -408,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_holds_from_any_past_until_it_runs_out() -> anyhow::Result<()> {
+    fn a_certificate_is_valid_at_any_time_before_expiry() -> anyhow::Result<()> {
         let (cluster, certificate) = signed()?;
         let read = NodeCertificate::verify(&certificate, &cluster.certificate)?;
         assert!(!read.has_run_out(Timestamp::from_millis(0)));
@@ -431,12 +430,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_make_the_reader_panic(bytes in proptest::collection::vec(any::<u8>(), 0..600)) {
+        fn parsing_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..600)) {
             let _ = NodeCertificate::verify(&bytes, &bytes);
         }
 
         #[test]
-        fn no_damage_makes_the_reader_panic(index in 0usize..400, value in any::<u8>()) {
+        fn corruption_does_not_panic_the_parser(index in 0usize..400, value in any::<u8>()) {
             let (cluster, mut certificate) = signed().expect("signing works");
             let index = index % certificate.len();
             certificate[index] = value;

@@ -1,17 +1,17 @@
-//! Certificates one behind another, as they are kept, sent and shown.
+//! Concatenated DER certificates, as stored and transmitted.
 //!
-//! A node's certificate stands first in its chain; behind it is what leads those who know a former authority
-//! alone to the one that signed it. Of authorities, the present one stands first, and behind it are the former
-//! ones that are still trusted.
+//! A node's chain starts with its own certificate, followed by cross-signed certificates from
+//! previous CAs. A CA list starts with the current CA, followed by previous ones that are still
+//! trusted.
 
 use rustls::pki_types::CertificateDer;
 
-/// What every certificate begins with: a sequence.
+/// The DER tag that starts every certificate.
 const SEQUENCE: u8 = 0x30;
-/// A length from here on says how many bytes it has itself.
+/// Marks a long-form DER length, whose low bits count the length bytes.
 const LONG: u8 = 0x80;
 
-/// The certificates in some bytes. What is no certificate ends the list.
+/// Splits concatenated certificates, stopping at the first invalid one.
 pub(crate) fn split(mut bytes: &[u8]) -> Vec<CertificateDer<'_>> {
     let mut all = Vec::new();
     while let Some(length) = length(bytes).filter(|length| *length <= bytes.len()) {
@@ -22,13 +22,13 @@ pub(crate) fn split(mut bytes: &[u8]) -> Vec<CertificateDer<'_>> {
     all
 }
 
-/// The first one of them.
+/// Returns the first certificate.
 pub(crate) fn first(bytes: &[u8]) -> &[u8] {
     let length = length(bytes).filter(|length| *length <= bytes.len());
     length.map_or(bytes, |length| &bytes[..length])
 }
 
-/// How many bytes the certificate has that begins here, its own beginning included.
+/// The length of the first certificate, including its header.
 fn length(bytes: &[u8]) -> Option<usize> {
     let (&[kind, short], rest) = bytes.split_first_chunk::<2>()?;
     if kind != SEQUENCE {
@@ -38,7 +38,7 @@ fn length(bytes: &[u8]) -> Option<usize> {
         return Some(2 + usize::from(short));
     }
     let digits = usize::from(short - LONG);
-    // No certificate has 16 MiB.
+    // Three length bytes suffice: no certificate reaches 16 MiB.
     let number = rest.get(..digits).filter(|_| (1..=3).contains(&digits))?;
     let length = number.iter().fold(0, |length, byte| (length << 8) | usize::from(*byte));
     Some(2 + digits + length)
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn certificates_are_told_apart_by_their_lengths() {
+    fn certificates_are_split_by_length() {
         let short = [&[SEQUENCE, 2, 1, 2][..]].concat();
         let long = [&[SEQUENCE, LONG + 2, 1, 0][..], &[7; 256]].concat();
         let both = [short.as_slice(), &long, &short].concat();
@@ -64,7 +64,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_make_it_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
+        fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..300)) {
             let all: usize = split(&bytes).iter().map(|it| it.len()).sum();
             prop_assert!(all <= bytes.len() && first(&bytes).len() <= bytes.len());
         }

@@ -1,4 +1,4 @@
-//! The time by which certificates are judged, on boards that forget it when unplugged.
+//! The clock for certificate validation, on boards without a real-time clock.
 
 use std::{
     collections::BTreeMap,
@@ -15,18 +15,18 @@ use crate::trust::private_file::{self, StoreError};
 
 const FILE: &str = "clock";
 
-/// A time this long after the firmware was made is a mistake and is not believed.
+/// Times more than this after the firmware's build time are rejected.
 const FIRMWARE_LIFE: Duration = Duration::from_secs(20 * 365 * 86_400);
 
-/// Peers tell the time with every connection; smaller differences are not worth a word.
+/// Smaller corrections are not logged, because every connection reports the time.
 const TOLERANCE: Duration = Duration::from_secs(60);
 
-/// The operating system's clock, or what the members of the cluster say if that is later: a board without a
-/// battery-backed clock is late when it was unplugged.
+/// The later of the system time and the time that members report. A board without a battery-backed
+/// clock is behind after a power cut.
 ///
-/// A time server may be wrong, and with it one board. So each member says what its own clock shows, nothing that
-/// it has heard; its last word counts, whether it is later or earlier than the one before; and half of the members
-/// have to say a time or a later one. Nothing else is kept for the next start.
+/// A faulty time server can mislead one node. Each member therefore reports only its own clock, its
+/// latest report replaces the previous one even if earlier, and a time is accepted only once half
+/// of the members have reached it. Only such a time is persisted.
 #[derive(Debug, Clone)]
 pub struct Clock(Arc<Inner>);
 
@@ -39,12 +39,12 @@ struct Inner {
 
 #[derive(Debug)]
 struct Heard {
-    /// What was kept by an earlier run; it counts until a member says something.
+    /// The time saved by a previous run, used until a member reports one.
     kept: Word,
     members: BTreeMap<NodeId, Word>,
 }
 
-/// It was `time` when the monotonic clock showed `seen`.
+/// A clock reading: `time` at the monotonic instant `seen`.
 #[derive(Debug, Clone, Copy)]
 struct Word {
     time: Timestamp,
@@ -67,8 +67,7 @@ enum Stored {
 }
 
 impl Clock {
-    /// The clock of a board whose firmware was made at `built_at`, with the time that an earlier
-    /// run saved in `directory`.
+    /// Loads the time saved in `directory`, with the build time `built_at` as a lower bound.
     pub fn load(directory: &Path, built_at: Timestamp) -> Result<Self, StoreError> {
         let path = directory.join(FILE);
         let latest_believable = built_at + FIRMWARE_LIFE;
@@ -79,20 +78,19 @@ impl Clock {
         Ok(Self(Arc::new(Inner { path, latest_believable, heard })))
     }
 
-    /// What time it is, as far as this board can know.
+    /// The best estimate of the current time.
     pub fn now(&self) -> Timestamp {
         system_time().max(self.heard().now())
     }
 
-    /// What this board's own clock shows: what it may tell others. What was kept counts until somebody else has
-    /// said something.
+    /// The local time to report to peers. Includes the saved time until a member reports one.
     pub(crate) fn own(&self) -> Timestamp {
         let heard = self.heard();
         let kept = heard.members.is_empty().then(|| heard.kept.now());
         system_time().max(kept.unwrap_or_default())
     }
 
-    /// Takes in what a member's own clock shows.
+    /// Records a member's clock reading.
     pub(crate) fn learn(&self, member: NodeId, told: Timestamp) {
         if told > self.0.latest_believable {
             return;
@@ -110,7 +108,7 @@ impl Clock {
         }
     }
 
-    /// Keeps the time for the next start, if members vouch for it.
+    /// Saves the time for the next start, if members have confirmed it.
     pub fn save(&self) -> Result<(), StoreError> {
         let Some(at) = self.heard().vouched() else { return Ok(()) };
         private_file::save(&self.0.path, &Stored::V1 { at: at.min(self.now()) })
@@ -126,7 +124,7 @@ impl Heard {
         self.vouched().unwrap_or_else(|| self.kept.now())
     }
 
-    /// The latest time that half of the members say has come.
+    /// The latest time that half of the members have reached.
     fn vouched(&self) -> Option<Timestamp> {
         let mut times: Vec<_> = self.members.values().map(Word::now).collect();
         times.sort_unstable();
@@ -140,7 +138,7 @@ impl TimeProvider for Clock {
     }
 }
 
-/// The instant in the form that certificates are judged by.
+/// Converts a timestamp for rustls.
 pub(crate) fn unix_time(at: Timestamp) -> UnixTime {
     UnixTime::since_unix_epoch(Duration::from_millis(at.as_millis()))
 }
@@ -157,7 +155,7 @@ mod tests {
     const HOUR: Duration = Duration::from_secs(3_600);
 
     #[test]
-    fn time_never_lies_before_the_firmware_was_made() -> anyhow::Result<()> {
+    fn time_never_precedes_the_build_time() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
         let built_at = system_time() + HOUR;
         assert!(Clock::load(directory.path(), built_at)?.now() >= built_at);
@@ -166,7 +164,7 @@ mod tests {
 
     const PEER: NodeId = NodeId::from_random(1);
 
-    /// A clock whose firmware is old enough for whatever is told.
+    /// A clock whose build time accepts every time used in these tests.
     fn clock(directory: &Path) -> anyhow::Result<Clock> {
         Ok(Clock::load(directory, Timestamp::default() + HOUR * 24 * 365 * 50)?)
     }
@@ -185,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_time_counts_until_it_is_corrected_and_no_longer() -> anyhow::Result<()> {
+    fn a_wrong_time_lasts_only_until_corrected() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
         let (true_time, wrong) = (system_time(), system_time() + HOUR * 24 * 365 * 9);
         let learning = clock(directory.path())?;
@@ -193,7 +191,7 @@ mod tests {
         learning.save()?;
         learning.learn(PEER, true_time);
         assert!(learning.now().since(true_time) < HOUR);
-        // Even one that was kept.
+        // A saved time is corrected too.
         let restarted = clock(directory.path())?;
         assert!(restarted.now() >= wrong);
         restarted.learn(PEER, true_time);
@@ -202,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn one_member_alone_does_not_move_the_clock_of_many() -> anyhow::Result<()> {
+    fn a_minority_cannot_move_the_clock() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
         let (true_time, wrong) = (system_time(), system_time() + HOUR * 24 * 365 * 9);
         let learning = clock(directory.path())?;
@@ -214,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn the_past_and_the_absurd_are_not_believed() -> anyhow::Result<()> {
+    fn past_and_implausible_times_are_ignored() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
         let built_at = system_time();
         let clock = Clock::load(directory.path(), built_at)?;

@@ -1,4 +1,4 @@
-//! The cluster key that counts: the one on this board's card, or the one that has taken its place in the cluster.
+//! The effective cluster key: the configured one, or its replacement after a rotation.
 
 use std::{path::Path, path::PathBuf, sync::Arc};
 
@@ -11,7 +11,7 @@ use crate::{
     trust::private_file::{self, StoreError},
 };
 
-/// The present cluster key. Clones are the same.
+/// The effective cluster key. Clones share state.
 #[derive(Debug, Clone)]
 pub(crate) struct CurrentKey(Arc<Inner>);
 
@@ -28,7 +28,7 @@ enum Stored {
 }
 
 impl CurrentKey {
-    /// The key of a board with this one on its card, which is a member of this cluster, or of none.
+    /// Loads the rotated key saved for `cluster`, falling back to the configured `of_card`.
     pub(crate) fn load(
         directory: &Path,
         of_card: Option<ClusterKey>,
@@ -52,12 +52,11 @@ impl CurrentKey {
         self.0.present.borrow().as_ref().map(ClusterKey::tag)
     }
 
-    /// Tells when another one counts.
     pub(crate) fn changes(&self) -> watch::Receiver<Option<ClusterKey>> {
         self.0.present.subscribe()
     }
 
-    /// From now on this key counts in the cluster, whatever the card says.
+    /// Saves a key that overrides the configured one in this cluster.
     pub(crate) fn replace(&self, cluster: ClusterId, key: ClusterKey) -> Result<(), StoreError> {
         if self.get().as_ref() == Some(&key) {
             return Ok(());
@@ -68,10 +67,10 @@ impl CurrentKey {
         Ok(())
     }
 
-    /// This board is in no cluster any more: its card counts again.
+    /// Reverts to the configured key after this node has left its cluster.
     pub(crate) fn forget(&self) {
         if let Err(error) = private_file::remove(&self.0.file) {
-            // It names its cluster, and counts in no other.
+            // Harmless: the file names its cluster and is ignored in any other.
             tracing::warn!(%error, "failed to remove the previous cluster's key from disk");
         }
         self.0.present.send_if_modified(|present| {

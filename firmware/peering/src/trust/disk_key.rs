@@ -1,4 +1,4 @@
-//! The key by which what a board keeps of its cluster is sealed on its disk.
+//! The key that encrypts a node's cluster data at rest.
 
 use std::{fmt, sync::Arc};
 
@@ -7,11 +7,11 @@ use ring::{
     hmac,
 };
 
-/// Bytes that something sealed has more than what is in it: a nonce and a tag.
+/// Encryption overhead in bytes: a nonce and a tag.
 pub const SEAL_BYTES: usize = NONCE_LEN + 16;
 
-/// Seals what lies on a board's disk: without the key it tells its length alone, and cannot be changed
-/// or moved unnoticed. Clones share the key.
+/// Authenticated encryption for data on disk. Ciphertext reveals only its length, and cannot be
+/// modified or moved undetected. Clones share the key.
 #[derive(Clone)]
 pub struct DiskKey(Arc<Keys>);
 
@@ -21,7 +21,7 @@ struct Keys {
 }
 
 impl DiskKey {
-    /// Made from a secret that the disk alone does not give away, or not to everybody.
+    /// Derives a key from a secret that is stored elsewhere or with restricted access.
     pub fn derive(secret: &[u8]) -> Self {
         let secret = hmac::Key::new(hmac::HMAC_SHA256, secret);
         let key = |purpose: &[u8]| hmac::sign(&secret, purpose);
@@ -33,10 +33,10 @@ impl DiskKey {
         }))
     }
 
-    /// Seals a value for one place. The same value in the same place gives the same bytes.
+    /// Encrypts `value` deterministically, with `place` as associated data.
     ///
-    /// The nonce follows from both, so that none is used for two values, even by a board without
-    /// randomness or one whose disk went back in time.
+    /// The nonce is derived from both, so it is never reused for different values, even without
+    /// randomness or after a disk rollback.
     pub fn seal(&self, place: &[u8], value: &[u8]) -> Vec<u8> {
         let mut nonce = hmac::Context::with_key(&self.0.nonces);
         nonce.update(&(place.len() as u64).to_le_bytes());
@@ -54,7 +54,7 @@ impl DiskKey {
         sealed
     }
 
-    /// What was sealed for a place; `None` if it was not, or by another key, or is damaged.
+    /// Decrypts a value. Returns `None` if the key or `place` is wrong, or the data is corrupt.
     pub fn open(&self, place: &[u8], sealed: &[u8]) -> Option<Vec<u8>> {
         let (nonce, inside) = sealed.split_at_checked(NONCE_LEN)?;
         let nonce = Nonce::try_assume_unique_for_key(nonce).ok()?;
@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_sealed_opens_in_its_place_with_its_key_and_nowhere_else() {
+    fn decryption_needs_the_same_key_and_associated_data() {
         let (key, other) = (DiskKey::derive(b"one"), DiskKey::derive(b"other"));
         let sealed = key.seal(b"here", b"hunter2 hunter2");
         assert_eq!(sealed.len(), 15 + SEAL_BYTES);
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn no_two_values_or_places_share_a_nonce() {
+    fn different_inputs_get_different_nonces() {
         let key = DiskKey::derive(b"one");
         let nonce = |place: &[u8], value: &[u8]| key.seal(place, value)[..NONCE_LEN].to_vec();
         assert_eq!(nonce(b"a", b"b"), nonce(b"a", b"b"));

@@ -1,4 +1,4 @@
-//! Who this board is: a key pair and a node id, made at its first boot and kept for ever.
+//! The node's permanent identity: a key pair and node ID, generated at first boot.
 
 use std::{
     fmt,
@@ -20,37 +20,37 @@ use crate::trust::{
 
 const FILE: &str = "identity";
 
-/// What precedes the 32 bytes of an Ed25519 key in its SubjectPublicKeyInfo (RFC 8410, section 4).
+/// The SubjectPublicKeyInfo header of a 32-byte Ed25519 key (RFC 8410, section 4).
 const SPKI_PREFIX: [u8; 12] =
     [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00];
 
-/// A board's identity. Copying its file to a second board is an error that both will report.
+/// A node's identity. Copying its file to a second node is an error that both will report.
 pub struct Identity {
     id: NodeId,
     private_key: Vec<u8>,
     pair: Ed25519KeyPair,
 }
 
-/// The public half of a board's key pair: an Ed25519 key.
+/// A node's Ed25519 public key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublicKey(pub [u8; 32]);
 
-/// The identity could not be loaded or made.
+/// The identity could not be loaded or created.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     /// Its file could not be read or written.
     #[error("cannot access this node's identity file")]
     Store(#[source] StoreError),
-    /// Its file is not one.
+    /// The identity file is corrupt.
     #[error(
         "{} is not a valid identity file; restore it, or remove it to start as a new node",
         path.display()
     )]
     Damaged {
-        /// Which file.
+        /// The file.
         path: PathBuf,
     },
-    /// The operating system has no randomness.
+    /// The system random number generator failed.
     #[error("failed to get random bytes from the operating system")]
     Randomness,
 }
@@ -61,7 +61,7 @@ enum Stored {
 }
 
 impl Identity {
-    /// Loads the identity kept in `directory`, or makes and keeps a new one.
+    /// Loads the identity from `directory`, or generates and saves a new one.
     pub fn load_or_create(directory: &Path) -> Result<Self, IdentityError> {
         let path = directory.join(FILE);
         if let Some(bytes) = private_file::read(&path).map_err(IdentityError::Store)? {
@@ -90,7 +90,7 @@ impl Identity {
         self.id
     }
 
-    /// The public half of the key pair.
+    /// The public key.
     pub fn public_key(&self) -> PublicKey {
         let mut bytes = [0; 32];
         bytes.copy_from_slice(self.pair.public_key().as_ref());
@@ -102,12 +102,11 @@ impl Identity {
         &self.private_key
     }
 
-    /// The key for what this board keeps of its cluster: without the identity nobody can read it.
+    /// Derives the key that encrypts this node's cluster data at rest.
     pub fn disk_key(&self) -> DiskKey {
         DiskKey::derive(&self.private_key)
     }
 
-    /// Signs a message.
     pub(crate) fn sign(&self, message: &[u8]) -> Vec<u8> {
         self.pair.sign(message).as_ref().to_vec()
     }
@@ -120,7 +119,7 @@ impl fmt::Debug for Identity {
 }
 
 impl PublicKey {
-    /// What a node's id is tied to: the SHA-256 of the key's SubjectPublicKeyInfo.
+    /// The SHA-256 of the key's SubjectPublicKeyInfo, to which the node ID is bound.
     pub fn digest(&self) -> Digest {
         sha256(&[SPKI_PREFIX.as_slice(), &self.0].concat())
     }
@@ -141,8 +140,8 @@ impl rcgen::PublicKeyData for PublicKey {
     }
 }
 
-/// Gives up the identity kept in `directory`: at its next start this is a new board, without a
-/// cluster. What a removed node does before it joins again; wipe its log too.
+/// Deletes the identity in `directory`, so that the next start creates a new node without a
+/// cluster. A removed node must do this, and wipe its log, before it rejoins.
 pub fn forget_identity(directory: &Path) -> Result<(), IdentityError> {
     MembershipFile::new(directory).remove().map_err(IdentityError::Store)?;
     private_file::remove(&directory.join(FILE)).map_err(IdentityError::Store)
@@ -155,7 +154,6 @@ pub(crate) fn draw() -> Option<u128> {
     Some(u128::from_le_bytes(bytes))
 }
 
-/// The SHA-256 of some bytes.
 pub(crate) fn sha256(bytes: &[u8]) -> Digest {
     let digest = ring::digest::digest(&ring::digest::SHA256, bytes);
     let mut array = [0; 32];
@@ -168,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_identity_is_made_once() -> anyhow::Result<()> {
+    fn an_identity_is_generated_once() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
         let first = Identity::load_or_create(directory.path())?;
         let second = Identity::load_or_create(directory.path())?;
@@ -182,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_identity_is_reported_and_not_replaced() -> anyhow::Result<()> {
+    fn a_corrupt_identity_is_reported_and_not_replaced() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
         let path = directory.path().join(FILE);
         std::fs::write(&path, b"scribble")?;

@@ -1,37 +1,37 @@
-//! The lock on what a manager keeps: a secret of its own seals that, and lies on the disk sealed by a key that
-//! only people have.
+//! Autolock: a per-manager secret encrypts the log and is stored encrypted with the unlock key,
+//! which the administrator holds.
 
 use bramble_cluster::UnlockKey;
 use ring::rand::{SecureRandom, SystemRandom};
 
 use crate::trust::disk_key::DiskKey;
 
-/// What the sealed secret is for.
+/// Associated data for the encrypted secret.
 const PLACE: &[u8] = b"bramble lock 1";
 
-/// What the log of a locked manager is sealed by.
+/// The secret that encrypts an autolocked manager's log.
 #[derive(Clone)]
 pub struct LogSecret([u8; 32]);
 
 impl LogSecret {
-    /// Draws one; `None` if the operating system has no randomness.
+    /// Generates a secret. Returns `None` if the system random number generator fails.
     pub fn draw() -> Option<Self> {
         let mut bytes = [0; 32];
         SystemRandom::new().fill(&mut bytes).ok()?;
         Some(Self(bytes))
     }
 
-    /// The key that follows from it.
+    /// Derives the disk key.
     pub fn disk_key(&self) -> DiskKey {
         DiskKey::derive(&self.0)
     }
 
-    /// The secret for who has the key, and nobody else.
+    /// Encrypts the secret with the unlock key.
     pub fn lock(&self, key: &UnlockKey) -> Vec<u8> {
         DiskKey::derive(&key.0).seal(PLACE, &self.0)
     }
 
-    /// The secret that was locked; `None` if by another key.
+    /// Decrypts a secret. Returns `None` if the key is wrong.
     pub fn unlock(locked: &[u8], key: &UnlockKey) -> Option<Self> {
         let bytes = DiskKey::derive(&key.0).open(PLACE, locked)?;
         bytes.try_into().ok().map(Self)
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_its_key_opens_a_lock() {
+    fn unlocking_needs_the_right_key() {
         let secret = LogSecret::draw().expect("randomness");
         let (key, other) = (UnlockKey([1; 32]), UnlockKey([2; 32]));
         let locked = secret.lock(&key);

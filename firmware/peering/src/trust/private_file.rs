@@ -1,4 +1,4 @@
-//! Small private files, written whole or not at all.
+//! Small private files, written atomically.
 
 use std::{
     fs::{self, File},
@@ -13,26 +13,26 @@ const FILE_BYTES: u64 = 64 * 1_024;
 /// A private file could not be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum StoreError {
-    /// The operating system refused.
+    /// An I/O operation failed.
     #[error("cannot {what} {}", path.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         what: &'static str,
-        /// On which file.
+        /// The file.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// The file is not one of ours, or is damaged.
+    /// The file is corrupt or has an unknown format.
     #[error("{} is corrupt: unrecognized file format", path.display())]
     Damaged {
-        /// Which file.
+        /// The file.
         path: PathBuf,
     },
 }
 
-/// Makes the directory for private files, and its parents, readable by root alone.
+/// Creates the directory and its parents with mode 0700.
 pub(crate) fn create_directory(path: &Path) -> Result<(), StoreError> {
     let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
     created.map_err(|source| StoreError::Io { what: "create", path: path.to_owned(), source })
@@ -41,7 +41,7 @@ pub(crate) fn create_directory(path: &Path) -> Result<(), StoreError> {
 /// Reads a private file; `None` if there is none.
 ///
 /// # Errors
-/// If it cannot be read, or is larger than any of ours.
+/// Fails if the file is unreadable or exceeds the size limit.
 pub fn read(path: &Path) -> Result<Option<Vec<u8>>, StoreError> {
     let error = |source| StoreError::Io { what: "read", path: path.to_owned(), source };
     let file = match File::open(path) {
@@ -77,7 +77,7 @@ pub(crate) fn read_cached<T: serde::de::DeserializeOwned>(
 /// Writes a private file (mode 0600): after a power cut it holds the old bytes or the new ones.
 ///
 /// # Errors
-/// Those of the file system.
+/// Fails on any file system error.
 pub fn write(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
     bramble_durable::write_with_mode(path, bytes, 0o600).map_err(|source| StoreError::Io {
         what: "write",
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_huge_file_is_called_damaged() -> anyhow::Result<()> {
+    fn an_oversized_file_is_reported_as_corrupt() -> anyhow::Result<()> {
         let directory = tempfile::tempdir()?;
         let path = directory.path().join("secret");
         fs::write(&path, vec![0; 65 * 1_024])?;

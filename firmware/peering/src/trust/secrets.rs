@@ -1,9 +1,9 @@
-//! What lets a board in, and how both ends prove that they know it without ever sending it.
+//! Join secrets, and proofs of knowing them that do not reveal them.
 //!
-//! The **cluster key** is what the boards of a batch have in common. A **join token**,
-//! `BRMTKN-1-<authority's fingerprint>-<secret>`, is what a machine is given to join over a routed
-//! network: the fingerprint lets the machine recognise the cluster, the secret lets the cluster
-//! recognise the machine. It holds until its secret is rotated.
+//! The **cluster key** is shared by a batch of SD cards. A **join token**,
+//! `BRMTKN-1-<CA fingerprint>-<secret>`, lets a host join over a routed network: the fingerprint
+//! authenticates the cluster, and the secret authenticates the host. A token is valid until its
+//! secret is rotated.
 
 use std::{fmt, str::FromStr};
 
@@ -20,16 +20,15 @@ const PREFIX: &str = "BRMTKN-1-";
 const FINGERPRINT_DIGITS: usize = 50;
 const SECRET_DIGITS: usize = 25;
 
-/// 32 random bytes, the same on every card of a batch.
+/// 32 random bytes shared by a batch of SD cards.
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClusterKey([u8; 32]);
 
-/// What a board announces instead of its key: equal keys have equal tags, and a tag does not tell
-/// the key.
+/// A one-way hash of the cluster key, which nodes announce instead of the key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ClusterTag([u8; 16]);
 
-/// Names one TLS connection to both its ends, and to nobody in the middle (RFC 5705, RFC 9266).
+/// A value unique to one TLS connection and known only to its endpoints (RFC 5705, RFC 9266).
 #[derive(Clone, Copy)]
 pub(crate) struct ChannelBinding(pub(crate) [u8; 32]);
 
@@ -37,13 +36,12 @@ pub(crate) struct ChannelBinding(pub(crate) [u8; 32]);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Proof(pub(crate) [u8; 32]);
 
-/// Which end of a connection proves. A proof of one end is none of the other, so that it cannot be
-/// sent back.
+/// The side that produces a proof. Including it prevents reflection attacks.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Side {
-    /// The board that wants in.
+    /// The joining node.
     Joiner,
-    /// The board that lets it in.
+    /// The admitting node.
     Member,
 }
 
@@ -53,7 +51,7 @@ impl ClusterKey {
         Self(bytes)
     }
 
-    /// What to announce.
+    /// The tag to announce.
     pub fn tag(&self) -> ClusterTag {
         let key = hmac::Key::new(HMAC_SHA256, &self.0);
         let tag = hmac::sign(&key, b"bramble cluster tag 1");
@@ -95,7 +93,7 @@ impl fmt::Debug for ClusterTag {
 }
 
 impl ChannelBinding {
-    /// What the TLS exporter (RFC 8446, section 7.5) gives to both ends of this connection.
+    /// Derives the binding from the TLS exporter (RFC 8446, section 7.5).
     pub(crate) fn of<Data>(connection: &ConnectionCommon<Data>) -> Result<Self, rustls::Error> {
         connection.export_keying_material([0; 32], b"EXPORTER-bramble-join-1", None).map(Self)
     }
@@ -110,7 +108,7 @@ impl Proof {
         Self(bytes)
     }
 
-    /// Whether this proves `secret`, in a time that does not tell how nearly it does.
+    /// Verifies the proof against `secret` in constant time.
     pub(crate) fn holds(&self, secret: &[u8], side: Side, binding: &ChannelBinding) -> bool {
         let key = hmac::Key::new(HMAC_SHA256, secret);
         hmac::verify(&key, &side.statement(binding), &self.0).is_ok()
@@ -130,7 +128,7 @@ impl Side {
 /// A join token.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
-    /// The SHA-256 of the certificate of the cluster's authority.
+    /// The SHA-256 of the cluster's CA certificate.
     pub authority: Digest,
     /// One of the cluster's join secrets.
     pub secret: [u8; 16],
@@ -139,19 +137,19 @@ pub struct JoinToken {
 /// The tokens of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct JoinTokens {
-    /// For boards that only run tasks.
+    /// The token for workers.
     pub worker: JoinToken,
-    /// For boards that may manage.
+    /// The token for managers.
     pub manager: JoinToken,
 }
 
-/// The text is not a join token. Does not repeat the text, which may be nearly one.
+/// Invalid join token. Omits the input, which may contain most of a secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("invalid join token: expected BRMTKN-1-<50 characters>-<25 characters>")]
 pub struct ParseTokenError;
 
 impl JoinTokens {
-    /// The tokens that hold now.
+    /// Returns the cluster's current tokens.
     pub fn of(cluster: &Cluster) -> Self {
         let authority = authority::fingerprint(&cluster.authority.certificate);
         let token = |secret| JoinToken { authority, secret };
@@ -202,7 +200,7 @@ fn encode(bytes: &[u8], digits: usize) -> String {
     text.into_iter().map(char::from).collect()
 }
 
-/// The reverse of [`encode`]; `None` if the text is no such number.
+/// The inverse of [`encode`]. Returns `None` for invalid input.
 fn decode<const BYTES: usize>(text: &str, digits: usize) -> Option<[u8; BYTES]> {
     if text.len() != digits || text.bytes().any(|byte| byte.is_ascii_uppercase()) {
         return None;
@@ -230,7 +228,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_token_reads_back_as_itself(
+        fn tokens_round_trip(
             authority in any::<[u8; 32]>(), secret in any::<[u8; 16]>(),
         ) {
             let token = JoinToken { authority: Digest::from_bytes(authority), secret };
@@ -240,14 +238,14 @@ mod tests {
         }
 
         #[test]
-        fn no_text_makes_the_parser_panic(text in ".{0,120}") {
+        fn arbitrary_text_does_not_panic_the_parser(text in ".{0,120}") {
             let _ = text.parse::<JoinToken>();
             let _ = format!("{PREFIX}{text}").parse::<JoinToken>();
         }
     }
 
     #[test]
-    fn text_that_is_no_token_is_refused() {
+    fn invalid_tokens_are_rejected() {
         let ninth = "z".repeat(50);
         for text in [
             "",

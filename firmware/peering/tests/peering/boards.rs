@@ -1,4 +1,4 @@
-//! Boards for the tests: real peering, and in place of a manager one that agrees with itself.
+//! Test nodes with real peering and a stub manager.
 
 use std::{
     collections::BTreeMap,
@@ -16,22 +16,21 @@ use bramble_peering::{
 use tempfile::TempDir;
 use tokio::{io::AsyncWriteExt, sync::mpsc, task::JoinHandle, time::timeout};
 
-/// When the tests' firmware was made.
 pub(crate) const BUILT_AT: Timestamp = Timestamp::from_millis(1_700_000_000_000);
 
 pub(crate) const KEY: ClusterKey = ClusterKey::from_bytes([1; 32]);
 pub(crate) const OTHER_KEY: ClusterKey = ClusterKey::from_bytes([2; 32]);
 
-/// Longer than anything takes here.
+/// A generous timeout for any step.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A board, switched on.
+/// A running node.
 pub(crate) struct Board {
     pub(crate) peering: Peering,
     pub(crate) directory: Arc<TempDir>,
 }
 
-/// A board that founded a cluster and lets others in.
+/// A node that has bootstrapped a cluster and admits others.
 pub(crate) struct Manager {
     pub(crate) board: Board,
     pub(crate) ledger: Ledger,
@@ -44,7 +43,7 @@ pub(crate) type Ledger = Arc<Mutex<Book>>;
 pub(crate) struct Book {
     pub(crate) cluster: Cluster,
     pub(crate) members: BTreeMap<NodeId, Digest>,
-    /// Everything that was asked.
+    /// All requests received.
     pub(crate) asked: Vec<(NodeId, JoinMethod)>,
     pub(crate) lifetime: Duration,
     pub(crate) is_renewing: bool,
@@ -63,12 +62,12 @@ pub(crate) fn config(directory: &Path, key: Option<ClusterKey>) -> PeeringConfig
 }
 
 impl Board {
-    /// A new board, as from a fresh card.
+    /// Starts a node with an empty state directory.
     pub(crate) async fn new(key: Option<ClusterKey>) -> anyhow::Result<Self> {
         Self::on(Arc::new(tempfile::tempdir()?), key).await
     }
 
-    /// A board with this card.
+    /// Starts a node with this state directory.
     pub(crate) async fn on(
         directory: Arc<TempDir>,
         key: Option<ClusterKey>,
@@ -89,7 +88,7 @@ impl Board {
         self.peering.membership().borrow().member().is_some()
     }
 
-    /// Switches the board off, and keeps its card.
+    /// Stops the node and returns its state directory.
     pub(crate) async fn off(self) -> Arc<TempDir> {
         self.peering.shut_down().await;
         self.directory
@@ -97,7 +96,7 @@ impl Board {
 }
 
 impl Manager {
-    /// A new board that founds a cluster.
+    /// Starts a node and bootstraps a cluster on it.
     pub(crate) async fn found(key: Option<ClusterKey>) -> anyhow::Result<Self> {
         Self::found_on(Board::new(key).await?)
     }
@@ -134,7 +133,7 @@ impl Manager {
         look(&self.ledger, |book| book.asked.clone())
     }
 
-    /// A new board that joins.
+    /// Starts a node and joins it to this cluster.
     pub(crate) async fn joined_by(&self, key: ClusterKey) -> anyhow::Result<Board> {
         let board = Board::new(Some(key)).await?;
         board.peering.join(&self.peer()).await?;
@@ -181,7 +180,7 @@ pub(crate) async fn send(stream: &mut PeerStream, bytes: &[u8]) -> std::io::Resu
     stream.flush().await
 }
 
-/// Waits until something holds.
+/// Polls until the condition is true.
 pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let start = Instant::now();
     while !holds() {
@@ -190,7 +189,7 @@ pub(crate) async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     }
 }
 
-/// Waits for what must come.
+/// Awaits `future` and panics on timeout.
 pub(crate) async fn soon<T>(what: &str, future: impl Future<Output = T>) -> T {
     match timeout(PATIENCE, future).await {
         Ok(value) => value,

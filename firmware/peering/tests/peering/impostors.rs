@@ -1,4 +1,4 @@
-//! Machines in the middle, replays and lies.
+//! Tests against man-in-the-middle attacks, replays and forgeries.
 
 use std::{net::SocketAddr, sync::Arc};
 
@@ -28,7 +28,7 @@ use crate::{
     mirror::{Answer, Ask, Credential, Refusal, frame},
 };
 
-/// Believes anybody.
+/// Accepts any certificate.
 #[derive(Debug)]
 struct Gullible;
 
@@ -82,7 +82,7 @@ async fn call(
     Ok(TlsConnector::from(Arc::new(config)).connect(name, stream).await?)
 }
 
-/// A machine that poses as a member, with a certificate that it made itself.
+/// A host that poses as a member with a self-signed certificate.
 struct Impostor {
     listener: TcpListener,
     acceptor: TlsAcceptor,
@@ -127,7 +127,7 @@ fn is_not_proven(joined: &Result<(), JoinError>) -> bool {
 }
 
 #[tokio::test]
-async fn a_machine_that_passes_everything_on_fails_the_join() -> anyhow::Result<()> {
+async fn a_relayed_join_fails() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let impostor = Impostor::new().await?;
     let (posed, address) =
@@ -155,7 +155,7 @@ async fn a_machine_that_passes_everything_on_fails_the_join() -> anyhow::Result<
     assert!(!board.is_member());
     assert!(manager.asked().is_empty(), "the manager heard of it");
 
-    // What it overheard holds neither the key nor anything that works elsewhere.
+    // The captured traffic contains neither the key nor a reusable proof.
     let question = overheard.recv().await.expect("a question");
     let answer = overheard.recv().await.expect("an answer");
     for bytes in [&question, &answer] {
@@ -167,11 +167,11 @@ async fn a_machine_that_passes_everything_on_fails_the_join() -> anyhow::Result<
 }
 
 #[tokio::test]
-async fn a_proof_that_was_heard_elsewhere_is_refused() -> anyhow::Result<()> {
+async fn a_replayed_proof_is_rejected() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let secrets = look(&manager.ledger, |book| JoinTokens::of(&book.cluster));
-    // A board with a cluster key, and one with a token, are tricked into proving to an impostor...
-    // (the one with the token is not: it recognises its cluster).
+    // A node with a cluster key sends its proof to an impostor. A node with a token does not,
+    // because it verifies the CA first.
     let impostor = Impostor::new().await?;
     let posed = impostor.poses_as(&manager.peer())?;
     let victim = Board::new(Some(KEY)).await?;
@@ -188,12 +188,12 @@ async fn a_proof_that_was_heard_elsewhere_is_refused() -> anyhow::Result<()> {
     assert!(matches!(joined, Err(JoinError::Unreachable(_))), "{joined:?}");
     assert!(waiting.await?.is_err(), "TLS was agreed with an impostor");
 
-    // ...but what it says is worth nothing on the impostor's own connection to the manager.
+    // The captured proof is invalid on the impostor's own connection to the manager.
     let mut connection = call(manager.peering().listen_address(), Protocol::Join).await?;
     connection.write_all(&frame(&question)).await?;
     let answer = soon("the answer", read_answer(&mut connection)).await?;
     assert!(matches!(answer, Answer::Refused(Refusal::NotProven)), "{answer:?}");
-    // Nor as a token, nor as a certificate that was never shown.
+    // Claiming a token or a certificate fails too.
     let Ask::V1 { credential: Credential::Key(proof), node, description, public_key, possession } =
         question
     else {
@@ -212,12 +212,12 @@ async fn a_proof_that_was_heard_elsewhere_is_refused() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn who_lets_in_without_knowing_the_key_is_not_believed() -> anyhow::Result<()> {
+async fn an_admission_without_proof_of_the_key_is_rejected() -> anyhow::Result<()> {
     let impostor = Impostor::new().await?;
     let manager = Manager::found(Some(KEY)).await?;
     let cluster = look(&manager.ledger, |book| book.cluster.clone());
     let board = Board::new(Some(KEY)).await?;
-    // The impostor even has a certificate of the true cluster to give; and sends the proof back.
+    // The impostor offers a certificate from the real CA and reflects the proof.
     let authority = bramble_peering::authority::Authority::load(&cluster.authority)?;
     let peer = impostor.poses_as(&manager.peer())?;
     let at = manager.peering().clock().now();
@@ -262,12 +262,12 @@ async fn who_lets_in_without_knowing_the_key_is_not_believed() -> anyhow::Result
 }
 
 #[tokio::test]
-async fn a_stranger_without_certificate_gets_no_conversation() -> anyhow::Result<()> {
+async fn a_peer_without_a_certificate_cannot_use_member_protocols() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let _incoming: Vec<_> =
         Protocol::ALL.iter().filter_map(|protocol| manager.peering().incoming(*protocol)).collect();
     for protocol in [Protocol::Raft, Protocol::Session, Protocol::Blob, Protocol::Api] {
-        // TLS 1.3 tells a client that it is not wanted after the handshake.
+        // In TLS 1.3, the client sees the rejection only after the handshake.
         let refused = match call(manager.peering().listen_address(), protocol).await {
             Ok(mut stream) => {
                 let _ = stream.write_all(&frame(&0u8)).await;
@@ -281,7 +281,7 @@ async fn a_stranger_without_certificate_gets_no_conversation() -> anyhow::Result
 }
 
 #[tokio::test]
-async fn nonsense_in_a_join_is_answered_with_silence_and_harms_nothing() -> anyhow::Result<()> {
+async fn malformed_join_requests_are_dropped() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     for nonsense in [
         vec![0xff; 64],
@@ -302,7 +302,7 @@ async fn nonsense_in_a_join_is_answered_with_silence_and_harms_nothing() -> anyh
 }
 
 #[tokio::test]
-async fn the_key_gets_nobody_a_certificate_for_anothers_public_key() -> anyhow::Result<()> {
+async fn the_cluster_key_cannot_certify_another_nodes_public_key() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let member = manager.joined_by(KEY).await?;
     let shown = member.peering.membership().borrow().member().cloned().expect("a member");
@@ -321,7 +321,7 @@ async fn the_key_gets_nobody_a_certificate_for_anothers_public_key() -> anyhow::
         let possession = [b"bramble join 1 possession".as_slice(), &binding].concat();
         let ask = Ask::V1 {
             credential: Credential::Key(proof.as_ref().try_into()?),
-            // In the name of a member, too: only the manager can know that the key is another.
+            // Uses a member's ID. Only the manager can detect the key mismatch.
             node: member.id(),
             description: NodeDescription::default(),
             public_key,

@@ -11,7 +11,7 @@ use tokio::io::AsyncReadExt;
 use crate::boards::{Board, KEY, Manager, OTHER_KEY, look, send, soon};
 
 #[tokio::test]
-async fn a_board_with_the_key_joins_and_both_can_talk() -> anyhow::Result<()> {
+async fn a_node_with_the_key_joins_and_connects_both_ways() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     assert!(board.is_member());
@@ -31,7 +31,7 @@ async fn a_board_with_the_key_joins_and_both_can_talk() -> anyhow::Result<()> {
     tokio::try_join!(send(&mut here, &long), there.read_exact(&mut received))?;
     assert!(received == long);
 
-    // The manager learnt from the conversation where the board is.
+    // The manager learnt the node's address from the connection.
     let mut outgoing = board.peering.incoming(Protocol::Raft).expect("not taken");
     manager.peering().connect_to(board.id(), Protocol::Raft).await?;
     assert_eq!(
@@ -49,7 +49,7 @@ async fn membership_survives_a_restart() -> anyhow::Result<()> {
     let board = Board::on(board.off().await, Some(KEY)).await?;
     assert_eq!(board.id(), id);
     assert_eq!(*board.peering.membership().borrow(), membership);
-    // It still knows whom to ask.
+    // The manager list survives too.
     assert_eq!(board.peering.directory().managers(), [manager.peer()]);
     let _incoming = manager.peering().incoming(Protocol::Session);
     board.peering.connect_to(manager.board.id(), Protocol::Session).await?;
@@ -57,7 +57,7 @@ async fn membership_survives_a_restart() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_board_with_another_key_never_joins() -> anyhow::Result<()> {
+async fn a_node_with_another_key_never_joins() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let stranger = Board::new(Some(OTHER_KEY)).await?;
     let keyless = Board::new(None).await?;
@@ -75,7 +75,7 @@ async fn a_board_with_another_key_never_joins() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn who_guesses_on_must_wait() -> anyhow::Result<()> {
+async fn repeated_wrong_keys_are_throttled() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let stranger = Board::new(Some(OTHER_KEY)).await?;
     let mut refusals = 0;
@@ -84,7 +84,7 @@ async fn who_guesses_on_must_wait() -> anyhow::Result<()> {
         refusals += usize::from(matches!(refused, Err(JoinError::Refused { .. })));
     }
     assert!((20..40).contains(&refusals), "{refusals} of 60 guesses were judged");
-    // Time heals.
+    // The throttle expires.
     soon("another try", async {
         while !matches!(
             stranger.peering.join(&manager.peer()).await,
@@ -98,12 +98,12 @@ async fn who_guesses_on_must_wait() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_token_lets_in_by_its_role() -> anyhow::Result<()> {
+async fn a_token_admits_a_node_with_its_role() -> anyhow::Result<()> {
     let manager = Manager::found(None).await?;
     let tokens = look(&manager.ledger, |book| JoinTokens::of(&book.cluster));
     let addresses = [manager.peering().listen_address()];
     let (worker, other) = (Board::new(None).await?, Board::new(Some(KEY)).await?);
-    // As a person would carry it.
+    // Round-trip through text, as a user would.
     let token: JoinToken = tokens.worker.to_string().parse()?;
     worker.peering.join_with_token(&token, &addresses).await?;
     other.peering.join_with_token(&tokens.manager, &addresses).await?;
@@ -137,14 +137,14 @@ async fn a_rotated_token_is_refused() -> anyhow::Result<()> {
         matches!(refused, Err(JoinError::Refused { refusal: JoinRefusal::NotProven, .. }));
     assert!(is_refused, "{refused:?}");
     assert!(!board.is_member());
-    // The other role's token was not rotated, and the new one holds.
+    // The other role's token and the new token are valid.
     Board::new(None).await?.peering.join_with_token(&old.manager, &addresses).await?;
     board.peering.join_with_token(&new.worker, &addresses).await?;
     Ok(())
 }
 
 #[tokio::test]
-async fn a_token_of_another_cluster_is_not_even_shown() -> anyhow::Result<()> {
+async fn a_token_is_not_presented_to_another_cluster() -> anyhow::Result<()> {
     let (manager, other) = (Manager::found(None).await?, Manager::found(None).await?);
     let token = look(&other.ledger, |book| JoinTokens::of(&book.cluster)).worker;
     let board = Board::new(None).await?;
@@ -158,13 +158,13 @@ async fn a_token_of_another_cluster_is_not_even_shown() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_worker_sends_to_the_managers() -> anyhow::Result<()> {
+async fn a_worker_redirects_to_the_managers() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let worker = manager.joined_by(KEY).await?;
     let board = Board::new(Some(KEY)).await?;
     board.peering.join(&worker.peer()).await?;
     assert!(board.is_member());
-    // But not those who only say that they know the key.
+    // A node with the wrong key gets no redirect.
     let stranger = Board::new(Some(OTHER_KEY)).await?;
     let refused = stranger.peering.join(&worker.peer()).await;
     let is_refused =
@@ -181,14 +181,14 @@ async fn a_worker_sends_to_the_managers() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_worker_that_knows_no_manager_says_so() -> anyhow::Result<()> {
+async fn a_worker_without_known_managers_fails_the_join() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let worker = manager.joined_by(KEY).await?;
     worker.peering.directory().set_managers(&[]);
     let board = Board::new(Some(KEY)).await?;
     let refused = board.peering.join(&worker.peer()).await;
     assert!(matches!(refused, Err(JoinError::NoManager { .. })), "{refused:?}");
-    // Two workers that take each other for managers do not keep a board busy for ever.
+    // A redirect loop terminates.
     worker.peering.directory().set_managers(&[worker.peer(), worker.peer()]);
     let refused = soon("an end", board.peering.join(&worker.peer())).await;
     assert!(matches!(refused, Err(JoinError::NoManager { .. })), "{refused:?}");
@@ -196,7 +196,7 @@ async fn a_worker_that_knows_no_manager_says_so() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_board_that_seeks_cannot_be_joined() -> anyhow::Result<()> {
+async fn a_node_without_a_cluster_cannot_be_joined() -> anyhow::Result<()> {
     let (one, other) = (Board::new(Some(KEY)).await?, Board::new(Some(KEY)).await?);
     let refused = one.peering.join(&other.peer()).await;
     assert!(matches!(refused, Err(JoinError::Unreachable(_))), "{refused:?}");
@@ -207,7 +207,7 @@ async fn a_board_that_seeks_cannot_be_joined() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_cluster_dissolves_into_another() -> anyhow::Result<()> {
+async fn a_cluster_merges_into_another() -> anyhow::Result<()> {
     let (older, younger) = (Manager::found(Some(KEY)).await?, Manager::found(Some(KEY)).await?);
     let own = younger.peering().membership().borrow().clone();
     let refused = younger.peering().join(&older.peer()).await;
@@ -224,14 +224,13 @@ async fn a_cluster_dissolves_into_another() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// It would take itself for a sole manager that has lost its log, and never start again.
+/// Otherwise the node would look like a sole manager that has lost its log, and never start again.
 #[tokio::test]
-async fn a_dissolved_clusters_founder_is_not_kept_as_the_other_ones_manager() -> anyhow::Result<()>
-{
+async fn a_merged_node_is_not_saved_as_a_manager_of_its_new_cluster() -> anyhow::Result<()> {
     let (older, younger) = (Manager::found(Some(KEY)).await?, Manager::found(Some(KEY)).await?);
     let place = younger.peering().ask_for_place(&older.peer()).await?;
     younger.peering().take_place(place)?;
-    // What its old log says until the daemon has ended, for longer than managers take to be kept.
+    // The old log reports this until the daemon exits. Wait longer than the save delay.
     younger.peering().directory().set_managers(&[younger.peer()]);
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;
     let member = younger.peering().membership().borrow().member().cloned().expect("a member");
@@ -240,7 +239,7 @@ async fn a_dissolved_clusters_founder_is_not_kept_as_the_other_ones_manager() ->
 }
 
 #[tokio::test]
-async fn whoever_leaves_may_join_again() -> anyhow::Result<()> {
+async fn a_node_can_rejoin_after_leaving() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     board.peering.leave()?;
@@ -255,7 +254,7 @@ async fn whoever_leaves_may_join_again() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_damaged_membership_is_sought_anew_under_the_same_identity() -> anyhow::Result<()> {
+async fn a_node_with_a_corrupt_membership_rejoins_with_the_same_identity() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     let id = board.id();
@@ -265,7 +264,7 @@ async fn a_damaged_membership_is_sought_anew_under_the_same_identity() -> anyhow
     assert_eq!((board.id(), board.is_member()), (id, false));
     board.peering.join(&manager.peer()).await?;
 
-    // A board that gives its identity up is another one, and no member.
+    // Discarding the identity creates a new node without a membership.
     let directory = board.off().await;
     bramble_peering::forget_identity(directory.path())?;
     let board = Board::on(directory, Some(KEY)).await?;
@@ -275,13 +274,13 @@ async fn a_damaged_membership_is_sought_anew_under_the_same_identity() -> anyhow
 }
 
 #[tokio::test]
-async fn who_manages_is_kept_and_written_only_when_it_changes() -> anyhow::Result<()> {
+async fn the_manager_list_is_saved_only_when_it_changes() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     let file = board.directory.path().join("membership");
     let before = std::fs::metadata(&file)?.modified()?;
     let directory = board.peering.directory();
-    // Other addresses answer, hints come: nothing that matters.
+    // An additional address causes no write.
     directory.confirm(manager.board.id(), "10.0.0.9:7420".parse()?);
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(std::fs::metadata(&file)?.modified()?, before);
@@ -299,7 +298,7 @@ async fn who_manages_is_kept_and_written_only_when_it_changes() -> anyhow::Resul
 }
 
 #[tokio::test]
-async fn a_cluster_key_that_was_replaced_lets_nobody_in() -> anyhow::Result<()> {
+async fn a_rotated_cluster_key_is_rejected() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     for member in [manager.peering(), &board.peering] {
@@ -311,7 +310,7 @@ async fn a_cluster_key_that_was_replaced_lets_nobody_in() -> anyhow::Result<()> 
         matches!(refused, Err(JoinError::Refused { refusal: JoinRefusal::NotProven, .. }));
     assert!(is_refused, "{refused:?}");
     newcomer.peering.join(&manager.peer()).await?;
-    // A member that starts again has the old key on its card, and uses the new one.
+    // A restarted member uses the new key although the old one is configured.
     let board = Board::on(board.off().await, Some(KEY)).await?;
     board.peering.directory().set_managers(&[manager.peer()]);
     let late = Board::new(Some(OTHER_KEY)).await?;

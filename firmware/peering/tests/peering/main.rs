@@ -1,4 +1,4 @@
-//! Whole boards' peering, several in one process, over loopback and in network namespaces.
+//! Tests with several nodes in one process, over loopback and in network namespaces.
 
 #![cfg(test)]
 

@@ -1,4 +1,4 @@
-//! Who is a member, who is not, and where members are.
+//! Tests of membership checks and address tracking.
 
 use std::{
     collections::BTreeSet,
@@ -19,7 +19,7 @@ use crate::boards::{BUILT_AT, Board, KEY, Manager, config, eventually, look, sen
 
 #[tokio::test]
 async fn another_clusters_certificate_is_refused() -> anyhow::Result<()> {
-    // The same key, even: two clusters of one batch that have not found each other.
+    // Two clusters with the same key that have not discovered each other.
     let (one, other) = (Manager::found(Some(KEY)).await?, Manager::found(Some(KEY)).await?);
     let _incoming = one.peering().incoming(Protocol::Raft);
     let refused = other.peering().connect(&one.peer(), Protocol::Raft).await;
@@ -29,18 +29,18 @@ async fn another_clusters_certificate_is_refused() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn whoever_answers_in_the_place_of_another_is_refused() -> anyhow::Result<()> {
+async fn a_peer_with_the_wrong_node_id_is_rejected() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let (one, other) = (manager.joined_by(KEY).await?, manager.joined_by(KEY).await?);
     let _incoming = other.peering.incoming(Protocol::Session);
-    // A member all right, but not the one that is looked for.
+    // The address belongs to a different member.
     let wrong = Peer { id: one.id(), addresses: other.peer().addresses };
     let refused = manager.peering().connect(&wrong, Protocol::Session).await;
     assert!(matches!(refused, Err(ConnectError::Unreachable { .. })), "{refused:?}");
     Ok(())
 }
 
-/// Nothing is known but that a node was removed.
+/// A member list that contains only one removal.
 fn without(node: NodeId) -> MemberList {
     MemberList { removed: BTreeSet::from([node]), ..MemberList::default() }
 }
@@ -55,7 +55,7 @@ async fn a_removed_node_is_refused() -> anyhow::Result<()> {
     let waiting = tokio::spawn(async move { here.read_u8().await });
 
     manager.peering().set_members(without(board.id()));
-    // What it has ends at once, on both sides.
+    // Existing connections close immediately on both sides.
     let ended = soon("the end here", waiting).await?;
     assert!(
         matches!(&ended, Err(error) if error.kind() == ErrorKind::ConnectionAborted),
@@ -63,7 +63,7 @@ async fn a_removed_node_is_refused() -> anyhow::Result<()> {
     );
     let ended = soon("the end there", there.read_u8()).await;
     assert!(ended.is_err());
-    // It gets nothing new, learns why, and nobody calls it.
+    // New connections fail in both directions, with the reason.
     let refused = board.peering.connect_to(manager.board.id(), Protocol::Session).await;
     let is_told = matches!(&refused, Err(ConnectError::Refused { refusal: Refusal::Removed, .. }));
     assert!(is_told, "{refused:?}");
@@ -71,13 +71,13 @@ async fn a_removed_node_is_refused() -> anyhow::Result<()> {
     let refused = manager.peering().connect(&board.peer(), Protocol::Session).await;
     let is_told = matches!(&refused, Err(ConnectError::Refused { refusal: Refusal::Removed, .. }));
     assert!(is_told, "{refused:?}");
-    // Nor does it get in again by the key under the same identity.
+    // The node cannot rejoin with the same identity either.
     board.peering.leave()?;
     assert!(board.peering.join(&manager.peer()).await.is_err());
     Ok(())
 }
 
-/// Tells a board who the members are: all whom the manager has let in, but for some.
+/// Sets a node's member list to all admitted nodes except `removed`.
 fn tell_members(board: &Peering, manager: &Manager, removed: &[NodeId]) {
     let mut keys = look(&manager.ledger, |book| book.members.clone());
     keys.retain(|node, _| !removed.contains(node));
@@ -85,7 +85,7 @@ fn tell_members(board: &Peering, manager: &Manager, removed: &[NodeId]) {
 }
 
 #[tokio::test]
-async fn a_worker_refuses_a_board_that_was_removed() -> anyhow::Result<()> {
+async fn a_worker_refuses_a_node_that_was_removed() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let (worker, removed) = (manager.joined_by(KEY).await?, manager.joined_by(KEY).await?);
     let mut incoming = worker.peering.incoming(Protocol::Api).expect("not taken");
@@ -94,7 +94,7 @@ async fn a_worker_refuses_a_board_that_was_removed() -> anyhow::Result<()> {
     let mut here = soon("the call", incoming.recv()).await.expect("open");
     let waiting = tokio::spawn(async move { here.read_u8().await });
 
-    // A worker has no log: all that it hears is that the board is in the list no more.
+    // A worker has no log and sees only that the node is missing from the list.
     tell_members(&worker.peering, &manager, &[removed.id()]);
     assert!(soon("the end here", waiting).await?.is_err());
     assert!(soon("the end there", there.read_u8()).await.is_err());
@@ -108,12 +108,12 @@ async fn a_worker_refuses_a_board_that_was_removed() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn the_authoritys_key_makes_nobody_a_member() -> anyhow::Result<()> {
+async fn the_ca_key_does_not_grant_membership() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let worker = manager.joined_by(KEY).await?;
     let _incoming = worker.peering.incoming(Protocol::Api);
     tell_members(&worker.peering, &manager, &[]);
-    // Whoever managed once can sign a certificate for whomever he likes.
+    // A former manager can sign arbitrary certificates.
     let thief = Board::new(None).await?;
     thief.peering.adopt(&look(&manager.ledger, |book| book.cluster.clone()))?;
     let refused = thief.peering.connect(&worker.peer(), Protocol::Api).await;
@@ -123,7 +123,7 @@ async fn the_authoritys_key_makes_nobody_a_member() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_board_that_joins_is_waited_for_where_the_news_is_late() -> anyhow::Result<()> {
+async fn a_new_nodes_connection_waits_for_the_member_list() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let worker = manager.joined_by(KEY).await?;
     let _incoming = worker.peering.incoming(Protocol::Api);
@@ -140,7 +140,7 @@ async fn a_board_that_joins_is_waited_for_where_the_news_is_late() -> anyhow::Re
 }
 
 #[tokio::test]
-async fn a_board_whose_address_changes_stays_a_member() -> anyhow::Result<()> {
+async fn a_node_whose_address_changes_stays_a_member() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     let (id, former) = (board.id(), board.peering.listen_address());
@@ -149,7 +149,7 @@ async fn a_board_whose_address_changes_stays_a_member() -> anyhow::Result<()> {
     eventually("its address is known", || manager.peering().directory().addresses(id) == [former])
         .await;
 
-    // It comes back elsewhere, and someone else may live at its former address.
+    // The node restarts at a new address, and another host may have the old one.
     let board = Board::on(board.off().await, Some(KEY)).await?;
     let present = board.peering.listen_address();
     assert_ne!(former, present);
@@ -172,7 +172,7 @@ async fn dead_addresses_cost_little() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     let _incoming = manager.peering().incoming(Protocol::Session);
-    // Two that take connections and say nothing, one that takes none.
+    // Two addresses accept connections but never respond, and one refuses them.
     let (mute, other_mute) =
         (TcpListener::bind("127.0.0.1:0").await?, TcpListener::bind("127.0.0.1:0").await?);
     let closed = TcpListener::bind("127.0.0.1:0").await?.local_addr()?;
@@ -190,7 +190,7 @@ async fn dead_addresses_cost_little() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn conversations_that_nobody_serves_are_refused() -> anyhow::Result<()> {
+async fn unserved_protocols_are_rejected() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     let refused = board.peering.connect_to(manager.board.id(), Protocol::Blob).await;
@@ -199,7 +199,7 @@ async fn conversations_that_nobody_serves_are_refused() -> anyhow::Result<()> {
     assert!(is_told, "{refused:?}");
     let incoming = manager.peering().incoming(Protocol::Blob).expect("not taken");
     board.peering.connect_to(manager.board.id(), Protocol::Blob).await?;
-    // Nobody takes them up: the queue is bounded.
+    // Nothing drains the queue, which must stay bounded.
     let mut waiting = Vec::new();
     let refused = loop {
         match board.peering.connect_to(manager.board.id(), Protocol::Blob).await {
@@ -215,7 +215,7 @@ async fn conversations_that_nobody_serves_are_refused() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_copied_card_is_noticed() -> anyhow::Result<()> {
+async fn a_cloned_sd_card_is_detected() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     let _incoming = manager.peering().incoming(Protocol::Session);
@@ -229,7 +229,7 @@ async fn a_copied_card_is_noticed() -> anyhow::Result<()> {
     let leader = manager.board.id();
     board.peering.connect_to(leader, Protocol::Session).await?;
     copy.peering.connect_to(leader, Protocol::Session).await?;
-    // Both try on, as sessions do; soon the second is turned away, for good, and told why.
+    // Both keep reconnecting, as sessions do, until the copy is permanently rejected.
     soon("the copy to be noticed", async {
         while copy.peering.problems().borrow().is_empty() {
             let _ = board.peering.connect_to(leader, Protocol::Session).await;
@@ -250,7 +250,7 @@ async fn a_copied_card_is_noticed() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_board_reaches_itself() -> anyhow::Result<()> {
+async fn a_node_reaches_itself() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let mut incoming = manager.peering().incoming(Protocol::Session).expect("not taken");
     let mut there = manager.peering().connect_to(manager.board.id(), Protocol::Session).await?;
@@ -284,7 +284,7 @@ async fn a_dropped_read_loses_nothing_and_a_shutdown_ends_the_stream() -> anyhow
 }
 
 #[tokio::test]
-async fn strangers_that_knock_and_say_nothing_stop_nobody() -> anyhow::Result<()> {
+async fn idle_untrusted_connections_do_not_block_members() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     let _incoming = manager.peering().incoming(Protocol::Session);
@@ -296,12 +296,12 @@ async fn strangers_that_knock_and_say_nothing_stop_nobody() -> anyhow::Result<()
         silent.push(socket.connect(address).await?);
     }
     board.peering.connect_to(manager.board.id(), Protocol::Session).await?;
-    // Nonsense is no better than silence.
+    // Garbage does not block members either.
     for stream in &mut silent {
         let _ = stream.write_all(&[0x16, 0x03, 0x01, 0xff, 0xff, 0x00]).await;
     }
     board.peering.connect_to(manager.board.id(), Protocol::Session).await?;
-    // Those that were let in at all are dropped in time.
+    // The accepted connections time out.
     soon("the silent to be dropped", async {
         for stream in &mut silent {
             let _ = stream.read_to_end(&mut Vec::new()).await;
@@ -312,7 +312,7 @@ async fn strangers_that_knock_and_say_nothing_stop_nobody() -> anyhow::Result<()
 }
 
 #[tokio::test]
-async fn a_taken_port_is_named() -> anyhow::Result<()> {
+async fn the_error_names_a_port_in_use() -> anyhow::Result<()> {
     let taken = TcpListener::bind("127.0.0.1:0").await?;
     let directory = tempfile::tempdir()?;
     let mut config = config(directory.path(), None);
@@ -323,7 +323,7 @@ async fn a_taken_port_is_named() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_board_whose_clock_is_behind_joins_and_learns_the_time() -> anyhow::Result<()> {
+async fn a_node_whose_clock_is_behind_joins_and_learns_the_time() -> anyhow::Result<()> {
     let directory = Arc::new(tempfile::tempdir()?);
     let mut later = config(directory.path(), Some(KEY));
     let year = Duration::from_secs(365 * 86_400);
@@ -337,7 +337,7 @@ async fn a_board_whose_clock_is_behind_joins_and_learns_the_time() -> anyhow::Re
     assert!(board.peering.clock().now().since(before) > year / 2);
     let _incoming = manager.peering().incoming(Protocol::Session);
     board.peering.connect_to(manager.board.id(), Protocol::Session).await?;
-    // And it keeps it.
+    // The time survives a restart.
     let told = board.peering.clock().now();
     let board = Board::on(board.off().await, Some(KEY)).await?;
     assert!(board.peering.clock().now() >= told);

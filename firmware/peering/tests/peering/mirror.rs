@@ -1,4 +1,4 @@
-//! The messages of `bramble-join/1` as a stranger would write them: from their description alone.
+//! An independent definition of the `bramble-join/1` messages, based only on their description.
 
 use bramble_cluster::{ClusterId, NodeDescription, NodeId, Peer, Timestamp};
 use serde::{Deserialize, Serialize};

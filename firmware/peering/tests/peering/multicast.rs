@@ -1,4 +1,4 @@
-//! Finding each other by mDNS, on a segment of network namespaces. Needs root.
+//! Tests of mDNS discovery between network namespaces. Needs root.
 
 use std::{
     collections::BTreeSet,
@@ -24,7 +24,7 @@ fn at(number: u8) -> SocketAddr {
     SocketAddr::from((address(number), PORT))
 }
 
-/// Makes the station found a cluster, and lets it admit boards.
+/// Bootstraps a cluster on the node and starts admitting others.
 async fn found_cluster(station: &Station) -> Manager {
     let directory = station.directory.clone();
     let founded =
@@ -34,7 +34,7 @@ async fn found_cluster(station: &Station) -> Manager {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-async fn boards_with_one_key_find_each_other_and_no_others() -> anyhow::Result<()> {
+async fn nodes_with_one_key_find_each_other_and_no_others() -> anyhow::Result<()> {
     let segment = Segment::new()?;
     let start = Instant::now();
     let boards = [
@@ -70,7 +70,7 @@ async fn boards_with_one_key_find_each_other_and_no_others() -> anyhow::Result<(
 
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-async fn a_founded_cluster_is_seen_and_joined_and_an_address_may_change() -> anyhow::Result<()> {
+async fn a_new_cluster_is_discovered_and_joined_and_tracks_address_changes() -> anyhow::Result<()> {
     let segment = Segment::new()?;
     let (one, two, three) =
         (segment.board(1, Some(KEY))?, segment.board(2, Some(KEY))?, segment.board(3, Some(KEY))?);
@@ -96,7 +96,7 @@ async fn a_founded_cluster_is_seen_and_joined_and_an_address_may_change() -> any
         board.on(|peering| async move { peering.join(&peer).await }).await?;
     }
 
-    // Addresses come by mDNS alone: nobody has had a session yet.
+    // No session exists yet, so addresses come only from mDNS.
     let mut incoming = three.peering.incoming(Protocol::Raft).expect("not taken");
     let id = three.peering.node_id();
     eventually("the member is known", || one.peering.directory().addresses(id) == [at(3)]).await;
@@ -144,7 +144,7 @@ async fn the_leader_answers_to_bramble_local() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// What `bramble.local` means here and now, asked by a stranger with an empty memory.
+/// Resolves `bramble.local` with an empty cache.
 async fn resolve() -> BTreeSet<IpAddr> {
     let daemon = ServiceDaemon::new().expect("mDNS starts");
     let events = daemon.resolve_hostname("bramble.local.", Some(1_500)).expect("it asks");
@@ -165,7 +165,7 @@ async fn resolve() -> BTreeSet<IpAddr> {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-async fn a_copied_card_is_noticed_by_both() -> anyhow::Result<()> {
+async fn both_nodes_detect_a_cloned_sd_card() -> anyhow::Result<()> {
     let segment = Segment::new()?;
     let one = segment.board(1, Some(KEY))?;
     let witness = segment.board(3, Some(KEY))?;
@@ -187,13 +187,13 @@ async fn a_copied_card_is_noticed_by_both() -> anyhow::Result<()> {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-async fn a_restarted_board_is_no_copy_of_itself() -> anyhow::Result<()> {
+async fn a_restart_is_not_reported_as_a_duplicate_identity() -> anyhow::Result<()> {
     let segment = Segment::new()?;
     let witness = segment.board(3, Some(KEY))?;
     let one = segment.board(1, Some(KEY))?;
     let (id, directory) = (one.peering.node_id(), one.directory.clone());
     eventually("it is found", || found(&witness.peering).contains(&id)).await;
-    // The power goes and comes back: a new instance at a new address.
+    // Power cycle: a new instance at a new address.
     one.cut()?;
     drop(one);
     let one = segment.board_with(2, Some(KEY), directory)?;
@@ -212,7 +212,7 @@ async fn a_restarted_board_is_no_copy_of_itself() -> anyhow::Result<()> {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-async fn who_says_farewell_or_is_doubted_in_vain_is_forgotten() -> anyhow::Result<()> {
+async fn a_neighbour_is_forgotten_after_a_goodbye_or_failed_verification() -> anyhow::Result<()> {
     let segment = Segment::new()?;
     let (one, two, three) =
         (segment.board(1, Some(KEY))?, segment.board(2, Some(KEY))?, segment.board(3, Some(KEY))?);
@@ -223,7 +223,7 @@ async fn who_says_farewell_or_is_doubted_in_vain_is_forgotten() -> anyhow::Resul
     eventually("it is forgotten", || !found(&one.peering).contains(&second)).await;
     let farewell = start.elapsed();
     assert!(farewell < Duration::from_secs(3), "{farewell:?}");
-    // One that is there is doubted, and stays.
+    // A live neighbour passes verification.
     one.peering.doubt(third);
     tokio::time::sleep(Duration::from_secs(4)).await;
     assert!(found(&one.peering).contains(&third));
@@ -237,7 +237,7 @@ async fn who_says_farewell_or_is_doubted_in_vain_is_forgotten() -> anyhow::Resul
 
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-async fn a_pulled_cable_ends_urgent_conversations_within_seconds() -> anyhow::Result<()> {
+async fn link_loss_closes_latency_sensitive_connections_within_seconds() -> anyhow::Result<()> {
     let segment = Segment::new()?;
     let (one, two) = (segment.board(1, Some(KEY))?, segment.board(2, Some(KEY))?);
     let _manager = found_cluster(&one).await;
@@ -249,11 +249,11 @@ async fn a_pulled_cable_ends_urgent_conversations_within_seconds() -> anyhow::Re
         move |peering: Peering| async move { peering.connect_to(leader, Protocol::Session).await };
     let mut there = two.on(connect).await?;
     let mut here = soon("the call", incoming.recv()).await.expect("open");
-    // Until everything is acknowledged: what is not is noticed without any keep-alive.
+    // Wait for all ACKs, because unacknowledged data would time out without keepalive.
     tokio::time::sleep(Duration::from_millis(500)).await;
     two.cut()?;
     let start = Instant::now();
-    // One side only listens: keep-alive must find out. The other has something to say.
+    // One side only reads and depends on keepalive. The other side writes.
     let silent =
         one.on(|_| async move { (soon("the end", here.read_u8()).await.is_err(), Instant::now()) });
     let talking = two.on(|_| async move {
@@ -266,7 +266,7 @@ async fn a_pulled_cable_ends_urgent_conversations_within_seconds() -> anyhow::Re
     assert!(silent < Duration::from_secs(5) && talking < Duration::from_secs(5));
     println!("cable pulled: the listener knew after {silent:?}, the talker after {talking:?}");
 
-    // A call to a board that is not there fails fast.
+    // Connecting to an unreachable node fails fast.
     let start = Instant::now();
     let id = two.peering.node_id();
     let called = one.on(move |peering| async move { peering.connect_to(id, Protocol::Raft).await });

@@ -1,4 +1,4 @@
-//! Certificates are renewed in time, and late.
+//! Tests of certificate renewal before and after expiry.
 
 use std::{
     sync::Arc,
@@ -19,7 +19,7 @@ fn member(board: &Board) -> Arc<Member> {
 #[tokio::test]
 async fn a_certificate_is_renewed_at_two_thirds_of_its_life() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
-    // Dated back by a day and valid for half a day and three seconds: two thirds are over in two.
+    // Backdated by a day and valid for half a day plus 3 s, so renewal is due in 2 s.
     look(&manager.ledger, |book| book.lifetime = BACK_DATED / 2 + Duration::from_secs(3));
     let start = Instant::now();
     let board = manager.joined_by(KEY).await?;
@@ -33,7 +33,7 @@ async fn a_certificate_is_renewed_at_two_thirds_of_its_life() -> anyhow::Result<
     let range = Duration::from_secs(1)..Duration::from_secs(6);
     assert!(range.contains(&elapsed), "{elapsed:?}");
     assert!(manager.asked().contains(&(board.id(), JoinMethod::Certificate)));
-    // Conversations go on, new ones use the new certificate, a restart finds it.
+    // Existing connections survive, and new ones use the new certificate.
     send(&mut there, &[1]).await?;
     assert_eq!(here.read_u8().await?, 1);
     board.peering.connect_to(manager.board.id(), Protocol::Session).await?;
@@ -43,16 +43,16 @@ async fn a_certificate_is_renewed_at_two_thirds_of_its_life() -> anyhow::Result<
 }
 
 #[tokio::test]
-async fn a_manager_renews_its_own() -> anyhow::Result<()> {
+async fn a_manager_renews_its_own_certificate() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let first = member(&manager.board);
     look(&manager.ledger, |book| book.lifetime = BACK_DATED / 2 + Duration::from_secs(3));
-    // The founder's own certificate is long-lived; put in one that is due.
+    // The first manager's certificate is long-lived, so use a node whose renewal is due.
     let cluster = look(&manager.ledger, |book| book.cluster.clone());
     let board = manager.joined_by(KEY).await?;
     board.peering.leave()?;
     assert_eq!(member(&manager.board), first);
-    // Another board holds the authority too: a manager whose certificate is due renews it alone.
+    // Once that node is a manager, it holds the CA and renews locally.
     board.peering.join(&manager.peer()).await?;
     board.peering.directory().set_managers(&[]);
     let before = member(&board);
@@ -69,7 +69,7 @@ async fn a_manager_renews_its_own() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn a_certificate_that_ran_out_is_good_for_the_next_and_nothing_else() -> anyhow::Result<()> {
+async fn an_expired_certificate_is_valid_only_for_renewal() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let _incoming = manager.peering().incoming(Protocol::Session);
     look(&manager.ledger, |book| {
@@ -81,7 +81,7 @@ async fn a_certificate_that_ran_out_is_good_for_the_next_and_nothing_else() -> a
     tokio::time::sleep(Duration::from_secs(4)).await;
     let refused = board.peering.connect_to(manager.board.id(), Protocol::Session).await;
     assert!(refused.is_err(), "the certificate has run out");
-    // The board is switched off for long; when it comes back it asks for the next.
+    // The node renews when it returns from a long outage.
     let directory = board.off().await;
     look(&manager.ledger, |book| {
         book.lifetime = Duration::from_secs(3_600);
@@ -98,9 +98,9 @@ async fn a_certificate_that_ran_out_is_good_for_the_next_and_nothing_else() -> a
     Ok(())
 }
 
-/// Off for weeks or for a year, each alone or all at once, with whatever clock: to a certificate all is the same.
+/// Expired certificates model any long outage, of one node or all, and any clock error.
 #[tokio::test]
-async fn boards_that_were_away_for_long_are_one_cluster_at_once() -> anyhow::Result<()> {
+async fn known_members_reconnect_with_expired_certificates() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     look(&manager.ledger, |book| {
         book.lifetime = Duration::from_secs(1);

@@ -1,5 +1,5 @@
-//! An Ethernet segment for the tests: a switch, and boards on it by cables that can be pulled. Each
-//! is a network namespace that lives as long as its thread. Needs root.
+//! A virtual Ethernet segment: a switch and nodes with links that can be cut. Each is a network
+//! namespace that lives as long as its thread. Needs root.
 
 use std::{
     net::{Ipv4Addr, SocketAddr},
@@ -22,7 +22,7 @@ use crate::boards::BUILT_AT;
 
 const CABLE: &str = "eth0";
 
-/// A thread in a network namespace of its own, which it does something in and then ends.
+/// A thread that runs closures in its own network namespace.
 #[derive(Debug)]
 struct Place {
     thread: Option<JoinHandle<()>>,
@@ -30,7 +30,7 @@ struct Place {
 }
 
 impl Place {
-    /// The thread waits for something to do.
+    /// Starts the thread, which runs the closures received on `told`.
     fn new(told: mpsc::Receiver<Box<dyn FnOnce() + Send>>) -> anyhow::Result<Self> {
         anyhow::ensure!(
             Uid::effective().is_root(),
@@ -50,7 +50,7 @@ impl Place {
         Ok(place)
     }
 
-    /// Runs `ip` there.
+    /// Runs `ip` in the namespace.
     fn ip(&self, arguments: &str) -> anyhow::Result<()> {
         let namespace = format!("--net=/proc/{}/task/{}/ns/net", std::process::id(), self.id);
         let words = arguments.split(' ');
@@ -69,7 +69,7 @@ pub(crate) struct Segment {
     _off: mpsc::Sender<Box<dyn FnOnce() + Send>>,
 }
 
-/// A board on the segment, switched on.
+/// A running node on the segment.
 #[derive(Debug)]
 pub(crate) struct Station {
     pub(crate) peering: Peering,
@@ -90,12 +90,12 @@ impl Segment {
         Ok(Self { switch: Arc::new(switch), _off: off })
     }
 
-    /// Switches on board `number` at 10.77.0.`number`, from a fresh card.
+    /// Starts a node at 10.77.0.`number` with an empty state directory.
     pub(crate) fn board(&self, number: u8, key: Option<ClusterKey>) -> anyhow::Result<Station> {
         self.board_with(number, key, Arc::new(tempfile::tempdir()?))
     }
 
-    /// The same, with this card.
+    /// Starts a node with this state directory.
     pub(crate) fn board_with(
         &self,
         number: u8,
@@ -132,14 +132,14 @@ impl Segment {
     }
 }
 
-/// The address of a board that nobody moved.
+/// A node's initial address.
 pub(crate) fn address(number: u8) -> Ipv4Addr {
     Ipv4Addr::new(10, 77, 0, number)
 }
 
 type Started = anyhow::Result<(Peering, Handle)>;
 
-/// Runs a board until it is switched off, in the thread's namespace.
+/// Runs a node until it is switched off, in the thread's namespace.
 fn run(
     config: PeeringConfig,
     off: oneshot::Receiver<()>,
@@ -155,7 +155,7 @@ fn run(
 }
 
 impl Station {
-    /// Does something on the board: what makes sockets must run there.
+    /// Runs a task in the node's namespace, as any code that creates sockets must.
     pub(crate) async fn on<T: Send + 'static, F: Future<Output = T> + Send + 'static>(
         &self,
         task: impl FnOnce(Peering) -> F,
@@ -169,13 +169,13 @@ impl Station {
         self.switch.ip(&format!("link set port{} down", self.number))
     }
 
-    /// Gives the board another address, as a DHCP server might.
+    /// Gives the node another address, as a DHCP server might.
     pub(crate) fn move_to(&self, number: u8) -> anyhow::Result<()> {
         self.place.ip(&format!("address flush dev {CABLE}"))?;
         self.place.ip(&format!("address add {}/24 dev {CABLE}", address(number)))
     }
 
-    /// Says farewell before the power goes.
+    /// Shuts down cleanly, with an mDNS goodbye.
     pub(crate) async fn shut_down(&self) {
         self.on(|peering| async move { peering.shut_down().await }).await;
     }
@@ -183,7 +183,7 @@ impl Station {
 
 impl Drop for Station {
     fn drop(&mut self) {
-        // No farewell: as if the power went.
+        // No mDNS goodbye, as in a power cut.
         if let Some(off) = self.off.take() {
             let _ = off.send(());
         }
@@ -193,7 +193,7 @@ impl Drop for Station {
 impl Drop for Place {
     fn drop(&mut self) {
         if let Some(thread) = self.thread.take() {
-            // A station's runs out by itself; the switch's ends with the segment.
+            // Detach: a node's thread exits automatically, and the switch's with the segment.
             drop(thread);
         }
     }

@@ -1,4 +1,4 @@
-//! Another authority takes the place of the cluster's, while everything goes on.
+//! Tests of CA rotation in a running cluster.
 
 use bramble_cluster::{FormerAuthority, MappedAuthority};
 use bramble_peering::{
@@ -8,7 +8,7 @@ use bramble_peering::{
 
 use crate::boards::{Board, KEY, Manager, eventually, look, soon};
 
-/// What the cluster says that boards should have certificates of.
+/// The CA that the cluster currently requires.
 fn wanted(manager: &Manager) -> MappedAuthority {
     look(&manager.ledger, |book| {
         let digest = fingerprint(&book.cluster.authority.certificate);
@@ -29,7 +29,7 @@ fn replace(manager: &Manager) -> anyhow::Result<()> {
     })
 }
 
-/// The authority that signed a board's certificate.
+/// The CA that signed a node's certificate.
 fn signer(board: &Board) -> Option<bramble_cluster::Digest> {
     board.peering.description().authority
 }
@@ -51,7 +51,7 @@ async fn meet(manager: &Manager, board: &Board) -> anyhow::Result<()> {
 }
 
 #[tokio::test]
-async fn boards_go_over_to_another_authority_one_by_one_and_late() -> anyhow::Result<()> {
+async fn nodes_adopt_a_new_ca_one_by_one_even_after_missed_rotations() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let (early, late) = (manager.joined_by(KEY).await?, manager.joined_by(KEY).await?);
     let _queues = [&manager.board, &early].map(|it| it.peering.incoming(Protocol::Session));
@@ -62,14 +62,14 @@ async fn boards_go_over_to_another_authority_one_by_one_and_late() -> anyhow::Re
     for _ in 0..2 {
         replace(&manager)?;
         manager.peering().set_authority(Some(wanted(&manager)));
-        // One knows of it, the other does not yet; then both do.
+        // Connect when only one side has the new CA, then when both do.
         follow(&manager, &manager.board).await;
         soon("the meeting", meet(&manager, &early)).await?;
         follow(&manager, &early).await;
         soon("the meeting", meet(&manager, &early)).await?;
     }
 
-    // It was away since the first: nobody that it knows signs any more.
+    // This node missed both rotations and knows only a retired CA.
     let late = Board::on(directory, Some(KEY)).await?;
     let _queue = late.peering.incoming(Protocol::Session);
     soon("the meeting", meet(&manager, &late)).await?;
@@ -78,7 +78,7 @@ async fn boards_go_over_to_another_authority_one_by_one_and_late() -> anyhow::Re
     let new = manager.joined_by(KEY).await?;
     assert!(new.is_member());
 
-    // Nobody needs the former ones any more.
+    // Stop trusting the previous CAs.
     look(&manager.ledger, |book| {
         book.cluster.former_authorities.iter_mut().for_each(|former| former.is_trusted = false);
     });
@@ -98,8 +98,7 @@ async fn boards_go_over_to_another_authority_one_by_one_and_late() -> anyhow::Re
 }
 
 #[tokio::test]
-async fn a_board_without_a_certificate_of_the_present_authority_is_a_stranger_in_the_end()
--> anyhow::Result<()> {
+async fn a_certificate_from_a_distrusted_ca_is_rejected() -> anyhow::Result<()> {
     let manager = Manager::found(Some(KEY)).await?;
     let board = manager.joined_by(KEY).await?;
     let _queue = manager.peering().incoming(Protocol::Session);

@@ -22,13 +22,13 @@ use crate::{
 const NOW: Timestamp = Timestamp::from_millis(1_900_000_000_000);
 const HOUR: Duration = Duration::from_secs(3_600);
 
-/// A cluster, and the map that its boards have.
+/// A cluster and its network map.
 struct Scene {
     cluster: ClusterId,
     authority: CertificateAuthority,
-    /// What computers know the boards by.
+    /// The CA certificate that clients trust.
     known: Vec<u8>,
-    /// What leads them to the present authority.
+    /// Cross-signed certificates from that CA to the current one.
     links: Vec<u8>,
     maps: watch::Sender<Arc<NetworkMap>>,
     directory: tempfile::TempDir,
@@ -52,7 +52,7 @@ impl Scene {
         Ok(Clock::load(self.directory.path(), NOW)?)
     }
 
-    /// Gives an access to the n-th computer; `None` leaves it out of the map.
+    /// Issues client credentials, and puts them in the map if `is_known`.
     fn give(
         &self,
         number: u128,
@@ -87,7 +87,7 @@ impl Scene {
         Ok(key.certified(&(signed + &pem(&self.links)))?)
     }
 
-    /// A handshake with a board at `name`, as far as it gets.
+    /// Runs a TLS handshake with the node at `name`.
     fn shake(
         &self,
         name: &str,
@@ -137,7 +137,7 @@ impl ResolvesServerCert for Always {
 }
 
 #[test]
-fn a_known_access_gets_in_by_any_name_of_the_board() -> anyhow::Result<()> {
+fn a_known_client_connects_under_every_server_name() -> anyhow::Result<()> {
     let scene = Scene::new()?;
     let laptop = scene.give(1, true, NOW + HOUR)?;
     let shown = Some((&*laptop.certificate, &*laptop.private_key));
@@ -151,7 +151,7 @@ fn a_known_access_gets_in_by_any_name_of_the_board() -> anyhow::Result<()> {
 }
 
 #[test]
-fn an_access_outlives_the_authority_that_signed_it() -> anyhow::Result<()> {
+fn client_credentials_survive_ca_rotation() -> anyhow::Result<()> {
     let mut scene = Scene::new()?;
     let laptop = scene.give(1, true, NOW + HOUR)?;
     let mut cluster = Cluster {
@@ -182,7 +182,7 @@ fn an_access_outlives_the_authority_that_signed_it() -> anyhow::Result<()> {
 }
 
 #[test]
-fn nobody_else_gets_further_than_the_handshake() -> anyhow::Result<()> {
+fn unauthorized_clients_fail_the_handshake() -> anyhow::Result<()> {
     let (scene, other) = (Scene::new()?, Scene::new()?);
     let refused = |shown: Option<&Credentials>| {
         let shown = shown.map(|shown| (&*shown.certificate, &*shown.private_key));
@@ -205,7 +205,7 @@ fn nobody_else_gets_further_than_the_handshake() -> anyhow::Result<()> {
 }
 
 #[test]
-fn the_certificates_of_nodes_and_of_accesses_do_not_pass_for_each_other() -> anyhow::Result<()> {
+fn node_and_client_certificates_are_not_interchangeable() -> anyhow::Result<()> {
     let scene = Scene::new()?;
     let laptop = scene.give(1, true, NOW + HOUR)?;
     let subject = Subject {
@@ -223,7 +223,7 @@ fn the_certificates_of_nodes_and_of_accesses_do_not_pass_for_each_other() -> any
         assert!(judged.is_err(), "{judged:?}");
     }
     assert_eq!(AccessCertificate::read(&served), None);
-    // Nor does a computer's certificate serve to play a board.
+    // A client certificate is not valid for a server either.
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from(scene.authority.certificate.clone()))?;
     let provider = Arc::new(ring::default_provider());
@@ -236,7 +236,7 @@ fn the_certificates_of_nodes_and_of_accesses_do_not_pass_for_each_other() -> any
 }
 
 #[test]
-fn odd_host_names_are_left_out() -> anyhow::Result<()> {
+fn invalid_host_names_are_omitted() -> anyhow::Result<()> {
     for name in ["", "pi_1", "a..b", "pi 1", "é"] {
         assert!(!is_domain(name), "{name}");
         let key = ServerKey::draw()?;
