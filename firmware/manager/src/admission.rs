@@ -1,4 +1,4 @@
-//! Lets boards in: commits what peering has checked, and signs.
+//! Admits nodes: commits the requests that peering has authenticated, and signs certificates.
 
 use std::net::SocketAddr;
 
@@ -9,10 +9,10 @@ use tokio::sync::mpsc;
 
 use crate::consensus::Consensus;
 
-/// Admissions that are committed at the same time.
+/// Maximum concurrent admissions.
 const ADMISSIONS: usize = 16;
 
-/// Answers admissions for ever.
+/// Serves join requests until the channel closes.
 pub(crate) async fn run(
     consensus: Consensus,
     peering: Peering,
@@ -51,7 +51,7 @@ async fn admit(consensus: Consensus, peering: Peering, request: AdmissionRequest
     }
 }
 
-/// Makes the board a member. One that is a member, and only needs its next certificate, is.
+/// Commits the node's membership, or verifies it for a certificate renewal.
 async fn commit(consensus: &Consensus, request: &AdmissionRequest) -> Result<(), JoinRefusal> {
     if request.method != JoinMethod::Certificate {
         if request.node.description.is_witness {
@@ -59,8 +59,8 @@ async fn commit(consensus: &Consensus, request: &AdmissionRequest) -> Result<(),
         }
         return change(consensus, Command::AdmitNode(Box::new(request.node.clone()))).await;
     }
-    // Whoever has the authority's key can sign certificates for any node. That makes a member of none, and he
-    // lacks the members' own keys.
+    // A holder of the CA key can sign a certificate for any node ID, so a renewal must also match
+    // an existing member's key.
     let id = request.node.id;
     let known = || consensus.state().borrow().node(id).map(|node| node.key);
     if known().is_none() {

@@ -1,4 +1,4 @@
-//! The cluster clock: what stamps entries.
+//! The cluster clock, which timestamps log entries.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -7,9 +7,9 @@ use std::{
 
 use bramble_cluster::Timestamp;
 
-/// The clock of a leadership. It starts at the wall clock's time or at the last entry's, whichever
-/// is later, and then follows the monotonic clock: a wall clock that is set while a node leads
-/// moves nothing, and time never runs backwards from one leader to the next.
+/// The leader's clock. Each term starts at the later of the wall clock and the last entry, then
+/// follows the monotonic clock. Wall clock steps have no effect within a term, and time never runs
+/// backwards across leaders.
 #[derive(Clone)]
 pub(crate) struct ClusterClock {
     wall: Arc<dyn Fn() -> Timestamp + Send + Sync>,
@@ -24,24 +24,23 @@ struct Start {
 }
 
 impl ClusterClock {
-    /// Over a wall clock.
     pub(crate) fn new(wall: Arc<dyn Fn() -> Timestamp + Send + Sync>) -> Self {
         Self { wall, started: Arc::default() }
     }
 
-    /// What this board believes the time to be.
+    /// This node's wall clock time.
     pub(crate) fn wall(&self) -> Timestamp {
         (self.wall)()
     }
 
-    /// The time in a term of this node, in which entries up to `last_entry` were applied.
+    /// The time in this leader's `term`, given the timestamp of the last applied entry.
     pub(crate) fn now(&self, term: u64, last_entry: Timestamp) -> Timestamp {
         let mut started = self.started.lock().unwrap_or_else(PoisonError::into_inner);
         match *started {
             Some(start) if start.term == term => {
                 let time = start.time + start.at.elapsed();
                 if time < last_entry {
-                    // What earlier leaders wrote is still being applied: from here on time goes by.
+                    // Entries of earlier leaders are still being applied. Advance from their time.
                     *started = Some(Start { term, at: Instant::now(), time: last_entry });
                 }
                 time.max(last_entry)
@@ -63,11 +62,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn time_goes_by_after_a_leader_whose_clock_was_ahead() {
+    fn time_advances_after_a_leader_whose_clock_was_ahead() {
         let now = Timestamp::from_millis(1_000_000);
         let clock = ClusterClock::new(Arc::new(move || now));
         assert_eq!(clock.now(1, Timestamp::default()), now);
-        // The entry of the leader before is applied when this one leads already.
+        // The previous leader's entry is applied after this node has become leader.
         let ahead = now + Duration::from_secs(3_600);
         assert_eq!(clock.now(1, ahead), ahead);
         std::thread::sleep(Duration::from_millis(5));

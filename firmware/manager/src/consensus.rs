@@ -1,17 +1,17 @@
-//! The consensus of the managers: one log, agreed by a quorum, applied everywhere in the same
-//! order. The only place that names openraft.
+//! Raft consensus among the managers. The only module that uses openraft.
 //!
-//! A board takes part only while it votes, is about to, or is the [`standby`].
-//! Until then it is *dormant*: no log, no
-//! timers, nothing on the disk. It wakes when a leader first sends it something ([`server`]), or
-//! when it founds a cluster; it goes back to sleep when the managers agreed to go on without it
-//! ([`voters`]), and then forgets its log but never its vote.
+//! A node participates only as a voter, a prospective voter or the [`standby`]. Otherwise it is
+//! *dormant*, with no log and no timers. It starts Raft on a leader's first request ([`server`]) or
+//! when it bootstraps a cluster. Once its removal is committed ([`voters`]), it becomes dormant
+//! again and deletes its log, but never its vote.
 //!
-//! - [`folder`]: what is on the disk: [`log`], the write-ahead log, and [`snapshot`], what replaces its
-//!   beginning; [`locking`], what they are sealed by; [`store`] and [`state_machine`] are the same two as openraft sees them.
-//! - [`wire`]: the messages; [`link`] and [`transport`]: asking; [`server`]: answering.
-//! - [`propose`], [`voters`], [`observe`]: what the rest of the manager uses; [`full_disk`]: what
-//!   of it goes on without room; [`timing`]: the timeouts.
+//! - Storage: [`folder`] holds the write-ahead [`log`] and the [`snapshot`] that replaces its
+//!   prefix. [`locking`] manages their encryption key. [`store`] and [`state_machine`] adapt them
+//!   to openraft.
+//! - Network: [`wire`] defines the messages, [`link`] and [`transport`] send requests, and
+//!   [`server`] handles them.
+//! - Interface: [`propose`], [`voters`] and [`observe`]. [`full_disk`] handles a lack of free
+//!   space, and [`timing`] defines the timeouts.
 
 mod alone;
 mod config;
@@ -89,32 +89,32 @@ use self::{
 };
 use crate::{Dial, DiskKey, Leadership, clock::ClusterClock};
 
-/// How long founding may take: two flushes and an election of one.
+/// Bootstrap timeout: two flushes and a single-node election.
 const FOUND_PATIENCE: Duration = Duration::from_secs(10);
 
-/// How long requests that are under way may hold the log after the consensus ended. Longer than any
-/// of them takes.
+/// How long to wait for in-flight requests to release the log after Raft stops. Longer than any
+/// request takes.
 const END_PATIENCE: Duration = Duration::from_secs(30);
-/// The same when the process is about to end anyway.
+/// The shorter wait that applies at process exit.
 const SHUTDOWN_PATIENCE: Duration = Duration::from_secs(1);
 
 type Raft = openraft::Raft<Types, StateMachine>;
 
-/// What the consensus needs of its surroundings.
+/// The configuration and dependencies of the consensus.
 pub struct ConsensusConfig {
     /// This node.
     pub node: NodeId,
-    /// Where the log and the snapshot are. Made when there is something to store.
+    /// The directory for the log and snapshot, created on first use.
     pub folder: PathBuf,
-    /// What they are sealed by.
+    /// The key that encrypts them at rest.
     pub key: DiskKey,
-    /// How to reach another node.
+    /// Opens connections to other nodes.
     pub dial: Dial,
     /// Whether a node that authenticated itself may act as a manager towards this one.
     pub trusts: Arc<dyn Fn(NodeId) -> bool + Send + Sync>,
-    /// The managers that a node without a log knows of, the likeliest leader first.
+    /// The managers known to a node without a log, most likely leader first.
     pub managers: Arc<dyn Fn() -> Vec<NodeId> + Send + Sync>,
-    /// What this board believes the time to be.
+    /// This node's wall clock.
     pub wall_clock: Arc<dyn Fn() -> Timestamp + Send + Sync>,
     /// Runs Raft and its outgoing connections, whichever runtime calls the consensus.
     pub runtime: Handle,
@@ -130,7 +130,7 @@ impl fmt::Debug for ConsensusConfig {
     }
 }
 
-/// A node's part in the consensus. Clones are handles to the same.
+/// A handle to this node's Raft instance. Clones share state.
 #[derive(Debug, Clone)]
 pub struct Consensus {
     inner: Arc<Inner>,
@@ -140,7 +140,7 @@ struct Inner {
     node: NodeId,
     folder: PathBuf,
     seal: RwLock<Seal>,
-    /// The lock of the log, while nobody has unlocked it.
+    /// The autolock file, until the log is unlocked.
     locked: watch::Sender<Option<lock_file::LockFile>>,
     trusts: Arc<dyn Fn(NodeId) -> bool + Send + Sync>,
     managers: Arc<dyn Fn() -> Vec<NodeId> + Send + Sync>,
@@ -157,13 +157,13 @@ struct Inner {
     /// A member of the forced new cluster for which this node discarded its log.
     successor: watch::Sender<Option<NodeId>>,
     running: RwLock<Option<Arc<Running>>>,
-    /// Held while the consensus begins or ends; `false` once it must not begin again.
+    /// Held while Raft starts or stops. `false` prevents it from starting again.
     lifecycle: tokio::sync::Mutex<bool>,
     /// Held while the voters change.
     voting: tokio::sync::Mutex<()>,
-    /// Held while leadership is handed over for want of room.
+    /// Held during a leadership transfer caused by a full disk.
     last_hand_over: tokio::sync::Mutex<LastHandOver>,
-    /// The bytes that the other managers' disks have left, as they last told this leader.
+    /// The free bytes that each other manager last reported to this leader.
     others_room: Mutex<BTreeMap<NodeId, u64>>,
 }
 
@@ -184,19 +184,19 @@ impl Inner {
         }
     }
 
-    /// Where the log and the snapshot are, whose, and what they are sealed by.
+    /// The storage directory, its owner and its encryption key.
     fn disk(&self) -> (PathBuf, NodeId, DiskKey) {
         let seal = self.seal.read().unwrap_or_else(PoisonError::into_inner);
         (self.folder.clone(), self.node, seal.key())
     }
 }
 
-/// The consensus of a node that takes part.
+/// A running Raft instance.
 struct Running {
     raft: Raft,
     log: Arc<Log>,
     space: Arc<Space>,
-    /// While a leader still fills the log.
+    /// Set during the initial catch-up with a leader.
     filling: Mutex<Option<Filling>>,
     _observer: AbortOnDropHandle<()>,
 }
@@ -208,7 +208,7 @@ impl Running {
 }
 
 impl Consensus {
-    /// Begins where the node stopped: dormant if it holds no log, rejoining the others if it does.
+    /// Resumes from disk: rejoins the other managers if there is a log, or stays dormant.
     pub async fn start(config: ConsensusConfig) -> Result<Self, StartError> {
         let reachability = Reachability::default();
         let (view, events) = LocalView::new();
@@ -265,17 +265,17 @@ impl Consensus {
         Ok(())
     }
 
-    /// Takes no part, and touches nothing on the disk, until a newer firmware starts here. The board
-    /// can still be reached, to be updated.
+    /// Disables Raft and leaves its files untouched until newer firmware starts. The node stays
+    /// reachable for an update.
     async fn stand_aside(&self, error: &StartError) {
         let reason = chain(error);
         tracing::error!(error = reason, "this node is not a Raft member");
         *self.inner.lifecycle.lock().await = false;
-        // It is set here alone, once.
+        // Set only here, and only once.
         let _ = self.inner.outdated.set(reason);
     }
 
-    /// Why this node's log waits for a newer firmware, if it does.
+    /// Why this node's log needs newer firmware, if it does.
     pub fn outdated(&self) -> Option<&str> {
         self.inner.outdated.get().map(String::as_str)
     }
@@ -285,29 +285,29 @@ impl Consensus {
         self.inner.node
     }
 
-    /// The cluster's state as this node knows it: empty while it is dormant, otherwise as new as
-    /// [`Leadership::state_age`] says.
+    /// Watches the local copy of the cluster state, which is empty on a dormant node.
+    /// [`Leadership::state_age`] gives its staleness.
     pub fn state(&self) -> watch::Receiver<Arc<ClusterState>> {
         self.inner.state.subscribe()
     }
 
-    /// Who leads.
+    /// Watches the leader and the voters.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.inner.leadership.subscribe()
     }
 
-    /// Becomes `Some` when the consensus on this node has failed for good: its disk cannot be
-    /// written, or is damaged. Whoever started it should end the process.
+    /// Becomes `Some` when Raft fails permanently because its storage is unwritable or corrupt. The
+    /// caller should then exit the process.
     pub fn failure(&self) -> watch::Receiver<Option<String>> {
         self.inner.failure.subscribe()
     }
 
-    /// The cluster's time. Only the leader's is ever written down.
+    /// The cluster time. Only the leader's is written to the log.
     pub fn now(&self) -> Timestamp {
         self.inner.now(&self.inner.leadership.borrow())
     }
 
-    /// How long ago a quorum last answered this node as leader; `None` if it does not lead.
+    /// Time since a quorum last acknowledged this leader, or `None` on other nodes.
     pub fn quorum_age(&self) -> Option<Duration> {
         self.inner.view.quorum_age()
     }
@@ -322,14 +322,14 @@ impl Consensus {
         self.running().is_none()
     }
 
-    /// Whether this node's log says that nobody else votes.
+    /// Whether this node is the only voter in its log.
     pub(crate) async fn is_sole_voter(&self) -> bool {
         let Some(running) = self.running() else { return false };
         is_sole_voter(&running.raft, self.node()).await.unwrap_or(false)
     }
 
-    /// Founds a cluster with this node as its only manager. `first` is the first entry's commands.
-    /// Can be repeated if it was interrupted.
+    /// Bootstraps a cluster with this node as its only manager and `first` as its first commands.
+    /// Can be retried after an interruption.
     pub async fn found(&self, first: Vec<Command>) -> Result<Vec<Outcome>, FoundError> {
         if self.inner.state.borrow().cluster().is_some() {
             return Err(FoundError::AlreadyMember);
@@ -356,8 +356,8 @@ impl Consensus {
         Ok(self.propose(first).await?)
     }
 
-    /// Stops taking part until the process starts again. A leader hands over first, if somebody is
-    /// there to take over. What was acknowledged is on the disk.
+    /// Stops Raft until the process restarts. A leader first transfers leadership if it can. All
+    /// acknowledged entries are already durable.
     pub async fn shutdown(&self) {
         self.hand_over_to_anybody().await;
         *self.inner.lifecycle.lock().await = false;
@@ -367,8 +367,8 @@ impl Consensus {
         self.inner.links.close();
     }
 
-    /// Stops taking part and forgets everything, the vote included: for a board that leaves its
-    /// cluster, never to return as the same node.
+    /// Stops Raft and deletes all its state, including the vote. The node must never rejoin this
+    /// cluster with the same ID.
     pub async fn leave(&self) -> Result<(), LogError> {
         let _lifecycle = self.inner.lifecycle.lock().await;
         self.end(END_PATIENCE).await;
@@ -389,8 +389,8 @@ impl Consensus {
         std::mem::replace(&mut *slot, running)
     }
 
-    /// Opens log and snapshot and starts openraft, unless it runs; as one whose log is filled by a
-    /// leader, if one has woken it.
+    /// Opens the storage and starts openraft unless it is running. With `is_woken`, a leader
+    /// triggered the start and the log is marked as catching up.
     async fn begin(&self, is_woken: bool) -> Result<Arc<Running>, StartError> {
         let may_begin = self.inner.lifecycle.lock().await;
         if let Some(running) = self.running() {
@@ -431,7 +431,7 @@ impl Consensus {
             .map_err(|error| restore(error.to_string()))?;
         let is_alone = is_sole_voter(&raft, node).await;
         if is_alone.map_err(|error| restore(error.to_string()))? && !is_filling {
-            // Nobody else could lead: there is nothing to wait for.
+            // A sole voter need not wait for the election timeout.
             let elected = raft.trigger().elect(false).await;
             elected.map_err(|error| restore(error.to_string()))?;
         }
@@ -444,13 +444,13 @@ impl Consensus {
         Ok(running)
     }
 
-    /// Stops openraft, if it runs, and waits until its log is closed; says whether it is.
+    /// Stops openraft and waits for the log to close. Returns `false` on timeout.
     async fn end(&self, patience: Duration) -> bool {
         let Some(log) = self.stop().await else { return true };
         close(log, patience).await
     }
 
-    /// Stops openraft, if it runs; its log is still open.
+    /// Stops openraft if it is running, and returns the still open log.
     async fn stop(&self) -> Option<Arc<Log>> {
         let running = self.set_running(None)?;
         if let Err(error) = running.raft.shutdown().await {
@@ -460,11 +460,11 @@ impl Consensus {
     }
 }
 
-/// Waits until a log is closed; says whether it is.
+/// Waits for the log to close. Returns `false` on timeout.
 async fn close(log: Arc<Log>, patience: Duration) -> bool {
     let others = Arc::downgrade(&log);
     drop(log);
-    // Requests that are still being answered hold the log a little longer.
+    // In-flight requests hold the log a little longer.
     let closed = async {
         while others.strong_count() > 0 {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -473,8 +473,8 @@ async fn close(log: Arc<Log>, patience: Duration) -> bool {
     tokio::time::timeout(patience, closed).await.is_ok()
 }
 
-/// Openraft itself is asked: its metrics name nobody until it has looked at its log for the first
-/// time, which a busy board may come to late.
+/// Queries the Raft state directly. The metrics list no voters until openraft has first read its
+/// log, which can be late on a busy node.
 async fn is_sole_voter(raft: &Raft, node: NodeId) -> Result<bool, Fatal<Types>> {
     let is_alone = move |state: &RaftState<Types>| {
         state.membership_state.effective().voter_ids().eq([Voter(node)])
@@ -482,5 +482,4 @@ async fn is_sole_voter(raft: &Raft, node: NodeId) -> Result<bool, Fatal<Types>> 
     raft.with_raft_state(is_alone).await
 }
 
-/// Receives [`Event`]s.
 type Events = mpsc::Receiver<Event>;

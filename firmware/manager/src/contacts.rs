@@ -1,4 +1,4 @@
-//! Which nodes the leader hears of. In its memory only, and begun anew with each leadership.
+//! The leader's in-memory record of node liveness, reset for each term.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,24 +10,24 @@ use bramble_cluster::{NodeId, Timestamp, Vitals};
 use bramble_planner::{Contact, Heard, timing::DOWN_AFTER};
 use tokio::sync::{oneshot, watch};
 
-/// While a session was heard of within this time, another daemon with the same identity is a
-/// second board with a copied card, not the same board again.
+/// If a session was active within this time, another instance with the same identity is a cloned SD
+/// card rather than a restart.
 const ALIVE: Duration = Duration::from_millis(500);
 
-/// What the leader has heard. Clones share it.
+/// The liveness of each node. Clones share state.
 #[derive(Debug, Clone)]
 pub(crate) struct Contacts(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
     book: Mutex<Book>,
-    /// Counts what may change a plan: a node came, went, leaves. Heartbeats do not count.
+    /// Counts connects, disconnects and leave notices, which affect plans. Excludes heartbeats.
     edges: watch::Sender<u64>,
 }
 
 #[derive(Debug, Default)]
 struct Book {
-    /// The leadership that this is of; 0 is none.
+    /// The leader's term, or 0 if this node is not the leader.
     term: u64,
     leading_since: Timestamp,
     former_leader: Option<NodeId>,
@@ -45,7 +45,7 @@ struct Known {
     replaced: Option<oneshot::Sender<()>>,
 }
 
-/// A second board shows the identity of one that has a live session.
+/// A second node presented the identity of one that has a live session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "a node with identity {node} is already connected: an SD card was cloned after its first boot; \
@@ -64,13 +64,12 @@ pub(crate) struct OpenContact {
 }
 
 impl Contacts {
-    /// Nobody was heard of yet.
     pub(crate) fn new() -> Self {
         let (edges, _) = watch::channel(0);
         Self(Arc::new(Shared { book: Mutex::default(), edges }))
     }
 
-    /// This node leads in `term`, since `now` or since a node found it, if that was before.
+    /// Starts `term` at `now`, unless a node's session has already started it.
     pub(crate) fn begin(&self, term: u64, now: Timestamp, former_leader: Option<NodeId>) {
         let mut book = self.book();
         book.enter(term, now);
@@ -79,7 +78,7 @@ impl Contacts {
         self.changed();
     }
 
-    /// This node leads in `term` no more.
+    /// Ends `term`.
     pub(crate) fn end(&self, term: u64) {
         let mut book = self.book();
         if book.term == term {
@@ -89,13 +88,13 @@ impl Contacts {
         self.changed();
     }
 
-    /// Tells when a node came, went or leaves.
+    /// Signals when a node connects, disconnects or starts to leave.
     pub(crate) fn edges(&self) -> watch::Receiver<u64> {
         self.0.edges.subscribe()
     }
 
-    /// A node opens a session in `term`. The second value resolves when a newer session, or a newer
-    /// leadership, takes its place.
+    /// Registers a session in `term`. The receiver resolves when a newer session or term replaces
+    /// it.
     pub(crate) fn open(
         &self,
         term: u64,
@@ -125,7 +124,7 @@ impl Contacts {
         Ok((OpenContact { contacts: self.clone(), node, session }, is_replaced))
     }
 
-    /// What the planner gets to know.
+    /// The liveness input for the planner.
     pub(crate) fn heard(&self, leader: NodeId, voters: BTreeSet<NodeId>) -> Heard {
         let book = self.book();
         let contacts = book.nodes.iter().map(|(node, known)| (*node, known.contact));
@@ -138,12 +137,12 @@ impl Contacts {
         }
     }
 
-    /// The leadership that this is of, if there is one.
+    /// The current term, if this node is the leader.
     pub(crate) fn term(&self) -> Option<u64> {
         Some(self.book().term).filter(|term| *term > 0)
     }
 
-    /// The latest vitals of each node that sent some.
+    /// The latest sensor readings of each node.
     pub(crate) fn vitals(&self) -> BTreeMap<NodeId, Vitals> {
         let book = self.book();
         let vitals = |(node, known): (&NodeId, &Known)| Some((*node, known.vitals.clone()?));
@@ -160,7 +159,7 @@ impl Contacts {
 }
 
 impl Book {
-    /// Begins anew for a leadership, unless it is of that one already.
+    /// Resets the record if the term has changed.
     fn enter(&mut self, term: u64, now: Timestamp) {
         if self.term != term {
             let sessions = self.sessions;
@@ -170,7 +169,7 @@ impl Book {
 }
 
 impl OpenContact {
-    /// A heartbeat came.
+    /// Records a heartbeat.
     pub(crate) fn heard(&self, now: Timestamp, vitals: Option<Vitals>) {
         let mut has_returned = false;
         self.change(|known| {
@@ -186,7 +185,7 @@ impl OpenContact {
         }
     }
 
-    /// The node says that it is about to go.
+    /// Records that the node is about to shut down.
     pub(crate) fn leaving(&self) {
         self.change(|known| known.contact.is_leaving = true);
         self.contacts.changed();

@@ -1,4 +1,4 @@
-//! What this node decided as leader, and why. In its memory only: the log has what became of it.
+//! The reasons for this leader's recent decisions. Kept only in memory; the log has their effects.
 
 use std::{
     collections::VecDeque,
@@ -8,7 +8,7 @@ use std::{
 use bramble_cluster::Timestamp;
 use bramble_planner::{Reason, why::Decision};
 
-/// Decisions that are remembered; the oldest are forgotten first.
+/// Maximum stored decisions. The oldest is evicted first.
 const REMEMBERED: usize = 256;
 
 /// The latest decisions. Clones share them.
@@ -16,8 +16,8 @@ const REMEMBERED: usize = 256;
 pub(crate) struct Decisions(Arc<Mutex<VecDeque<Decision>>>);
 
 impl Decisions {
-    /// Remembers why something was decided. A plan that says the same again is no news, and of what is decided
-    /// again and again, as with a task that fails each time, the last time counts.
+    /// Records reasons. Skips one that repeats the latest for its subject. Of recurring decisions,
+    /// such as for a task in a crash loop, only the last is kept.
     pub(crate) fn add(&self, at: Timestamp, reasons: Vec<Reason>) {
         let mut known = self.lock();
         for reason in reasons {
@@ -33,7 +33,7 @@ impl Decisions {
         }
     }
 
-    /// All that are remembered, the oldest first.
+    /// Returns the stored decisions, oldest first.
     pub(crate) fn all(&self) -> Vec<Decision> {
         self.lock().iter().cloned().collect()
     }
@@ -50,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_latest_decisions_are_remembered_and_each_once() {
+    fn recent_decisions_are_kept_without_duplicates() {
         let decisions = Decisions::default();
         let reason = |text: &str| Reason { subject: Subject::Cluster, text: text.to_owned() };
         decisions.add(Timestamp::from_millis(1), vec![reason("a"), reason("a"), reason("b")]);

@@ -1,4 +1,4 @@
-//! Tells peering's directory what the state says: who is where, who manages, who leads.
+//! Copies node addresses, the managers and the leader from the state to peering's directory.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,8 +10,8 @@ use crate::{Leadership, consensus::Consensus, dispatcher::managers};
 /// Long enough for a stopping log and its session to end.
 const REDIRECT_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Repeats it whenever either changes. A board without a log has nothing to tell: there its
-/// session does.
+/// Updates the directory on each state or leadership change. On a node without a log, the session
+/// does this instead.
 pub(crate) async fn run(consensus: Consensus, peering: Peering) {
     let mut state = consensus.state();
     let mut leadership = consensus.leadership();

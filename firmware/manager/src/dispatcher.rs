@@ -1,8 +1,8 @@
 //! The dispatcher: the leader's end of every node's session.
 //!
-//! It runs on every board. Where the leader is, it opens sessions, hands each node its whole
-//! assignment whenever that changed, and takes reports; elsewhere it shows the way to the leader.
-//! It decides nothing: who is down, and what runs where, is planned.
+//! It runs on every node. On the leader it accepts sessions, sends assignment changes and receives
+//! reports. Elsewhere it redirects to the leader. It makes no decisions: the planner marks nodes as
+//! down and places tasks.
 
 mod batch;
 mod documents;
@@ -26,21 +26,19 @@ pub(crate) use self::{
 };
 use crate::{consensus_handle::ConsensusHandle, contacts::Contacts};
 
-/// Sessions, and questions for the leader, at the same time. One of each of the most nodes that a
-/// cluster can have, and as many again that are being replaced.
+/// Maximum concurrent sessions and redirects: one per node, plus one that it is replacing.
 const SESSIONS: usize = 2 * limits::NODES;
 
 /// Changes that wait to be proposed together.
 const BATCHES: usize = 1_024;
 
-/// What a board that is no manager knows of the leader and the managers.
+/// Returns the leader and managers known to a worker.
 pub(crate) type Directions = Arc<dyn Fn() -> (Option<Peer>, Vec<Peer>) + Send + Sync>;
 
 /// A connection that a node opened for its session.
 pub(crate) struct Caller<S> {
-    /// Which node; its certificate has shown that.
+    /// The authenticated node ID.
     pub(crate) node: NodeId,
-    /// The connection.
     pub(crate) stream: S,
 }
 
@@ -51,7 +49,7 @@ pub(crate) struct Dispatcher {
     maps: watch::Sender<Drawn>,
 }
 
-/// What every session needs.
+/// State shared by all sessions.
 #[derive(Clone)]
 pub(crate) struct Context {
     pub(crate) consensus: ConsensusHandle,
@@ -73,8 +71,7 @@ impl Dispatcher {
         Self { context, batches, maps }
     }
 
-    /// Serves sessions: those of other boards, and the one of this board's own agent, which needs
-    /// no network.
+    /// Serves the sessions of other nodes and the in-process session of the local agent.
     pub(crate) async fn run(
         self,
         mut remote: mpsc::Receiver<PeerStream>,
@@ -107,7 +104,7 @@ impl Dispatcher {
 }
 
 impl Context {
-    /// Whom to ask for the leader: from the state where there is one, or else as this board heard.
+    /// The leader and managers for a redirect, from the state if any, or else from the directory.
     pub(crate) fn directions(&self) -> (Option<Peer>, Vec<Peer>) {
         let state = self.consensus.state();
         let leadership = self.consensus.leadership();

@@ -1,4 +1,4 @@
-//! The manager's handle: what the other parts of a board use.
+//! The manager's public interface.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -32,19 +32,19 @@ use crate::{
     locking, membership,
 };
 
-/// Conversations that may be under way at once: a few from each node, since workers propose too.
+/// Maximum concurrent Raft connections: a few per node, because workers also propose.
 const CONVERSATIONS: usize = 1_024;
 
-/// Sessions of this board's own agent that wait to be served. It opens one at a time.
+/// Maximum queued sessions of the local agent, which opens one at a time.
 const OWN_SESSIONS: usize = 4;
 
-/// Bytes under way in a session of this board's own agent.
+/// Buffer size of the local agent's session.
 const OWN_SESSION_BYTES: usize = 256 * 1024;
 
-/// Why this board cannot found a cluster.
+/// Why bootstrapping a cluster failed.
 #[derive(Debug, thiserror::Error)]
 pub enum FoundingError {
-    /// The consensus did not accept it.
+    /// The Raft log could not be initialized.
     #[error("cannot initialize the Raft log")]
     Consensus(#[from] FoundError),
     /// The first command was rejected.
@@ -52,8 +52,7 @@ pub enum FoundingError {
     Rejected(#[source] bramble_cluster::Rejection),
 }
 
-/// The manager of this board. It runs on every board, and is dormant where there is no log.
-/// Cheap to clone; all clones are the same.
+/// This node's manager. It runs on every node and is dormant without a log. Clones share state.
 #[derive(Debug, Clone)]
 pub struct Manager {
     consensus: Consensus,
@@ -65,7 +64,7 @@ pub struct Manager {
 }
 
 impl Manager {
-    /// Starts: a board with a log rejoins the other managers, any other waits to be chosen.
+    /// Starts the manager. A node with a log rejoins the others, and any other awaits promotion.
     /// Raft runs on [`Peering::raft_runtime`], and everything else on the caller's runtime.
     /// `folder` holds the Raft log and snapshots.
     pub async fn start(folder: PathBuf, peering: Peering) -> Result<Self, StartError> {
@@ -104,19 +103,19 @@ impl Manager {
         self.consensus.node()
     }
 
-    /// The cluster's state as this board knows it. Empty on a board without a log; elsewhere as
-    /// old as [`Leadership::state_age`] says.
+    /// Watches the local copy of the cluster state, which is empty on a node without a log.
+    /// [`Leadership::state_age`] gives its staleness.
     pub fn state(&self) -> watch::Receiver<Arc<ClusterState>> {
         self.consensus.state()
     }
 
-    /// Who leads, who votes, who is heard of. Empty on a board without a log: there
-    /// [`Peering::directory`] knows whom to ask.
+    /// Watches the leader, the voters and their reachability. Empty on a node without a log; use
+    /// [`Peering::directory`] there.
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.consensus.leadership()
     }
 
-    /// Who leads, as far as this board knows: by its log, or by what it was told.
+    /// The last known leader, from Raft or else from the directory.
     pub fn leader(&self) -> Option<NodeId> {
         if self.consensus.is_dormant() {
             return self.peering.directory().leader();
@@ -124,7 +123,7 @@ impl Manager {
         self.consensus.leadership().borrow().leader
     }
 
-    /// Why this board's log waits for a newer firmware, if it does.
+    /// Why this node's log needs newer firmware, if it does.
     pub fn outdated(&self) -> Option<&str> {
         self.consensus.outdated()
     }
@@ -134,18 +133,18 @@ impl Manager {
         self.consensus.is_disk_slow()
     }
 
-    /// Whether this board's log waits for the unlock key.
+    /// Whether this node's log waits for the unlock key.
     pub fn is_locked(&self) -> bool {
         self.consensus.is_locked()
     }
 
-    /// Whether this board's log is locked as its state wants it, on the disk.
+    /// Whether the log on disk matches the cluster's autolock setting and unlock key.
     pub fn has_its_lock(&self) -> bool {
         let state = Arc::clone(&self.consensus.state().borrow());
         state.cluster().is_some_and(|it| self.consensus.has_lock(it.unlock_key.as_ref()))
     }
 
-    /// Unlocks this board's log: it takes part in the consensus again.
+    /// Unlocks this node's log and restarts Raft.
     pub async fn unlock(&self, key: &UnlockKey) -> Result<(), UnlockError> {
         self.consensus.unlock(key).await
     }
@@ -160,13 +159,12 @@ impl Manager {
         self.contacts.term().map(|_| self.contacts.vitals()).unwrap_or_default()
     }
 
-    /// What this node decided as leader, and why, the oldest first.
+    /// This node's recent decisions as leader with their reasons, oldest first.
     pub fn decisions(&self) -> Vec<Decision> {
         self.decisions.all()
     }
 
-    /// A connection for the session of this board's own agent, which needs no network. Whether
-    /// this board leads the session itself will say.
+    /// Opens an in-process session for the local agent. It redirects unless this node is leader.
     pub fn session(&self) -> io::Result<DuplexStream> {
         let (near, far) = tokio::io::duplex(OWN_SESSION_BYTES);
         let caller = Caller { node: self.consensus.node(), stream: far };
@@ -176,19 +174,19 @@ impl Manager {
         }
     }
 
-    /// Proposes commands, from whichever board. Each has an outcome of its own. While no
-    /// majority is reachable this fails within about a second.
+    /// Proposes commands from any node and returns one outcome for each. Fails within about a
+    /// second if no majority is reachable.
     pub async fn propose(&self, commands: Vec<Command>) -> Result<Vec<Outcome>, ProposeError> {
         self.consensus.propose(commands).await
     }
 
-    /// Hands leadership over before this board goes down on purpose.
+    /// Transfers leadership before a planned shutdown.
     pub async fn hand_over(&self, successor: NodeId) -> Result<(), VotersError> {
         self.consensus.hand_over(successor).await
     }
 
-    /// Founds a cluster as drafted by [`Peering::draft_founding`], with this board as its only
-    /// member. It is in the log when this returns; to become a member is the caller's next step.
+    /// Commits a single-node cluster prepared by [`Peering::draft_founding`]. The caller must then
+    /// install the membership.
     pub async fn found(&self, draft: Founding) -> Result<(), FoundingError> {
         let Founding { cluster, node } = draft;
         let command = Command::Found { cluster: Box::new(cluster), node: Box::new(node) };
@@ -198,19 +196,18 @@ impl Manager {
         Ok(())
     }
 
-    /// Forgets the log and the vote, because this board leaves its cluster or dissolves it.
-    /// Peering's membership is left to the caller.
+    /// Deletes the log and the vote when this node leaves or dissolves its cluster. The caller must
+    /// remove peering's membership.
     pub async fn dissolve(&self) -> Result<(), LogError> {
         self.consensus.leave().await
     }
 
-    /// Makes this board the only manager, because a person has decided that the others are lost for good.
+    /// Forces a new cluster with this node as its only manager, after the others are lost.
     pub async fn go_on_alone(&self) -> Result<(), AloneError> {
         self.consensus.go_on_alone().await
     }
 
-    /// Waits until a part of the manager fails, which none should: its disk cannot be written, or
-    /// a task ended. The daemon ends then too.
+    /// Waits until storage fails or a background task exits, which is fatal to the daemon.
     pub async fn failed(&self) -> String {
         let mut failure = self.consensus.failure();
         let stopped = failure.wait_for(Option::is_some);
@@ -226,7 +223,7 @@ impl Manager {
         }
     }
 
-    /// Stops taking part. What was acknowledged is on the disk.
+    /// Stops the manager. All acknowledged entries are already durable.
     pub async fn shutdown(&self) {
         self.consensus.shutdown().await;
         self.tasks.lock().unwrap_or_else(PoisonError::into_inner).abort_all();
@@ -251,9 +248,9 @@ pub(crate) fn consensus_config(folder: PathBuf, peering: &Peering) -> ConsensusC
         folder,
         key: peering.disk_key(),
         dial: peering.dial(Protocol::Raft),
-        // Which members manage is what the log says, and a board that is about to receive it cannot
-        // know. One that hears of no leader may have been away for long: whoever has a certificate may
-        // tell it who is a member by now.
+        // A node that is about to receive the log cannot know the managers, so it trusts any
+        // member. A node without a leader may have a stale member list, so it trusts any peer with
+        // a certificate.
         trusts: Arc::new(move |peer| {
             trusting.knows(peer) || trusting.directory().leader().is_none()
         }),
@@ -263,7 +260,7 @@ pub(crate) fn consensus_config(folder: PathBuf, peering: &Peering) -> ConsensusC
     }
 }
 
-/// Whom a node without a session is sent to, as far as peering knows.
+/// Redirect targets from peering's directory.
 fn directions(peering: Peering) -> Directions {
     Arc::new(move || {
         let directory = peering.directory();
@@ -285,7 +282,7 @@ fn managers(peering: &Peering) -> Vec<NodeId> {
     managers.into()
 }
 
-/// Answers the other managers.
+/// Serves incoming Raft connections.
 async fn converse(consensus: Consensus, mut incoming: mpsc::Receiver<PeerStream>) {
     let mut conversations = JoinSet::new();
     loop {

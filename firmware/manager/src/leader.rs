@@ -1,8 +1,8 @@
-//! The leader's loop: look at the state and at who was heard of, plan, propose, until there is
-//! nothing left to do; then wait until something changes or the plan's time has come.
+//! The leader's loop: plans from the state and node liveness and proposes until converged, then
+//! waits for a change or the plan's next deadline.
 //!
-//! Level-triggered: a wake-up carries nothing. Becoming leader, steady state and a node's loss are
-//! one path. A plan that comes to nothing writes nothing.
+//! The loop is level-triggered: a wake-up carries no data, so election, steady state and node loss
+//! share one code path. An empty plan writes nothing.
 
 use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
@@ -22,20 +22,20 @@ use crate::{
     decisions::Decisions,
 };
 
-/// Rounds that may follow on one another without a wait. Far more than any plan takes to come to
-/// its end; a plan that never ends is slowed down to one round in [`PAUSE`].
+/// Maximum consecutive rounds, far more than convergence needs. Beyond this, planning is throttled
+/// to one round per [`PAUSE`].
 const ROUNDS: u32 = 100;
 
 /// How long to wait after a round that achieved nothing: a rejected plan, a failed proposal.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// How long to wait before voters are changed again after it failed.
+/// Retry delay after a failed voter change.
 const VOTERS_PAUSE: Duration = Duration::from_secs(1);
 
-/// A proposal that is not answered by then is given up; the next round looks again.
+/// Proposal timeout. The next round plans again.
 const PROPOSAL: Duration = COMMIT_TIMEOUT;
 
-/// What a change of the voters came to.
+/// A voter change in progress.
 type VotersChange = BoxFuture<'static, (BTreeSet<NodeId>, Result<(), VotersError>)>;
 
 /// The leader's loop.
@@ -61,7 +61,7 @@ impl Leader {
         }
     }
 
-    /// What it decides from now on.
+    /// A handle to this loop's decision history.
     pub(crate) fn decisions(&self) -> Decisions {
         self.decisions.clone()
     }
@@ -79,7 +79,7 @@ impl Leader {
         }
     }
 
-    /// The term that this node leads, and who led before it.
+    /// Waits until this node is the leader. Returns the term and the previous leader.
     async fn until_leading(&mut self) -> (u64, Option<NodeId>) {
         loop {
             let leadership = self.consensus.leadership.borrow_and_update().clone();
@@ -91,7 +91,7 @@ impl Leader {
         }
     }
 
-    /// One leadership, from its begin to its end.
+    /// Runs for one term.
     async fn lead(&mut self, term: u64) {
         let (mut planner, mut rounds) = (Planner::default(), 0);
         loop {
@@ -125,7 +125,7 @@ impl Leader {
         }
     }
 
-    /// Proposes what was planned; whether any of it took effect.
+    /// Proposes the planned commands. Returns whether any took effect.
     async fn propose(&mut self, term: u64, commands: Vec<Command>) -> bool {
         let proposal = timeout(PROPOSAL, (self.consensus.propose)(commands.clone()));
         let mut leadership = self.consensus.leadership.clone();
@@ -153,7 +153,7 @@ impl Leader {
         outcomes.iter().any(|outcome| outcome.as_ref().is_ok_and(|it| *it != Applied::Unchanged))
     }
 
-    /// Begins to make `wanted` the voters, unless they are or that is under way.
+    /// Starts changing the voters to `wanted`, unless they match or a change is in progress.
     fn change_voters(&mut self, wanted: Option<BTreeSet<NodeId>>, voters: &BTreeSet<NodeId>) {
         let Some(wanted) = wanted else { return };
         let is_due = self.voters_change.is_none() && Instant::now() >= self.voters_again_at;
@@ -165,10 +165,10 @@ impl Leader {
         self.voters_change = Some(Box::pin(async move { (wanted, change.await) }));
     }
 
-    /// Waits until something changes, the plan's time has come, or the pause is over.
+    /// Waits for a change, the plan's deadline or the end of the pause.
     async fn wait(&mut self, wake_at: Option<Timestamp>, pause: Option<Duration>) {
         if let Some(pause) = pause {
-            // Nothing that changes meanwhile is lost: the next round looks at everything.
+            // No change is lost, because the next round examines everything.
             tokio::select! {
                 () = sleep(pause) => {}
                 () = changed(&mut self.consensus.leadership) => {}
@@ -202,7 +202,7 @@ impl Leader {
     }
 }
 
-/// Waits for a change; for ever once there will be none, as then the whole process ends.
+/// Waits for a change. Never returns if the channel is closed, because the process is then exiting.
 async fn changed<T>(receiver: &mut watch::Receiver<T>) {
     if receiver.changed().await.is_err() {
         std::future::pending::<()>().await;

@@ -1,4 +1,4 @@
-//! Who leads, as this node sees it.
+//! This node's view of the leader and the voters.
 
 use std::{
     collections::BTreeSet,
@@ -7,30 +7,28 @@ use std::{
 
 use bramble_cluster::{NodeId, Timestamp};
 
-/// Who leads, who votes, and whether they are heard of.
+/// The leader, the voters and their reachability.
 ///
-/// On a board that holds no log all of it is empty.
+/// All fields are empty on a node without a log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Leadership {
-    /// The leader, if this node knows one that a quorum answers.
+    /// The leader, if this node knows one that has a quorum.
     pub leader: Option<NodeId>,
-    /// Whether this node leads: a quorum answers it, and it has applied all that earlier leaders
-    /// committed.
+    /// Whether this node is the leader, has a quorum and has applied all earlier terms' commits.
     pub is_leader_here: bool,
-    /// The term. A leader is the only one of its term.
+    /// The Raft term, which has at most one leader.
     pub term: u64,
     /// The managers.
     pub voters: BTreeSet<NodeId>,
     /// The workers that have a copy of the log.
     pub learners: BTreeSet<NodeId>,
-    /// The managers that were heard of lately, this one included.
+    /// The recently reachable managers, including this one.
     pub reachable: BTreeSet<NodeId>,
-    /// Who led before the leader, or before there was none.
+    /// The previous leader.
     pub former_leader: Option<NodeId>,
-    /// Since when `leader` leads, or there is none; by this node's cluster clock.
+    /// When `leader` last changed, by this node's cluster clock.
     pub since: Timestamp,
-    /// When a quorum was last known to be there, if it is not now. What the state says may be
-    /// older than the cluster by that much.
+    /// When a quorum was last seen, if there is none now. The state may be stale from then on.
     pub quorum_lost: Option<Instant>,
 }
 
@@ -45,7 +43,7 @@ impl Leadership {
         self.reachable.len() > self.voters.len() / 2
     }
 
-    /// Whether this node votes.
+    /// Whether `node` is a voter.
     pub fn is_voter(&self, node: NodeId) -> bool {
         self.voters.contains(&node)
     }

@@ -1,23 +1,22 @@
-//! The manager: what the boards agree on, and who leads.
+//! The manager: Raft consensus and the leader's duties.
 //!
-//! This crate owns the consensus (the replicated log, its storage and its transport), the leader's
-//! loop and the sessions of the nodes. It decides nothing about services and nodes: that is
-//! `planner`, whose plans it turns into entries of the log.
+//! This crate owns the replicated log with its storage and transport, the leader's loop and the
+//! node sessions. It makes no decisions about services or nodes: it turns the plans of `planner`
+//! into log entries.
 //!
 //! # Terms
 //! - **manager**, **voter**: a node that holds the log and votes; the others are **workers**.
-//! - **quorum**: more than half of the managers. Nothing is agreed without one.
+//! - **quorum**: a majority of the managers, required for every commit.
 //! - **leader**: the manager that a quorum elected for a **term**; it alone appends to the log.
-//! - **dormant**: a board's consensus while it holds no log.
+//! - **dormant**: the state of a node that has no log and does not run Raft.
 //!
 //! # Invariants
-//! - An entry is acknowledged only after a quorum has flushed it to disk; no failure of fewer
-//!   boards than a quorum loses it.
+//! - An entry is acknowledged only after a quorum has flushed it to disk; no failure of fewer nodes
+//!   than a quorum loses it.
 //! - Only `consensus/` names openraft. None of its types go to disk or on the wire.
-//! - A cluster in which nothing happens writes nothing: heartbeats and sensor values stay in
-//!   memory.
-//! - While no majority is reachable, proposals fail within about a second and say how many managers
-//!   answer; reads go on, and say how old they are.
+//! - An idle cluster writes nothing: heartbeats and sensor readings stay in memory.
+//! - Without a reachable majority, proposals fail within about a second and report how many
+//!   managers are reachable. Reads continue and report their staleness.
 //! - Nothing on the consensus runtime waits for a disk or applies an entry. Blocking threads do.
 
 #![forbid(unsafe_code)]

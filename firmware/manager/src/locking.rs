@@ -1,5 +1,5 @@
-//! Puts the lock on this manager's log that the cluster's owner wants, and takes it off. One manager after the
-//! other: each stops taking part for a moment.
+//! Applies the cluster's autolock setting to this manager's log. Managers do so one at a time,
+//! because each briefly stops Raft.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -8,14 +8,14 @@ use tokio::time::sleep;
 
 use crate::{Leadership, consensus::Consensus};
 
-/// How long each manager before this one has.
+/// The time allowed for each preceding manager.
 const TURN: Duration = Duration::from_millis(400);
-/// Whoever asked for it gets his answer first.
+/// Lets the request that changed the setting complete first.
 const BREATH: Duration = Duration::from_millis(100);
-/// After a failure.
+/// Retry delay after a failure.
 const AGAIN: Duration = Duration::from_secs(2);
 
-/// Keeps the lock as it should be, for ever.
+/// Keeps the log in line with the autolock setting.
 pub(crate) async fn run(consensus: Consensus) {
     match follow(consensus).await {}
 }
@@ -25,13 +25,13 @@ async fn follow(consensus: Consensus) -> Infallible {
     let mut seen = Version::default();
     loop {
         let version = states.borrow_and_update().version();
-        // A log that was just opened is applied from its snapshot on, and knows less for a moment.
+        // A reopened log replays from its snapshot, so the state is briefly stale.
         let is_known = version >= seen && !consensus.is_locked();
         seen = seen.max(version);
         if let Some(lock) = wanted(&consensus).filter(|_| is_known)
             && !consensus.has_lock(lock.as_ref())
         {
-            // Another key costs a small file, and somebody waits for it.
+            // A key rotation is not staggered: it writes one small file, and a client is waiting.
             if lock.is_none() || !consensus.has_any_lock() {
                 let turn = turn(&consensus.leadership().borrow(), consensus.node());
                 sleep(turn).await;
@@ -51,10 +51,10 @@ async fn follow(consensus: Consensus) -> Infallible {
     }
 }
 
-/// The lock that this manager's log should have, once that can be told.
+/// The desired unlock key. The outer `None` means that it is not known yet.
 fn wanted(consensus: &Consensus) -> Option<Option<UnlockKey>> {
     if consensus.is_dormant() {
-        // Who holds no log has nothing to lock.
+        // There is no log to lock.
         return Some(None);
     }
     let leadership = consensus.leadership().borrow().clone();

@@ -1,5 +1,5 @@
-//! Puts the log and the membership in step: after a founding or a dissolution that was interrupted
-//! between them, or the loss of one of them.
+//! Reconciles the log with the membership after an interrupted bootstrap or merge, or the loss of
+//! either.
 
 use std::time::Duration;
 
@@ -9,14 +9,14 @@ use tokio::time::timeout;
 
 use crate::consensus::{Consensus, StartError};
 
-/// A founder knows its own log within this time, nobody else has to be asked; a busy one may not.
+/// Timeout for a sole voter to apply its log. That needs no peers, but a busy node may exceed it.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Makes what this board holds and what it is a member of the same.
+/// Makes this node's log and membership refer to the same cluster.
 ///
 /// # Errors
-/// [`StartError::Lost`] if this board was the only manager of a cluster and holds no log of it;
-/// [`StartError::Restore`] if it could not tell in time whose log it holds.
+/// [`StartError::Lost`] if this node was the only manager and its log is missing.
+/// [`StartError::Restore`] if the log's cluster could not be determined in time.
 pub(crate) async fn reconcile(consensus: &Consensus, peering: &Peering) -> Result<(), StartError> {
     reconcile_within(PATIENCE, consensus, peering).await
 }
@@ -48,8 +48,8 @@ fn is_alone(member: &Member, node: NodeId) -> bool {
     matches!(member.managers.as_slice(), [only] if only.id == node)
 }
 
-/// A board that gives up its own, unused cluster enters the other one first. If it was stopped in
-/// between, it still holds the log of what it gave up, and would lead that for ever.
+/// Completes an interrupted merge. A node joins the other cluster before deleting the log of its
+/// own unused one, and would otherwise lead that one forever.
 async fn end_dissolving(consensus: &Consensus, member: &Member) {
     tracing::info!(into = %member.cluster, "discarded the unused cluster's Raft log");
     if let Err(error) = consensus.leave().await {
@@ -57,9 +57,8 @@ async fn end_dissolving(consensus: &Consensus, member: &Member) {
     }
 }
 
-/// A board that holds a log and is no member began to found a cluster. If the cluster is in the
-/// log, it becomes its member now; if not, nothing was founded and the log is forgotten, so that
-/// the board can seek as if it had never tried.
+/// Completes an interrupted bootstrap, which left a log but no membership. Installs the membership
+/// if the log contains a cluster. Otherwise deletes the log, so that discovery restarts.
 async fn end_founding(
     patience: Duration,
     consensus: &Consensus,
@@ -91,7 +90,7 @@ async fn cluster_in_log(
 ) -> Result<Option<Cluster>, StartError> {
     let (mut state, mut leadership) = (consensus.state(), consensus.leadership());
     let is_found = async { state.wait_for(|it| it.cluster().is_some()).await.is_ok() };
-    // Who leads has applied all that its log holds: only then is what is missing not there.
+    // A leader has applied its whole log. Only then is a missing cluster conclusive.
     let is_applied = async { leadership.wait_for(|it| it.is_leader_here).await.is_ok() };
     let known = async {
         tokio::select! { known = is_found => known, known = is_applied => known }
@@ -130,7 +129,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_busy_board_does_not_take_its_cluster_for_an_interrupted_founding() {
+    async fn a_slow_replay_is_not_mistaken_for_an_interrupted_bootstrap() {
         let folder = tempfile::tempdir().expect("a folder");
         let (consensus, peering) = board(folder.path()).await;
         let Founding { cluster, node } = peering.draft_founding().expect("a draft");
@@ -142,7 +141,7 @@ mod tests {
         peering.shut_down().await;
 
         let (consensus, peering) = board(folder.path()).await;
-        // Hardly anything is applied by then.
+        // With a zero timeout, almost nothing has been applied.
         if let Err(error) = reconcile_within(Duration::ZERO, &consensus, &peering).await {
             assert!(!error.is_damage(), "{error}");
         }

@@ -1,4 +1,4 @@
-//! Boards over real connections: found, join, are promoted by the planner, lose their leader.
+//! Tests of bootstrap, joining, promotion and failover over real connections.
 
 #![expect(clippy::tests_outside_test_module, reason = "this whole program is tests")]
 
@@ -29,7 +29,7 @@ use tokio::{
 const PATIENCE: Duration = Duration::from_secs(30);
 const BUILT_AT: Timestamp = Timestamp::from_millis(1_700_000_000_000);
 
-/// A board: peering, the manager, and an agent that does nothing but be there.
+/// A node with peering, a manager and a stub agent that only sends heartbeats.
 struct Board {
     peering: Peering,
     manager: Manager,
@@ -69,11 +69,11 @@ impl Board {
         Peer { id: self.id(), addresses: vec![self.peering.listen_address()] }
     }
 
-    /// As a pulled plug: no farewell, no hand-over.
+    /// Simulates a power cut: no goodbye and no leadership transfer.
     async fn die(self) {
         self.agent.abort();
         self.situation.abort();
-        // Refusing everybody ends its connections; then it answers no more.
+        // Marking all peers as removed closes their connections and rejects new ones.
         let removed = self.peering.directory().managers().iter().map(|it| it.id).collect();
         self.peering.set_members(MemberList { removed, ..MemberList::default() });
         self.peering.shut_down().await;
@@ -95,7 +95,7 @@ async fn announce(manager: Manager, peering: Peering) {
     }
 }
 
-/// Opens a session with whoever leads, and keeps it.
+/// Maintains a session with the current leader.
 async fn be_there(manager: Manager, peering: Peering) {
     loop {
         let stream = manager.session().expect("a session of its own");
@@ -116,7 +116,7 @@ async fn be_there(manager: Manager, peering: Peering) {
     }
 }
 
-/// One session, until it ends; says whom else to ask.
+/// Runs one session and returns any redirect targets.
 async fn session<S>(stream: S, peering: &Peering) -> Vec<Peer>
 where
     S: AsyncRead + AsyncWrite + Send + 'static,
@@ -196,7 +196,7 @@ async fn cluster(folder: &Path, raft: &Handle) -> Vec<Board> {
         board.peering.join(&founder).await.expect("let in");
         board.peering.directory().set_managers(std::slice::from_ref(&founder));
     }
-    // Loopback is no address that a board would tell others.
+    // Nodes do not advertise loopback addresses.
     for board in &boards {
         for other in &boards {
             board.peering.directory().hint(other.id(), &[other.peering.listen_address()]);
@@ -255,9 +255,9 @@ async fn three_boards_find_their_managers_and_survive_the_leaders_loss() {
     .await;
 }
 
-/// On one thread, where nothing has looked at the log yet when it is asked about.
+/// Single-threaded, so that the log is queried before openraft has read it.
 #[tokio::test]
-async fn a_board_stopped_while_its_cluster_dissolves_forgets_it_at_its_next_start() {
+async fn an_interrupted_merge_completes_at_the_next_start() {
     let folder = TempDir::new().expect("a folder");
     let (kept, given_up) = (folder.path().join("kept"), folder.path().join("given up"));
     let (kept, board) = (Board::start(&kept).await, Board::start(&given_up).await);
@@ -270,7 +270,7 @@ async fn a_board_stopped_while_its_cluster_dissolves_forgets_it_at_its_next_star
     until("the other lets boards in", || leadership(&kept).is_leader_here).await;
     let place = board.peering.ask_for_place(&kept.peer()).await.expect("a place");
     board.peering.take_place(place).expect("entered");
-    // The daemon sees its new membership and starts afresh, before its log is forgotten.
+    // The daemon restarts for its new membership before the log is deleted.
     board.manager.shutdown().await;
     board.die().await;
 
@@ -282,9 +282,9 @@ async fn a_board_stopped_while_its_cluster_dissolves_forgets_it_at_its_next_star
     assert!(!leadership(&board).is_leader_here, "it leads nothing");
 }
 
-/// A former manager still has the authority's key, and signs itself whatever certificate it likes.
+/// A former manager still has the CA key and can sign any certificate.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_certificate_alone_makes_nobody_a_member() {
+async fn a_certificate_alone_does_not_grant_membership() {
     let folder = TempDir::new().expect("a folder");
     let manager = Board::start(&folder.path().join("manager")).await;
     let draft = manager.peering.draft_founding().expect("a draft");
@@ -296,13 +296,13 @@ async fn a_certificate_alone_makes_nobody_a_member() {
     let thief = Board::start(&folder.path().join("thief")).await;
     thief.peering.adopt(&cluster).expect("it has the key");
     thief.peering.directory().set_managers(&[manager.peer()]);
-    // It asks for its next certificate, as members do.
+    // The impostor requests a renewal, as members do.
     let digest = Digest::from_bytes([1; 32]);
     thief.peering.set_authority(Some(MappedAuthority { digest, former: 0 }));
     sleep(Duration::from_secs(1)).await;
     assert!(manager.manager.state().borrow().node(thief.id()).is_none());
 
-    // Nor does it get its changes into the log.
+    // Its proposals are rejected too.
     let state = manager.manager.state().borrow().clone();
     let keys = state.nodes().values().map(|node| (node.id, node.key)).collect();
     manager.peering.set_members(MemberList { keys, ..MemberList::default() });

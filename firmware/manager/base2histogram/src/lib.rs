@@ -1,25 +1,25 @@
-//! Stands in for the crate `base2histogram` 0.2.3, by which openraft counts sizes and times.
+//! A replacement for `base2histogram` 0.2.3, which openraft uses for size and latency metrics.
 //!
-//! The first use of that crate builds lookup tables for every width it could be asked for: 26 MB,
-//! more than all the rest of a board's memory. Cargo's `[patch]` puts this in its place: one bucket
-//! for each power of two, 520 bytes. Percentiles are right to within a factor of two. Remove it when
-//! upstream builds tables on demand.
+//! On first use, that crate builds 26 MB of lookup tables for all widths, more memory than the rest
+//! of the firmware needs. Cargo's `[patch]` substitutes this crate, which has one bucket per power
+//! of two and takes 520 bytes. Percentiles are accurate to a factor of two. Remove it when upstream
+//! builds its tables on demand.
 
 #![forbid(unsafe_code)]
 
 use std::{fmt, marker::PhantomData};
 
-/// One bucket for 0 and one for each bit that may be a number's highest.
+/// One bucket for 0 and one for each position of the highest set bit.
 const BUCKETS: usize = 65;
 
-/// How often numbers of each size were recorded.
+/// A histogram with power-of-two buckets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Histogram<T = ()> {
     buckets: [u64; BUCKETS],
     slot: PhantomData<T>,
 }
 
-/// Below which number what share of the numbers lies.
+/// Percentiles of the recorded values.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each name is the percentile that it holds")]
 pub struct PercentileStats {
@@ -39,17 +39,17 @@ pub struct PercentileStats {
 pub struct AsciiChart(Vec<(String, PercentileStats)>);
 
 impl<T> Histogram<T> {
-    /// An empty one.
+    /// Creates an empty histogram.
     pub const fn new() -> Self {
         Self { buckets: [0; BUCKETS], slot: PhantomData }
     }
 
-    /// Counts a number.
+    /// Records a value.
     pub fn record(&mut self, value: u64) {
         self.record_n(value, 1);
     }
 
-    /// Counts a number that came several times.
+    /// Records several occurrences of a value.
     pub fn record_n(&mut self, value: u64, times: u64) {
         let bucket = (u64::BITS - value.leading_zeros()) as usize;
         self.buckets[bucket] = self.buckets[bucket].saturating_add(times);
@@ -74,7 +74,7 @@ impl<T> Histogram<T> {
         self.buckets.iter().fold(0, |sum, count| sum.saturating_add(*count))
     }
 
-    /// The lowest number of the bucket that `permille` of all numbers lie below or in.
+    /// The lower bound of the bucket that contains the `permille` quantile.
     fn percentile(&self, permille: u64) -> u64 {
         let wanted = u128::from(self.samples()) * u128::from(permille);
         let mut seen = 0_u128;
@@ -102,12 +102,12 @@ impl fmt::Display for PercentileStats {
 }
 
 impl AsciiChart {
-    /// An empty one.
+    /// Creates an empty chart.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// With one more line.
+    /// Adds a line for a histogram.
     #[must_use]
     pub fn add<T>(mut self, name: &str, histogram: Histogram<T>) -> Self {
         self.0.push((name.to_owned(), histogram.percentile_stats()));
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_histogram_says_nothing() {
+    fn an_empty_histogram_has_zero_percentiles() {
         assert_eq!(Histogram::<()>::new().percentile_stats(), PercentileStats::default());
     }
 }

@@ -1,7 +1,7 @@
-//! Going on alone: a person has decided that the other managers are lost for good.
+//! Forces a new cluster after the administrator has declared the other managers permanently lost.
 //!
-//! This node's whole log becomes a snapshot in which it alone votes, in a new [`era`]. Entries that it
-//! does not know to be committed are included, because they may have been acknowledged.
+//! This node's whole log becomes a snapshot in which it alone votes, in a new [`era`]. Entries that
+//! it does not know to be committed are included, because they may have been acknowledged.
 
 use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
 
@@ -26,13 +26,13 @@ use super::{
 /// after a restart.
 const LEADERLESS: Duration = Duration::from_secs(3);
 
-/// Why a node cannot go on alone.
+/// Why a new cluster cannot be forced.
 #[derive(Debug, thiserror::Error)]
 pub enum AloneError {
-    /// It holds no log.
+    /// This node has no log.
     #[error("this node has no copy of the cluster state: run the command on a manager")]
     NoLog,
-    /// There is a leader: nothing is lost.
+    /// The cluster still has a leader.
     #[error("the cluster still has a leader and a quorum")]
     Led,
     /// Log or snapshot cannot be written.
@@ -44,7 +44,7 @@ impl Consensus {
     /// Makes this node the only voter, with everything in its log. A sole voter stays as it is.
     ///
     /// # Errors
-    /// If it holds no log, or nothing is lost.
+    /// Fails if this node has no log or the cluster still has a leader.
     pub async fn go_on_alone(&self) -> Result<(), AloneError> {
         let is_filling = self.running().ok_or(AloneError::NoLog)?.is_filling();
         if !is_filling && self.is_sole_voter().await {

@@ -6,11 +6,11 @@ use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 
 use super::timing::{ELECTION, HEARTBEAT};
 
-/// Items between snapshots.
+/// Entries between snapshots.
 const SNAPSHOT_ITEMS: u64 = 2_000;
-/// Items kept behind a snapshot, for followers that are a little late.
+/// Entries kept behind a snapshot, for followers that are a little late.
 const KEPT_ITEMS: u64 = 500;
-/// A follower that lags more items than this gets a snapshot.
+/// A follower that lags more entries than this gets a snapshot.
 const LAGGING_ITEMS: u64 = 5_000;
 
 pub(super) fn build(is_filling: bool) -> Result<Arc<Config>, openraft::ConfigError> {
@@ -22,14 +22,14 @@ pub(super) fn build(is_filling: bool) -> Result<Arc<Config>, openraft::ConfigErr
         election_timeout_max: millis(ELECTION.1),
         enable_elect: !is_filling,
         enable_pre_vote: Some(true),
-        // The state is rebuilt from the log: a leader that comes back must win its quorum again
-        // before it knows what is committed.
+        // The state is rebuilt from the log, so a restarted leader must be re-elected before it
+        // knows what is committed.
         enable_leader_restore: Some(false),
-        // A follower that lost its log is told from one that lags, and taken in again; see
-        // `voters`. Without this a leader would panic over it.
+        // Without this, the leader panics when a follower has lost its log. `voters` detects that
+        // case and adds the follower again.
         allow_log_reversion: Some(true),
         removed_leader_step_down: StepDownPolicy::After(150),
-        // It would give up a leader that stood still for half a second; see `transport`.
+        // The probe would depose a leader after a stall of half a second; see `transport`.
         quorum_loss_probe_interval: None,
         broadcast_submitted_on_append: Some(true),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(SNAPSHOT_ITEMS),

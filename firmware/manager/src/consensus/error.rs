@@ -1,8 +1,8 @@
-//! Why a node takes no part in the consensus.
+//! Errors from starting Raft and bootstrapping a cluster.
 
 use super::{log::LogError, propose::ProposeError, snapshot::SnapshotError};
 
-/// Why the consensus cannot begin.
+/// Why Raft cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The log is unusable.
@@ -11,19 +11,19 @@ pub enum StartError {
     /// The snapshot is unusable.
     #[error("cannot open the Raft snapshot")]
     Snapshot(#[from] SnapshotError),
-    /// Log and snapshot do not fit together.
+    /// The log and the snapshot are inconsistent.
     #[error(
         "the Raft log does not match its snapshot: one of them is missing or outdated; remove \
          this node from the cluster and join it again"
     )]
     Apart,
-    /// openraft does not start. Log and snapshot were read and are sound, so it may the next time.
+    /// openraft failed to start although the log and snapshot are valid. A retry may succeed.
     #[error("cannot restore the cluster state: {reason}")]
     Restore {
-        /// What openraft says.
+        /// The error from openraft.
         reason: String,
     },
-    /// There is no log, and nobody else could have one.
+    /// The only manager's log is missing.
     #[error(
         "this node was the cluster's only manager and its Raft log is missing; remove `peering` \
          from the data directory to start as a new node"
@@ -35,7 +35,7 @@ pub enum StartError {
 }
 
 impl StartError {
-    /// Whether what this board kept is no longer what it wrote: trying again fails the same way.
+    /// Whether persisted state is corrupt, so that retrying cannot help.
     pub fn is_damage(&self) -> bool {
         match self {
             Self::Log(error) => !matches!(error, LogError::File { .. } | LogError::Newer { .. }),
@@ -45,26 +45,25 @@ impl StartError {
         }
     }
 
-    /// Whether a newer firmware wrote what this one cannot read: this board went back to an older
-    /// system.
+    /// Whether newer firmware wrote the data, as happens after an OS rollback.
     pub(super) fn is_newer(&self) -> bool {
         matches!(self, Self::Log(LogError::Newer { .. }) | Self::Snapshot(SnapshotError::Newer))
     }
 }
 
-/// Why a cluster cannot be founded here.
+/// Why bootstrapping a cluster failed.
 #[derive(Debug, thiserror::Error)]
 pub enum FoundError {
-    /// The consensus cannot begin.
+    /// Raft cannot start.
     #[error("cannot start Raft")]
     Start(#[from] StartError),
     /// This node is in a cluster.
     #[error("this node is already a member of a cluster")]
     AlreadyMember,
-    /// The founder could not make itself leader.
+    /// This node did not become leader.
     #[error("the bootstrap node did not become leader: {reason}")]
     Leaderless {
-        /// Why.
+        /// The cause.
         reason: String,
     },
     /// The first entry was not accepted.

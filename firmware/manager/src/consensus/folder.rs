@@ -1,5 +1,4 @@
-//! The consensus's folder on the disk: the log, the snapshot before it, a mark while a leader fills the log,
-//! and its lock, if it has one.
+//! The consensus directory: the log, the snapshot, the catch-up marker and the autolock file.
 
 use std::{fs, io, path::Path, sync::Arc};
 
@@ -20,25 +19,24 @@ use super::{
 
 pub(super) const LOG_FOLDER: &str = "log";
 pub(super) const SNAPSHOT_FOLDER: &str = "snapshot";
-/// A file that is there while a leader fills the log of this node from its beginning.
+/// A marker that exists while this node receives the log from its beginning.
 pub(super) const FILLING_FILE: &str = "filling";
 /// Names a member of the forced new cluster for which the log was discarded. Without it, a former
 /// sole voter that restarts before it has rejoined would conclude that its log is lost.
 pub(super) const SUCCESSOR_FILE: &str = "successor";
 
-/// What the folder's name ends with while it is written anew.
+/// The extension of the staging directory during re-encryption.
 const ANEW: &str = "anew";
 
-/// What was there.
+/// The contents of an opened directory.
 pub(super) struct Opened {
     pub(super) log: Arc<Log>,
     pub(super) snapshots: Arc<SnapshotFolder>,
     pub(super) image: Option<snapshot::Image>,
-    /// Whether a leader still fills the log; see [`voters`](super::voters).
+    /// Whether the log is still catching up; see [`voters`](super::voters).
     pub(super) is_filling: bool,
 }
 
-/// Opens log and snapshot.
 pub(super) fn open(folder: &Path, node: NodeId, key: &DiskKey) -> Result<Opened, StartError> {
     let log = Log::open(&folder.join(LOG_FOLDER), node, key)?;
     let (snapshots, image) = SnapshotFolder::open(&folder.join(SNAPSHOT_FOLDER), key)?;
@@ -55,9 +53,9 @@ pub(super) fn open(folder: &Path, node: NodeId, key: &DiskKey) -> Result<Opened,
     Ok(Opened { log: Arc::new(log), snapshots: Arc::new(snapshots), image, is_filling })
 }
 
-/// Whether a log of the items after `purged` up to `last` goes on where a snapshot of all items up
-/// to `applied` ends, or replaces it. Openraft refuses the same pairs, in words that cannot be told
-/// from a fault of the disk (`StorageHelper::get_initial_state`).
+/// Whether a log with the entries after `purged` up to `last` continues the snapshot at `applied`,
+/// or is superseded by it. openraft rejects the same cases, but its error is indistinguishable from
+/// an I/O failure (`StorageHelper::get_initial_state`).
 pub(super) fn fit(
     purged: Option<Position>,
     last: Option<Position>,
@@ -68,26 +66,26 @@ pub(super) fn fit(
     purged <= applied && !(is_behind && index(last) >= index(applied))
 }
 
-/// Whether there is more than a vote in a folder.
+/// Whether the directory holds any entries, as opposed to only a vote.
 pub(super) fn holds_log(folder: &Path, node: NodeId, key: &DiskKey) -> Result<bool, StartError> {
     let folder = folder.join(LOG_FOLDER);
     Ok(is_there(&folder)? && Log::holds_items(&folder, node, key)?)
 }
 
-/// Whether there is such a file or folder. What cannot be looked at is not a lost one.
+/// Whether the path exists. An I/O error is not treated as absence.
 pub(super) fn is_there(path: &Path) -> Result<bool, LogError> {
     let refused = |source| LogError::File { action: "check for", path: path.to_owned(), source };
     path.try_exists().map_err(refused)
 }
 
-/// What the log is locked with, if it is. Takes away what an interrupted change of that has left.
+/// Reads the autolock file, if any, and cleans up after an interrupted re-encryption.
 pub(super) fn lock(folder: &Path) -> Result<Option<LockFile>, LogError> {
     remove(&folder.with_extension(ANEW))?;
     lock_file::read(folder)
 }
 
-/// Seals log and snapshot by another key, with another lock or none: at once, or not at all. Nobody else may
-/// have them open.
+/// Atomically re-encrypts the log and snapshot and replaces or removes the autolock file. Both must
+/// be closed.
 pub(super) fn seal_anew(
     folder: &Path,
     (old, new): &(DiskKey, DiskKey),
@@ -120,7 +118,7 @@ pub(super) fn seal_anew(
     Ok(remove(&anew)?)
 }
 
-/// Removes a folder with all that is in it, if it is there.
+/// Removes a directory recursively if it exists.
 pub(super) fn remove(folder: &Path) -> Result<(), LogError> {
     match fs::remove_dir_all(folder) {
         Err(source) if source.kind() != io::ErrorKind::NotFound => {
@@ -130,9 +128,9 @@ pub(super) fn remove(folder: &Path) -> Result<(), LogError> {
     }
 }
 
-/// Forgets log and snapshot, but not the vote.
+/// Deletes the log and snapshot but keeps the vote.
 pub(super) fn forget_log(folder: &Path, node: NodeId, key: &DiskKey) -> Result<(), LogError> {
-    // The log first: a log that begins after a snapshot that is gone could not be opened.
+    // The log goes first, because a purged log cannot be opened without its snapshot.
     Log::forget_items(&folder.join(LOG_FOLDER), node, key)?;
     remove(&folder.join(SNAPSHOT_FOLDER))
 }
@@ -152,7 +150,7 @@ pub(super) fn restart(
     Ok(sync_folder(folder)?)
 }
 
-/// Notes, for good, that a leader begins to fill the log.
+/// Durably marks the log as catching up.
 pub(super) fn begin_filling(folder: &Path) -> Result<(), LogError> {
     let path = folder.join(FILLING_FILE);
     let refused = |source| LogError::File { action: "make", path: path.clone(), source };
@@ -160,7 +158,7 @@ pub(super) fn begin_filling(folder: &Path) -> Result<(), LogError> {
     bramble_durable::write(&path, b"").map_err(refused)
 }
 
-/// Notes that the log is filled. If the note is lost it is made again.
+/// Removes the catch-up marker. If a power cut undoes this, it is simply repeated.
 pub(super) fn end_filling(folder: &Path) -> io::Result<()> {
     fs::remove_file(folder.join(FILLING_FILE))
 }
@@ -174,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_that_cannot_be_looked_for_is_neither_lost_nor_damaged() {
+    fn an_inaccessible_log_is_neither_lost_nor_corrupt() {
         let folder = tempfile::tempdir().expect("a folder");
         let log = folder.path().join(LOG_FOLDER);
         std::os::unix::fs::symlink(&log, &log).expect("a link to itself");
@@ -185,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_goes_on_where_its_snapshot_ends() {
+    fn a_log_that_continues_its_snapshot_fits() {
         assert!(fit(None, None, None), "a new board's");
         assert!(fit(None, at(1, 9), None), "nothing was replaced yet");
         assert!(fit(at(1, 5), at(1, 9), at(1, 5)));

@@ -1,9 +1,9 @@
-//! Full disks: what is still agreed on, and who leads.
+//! Proposals and leadership when disks are full.
 //!
-//! A leader whose disk is full hands over to a manager whose disk has room. While there is none, or
-//! a quorum has no room, nobody gets more than there is; but what frees room, what people ask of
-//! boards, what boards report and what the planner does about it goes on: into the reserve that
-//! each manager's log has ([`log`](super::log)), as far as that goes.
+//! A leader with a full disk transfers leadership to a manager with free space. If there is none,
+//! or a quorum lacks space, commands that grow the cluster are rejected. Removals, node operations,
+//! node reports and the planner's responses continue for as long as the reserve of each manager's
+//! [`log`](super::log) lasts.
 
 use std::{
     sync::PoisonError,
@@ -23,17 +23,17 @@ use crate::consensus::{
     wire::{Refusal, Reply, Request},
 };
 
-/// Who takes leadership over has this much room, so that it does not hand it back soon.
+/// Free space required of a successor, so that it does not transfer leadership back soon.
 const SUCCESSORS_ROOM: u64 = 2 * LEADERS_ROOM;
-/// What proposals leave of the reserve: for votes, and for who votes.
+/// The part of the reserve kept for votes and membership changes.
 const VOTES_ROOM: u64 = 512 * 1024;
-/// How long a manager may take to say how much room it has.
+/// Timeout for querying a manager's free space.
 const ASK_PATIENCE: Duration = Duration::from_millis(500);
-/// After a hand-over the next one waits, should this node lead again: the longer, the more often it
-/// does. A cluster that changes its leader all the time is worse than one that grows no more.
+/// Minimum and maximum backoff between this node's leadership transfers. Constant leader changes
+/// are worse than a cluster that cannot grow.
 const PAUSE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(300));
 
-/// The last time that this node handed over for want of room.
+/// This node's last leadership transfer caused by a full disk.
 #[derive(Debug, Default)]
 pub(super) struct LastHandOver {
     at: Option<Instant>,
@@ -53,24 +53,24 @@ impl LastHandOver {
 }
 
 impl Running {
-    /// Whether the disk has so many bytes left.
+    /// Whether at least `bytes` are free.
     fn has_room(&self, bytes: u64) -> bool {
         if !self.log.has_reserve() {
-            // The disk was full when the log last wrote: what was asked before is worth nothing.
+            // The disk was full at the last write, so the cached value is stale.
             self.space.forget();
         }
         self.space.has(bytes)
     }
 
-    /// Whether a follower has room for these items.
+    /// Whether a follower has space for these entries.
     pub(super) fn has_room_to_follow(&self, items: &[Item]) -> bool {
         self.has_room(FOLLOWERS_ROOM) || self.log.room() > size(items) + VOTES_ROOM / 2
     }
 }
 
 impl Consensus {
-    /// Looks for room for these commands: here, where this node leads, and on a quorum. If there is
-    /// none here, somebody else leads when this returns, if anybody can.
+    /// Checks that this leader and a quorum have space for the commands. If the leader has none,
+    /// transfers leadership where possible.
     pub(super) async fn find_room(
         &self,
         running: &Running,
@@ -87,9 +87,9 @@ impl Consensus {
         Err(self.make_way().await)
     }
 
-    /// Whether a quorum has room for more. A manager that does not say counts as one without, but
-    /// only one that says so is a reason to refuse: whether there is a quorum is for the log to
-    /// find out.
+    /// Checks that a quorum has free space. An unresponsive manager does not count towards it, but
+    /// rejection needs a manager that reported a full disk. Detecting a lost quorum is left to
+    /// Raft.
     fn find_room_on_a_quorum(&self) -> Result<(), Refusal> {
         let needed = self.inner.leadership.borrow().voters.len() / 2;
         let room = self.inner.others_room.lock().unwrap_or_else(PoisonError::into_inner);
@@ -102,7 +102,7 @@ impl Consensus {
         }
     }
 
-    /// Asks the other managers how much room their disks have.
+    /// Queries the other managers' free space.
     fn ask_for_room(&self) -> impl Stream<Item = (NodeId, u64)> + Send + Unpin {
         let mut voters = self.inner.leadership.borrow().voters.clone();
         voters.remove(&self.inner.node);
@@ -120,8 +120,8 @@ impl Consensus {
         replies.filter_map(std::future::ready)
     }
 
-    /// What a leader does about room from time to time: it learns how much the others have, and
-    /// lets one of them lead if its own disk is full.
+    /// The leader's periodic check: refreshes the others' free space, and transfers leadership if
+    /// the local disk is full.
     pub(super) fn look_for_room(&self, running: &Running) {
         if self.inner.leadership.borrow().leader != Some(self.inner.node) {
             return;
@@ -136,8 +136,8 @@ impl Consensus {
         });
     }
 
-    /// Hands leadership to a manager with room, if there is one; says what to answer whoever needs
-    /// room here.
+    /// Transfers leadership to a manager with free space, if any. Returns the error for the
+    /// proposal that did not fit.
     async fn make_way(&self) -> Refusal {
         let mut last = self.inner.last_hand_over.lock().await;
         let leader = self.inner.leadership.borrow().leader;
@@ -161,18 +161,18 @@ impl Consensus {
     }
 }
 
-/// Whether the cluster would have more to keep or to run after one of these commands, as a person
-/// wants it. Whoever adds a command that makes the cluster larger names it here.
+/// Whether any of the commands is a user request that gives the cluster more to store or run. New
+/// commands of that kind must be added here.
 fn is_growth(commands: &[Command], state: &ClusterState) -> bool {
     commands.iter().any(|command| match command {
         Command::Found { .. } | Command::CreateService { .. } | Command::DeployStack(_) => true,
         Command::UpdateService { id, spec, .. } => !is_reduction(state, *id, spec),
-        // Among the others: a new board may be the one that has room.
+        // Includes admissions, because a new node may bring free space.
         _ => false,
     })
 }
 
-/// Whether a service is wanted as before, but for having fewer replicas.
+/// Whether the update at most lowers the replica count.
 fn is_reduction(state: &ClusterState, id: ServiceId, wanted: &ServiceSpec) -> bool {
     let Some(service) = state.service(id) else { return false };
     let ServiceMode::Replicated { replicas: before } = service.spec.mode else { return false };

@@ -1,10 +1,9 @@
-//! Links: this node's own connections to the other managers, dialled when there is something to
-//! ask and kept while they work.
+//! Outgoing connections to other managers, dialled on demand and kept open.
 //!
-//! To each peer there is one link a lane, so that heartbeats and votes never wait behind items;
-//! snapshots dial for themselves. A link that cannot be dialled refuses at once until its back-off
-//! has passed, or until the peer itself is heard of again. A link whose peer says nothing while an
-//! answer is due is cut: a pulled cable sends no goodbye.
+//! Each peer has one link per lane, so that heartbeats and votes never queue behind entries.
+//! Snapshots use their own connections. After a failed dial, requests fail immediately until the
+//! backoff ends or the peer makes contact. A link closes if the peer sends nothing while a response
+//! is due, because a pulled cable produces no FIN.
 
 use std::{
     collections::BTreeMap,
@@ -27,46 +26,46 @@ use crate::consensus::{
     wire::{Answer, Ask, Receiver, Reply, Request, Sender},
 };
 
-/// Dialling takes no longer than this at first.
+/// Timeout for the first dial.
 const DIAL_PATIENCE: Duration = Duration::from_millis(500);
-/// And no longer than this after it has failed: a busy board whose handshakes are all given up only gets busier.
+/// Timeout for later dials. Longer, because abandoned handshakes only add load to a busy node.
 const REDIAL_PATIENCE: Duration = Duration::from_secs(2);
-/// A peer that owes an answer is asked for a sign of life when it was silent for this long.
+/// Idle time before a ping while a response is due.
 const PING_AFTER: Duration = Duration::from_millis(200);
-/// And given up when it was silent for this long.
+/// Idle time before the link closes while a response is due.
 const SILENCE: Duration = Duration::from_millis(600);
-/// Requests to one peer that may wait to be sent.
+/// Maximum queued requests per link.
 const REQUESTS: usize = 256;
-/// The first pause after a failed dial; each further one is twice as long, up to the last.
+/// The initial backoff after a failed dial. It doubles up to `LAST_PAUSE`.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LAST_PAUSE: Duration = Duration::from_millis(500);
 
-/// What a link is for.
+/// The traffic class of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
     /// Heartbeats and votes: small and urgent.
     Control,
-    /// Items and proposals.
+    /// Entries and proposals.
     Items,
 }
 
 /// Why a request got no reply.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum LinkError {
-    /// It was never sent.
+    /// The request was never sent.
     #[error("{node} is unreachable: {reason}")]
     Unreachable {
         /// The peer.
         node: NodeId,
-        /// Why.
+        /// The cause.
         reason: String,
     },
-    /// It was perhaps received.
+    /// The request may have been received.
     #[error("lost the connection to {node}: {reason}")]
     Broken {
         /// The peer.
         node: NodeId,
-        /// How.
+        /// The cause.
         reason: String,
     },
 }
@@ -98,13 +97,12 @@ impl fmt::Debug for Links {
 }
 
 impl Links {
-    /// None yet.
     pub(crate) fn new(dial: Dial, reachability: Reachability, runtime: Handle) -> Self {
         Self { dial, reachability, runtime, open: Arc::default() }
     }
 
-    /// Asks a peer and waits for the reply, however long the peer takes while it shows signs of
-    /// life. Dropping the future forgets the reply but not the request.
+    /// Sends a request and waits for the reply as long as the peer answers pings. Dropping the
+    /// future discards the reply but does not cancel the request.
     pub(crate) async fn ask(
         &self,
         node: NodeId,
@@ -120,14 +118,14 @@ impl Links {
         answer.await.unwrap_or_else(|_| Err(unreachable("the connection was closed")))
     }
 
-    /// A connection that is not shared.
+    /// Opens a dedicated connection.
     pub(crate) async fn dial(&self, node: NodeId) -> Result<BoxedStream, LinkError> {
         dial(&self.dial, node, REDIAL_PATIENCE)
             .await
             .map_err(|reason| LinkError::Unreachable { node, reason })
     }
 
-    /// A peer has shown itself: links to it that wait out a back-off dial at once.
+    /// Ends the backoff for a peer that has made contact.
     pub(crate) fn heard_of(&self, node: NodeId) {
         for lane in [Lane::Control, Lane::Items] {
             if let Some(link) = self.lock().get(&(node, lane)) {
@@ -136,7 +134,6 @@ impl Links {
         }
     }
 
-    /// Closes all links.
     pub(crate) fn close(&self) {
         self.lock().clear();
     }
@@ -205,7 +202,7 @@ impl LinkTask {
         }
     }
 
-    /// Refuses whatever is asked until the pause is over or the peer is heard of.
+    /// Fails all requests until the backoff ends or the peer makes contact.
     async fn wait(&mut self, pause: Duration, reason: &str) {
         let over = Instant::now() + pause;
         loop {
@@ -221,11 +218,11 @@ impl LinkTask {
 
     fn refuse(&self, call: Call, reason: &str) {
         let error = LinkError::Unreachable { node: self.node, reason: reason.to_owned() };
-        // Whoever asked may have lost patience.
+        // The caller may have timed out.
         let _ = call.reply.send(Err(error));
     }
 
-    /// Passes requests and replies until the connection breaks; says how it did.
+    /// Forwards requests and replies until the connection closes. Returns the reason.
     async fn serve(&mut self, stream: BoxedStream, first: Call) -> Result<String, String> {
         let (read, write) = tokio::io::split(stream);
         let (to_write, outgoing) = mpsc::channel(REQUESTS);
@@ -254,7 +251,7 @@ impl LinkTask {
     ) -> String {
         let mut looked = Instant::now();
         loop {
-            // No timer outlives the answer: it would wake an idle board.
+            // The timer runs only while a reply is due, so that an idle node is not woken.
             let next_look = (session.heard + PING_AFTER).max(looked + PING_AFTER / 2);
             tokio::select! {
                 biased;
@@ -291,14 +288,14 @@ struct Session {
 
 impl Session {
     fn send(&mut self, call: Call) {
-        // Time without an answer due is not silence.
+        // Idle time counts only while a reply is due.
         if self.pending.is_empty() {
             self.heard = Instant::now();
         }
         self.number += 1;
         self.pending.insert(self.number, call.reply);
         if self.to_write.try_send(Ask::Request(self.number, call.request)).is_err() {
-            // The writer is stuck or gone; the caller is answered when the connection is cut.
+            // The writer is stuck or gone. The request fails when the connection closes.
             tracing::debug!("failed to send a request");
         }
     }
@@ -321,7 +318,7 @@ impl Session {
             return Err(format!("no data received for {silence:?}"));
         }
         if silence >= PING_AFTER {
-            // A full queue means that the writer is stuck, which silence will tell.
+            // A full queue means a stuck writer, which the idle timeout detects.
             let _ = self.to_write.try_send(Ask::Ping);
         }
         Ok(())

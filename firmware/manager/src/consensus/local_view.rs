@@ -1,4 +1,4 @@
-//! What this node knows of its own place in the consensus; shared by the tasks that need it.
+//! This node's view of its Raft role, shared between tasks.
 
 use std::{
     collections::BTreeSet,
@@ -11,10 +11,10 @@ use tokio::sync::mpsc;
 
 use crate::consensus::wire::Dismissal;
 
-/// Events that may wait to be looked at. They repeat themselves, so more are of no use.
+/// Maximum queued events. They recur, so dropping further ones is safe.
 pub(crate) const EVENTS: usize = 16;
 
-/// Something a peer said that concerns the consensus as a whole.
+/// A membership event reported by a peer.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Event {
     /// A peer reports that this node is not a voter any more.
@@ -23,7 +23,7 @@ pub(crate) enum Event {
     LogLost(NodeId),
 }
 
-/// Who votes, when a quorum last answered, and whom this node follows.
+/// The voters, the last quorum acknowledgement and the current leader.
 #[derive(Debug, Clone)]
 pub(crate) struct LocalView {
     known: Arc<Mutex<Known>>,
@@ -38,27 +38,26 @@ struct Known {
     is_yielding: bool,
 }
 
-/// The leader that this node last accepted something from.
+/// The leader whose request this node last accepted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Followed {
-    /// Who.
     pub(crate) leader: NodeId,
-    /// When that was.
+    /// When the request was accepted.
     pub(crate) heard: Instant,
     /// When the request arrived, which is a flush earlier if it had entries.
     received: Instant,
-    /// When a quorum had last answered it by then; `None` if it had not yet in its term.
+    /// The leader's last quorum acknowledgement, or `None` if it has had none in its term.
     pub(crate) last_quorum: Option<Instant>,
 }
 
 impl LocalView {
-    /// Nothing is known yet. Events go to the receiver.
+    /// Returns an empty view and the receiver for its events.
     pub(crate) fn new() -> (Self, mpsc::Receiver<Event>) {
         let (events, receiver) = mpsc::channel(EVENTS);
         (Self { known: Arc::default(), events }, receiver)
     }
 
-    /// Takes over what openraft says.
+    /// Updates the view from openraft's metrics.
     pub(crate) fn update(&self, voters: BTreeSet<NodeId>, last_quorum: Option<Instant>) {
         let mut known = self.lock();
         known.voters = voters;
@@ -74,12 +73,11 @@ impl LocalView {
         self.lock().is_yielding = is_yielding;
     }
 
-    /// Whether a node votes.
     pub(crate) fn is_voter(&self, node: NodeId) -> bool {
         self.lock().voters.contains(&node)
     }
 
-    /// How long ago a quorum last answered this node as leader.
+    /// Time since a quorum last acknowledged this node as leader.
     pub(crate) fn quorum_age(&self) -> Option<Duration> {
         self.lock().last_quorum.map(|at| at.elapsed())
     }
@@ -100,12 +98,12 @@ impl LocalView {
         self.lock().followed
     }
 
-    /// Begins anew, as a node that never followed anybody.
+    /// Resets the view.
     pub(crate) fn forget(&self) {
         *self.lock() = Known::default();
     }
 
-    /// Reports an event; one too many is dropped, because it will be reported again.
+    /// Queues an event. Drops it if the queue is full, because it will recur.
     pub(crate) fn report(&self, event: Event) {
         if self.events.try_send(event).is_err() {
             tracing::debug!(?event, "dropped");

@@ -1,9 +1,9 @@
-//! The lock that the cluster's owner may put on what its managers keep. A manager whose log is locked takes no
-//! part in the consensus before somebody unlocks it; everything else of its board goes on.
+//! Autolock. A locked manager does not participate in Raft until it is unlocked. The rest of the
+//! node keeps running.
 //!
-//! The log of a locked manager is sealed by a secret that lies beside it, sealed by the unlock key. So another
-//! unlock key costs one small file. Putting the lock on, or taking it off, costs writing log and snapshot anew:
-//! the manager stops taking part for that moment.
+//! The log is encrypted with a secret that is stored beside it, encrypted with the unlock key.
+//! Rotating that key rewrites one small file. Enabling or disabling autolock rewrites the log and
+//! snapshot, which briefly stops Raft on this manager.
 
 use std::sync::PoisonError;
 
@@ -16,28 +16,28 @@ use super::{
     lock_file::{self, Integrity},
 };
 
-/// What log and snapshot are sealed by.
+/// The encryption keys of the log and snapshot.
 #[derive(Debug, Clone)]
 pub(super) struct Seal {
-    /// The key that follows from the board's identity.
+    /// The key derived from the node's identity.
     own: DiskKey,
-    /// What counts in its place while the log is locked, and what that is locked with.
+    /// With autolock, the secret that replaces `own`, and its unlock key.
     lock: Option<(LogSecret, UnlockKey)>,
 }
 
-/// Why a manager is not unlocked.
+/// Why unlocking failed.
 #[derive(Debug, thiserror::Error)]
 pub enum UnlockError {
-    /// It is not locked.
+    /// The manager is not locked.
     #[error("this manager is not locked")]
     Open,
-    /// The key is another.
+    /// The key is wrong.
     #[error("invalid unlock key")]
     WrongKey,
     /// The autolock file is corrupt, so no key can open it.
     #[error("the autolock file consensus/lock is corrupt: {}", lock_file::ADVICE)]
     Corrupt,
-    /// It cannot take part.
+    /// Raft failed to start.
     #[error("failed to start Raft")]
     Start(#[from] StartError),
 }
@@ -58,7 +58,7 @@ impl Consensus {
         self.inner.locked.borrow().is_some()
     }
 
-    /// Unlocks this node's log, and takes part again.
+    /// Unlocks this node's log and restarts Raft.
     ///
     /// # Errors
     /// If it is not locked, the key is wrong or the autolock file is corrupt.
@@ -84,8 +84,7 @@ impl Consensus {
         Ok(self.rejoin().await?)
     }
 
-    /// Locks what this node keeps with a key, or with none. Its log is closed for a moment if it had no lock,
-    /// or gets none.
+    /// Sets or removes the unlock key. Enabling or disabling autolock briefly closes the log.
     pub(crate) async fn set_lock(&self, wanted: Option<&UnlockKey>) -> Result<(), StartError> {
         let lock = self.seal().lock;
         match (lock, wanted) {
@@ -99,12 +98,12 @@ impl Consensus {
         }
     }
 
-    /// Whether what this node keeps has a lock, open or not.
+    /// Whether the storage uses autolock.
     pub(crate) fn has_any_lock(&self) -> bool {
         self.seal().lock.is_some()
     }
 
-    /// Whether what this node keeps is locked with this key, or with none.
+    /// Whether the storage's unlock key is `wanted`.
     pub(crate) fn has_lock(&self, wanted: Option<&UnlockKey>) -> bool {
         self.seal().lock.as_ref().map(|(_, key)| key) == wanted
     }
@@ -139,7 +138,7 @@ impl Consensus {
         sealed
     }
 
-    /// Writes log and snapshot anew. Nobody may have them open.
+    /// Re-encrypts the log and snapshot, which must be closed.
     async fn write_sealed(&self, lock: Option<(LogSecret, UnlockKey)>) -> Result<(), StartError> {
         let (before, folder) = (self.seal(), self.inner.folder.clone());
         let after = Seal { lock, ..before.clone() };
@@ -151,7 +150,7 @@ impl Consensus {
         Ok(())
     }
 
-    /// There is nothing left that is locked.
+    /// Clears the autolock state after the storage was deleted.
     pub(super) fn forget_lock(&self) {
         self.set_seal(None);
         self.inner.locked.send_replace(None);

@@ -1,16 +1,15 @@
-//! The write-ahead log: a node's votes and the items it has accepted, on its own disk.
+//! The write-ahead log, which stores this node's votes and entries.
 //!
-//! One thread writes. Whatever was asked of it while it flushed goes into the next frame (group
-//! commit). What is appended can be read at once; whoever asked is told when it is durable.
-//! Truncations, purges and what is known to be committed are written along with the next change
-//! that has to be durable, and lose nothing if it never comes: so a cluster in which nothing
-//! happens writes nothing.
+//! One thread writes. Requests that arrive during a flush share the next frame (group commit).
+//! Appended entries are readable immediately, and a callback reports durability. Truncations,
+//! purges and the commit index are written with the next change that must be durable, and are safe
+//! to lose. An idle cluster therefore writes nothing.
 //!
 //! Invariants
 //! - Each frame is flushed before the next is written: only the last can be torn.
 //! - Nothing is acknowledged before the flush of the frame that holds it.
-//! - After a failed write or flush nothing more is written: what the disk holds is unknown then. So
-//!   room is allocated before it is written to; if the disk is full, the log goes on in its
+//! - Nothing is written after a failed write or flush, because the disk's state is then unknown.
+//!   Space is therefore allocated in advance, and on a full disk the log continues in its
 //!   [`reserve`].
 
 pub(crate) mod record;
@@ -46,27 +45,27 @@ use self::{
 };
 use crate::consensus::types::{Ballot, Item, Position};
 
-/// Jobs that may wait for the writer. More than openraft keeps in flight.
+/// Maximum queued write jobs. More than openraft keeps in flight.
 const JOBS: usize = 1_024;
 
-/// Called once what was written is durable, or failed to become so.
+/// Called when a write is durable or has failed.
 pub(crate) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// Why the log cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// The file system refused.
+    /// A file system operation failed.
     #[error("cannot {action} {}", path.display())]
     File {
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
-        /// On what.
+        /// The path.
         path: PathBuf,
-        /// What it said.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// A frame that was once sound is not, and later ones are.
+    /// An invalid frame is followed by valid ones.
     #[error(
         "the Raft log is corrupt at byte {offset} of {}: it was not truncated because \
          acknowledged entries follow; remove this node from the cluster and join it again",
@@ -75,10 +74,10 @@ pub enum LogError {
     Damaged {
         /// The segment.
         path: PathBuf,
-        /// Where.
+        /// The byte offset.
         offset: u64,
     },
-    /// A frame is sound and says what this firmware does not know.
+    /// A valid frame has content that this firmware cannot decode.
     #[error(
         "{} was written by a newer version from byte {offset} and was left unchanged: update \
          this node",
@@ -87,7 +86,7 @@ pub enum LogError {
     Newer {
         /// The segment.
         path: PathBuf,
-        /// Where.
+        /// The byte offset.
         offset: u64,
     },
     /// A segment does not begin where the one before it ended.
@@ -100,33 +99,33 @@ pub enum LogError {
         /// The segment.
         path: PathBuf,
     },
-    /// Another node's key sealed it, or this node's before it got a new identity.
+    /// The segment was encrypted by another node, or under this node's previous identity.
     #[error("{} was encrypted with a different node identity", path.display())]
     Sealed {
         /// The segment.
         path: PathBuf,
     },
-    /// The folder was copied from another node.
+    /// The directory was copied from another node.
     #[error("the Raft log in {} belongs to node {owner}, but this is node {node}", path.display())]
     Foreign {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
-        /// Whose it is.
+        /// The node that wrote the log.
         owner: NodeId,
-        /// Who opened it.
+        /// This node.
         node: NodeId,
     },
 }
 
 impl LogError {
-    /// Whether the disk, or its owner's share of it, is full.
+    /// Whether the disk is full or a quota is exceeded.
     fn is_full_disk(&self) -> bool {
         let Self::File { source, .. } = self else { return false };
         matches!(source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
     }
 }
 
-/// A node's log, open.
+/// An open log.
 #[derive(Debug)]
 pub(crate) struct Log {
     contents: Arc<Mutex<Contents>>,
@@ -137,7 +136,7 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    /// Opens the log in a folder, or begins one. A torn tail is cut.
+    /// Opens or creates the log in a directory, truncating a torn tail.
     pub(crate) fn open(folder: &Path, node: NodeId, key: &DiskKey) -> Result<Self, LogError> {
         let (contents, segment) = load(folder, node, key)?;
         let (jobs, queue) = mpsc::channel(JOBS);
@@ -156,8 +155,8 @@ impl Log {
         Ok(Self { contents, jobs, writer: Some(thread), key: key.clone(), latency })
     }
 
-    /// Empties the log in a folder but remembers the vote: a node that votes twice in a term
-    /// breaks the cluster, whatever else it forgets. Nobody else may have it open.
+    /// Empties a closed log but keeps the vote, because voting twice in a term violates Raft's
+    /// safety.
     pub(crate) fn forget_items(folder: &Path, node: NodeId, key: &DiskKey) -> Result<(), LogError> {
         let (contents, segment) = load(folder, node, key)?;
         let summary = Summary {
@@ -173,7 +172,7 @@ impl Log {
         reserve::remove(folder)
     }
 
-    /// Whether there is more than perhaps a vote in a folder.
+    /// Whether the directory holds any entries, as opposed to only a vote.
     pub(crate) fn holds_items(
         folder: &Path,
         node: NodeId,
@@ -182,7 +181,7 @@ impl Log {
         Ok(load(folder, node, key)?.0.summary.last.is_some())
     }
 
-    /// Whether there is nothing but perhaps a vote.
+    /// Whether the log holds at most a vote.
     pub(crate) fn is_empty(&self) -> bool {
         self.contents().summary.last.is_none()
     }
@@ -192,33 +191,33 @@ impl Log {
         self.contents().summary.vote
     }
 
-    /// The last item that a snapshot replaced, and the last item.
+    /// The last purged position and the last position.
     pub(crate) fn ends(&self) -> (Option<Position>, Option<Position>) {
         let contents = self.contents();
         (contents.summary.purged, contents.summary.last)
     }
 
-    /// Whether this very item is durable: in the log, or as the last one that a snapshot replaced.
+    /// Whether exactly this entry is durable, in the log or as the last purged one.
     pub(crate) fn has_flushed(&self, position: Position) -> bool {
         self.contents().has_flushed(position)
     }
 
-    /// The last item known to be committed when something was last written.
+    /// The last entry known to be committed when something was last written.
     pub(crate) fn committed(&self) -> Option<Position> {
         self.contents().committed
     }
 
-    /// Notes what is committed; written with the next change.
+    /// Records the commit position, which is written with the next change.
     pub(crate) fn note_committed(&self, position: Option<Position>) {
         self.contents().committed = position;
     }
 
-    /// Bytes of items that no snapshot has replaced yet.
+    /// Bytes of entries that no snapshot has replaced yet.
     pub(crate) fn live_bytes(&self) -> usize {
         self.contents().live_bytes()
     }
 
-    /// Bytes that can still be written if the disk takes no more.
+    /// Bytes that can still be written on a full disk.
     pub(crate) fn room(&self) -> u64 {
         self.contents().room
     }
@@ -251,14 +250,14 @@ impl Log {
         let (done, durable) = tokio::sync::oneshot::channel();
         let done: Done = Box::new(move |result| {
             latency.end_vote(Instant::now());
-            // Whoever asked may have gone; the vote stands all the same.
+            // The vote stands even if the caller has gone.
             let _ = done.send(result);
         });
         self.send(&[Change::Voted(ballot)], summary, Some(done)).await?;
         durable.await.map_err(|_| stopped())?
     }
 
-    /// Appends items. They can be read when this returns, and are durable when `done` is called.
+    /// Appends entries. They can be read when this returns, and are durable when `done` is called.
     pub(crate) async fn append(&self, items: Vec<Item>, done: Done) -> io::Result<()> {
         let mut changes = Vec::with_capacity(items.len());
         let summary = {
@@ -273,7 +272,7 @@ impl Log {
         self.submit(Job { changes, summary, done: Some(done) }).await
     }
 
-    /// Drops the items after a position.
+    /// Drops the entries after a position.
     pub(crate) async fn truncate_after(&self, position: Option<Position>) -> io::Result<()> {
         let summary = {
             let mut contents = self.contents();
@@ -283,7 +282,7 @@ impl Log {
         self.send(&[Change::Truncated(position)], summary, None).await
     }
 
-    /// Drops the items up to a position, and the segments that hold nothing else.
+    /// Drops the entries up to a position, and the segments that hold nothing else.
     pub(crate) async fn purge(&self, position: Position) -> io::Result<()> {
         let summary = {
             let mut contents = self.contents();
@@ -293,7 +292,7 @@ impl Log {
         self.send(&[Change::Purged(position)], summary, None).await
     }
 
-    /// The items of a range that the log has; of those the first `most_bytes`, and at least one.
+    /// Reads the available entries in `range`, up to `most_bytes` but at least one.
     pub(crate) async fn read(&self, range: Range<u64>, most_bytes: usize) -> io::Result<Vec<Item>> {
         let stored = self.contents().stored(range, most_bytes);
         if stored.iter().all(|item| matches!(item, Stored::Cached(_))) {
@@ -328,18 +327,18 @@ impl Log {
 }
 
 impl Drop for Log {
-    /// Waits for the writer: whoever opens the folder next must find it quiet.
+    /// Joins the writer, so that the directory can be reopened safely.
     fn drop(&mut self) {
         let (closed, _) = mpsc::channel(1);
         drop(std::mem::replace(&mut self.jobs, closed));
         if let Some(writer) = self.writer.take() {
-            // A writer that panicked has nothing more to say.
+            // A panic in the writer has already been reported.
             let _ = writer.join();
         }
     }
 }
 
-/// Reads all segments of a folder, and returns what they say and the one to write next.
+/// Replays all segments. Returns their contents and the segment to append to.
 fn load(folder: &Path, node: NodeId, key: &DiskKey) -> Result<(Contents, Segment), LogError> {
     fs::create_dir_all(folder).map_err(|source| LogError::File {
         action: "create",

@@ -1,4 +1,4 @@
-//! Watches openraft's metrics and publishes who leads.
+//! Watches openraft's metrics and publishes the leadership.
 
 use std::{
     collections::BTreeSet,
@@ -23,9 +23,9 @@ use crate::{
     },
 };
 
-/// When to look again though openraft has no news.
+/// Poll interval while the metrics do not change.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
-/// A log with more bytes than this is replaced by a snapshot, however few items it has.
+/// A log with more bytes than this is replaced by a snapshot, however few entries it has.
 const LOG_BYTES: usize = 8 * 1024 * 1024;
 
 /// Runs until openraft ends.
@@ -60,7 +60,7 @@ pub(crate) async fn run(inner: Weak<Inner>, raft: Raft, log: Arc<Log>) {
     }
 }
 
-/// What has to be remembered between two looks.
+/// State kept between polls.
 #[derive(Debug)]
 struct Observer {
     /// The same instant by openraft's clock and by ours.
@@ -96,7 +96,7 @@ impl Observer {
         if !leads {
             self.leading = None;
         } else if self.leading.is_none_or(|(term, _)| term != metrics.current_term) {
-            // Being elected was an answer of a quorum.
+            // Winning the election counts as a quorum acknowledgement.
             self.leading = Some((metrics.current_term, Instant::now()));
         }
         let last_quorum = match self.leading {
@@ -109,7 +109,7 @@ impl Observer {
             !leads && metrics.current_leader.is_some_and(|leader| leader.0 == followed.leader)
         });
         let quorum = last_quorum.or_else(|| {
-            // A leader that no quorum has answered yet was elected by one, just now.
+            // A leader without an acknowledgement yet has just been elected by a quorum.
             followed.map(|followed| followed.last_quorum.unwrap_or(followed.heard))
         });
         let has_quorum = quorum.is_some_and(|at| at.elapsed() < QUORUM_TIMEOUT);
@@ -158,13 +158,13 @@ impl Observer {
         }
     }
 
-    /// Whoever led last and does not now.
+    /// The most recent leader other than the current one.
     fn former_leader(&self, former: &Leadership, leader: Option<NodeId>) -> Option<NodeId> {
         match (self.last_leader, leader) {
             (Some(last), Some(leader)) if last != leader => Some(last),
             (Some(last), None) => Some(last),
             _ if former.leader.is_none() && leader.is_some() => {
-                // The same leader again: whoever led before it is of no interest any more.
+                // The same leader has returned, so its predecessor no longer matters.
                 None
             }
             _ => former.former_leader,
@@ -180,11 +180,11 @@ impl Observer {
         if has_quorum {
             return None;
         }
-        // A node that has just started knows of no quorum at all: it was lost before then.
+        // A node that has just started has never seen a quorum, so count from now.
         Some(last.or(former.quorum_lost).unwrap_or_else(Instant::now))
     }
 
-    /// Whether the log has become large; asked again only after it has grown further.
+    /// Whether the log is large enough for a snapshot. True again only after further growth.
     fn should_snapshot(&mut self, log: &Log) -> bool {
         let bytes = log.live_bytes();
         if bytes < LOG_BYTES {

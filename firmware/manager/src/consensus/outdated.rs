@@ -1,6 +1,5 @@
-//! Boards of different versions in one cluster: nothing is agreed on that a board which is there would
-//! not understand. Those that are away block nothing; they are not told of the state before they are
-//! updated.
+//! Mixed-version clusters: rejects commands that an online node does not support. Offline nodes
+//! block nothing, and receive no state that they cannot read until they are updated.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +9,7 @@ use bramble_cluster::{
     validate,
 };
 
-/// The commands that must not be proposed, by their place, and why.
+/// The rejections for unsupported commands, by index.
 pub(crate) fn refusals(state: &ClusterState, commands: &[Command]) -> BTreeMap<usize, Rejection> {
     let others: Vec<&Node> = state.nodes().values().map(AsRef::as_ref).filter(is_other).collect();
     if others.is_empty() {
@@ -40,7 +39,7 @@ pub(crate) fn refusals(state: &ClusterState, commands: &[Command]) -> BTreeMap<u
     refusals.collect()
 }
 
-/// What the older firmware of `node`, which leads, answers to a newer one's commands.
+/// The rejection when the leader `node` cannot decode commands from newer firmware.
 pub(crate) fn refusal(state: &ClusterState, node: NodeId, error: &FormatError) -> Rejection {
     let board = state.node(node).map(|node| node.description.hostname.clone());
     let unknown = match error {
@@ -60,7 +59,7 @@ fn has_volume_template(command: &Command) -> bool {
     mounts.any(|it| matches!(&it.kind, MountKind::Volume { name, .. } if name.contains("{{")))
 }
 
-/// Whether a node has another firmware than this one.
+/// Whether a node's schema capabilities differ from this firmware's.
 fn is_other(node: &&Node) -> bool {
     node.description.understands != *Vocabulary::own()
 }

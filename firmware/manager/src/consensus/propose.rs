@@ -1,4 +1,4 @@
-//! Proposals: here if this node leads, through the leader if it does not.
+//! Proposes commands, forwarding them to the leader if necessary.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 
@@ -24,54 +24,54 @@ const NO_QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
 const FORWARD_TIMEOUT: Duration = COMMIT_TIMEOUT.saturating_add(Duration::from_secs(3));
 /// Pause between attempts.
 const PAUSE: Duration = Duration::from_millis(25);
-/// Most bytes in a proposal.
+/// Maximum size of a proposal.
 pub const PROPOSAL_BYTES: usize = 8 * 1024 * 1024;
 
-/// Why commands were not carried out.
+/// Why a proposal failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// Too few managers answer. (`may_apply` says whether the commands reached the log of one, and
-    /// may take effect once there is a quorum again.)
+    /// Too few managers are reachable. If the commands reached a log, they may still take effect
+    /// when the quorum returns (`may_apply`).
     #[error("no quorum: {reachable} of {managers} managers reachable")]
     NoQuorum {
-        /// Managers that answer.
+        /// The number of reachable managers.
         reachable: u32,
-        /// Managers there are.
+        /// The total number of managers.
         managers: u32,
         /// Whether the commands may still take effect.
         may_apply: bool,
     },
-    /// This board belongs to no cluster, or does not know its managers yet.
+    /// This node belongs to no cluster, or does not know its managers yet.
     #[error("no known manager")]
     NoManager,
-    /// The answer was lost with the leader.
+    /// The leader was lost before it responded, so the outcome is unknown.
     #[error("the leader was lost before it responded")]
     Uncertain,
     /// There are too many commands.
     #[error("too many commands in one change: {commands}, the limit is {}", limits::COMMANDS)]
     TooMany {
-        /// How many.
+        /// The number of commands.
         commands: usize,
     },
-    /// They are too large.
+    /// The proposal is too large.
     #[error("a change of {bytes} bytes is too large, the limit is {PROPOSAL_BYTES}")]
     TooLarge {
-        /// How large.
+        /// The encoded size.
         bytes: usize,
     },
-    /// There is no room for more.
+    /// Too few managers have free disk space.
     #[error(
         "the disk of node {node} is full, and too few other managers have free space: free some \
          disk space or remove unused objects"
     )]
     DiskFull {
-        /// A manager without room.
+        /// A manager whose disk is full.
         node: NodeId,
     },
-    /// The consensus on the leader, or here, has failed.
+    /// Raft has failed on the leader or on this node.
     #[error("Raft has stopped: {reason}")]
     Stopped {
-        /// Why.
+        /// The cause.
         reason: String,
     },
 }
@@ -94,13 +94,13 @@ impl From<Refusal> for ProposeError {
 enum Setback {
     /// Nothing was proposed; another attempt may succeed.
     Retry(ProposeError),
-    /// There is nothing more to try.
+    /// The proposal must not be retried.
     Final(ProposeError),
 }
 
 impl Consensus {
-    /// Proposes commands, from whichever node, and returns what applying each answered. They are
-    /// on the disks of a quorum and applied here or on the leader when this returns.
+    /// Proposes commands from any node and returns their outcomes. On success they are durable on a
+    /// quorum, and applied here or on the leader.
     pub async fn propose(&self, commands: Vec<Command>) -> Result<Vec<Outcome>, ProposeError> {
         check(&commands)?;
         let started = Instant::now();
@@ -126,7 +126,7 @@ impl Consensus {
         }
     }
 
-    /// One attempt with whoever seems to lead.
+    /// Makes one attempt with the presumed leader.
     async fn attempt(&self, commands: &[Command]) -> Result<Vec<Outcome>, Setback> {
         if self.running().is_none() {
             return self.attempt_as_worker(commands).await;
@@ -144,7 +144,7 @@ impl Consensus {
         }
     }
 
-    /// A node without a log asks one manager after the other, and whom they name.
+    /// On a node without a log, tries each manager and follows leader hints.
     async fn attempt_as_worker(&self, commands: &[Command]) -> Result<Vec<Outcome>, Setback> {
         let mut targets = (self.inner.managers)();
         targets.retain(|target| *target != self.inner.node);
@@ -174,7 +174,7 @@ impl Consensus {
         Err(Setback::Retry(worst))
     }
 
-    /// Asks another node; on failure also says whom that one believes to lead.
+    /// Forwards commands to `target`. An error includes that node's leader hint.
     async fn forward(
         &self,
         target: NodeId,
@@ -198,7 +198,7 @@ impl Consensus {
         }
     }
 
-    /// Proposes commands if this node leads; all but those that a board would not understand.
+    /// Proposes commands if this node is the leader. Rejects those that a node does not support.
     pub(crate) async fn propose_here(
         &self,
         commands: Vec<Command>,
@@ -293,7 +293,7 @@ impl Consensus {
     }
 }
 
-/// What an error of openraft means; `None` if it is worth another attempt.
+/// Translates an openraft error. `None` means that the caller should retry.
 fn refusal(error: RaftError<Types, ClientWriteError<Types>>) -> Option<Refusal> {
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
@@ -301,7 +301,7 @@ fn refusal(error: RaftError<Types, ClientWriteError<Types>>) -> Option<Refusal> 
         }
         RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) => Some(Refusal::Uncertain),
         RaftError::APIError(error) => Some(Refusal::Stopped(error.to_string())),
-        // What was written before the stop is on this disk, perhaps on others.
+        // The entry may have reached this disk, and others, before the stop.
         RaftError::Fatal(Fatal::Stopped) => Some(Refusal::Uncertain),
         RaftError::Fatal(error) => Some(Refusal::Stopped(error.to_string())),
     }

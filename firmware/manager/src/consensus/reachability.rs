@@ -1,4 +1,4 @@
-//! Who was heard of lately. Kept in memory; feeds "1 of 3 managers reachable".
+//! In-memory last-contact times, the source of "1 of 3 managers reachable".
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,25 +8,24 @@ use std::{
 
 use bramble_cluster::NodeId;
 
-/// A manager that a leader did not hear of for this long counts as unreachable: it misses
-/// heartbeats.
+/// How long a manager may miss heartbeats before the leader counts it as unreachable.
 pub(crate) const LEADERS_PATIENCE: Duration = Duration::from_millis(600);
-/// The same for others, who hear of each other only when they ask for votes.
+/// The same limit for other nodes, which contact each other only during elections.
 pub(crate) const OTHERS_PATIENCE: Duration = Duration::from_millis(1_200);
 
-/// When each peer was last heard of.
+/// The time of the last message from each peer.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Reachability {
     heard: Arc<Mutex<BTreeMap<NodeId, Instant>>>,
 }
 
 impl Reachability {
-    /// Something came from a node.
+    /// Records a message from `node`.
     pub(crate) fn heard_from(&self, node: NodeId) {
         self.lock().insert(node, Instant::now());
     }
 
-    /// Those of `nodes` that were heard of within a time.
+    /// The `nodes` that sent a message within the given time.
     pub(crate) fn among(&self, nodes: &BTreeSet<NodeId>, within: Duration) -> BTreeSet<NodeId> {
         let heard = self.lock();
         nodes

@@ -1,4 +1,4 @@
-//! The answering side of a connection: what other managers ask of this node.
+//! Handles Raft requests from other nodes.
 
 use std::{
     io,
@@ -38,16 +38,16 @@ use crate::consensus::{
     },
 };
 
-/// Requests of one connection that are worked on at once.
+/// Maximum concurrent requests per connection.
 const REQUESTS: usize = 64;
-/// A sender of a snapshot that sends nothing for this long is given up.
+/// Idle timeout while receiving a snapshot.
 const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(10);
 
-/// Whoever has an answer sends it: handed to one task more, each heartbeat would wake a second thread.
+/// Each handler sends its own reply. A writer task would wake a second thread on every heartbeat.
 type Answers = Mutex<Sender<WriteHalf<BoxedStream>>>;
 
 impl Consensus {
-    /// Answers a member until it hangs up. Whoever calls has authenticated it as `peer`.
+    /// Serves a connection until it closes. The caller must have authenticated `peer`.
     pub async fn serve(&self, peer: NodeId, stream: BoxedStream) -> io::Result<()> {
         let (read, write) = tokio::io::split(stream);
         let mut receiver = Receiver::new(read);
@@ -125,7 +125,7 @@ impl Consensus {
         }
     }
 
-    /// The consensus of this node, begun now if a leader wants it to take part.
+    /// Returns the running Raft instance, starting it if a leader is adding this node.
     async fn wake(
         &self,
         ballot: Ballot,
@@ -143,8 +143,8 @@ impl Consensus {
         self.reject_other_era(&running, ballot).map_or(Ok(running), Err)
     }
 
-    /// What to tell a leader that counts the vote of this node, which has no log open: that it is
-    /// lost only if it is not on the disk either.
+    /// The reply when a leader counts this node as a voter but no log is open. Reports the log as
+    /// lost only if it is missing from disk too.
     async fn why_no_log(&self) -> Reply {
         let may_begin = self.inner.lifecycle.lock().await;
         if !*may_begin || self.running().is_some() {
@@ -242,8 +242,7 @@ impl Consensus {
         }
     }
 
-    /// What to tell a node that campaigns although the managers, who have a leader, agreed to go
-    /// on without it.
+    /// The removal notice for a candidate whose removal is committed, provided there is a leader.
     fn not_a_voter(&self, running: &Running, peer: NodeId) -> Option<Dismissal> {
         self.inner.leadership.borrow().leader?;
         let metrics = running.raft.metrics();
@@ -280,7 +279,7 @@ impl Consensus {
         }
     }
 
-    /// Receives a snapshot to a nameless file and installs it.
+    /// Receives a snapshot and installs it.
     async fn receive_snapshot(
         &self,
         peer: NodeId,
@@ -298,7 +297,7 @@ impl Consensus {
         if offer.bytes > SNAPSHOT_BYTES {
             return Ok(Reply::Refused(format!("a snapshot of {} bytes is too large", offer.bytes)));
         }
-        // In memory: the cluster's secrets are in it.
+        // Buffered in memory, because it contains the cluster's secrets.
         let mut received = Vec::new();
         while (received.len() as u64) < offer.bytes {
             let ask = timeout(SNAPSHOT_PATIENCE, receiver.receive::<Ask>()).await??;

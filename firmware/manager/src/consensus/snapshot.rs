@@ -4,8 +4,8 @@
 //! snapshot = "BRSNAP", version: u16 (1), checksum: u32, body      (little endian)
 //! body     = Snapshot                                             (postcard)
 //! ```
-//! There is one file, replaced by renaming a finished and flushed one over it. It is sealed by the
-//! node's own key; managers send each other what is in it.
+//! There is one file, replaced by an atomic rename after a flush. It is encrypted with the node's
+//! own key, so managers send each other its decrypted content.
 
 use std::{
     fs::{self, File},
@@ -23,34 +23,34 @@ use crate::consensus::types::{
     AppliedMembership, LogId, Position, RaftMembership, SnapshotMeta, VoterSets,
 };
 
-/// Most bytes in a snapshot. The limits of the state keep it far smaller.
+/// Maximum snapshot size. The state's limits keep real snapshots far smaller.
 pub(crate) const SNAPSHOT_BYTES: u64 = 256 * 1024 * 1024;
 
 const MAGIC: [u8; 8] = *b"BRSNAP\x01\x00";
-/// What of it is the same in all versions.
+/// The version-independent prefix of the magic number.
 const KIND: &[u8] = b"BRSNAP";
 const HEAD_BYTES: usize = MAGIC.len() + 4;
 const NAME: &str = "snapshot";
 
-/// Everything that applying the log up to a position has made.
+/// The result of applying the log up to a position.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Image {
-    /// What of the log it contains, and who voted then.
+    /// The log position and membership.
     pub(crate) head: Head,
     /// The cluster's state.
     pub(crate) state: Arc<ClusterState>,
 }
 
-/// What a snapshot says of itself.
+/// Snapshot metadata.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Head {
-    /// The last item in it.
+    /// The last entry in it.
     pub(crate) applied: Option<Position>,
-    /// The item that made `voters` the voters.
+    /// The position of the membership entry.
     pub(crate) voters_since: Option<Position>,
-    /// Who votes.
+    /// The Raft membership.
     pub(crate) voters: VoterSets,
-    /// The instant of the last entry in it.
+    /// The timestamp of the last entry.
     pub(crate) at: Timestamp,
 }
 
@@ -65,24 +65,24 @@ struct Body {
 /// Why a snapshot cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
-    /// The file system refused.
+    /// A file system operation failed.
     #[error("cannot {action} {}", path.display())]
     File {
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
-        /// On what.
+        /// The path.
         path: PathBuf,
-        /// What it said.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// It says what this firmware does not know.
+    /// Newer firmware wrote the snapshot.
     #[error("the snapshot was written by a newer version and was left unchanged: update this node")]
     Newer,
-    /// The bytes are not those of a snapshot.
+    /// The snapshot is corrupt.
     #[error("the snapshot is corrupt: {reason}")]
     Damaged {
-        /// What is wrong.
+        /// The cause.
         reason: String,
     },
 }
@@ -105,7 +105,7 @@ enum Source {
     /// An open file: it can be read even after a newer one replaced it.
     Disk {
         file: Arc<File>,
-        /// Where it was opened, for the words of an error.
+        /// For error messages.
         path: PathBuf,
         key: DiskKey,
     },
@@ -114,7 +114,7 @@ enum Source {
 }
 
 impl SnapshotFile {
-    /// An open file with a sealed snapshot.
+    /// Wraps an open, encrypted snapshot file.
     fn open(file: File, path: PathBuf, key: DiskKey) -> io::Result<Self> {
         let bytes = file.metadata()?.len().saturating_sub(SEAL_BYTES as u64);
         Ok(Self { bytes, source: Source::Disk { file: Arc::new(file), path, key } })
@@ -125,12 +125,12 @@ impl SnapshotFile {
         Self { bytes: bytes.len() as u64, source: Source::Received(bytes.into()) }
     }
 
-    /// How long it is.
+    /// The decrypted length.
     pub(crate) fn len(&self) -> u64 {
         self.bytes
     }
 
-    /// All of its bytes. A disk that does not answer says nothing of what is on it: that is no damage.
+    /// Returns the decrypted bytes. An I/O error is not reported as corruption.
     pub(crate) fn bytes(&self) -> Result<Arc<[u8]>, SnapshotError> {
         if self.bytes > SNAPSHOT_BYTES {
             let reason = format!("{} bytes exceeds the size limit", self.bytes);
@@ -153,7 +153,7 @@ impl SnapshotFile {
         Ok(opened.into())
     }
 
-    /// What it holds.
+    /// Reads and decodes the snapshot.
     pub(crate) fn read(&self) -> Result<Image, SnapshotError> {
         decode(&self.bytes()?)
     }
@@ -170,8 +170,7 @@ pub(crate) struct SnapshotFolder {
 }
 
 impl SnapshotFolder {
-    /// Opens the folder and reads the snapshot in it, if there is one. What was being written when the
-    /// node stopped is removed.
+    /// Opens the directory, removes unfinished files and reads the snapshot, if any.
     pub(crate) fn open(
         folder: &Path,
         key: &DiskKey,
@@ -212,7 +211,7 @@ impl SnapshotFolder {
         self.lock().clone()
     }
 
-    /// Makes an image the snapshot, unless there is a newer one. Returns once it is durable.
+    /// Durably saves `image` as the snapshot, unless the current one is at least as new.
     pub(crate) fn save(&self, image: &Image) -> Result<(Head, SnapshotFile), SnapshotError> {
         let bytes = self.key.seal(KIND, &encode(image)?);
         let path = self.folder.join(NAME);
@@ -242,7 +241,7 @@ impl SnapshotFolder {
     }
 }
 
-/// Copies the snapshot of a folder, if there is one, to another one, sealed by another key.
+/// Copies the snapshot, if any, to another directory under a new key.
 pub(crate) fn seal_anew(
     from: &Path,
     to: &Path,
@@ -259,7 +258,7 @@ pub(crate) fn seal_anew(
 }
 
 impl Head {
-    /// As openraft puts it.
+    /// Converts to openraft's metadata.
     pub(crate) fn meta(&self) -> io::Result<SnapshotMeta> {
         let membership = RaftMembership::try_from(self.voters.clone())?;
         Ok(SnapshotMeta {

@@ -1,7 +1,7 @@
-//! Whether there is room on the disk.
+//! Free disk space.
 //!
-//! openraft ends for good when its storage fails, so a full disk must be noticed before the log
-//! meets it. What the consensus does then is in [`full_disk`](super::full_disk).
+//! openraft stops permanently on a storage error, so a full disk must be detected before a write
+//! fails. [`full_disk`](super::full_disk) handles it.
 
 use std::{
     path::{Path, PathBuf},
@@ -11,12 +11,12 @@ use std::{
 
 /// A leader with less than this counts its disk as full.
 pub(crate) const LEADERS_ROOM: u64 = 16 * 1024 * 1024;
-/// A follower with less than this takes items into its log's reserve.
+/// A follower with less than this relies on its log's reserve.
 pub(crate) const FOLLOWERS_ROOM: u64 = 4 * 1024 * 1024;
-/// How long an answer of the file system is good for.
+/// How long a free space reading is cached.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
-/// The room on the disk that a folder is on.
+/// The cached free space of a directory's file system.
 #[derive(Debug)]
 pub(crate) struct Space {
     folder: PathBuf,
@@ -24,22 +24,21 @@ pub(crate) struct Space {
 }
 
 impl Space {
-    /// Of a folder.
     pub(crate) fn new(folder: PathBuf) -> Self {
         Self { folder, known: Mutex::new(None) }
     }
 
-    /// Whether there are at least this many bytes.
+    /// Whether at least `bytes` are free.
     pub(crate) fn has(&self, bytes: u64) -> bool {
         self.free() >= bytes
     }
 
-    /// Forgets what the file system last said.
+    /// Invalidates the cache.
     pub(crate) fn forget(&self) {
         *self.known.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
-    /// How many bytes there are.
+    /// The free space in bytes.
     pub(crate) fn free(&self) -> u64 {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         match *known {
@@ -49,7 +48,7 @@ impl Space {
     }
 }
 
-/// The bytes that the disk of a folder has left. A file system that does not say has room.
+/// Free bytes on the directory's file system. Assumed unlimited if the query fails.
 pub(crate) fn free(folder: &Path) -> u64 {
     rustix::fs::statvfs(folder).map_or(u64::MAX, |it| it.f_bavail.saturating_mul(it.f_frsize))
 }

@@ -1,4 +1,4 @@
-//! The cluster's state, as the log makes it: in memory, published after every batch of entries.
+//! The Raft state machine: the in-memory cluster state, published after each batch of entries.
 
 use std::{
     io, mem,
@@ -22,12 +22,11 @@ use crate::consensus::{
     types::{AppliedMembership, CommittedLeaderId, LogId, Payload, SnapshotMeta, Types, Voter},
 };
 
-/// The instant of the last entry that was applied, for the clock of a new leader.
+/// The timestamp of the last applied entry, for a new leader's clock.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct LastInstant(Arc<AtomicU64>);
 
 impl LastInstant {
-    /// That instant.
     pub(crate) fn get(&self) -> Timestamp {
         Timestamp::from_millis(self.0.load(Ordering::Acquire))
     }
@@ -86,8 +85,8 @@ impl StateMachine {
         Ok(())
     }
 
-    /// Applies one entry. An entry that claims to be older than the one before it (its leader's
-    /// clock had not caught up) takes place at the same instant: time never runs backwards.
+    /// Applies one entry. A timestamp earlier than the previous entry's, from a leader whose clock
+    /// was behind, is clamped so that time never runs backwards.
     ///
     /// A large entry can take longer than a lease, so this runs on a blocking thread.
     async fn apply_entry(&mut self, mut entry: Arc<Entry>) -> Vec<Outcome> {
@@ -125,7 +124,7 @@ impl RaftStateMachine<Types> for StateMachine {
         Ok((self.applied, self.membership.clone()))
     }
 
-    /// Publishes before it answers, so that whoever proposed sees what he did.
+    /// Publishes the state before responding, so that a proposer reads its own writes.
     async fn apply<S>(&mut self, mut entries: S) -> Result<(), io::Error>
     where
         S: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin + OptionalSend,
@@ -165,7 +164,7 @@ impl RaftStateMachine<Types> for StateMachine {
         Ok(())
     }
 
-    /// Puts a snapshot off while the disk is full, unless a follower cannot do without.
+    /// Defers the snapshot while the disk is full, unless a follower needs it.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
         let last = self.snapshots.current().map_or(0, |(_, file)| file.len());
         if !force && !self.space.has(FOLLOWERS_ROOM + 2 * last) {
@@ -209,7 +208,7 @@ impl RaftStateMachine<Types> for StateMachine {
     }
 }
 
-/// Writes a snapshot of the state as it was when this was made.
+/// Writes a snapshot of the state captured at its creation.
 #[derive(Debug)]
 pub(crate) struct SnapshotBuilder {
     image: Image,

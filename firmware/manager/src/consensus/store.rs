@@ -1,4 +1,4 @@
-//! The log as openraft sees it.
+//! openraft's storage interface for the log.
 
 use std::{
     fmt::Debug,
@@ -18,10 +18,10 @@ use crate::consensus::{
     types::{Item, LogId, RaftEntry, Types, Vote},
 };
 
-/// Bytes of items in one message to a follower, so that a long catch-up leaves room on the
-/// connection for what comes after it.
+/// Maximum entry bytes per message to a follower, so that a long catch-up does not block the
+/// connection.
 const MESSAGE_BYTES: usize = 256 * 1024;
-/// Bytes of items that are read at once to be applied. In memory they are ten times as many, or more.
+/// Entry bytes read at a time for applying. Decoded, they take ten times as much memory or more.
 const PIECE_BYTES: usize = 32 * 1024;
 
 /// The log of this node, shared by openraft's core and its replication tasks.
@@ -31,7 +31,6 @@ pub(crate) struct LogStore {
 }
 
 impl LogStore {
-    /// Of an open log.
     pub(crate) fn new(log: Arc<Log>) -> Self {
         Self { log }
     }
@@ -64,7 +63,7 @@ impl RaftLogReader<Types> for LogStore {
         self.entries(indexes(&range), usize::MAX).await
     }
 
-    /// Piece by piece: a manager that was away has much to apply.
+    /// Reads in chunks, because a returning manager may have a large backlog.
     async fn entries_stream<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: R,

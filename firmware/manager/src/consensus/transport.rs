@@ -1,4 +1,4 @@
-//! How openraft reaches the other managers.
+//! openraft's network interface.
 
 use std::{
     future::Future,
@@ -35,9 +35,9 @@ use crate::consensus::{
     },
 };
 
-/// A snapshot's receiver that makes no progress for this long is given up.
+/// Timeout for a snapshot transfer that makes no progress.
 const SNAPSHOT_PATIENCE: Duration = Duration::from_secs(10);
-/// A receiver that installs a snapshot is asked for a sign of life this often.
+/// Ping interval while the receiver installs a snapshot.
 const SNAPSHOT_PING: Duration = Duration::from_secs(1);
 /// Pauses between attempts to replicate to a peer that cannot be reached. Short, because links
 /// refuse without touching the network while they wait out their own back-off.
@@ -48,11 +48,11 @@ const PAUSES: [Duration; 4] = [
     Duration::from_millis(200),
 ];
 
-/// A leader without a quorum sends heartbeats for this long, then none for as long, and so on: the few who
-/// hear it vote for nobody else while they do. Longer than it takes them to elect another.
+/// A leader without a quorum alternates between sending and withholding heartbeats for this long,
+/// because followers that receive them grant no votes. Longer than an election takes.
 const QUIET: Duration = Duration::from_millis(1_200);
 
-/// Makes clients.
+/// Creates a client for each peer.
 #[derive(Debug, Clone)]
 pub(crate) struct Transport {
     links: Links,
@@ -70,7 +70,6 @@ pub(crate) struct Client {
 }
 
 impl Transport {
-    /// Over a node's links.
     pub(crate) fn new(links: Links, view: LocalView, latency: Latency) -> Self {
         Self { links, view, latency }
     }

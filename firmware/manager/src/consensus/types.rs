@@ -1,7 +1,7 @@
-//! The types openraft works with, and ours that go to disk and on the wire in their stead.
+//! openraft's type configuration, and the equivalent types for disk and wire.
 //!
-//! openraft's own types never leave this folder: what is stored or sent is [`Ballot`],
-//! [`Position`], [`VoterSets`] and [`Item`], whose bytes we freeze.
+//! openraft's types never leave this directory. Only [`Ballot`], [`Position`], [`VoterSets`] and
+//! [`Item`] are stored or sent, and their encoding is frozen.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,8 +13,8 @@ use bramble_cluster::{Entry, NodeId, Outcome, Timestamp};
 use openraft::{EntryPayload, Membership, StoredMembership, vote::RaftLeaderId};
 use serde::{Deserialize, Serialize};
 
-/// A node as openraft names it. A type of its own because openraft's test suite makes ids from
-/// small numbers, which a [`NodeId`] should not.
+/// openraft's node ID. A newtype, because openraft's test suite needs `From<u64>`, which [`NodeId`]
+/// should not implement.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 pub(crate) struct Voter(pub(crate) NodeId);
 
@@ -36,10 +36,10 @@ impl From<u64> for Voter {
     }
 }
 
-/// What is proposed: an entry, shared because it is held by the log, the network and `apply`.
+/// A proposed entry, shared by the log, the network and `apply`.
 ///
-/// It grows, other than the item around it: a node whose firmware does not know all of it refuses the
-/// item, rather than apply a part.
+/// Unlike the enclosing type, it gains fields over time. A node that cannot decode all of it
+/// rejects the entry instead of applying a part.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Proposal(
     #[serde(with = "bramble_cluster::format::embedded_whole")] pub(crate) Arc<Entry>,
@@ -80,7 +80,7 @@ impl fmt::Display for Payload {
 }
 
 openraft::declare_raft_types!(
-    /// Standard Raft: one leader a term, so that a term names a leadership everywhere else too.
+    /// Standard Raft with one leader per term, so that other code can identify a leader by term.
     pub(crate) Types:
         D = Payload,
         R = Vec<Outcome>,
@@ -101,14 +101,14 @@ pub(crate) type RaftMembership = Membership<Voter, ()>;
 pub(crate) type AppliedMembership = StoredMembership<CommittedLeaderId, Voter, ()>;
 pub(crate) type SnapshotMeta = openraft::SnapshotMeta<CommittedLeaderId, Voter, ()>;
 
-/// Where an item is in the log.
+/// The position of a log entry.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
 pub(crate) struct Position {
-    /// Of the leader that proposed it.
+    /// The term in which the entry was proposed.
     pub(crate) term: u64,
-    /// How many items are before it.
+    /// The zero-based index.
     pub(crate) index: u64,
 }
 
@@ -130,12 +130,10 @@ impl fmt::Display for Position {
     }
 }
 
-/// A vote: who may lead a term, and whether a quorum has agreed.
+/// A Raft vote: the term, the candidate and whether it won.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Ballot {
-    /// The term.
     pub(crate) term: u64,
-    /// Who.
     pub(crate) candidate: NodeId,
     /// Whether the candidate is known to have become leader.
     pub(crate) is_won: bool,
@@ -158,7 +156,7 @@ impl From<Ballot> for Vote {
     }
 }
 
-/// Who votes: one set, or two while the voters change; and who only listens.
+/// A Raft membership: one voter set, or two during joint consensus, and the learners.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct VoterSets {
     /// A quorum of each is needed.
@@ -168,7 +166,7 @@ pub(crate) struct VoterSets {
 }
 
 impl VoterSets {
-    /// Everyone who votes in either set.
+    /// The union of the voter sets.
     pub(crate) fn voters(&self) -> BTreeSet<NodeId> {
         self.sets.iter().flatten().copied().collect()
     }
@@ -203,19 +201,17 @@ impl TryFrom<VoterSets> for RaftMembership {
     }
 }
 
-/// One item of the log.
+/// A log entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Item {
-    /// Where.
     pub(crate) position: Position,
-    /// What.
     pub(crate) content: Content,
 }
 
-/// What an item of the log says.
+/// The payload of a log entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Content {
-    /// Nothing: a new leader's first item, which commits those before it.
+    /// A new leader's no-op entry, which commits earlier entries.
     Blank,
     /// Changes of the cluster's state.
     Entry(Proposal),

@@ -1,20 +1,20 @@
-//! Who votes: changing it, and what becomes of those who do not any more.
+//! Raft membership changes and the demotion of removed voters.
 //!
-//! New voters first receive the log as learners, at least up to the item that names them: by less they would
-//! believe that they are out, and forget it. Then the old and the new voters agree, with a
-//! quorum of each, and from there on the new ones alone. Whoever leads finishes a change that was
-//! left between the two, and takes back one that was given up before: the log is for managers
-//! and the [`standby`](super::standby) alone.
+//! New voters first catch up as learners, at least to the entry that adds them. With less, they
+//! would consider themselves removed and delete the log. The change then passes through joint
+//! consensus. The leader completes a change that was interrupted in the joint state and reverts one
+//! that was abandoned earlier, because only managers and the [`standby`](super::standby) may hold
+//! the log.
 //!
-//! A node that is left out is told so; if it was not there to be told, it learns it when it next asks
-//! for votes, or from its own log. It then closes its log and forgets it, but keeps its vote: should
-//! it become a voter again it must not vote twice in one term.
+//! A removed node is notified. If it was offline, it finds out from its next vote request or its
+//! own log. It then deletes the log but keeps its vote, so that it cannot vote twice in one term if
+//! it is promoted again.
 //!
-//! Who becomes a voter again is sent the log from its beginning, and on the way comes past the times
-//! when it voted, perhaps alone. By those it must not lead: while its log is being filled it stands
-//! for no election. It may as soon as a leader that counts its vote has sent it all that is committed,
-//! or it votes by an item that is later than all that was committed when the filling began: both are
-//! not before the item that took it in again.
+//! A node that is promoted again receives the log from the beginning, including old memberships in
+//! which it was a voter, perhaps the only one. It must not become leader through those, so it does
+//! not campaign while catching up (*filling*). Catch-up ends when a leader that counts its vote has
+//! sent all committed entries, or when the node is a voter in a membership newer than the commit
+//! index at the start of catch-up. Neither can precede the entry that added it again.
 
 use std::{
     collections::BTreeSet,
@@ -41,27 +41,27 @@ use crate::{
     },
 };
 
-/// New voters get this long to receive the log.
+/// Timeout for new voters to catch up.
 const CATCH_UP_PATIENCE: Duration = Duration::from_secs(10);
-/// A new voter may lag this many items when it begins to vote.
+/// A new voter may lag this many entries when it begins to vote.
 const CATCH_UP_ITEMS: u64 = 50;
-/// The managers get this long to agree to a change.
+/// Timeout for committing a membership change.
 const AGREE_PATIENCE: Duration = Duration::from_secs(5);
-/// A change that nobody has asked for again for so long is given up.
+/// A change that is not retried within this time is abandoned.
 const GIVEN_UP: Duration = Duration::from_secs(5);
-/// A successor gets this long to take over.
+/// Timeout for a leadership transfer.
 const HAND_OVER_PATIENCE: Duration = Duration::from_millis(700);
-/// A dismissed node gets this long to answer.
+/// Timeout for notifying a removed node.
 const DISMISS_PATIENCE: Duration = Duration::from_secs(1);
-/// A node that its own log says is out waits this long for a leader that says otherwise.
+/// How long a node that its own log shows as removed waits for a leader to contradict that.
 const SILENCE: Duration = Duration::from_secs(2);
-/// How often a node looks whether its own log says that it is out.
+/// How often a node checks its log for its own removal.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// A log that a leader fills.
+/// The state of a log that is catching up.
 #[derive(Debug, Default)]
 pub(super) struct Filling {
-    /// What was committed when the leader's first items came: who votes by a later item does now.
+    /// The commit index at the start of catch-up. Any later membership entry is current.
     floor: Option<Position>,
 }
 
@@ -71,29 +71,29 @@ pub enum VotersError {
     /// Only the leader changes the voters.
     #[error("this node is not the leader")]
     NotLeader,
-    /// There must be voters.
+    /// The voter set is empty.
     #[error("a cluster needs at least one manager")]
     Nobody,
-    /// An earlier change is under way.
+    /// Another change is in progress.
     #[error("a change of managers is already in progress")]
     Busy,
     /// New voters did not receive the log in time.
     #[error("{} did not catch up with the Raft log in time", list(nodes))]
     Lagging {
-        /// Who.
+        /// The new voters.
         nodes: BTreeSet<NodeId>,
     },
-    /// The managers did not agree in time, or not at all.
+    /// The change failed to commit or timed out.
     #[error("failed to commit the change of managers: {reason}")]
     NotAgreed {
-        /// What openraft says.
+        /// The error from openraft.
         reason: String,
     },
 }
 
 impl Consensus {
-    /// Makes `voters` the managers. Returns once the change is agreed by both the old and the new
-    /// ones. A call that fails changes nothing, or can be repeated to finish.
+    /// Makes `voters` the managers. Returns once both the old and the new set have committed the
+    /// change. A failed call either changed nothing or can be retried to complete it.
     pub async fn change_voters(&self, voters: BTreeSet<NodeId>) -> Result<(), VotersError> {
         if voters.is_empty() {
             return Err(VotersError::Nobody);
@@ -126,14 +126,14 @@ impl Consensus {
         Ok(())
     }
 
-    /// Hands leadership to another voter, before this board goes down on purpose.
+    /// Transfers leadership to another voter before a planned shutdown.
     pub async fn hand_over(&self, successor: NodeId) -> Result<(), VotersError> {
         let running = self.running().ok_or(VotersError::NotLeader)?;
         let handed = running.raft.trigger().transfer_leader(Voter(successor)).await;
         handed.map_err(|error| VotersError::NotAgreed { reason: error.to_string() })
     }
 
-    /// Hands leadership to the voter that has most of the log, and waits until it has changed hands.
+    /// Transfers leadership to the most up-to-date voter and waits for the transfer.
     pub(crate) async fn hand_over_to_anybody(&self) {
         let Some(running) = self.running() else { return };
         let successor = {
@@ -153,8 +153,7 @@ impl Consensus {
         }
     }
 
-    /// Hands leadership to another voter, and waits until it has changed hands. If that one does
-    /// not take over, the voters elect somebody.
+    /// Transfers leadership and waits. If the successor does not take over, an election follows.
     pub(super) async fn hand_over_and_wait(&self, successor: NodeId) {
         let mut leadership = self.leadership();
         if self.hand_over(successor).await.is_ok() {
@@ -205,7 +204,7 @@ impl Consensus {
         }
     }
 
-    /// Tells nodes that they are out. One that cannot be told learns it otherwise.
+    /// Notifies removed nodes. Best effort, because they have other ways to find out.
     fn dismiss(&self, running: &Running, nodes: BTreeSet<NodeId>) {
         let since = running
             .raft
@@ -227,8 +226,8 @@ impl Consensus {
         }
     }
 
-    /// Notes what a leader has sent that `counts` this node's vote or not: all up to what is
-    /// `committed`, at least.
+    /// Records catch-up progress after an append. `counts` is whether the leader counts this node's
+    /// vote, and `committed` is the leader's commit index.
     pub(super) fn fill(&self, running: &Running, counts: bool, committed: Option<Position>) {
         let mut filling = running.filling.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(state) = filling.as_mut() else { return };
@@ -239,8 +238,8 @@ impl Consensus {
         }
     }
 
-    /// Whether the log counts as filled, or does now: a voter by what was agreed since it began to
-    /// be is one, whether or not its leader lived to say so.
+    /// Ends catch-up if a membership newer than its start makes this node a voter, even if the
+    /// leader failed before confirming that.
     fn look_whether_filled(&self, running: &Running) {
         let mut filling = running.filling.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(Filling { floor: Some(floor) }) = *filling else { return };
@@ -269,9 +268,9 @@ impl Consensus {
         running.raft.runtime_config().elect(true);
     }
 
-    /// A learner, or a node whose log was being filled, stands for no election, and so would never be told that
-    /// the managers go on without it. If no leader fills its log any more it asks, without a
-    /// campaign.
+    /// Asks the voters, without campaigning, whether this node was removed. A learner or a node
+    /// that is catching up requests no votes, so it would not find out otherwise once replication
+    /// stops.
     fn ask_whether_out(&self, running: &Running) {
         let is_voter = self.inner.view.is_voter(self.inner.node) && !running.is_filling();
         let followed = self.inner.view.followed();
@@ -294,8 +293,9 @@ impl Consensus {
         }
     }
 
-    /// Closes the log and forgets it, but not the vote; the node is dormant from then on. It goes on instead if
-    /// items came after `judged`, the last by which it was found to be out: their leader may count on them.
+    /// Deletes the log, keeps the vote and makes the node dormant. Restarts Raft instead if entries
+    /// arrived after `judged`, the last index when the removal was detected, because their leader
+    /// may rely on them.
     async fn retire(&self, judged: Option<u64>) -> Result<(), StartError> {
         let lifecycle = self.inner.lifecycle.lock().await;
         let Some(log) = self.stop().await else { return Ok(()) };
@@ -322,8 +322,7 @@ impl Consensus {
         Ok(())
     }
 
-    /// Whether the managers have agreed to go on without this node, as far as its log and
-    /// `dismissal` say.
+    /// Whether this node's removal is committed, according to its log and `dismissal`.
     fn is_out(&self, running: &Running, dismissal: Option<Dismissal>) -> bool {
         let metrics = running.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -332,7 +331,7 @@ impl Consensus {
         let followed = self.inner.view.followed();
         let is_led = followed.is_some_and(|it| it.heard.elapsed() < SILENCE);
         let Some(known) = effective.log_id().map(Position::from) else {
-            // It was woken by a leader that has thought better of it, and never got anything.
+            // A leader woke this node but abandoned the change before sending any entries.
             return followed.is_some() && !is_led && running.log.is_empty();
         };
         let is_member = effective.get_node(&me).is_some();
@@ -340,7 +339,7 @@ impl Consensus {
             && effective.get_joint_config().len() == 1;
         match dismissal {
             _ if metrics.state.is_leader() => false,
-            // News from later than what this node knows: it does not matter what it knows.
+            // A notice newer than the local membership takes precedence.
             Some(dismissal) if dismissal.since > known => true,
             Some(dismissal) if dismissal.since == known => !is_member,
             _ => is_settled && !is_member && !is_led,
@@ -348,7 +347,7 @@ impl Consensus {
     }
 }
 
-/// Handles what peers report about the consensus as a whole, until it is dropped.
+/// Handles membership events and periodic checks until the consensus is dropped.
 pub(crate) async fn handle_events(inner: Weak<Inner>, mut events: Events) {
     let (mut wanted_at, mut has_warned) = (Instant::now(), false);
     loop {
@@ -386,9 +385,8 @@ pub(crate) async fn handle_events(inner: Weak<Inner>, mut events: Events) {
 }
 
 impl Consensus {
-    /// A voter has lost its log. What it had acknowledged is gone, so its vote must not count
-    /// until it has received everything again: it ceases to be a voter here, and becomes one
-    /// again as any other board does.
+    /// Removes a voter that has lost its log. Its acknowledged entries are gone, so its vote must
+    /// not count until it has caught up through a normal promotion.
     fn replace(&self, running: &Running, node: NodeId) {
         let Ok((mut voters, _)) = members(running) else { return };
         if !voters.remove(&node) || voters.is_empty() {
@@ -398,8 +396,8 @@ impl Consensus {
         self.begin_change(voters);
     }
 
-    /// Until a change is finished nothing is decided without the old voters, and the planner cannot
-    /// tell: it sees old and new ones together, which may be just what it wants.
+    /// Completes a change left in joint consensus, where commits still need the old voters. The
+    /// planner cannot detect this: it sees the union of both sets, which may match its goal.
     fn finish_change(&self, running: &Running) {
         if let Some(voters) = unfinished(running)
             && self.inner.voting.try_lock().is_ok()
@@ -409,7 +407,8 @@ impl Consensus {
         }
     }
 
-    /// The planner does not see learners. `wanted_at` is when there last were none, or somebody wanted them.
+    /// Removes abandoned learners, which the planner cannot see. `wanted_at` is the last time that
+    /// there were none.
     fn dismiss_learners(&self, running: &Running, wanted_at: &mut Instant) {
         let (voters, learners) = members(running).unwrap_or_default();
         let is_changing = unfinished(running).is_some() || self.inner.voting.try_lock().is_err();
@@ -447,7 +446,7 @@ pub(super) fn members(
     Ok((voters, learners))
 }
 
-/// The new voters of a change that is half made, if this node leads.
+/// The new voter set during joint consensus, if this node is the leader.
 fn unfinished(running: &Running) -> Option<BTreeSet<NodeId>> {
     let metrics = running.raft.metrics();
     let metrics = metrics.borrow_watched();

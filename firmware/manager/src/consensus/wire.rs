@@ -1,9 +1,8 @@
-//! What managers say to each other over `bramble-raft/1`: length-delimited postcard frames.
+//! The messages of `bramble-raft/1`, sent as length-delimited postcard frames.
 //!
-//! Whoever dialled asks and the other side answers; requests carry numbers, so that many can be
-//! under way at once. A `Ping` is answered by the connection itself, not by the consensus behind
-//! it: silence therefore means a broken path, while a slow disk on the other side only means a
-//! late answer. Variants are only ever appended.
+//! The side that dialled sends the requests, which are numbered so that many can be in flight. The
+//! connection answers a `Ping` without involving Raft, so silence means a broken path, whereas a
+//! slow disk only delays replies. Enum variants are append-only.
 
 use std::{io, time::Duration};
 
@@ -16,8 +15,8 @@ use tokio_util::codec::{FramedRead, FramedWrite, LengthDelimitedCodec};
 
 use crate::consensus::types::{Ballot, Item, Position};
 
-/// Most bytes in a frame. A message has at most one item beyond the bytes that a message is
-/// filled up to, and an item is at most as large as a proposal.
+/// Maximum frame size. A message exceeds its target size by at most one entry, which is no larger
+/// than a proposal.
 pub(crate) const FRAME_BYTES: usize = 16 * 1024 * 1024;
 /// Bytes of a snapshot in one frame.
 pub(crate) const CHUNK_BYTES: usize = 64 * 1024;
@@ -25,56 +24,55 @@ pub(crate) const CHUNK_BYTES: usize = 64 * 1024;
 /// A frame from the side that dialled.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Ask {
-    /// Are you there?
+    /// A liveness probe.
     Ping,
     /// A request.
     Request(u64, Request),
-    /// A piece of the snapshot that the request before it announced.
+    /// A chunk of the snapshot announced by the preceding request.
     Chunk(Vec<u8>),
 }
 
 /// A frame from the side that was dialled.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Answer {
-    /// I am.
+    /// The response to a ping.
     Pong,
     /// The reply to a request.
     Reply(u64, Reply),
 }
 
-/// What is asked.
+/// A request to a peer.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// A leader's items, or its heartbeat.
+    /// A leader's entries, or its heartbeat.
     Append(Append),
     /// A candidate asks for a vote.
     Vote(Candidacy),
     /// A node asks whether it would get a vote.
     PreVote(Candidacy),
-    /// A leader hands over.
+    /// A leadership transfer.
     Lead(Handover),
     /// A snapshot follows, in chunks.
     Snapshot(Offer),
-    /// Commands for the leader, encoded: it may be of an older firmware, and then says so.
+    /// Commands for the leader. Encoded separately, so that older firmware can reject them cleanly.
     Propose(Vec<u8>),
-    /// A leader tells a node that it does not vote any more.
+    /// Notifies a node that it is no longer a voter.
     Dismiss(Dismissal),
-    /// A leader asks how much room the receiver's disk has.
+    /// Queries the receiver's free disk space.
     Room,
 }
 
-/// Items from a leader.
+/// Raft's AppendEntries request.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Append {
-    /// The vote that made it leader.
+    /// The leader's vote.
     pub(crate) ballot: Ballot,
-    /// What is before the items.
+    /// The position before the first entry.
     pub(crate) previous: Option<Position>,
-    /// The items.
     pub(crate) items: Vec<Item>,
-    /// What is committed.
+    /// The leader's commit index.
     pub(crate) committed: Option<Position>,
-    /// How long ago a quorum last answered the leader; `None` if not yet in its term.
+    /// Time since a quorum last acknowledged the leader, or `None` if none has in this term.
     pub(crate) quorum_age: Option<Duration>,
     /// Whether the leader counts the receiver's vote. A voter with an empty log has lost it.
     pub(crate) is_voter: bool,
@@ -85,20 +83,20 @@ pub(crate) struct Append {
 pub(crate) struct Candidacy {
     /// The vote asked for.
     pub(crate) ballot: Ballot,
-    /// The candidate's last item.
+    /// The candidate's last entry.
     pub(crate) last: Option<Position>,
-    /// Whether the leader asked for it.
+    /// Whether a leadership transfer triggered the election.
     pub(crate) is_handover: bool,
 }
 
-/// A leader's request to take over from it.
+/// A leadership transfer request.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Handover {
     /// The leader's vote.
     pub(crate) ballot: Ballot,
-    /// Who shall lead.
+    /// The next leader.
     pub(crate) successor: NodeId,
-    /// What he must have.
+    /// The last entry that the successor must have.
     pub(crate) last: Option<Position>,
 }
 
@@ -113,21 +111,21 @@ pub(crate) struct Offer {
     pub(crate) is_voter: bool,
 }
 
-/// What makes a node stop voting and forget its log.
+/// A removal notice, which makes a node stop voting and delete its log.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(crate) struct Dismissal {
-    /// The committed item that removed it.
+    /// The committed entry that removed it.
     pub(crate) since: Position,
 }
 
-/// What is answered.
+/// The response to a request.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Reply {
     /// To an append.
     Appended(Appended),
-    /// To a candidate, or to one who would be.
+    /// To a vote or pre-vote request.
     Voted(Voted),
-    /// To a hand-over.
+    /// To a leadership transfer.
     Leading(Result<(), HandoverRefusal>),
     /// To a snapshot: the receiver's vote.
     Installed(Ballot),
@@ -135,68 +133,68 @@ pub(crate) enum Reply {
     Proposed(#[serde(with = "bramble_cluster::format::embedded")] Result<Vec<Outcome>, Refusal>),
     /// To a node that asks for votes without being a voter.
     NotAVoter(Dismissal),
-    /// The receiver takes no part in the consensus.
+    /// The receiver is not running Raft.
     Dormant,
     /// The receiver is a voter whose log is gone.
     LogLost,
-    /// The receiver does not take this from the sender, or its consensus has failed.
+    /// The receiver rejected the request, or its Raft instance has failed.
     Refused(String),
-    /// Done.
+    /// Success without a result.
     Done,
-    /// The bytes that the receiver's disk has left.
+    /// The receiver's free disk space in bytes.
     Room(u64),
 }
 
-/// How an append went.
+/// The result of an append.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Appended {
-    /// All items are durable.
+    /// All entries are durable.
     All,
-    /// The items up to a position are.
+    /// The entries up to this position are durable.
     UpTo(Option<Position>),
-    /// What is before the items is missing or different.
+    /// The previous entry is missing or different.
     Conflict,
-    /// A later vote was given.
+    /// The receiver has a higher vote.
     LaterVote(Ballot),
 }
 
 /// The answer to a candidate.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Voted {
-    /// The vote given by now.
+    /// The voter's current vote.
     pub(crate) ballot: Ballot,
     /// Whether it is for the candidate.
     pub(crate) is_granted: bool,
-    /// The voter's last item.
+    /// The voter's last entry.
     pub(crate) last: Option<Position>,
 }
 
-/// Why a node does not take over.
+/// Why a leadership transfer was rejected.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum HandoverRefusal {
     /// The votes differ: expected, found.
     VoteChanged(Ballot, Ballot),
-    /// Items are missing: expected, found.
+    /// Entries are missing: expected, found.
     ItemsMissing(Option<Position>, Option<Position>),
 }
 
-/// Why commands were not carried out here.
+/// Why a proposal failed on this node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Refusal {
-    /// Somebody else leads, perhaps he.
+    /// This node is not the leader. Includes a leader hint.
     NotLeader(Option<NodeId>),
     /// There is no quorum.
     NoQuorum {
-        /// Managers that answer, this one included.
+        /// The number of reachable managers, including this one.
         reachable: u32,
-        /// Managers there are.
+        /// The total number of managers.
         managers: u32,
-        /// Whether the commands may take effect once there is one again.
+        /// Whether the commands may take effect when the quorum returns.
         may_apply: bool,
     },
-    /// Leadership changed while they were under way.
+    /// Leadership changed while the proposal was in flight.
     Uncertain,
-    /// The consensus on this node has failed, or stops.
+    /// Raft has failed or is stopping on this node.
     Stopped(String),
     /// The leader's disk is full.
     DiskFull(NodeId),
@@ -209,12 +207,11 @@ pub(crate) struct Receiver<R>(FramedRead<R, LengthDelimitedCodec>);
 pub(crate) struct Sender<W>(FramedWrite<W, LengthDelimitedCodec>);
 
 impl<R: AsyncRead + Unpin> Receiver<R> {
-    /// Of a half.
     pub(crate) fn new(half: R) -> Self {
         Self(FramedRead::new(half, codec()))
     }
 
-    /// The next frame; `None` once the other side has hung up.
+    /// Returns the next frame, or `None` once the peer has disconnected.
     pub(crate) async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<Option<T>> {
         let Some(frame) = self.0.next().await.transpose()? else { return Ok(None) };
         decode(&frame).map(Some)
@@ -222,12 +219,10 @@ impl<R: AsyncRead + Unpin> Receiver<R> {
 }
 
 impl<W: AsyncWrite + Unpin> Sender<W> {
-    /// Of a half.
     pub(crate) fn new(half: W) -> Self {
         Self(FramedWrite::new(half, codec()))
     }
 
-    /// Sends a frame.
     pub(crate) async fn send<T: Serialize>(&mut self, message: &T) -> io::Result<()> {
         let bytes = postcard::to_allocvec(message)
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;

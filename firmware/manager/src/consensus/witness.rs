@@ -1,7 +1,7 @@
 //! Keeps leadership away from a witness, which serves no API.
 //!
-//! It must still be able to lead: a node that lacks entries of the lost leader cannot win an election.
-//! The witness then wins, replicates them and hands over. Raft's rules are unchanged.
+//! It must still be able to lead: a node that lacks entries of the lost leader cannot win an
+//! election. The witness then wins, replicates them and hands over. Raft's rules are unchanged.
 
 use std::{
     sync::Arc,
@@ -13,7 +13,8 @@ use bramble_cluster::NodeId;
 use super::{Consensus, Inner};
 
 /// How long after its last contact with a quorum a witness starts to campaign. The nodes get two
-/// attempts first. A longer election timeout would also extend the lease, and delay its vote for them.
+/// attempts first. A longer election timeout would also extend the lease, and delay its vote for
+/// them.
 const CAMPAIGN_DELAY: Duration = Duration::from_millis(1_400);
 /// The interval between attempts to hand over.
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(1);

@@ -1,5 +1,5 @@
-//! A consensus for tests, in memory: real commands applied to a real state, with a leadership that
-//! the test gives and takes.
+//! An in-memory consensus for tests. It applies real commands to a real state, and the test
+//! controls leadership.
 
 use std::{
     collections::BTreeSet,
@@ -31,13 +31,13 @@ pub(crate) struct InMemoryConsensus {
     state: watch::Sender<Arc<ClusterState>>,
     leadership: watch::Sender<Leadership>,
     log: Arc<Mutex<Vec<Entry>>>,
-    /// Whether proposals wait for ever, as without a quorum.
+    /// Whether proposals hang, as they do without a quorum.
     pub(crate) is_stuck: Arc<AtomicBool>,
     pub(crate) has_quorum: Arc<AtomicBool>,
 }
 
 impl InMemoryConsensus {
-    /// A cluster of `count` nodes, 1 to `count`, of which node 1 founded it and leads, alone.
+    /// A cluster of nodes 1 to `count`, with node 1 as leader and only voter.
     pub(crate) fn new(count: u128) -> Self {
         // A daemon builds this at startup. Built later, it would block a test past its heartbeats.
         bramble_cluster::format::Vocabulary::own();
@@ -66,7 +66,7 @@ impl InMemoryConsensus {
         cluster
     }
 
-    /// Node 1 leads in this term.
+    /// Makes node 1 the leader of `term`.
     pub(crate) fn lead(&self, term: u64) {
         self.leadership.send_modify(|leadership| {
             leadership.leader = Some(id(1));
@@ -78,7 +78,7 @@ impl InMemoryConsensus {
         });
     }
 
-    /// Node 1 leads no more; perhaps another is known to.
+    /// Deposes node 1, optionally naming a new leader.
     pub(crate) fn depose(&self, leader: Option<NodeId>) {
         self.leadership.send_modify(|leadership| {
             leadership.former_leader = leadership.leader;
@@ -87,14 +87,13 @@ impl InMemoryConsensus {
         });
     }
 
-    /// These nodes vote.
     pub(crate) fn set_voters(&self, voters: &[u128]) {
         self.leadership.send_modify(|leadership| {
             leadership.voters = voters.iter().copied().map(id).collect();
         });
     }
 
-    /// Applies commands as if they had been agreed on.
+    /// Applies commands as if they were committed.
     pub(crate) fn apply(&self, commands: Vec<Command>) -> Vec<Outcome> {
         apply(&self.state, &self.log, Entry { at: self.consensus.now(), commands })
     }
@@ -104,12 +103,11 @@ impl InMemoryConsensus {
         self.log.lock().expect("not poisoned").clone()
     }
 
-    /// What is true now.
     pub(crate) fn state(&self) -> Arc<ClusterState> {
         self.consensus.state()
     }
 
-    /// Waits until the state is as wanted.
+    /// Waits until the state satisfies `wanted`.
     pub(crate) async fn until(&self, what: &str, wanted: impl FnMut(&Arc<ClusterState>) -> bool) {
         let mut state = self.consensus.state.clone();
         let waiting = tokio::time::timeout(Duration::from_secs(5), state.wait_for(wanted));
@@ -122,7 +120,7 @@ pub(crate) fn id(number: u128) -> NodeId {
     NodeId::from_random(number)
 }
 
-/// A service of so many replicas of [`IMAGE`].
+/// A command that creates a replicated service of [`IMAGE`].
 pub(crate) fn service(number: u128, replicas: u32) -> Command {
     let image = ImageReference { name: "whoami".to_owned(), digest: Some(IMAGE) };
     let container = ContainerSpec { image, ..ContainerSpec::default() };
@@ -139,7 +137,6 @@ pub(crate) fn service(number: u128, replicas: u32) -> Command {
     Command::CreateService { id: ServiceId::from_random(number), spec: Box::new(spec) }
 }
 
-/// What node `number` says of itself.
 pub(crate) fn description(number: u128) -> NodeDescription {
     NodeDescription {
         hostname: format!("pi-{number}"),

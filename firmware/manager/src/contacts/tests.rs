@@ -1,4 +1,4 @@
-//! Who counts as heard of.
+//! Tests of liveness tracking.
 
 use super::*;
 
@@ -20,7 +20,7 @@ fn contact(contacts: &Contacts) -> Contact {
 }
 
 #[test]
-fn a_session_is_heard_of_until_it_ends() {
+fn a_node_is_connected_until_its_session_ends() {
     let contacts = contacts();
     let (entry, _replaced) = contacts.open(1, (NODE, 7), at(1_100)).expect("opens");
     entry.heard(at(1_300), Some(Vitals { cpu_permille: 5, ..Vitals::default() }));
@@ -38,7 +38,7 @@ fn a_session_is_heard_of_until_it_ends() {
 }
 
 #[test]
-fn heartbeats_wake_nobody_but_coming_leaving_and_going_do() {
+fn session_changes_wake_the_planner_but_heartbeats_do_not() {
     let contacts = contacts();
     let mut edges = contacts.edges();
     let (entry, _replaced) = contacts.open(1, (NODE, 7), at(1_100)).expect("opens");
@@ -72,27 +72,27 @@ fn the_same_daemon_on_a_new_connection_replaces_its_old_session() {
 }
 
 #[test]
-fn a_second_board_with_the_same_identity_is_told_so() {
+fn a_duplicate_identity_is_rejected() {
     let contacts = contacts();
     let (entry, mut replaced) = contacts.open(1, (NODE, 7), at(1_100)).expect("opens");
     let error = contacts.open(1, (NODE, 8), at(1_400)).expect_err("refused");
     assert!(error.to_string().contains("cloned"), "{error}");
     assert!(replaced.try_recv().is_err_and(|error| error == oneshot::error::TryRecvError::Empty));
-    // A board that came back after a power cut takes over once the old session is silent.
+    // A node that came back after a power cut takes over once the old session is silent.
     let (_new, _) = contacts.open(1, (NODE, 8), at(1_700)).expect("opens");
     drop(entry);
     assert!(contact(&contacts).is_connected);
 }
 
 #[test]
-fn a_restarted_daemon_is_let_in_at_once() {
+fn a_restarted_daemon_is_accepted_immediately() {
     let contacts = contacts();
     drop(contacts.open(1, (NODE, 7), at(1_100)).expect("opens"));
     contacts.open(1, (NODE, 8), at(1_110)).expect("opens");
 }
 
 #[test]
-fn a_new_leadership_begins_with_nobody() {
+fn a_new_term_starts_without_contacts() {
     let contacts = contacts();
     let (entry, mut replaced) = contacts.open(1, (NODE, 7), at(1_100)).expect("opens");
     contacts.begin(2, at(2_000), Some(NODE));
@@ -108,7 +108,7 @@ fn a_new_leadership_begins_with_nobody() {
 }
 
 #[test]
-fn a_node_that_finds_the_leader_before_its_loop_does_is_not_forgotten() {
+fn a_session_opened_before_the_leader_loop_starts_is_kept() {
     let contacts = contacts();
     let (_entry, _replaced) = contacts.open(2, (NODE, 7), at(2_000)).expect("opens");
     contacts.begin(2, at(2_010), None);

@@ -1,8 +1,7 @@
-//! Changes that nodes ask for, proposed together.
+//! Batches the nodes' changes into proposals.
 //!
-//! What comes while nothing is being proposed goes at once; what comes while something is goes
-//! with the next proposal. So a busy cluster writes few large entries, and an idle one waits for
-//! nothing.
+//! A change is proposed immediately unless a proposal is in flight, in which case it joins the next
+//! one. A busy cluster writes few large entries, and an idle one adds no latency.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -11,28 +10,28 @@ use tokio::{sync::mpsc, time::timeout};
 
 use crate::{consensus::COMMIT_TIMEOUT, consensus_handle::ConsensusHandle};
 
-/// Batches that are proposed together at most.
+/// Maximum batches per proposal.
 const TOGETHER: usize = 256;
 
-/// A proposal that is not answered by then counts as failed; nodes say their reports again.
+/// Proposal timeout. Nodes resend unacknowledged reports.
 const PROPOSAL: Duration = COMMIT_TIMEOUT;
 
 /// Changes that one node asks for.
 #[derive(Debug)]
 pub(crate) struct Batch {
     pub(crate) commands: Vec<Command>,
-    /// Whom to tell, and what, once a quorum has them.
+    /// The acknowledgement to send after the commit, and its channel.
     pub(crate) taken: Option<(mpsc::Sender<Taken>, Taken)>,
 }
 
-/// What a quorum has of what a node said, by the node's numbers.
+/// Acknowledges a committed message by the node's sequence number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Taken {
     Reports(u64),
     Images(u64),
 }
 
-/// Proposes what comes in.
+/// Proposes incoming batches.
 pub(super) async fn run(
     consensus: ConsensusHandle,
     mut batches: mpsc::Receiver<Batch>,
@@ -40,7 +39,7 @@ pub(super) async fn run(
     let mut together = Vec::new();
     loop {
         if batches.recv_many(&mut together, TOGETHER).await == 0 {
-            // The dispatcher holds a sender, so this is the end of the whole process.
+            // The dispatcher holds a sender, so the process must be exiting.
             std::future::pending::<()>().await;
         }
         let mut commands = Vec::new();
@@ -68,7 +67,7 @@ async fn propose(
                 tracing::debug!(%rejection, "node report rejected");
             }
             for (session, what) in taken {
-                // A session that is full or gone says it again.
+                // If the queue is full or closed, the node resends its report.
                 let _ = session.try_send(what);
             }
         }

@@ -1,13 +1,13 @@
-//! Secrets and configs on their way to a board: a few at a time, so that heartbeats do not wait long
-//! behind them on a slow link. Tasks wait for theirs.
+//! Sends secrets and configs a few at a time, so that they do not delay heartbeats on a slow link.
+//! Tasks wait until theirs arrive.
 
 use bramble_cluster::Assignment;
 
-/// Bytes in one message; a document that is larger goes alone.
+/// Maximum content bytes per message. A larger secret or config is sent alone.
 const MESSAGE_BYTES: usize = 1_024 * 1_024;
 
-/// Leaves out what is too much for one message beside what the board has been `told`; whether there is
-/// any.
+/// Removes from `new` the secrets and configs that are not in `told` and do not fit in one message.
+/// Returns whether any were removed.
 pub(super) fn hold_back(new: &mut Assignment, told: Option<&Assignment>) -> bool {
     let all = new.documents.len();
     let mut bytes = 0;
@@ -38,7 +38,7 @@ mod tests {
     }
 
     #[test]
-    fn all_documents_arrive_message_by_message() {
+    fn all_secrets_and_configs_arrive_over_several_messages() {
         let all = assignment(&[MESSAGE_BYTES - 10, 10, 10, 2 * MESSAGE_BYTES, 10]);
         let mut told: Option<Assignment> = None;
         let mut messages = Vec::new();

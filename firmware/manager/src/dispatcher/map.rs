@@ -1,4 +1,4 @@
-//! The map of the network, drawn once for all sessions.
+//! The network map, computed once for all sessions.
 
 use std::{convert::Infallible, sync::Arc};
 
@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use crate::consensus_handle::ConsensusHandle;
 
-/// The newest map, and the way to it from the one before.
+/// The latest map and its delta from the previous one.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Drawn {
     pub(super) map: Arc<NetworkMap>,
@@ -16,7 +16,7 @@ pub(crate) struct Drawn {
 }
 
 impl Drawn {
-    /// What to tell a node that was told `told` last, or nothing yet.
+    /// The delta for a node whose last map was `told`.
     pub(super) fn change_for(&self, told: Option<&Arc<NetworkMap>>) -> Arc<NetworkMapChange> {
         if told.is_some_and(|told| Some(told.generation) == self.change.from) {
             return Arc::clone(&self.change);
@@ -25,9 +25,9 @@ impl Drawn {
     }
 }
 
-/// Draws the map anew whenever somebody came, went or moved, while this node leads.
+/// Recomputes the map on relevant state changes while this node is the leader.
 pub(super) async fn draw(mut consensus: ConsensusHandle, maps: watch::Sender<Drawn>) -> Infallible {
-    // The state and the term that the map is true of.
+    // The state and term that the map reflects.
     let mut drawn = None;
     let mut retained = RetainedImages::default();
     loop {
@@ -48,7 +48,7 @@ pub(super) async fn draw(mut consensus: ConsensusHandle, maps: watch::Sender<Dra
         tokio::select! {
             Ok(()) = consensus.state.changed() => {}
             Ok(()) = consensus.leadership.changed() => {}
-            // The manager ends, and this with it.
+            // The manager is shutting down and will abort this task.
             else => std::future::pending::<()>().await,
         }
     }

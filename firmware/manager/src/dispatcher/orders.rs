@@ -1,4 +1,4 @@
-//! What one node was told to run, and what is news to it.
+//! Tracks the assignment sent to one node and computes deltas.
 
 use std::sync::Arc;
 
@@ -12,16 +12,16 @@ use super::documents;
 /// The assignments of one session.
 #[derive(Debug, Default)]
 pub(super) struct Orders {
-    /// What the node was told last.
+    /// The last assignment sent.
     told: Option<Assignment>,
-    /// The state that was looked at last.
+    /// The last state examined.
     state: Option<Arc<ClusterState>>,
-    /// Whether something was held back.
+    /// Whether secrets or configs remain to be sent.
     pub(super) is_behind: bool,
 }
 
 impl Orders {
-    /// What is new in the node's assignment, if anything is.
+    /// Returns the change to the node's assignment, if any.
     pub(super) fn news(
         &mut self,
         state: &Arc<ClusterState>,
@@ -43,16 +43,16 @@ impl Orders {
     }
 }
 
-/// Whether two assignments ask the same of the node. What the cluster believes of its tasks it has
-/// from the node itself, and who holds an image only matters until it was fetched.
+/// Whether two assignments require the same of the node. Task status is ignored because the node
+/// reported it, and image holders matter only until the image is fetched.
 pub(super) fn is_same_order(new: &Assignment, old: &Assignment) -> bool {
-    // What is no longer needed goes with the next order.
+    // Unused secrets and configs are dropped with the next change.
     let has_documents = new.documents.keys().all(|key| old.documents.contains_key(key));
     has_documents
         && new.pinned == old.pinned
         && new.tasks.len() == old.tasks.len()
         && new.tasks.iter().zip(&old.tasks).all(|(new, old)| {
-            // All are named: whoever adds one decides here whether it is an order.
+            // Exhaustive, so that adding a field forces a decision on whether to compare it.
             let AssignedTask {
                 id,
                 service: _,
@@ -64,7 +64,7 @@ pub(super) fn is_same_order(new: &Assignment, old: &Assignment) -> bool {
                 image_holders,
                 image,
                 is_withheld,
-                // Given with the node, and the same for as long as the task lives.
+                // Set at placement and constant for the task's lifetime.
                 attachments: _,
                 home_places: _,
                 registry_login,

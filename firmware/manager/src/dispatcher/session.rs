@@ -21,23 +21,23 @@ use tokio::{
 use super::{Batch, Caller, Context, Taken, managers, orders::Orders, peer};
 use crate::{admission::check_witness_host, consensus::outdated::refusals, contacts::OpenContact};
 
-/// A node says hello within this time of its connection.
+/// Timeout for a node's hello message.
 const HELLO: Duration = Duration::from_secs(2);
 
-/// While no leader is known, a node's question is held back for this long: an election usually
-/// ends before, and then the answer is the right one at once.
+/// How long to hold a hello while there is no leader. An election usually ends sooner, so the node
+/// gets the right response on its first attempt.
 const ELECTION: Duration = Duration::from_secs(1);
 
 /// A message that cannot be sent for this long ends the session.
 const SEND: Duration = Duration::from_secs(2);
 
-/// A session in which nothing came for this long is over; its node is down for long by then.
+/// Session idle timeout. The node is marked as down long before this.
 const SILENCE: Duration = Duration::from_secs(5);
 
 /// Acknowledgements that wait to be sent.
 const TAKEN: usize = 64;
 
-/// The session is over; `0` says why, for the log.
+/// The reason that a session ended, for logging.
 struct Over(String);
 
 /// One node's open session.
@@ -53,11 +53,11 @@ struct Session {
     taken_sender: mpsc::Sender<Taken>,
     orders: Orders,
     prefetches: OrderFeed,
-    /// The map that the node was told last.
+    /// The last map sent.
     map: Option<Arc<NetworkMap>>,
     managers: Vec<Peer>,
     is_leaving: bool,
-    /// What it says of itself and older boards would not understand yet.
+    /// The node's full description, deferred until older nodes support it.
     unsaid: Option<NodeDescription>,
     /// Its description with the gateways, which earlier releases cannot read.
     awaiting_ingress: Option<NodeDescription>,
@@ -121,7 +121,7 @@ where
     }
 }
 
-/// Lets a node in, or says where to go or why not.
+/// Accepts a session, or returns a redirect or rejection.
 async fn admit(
     context: &Context,
     node: NodeId,
@@ -159,7 +159,7 @@ async fn admit(
     Ok((contact, replaced, term))
 }
 
-/// What of the state a board's firmware has no word for. It is not told a part of the truth.
+/// A feature of the state that the node's firmware lacks. Such a node gets no partial state.
 fn unknown_to(state: &ClusterState, board: &NodeDescription) -> Option<Unknown> {
     let understands = &board.understands;
     if understands.is_empty() || understands == Vocabulary::own() {
@@ -168,19 +168,19 @@ fn unknown_to(state: &ClusterState, board: &NodeDescription) -> Option<Unknown> 
     understands.lacks(&snapshot::used(state))
 }
 
-/// Whether this node leads a live quorum. While nobody does, waits for a while.
+/// Whether this node is the leader of a live quorum. Waits briefly if there is no leader.
 async fn leads(context: &Context) -> bool {
     let mut leadership = context.consensus.leadership.clone();
     let decided = async {
         loop {
             let known = leadership.borrow_and_update().clone();
             match known.leader {
-                // Deposed without knowing it yet: the successor may be known any moment.
+                // Without a live quorum this node may be deposed, so wait for a successor.
                 _ if known.is_leader_here && context.consensus.live_quorum_age().is_some() => {
                     return true;
                 }
                 Some(leader) if leader != context.consensus.me => return false,
-                // A worker does not take part in elections, it knows only what it was told.
+                // A worker does not see elections, so waiting would not help.
                 None if known.voters.is_empty() => return false,
                 _ => {}
             }
@@ -245,7 +245,7 @@ impl Session {
         }
     }
 
-    /// What happens next. Cancel-safe, so that every arm may be first.
+    /// Waits for the next event. Every branch is cancel-safe.
     async fn next(&mut self) -> Event {
         let consensus = &mut self.context.consensus;
         tokio::select! {
@@ -266,11 +266,11 @@ impl Session {
         match message {
             NodeMessage::Heartbeat { number, vitals } => {
                 self.contact.heard(now, vitals);
-                // The answer vouches for the assignment that the node has: news go first.
+                // The response confirms the node's assignment, so send pending changes first.
                 if self.context.consensus.state.has_changed().unwrap_or(false) {
                     self.state_changed().await?;
                 }
-                // Without a live quorum the node is not to count on this leader.
+                // The node must not rely on a leader without a live quorum.
                 if let Some(quorum_age) = self.context.consensus.live_quorum_age() {
                     let answer = LeaderMessage::HeartbeatAnswer { number, now, quorum_age };
                     self.send(answer).await?;
@@ -335,7 +335,7 @@ impl Session {
         Err(over("this node is no longer the leader"))
     }
 
-    /// Hands the node what is new in its assignment, if anything is.
+    /// Sends any changes to the node's assignment.
     async fn assign(&mut self, state: &Arc<ClusterState>) -> Result<(), Over> {
         if let Some(orders) = self.prefetches.changed(state, self.node) {
             self.send(LeaderMessage::Prefetches(orders)).await?;
@@ -344,7 +344,7 @@ impl Session {
         self.send(LeaderMessage::Assignment(Box::new(change))).await
     }
 
-    /// Tells the node who is where by now. The first map of a leadership may be drawn later.
+    /// Sends network map changes. The term's first map may not exist yet.
     async fn tell_map(&mut self) -> Result<(), Over> {
         let drawn = self.context.maps.borrow_and_update().clone();
         if drawn.map.generation.term != self.term {
@@ -355,7 +355,7 @@ impl Session {
         self.send(LeaderMessage::NetworkMap(change)).await
     }
 
-    /// Tells a node that leaves when it may: said once.
+    /// Notifies a leaving node, once, when it may shut down.
     async fn let_leave(&mut self, state: &ClusterState) -> Result<(), Over> {
         if self.is_leaving && may_leave(state, self.node) {
             self.is_leaving = false;
@@ -397,7 +397,7 @@ impl Session {
             && let Command::DescribeNode { description, .. } = &mut command
             && description.tunnel_key.is_some()
         {
-            // An older board has no word for it; what else is said must not wait for its update.
+            // Older nodes lack this field. Commit the rest without waiting for their update.
             self.unsaid = Some(description.clone());
             description.tunnel_key = None;
         }
@@ -435,8 +435,8 @@ impl Session {
     }
 }
 
-/// Whether a node that leaves has nothing to wait for: whatever ran on it and can run elsewhere was
-/// withdrawn from it, which the planner does once a replacement runs; or no other node takes tasks.
+/// Whether a leaving node may shut down: either the planner has stopped all its movable tasks,
+/// which it does once their replacements run, or no other node accepts tasks.
 fn may_leave(state: &ClusterState, node: NodeId) -> bool {
     let takes_tasks = |other: &Node| {
         other.id != node
@@ -452,7 +452,7 @@ fn may_leave(state: &ClusterState, node: NodeId) -> bool {
         || !state.tasks_on(node).any(|task| is_replaceable(task))
 }
 
-/// Whether the state says already that the node holds these images by these names.
+/// Whether the state already lists exactly these images and names for the node.
 fn holds_exactly(state: &ClusterState, node: NodeId, images: &[Image]) -> bool {
     let held = state.images().values().filter(|image| image.holders.contains(&node)).count();
     let is_known = |image: &Image| {

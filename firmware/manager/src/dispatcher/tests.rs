@@ -1,4 +1,4 @@
-//! The dispatcher and its sessions, against nodes that the tests play by hand.
+//! Tests of the dispatcher and its sessions with scripted nodes.
 
 mod descriptions;
 use std::{sync::atomic::Ordering, time::Duration};
@@ -18,10 +18,10 @@ use crate::{
     leader::Leader,
 };
 
-/// Nothing here takes this long unless it is broken.
+/// A generous timeout for any step.
 const SOON: Duration = Duration::from_secs(5);
 
-/// A leader's board: its dispatcher and its loop.
+/// The leader's dispatcher and planning loop.
 struct Board {
     cluster: InMemoryConsensus,
     contacts: Contacts,
@@ -40,7 +40,7 @@ impl Drop for Board {
 struct Node {
     sender: Sender<NodeMessage>,
     receiver: Receiver<LeaderMessage>,
-    /// What it should run, by all that the leader said.
+    /// The assignment accumulated from the leader's deltas.
     told: Assignment,
 }
 
@@ -73,7 +73,7 @@ impl Board {
         node
     }
 
-    /// Node `number` opens a session; its first assignment was received.
+    /// Opens a session for node `number` and receives its first assignment.
     async fn session(&self, number: u128) -> Node {
         let mut node = self.call(number, number, description(number)).await;
         let welcome = node.receive().await;
@@ -99,7 +99,7 @@ impl Node {
         self.receive_or_end().await.expect("the session is open")
     }
 
-    /// What comes next, maps of the network aside: those come whenever somebody moved.
+    /// Returns the next message, skipping network maps, which can arrive at any time.
     async fn receive_or_end(&mut self) -> Option<LeaderMessage> {
         loop {
             let next = timeout(SOON, self.receiver.receive()).await.expect("in time");
@@ -110,7 +110,7 @@ impl Node {
         }
     }
 
-    /// The map of the network once it holds so many tasks, by all that the leader said.
+    /// Applies network map deltas until the map has this many tasks.
     async fn map_with(&mut self, tasks: usize) -> NetworkMap {
         let mut map = NetworkMap::default();
         while map.tasks.len() != tasks {
@@ -122,7 +122,7 @@ impl Node {
         map
     }
 
-    /// The next assignment with at least so many tasks.
+    /// Waits for an assignment with at least `count` tasks.
     async fn tasks(&mut self, count: usize) -> Vec<TaskId> {
         loop {
             if let LeaderMessage::Assignment(change) = self.receive().await {
@@ -134,7 +134,7 @@ impl Node {
         }
     }
 
-    /// The tasks that there are with a change.
+    /// Applies a delta and returns the assigned tasks.
     fn assigned(&mut self, change: AssignmentChange) -> Vec<TaskId> {
         self.told = self.told.changed(change).expect("it goes on from what was said before");
         self.told.tasks.iter().map(|task| task.id).collect()
@@ -171,7 +171,7 @@ async fn a_service_becomes_an_assignment_and_reports_become_its_state() {
 }
 
 #[tokio::test]
-async fn a_report_said_twice_counts_once() {
+async fn a_duplicate_report_is_idempotent() {
     let board = board(1);
     let mut node = board.session(1).await;
     board.cluster.apply(vec![service(1, 1)]);
@@ -189,9 +189,9 @@ async fn a_report_said_twice_counts_once() {
     assert_eq!((task.status.state, task.version), (TaskState::Running, changes));
 }
 
-/// Workers hold no log, yet have to answer names and forward connections.
+/// Workers have no log but must serve DNS and forward connections.
 #[tokio::test]
-async fn every_node_hears_who_is_where() {
+async fn every_node_receives_the_network_map() {
     let board = board(2);
     let (mut first, mut second) = (board.session(1).await, board.session(2).await);
     board.cluster.apply(vec![service(1, 2)]);
@@ -209,7 +209,7 @@ async fn every_node_hears_who_is_where() {
 }
 
 #[tokio::test]
-async fn a_nodes_own_reports_do_not_come_back_as_orders() {
+async fn a_nodes_own_reports_cause_no_new_assignment() {
     let board = board(1);
     let mut node = board.session(1).await;
     board.cluster.apply(vec![service(1, 2)]);
@@ -222,15 +222,15 @@ async fn a_nodes_own_reports_do_not_come_back_as_orders() {
     assert!(matches!(answer, LeaderMessage::HeartbeatAnswer { number: 1, .. }), "{answer:?}");
 }
 
-/// The answer vouches for the assignment that the node has: it may start what that names, and what
-/// is withheld from it by now may run elsewhere.
+/// The response confirms the node's assignment and lets it start those tasks. A task that has since
+/// been withheld may already run elsewhere.
 #[tokio::test]
-async fn a_node_has_all_news_before_its_heartbeat_is_answered() {
+async fn assignment_changes_precede_the_heartbeat_response() {
     let board = board(1);
     let mut node = board.session(1).await;
     board.cluster.apply(vec![service(1, 20)]);
     let ids = node.tasks(20).await;
-    // Nobody plans any more: each change is one assignment.
+    // Stop the planner, so that each change produces one assignment.
     board.running[1].abort();
     for (number, id) in (1..).zip(ids) {
         node.send(NodeMessage::Heartbeat { number, vitals: None }).await;
@@ -242,9 +242,9 @@ async fn a_node_has_all_news_before_its_heartbeat_is_answered() {
     }
 }
 
-/// A node that counted as down is told nothing else when it is ready again, and would wait for ever.
+/// Nothing else changes for a node that recovers from being down, so it would wait forever.
 #[tokio::test]
-async fn a_node_is_told_when_a_task_is_withheld_no_longer() {
+async fn releasing_a_withheld_task_changes_the_assignment() {
     let board = board(1);
     let mut node = board.session(1).await;
     board.cluster.apply(vec![service(1, 1)]);
@@ -285,7 +285,7 @@ async fn reports_that_come_while_the_log_is_busy_share_an_entry() {
 }
 
 #[tokio::test]
-async fn a_board_that_does_not_lead_shows_the_way() {
+async fn a_follower_redirects_to_the_leader() {
     let board = board(2);
     board.cluster.set_voters(&[1, 2]);
     board.cluster.depose(Some(id(2)));
@@ -299,7 +299,7 @@ async fn a_board_that_does_not_lead_shows_the_way() {
 }
 
 #[tokio::test]
-async fn a_board_without_a_log_says_what_it_heard() {
+async fn a_worker_redirects_from_its_directory() {
     let board = board(1);
     board.cluster.set_voters(&[]);
     board.cluster.depose(None);
@@ -311,7 +311,7 @@ async fn a_board_without_a_log_says_what_it_heard() {
 }
 
 #[tokio::test]
-async fn a_question_during_an_election_is_answered_by_its_outcome() {
+async fn a_hello_during_an_election_waits_for_the_result() {
     let board = board(1);
     board.cluster.depose(None);
     let mut node = board.call(1, 1, description(1)).await;
@@ -356,7 +356,7 @@ async fn a_leader_without_a_quorum_neither_answers_nor_acknowledges() {
 }
 
 #[tokio::test]
-async fn a_stranger_and_a_removed_node_are_refused() {
+async fn unknown_and_removed_nodes_are_rejected() {
     let board = board(2);
     let mut node = board.session(2).await;
     let mut stranger = board.call(9, 9, description(9)).await;
@@ -387,7 +387,7 @@ async fn two_boards_with_one_identity_are_told_apart() {
     assert!(reason.contains("cloned"), "{reason}");
 }
 
-/// Plays a board on which everything runs at once; says when it may leave.
+/// Simulates a node whose tasks start immediately. Returns when it may leave.
 async fn run_everything(mut node: Node, mut leave: tokio::sync::oneshot::Receiver<()>) {
     let (mut sequence, mut is_asked) = (0, false);
     loop {
@@ -412,7 +412,7 @@ async fn run_everything(mut node: Node, mut leave: tokio::sync::oneshot::Receive
 }
 
 #[tokio::test]
-async fn a_board_may_leave_once_its_tasks_run_elsewhere() {
+async fn a_node_may_leave_once_its_tasks_run_elsewhere() {
     let board = board(2);
     let (_stay, staying) = tokio::sync::oneshot::channel();
     let (leave, leaving) = tokio::sync::oneshot::channel();
@@ -435,7 +435,7 @@ async fn a_board_may_leave_once_its_tasks_run_elsewhere() {
 }
 
 #[tokio::test]
-async fn a_board_that_nobody_could_replace_may_leave_at_once() {
+async fn the_only_node_may_leave_immediately() {
     let board = board(1);
     let (leave, leaving) = tokio::sync::oneshot::channel();
     let only = tokio::spawn(run_everything(board.session(1).await, leaving));
@@ -447,7 +447,7 @@ async fn a_board_that_nobody_could_replace_may_leave_at_once() {
 }
 
 #[tokio::test]
-async fn the_managers_are_told_when_they_change() {
+async fn manager_changes_are_sent_to_nodes() {
     let board = board(2);
     let mut node = board.session(2).await;
     board.cluster.set_voters(&[1, 2]);
@@ -460,7 +460,7 @@ async fn the_managers_are_told_when_they_change() {
 }
 
 #[tokio::test]
-async fn a_connection_that_says_nothing_sensible_is_dropped() {
+async fn a_connection_without_a_hello_is_dropped() {
     let board = board(1);
     let (near, far) = tokio::io::duplex(1024);
     assert!(board.callers.send(Caller { node: id(1), stream: far }).await.is_ok());

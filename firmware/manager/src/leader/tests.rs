@@ -52,7 +52,7 @@ async fn a_node_that_is_heard_of_is_ready_and_one_that_falls_silent_is_down_in_t
 }
 
 #[tokio::test]
-async fn an_idle_leader_writes_nothing_however_many_heartbeats_come() {
+async fn an_idle_leader_writes_nothing_for_heartbeats() {
     let cluster = InMemoryConsensus::new(2);
     let (contacts, _running) = lead(&cluster);
     until_leading(&contacts, 1).await;
@@ -89,7 +89,7 @@ async fn a_node_that_does_not_lead_plans_nothing() {
 }
 
 #[tokio::test]
-async fn a_proposal_that_is_never_answered_ends_with_the_leadership() {
+async fn a_hanging_proposal_is_abandoned_when_leadership_ends() {
     let cluster = InMemoryConsensus::new(1);
     cluster.is_stuck.store(true, Ordering::SeqCst);
     let (contacts, _running) = lead(&cluster);

@@ -8,7 +8,7 @@ use bramble_cluster::{
 use super::*;
 use crate::consensus::ConsensusConfig;
 
-/// The consensus of a board that nobody else is there for.
+/// Starts a node without reachable peers.
 async fn start(folder: &std::path::Path) -> Consensus {
     let config = ConsensusConfig {
         node: NodeId::from_random(1),
@@ -79,13 +79,13 @@ async fn a_locked_log_waits_for_its_key_and_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_power_cut_while_the_log_is_sealed_anew_changes_nothing() {
+async fn a_power_cut_during_reencryption_changes_nothing() {
     let folder = tempfile::tempdir().expect("a folder");
     let consensus = start(folder.path()).await;
     consensus.found(vec![founding()]).await.expect("founded");
     consensus.shutdown().await;
     drop(consensus);
-    // Half of a copy, and its lock, which nobody needs.
+    // A partial copy with its autolock file.
     let anew = folder.path().join("consensus.anew");
     std::fs::create_dir_all(anew.join("log")).expect("a folder");
     std::fs::write(anew.join("lock"), b"half").expect("a file");

@@ -1,4 +1,4 @@
-//! What the log holds, in memory: every item's position and place, and the newest items whole.
+//! The log's in-memory index of all entries, and a cache of the newest ones.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -19,32 +19,29 @@ use crate::consensus::{
     types::{Item, Position},
 };
 
-/// The newest items are kept in memory, up to this many; replication reads those.
+/// Maximum cached entries. Replication mostly reads the newest.
 const CACHE_ITEMS: u64 = 128;
-/// And up to this many bytes, as they are written.
+/// Maximum encoded size of the cached entries.
 const CACHE_BYTES: usize = 512 * 1024;
 
-/// The log's items and what else it remembers. The same methods serve the running log and its
-/// replay at start-up.
+/// The log's entries and metadata. Normal operation and startup replay use the same methods.
 #[derive(Debug)]
 pub(crate) struct Contents {
-    /// Vote and ends.
     pub(crate) summary: Summary,
-    /// The last item known to be committed.
+    /// The last entry known to be committed.
     pub(crate) committed: Option<Position>,
-    /// Bytes that can still be written if the disk takes no more; the writer knows.
+    /// Bytes that can still be written on a full disk. Set by the writer.
     pub(crate) room: u64,
     /// The index of the first of `slots`.
     first: u64,
     slots: VecDeque<Slot>,
-    /// The index from which on items are cached.
+    /// The index of the first cached entry.
     first_cached: u64,
     cached_bytes: usize,
     total_bytes: usize,
     tickets: u64,
     segments: BTreeMap<u64, Extent>,
-    /// Items up to here are missing, because their segments were removed: a purge that says so
-    /// must follow.
+    /// Entries up to here were in removed segments. A matching purge record must follow.
     missing_to: Option<Position>,
 }
 
@@ -63,25 +60,25 @@ struct Extent {
     last_index: Option<u64>,
 }
 
-/// Names an item that waits to be written. Positions do not: a truncated one is used again.
+/// Identifies an unwritten entry. A position would not, because truncation reuses it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Ticket {
     index: u64,
     ticket: u64,
 }
 
-/// Where an item is on the disk.
+/// Where an entry is on the disk.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Place {
     /// The segment.
     pub(crate) segment: u64,
-    /// Where its frame begins.
+    /// The frame's offset in the segment.
     pub(crate) frame: u64,
-    /// Where in the frame's body it begins.
+    /// The entry's offset in the frame's body.
     pub(crate) at: usize,
 }
 
-/// An item, or where to find it.
+/// An entry, or where to find it.
 #[derive(Debug)]
 pub(crate) enum Stored {
     /// In memory.
@@ -91,7 +88,7 @@ pub(crate) enum Stored {
 }
 
 impl Contents {
-    /// Of a log that begins with a segment that says `summary`.
+    /// Starts from the first segment and its opening summary.
     pub(crate) fn new(summary: Summary, segment: &Segment) -> Self {
         let first = summary.last.map_or(0, |last| last.index + 1);
         let mut contents = Self {
@@ -111,7 +108,7 @@ impl Contents {
         contents
     }
 
-    /// Adds a segment that is written from now on.
+    /// Adds the new active segment.
     pub(crate) fn add_segment(&mut self, segment: &Segment) {
         let extent = Extent { file: Arc::clone(&segment.file), last_index: None };
         self.segments.insert(segment.number, extent);
@@ -122,12 +119,12 @@ impl Contents {
         self.segments.keys().copied().collect()
     }
 
-    /// Whether every item between the ends is there.
+    /// Whether all unpurged entries are present.
     pub(crate) fn is_whole(&self) -> bool {
         self.missing_to <= self.summary.purged
     }
 
-    /// Whether this very item is in the log and on the disk.
+    /// Whether exactly this entry is durable.
     pub(crate) fn has_flushed(&self, position: Position) -> bool {
         let offset = position.index.checked_sub(self.first).and_then(|it| usize::try_from(it).ok());
         let slot = offset.and_then(|offset| self.slots.get(offset));
@@ -135,12 +132,12 @@ impl Contents {
             || self.summary.purged == Some(position)
     }
 
-    /// Bytes of the items.
+    /// Total encoded size of the entries.
     pub(crate) fn live_bytes(&self) -> usize {
         self.total_bytes
     }
 
-    /// Adds an item at the end.
+    /// Adds an entry at the end.
     pub(crate) fn append(&mut self, item: Item, bytes: usize) -> io::Result<Ticket> {
         let position = item.position;
         let expected = self.first + self.slots.len() as u64;
@@ -166,7 +163,7 @@ impl Contents {
         Ok(Ticket { index: position.index, ticket })
     }
 
-    /// Drops the items after a position.
+    /// Drops the entries after a position.
     pub(crate) fn truncate_after(&mut self, position: Option<Position>) {
         let kept = position.map_or(0, |position| position.index + 1);
         while self.slots.back().is_some_and(|slot| slot.position.index >= kept) {
@@ -182,7 +179,7 @@ impl Contents {
         self.summary.last = self.slots.back().map(|slot| slot.position).or(position);
     }
 
-    /// Drops the items up to a position.
+    /// Drops the entries up to a position.
     pub(crate) fn purge(&mut self, position: Position) {
         while self.slots.front().is_some_and(|slot| slot.position.index <= position.index) {
             if let Some(slot) = self.slots.pop_front() {
@@ -198,7 +195,7 @@ impl Contents {
         self.summary.last = self.summary.last.max(Some(position));
     }
 
-    /// Notes where items were written.
+    /// Records where entries were written.
     pub(crate) fn written(&mut self, segment: u64, frame: u64, items: &[(usize, Ticket)]) {
         for (at, ticket) in items {
             let Some(offset) = ticket.index.checked_sub(self.first) else { continue };
@@ -215,8 +212,8 @@ impl Contents {
         self.shrink_cache();
     }
 
-    /// The oldest segments whose items are all purged, but never the newest; they are forgotten.
-    /// `purged` is what the disk says; what is true in memory may not be written yet.
+    /// Removes and returns the oldest fully purged segments, but never the newest. `purged` must be
+    /// the durable position, which may lag the one in memory.
     pub(crate) fn take_obsolete_segments(&mut self, purged: Option<Position>) -> Vec<u64> {
         let Some(purged) = purged else { return Vec::new() };
         let mut obsolete = Vec::new();
@@ -242,7 +239,7 @@ impl Contents {
                 .is_some_and(|oldest| oldest.last_index.is_none_or(|last| last <= purged.index))
     }
 
-    /// The items of a range, up to an amount of bytes, at least one.
+    /// The entries in `range`, up to `most_bytes` but at least one.
     pub(crate) fn stored(&self, range: Range<u64>, most_bytes: usize) -> Vec<Stored> {
         let skipped = usize::try_from(range.start.saturating_sub(self.first));
         let mut bytes = 0_usize;
@@ -285,7 +282,7 @@ impl Contents {
     }
 }
 
-/// Adds what a segment says to what those before it said; `None` if it does not continue them.
+/// Replays a segment on top of the previous ones. Returns `None` if it does not continue them.
 pub(crate) fn replay(before: Option<Contents>, scan: &Scan) -> Option<Contents> {
     let mut frames = scan.frames();
     let (_, opening) = frames.next()?;
@@ -322,7 +319,7 @@ pub(crate) fn replay(before: Option<Contents>, scan: &Scan) -> Option<Contents> 
     Some(contents)
 }
 
-/// Reads the items that are not in memory, checking each frame again.
+/// Reads the entries that are not in memory, checking each frame again.
 pub(crate) fn fetch(stored: Vec<Stored>, key: &DiskKey) -> io::Result<Vec<Item>> {
     let mut frame: Option<(u64, u64, Vec<u8>)> = None;
     let mut items = Vec::with_capacity(stored.len());

@@ -1,14 +1,13 @@
-//! The bytes of the log: changes, gathered into frames.
+//! The log's on-disk format: changes grouped into frames.
 //!
 //! ```text
 //! frame   = length: u32, checksum: u32, sealed body     (little endian)
 //! body    = version: u8 (1), change, change, ...        (postcard, back to back)
 //! ```
-//! The body is sealed by the node's own key: the cluster's secrets are in it.
-//! One frame is one write and one flush: the changes in it become durable together or not at all.
-//! The checksum covers the segment's number, the frame's offset and length, and the body, so that
-//! bytes that were meant for another place are never taken for a frame. A length of zero is what
-//! pre-allocated space reads as.
+//! The body contains the cluster's secrets, so it is encrypted with the node's key. A frame is one
+//! write and one flush, and its changes become durable atomically. The checksum covers the segment
+//! number, offset, length and body, which detects misdirected writes. Preallocated space reads as a
+//! length of zero.
 
 use std::ops::Range;
 
@@ -20,41 +19,40 @@ use crate::consensus::types::{Ballot, Item, Position};
 
 /// Bytes before a frame's body.
 pub(crate) const HEAD_BYTES: usize = 8;
-/// Most bytes in a frame's body. Larger writes are refused before they reach the log.
+/// Maximum size of a frame's body. Larger writes are rejected before they reach the log.
 pub(crate) const BODY_BYTES: usize = 64 * 1024 * 1024;
-/// The version that this code writes. What grows is in the items, and needs no other.
+/// The frame format version. Entries can gain fields without changing it.
 const VERSION: u8 = 1;
 
 /// One change of the log. Variants are only ever appended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Change {
-    /// The first change of every segment: what was true when it was begun.
+    /// The first change of every segment: the log's state at that point.
     Opened(Summary),
     /// A vote was given.
     Voted(Ballot),
-    /// An item was appended.
+    /// An entry was appended.
     Appended(Item),
-    /// The items after a position were dropped (all of them, if `None`).
+    /// The entries after a position were dropped (all of them, if `None`).
     Truncated(Option<Position>),
-    /// The items up to a position are in a snapshot and were dropped.
+    /// The entries up to a position are in a snapshot and were dropped.
     Purged(Position),
-    /// The items up to a position are known to be committed. Written along with other changes,
-    /// never for its own sake.
+    /// The entries up to a position are committed. Only written together with other changes.
     Committed(Position),
 }
 
-/// All that is remembered besides the items themselves.
+/// The log's metadata.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Summary {
-    /// Whose log this is; a log is of no use to another node.
+    /// The node that owns the log. No other node can use it.
     pub(crate) owner: NodeId,
     /// How often the log was emptied because its node ceased to be a voter.
     pub(crate) era: u64,
     /// The last vote given.
     pub(crate) vote: Option<Ballot>,
-    /// The last item that was dropped because a snapshot has it.
+    /// The last entry that was dropped because a snapshot has it.
     pub(crate) purged: Option<Position>,
-    /// The last item, dropped ones included.
+    /// The last entry, dropped ones included.
     pub(crate) last: Option<Position>,
 }
 
@@ -65,12 +63,12 @@ pub(crate) struct Body {
 }
 
 impl Body {
-    /// What was in the body of a frame.
+    /// Wraps the decrypted body of a frame.
     pub(crate) fn of_frame(bytes: Vec<u8>) -> Self {
         Self { bytes }
     }
 
-    /// Adds encoded changes and says where in the body they begin.
+    /// Appends encoded changes and returns their offset in the body.
     pub(crate) fn push(&mut self, encoded: &[u8]) -> usize {
         if self.bytes.is_empty() {
             self.bytes.push(VERSION);
@@ -80,17 +78,16 @@ impl Body {
         at
     }
 
-    /// How long it is so far, sealed.
+    /// The length after encryption.
     pub(crate) fn len(&self) -> usize {
         self.bytes.len() + SEAL_BYTES
     }
 
-    /// Whether nothing was added.
     pub(crate) fn is_empty(&self) -> bool {
         self.bytes.is_empty()
     }
 
-    /// The whole frame, for one place in one segment.
+    /// Encrypts and frames the body for a given segment and offset.
     pub(crate) fn into_frame(self, key: &DiskKey, segment: u64, offset: u64) -> Vec<u8> {
         let body = key.seal(&place(segment, offset), &self.bytes);
         let length = u32::try_from(body.len()).unwrap_or(u32::MAX);
@@ -102,17 +99,16 @@ impl Body {
     }
 }
 
-/// The bytes of one change.
 pub(crate) fn encode(change: &Change) -> Result<Vec<u8>, postcard::Error> {
     postcard::to_allocvec(change)
 }
 
-/// What is in the sealed body of a frame; `None` if another key sealed it.
+/// Decrypts a frame's body. Returns `None` if the key is wrong.
 pub(crate) fn open(key: &DiskKey, sealed: &[u8], segment: u64, offset: u64) -> Option<Vec<u8>> {
     key.open(&place(segment, offset), sealed)
 }
 
-/// The sealed body of the frame at `offset` of a segment's bytes, if there is a sound one.
+/// The encrypted body of the frame at `offset`, if that frame is valid.
 pub(crate) fn frame_at(bytes: &[u8], segment: u64, offset: usize) -> Option<&[u8]> {
     let head: &[u8; HEAD_BYTES] = bytes.get(offset..offset + HEAD_BYTES)?.try_into().ok()?;
     let length = u32::from_le_bytes([head[0], head[1], head[2], head[3]]) as usize;
@@ -123,14 +119,14 @@ pub(crate) fn frame_at(bytes: &[u8], segment: u64, offset: usize) -> Option<&[u8
     is_sound(head, body, segment, offset as u64).then_some(body)
 }
 
-/// Whether a frame's head fits its body and its place.
+/// Whether the header's checksum matches the body and location.
 pub(crate) fn is_sound(head: &[u8; HEAD_BYTES], body: &[u8], segment: u64, offset: u64) -> bool {
     let expected = u32::from_le_bytes([head[4], head[5], head[6], head[7]]);
     checksum(segment, offset, body) == expected
 }
 
-/// The changes of a sound body, each with where in the body it is; `None` if they cannot be
-/// read: since the checksum fits, a newer firmware wrote them.
+/// Decodes a valid body into changes and their byte ranges. The checksum has matched, so `None`
+/// means that newer firmware wrote it.
 pub(crate) fn changes(body: &[u8]) -> Option<Vec<(Range<usize>, Change)>> {
     let mut rest = body.strip_prefix(&[VERSION])?;
     let mut found = Vec::new();

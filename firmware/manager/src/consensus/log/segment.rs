@@ -33,27 +33,26 @@ const UNFINISHED_SUFFIX: &str = "new";
 /// A segment that can be written.
 #[derive(Debug)]
 pub(crate) struct Segment {
-    /// Its place in the order of segments; also its name.
+    /// The sequence number, which is also the file name.
     pub(crate) number: u64,
-    /// The file. Shared with readers, who may outlive the segment.
+    /// Shared with readers, which may outlive the segment.
     pub(crate) file: Arc<File>,
-    /// What its frames are sealed by.
+    /// Encrypts the frames.
     pub(crate) key: DiskKey,
     path: PathBuf,
     end: u64,
     allocated: u64,
 }
 
-/// A segment as it was found.
+/// The result of scanning a segment.
 #[derive(Debug)]
 pub(crate) struct Scan {
-    /// The file, and where its frames begin. Their changes take several times as much memory.
+    /// The raw file and its frame offsets. Decoded changes would take several times the memory.
     bytes: Vec<u8>,
     offsets: Vec<usize>,
-    /// How many bytes after the last sound frame are not zero: the remains of a write that was
-    /// never acknowledged.
+    /// Nonzero bytes after the last valid frame, left by an unacknowledged write.
     pub(crate) torn_bytes: u64,
-    /// The segment, ready to be written after its last sound frame.
+    /// The segment, positioned after its last valid frame.
     pub(crate) segment: Segment,
 }
 
@@ -71,8 +70,7 @@ impl Scan {
 }
 
 impl Segment {
-    /// Makes a segment whose first frame is `body`, in the log's reserve if the disk is full. It
-    /// appears whole or not at all.
+    /// Atomically creates a segment whose first frame is `body`. Uses the reserve on a full disk.
     pub(crate) fn create(
         folder: &Path,
         number: u64,
@@ -118,9 +116,8 @@ impl Segment {
         Ok(segment)
     }
 
-    /// Reads a segment and finds its end. A frame that is not sound ends it, unless a sound one
-    /// follows: frames are written one at a time, each after the flush of the one before, so only
-    /// the last may be torn, and anything else is damage.
+    /// Scans a segment up to its first invalid frame. Each frame is flushed before the next is
+    /// written, so only the last can be torn. A valid frame after an invalid one means corruption.
     pub(crate) fn open(folder: &Path, number: u64, key: &DiskKey) -> Result<Scan, LogError> {
         let path = path_of(folder, number, SUFFIX);
         let failed = |action| {
@@ -155,7 +152,7 @@ impl Segment {
         Ok(Scan { bytes, offsets, torn_bytes, segment })
     }
 
-    /// Makes room for a frame of this many bytes, unless the segment or the disk is full.
+    /// Allocates space for a frame. Returns `false` if the segment or the disk is full.
     pub(crate) fn make_room_for(&mut self, bytes: usize) -> Result<bool, LogError> {
         if self.end + bytes as u64 > SEGMENT_BYTES {
             return Ok(false);
@@ -171,7 +168,7 @@ impl Segment {
         self.allocated - self.end
     }
 
-    /// Writes a frame and says where. Not durable before [`Self::flush`].
+    /// Writes a frame and returns its offset. Not durable until [`Self::flush`].
     pub(crate) fn append(&mut self, body: Body) -> Result<u64, LogError> {
         let offset = self.end;
         let frame = body.into_frame(&self.key, self.number, offset);
@@ -182,18 +179,17 @@ impl Segment {
         Ok(offset)
     }
 
-    /// Returns once all that was written is on the disk.
+    /// Makes all written frames durable.
     pub(crate) fn flush(&self) -> Result<(), LogError> {
         self.file.sync_data().map_err(|source| self.failed("flush", source))
     }
 
-    /// Overwrites what follows the last sound frame with zeros.
+    /// Zeroes everything after the last valid frame.
     pub(crate) fn cut(&self) -> Result<(), LogError> {
         self.zero(self.end, self.allocated)?;
         self.flush()
     }
 
-    /// Removes the file.
     pub(crate) fn remove(folder: &Path, number: u64) -> Result<(), LogError> {
         let path = path_of(folder, number, SUFFIX);
         fs::remove_file(&path).map_err(|source| LogError::File { action: "remove", path, source })
@@ -225,14 +221,14 @@ impl Segment {
     }
 }
 
-/// Copies the segments of a folder to another one, sealed by another key. Every frame stays where it is.
+/// Copies all segments to another directory under a new key, preserving frame offsets.
 pub(crate) fn seal_anew(
     from: &Path,
     to: &Path,
     (old, new): (&DiskKey, &DiskKey),
 ) -> Result<(), LogError> {
     for number in list(from)? {
-        // What is damaged is said, and not copied.
+        // Report corruption instead of copying it.
         drop(Segment::open(from, number, old)?);
         let path = path_of(from, number, SUFFIX);
         let failed = |source| LogError::File { action: "read", path: path.clone(), source };
@@ -260,7 +256,7 @@ fn write_whole(path: &Path, bytes: &[u8]) -> Result<(), LogError> {
     })
 }
 
-/// The numbers of the segments in a folder, in order. Unfinished ones are removed.
+/// The numbers of the segments in a directory, in order. Unfinished ones are removed.
 pub(crate) fn list(folder: &Path) -> Result<Vec<u64>, LogError> {
     let failed = |source| LogError::File { action: "list", path: folder.to_owned(), source };
     let mut numbers = Vec::new();
@@ -287,12 +283,11 @@ pub(crate) fn list(folder: &Path) -> Result<Vec<u64>, LogError> {
     Ok(numbers)
 }
 
-/// The path of a segment.
 pub(crate) fn path(folder: &Path, number: u64) -> PathBuf {
     path_of(folder, number, SUFFIX)
 }
 
-/// Makes the names in a folder durable.
+/// Makes a directory's entries durable.
 pub(crate) fn sync_folder(folder: &Path) -> Result<(), LogError> {
     bramble_durable::sync_directory(folder).map_err(|source| LogError::File {
         action: "flush",

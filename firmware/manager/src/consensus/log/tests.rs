@@ -72,7 +72,7 @@ fn only_the_outcome_of_an_election_already_voted_in_waits_for_the_next_flush() {
 }
 
 #[test]
-fn what_was_written_is_found_again() {
+fn writes_survive_a_reopen() {
     let folder = TempDir::new().expect("a folder");
     let ballot = Ballot { term: 3, candidate: NODE, is_won: true };
     run(async {
@@ -99,7 +99,7 @@ fn what_was_written_is_found_again() {
 }
 
 #[test]
-fn an_idle_log_and_one_that_only_notes_what_is_committed_writes_nothing() {
+fn an_idle_log_writes_nothing_even_for_a_new_commit_index() {
     let folder = TempDir::new().expect("a folder");
     run(async {
         let log = Log::open(folder.path(), NODE, &key()).expect("opened");
@@ -132,14 +132,14 @@ fn five_frames(folder: &Path) -> Vec<usize> {
     })
 }
 
-/// What a log holds after its segment was made to be `bytes`.
+/// Returns the entry indexes of a log whose only segment contains `bytes`.
 fn reopen(bytes: &[u8]) -> Result<Vec<u64>, LogError> {
     let folder = TempDir::new().expect("a folder");
     fs::write(segment::path(folder.path(), 1), bytes).expect("written");
     let found = Log::open(folder.path(), NODE, &key())?;
     let found = run(async {
         let before = indexes(&found).await;
-        // It goes on where it was cut, and what is written then is found again.
+        // Appends after the truncation survive a reopen.
         append(&found, vec![item(2, before.len() as u64)]).await;
         drop(found);
         let again = Log::open(folder.path(), NODE, &key()).expect("opened after the repair");
@@ -203,7 +203,7 @@ fn a_flipped_byte_in_the_tail_cuts_it_and_one_before_the_tail_stops_the_node() {
 }
 
 #[test]
-fn damage_in_an_older_segment_and_a_missing_segment_stop_the_node() {
+fn a_corrupt_older_segment_or_a_missing_segment_stops_the_node() {
     let folder = TempDir::new().expect("a folder");
     run(async {
         let log = Log::open(folder.path(), NODE, &key()).expect("opened");
@@ -269,7 +269,7 @@ fn copy(folder: &Path) -> TempDir {
 }
 
 #[test]
-fn a_purge_beyond_the_end_leaves_room_for_what_follows_a_snapshot() {
+fn appends_continue_after_a_purge_beyond_the_end() {
     let folder = TempDir::new().expect("a folder");
     run(async {
         let log = Log::open(folder.path(), NODE, &key()).expect("opened");
@@ -285,7 +285,7 @@ fn a_purge_beyond_the_end_leaves_room_for_what_follows_a_snapshot() {
 }
 
 #[test]
-fn items_out_of_the_cache_are_read_from_the_disk() {
+fn uncached_entries_are_read_from_disk() {
     let folder = TempDir::new().expect("a folder");
     run(async {
         let log = Log::open(folder.path(), NODE, &key()).expect("opened");
@@ -303,7 +303,7 @@ fn items_out_of_the_cache_are_read_from_the_disk() {
 }
 
 #[test]
-fn a_log_that_forgot_its_items_remembers_its_vote_even_if_it_died_meanwhile() {
+fn emptying_the_log_keeps_the_vote_even_after_a_crash() {
     let folder = TempDir::new().expect("a folder");
     let ballot = Ballot { term: 9, candidate: NodeId::from_random(2), is_won: false };
     run(async {
@@ -336,7 +336,7 @@ fn a_log_of_another_node_is_refused() {
 }
 
 #[test]
-fn a_log_that_another_identity_sealed_is_refused_and_tells_nothing() {
+fn the_log_is_encrypted_and_rejects_another_identity() {
     let folder = TempDir::new().expect("a folder");
     run(async {
         let log = Log::open(folder.path(), NODE, &key()).expect("opened");
@@ -348,7 +348,7 @@ fn a_log_that_another_identity_sealed_is_refused_and_tells_nothing() {
     assert!(matches!(opened, Err(LogError::Sealed { .. })));
 }
 
-/// A whole segment was decoded at once, and the daemon kept the 23 MiB that this took.
+/// Regression test: decoding a whole segment at once took 23 MiB, which the daemon kept.
 #[test]
 fn a_long_log_is_opened_in_little_memory() {
     let peak_kib = || -> u64 {
@@ -379,7 +379,7 @@ fn a_long_log_is_opened_in_little_memory() {
 }
 
 #[test]
-fn appends_that_wait_together_are_flushed_together_and_answered_in_order() {
+fn queued_appends_share_flushes_and_complete_in_order() {
     let folder = TempDir::new().expect("a folder");
     run(async {
         let log = Log::open(folder.path(), NODE, &key()).expect("opened");
@@ -427,12 +427,12 @@ fn the_bytes_of_a_frame_are_frozen() {
 
 proptest::proptest! {
     #[test]
-    fn no_bytes_make_the_reader_panic(
+    fn arbitrary_bytes_do_not_panic_the_reader(
         bytes in proptest::collection::vec(proptest::prelude::any::<u8>(), 0..600),
     ) {
         let folder = TempDir::new().expect("a folder");
         fs::write(segment::path(folder.path(), 1), &bytes).expect("written");
-        // Bytes that are no segment at all are not taken for an empty log.
+        // Garbage must not be treated as an empty log.
         proptest::prop_assert!(Log::open(folder.path(), NODE, &key()).is_err());
         let _ = record::changes(&bytes);
         let _ = record::change_at(&bytes, bytes.len() / 2);
@@ -440,7 +440,7 @@ proptest::proptest! {
 }
 
 #[test]
-fn of_many_small_items_few_stay_in_memory() {
+fn the_cache_limits_the_number_of_small_entries() {
     let folder = TempDir::new().expect("a folder");
     run(async {
         let log = Log::open(folder.path(), NODE, &key()).expect("opened");

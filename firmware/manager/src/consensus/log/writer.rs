@@ -22,22 +22,21 @@ use crate::consensus::types::Position;
 /// A frame takes no more jobs once it is this long.
 const FRAME_BYTES: usize = 1024 * 1024;
 
-/// Something to write.
+/// A write request.
 pub(crate) struct Job {
     /// The changes, in order.
     pub(crate) changes: Vec<Encoded>,
-    /// What is true after them.
+    /// The log's metadata after the changes.
     pub(crate) summary: Summary,
-    /// Whom to tell. A job that nobody waits for may wait itself for the next one.
+    /// The completion callback. A job without one may be deferred until the next job.
     pub(crate) done: Option<Done>,
 }
 
 /// A change, as bytes.
 #[derive(Debug)]
 pub(crate) struct Encoded {
-    /// The bytes.
     pub(crate) bytes: Vec<u8>,
-    /// The item that it appends.
+    /// The entry that it appends.
     pub(crate) slot: Option<Ticket>,
 }
 
@@ -46,7 +45,7 @@ pub(crate) struct Writer {
     folder: PathBuf,
     segment: Segment,
     contents: Arc<Mutex<Contents>>,
-    /// What the written frames say.
+    /// The metadata as of the last written frame.
     summary: Summary,
     committed: Option<Position>,
     failure: Option<String>,
@@ -54,7 +53,7 @@ pub(crate) struct Writer {
     latency: Latency,
 }
 
-/// The frame that is being gathered.
+/// The frame under construction.
 #[derive(Default)]
 struct Frame {
     body: Body,
@@ -82,8 +81,7 @@ impl Writer {
         writer
     }
 
-    /// Writes until nobody can ask any more. Changes that nobody waits for are lost then, as a
-    /// power cut would lose them.
+    /// Writes until the channel closes. Deferred changes are then lost, as in a power cut.
     pub(crate) fn run(mut self, mut jobs: mpsc::Receiver<Job>) {
         while let Some(job) = jobs.blocking_recv() {
             self.frame.add(job);
@@ -143,7 +141,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Notes how much fits if the disk takes no more, and makes a new reserve if it does.
+    /// Recreates the reserve if possible, and records how much can be written on a full disk.
     fn note_room(&self) {
         let reserve = if reserve::keep(&self.folder, SEGMENT_BYTES) { SEGMENT_BYTES } else { 0 };
         self.contents().room = reserve.max(self.segment.allocated_room());

@@ -24,7 +24,7 @@ fn image(index: u64) -> Image {
 }
 
 #[test]
-fn what_was_saved_is_found_again_and_leftovers_are_removed() {
+fn a_snapshot_survives_a_reopen_and_leftovers_are_removed() {
     let folder = TempDir::new().expect("a folder");
     let (snapshots, found) = SnapshotFolder::open(folder.path(), &key()).expect("opened");
     assert!(found.is_none() && snapshots.current().is_none());
@@ -62,9 +62,9 @@ fn a_snapshot_can_be_read_while_a_newer_one_replaces_it() {
 }
 
 #[test]
-fn a_disk_that_does_not_answer_is_no_damage_and_the_file_is_named() {
+fn an_io_error_names_the_file_and_is_not_corruption() {
     let folder = TempDir::new().expect("a folder");
-    // A folder opens as a file does, and cannot be read as one.
+    // Opening a directory succeeds, but reading it fails.
     fs::create_dir_all(folder.path().join(NAME).join("anything")).expect("made");
     let error = SnapshotFolder::open(folder.path(), &key()).expect_err("it cannot be read");
     let SnapshotError::File { action: "read", path, .. } = error else { panic!("{error}") };
@@ -72,7 +72,7 @@ fn a_disk_that_does_not_answer_is_no_damage_and_the_file_is_named() {
 }
 
 #[test]
-fn damage_at_any_byte_is_noticed() {
+fn corruption_at_any_byte_is_detected() {
     let bytes = encode(&image(5)).expect("encoded");
     for at in 0..bytes.len() {
         let mut damaged = bytes.clone();

@@ -43,7 +43,7 @@ fn openraft_accepts_the_store() {
 }
 
 #[tokio::test]
-async fn much_that_is_to_be_applied_comes_in_order_and_is_not_read_at_once() {
+async fn a_backlog_is_streamed_in_order_and_in_chunks() {
     let (_folder, mut store, _) = Builder.build().await.expect("a store");
     let command = Command::OrphanTask { id: TaskId::from_random(1), message: "x".repeat(1_000) };
     let entry = Arc::new(Entry { at: Timestamp::from_millis(0), commands: vec![command] });
@@ -59,7 +59,7 @@ async fn much_that_is_to_be_applied_comes_in_order_and_is_not_read_at_once() {
     let all = store.entries_stream(10..290).await.map_ok(index).try_collect::<Vec<_>>();
     assert_eq!(all.await.expect("read"), Vec::from_iter(10..290));
 
-    // What had been read already would come though it is dropped.
+    // Entries that had been read ahead would appear despite the truncation.
     let mut stream = std::pin::pin!(store.entries_stream(..).await.map_ok(index));
     assert_eq!(stream.try_next().await.expect("read"), Some(0));
     log.truncate_after(Some(position(99))).await.expect("truncated");

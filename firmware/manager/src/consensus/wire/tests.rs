@@ -38,7 +38,7 @@ fn append() -> Append {
 }
 
 #[test]
-fn the_bytes_of_what_is_asked_are_frozen() {
+fn the_request_encoding_is_frozen() {
     let candidacy = || Candidacy { ballot: BALLOT, last: Some(POSITION), is_handover: false };
     let handover = Handover { ballot: BALLOT, successor: NODE, last: None };
     let offer = Offer { ballot: BALLOT, bytes: 300, is_voter: false };
@@ -68,7 +68,7 @@ fn the_bytes_of_what_is_asked_are_frozen() {
 }
 
 #[test]
-fn the_bytes_of_what_is_answered_are_frozen() {
+fn the_response_encoding_is_frozen() {
     let voted = Voted { ballot: BALLOT, is_granted: true, last: Some(POSITION) };
     let missing = HandoverRefusal::ItemsMissing(Some(POSITION), None);
     let no_quorum = Refusal::NoQuorum { reachable: 1, managers: 3, may_apply: true };
@@ -124,7 +124,7 @@ fn the_bytes_of_what_is_answered_are_frozen() {
 
 proptest! {
     #[test]
-    fn no_bytes_make_the_decoder_panic(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
+    fn decoding_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
         let bytes = BytesMut::from(bytes.as_slice());
         let _ = decode::<Ask>(&bytes);
         let _ = decode::<Answer>(&bytes);

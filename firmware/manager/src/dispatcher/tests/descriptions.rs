@@ -1,4 +1,4 @@
-//! What boards say of themselves, also while one with an older firmware is there.
+//! Tests of node descriptions, including in mixed-version clusters.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -12,10 +12,10 @@ use bramble_peering::session::{LeaderMessage, NodeMessage};
 use super::board;
 use crate::consensus_handle::in_memory::{IMAGE, description, id};
 
-/// What a firmware understands that knows nothing of the keys, devices and authorities of boards.
+/// The schema capabilities of firmware that predates a node's key, device and CA fields.
 fn older() -> Vocabulary {
     let mut types: BTreeMap<u32, u16> = decode(&encode(Vocabulary::own())).expect("a map");
-    // Types go by a number made of their names.
+    // Types are identified by a hash of their name.
     let number = "NodeDescription\0"
         .bytes()
         .fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
@@ -25,7 +25,7 @@ fn older() -> Vocabulary {
 }
 
 #[tokio::test]
-async fn what_an_older_board_has_no_word_for_is_said_once_it_is_updated() {
+async fn unsupported_fields_are_deferred_until_older_nodes_are_updated() {
     let board = board(2);
     let unaware = NodeDescription { understands: older(), ..description(2) };
     let mut old = board.call(2, 2, unaware).await;
@@ -65,12 +65,12 @@ async fn gateways_enter_the_log_only_once_ingress_is_enabled() {
 }
 
 #[tokio::test]
-async fn what_a_node_says_of_itself_and_its_images_is_written_down_once() {
+async fn an_unchanged_description_and_image_list_are_committed_once() {
     let board = board(1);
     let mut node =
         board.call(1, 1, NodeDescription { hostname: "new".to_owned(), ..description(1) }).await;
     let renamed = |state: &Arc<ClusterState>| {
-        // The leader writes down that it is there, too.
+        // The leader also commits the node's ready state.
         state.node(id(1)).is_some_and(|node| {
             node.description.hostname == "new" && node.status.state == NodeState::Ready
         })
