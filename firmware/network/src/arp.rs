@@ -1,41 +1,39 @@
-//! ARP for IPv4 over Ethernet (RFC 826), as far as finding out whether an address is taken.
+//! The subset of ARP for IPv4 over Ethernet (RFC 826) that address conflict detection needs.
 
 use std::net::Ipv4Addr;
 
 use crate::dhcp::message::HardwareAddress;
 
-/// Ethernet, IPv4, and how long their addresses are.
+/// Hardware type Ethernet, protocol type IPv4, and their address lengths.
 const KIND: [u8; 6] = [0, 1, 8, 0, 6, 4];
 const SIZE: usize = 28;
 const REQUEST: u16 = 1;
 const REPLY: u16 = 2;
 
-/// What one machine says to the others of its segment.
+/// An ARP packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Arp {
-    /// Whether it asks; else it answers.
+    /// False for a reply.
     pub(crate) is_request: bool,
-    /// Who speaks.
     pub(crate) sender: HardwareAddress,
-    /// Which address it claims; unspecified in a probe.
+    /// Unspecified in a probe.
     pub(crate) sender_address: Ipv4Addr,
-    /// Which address it asks for.
     pub(crate) target_address: Ipv4Addr,
 }
 
 impl Arp {
-    /// "Does anybody use this address?", without a claim to it.
+    /// Asks whether an address is in use, without claiming it.
     pub(crate) fn probe(sender: HardwareAddress, address: Ipv4Addr) -> Self {
         let sender_address = Ipv4Addr::UNSPECIFIED;
         Self { is_request: true, sender, sender_address, target_address: address }
     }
 
-    /// "This address is mine."
+    /// A gratuitous ARP that claims an address.
     pub(crate) fn announcement(sender: HardwareAddress, address: Ipv4Addr) -> Self {
         Self { is_request: true, sender, sender_address: address, target_address: address }
     }
 
-    /// As bytes; the target's hardware address is what is asked for, hence zero.
+    /// Encodes the packet. The target hardware address is unknown, and therefore zero.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut bytes = KIND.to_vec();
         bytes.extend(if self.is_request { REQUEST } else { REPLY }.to_be_bytes());
@@ -46,7 +44,7 @@ impl Arp {
         bytes
     }
 
-    /// From bytes; `None` if they are anything else.
+    /// Returns `None` for anything but an IPv4 over Ethernet request or reply.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let bytes: &[u8; SIZE] = bytes.get(..SIZE)?.try_into().ok()?;
         let is_request = match u16::from_be_bytes([bytes[6], bytes[7]]) {
@@ -71,7 +69,7 @@ mod tests {
     use super::Arp;
 
     #[test]
-    fn what_is_written_is_read() {
+    fn packets_round_trip() {
         let probe = Arp::probe([2, 0, 0, 0, 0, 7], [169, 254, 3, 4].into());
         assert_eq!(probe.encode().len(), 28);
         assert_eq!(Arp::decode(&probe.encode()), Some(probe));
@@ -82,7 +80,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn hostile_bytes_are_read_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
+        fn decoding_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
             let _ = Arp::decode(&bytes);
         }
     }

@@ -1,5 +1,5 @@
-//! Netlink only looks asynchronous: the kernel does all of the work within the call that sends a request.
-//! It loads modules there, and waits until no processor uses a link any more.
+//! Netlink only looks asynchronous: the kernel does all the work inside the send call, including
+//! loading modules and waiting until no CPU uses a link.
 
 use std::{convert::Infallible, future::poll_fn, io, panic::resume_unwind, pin::pin, thread};
 
@@ -9,10 +9,10 @@ use tokio::{
     task::block_in_place,
 };
 
-/// How nice urgent work is to the daemon's other threads: it gets nine tenths of a processor that they share.
+/// The nice value of urgent threads. They get about 90% of a CPU shared with a normal thread.
 const URGENT: i32 = -10;
 
-/// Does work whose steps block, while another thread runs the daemon's tasks: no heartbeat waits for it.
+/// Runs a future whose polls block. Other tasks move to another thread, so heartbeats are on time.
 pub(crate) async fn blocking<T>(work: impl Future<Output = T>) -> T {
     let mut work = pin!(work);
     match Handle::current().runtime_flavor() {
@@ -21,18 +21,18 @@ pub(crate) async fn blocking<T>(work: impl Future<Output = T>) -> T {
     }
 }
 
-/// Does work that never ends on a thread of its own, where it waits for no task of the daemon, and none for it.
-/// The thread ends when this is dropped.
+/// Runs an endless future on a dedicated thread, independent of the daemon's tasks. Dropping the
+/// returned future stops the thread.
 ///
 /// # Errors
-/// If there is no thread or descriptor to be had.
+/// Fails if a thread or file descriptor cannot be allocated.
 pub(crate) async fn urgently(
     name: &str,
     work: impl Future<Output = Infallible> + Send + 'static,
 ) -> io::Result<Infallible> {
     let (mut alive, ended) = oneshot::channel::<Infallible>();
     let thread = thread::Builder::new().name(name.to_owned()).spawn(move || {
-        // Where that is not allowed, it is a thread as any other.
+        // Without permission, the thread keeps its normal priority.
         rustix::process::setpriority_process(Some(rustix::thread::gettid()), URGENT).ok();
         Builder::new_current_thread().enable_all().build()?.block_on(async {
             tokio::select! {
@@ -52,7 +52,7 @@ mod tests {
     use super::{blocking, urgently};
 
     #[tokio::test]
-    async fn urgent_work_goes_on_while_its_caller_computes_and_ends_with_it() {
+    async fn urgent_work_runs_while_its_caller_blocks_and_stops_on_drop() {
         let (beat, heard) = mpsc::channel();
         let work = urgently("test", async move {
             tokio::task::yield_now().await;
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-    async fn other_tasks_run_while_the_kernel_takes_its_time() {
+    async fn other_tasks_run_during_a_blocking_call() {
         let waiting = tokio::spawn(blocking(async {
             let (beat, heard) = mpsc::channel();
             tokio::spawn(async move { beat.send(()) });

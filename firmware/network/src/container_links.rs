@@ -1,7 +1,7 @@
-//! The links of containers: a network namespace for each, and a cable from there to the board.
+//! Container links: a network namespace per container, connected to the node by a veth pair.
 //!
-//! A container has one interface, `eth0`, with an address for each of its networks. All it sends goes to
-//! the board, which routes.
+//! A container has one interface, `eth0`, with an address for each of its networks. All it sends
+//! goes to the node, which routes.
 
 mod places;
 
@@ -33,52 +33,52 @@ use crate::{
     sysctl,
 };
 
-/// How much of a container's id is in the name: what the kernel leaves of its 15 characters.
+/// Container ID digits in an interface name, which the kernel limits to 15 characters.
 const ID_DIGITS: usize = 11;
 const INTERFACE: &str = "eth0";
-/// The hardware address of the board's side of every link.
+/// The MAC address of the node's end of every veth pair.
 const BOARD: [u8; 6] = [0xee; 6];
 /// How long a container waits for the node's first rules, whose kernel modules load after a boot.
 const RULES_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A container could not be linked, or its link not removed.
+/// Creating or removing a container's link failed.
 #[derive(Debug, thiserror::Error)]
 pub enum LinkError {
-    /// The kernel refused.
+    /// A netlink request failed.
     #[error("cannot {action} for container {id}")]
     Kernel {
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
-        /// Whose link.
+        /// The container.
         id: ContainerId,
-        /// What the kernel said.
+        /// The cause.
         #[source]
         source: nlink::netlink::Error,
     },
-    /// It could not join the home's network.
+    /// The container could not be attached to the LAN.
     #[error("cannot attach container {id} to the LAN")]
     Home {
-        /// Whose link.
+        /// The container.
         id: ContainerId,
-        /// Why.
+        /// The cause.
         #[source]
         source: HomeLinkError,
     },
-    /// A setting of the container's network could not be changed.
+    /// A sysctl could not be set.
     #[error("cannot set up the network of container {id}")]
     Setting {
-        /// Whose.
+        /// The container.
         id: ContainerId,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
 }
 
-/// Links that are removed at a time. Each takes a thread for tens of milliseconds.
+/// Limits concurrent removals. Each blocks a thread for tens of milliseconds.
 static REMOVING: Semaphore = Semaphore::const_new(4);
 
-/// The links of this board's containers. Clones share them.
+/// The links of this node's containers. Clones share them.
 #[derive(Debug, Clone)]
 pub struct ContainerLinks {
     folder: PathBuf,
@@ -87,7 +87,7 @@ pub struct ContainerLinks {
 }
 
 impl ContainerLinks {
-    /// The links whose namespaces are in a folder, which must be on memory.
+    /// Manages links whose namespaces are mounted in `folder`, which must be on tmpfs.
     pub fn new(folder: PathBuf) -> Self {
         Self {
             folder,
@@ -96,8 +96,8 @@ impl ContainerLinks {
         }
     }
 
-    /// The same containers, with the namespaces of further ones in another folder: who has one folder cleans
-    /// nothing of the others.
+    /// Shares the container list but keeps new namespaces in another directory, so that each owner
+    /// cleans up only its own.
     #[must_use]
     pub fn beside(&self, folder: PathBuf) -> Self {
         Self { folder, ..self.clone() }
@@ -110,7 +110,7 @@ impl ContainerLinks {
         self.are_rules_pending.clone()
     }
 
-    /// Who is linked, and each change of that.
+    /// Watches the linked containers.
     pub fn subscribe(&self) -> watch::Receiver<LinkedContainers> {
         self.links.subscribe()
     }
@@ -127,25 +127,25 @@ impl ContainerLinks {
         Some(self.folder.join(id.to_string())).filter(|path| path.exists())
     }
 
-    /// The containers that an earlier daemon has linked.
+    /// The containers linked by a previous daemon.
     pub fn left_over(&self) -> Vec<ContainerId> {
         let entries = std::fs::read_dir(&self.folder).into_iter().flatten().flatten();
         let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
         names.filter_map(|name| name.parse().ok()).collect()
     }
 
-    /// Takes over a link of an earlier daemon.
+    /// Adopts a link from a previous daemon.
     pub fn keep(&self, id: ContainerId, container: LinkedContainer) {
         self.links.send_modify(|links| {
             Arc::make_mut(links).insert(id, container);
         });
     }
 
-    /// Makes a container's network and links it to the board; without places it has none but its
-    /// loopback. Returns its namespace.
+    /// Creates a container's network namespace, connects it to the node and returns its path. A
+    /// container without attachments gets only loopback.
     ///
     /// # Errors
-    /// If the kernel refuses. Nothing is left then.
+    /// Fails if the kernel rejects a step. The partial setup is then removed.
     pub async fn link(
         &self,
         id: ContainerId,
@@ -169,10 +169,10 @@ impl ContainerLinks {
         Ok(path)
     }
 
-    /// Changes the networks of a container that runs. Its connections go on where its address stays.
+    /// Changes a running container's networks. Connections on unchanged addresses survive.
     ///
     /// # Errors
-    /// If the kernel refuses, or the container was made without a network.
+    /// Fails if the kernel rejects a step or the container was created without networking.
     pub async fn change(
         &self,
         id: ContainerId,
@@ -187,10 +187,10 @@ impl ContainerLinks {
         Ok(())
     }
 
-    /// Removes a container's link and its namespace. What is gone already is no error.
+    /// Removes a container's link and namespace. Idempotent.
     ///
     /// # Errors
-    /// If the kernel refuses.
+    /// Fails if the kernel rejects the removal.
     pub async fn cut(&self, id: ContainerId) -> Result<(), LinkError> {
         let may_be_on_lan =
             self.links.borrow().get(&id).is_none_or(|it| !it.home_places.is_empty());
@@ -227,7 +227,7 @@ async fn remove(id: ContainerId, path: &Path, may_be_on_lan: bool) -> Result<(),
     Ok(())
 }
 
-/// The interface on the board that leads to a container.
+/// The name of the node's end of a container's veth pair.
 fn interface(id: ContainerId) -> String {
     let id = id.to_string();
     format!("{PREFIX}{}", &id[id.len().saturating_sub(ID_DIGITS)..])
@@ -262,8 +262,8 @@ async fn connect(
     }
     board.add_link(link).await.map_err(explain("create the link"))?;
     let setting = |source| LinkError::Setting { id, source };
-    // Answers to what this board's own programs asked on its loopback come by it. The firewall checks where
-    // packets are from: the kernel need not look that up once more.
+    // Replies to connections from the node's loopback arrive on this interface. The firewall
+    // validates source addresses, so the kernel can skip its own lookup.
     for key in ["route_localnet", "accept_local"] {
         sysctl::write_ipv4(&format!("conf/{name}/{key}"), "1").map_err(setting)?;
     }
@@ -273,14 +273,14 @@ async fn connect(
     ends.add_link_local(&container.link_local_ips).await
 }
 
-/// Enters a container's network once, for all that has to be opened or set there. It takes a thread, and a
-/// busy board lets each new one wait.
+/// Does all setup that needs the container's namespace in one step. Entering takes a new thread,
+/// which is slow to be scheduled on a busy node.
 fn enter(id: ContainerId, path: &Path) -> Result<Connection<Route>, LinkError> {
     let runtime = Handle::current();
     let open = || {
         let _runtime = runtime.enter();
         let _inside = namespace::enter_path(path)?;
-        // What a program asks of 127.0.0.11 leaves by it.
+        // Queries to 127.0.0.11 leave through this interface.
         sysctl::write_ipv4(&format!("conf/{INTERFACE}/route_localnet"), "1")?;
         Connection::<Route>::new()
     };
@@ -291,7 +291,7 @@ fn enter(id: ContainerId, path: &Path) -> Result<Connection<Route>, LinkError> {
     opened.map_err(explain("open the namespace", id))
 }
 
-/// Gives a container that is linked its interfaces on networks of the home.
+/// Adds a linked container's macvlan and ipvlan interfaces.
 async fn join_home(
     id: ContainerId,
     path: &Path,

@@ -1,4 +1,4 @@
-//! The network of this board's containers, while the board is a member of a cluster.
+//! The network of this node's containers, while the node is a member of a cluster.
 
 use std::{
     convert::Infallible,
@@ -22,15 +22,15 @@ use crate::{
     shared_address, silence,
 };
 
-/// Between two tries to listen for names: the address comes with the mesh.
+/// Retry delay for binding the DNS server, whose address the mesh assigns.
 const RETRY: Duration = Duration::from_millis(100);
-/// Between two tries to begin a thread.
+/// Retry delay for starting the mesh thread.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// Something of the containers' network is left.
+/// Cleaning up the container network failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CleanError {
-    /// A link.
+    /// A link could not be removed.
     #[error(transparent)]
     Link(#[from] LinkError),
     /// The mesh or the floating IP could not be removed.
@@ -38,8 +38,8 @@ pub enum CleanError {
     Kernel(#[from] KernelError),
 }
 
-/// Joins the containers of this board with those of the others, answers their questions for names, and
-/// shares an address with the other boards. `problem` says what keeps them from having it.
+/// Runs the mesh, the containers' DNS server and the floating IP. `problem` receives any reason
+/// that the floating IP is unavailable.
 pub async fn serve_containers(
     board: NodeId,
     map: watch::Receiver<Arc<NetworkMap>>,
@@ -48,7 +48,7 @@ pub async fn serve_containers(
     keys: TunnelKeys,
     problem: watch::Sender<Option<String>>,
 ) -> Infallible {
-    // Each is a task of its own: nobody's question waits for another's.
+    // Separate tasks, so that neither delays the other.
     let mut beside = JoinSet::new();
     beside.spawn(shared_address::share_address(board, map.clone(), problem));
     beside.spawn(answer_names(links.clone(), map.clone(), resolv_conf));
@@ -58,13 +58,14 @@ pub async fn serve_containers(
         ended = beside.join_next() => match ended {
             Some(Ok(never)) => never,
             Some(Err(ended)) if ended.is_panic() => std::panic::resume_unwind(ended.into_panic()),
-            // The daemon ends.
+            // The daemon is exiting.
             _ => std::future::pending().await,
         },
     }
 }
 
-/// A board that is lost gives the others much to do at once: an election, new connections. The mesh comes first.
+/// Runs the mesh at high priority, because a node failure also causes an election and reconnects
+/// that compete for the CPU.
 async fn keep_mesh(
     board: NodeId,
     map: &watch::Receiver<Arc<NetworkMap>>,
@@ -93,7 +94,7 @@ async fn keep_mesh(
     }
 }
 
-/// The same on a board that is no member: its containers reach each other, and the world.
+/// Runs container networking on a standalone node, with local and outbound connectivity.
 pub async fn serve_containers_alone(links: &ContainerLinks, resolv_conf: PathBuf) -> Infallible {
     let (_map, map) = watch::channel(Arc::default());
     let (_silent, silent) = watch::channel(std::collections::BTreeSet::new());
@@ -161,17 +162,16 @@ fn who_asks(containers: &LinkMap) -> Askers {
     askers
 }
 
-/// Takes everything of the containers' network off this board, once no container runs. `folder` is that of
-/// the links.
+/// Removes all container networking once no container runs. `folder` holds the namespaces.
 ///
 /// # Errors
-/// If the kernel refuses.
+/// Fails if the kernel rejects a removal.
 pub async fn clean(folder: &Path) -> Result<(), CleanError> {
     let links = ContainerLinks::new(folder.to_owned());
     for id in links.left_over() {
         links.cut(id).await?;
     }
-    // First, so that another board has it soon.
+    // Release the floating IP first, so that another node takes it quickly.
     shared_address::remove().await?;
     mesh::remove().await?;
     Ok(())

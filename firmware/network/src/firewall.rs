@@ -1,8 +1,8 @@
 //! The host's own firewall: iptables, ufw, dockerd's rules and other nftables tables.
 //!
 //! A packet must pass every table, so Bramble's table cannot accept what another one drops. This
-//! module evaluates the other tables against the first packet of each kind of connection. It changes
-//! them only as `docker.rs` describes. IPv6 rules are not evaluated.
+//! module evaluates the other tables against the first packet of each kind of connection. It
+//! changes them only as `docker.rs` describes. IPv6 rules are not evaluated.
 
 mod docker;
 mod iptables;
@@ -73,7 +73,8 @@ impl Firewall {
         firewall
     }
 
-    /// The traffic that it drops or may drop. `ports` are the container ports behind published ports.
+    /// The traffic that it drops or may drop. `ports` are the container ports behind published
+    /// ports.
     pub fn blocks(&self, ports: &[(PortProtocol, u16)]) -> Vec<Block> {
         self.tables.iter().flat_map(|table| traffic::blocks(table, &self.uplink, ports)).collect()
     }

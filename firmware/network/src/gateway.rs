@@ -1,12 +1,11 @@
-//! The gateway of a lab: the machine that the lab runs on, as the router of its boards.
+//! The lab gateway: the host acts as the router for a lab's nodes.
 //!
-//! Each lab that has one gets a subnet which nobody on the machine uses, and one interface there.
-//! The machine forwards for that subnet alone, under its own address, and lets nobody else in.
+//! Each such lab gets an unused subnet and one interface on the host. The host forwards and
+//! masquerades only that subnet's traffic, and blocks inbound connections.
 //!
-//! A machine that forwards nothing yet must begin to: what comes back for a board comes in by an
-//! interface of the machine. Those are *opened* for as long as there is a lab, and rules keep them
-//! from forwarding anything new. The rules themselves remember which they are, so that the last
-//! lab closes them.
+//! Replies arrive on the host's own interfaces, so those must forward too. Interfaces that did not
+//! are *opened* while any lab exists, with rules that block new forwarded connections. The rules
+//! also record which interfaces were opened, so that the last lab can restore them.
 
 use std::{
     collections::BTreeSet,
@@ -31,19 +30,18 @@ use crate::{
     segment::PREFIX_LENGTH,
 };
 
-/// Where labs have their subnets: private, and not where home routers or Docker have theirs. The
-/// second is for those whose employer has all of 10.0.0.0/8.
+/// Private ranges for labs that home routers and Docker do not use. The second is for corporate
+/// networks that route all of 10.0.0.0/8.
 const RANGES: [[u8; 2]; 2] = [[10, 67], [172, 16]];
-/// How the interfaces and the tables of rules begin.
+/// The name prefix of the interfaces and nftables tables.
 const PREFIX: &str = "bramble-lab";
 /// The chain that has a rule for each opened interface, with its name as the comment.
 const OPENED: &str = "opened";
-/// A route to more than this is a way out, and not somebody's network.
+/// Routes with a prefix this short count as default routes, not as subnets in use.
 const WAY_OUT_PREFIX: u8 = 7;
 const ALL_FORWARDING: &str = "net.ipv4.ip_forward";
 
-/// One of the places that a machine has for labs: a subnet, an interface and a table of rules.
-/// Everything is found again from its number.
+/// A lab's subnet, host interface and nftables table, all derived from one number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Gateway {
     number: u16,
@@ -55,10 +53,10 @@ impl Gateway {
         Self { number }
     }
 
-    /// Those whose subnet overlaps no address and no route of this machine, the first one first.
+    /// Lists, in order, the gateways whose subnet overlaps no host address or route.
     ///
     /// # Errors
-    /// If the kernel does not say what is there.
+    /// Fails if the addresses or routes cannot be listed.
     pub async fn free() -> Result<Vec<Self>, KernelError> {
         let machine =
             Connection::<Route>::new().map_err(explain("open the host's network namespace"))?;
@@ -86,15 +84,15 @@ impl Gateway {
         Ipv4Addr::new(first, second, third, 0)
     }
 
-    /// The machine's interface in it. Its table of rules has the same name.
+    /// The name of the host's interface, and of the nftables table.
     pub fn interface(self) -> String {
         format!("{PREFIX}{}", self.number)
     }
 
-    /// Lets the boards out and nobody in. The interface must be there.
+    /// Allows outbound connections and blocks inbound ones. The interface must exist.
     ///
     /// # Errors
-    /// If the kernel refuses: it may lack nftables.
+    /// Fails if the kernel rejects a change, for example because it lacks nftables.
     pub async fn open(self) -> Result<(), KernelError> {
         let rules =
             Connection::<Nftables>::new().map_err(explain("open the host's firewall rules"))?;
@@ -102,24 +100,23 @@ impl Gateway {
         if !forwards_everything()? {
             opened.extend(closed_interfaces().await?);
         }
-        // Rules first: nothing is open without them.
+        // Install the rules before enabling forwarding.
         self.write_rules(&rules, &opened).await?;
         set_forwarding(&self.interface(), true)?;
         opened.iter().try_for_each(|name| set_forwarding(name, true))
     }
 
-    /// Takes everything back that [`Gateway::open`] did, and the interface. What is gone already
-    /// is no error.
+    /// Reverts [`Gateway::open`] and removes the interface. Idempotent.
     ///
     /// # Errors
-    /// If the kernel refuses.
+    /// Fails if the kernel rejects a change.
     pub async fn close(self) -> Result<(), KernelError> {
         let own = self.interface();
         let rules =
             Connection::<Nftables>::new().map_err(explain("open the host's firewall rules"))?;
         let opened = opened_by(&rules, |table| table == own).await?;
         let by_others = opened_by(&rules, |table| table != own).await?;
-        // Whoever made the machine a router meanwhile wants it to stay one.
+        // Leave forwarding on if it has since been enabled globally.
         if !forwards_everything()? {
             opened.difference(&by_others).try_for_each(|name| set_forwarding(name, false))?;
         }
@@ -131,11 +128,11 @@ impl Gateway {
         removed.map_err(explain(format!("remove {own}"))).map(drop)
     }
 
-    /// The chains that drop whatever this machine forwards unless a rule says otherwise, as
-    /// Docker's does: `ip filter FORWARD`. Boards do not get out past one.
+    /// Lists the forward chains with a drop policy, such as Docker's `ip filter FORWARD`. They
+    /// block the nodes' outbound traffic.
     ///
     /// # Errors
-    /// If the kernel does not say what is there.
+    /// Fails if the chains cannot be listed.
     pub async fn closed_chains() -> Result<Vec<String>, KernelError> {
         let rules =
             Connection::<Nftables>::new().map_err(explain("open the host's firewall rules"))?;
@@ -158,7 +155,7 @@ impl Gateway {
         let own = self.interface();
         let (table, network) = (own.as_str(), self.network());
         let refused = explain(format!("write the rules of {own}"));
-        // Of a lab whose folder was lost.
+        // A lab whose directory was lost may have left its table behind.
         let removed = rules.del_table_if_exists(table, Family::Ip).await;
         removed.map_err(explain(format!("remove the old rules of {own}")))?;
         let chain = |name: &str| Chain::new(table, name).map(|chain| chain.family(Family::Ip));
@@ -182,7 +179,7 @@ impl Gateway {
             .add_rule(rule("forward").match_oif(table).drop())
             .add_rule(own_source(rule("forward").match_iif(table)).accept())
             .add_rule(rule("forward").match_iif(table).drop())
-            // Docker may come later, and publish ports of its own.
+            // Docker may start later and publish its own ports.
             .add_rule(rule("forward").match_ct_status(CtStatus::DST_NAT).accept())
             .add_rule(to_guard)
             .add_chain(leaving.base(nat))
@@ -201,7 +198,7 @@ fn free_beside(taken: &[Subnet]) -> Vec<Gateway> {
         .collect()
 }
 
-/// The interfaces that labs opened, by the tables whose name fits.
+/// The opened interfaces recorded in the lab tables that match `fits`.
 async fn opened_by(
     rules: &Connection<Nftables>,
     fits: impl Fn(&str) -> bool,
@@ -215,7 +212,7 @@ async fn opened_by(
                 let guards = rules.into_iter().filter(|rule| rule.chain == OPENED);
                 opened.extend(guards.filter_map(|rule| rule.comment_text));
             }
-            // Another lab that goes down at this moment.
+            // Another lab is being removed concurrently.
             Err(error) if error.is_not_found() => {}
             Err(error) => return Err(explain(format!("read the rules of {}", table.name))(error)),
         }
@@ -223,7 +220,7 @@ async fn opened_by(
     Ok(opened)
 }
 
-/// The machine's interfaces that are up and do not forward, but for those of labs.
+/// The host's interfaces that are up and do not forward, excluding lab interfaces.
 async fn closed_interfaces() -> Result<Vec<String>, KernelError> {
     let machine =
         Connection::<Route>::new().map_err(explain("open the host's network namespace"))?;
@@ -270,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lab_gets_the_first_subnet_that_nobody_uses() {
+    fn a_lab_gets_the_first_unused_subnet() {
         assert_eq!(first_beside(&[]).as_deref(), Some("10.67.0.0"));
         let taken = ["10.67.0.0/24", "10.67.1.7/32", "192.168.1.0/24", "fd00::/8"];
         assert_eq!(first_beside(&taken).as_deref(), Some("10.67.2.0"));

@@ -1,8 +1,8 @@
-//! Interfaces of containers on the home's own network: each is a device there, as the boards are.
+//! Macvlan and ipvlan interfaces, which put containers directly on the LAN.
 //!
-//! The container keeps its link to the board, which published ports lead through: what has an address of
-//! the mesh goes by that link, whoever it is for. Board and container see each other by it, too; the
-//! kernel lets nothing pass between such an interface and the one that it is made on.
+//! The container keeps its veth link, which carries published ports and all traffic from its mesh
+//! addresses. Traffic between node and container uses it too, because the kernel isolates a macvlan
+//! or ipvlan interface from its parent.
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -21,58 +21,58 @@ use nlink::{
     },
 };
 
-/// The routing table in a container for what has an address of the mesh, and the rules that lead there.
+/// The container's routing table for mesh source addresses, and the priority of its rules.
 const TABLE: u32 = 74;
 const PRIORITY: u32 = 7_420;
-/// An interface has this name until it is in its container.
+/// The temporary name of a new interface.
 const NEW: &str = "bramble-new";
 /// How long a booting node may take to get an address, even a link-local one.
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(15);
 const ADDRESS_POLL: Duration = Duration::from_millis(200);
 
-/// A container's own link to its board.
+/// A container's veth link.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Cable<'a> {
-    /// The board's side.
+    /// The interface on the node.
     pub(crate) outside: &'a str,
-    /// The container's.
+    /// The interface in the container.
     pub(crate) inside: &'a str,
-    /// The board, as the container's gateway.
+    /// The node, as the container's gateway.
     pub(crate) gateway: Ipv4Addr,
     /// The container's addresses on the mesh.
     pub(crate) ips: &'a [Ipv4Addr],
 }
 
-/// A container could not join the home's network.
+/// A container could not be attached to the LAN.
 #[derive(Debug, thiserror::Error)]
 pub enum HomeLinkError {
-    /// The board does not know which of its interfaces leads there.
+    /// The node has no interface on the network's subnet.
     #[error(
         "this node has no address on {subnet}: create the network with `-o parent=INTERFACE`, or \
          constrain its tasks to nodes on that subnet"
     )]
     Elsewhere {
-        /// The home's addresses.
+        /// The network's subnet.
         subnet: Subnet,
     },
-    /// The interface that was named is not there.
+    /// The parent interface does not exist.
     #[error("this node has no interface {name}, specified by the network's `parent` option")]
     NoParent {
         /// Its name.
         name: String,
     },
-    /// The kernel refused.
+    /// A netlink request failed.
     #[error("cannot {action}")]
     Kernel {
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
-        /// What the kernel said.
+        /// The cause.
         #[source]
         source: nlink::netlink::Error,
     },
 }
 
-/// Gives the container in a namespace an interface on each of these networks, `eth1` the first.
+/// Adds one interface per network to a container's namespace, starting with `eth1`.
 pub(crate) async fn join(
     namespace: &Path,
     cable: Cable<'_>,
@@ -91,7 +91,7 @@ pub(crate) async fn join(
         make(&board, namespace, place, ip, parent).await?;
         let renamed = inside.set_link_name(NEW, &name).await;
         renamed.map_err(explain("rename a LAN interface"))?;
-        // Its neighbours may remember who had the address before.
+        // Neighbours may have a stale ARP entry for the address.
         let settings = [(format!("net.ipv4.conf.{name}.arp_notify"), "1")];
         let settings = settings.each_ref().map(|(name, value)| (name.as_str(), *value));
         let set = namespace::set_sysctls_path(namespace, &settings);
@@ -120,7 +120,7 @@ pub(crate) async fn leave(inside: &Connection<Route>) -> Result<(), nlink::netli
     Ok(())
 }
 
-/// Makes the interface in the namespace at once: nothing is left on the board if this is cut short.
+/// Creates the interface directly in the namespace, so that an interruption leaks nothing.
 async fn make(
     board: &Connection<Route>,
     namespace: &Path,
@@ -135,7 +135,7 @@ async fn make(
             board.add_link(link.netns(&namespace)).await
         }
         NetworkDriver::Macvlan | NetworkDriver::Mesh => {
-            // The same device for the same address, as Docker has it: the home's router lists it once.
+            // Derive the MAC from the IP address, as Docker does, so the router sees one device.
             let [a, b, c, d] = ip.octets();
             let link = MacvlanLink::with_parent_index(NEW, parent).address([2, 0x42, a, b, c, d]);
             board.add_link(link.netns(&namespace)).await
@@ -144,7 +144,7 @@ async fn make(
     made.map_err(explain("create a LAN interface"))
 }
 
-/// The number of the board's interface that leads to a network.
+/// The index of a network's parent interface.
 async fn parent(board: &Connection<Route>, place: &HomePlace) -> Result<u32, HomeLinkError> {
     let addresses = node_addresses(board).await?;
     if !place.parent.is_empty() {
@@ -181,8 +181,7 @@ async fn node_addresses(node: &Connection<Route>) -> Result<Vec<(u32, Ipv4Addr)>
     }
 }
 
-/// Whoever came to an address of the mesh gets the answer by the board, though the home's network may
-/// seem the shorter way.
+/// Routes replies from mesh addresses through the node, even if the client is on the LAN.
 async fn answer_by_cable(
     inside: &Connection<Route>,
     cable: Cable<'_>,
@@ -197,7 +196,7 @@ async fn answer_by_cable(
     Ok(())
 }
 
-/// Lets the board and the container reach each other at their addresses in the home.
+/// Lets the node and the container reach each other at their LAN addresses.
 async fn meet_board(
     board: &Connection<Route>,
     inside: &Connection<Route>,

@@ -1,33 +1,29 @@
-//! Shapes networks: the uplink that joins a board to its owner's network, the Ethernet segment that
-//! joins virtual boards, and the mesh that joins the containers of all boards. Answers containers that
-//! look for each other by name.
+//! Networking: the node's uplink to the LAN, the virtual Ethernet segment of a lab, the mesh
+//! between the containers of all nodes, and DNS for service discovery.
 //!
 //! This crate owns every netlink message that Bramble sends.
 //!
 //! # Terms
-//! - **segment**: one Ethernet switch with a cable to each board.
-//! - **cable**: the link between a board's `eth0` and its port on the switch; it can be pulled.
-//! - **gateway**: the machine that a lab runs on, as the router of its boards. Its terms are in
-//!   `gateway.rs`.
-//! - **uplink**: everything of a board that joins it to its owner's network. Its terms are in
-//!   [`uplink`].
-//! - **link**: a container's network namespace and its cable to the board.
-//!   On a network of the home, which the boards are on themselves, it has an interface more.
-//! - **mesh**: what joins containers and published ports of all boards. Its terms are in [`mesh`].
-//! - **shared address**: the address in the home that always one board has. Its terms are in
-//!   `shared_address.rs`.
-//! - **name server**: what answers all containers of a board, as Docker's at 127.0.0.11 does.
-//!   **asker**: a container that may ask it. **resolver**: a server outside of the cluster that knows
-//!   other names; questions for those are *relayed* to it.
+//! - **segment**: one Ethernet switch with a cable to each node.
+//! - **cable**: the link between a node's `eth0` and its port on the switch; it can be pulled.
+//! - **gateway**: a lab's host, acting as the router for its nodes. See `gateway.rs`.
+//! - **uplink**: the interfaces and configuration that connect a node to the LAN. See [`uplink`].
+//! - **link**: a container's network namespace and its veth pair to the node. Each macvlan or
+//!   ipvlan network adds an interface on the LAN (`home` in identifiers).
+//! - **mesh**: connects the containers and published ports of all nodes. See [`mesh`].
+//! - **floating IP**: a LAN address that one node holds at a time. See `shared_address.rs`.
+//! - **name server**: the node's DNS server for containers, like Docker's at 127.0.0.11. **asker**:
+//!   a container that may query it. **resolver**: an upstream server, to which queries for other
+//!   names are forwarded.
 //!
 //! # Invariants
-//! - Protocols (DHCP, link-local addresses, SNTP) are pure: time, chance and datagrams come in,
-//!   orders go out. Nothing that a network says can make them panic or grow.
-//! - A name is answered from the network map of that moment: what the map holds is never denied, and
-//!   what it does not hold is never said.
-//! - A segment lives in a network namespace of its own. Nothing of the machine's network is touched
-//!   but by the lab's gateway, which takes back all that it did.
-//! - Nobody beyond the machine reaches a lab.
+//! - The DHCP, link-local and SNTP logic is pure: it takes time, randomness and datagrams, and
+//!   returns actions. No network input can cause a panic or unbounded growth.
+//! - DNS answers come from the current network map. A name in the map is never denied, and a record
+//!   that is not in it is never returned.
+//! - A segment has its own network namespace. Only the lab's gateway changes the host's network,
+//!   and it reverts all its changes.
+//! - A lab is not reachable from outside its host.
 
 #![deny(unsafe_code)]
 

@@ -1,7 +1,7 @@
-//! An address without anybody who gives one (RFC 3927): choose one of 169.254/16, ask whether it is
-//! taken, claim it, and give way or defend it when another machine uses it, too.
+//! IPv4 link-local addresses (RFC 3927): picks an address in 169.254/16, probes for it, announces
+//! it, and defends or abandons it on a conflict.
 //!
-//! Pure: time and what was heard come in, messages and decisions go out.
+//! Pure: takes time and received packets, and returns actions.
 
 use std::{
     net::Ipv4Addr,
@@ -10,7 +10,7 @@ use std::{
 
 use crate::{arp::Arp, dhcp::message::HardwareAddress, random::Random};
 
-/// How many bits of a link-local address name its network.
+/// The prefix length of the link-local network.
 pub(crate) const PREFIX: u8 = 16;
 
 const PROBE_WAIT: Duration = Duration::from_secs(1);
@@ -20,10 +20,10 @@ const PROBE_PAUSE_MAX: Duration = Duration::from_secs(2);
 const ANNOUNCE_WAIT: Duration = Duration::from_secs(2);
 const ANNOUNCEMENTS: u32 = 2;
 const ANNOUNCE_PAUSE: Duration = Duration::from_secs(2);
-/// After so many conflicts on one network, choosing slows down to one address a minute.
+/// After this many conflicts, only one address per minute is tried.
 const CONFLICTS_MAX: u32 = 10;
 const CONFLICT_PAUSE: Duration = Duration::from_secs(60);
-/// Two conflicts within this time, and the address is given up.
+/// A second conflict within this time abandons the address.
 const DEFEND_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The claim of one interface to a link-local address.
@@ -36,14 +36,14 @@ pub(crate) struct Claim {
     state: State,
 }
 
-/// What the claim wants done.
+/// An action for the caller to perform.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Order {
-    /// Tell the segment.
+    /// Broadcast a packet.
     Send(Arp),
-    /// The address is ours.
+    /// Assign the address.
     Take(Ipv4Addr),
-    /// It is not any more.
+    /// Remove the address.
     GiveUp,
 }
 
@@ -55,8 +55,8 @@ enum State {
 }
 
 impl Claim {
-    /// A claim that is not made yet. The same hardware address chooses the same addresses again,
-    /// so that a board keeps its address as long as nobody minds.
+    /// Creates an idle claim. Candidates derive from the MAC address, so a node keeps its address
+    /// unless there is a conflict.
     pub(crate) fn new(hardware: HardwareAddress) -> Self {
         let [a, b, c, d, e, f] = hardware;
         let mut random = Random::new(u64::from_be_bytes([0, 0, a, b, c, d, e, f]));
@@ -64,12 +64,12 @@ impl Claim {
         Self { hardware, random, candidate, conflicts: 0, state: State::Idle }
     }
 
-    /// Whether an address is being asked for or held.
+    /// Whether an address is being probed or held.
     pub(crate) fn is_made(&self) -> bool {
         !matches!(self.state, State::Idle)
     }
 
-    /// Begins to ask for an address, if that has not begun.
+    /// Starts probing, unless the claim is already active.
     pub(crate) fn make(&mut self, now: Instant) {
         if !self.is_made() {
             let next = now + self.random.below(PROBE_WAIT);
@@ -77,8 +77,8 @@ impl Claim {
         }
     }
 
-    /// The cable was plugged in, perhaps into another network: asks again for what it wanted, and
-    /// tells what it holds, so that whoever has it, too, objects.
+    /// Handles a new carrier, which may be on a different network. Repeats the probes or
+    /// announcements to detect conflicts.
     pub(crate) fn plugged_in(&mut self, now: Instant) {
         match &mut self.state {
             State::Idle => {}
@@ -87,7 +87,7 @@ impl Claim {
         }
     }
 
-    /// There is a better address.
+    /// Ends the claim because a better address is available.
     pub(crate) fn withdraw(&mut self) -> Option<Order> {
         let was_held = matches!(self.state, State::Holding { .. });
         self.state = State::Idle;
@@ -104,7 +104,7 @@ impl Claim {
         }
     }
 
-    /// Time has passed.
+    /// Handles expired timers.
     pub(crate) fn tick(&mut self, now: Instant) -> Vec<Order> {
         match self.state {
             State::Probing { sent, next } if next <= now && sent < PROBES => {
@@ -129,7 +129,7 @@ impl Claim {
         }
     }
 
-    /// Somebody spoke on the segment.
+    /// Handles a received ARP packet.
     pub(crate) fn hear(&mut self, arp: &Arp, now: Instant) -> Vec<Order> {
         if arp.sender == self.hardware {
             return Vec::new();
@@ -187,7 +187,7 @@ mod tests {
     const ME: [u8; 6] = [2, 0, 0, 0, 0, 1];
     const OTHER: [u8; 6] = [2, 0, 0, 0, 0, 2];
 
-    /// Ticks until the claim has nothing to do any more, and says what it did and how long it took.
+    /// Ticks until no timer remains. Returns the actions and the elapsed time.
     fn settle(claim: &mut Claim, now: &mut Instant) -> (Vec<Order>, Duration) {
         let began = *now;
         let mut orders = Vec::new();
@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_asked_for_thrice_then_claimed() {
+    fn an_address_is_probed_three_times_then_claimed() {
         let mut now = Instant::now();
         let mut claim = Claim::new(ME);
         assert_eq!(claim.wake_at(), None, "nothing happens before it is wanted");
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn a_taken_address_is_left_and_another_chosen() {
+    fn an_address_in_use_is_skipped() {
         let mut now = Instant::now();
         let mut claim = Claim::new(ME);
         claim.make(now);
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plugged_in_cable_tells_what_is_held_again() {
+    fn a_new_carrier_repeats_the_announcements() {
         let mut now = Instant::now();
         let mut claim = Claim::new(ME);
         claim.plugged_in(now);
@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn a_withdrawn_claim_gives_up_what_it_held() {
+    fn withdrawing_a_claim_releases_its_address() {
         let mut now = Instant::now();
         let mut claim = Claim::new(ME);
         assert_eq!(claim.withdraw(), None);

@@ -1,4 +1,4 @@
-//! What a container's link and the mesh must agree on.
+//! Types and constants shared by container links and the mesh.
 
 use std::{
     collections::BTreeMap,
@@ -9,12 +9,12 @@ use std::{
 use bramble_cluster::{Attachment, ContainerId, Guest, HomePlace, NetworkId, PortProtocol};
 use serde::{Deserialize, Serialize};
 
-/// The names of the links' interfaces on the board begin with this.
+/// The name prefix of the node's veth interfaces.
 pub const PREFIX: &str = "brv-";
-/// Where the containers of a board find its resolver.
+/// The address of the node's DNS server.
 pub(crate) const RESOLVER: (Ipv4Addr, u16) = (Ipv4Addr::new(169, 254, 1, 1), 7453);
-/// Where programs in a container look names up, as Docker has it. Nothing is bound there: a container may serve
-/// names itself, on all of its addresses. It is routed to the board, whose firewall leads it to the resolver.
+/// The DNS server address inside containers, as in Docker. Nothing binds it, so a container can run
+/// its own server on all addresses. It is routed to the node and translated there.
 pub const RESOLVER_INSIDE: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 11);
 /// Bytes that the tunnel adds to a packet.
 pub(crate) const OVERHEAD: u32 = 50;
@@ -23,28 +23,28 @@ pub(crate) const MTU: u32 = 1500 - OVERHEAD;
 
 /// The containers that have a link.
 pub type LinkMap = BTreeMap<ContainerId, LinkedContainer>;
-/// The same, shared.
+/// A shared snapshot of the linked containers.
 pub type LinkedContainers = Arc<LinkMap>;
 
 /// A container that has a link.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkedContainer {
-    /// Its places on its networks, the ingress network's last.
+    /// Its network attachments, with the ingress network last.
     pub places: Vec<Attachment>,
-    /// Its places on networks of the home.
+    /// Its macvlan and ipvlan attachments.
     pub home_places: Vec<HomePlace>,
-    /// Who knows names outside of the cluster for it; nobody means the board's resolvers.
+    /// Its upstream DNS servers. If empty, the node's are used.
     pub resolvers: Vec<IpAddr>,
-    /// Of its networks, those that are this board's alone, and what it is there.
+    /// Its node-local networks, with its names on each.
     pub own_networks: BTreeMap<NetworkId, BoardNetwork>,
-    /// What it calls others on those networks: a name of its own, and theirs.
+    /// Its `--link` entries on those networks, as (alias, target name).
     pub links: Vec<(String, String)>,
-    /// The ports of this board that lead to it.
+    /// Its published ports on this node.
     pub ports: Vec<BoardPort>,
-    /// The hardware address that was asked for.
+    /// The requested MAC address.
     #[serde(default)]
     pub asked_hardware: Option<[u8; 6]>,
-    /// What the cluster knows of it, if it is a board's own and on networks of the cluster.
+    /// Its cluster record, if it is a standalone container on overlay networks.
     #[serde(default)]
     pub guest: Option<Guest>,
     /// Additional link-local addresses, which are not routed.
@@ -53,37 +53,36 @@ pub struct LinkedContainer {
 }
 
 impl LinkedContainer {
-    /// Its hardware address: what was asked for, or one that follows from its first address, as Docker
-    /// has it.
+    /// The requested MAC address, or one derived from the first IPv4 address as in Docker.
     pub fn hardware(&self) -> Option<[u8; 6]> {
         let first = self.places.iter().find_map(|place| ipv4(place.ip)).map(|ip| ip.octets());
         self.asked_hardware.or_else(|| first.map(|[a, b, c, d]| [0x02, 0x42, a, b, c, d]))
     }
 }
 
-/// A network that is one board's alone, as a container on it sees it.
+/// A container's view of a node-local network.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BoardNetwork {
     /// Its name.
     pub name: String,
-    /// The board's addresses there.
+    /// The node's addresses there.
     pub gateways: Vec<IpAddr>,
-    /// What the others there call the container.
+    /// The container's DNS names on the network.
     pub names: Vec<String>,
-    /// Whether only those know names there that have a link to somebody.
+    /// Whether names resolve only through `--link`.
     pub is_nameless: bool,
 }
 
-/// A port of this board that leads to a container.
+/// A standalone container's published port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct BoardPort {
     /// The protocol.
     pub protocol: PortProtocol,
-    /// At which of the board's addresses; an unspecified one is all of its family.
+    /// The host address. An unspecified address means all addresses of its family.
     pub ip: IpAddr,
     /// The port.
     pub port: u16,
-    /// Where it leads: an address of the container, and its port.
+    /// The container's address and port.
     pub target: (IpAddr, u16),
 }
 

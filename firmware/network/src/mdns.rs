@@ -1,7 +1,7 @@
 //! Announces the `.local` host names of ingress routes by multicast DNS (RFC 6762), over IPv4.
 //!
-//! Every node probes for the names and watches for conflicts, so any of them can answer at once after a
-//! failover. A name that another device uses is reported and never renamed.
+//! Every node probes for the names and watches for conflicts, so any of them can answer at once
+//! after a failover. A name that another device uses is reported and never renamed.
 
 mod message;
 mod responder;
@@ -128,8 +128,8 @@ fn open(interface: Ipv4Addr) -> io::Result<UdpSocket> {
 }
 
 impl Role {
-    /// All nodes answer with the floating IP. Without one, the lowest-numbered node that runs the proxy
-    /// answers with its own address.
+    /// All nodes answer with the floating IP. Without one, the lowest-numbered node that runs the
+    /// proxy answers with its own address.
     fn of(map: &NetworkMap, me: NodeId) -> Option<Self> {
         let ingress = map.ingress.as_ref().filter(|it| !it.local_names.is_empty())?;
         let tasks = map.tasks.values();

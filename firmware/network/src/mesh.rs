@@ -1,18 +1,16 @@
-//! The mesh: how containers of all boards reach each other, and how a published port answers on every
-//! board. Everything is the kernel's work; this keeps the kernel's tables as the map of the cluster's
-//! network wants them.
+//! The mesh connects the containers of all nodes and serves published ports on every node. The
+//! kernel handles all traffic; this module keeps its tables in line with the network map.
 //!
-//! It is routed, not bridged. Each container has one interface with an address for each of its networks,
-//! and each board a route for each address. What goes to another board goes through one tunnel (VXLAN).
-//! So a network costs a board nothing but some rules, there is nothing to flood, and what comes in by one
-//! board for a task on another keeps its client's address: the answer goes back by the board that it came
-//! by.
+//! The mesh is routed, not bridged. Each container has one interface with an address per network,
+//! and each node has a route per address. Traffic between nodes uses one VXLAN tunnel. A network
+//! therefore costs only a few rules, and nothing is flooded. A connection forwarded to another node
+//! keeps its client address, and replies return through the node where it entered.
 //!
 //! # Terms
-//! - **encrypted tunnel** ([`secure`]): what leads to other boards on networks that are encrypted.
-//! - **entrance**: what a client connects to: a published port, or a service's virtual address.
-//! - **target**: a task behind an entrance; they get connections in turn.
-//! - **plan** ([`plan`]): everything that the kernel should have; made of the map alone.
+//! - **encrypted tunnel** ([`secure`]): carries the traffic of encrypted networks between nodes.
+//! - **frontend** (`Entrance`): a published port or a service's virtual IP.
+//! - **backend** (`Target`): a task behind a frontend, selected round-robin.
+//! - **plan** ([`plan`]): the desired kernel state, derived from the map.
 
 mod balance;
 mod deletions;
@@ -49,26 +47,26 @@ use crate::{
 
 /// The tunnel's interface.
 pub(crate) const TUNNEL: &str = "bramble0";
-/// The UDP port of the tunnel, and the TCP port by which boards speak to each other.
+/// The tunnel's UDP port, and the TCP port for connections between nodes.
 pub(crate) const PORT: u16 = 7420;
 /// The UDP port of the encrypted tunnel.
 pub(crate) const SECURE_PORT: u16 = 7421;
 
-/// Between two tries to do what the kernel refused.
+/// Retry delay after a kernel error.
 const RETRY: Duration = Duration::from_secs(2);
-/// Changes that come within this time are made together.
+/// Changes within this time are applied together.
 const GATHER: Duration = Duration::from_millis(2);
 
-/// What the mesh is made from. Each part may change at any time.
+/// The mesh's inputs. Each may change at any time.
 #[derive(Debug)]
 pub struct MeshInputs {
-    /// Who is where.
+    /// The network map.
     pub map: watch::Receiver<Arc<NetworkMap>>,
-    /// The containers that have a link on this board.
+    /// The containers that have a link on this node.
     pub containers: watch::Receiver<LinkedContainers>,
-    /// Boards that have fallen silent: they get no new connection.
+    /// Unreachable nodes, which get no new connections.
     pub silent: watch::Receiver<BTreeSet<NodeId>>,
-    /// What encrypts for this board.
+    /// This node's WireGuard keys.
     pub keys: TunnelKeys,
     /// Set while the node has no rules, unless installing them has failed.
     pub are_rules_pending: watch::Sender<bool>,
@@ -84,10 +82,9 @@ struct Kernel {
     deletions: Deletions,
 }
 
-/// Keeps this board a part of the mesh.
+/// Reconciles this node's part of the mesh.
 ///
-/// What the kernel refuses is said in the log, and tried again: a board without the mesh still runs what
-/// needs none.
+/// Kernel errors are logged and retried, so that containers that do not need the mesh still run.
 pub async fn run(board: NodeId, mut inputs: MeshInputs) -> Infallible {
     let mut kernel = None;
     let mut applied = Plan::default();
@@ -123,7 +120,7 @@ pub async fn run(board: NodeId, mut inputs: MeshInputs) -> Infallible {
                     tracing::warn!("failed to configure the container network: {text}");
                     complaint = text;
                 }
-                // What it has now is looked at anew.
+                // Read the kernel's state again on the next attempt.
                 kernel = None;
                 sleep(RETRY).await;
             }
@@ -131,10 +128,10 @@ pub async fn run(board: NodeId, mut inputs: MeshInputs) -> Infallible {
     }
 }
 
-/// Takes everything of the mesh off this board.
+/// Removes the mesh from this node.
 ///
 /// # Errors
-/// If the kernel refuses.
+/// Fails if the kernel rejects a removal.
 pub async fn remove() -> Result<(), KernelError> {
     volume_tunnel::remove_all().await.map_err(explain("remove the volumes' tunnels"))?;
     let (mut kernel, nothing) = (None, Plan::default());
@@ -151,7 +148,7 @@ async fn apply<'a>(
         Some(kernel) => kernel,
         None => kernel.insert(Kernel::open(keys.clone()).await?),
     };
-    // Routes come before the rules that send connections there, and go after them.
+    // Add routes before the rules that use them, and remove them afterwards.
     kernel.tunnel.extend(plan).await?;
     kernel.secure.extend(plan).await?;
     kernel.rules.apply(plan).await?;
@@ -174,8 +171,8 @@ impl Kernel {
     }
 }
 
-/// Waits until any input changes, or somebody else the kernel's rules. A part of the board that is gone
-/// takes the whole daemon with it.
+/// Waits for an input to change or another program to alter the kernel's rules. A closed input
+/// means that the daemon is exiting.
 async fn changed(inputs: &mut MeshInputs, kernel: &mut Kernel) -> Result<(), KernelError> {
     let changed = tokio::select! {
         flushed = kernel.flushes.next() => {

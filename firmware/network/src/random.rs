@@ -1,19 +1,17 @@
-//! Random numbers for protocols, so that boards which were switched on together do not all speak at
-//! once. The same seed gives the same numbers every time: nothing secret may depend on them.
+//! Random numbers for protocol jitter, so that nodes that boot together do not send at the same
+//! time. Deterministic for a given seed, and unsuitable for secrets.
 
 use std::time::Duration;
 
-/// A sequence of numbers (splitmix64) that follows from its seed.
+/// A splitmix64 generator.
 #[derive(Debug, Clone)]
 pub(crate) struct Random(u64);
 
 impl Random {
-    /// The sequence of `seed`.
     pub(crate) fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// The next number.
     pub(crate) fn number(&mut self) -> u32 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut mixed = self.0;
@@ -23,12 +21,12 @@ impl Random {
         u32::from_be_bytes([a, b, c, d])
     }
 
-    /// A time below `longest`.
+    /// A random duration below `longest`.
     pub(crate) fn below(&mut self, longest: Duration) -> Duration {
         longest * (self.number() >> 16) / (1 << 16)
     }
 
-    /// A time within a fifth of `middle`.
+    /// A random duration within 20% of `middle`.
     pub(crate) fn around(&mut self, middle: Duration) -> Duration {
         middle * 4 / 5 + self.below(middle * 2 / 5)
     }

@@ -1,4 +1,4 @@
-//! The Ethernet segment of a lab: a switch, and boards that hang on it by cables.
+//! A lab's Ethernet segment: a bridge, with a veth pair to each node.
 
 use std::{
     net::Ipv4Addr,
@@ -15,64 +15,65 @@ use nlink::{
     },
 };
 
-/// How many bits of an address name the segment.
+/// The segment's prefix length.
 pub(crate) const PREFIX_LENGTH: u8 = 24;
-/// The last byte of the machine's own address on the segment; boards count up from 1.
+/// The last octet of the host's address on the segment. Nodes count up from 1.
 const MACHINE_HOST: u8 = 254;
-/// The machine's second address, the nodes' default gateway. Private routes refuse a gateway's address.
+/// The host's second address, the nodes' default gateway. Private routes refuse a gateway's
+/// address.
 const GATEWAY_HOST: u8 = 253;
 const SWITCH: &str = "switch";
 const BRIDGE: &str = "segment";
 const BOARD_INTERFACE: &str = "eth0";
 
-/// A switch and the boards on it. Everything about it is found again from its folder alone.
+/// A switch and its nodes. All state can be recovered from its directory.
 #[derive(Debug, Clone)]
 pub struct Segment {
     folder: PathBuf,
     network: Ipv4Addr,
 }
 
-/// A segment could not be made, changed or removed.
+/// A segment could not be created, changed or removed.
 #[derive(Debug, thiserror::Error)]
 pub enum SegmentError {
-    /// The kernel refused.
+    /// A kernel operation failed.
     #[error("cannot {action} for the network segment in {folder}")]
     Kernel {
-        /// What was tried.
+        /// The operation that failed.
         action: String,
-        /// Whose segment.
+        /// The segment's directory.
         folder: PathBuf,
-        /// What the kernel said.
+        /// The cause.
         #[source]
         source: nlink::netlink::Error,
     },
-    /// The folder could not be read or removed.
+    /// The directory could not be read or removed.
     #[error("cannot use {folder}")]
     Folder {
-        /// Which.
+        /// The directory.
         folder: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: std::io::Error,
     },
 }
 
 impl Segment {
-    /// The segment that lives in `folder`; its boards have the addresses `network`.1 upwards.
+    /// The segment that lives in `folder`; its nodes have the addresses `network`.1 upwards.
     pub fn new(folder: &Path, network: Ipv4Addr) -> Self {
         Self { folder: folder.to_owned(), network }
     }
 
-    /// The address of board `number` on this segment.
+    /// The address of node `number` on this segment.
     pub fn address(&self, number: u8) -> Ipv4Addr {
         let [first, second, third, _] = self.network.octets();
         Ipv4Addr::new(first, second, third, number)
     }
 
-    /// Makes the switch.
+    /// Creates the switch.
     ///
     /// # Errors
-    /// If it exists already, or without the right to make network namespaces.
+    /// Fails if it already exists, or without permission to create network namespaces.
     pub async fn create(&self) -> Result<(), SegmentError> {
         let switch = self.namespace(SWITCH);
         self.explain("create the switch's namespace", namespace::create_path(&switch))?;
@@ -82,10 +83,10 @@ impl Segment {
         self.explain("bring up the switch", link.set_link_up(BRIDGE).await)
     }
 
-    /// Hangs board `number` on the switch: its namespace, with `lo` and `eth0` up.
+    /// Creates node `number`'s namespace, with `lo` and `eth0` up, and attaches it to the switch.
     ///
     /// # Errors
-    /// If the board exists already, or the kernel refuses.
+    /// Fails if the node already exists or the kernel rejects a step.
     pub async fn attach(&self, number: u8) -> Result<(), SegmentError> {
         let board = self.namespace(&number.to_string());
         self.explain("create a node's namespace", namespace::create_path(&board))?;
@@ -106,11 +107,10 @@ impl Segment {
         self.explain("bring up eth0", inside.set_link_up(BOARD_INTERFACE).await)
     }
 
-    /// Connects the machine by an interface called `name`, and then the boards can reach it. Says
-    /// whether the name was free.
+    /// Attaches the host to the switch with an interface `name`. Returns `false` if that exists.
     ///
     /// # Errors
-    /// If the kernel refuses.
+    /// Fails if the kernel rejects a step.
     pub async fn connect_machine(&self, name: &str) -> Result<bool, SegmentError> {
         const PORT: &str = "machine";
         let machine =
@@ -132,10 +132,10 @@ impl Segment {
         Ok(true)
     }
 
-    /// Makes the machine the way out of board `number`.
+    /// Makes the host the default gateway of node `number`.
     ///
     /// # Errors
-    /// If there is no such board, or it has a way out.
+    /// Fails if the node does not exist or already has a default route.
     pub async fn route_out(&self, number: u8) -> Result<(), SegmentError> {
         let board = self.open(&self.namespace(&number.to_string()))?;
         let route = Ipv4Route::new(Ipv4Addr::UNSPECIFIED, 0)
@@ -144,17 +144,17 @@ impl Segment {
         self.explain("add a node's default route", board.add_route(route).await)
     }
 
-    /// Pulls board `number`'s cable, or plugs it in again.
+    /// Pulls node `number`'s cable, or plugs it in again.
     ///
     /// # Errors
-    /// If there is no such board.
+    /// If there is no such node.
     pub async fn set_cable(&self, number: u8, is_plugged_in: bool) -> Result<(), SegmentError> {
         let switch = self.open(&self.namespace(SWITCH))?;
         let moved = switch.set_link_state(port(number).as_str(), is_plugged_in).await;
         self.explain("change a link's state", moved)
     }
 
-    /// Whether board `number`'s cable is plugged in.
+    /// Whether node `number`'s cable is plugged in.
     ///
     /// # Errors
     /// If the switch is gone.
@@ -164,16 +164,16 @@ impl Segment {
         Ok(self.explain("read a link's state", link)?.is_some_and(|link| link.is_up()))
     }
 
-    /// Starts a program on board `number`'s network.
+    /// Starts a program on node `number`'s network.
     ///
     /// # Errors
-    /// If there is no such board or the program cannot be started.
+    /// If there is no such node or the program cannot be started.
     pub fn spawn(&self, number: u8, command: Command) -> Result<Child, SegmentError> {
         let board = self.namespace(&number.to_string());
         self.explain("start a program on a node", namespace::spawn_path(board, command))
     }
 
-    /// Removes the switch and every board from it. What is gone already is no error.
+    /// Removes the switch and all its nodes. Idempotent.
     ///
     /// # Errors
     /// If a namespace cannot be removed.

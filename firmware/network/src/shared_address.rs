@@ -1,9 +1,11 @@
-//! The address in the home that always one board has, so that a router can forward ports to it.
+//! The floating IP: a LAN address that one node holds at a time, so that a router can forward ports
+//! to it.
 //!
 //! # Terms
-//! - **shared address**: it. The cluster's owner chooses it; no board has it as its own.
-//! - **holder**: the board that has it at the moment. **claim**: a board's part in finding one.
-//! - **stranger**: a machine that has it and is no board.
+//! - **shared address**: the floating IP. The administrator chooses it, and it is not any node's
+//!   own address.
+//! - **holder**: the node that currently has it. **claim**: one node's election state machine.
+//! - **stranger**: a device outside the cluster that uses the address.
 
 mod claim;
 
@@ -35,10 +37,10 @@ use crate::{
     },
 };
 
-/// Before another try when the kernel refused.
+/// Retry delay after a kernel error.
 const RETRY: Duration = Duration::from_secs(2);
 
-/// Why this board cannot take part.
+/// Why this node cannot hold the floating IP.
 #[derive(Debug, thiserror::Error)]
 enum ShareError {
     #[error(transparent)]
@@ -53,7 +55,7 @@ enum ShareError {
     },
 }
 
-/// Where this board meets the others of its home.
+/// This node's interface and address on the floating IP's subnet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Place {
     link: Link,
@@ -61,14 +63,14 @@ struct Place {
     own: Ipv4Addr,
 }
 
-/// Holds the shared address whenever it is this board's turn, for ever. `problem` says what keeps boards
-/// from having it.
+/// Takes part in electing the floating IP's holder. `problem` receives any reason that the address
+/// is unavailable.
 pub async fn share_address(
     me: NodeId,
     mut map: watch::Receiver<Arc<NetworkMap>>,
     problem: watch::Sender<Option<String>>,
 ) -> Infallible {
-    // What the kernel has stays until it is known what it should have: the address answers meanwhile.
+    // Leave the kernel alone until the first map arrives, so that the address stays reachable.
     if map.wait_for(|map| map.generation != Generation::default()).await.is_err() {
         std::future::pending::<()>().await;
     }
@@ -92,10 +94,10 @@ pub async fn share_address(
     }
 }
 
-/// Takes the address off this board, if it has it.
+/// Removes the floating IP from this node, if present.
 ///
 /// # Errors
-/// If the kernel refuses.
+/// Fails if the kernel rejects the removal.
 pub(crate) async fn remove() -> Result<(), KernelError> {
     Kernel::open()?.keep_shared(None).await
 }
@@ -108,7 +110,7 @@ fn current(map: &mut watch::Receiver<Arc<NetworkMap>>) -> Option<Ipv4Addr> {
     wanted(&map.borrow_and_update())
 }
 
-/// Follows the map and the board's cables, for as long as there is an address to share.
+/// Follows map and interface changes while a floating IP is configured.
 async fn follow(
     me: NodeId,
     map: &mut watch::Receiver<Arc<NetworkMap>>,
@@ -118,7 +120,7 @@ async fn follow(
     let mut events = subscribe().await?;
     while let Some(address) = current(map) {
         let place = find(&kernel, address).await?.filter(|place| place.own != address);
-        // What it holds it keeps, but nowhere else.
+        // Keep the address only on the matching interface.
         kernel.keep_shared(place.as_ref().map(|place| (place.link.index, address))).await?;
         if let Some(place) = place {
             Member { me, address, place, kernel: &kernel, problem }.run(map, &mut events).await?;
@@ -135,7 +137,7 @@ async fn follow(
     Ok(kernel.keep_shared(None).await?)
 }
 
-/// The first interface with a cable to the network that the address is of.
+/// The first interface with a carrier on the address's subnet.
 async fn find(kernel: &Kernel, address: Ipv4Addr) -> Result<Option<Place>, KernelError> {
     for link in kernel.links().await? {
         if link.hardware.is_none() || !link.has_carrier || link.master.is_some() {
@@ -151,7 +153,7 @@ async fn find(kernel: &Kernel, address: Ipv4Addr) -> Result<Option<Place>, Kerne
     Ok(None)
 }
 
-/// The boards that may hold the address, but for this one.
+/// The other nodes that can hold the address.
 fn company(map: &NetworkMap, me: NodeId, subnet: Subnet) -> Company {
     let addresses = |board: &MappedBoard| {
         let ips = board.addresses.iter().map(|address| address.ip());
@@ -168,7 +170,7 @@ fn company(map: &NetworkMap, me: NodeId, subnet: Subnet) -> Company {
     }
 }
 
-/// This board, where it may hold the address.
+/// This node as a candidate on one interface.
 struct Member<'a> {
     me: NodeId,
     address: Ipv4Addr,
@@ -178,7 +180,7 @@ struct Member<'a> {
 }
 
 impl Member<'_> {
-    /// Does its part until it is another one.
+    /// Runs the election until the address or the interface changes.
     async fn run(
         &self,
         map: &mut watch::Receiver<Arc<NetworkMap>>,
@@ -188,7 +190,7 @@ impl Member<'_> {
         let failed = |source| ShareError::Socket { interface: name.clone(), source };
         let socket = ArpSocket::open(*index).map_err(failed)?;
         let is_held = self.kernel.has_shared(*index, self.address).await?;
-        // What this board says by another interface on the same segment is no other machine's.
+        // Ignore packets from this node's other interfaces on the same segment.
         let links = self.kernel.links().await?;
         let own: Vec<_> = links.iter().filter_map(|link| link.hardware).collect();
         let hardware = self.place.link.hardware.unwrap_or_default();
@@ -197,7 +199,7 @@ impl Member<'_> {
         loop {
             let due = claim.wake_at().unwrap_or_else(Instant::now);
             tokio::select! {
-                // An answer that has come counts, however late this board looks.
+                // Handle received replies before timers, however late this task runs.
                 biased;
                 bytes = socket.receive() => {
                     let arp = bytes.ok().and_then(|bytes| Arp::decode(&bytes));
@@ -236,7 +238,7 @@ impl Member<'_> {
             (self.place.link.index, &self.place.link.name, self.address);
         for order in orders {
             match order {
-                // What is lost is lost, as on the wire.
+                // A failed send is treated as packet loss.
                 Order::Send { to, arp } => drop(socket.send_to(to, &arp.encode())),
                 Order::Take => {
                     self.kernel.keep_shared(None).await?;

@@ -1,8 +1,8 @@
-//! Which boards have fallen silent. Every board judges this by itself, several times a second, so that
-//! nobody's connections wait until the leader has found a board down, or the others a new leader.
+//! Detects unreachable nodes. Each node probes several times a second, so that load balancing need
+//! not wait for the leader's failure detection or for an election.
 //!
-//! A board is asked for an echo through the tunnel. Its kernel answers, so a daemon that starts anew keeps
-//! its tasks their connections.
+//! Probes are ICMP echo requests through the tunnel. The peer's kernel answers, so a daemon restart
+//! does not take traffic away from its tasks.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,22 +23,22 @@ use tokio::{
 
 use crate::publish::publish;
 
-/// Between two questions.
+/// The probe interval.
 const EVERY: Duration = Duration::from_millis(100);
-/// A board is silent that left so many unanswered. Questions are counted, not time: a busy board is late to read
-/// answers, and one that stood still has asked nobody.
+/// Unanswered probes before a node is unreachable. Counting probes instead of time avoids false
+/// alarms when this node is slow to read replies, or was stalled and sent nothing.
 const SILENT_AFTER: u8 = 2;
-/// Before the socket is opened again.
+/// Delay before reopening the socket.
 const PAUSE: Duration = Duration::from_secs(1);
-/// Bytes of an answer that matter: the header of its packet, and its own.
+/// Enough for a reply's IP and ICMP headers.
 const ANSWER: usize = 128;
 
-/// How often each board was asked since it was heard, of those that are worth asking.
+/// The number of probes since each monitored node's last reply.
 #[derive(Debug, Default)]
 struct Hearing(BTreeMap<NodeId, (IpAddr, u8)>);
 
 impl Hearing {
-    /// These boards are about to be asked once more. Returns the silent ones.
+    /// Counts another probe for each node. Returns the unreachable ones.
     fn ask(&mut self, boards: &BTreeMap<NodeId, IpAddr>) -> BTreeSet<NodeId> {
         self.0.retain(|id, (ip, _)| boards.get(id) == Some(ip));
         for (id, ip) in boards {
@@ -55,7 +55,7 @@ impl Hearing {
     }
 }
 
-/// The other boards that new connections may be sent to.
+/// The other nodes that new connections may be sent to.
 fn serving(map: &NetworkMap, me: NodeId) -> BTreeMap<NodeId, IpAddr> {
     let is_reached = |service| {
         let endpoint = map.endpoints.get(service);
@@ -66,7 +66,7 @@ fn serving(map: &NetworkMap, me: NodeId) -> BTreeMap<NodeId, IpAddr> {
     boards.into_iter().filter_map(|id| Some((id, map.boards.get(&id)?.ip?))).collect()
 }
 
-/// Listens for ever, and says who is silent.
+/// Probes the other nodes and publishes the unreachable ones.
 pub(crate) async fn listen(
     me: NodeId,
     mut map: watch::Receiver<Arc<NetworkMap>>,
@@ -74,7 +74,7 @@ pub(crate) async fn listen(
 ) -> Infallible {
     let mut hearing = Hearing::default();
     loop {
-        // Nothing is asked while nobody serves.
+        // Stay idle while no other node has a backend.
         if map.wait_for(|map| !serving(map, me).is_empty()).await.is_err() {
             std::future::pending::<()>().await;
         }
@@ -85,7 +85,7 @@ pub(crate) async fn listen(
     }
 }
 
-/// Asks while there is anybody to ask.
+/// Probes until no other node has a backend.
 async fn ask(
     me: NodeId,
     map: &mut watch::Receiver<Arc<NetworkMap>>,
@@ -94,7 +94,7 @@ async fn ask(
 ) -> io::Result<()> {
     let socket = Socket::new(Domain::IPV4, Type::RAW, Some(Protocol::ICMPV4))?;
     socket.set_nonblocking(true)?;
-    // Only the way of sending and receiving is UDP's.
+    // A raw socket, wrapped only for the asynchronous datagram API.
     let socket = UdpSocket::from_std(socket.into())?;
     let mut ticks = interval(EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -113,7 +113,7 @@ async fn ask(
                     return Ok(());
                 }
                 for ip in boards.values() {
-                    // One that cannot be reached will be silent.
+                    // A failed send counts as an unanswered probe.
                     drop(socket.send_to(&QUESTION, SocketAddr::new(*ip, 0)).await);
                 }
             }
@@ -124,7 +124,7 @@ async fn ask(
 /// An echo request, with its checksum.
 const QUESTION: [u8; 8] = [8, 0, 0xda, 0xe0, 0x1d, 0x1f, 0, 0];
 
-/// Whether an IPv4 packet answers ours.
+/// Whether an IPv4 packet is a reply to this node's probe.
 fn is_answer(packet: &[u8]) -> bool {
     let header = usize::from(packet.first().copied().unwrap_or_default() & 0x0f) * 4;
     let message = packet.get(header..).unwrap_or_default();
@@ -136,14 +136,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_question_has_the_checksum_that_a_kernel_wants() {
+    fn the_probe_has_a_valid_checksum() {
         let words = QUESTION.chunks(2).map(|it| u32::from(u16::from_be_bytes([it[0], it[1]])));
         let sum: u32 = words.sum();
         assert_eq!((sum & 0xffff) + (sum >> 16), 0xffff);
     }
 
     #[test]
-    fn only_answers_to_our_question_count() {
+    fn only_matching_echo_replies_count() {
         let packet = |message: &[u8]| [&[0x45; 1][..], &[0; 19], message].concat();
         assert!(is_answer(&packet(&[0, 0, 0, 0, 0x1d, 0x1f, 0, 0])));
         assert!(!is_answer(&packet(&QUESTION)), "a question");
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_board_is_silent_after_two_lost_answers_and_no_longer_when_it_speaks() {
+    fn a_node_is_unreachable_from_two_lost_replies_until_it_responds() {
         let (id, ip) = (NodeId::from_random(2), IpAddr::from([10, 0, 0, 2]));
         let (mut hearing, boards) = (Hearing::default(), BTreeMap::from([(id, ip)]));
         for _ in 0..2 {

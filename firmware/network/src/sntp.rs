@@ -1,10 +1,10 @@
-//! The time from the network (SNTP, RFC 4330 and 5905): asked of several servers at once, believed
-//! only if it is sane and, where several answer, if most agree.
+//! An SNTP client (RFC 4330 and 5905). It queries several servers at once, and accepts a time only
+//! if it is plausible and a majority of the responses agree.
 //!
-//! Nobody waits for it: whoever asks goes on with the clock that there is.
+//! Nothing blocks on synchronization: callers continue with the current clock.
 //!
 //! # Terms
-//! - **sample**: how far one server says that our clock is behind, and how wrong it may be.
+//! - **sample**: the clock offset according to one server, with its error bound.
 
 mod datagram;
 mod fallback;
@@ -26,33 +26,33 @@ pub use policy::{Policy, Verdict};
 pub use vote::{Disagreement, Sample};
 
 const PORT: u16 = 123;
-/// How long a server has to answer.
+/// Timeout for one server.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// How long the others have once one has answered.
+/// How long to wait for further servers after a response.
 const OTHERS_HAVE: Duration = Duration::from_millis(700);
-/// How many servers are asked at once.
+/// Maximum servers queried at once.
 const SERVERS_MAX: usize = 8;
-/// How many addresses of one name are asked.
+/// Maximum addresses tried per host name.
 const ADDRESSES_MAX: usize = 2;
 
-/// Nobody's time can be believed.
+/// No trustworthy time is available.
 #[derive(Debug, thiserror::Error)]
 pub enum AskError {
-    /// Nobody answered in a way that makes sense.
+    /// No server returned a valid response.
     #[error("no time server returned a valid time ({})", reasons.join("; "))]
     Nobody {
-        /// What each of them did instead.
+        /// Each server's error.
         reasons: Vec<String>,
     },
-    /// They asked to be left alone.
+    /// The servers refused further requests.
     #[error("the time servers refused further requests")]
     Unwelcome,
-    /// They contradict each other.
+    /// The servers disagree.
     #[error(transparent)]
     Disagreement(#[from] Disagreement),
 }
 
-/// Why one server's answer is none.
+/// Why querying one server failed.
 #[derive(Debug, thiserror::Error)]
 enum ServerError {
     #[error("failed to query {server}")]
@@ -63,11 +63,10 @@ enum ServerError {
     Answer { server: String, source: datagram::AnswerError },
 }
 
-/// Asks all servers (names or addresses, with or without a port) and says what most of them agree
-/// on.
+/// Queries all servers (names or addresses, with an optional port) and returns the majority's time.
 ///
 /// # Errors
-/// If nobody answers sanely, or those who do contradict each other.
+/// Fails if there is no valid response or no majority.
 pub async fn ask(servers: &[String]) -> Result<Sample, AskError> {
     let mut asked = JoinSet::new();
     for server in servers.iter().take(SERVERS_MAX) {
@@ -87,7 +86,7 @@ pub async fn ask(servers: &[String]) -> Result<Sample, AskError> {
                 unwelcome += u32::from(error.is_unwelcome());
                 reasons.push(chain(&error));
             }
-            // Cannot happen: nobody aborts it, and it does not panic.
+            // Cannot happen: the task is never aborted and does not panic.
             Err(error) => reasons.push(error.to_string()),
         }
     }
@@ -104,7 +103,7 @@ impl ServerError {
     }
 }
 
-/// Asks the addresses of one name, one after the other, until one answers sanely.
+/// Tries a name's addresses in order until one returns a valid response.
 async fn ask_name(server: String) -> Result<Sample, ServerError> {
     let network = |source| ServerError::Network { server: server.clone(), source };
     let lookup = async {
@@ -140,7 +139,7 @@ async fn ask_address(server: &str, address: SocketAddr) -> Result<Sample, Server
         (std::net::Ipv6Addr::UNSPECIFIED, 0).into()
     };
     let socket = UdpSocket::bind(local).await.map_err(network)?;
-    // Connected: answers from anybody else are not even heard.
+    // A connected socket ignores datagrams from other addresses.
     socket.connect(address).await.map_err(network)?;
     let mut nonce = [0; 8];
     getrandom::fill(&mut nonce).map_err(|error| network(io::Error::other(error.to_string())))?;
@@ -155,7 +154,7 @@ async fn ask_address(server: &str, address: SocketAddr) -> Result<Sample, Server
         };
         let length = received.map_err(network)?;
         match datagram::read(&bytes[..length], nonce, sent_at, sent.elapsed()) {
-            // Somebody who cannot see our question may be guessing: wait for the real answer.
+            // Possibly spoofed by an off-path attacker. Wait for the real response.
             Err(datagram::AnswerError::Foreign) => {}
             Err(source) => return Err(ServerError::Answer { server: server.to_owned(), source }),
             Ok(sample) => return Ok(sample),

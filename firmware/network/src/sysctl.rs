@@ -1,9 +1,8 @@
-//! The kernel's settings for a network.
+//! Network sysctls.
 
 use std::{fs, io, path::Path};
 
-/// Writes a setting below `/proc/sys/net/ipv4`, in the network namespace of this thread, if it says
-/// anything else.
+/// Sets a value under `/proc/sys/net/ipv4` in this thread's network namespace, if it differs.
 pub(crate) fn write_ipv4(name: &str, value: &str) -> io::Result<()> {
     let path = Path::new("/proc/sys/net/ipv4").join(name);
     if fs::read_to_string(&path)?.trim() == value {
@@ -12,8 +11,8 @@ pub(crate) fn write_ipv4(name: &str, value: &str) -> io::Result<()> {
     fs::write(path, value)
 }
 
-/// Lets the board route IPv6, also by `interface`. A board that routes listens to its own router only if
-/// it is told to.
+/// Enables IPv6 on `interface`, and IPv6 forwarding. A forwarding host accepts router
+/// advertisements only with `accept_ra=2`.
 pub(crate) fn route_ipv6(interface: &str) -> io::Result<()> {
     let settings = Path::new("/proc/sys/net/ipv6/conf");
     fs::write(settings.join(interface).join("disable_ipv6"), "0")?;

@@ -1,13 +1,13 @@
-//! The uplink: what joins a board to its owner's network.
+//! The uplink, which connects a node to the LAN.
 //!
-//! It brings up `lo` and the interfaces that lead to the network, gives each an address (DHCP, the last
-//! lease or link-local while no server answers, or the configured one), lets the kernel configure IPv6,
-//! writes `resolv.conf`, and follows cables as they are pulled and plugged in. Everything is
-//! looked at again whenever the kernel reports a change: there is no other path for start-up.
+//! It brings up `lo` and the LAN interfaces, assigns each an address (static or DHCP, with the last
+//! lease or a link-local address while no server responds), enables IPv6 autoconfiguration, writes
+//! `resolv.conf` and follows carrier changes. Every kernel event triggers a full reconciliation,
+//! and startup uses the same code path.
 //!
 //! # Terms
-//! - **port**: one interface of the uplink at work.
-//! - **carrier**: that the other end of the cable, or the access point, is there.
+//! - **port**: the task that manages one uplink interface.
+//! - **carrier**: a physical link to a switch or access point.
 
 mod eee;
 mod fallback_resolver;
@@ -49,34 +49,34 @@ use port::{Port, PortError, Report};
 
 pub use settings::{Address, Method, Origin, Settings, Status, Wifi};
 
-/// How long a port that ended is left alone before another is opened.
+/// Delay before a failed port is reopened.
 const REOPEN_AFTER: Duration = Duration::from_secs(3);
-/// Routes by cable are preferred to those by radio; the first cable to the others.
+/// Route metrics prefer wired to wireless interfaces, and the first wired one to the others.
 const WIRED_METRIC: u32 = 100;
 const WIRELESS_METRIC: u32 = 600;
 const METRIC_STEPS: u32 = 99;
 
-/// The uplink cannot go on.
+/// A fatal uplink error.
 #[derive(Debug, thiserror::Error)]
 pub enum UplinkError {
-    /// The kernel does not answer or refuses.
+    /// A netlink request failed.
     #[error("failed to maintain the uplink")]
     Kernel(#[from] KernelError),
-    /// The kernel does not tell what changes.
+    /// Interface events cannot be received.
     #[error("cannot monitor the network interfaces")]
     Events(#[source] nlink::netlink::Error),
-    /// It has stopped telling.
+    /// The event stream ended.
     #[error("the kernel stopped sending network interface events")]
     EventsEnded,
 }
 
-/// Runs the uplink for ever, and tells what the board has of its network.
+/// Runs the uplink and publishes its status.
 ///
-/// Nothing but netlink itself can end it: whatever is wrong with a cable, a server or the settings
-/// becomes a problem of the status.
+/// Only netlink failures are fatal. Problems with a link, a server or the settings are reported in
+/// the status.
 ///
 /// # Errors
-/// If the kernel does not answer, or this process may not change the network.
+/// Fails if netlink fails or this process may not configure the network.
 pub async fn run(
     settings: Settings,
     status: watch::Sender<Status>,
@@ -84,7 +84,7 @@ pub async fn run(
     Uplink::open(settings, status)?.run().await
 }
 
-/// All ports, and what is known of them.
+/// The state of all ports.
 struct Uplink {
     settings: Arc<Settings>,
     kernel: Kernel,
@@ -98,14 +98,14 @@ struct Uplink {
     changed: Arc<Notify>,
 }
 
-/// The radio and the task that keeps it in its network; dropping this ends the task.
+/// The Wi-Fi adapter and the task that keeps it connected. Dropping this stops the task.
 struct RadioHandle {
     index: u32,
     problem: watch::Receiver<Option<String>>,
     _running: JoinSet<Infallible>,
 }
 
-/// What the uplink holds of a port that runs.
+/// A handle to a running port.
 struct Handle {
     task: Option<Id>,
     link: watch::Sender<Link>,
@@ -148,8 +148,7 @@ impl Uplink {
         }
     }
 
-    /// Looks at everything, does what is missing and tells the outcome. Returns when to look again
-    /// even if nothing changes.
+    /// Reconciles all interfaces and publishes the status. Returns the time of the next retry.
     async fn look(&mut self) -> Result<Option<Instant>, UplinkError> {
         let mut links = self.kernel.links().await?;
         let mut choice = ChosenInterfaces::new(&links, &self.settings, is_wireless);
@@ -159,7 +158,7 @@ impl Uplink {
         self.keep_eee_off(&links, &mut choice).await;
         let carriers = self.carriers(&links, &choice);
         self.ports.retain(|index, handle| {
-            // Its task ends as soon as nobody tells it of its link.
+            // Dropping a handle closes its link channel, which stops the task.
             carriers
                 .iter()
                 .any(|(link, _)| link.index == *index && link.name == handle.link.borrow().name)
@@ -175,7 +174,7 @@ impl Uplink {
         Ok(again_at)
     }
 
-    /// Switches on what is off and makes what is missing. Says whether anything was.
+    /// Brings interfaces up and creates missing VLANs. Returns whether anything changed.
     async fn bring_up(&self, links: &[Link], choice: &mut ChosenInterfaces) -> bool {
         let mut has_changed = false;
         let chosen: Vec<u32> = choice.wired.iter().chain(&choice.wireless).copied().collect();
@@ -217,8 +216,7 @@ impl Uplink {
         choice.problems.extend(self.eee.values().flatten().cloned());
     }
 
-    /// The interfaces that carry our addresses: those chosen, or their VLANs. With the metric of
-    /// their routes.
+    /// The interfaces that get addresses (the chosen ones or their VLANs), with route metrics.
     fn carriers(&self, links: &[Link], choice: &ChosenInterfaces) -> Vec<(Link, u32)> {
         let mut carriers = Vec::new();
         let chosen = links.iter().filter(|link| choice.wired.contains(&link.index));
@@ -238,7 +236,7 @@ impl Uplink {
         carriers
     }
 
-    /// Has a radio join its network, if that has not begun.
+    /// Starts or stops the Wi-Fi task as needed.
     fn keep_radio(&mut self, link: Option<&Link>) {
         let (Some(link), Some(wifi)) = (link.filter(|link| link.is_up), &self.settings.wifi) else {
             self.radio = None;
@@ -261,7 +259,7 @@ impl Uplink {
         self.radio = Some(RadioHandle { index: link.index, problem, _running: running });
     }
 
-    /// Tells a port of its link, and opens it if it is not. Returns when to try again.
+    /// Updates a port's link state and opens the port if necessary. Returns when to retry.
     fn keep_port(&mut self, link: &Link, metric: u32) -> Option<Instant> {
         if !link.is_up {
             return None;
@@ -323,7 +321,7 @@ impl Uplink {
         }
     }
 
-    /// Tells the status, and writes who answers for names.
+    /// Publishes the status and writes `resolv.conf`.
     async fn tell(
         &mut self,
         carriers: &[(Link, u32)],
@@ -369,11 +367,11 @@ impl Uplink {
     }
 }
 
-/// What the kernel reports: that something happened, never what.
+/// Kernel events, used only as wake-ups.
 pub(crate) struct Events(OwnedEventStream<Route>);
 
 impl Events {
-    /// Waits until something happened.
+    /// Waits for the next event.
     pub(crate) async fn recv(&mut self) -> Result<(), UplinkError> {
         match std::future::poll_fn(|context| {
             futures_util::Stream::poll_next(std::pin::Pin::new(&mut self.0), context)
@@ -387,7 +385,7 @@ impl Events {
     }
 }
 
-/// Has the kernel report what happens to interfaces and addresses.
+/// Subscribes to interface and address events.
 pub(crate) async fn subscribe() -> Result<Events, UplinkError> {
     let connection = Connection::<Route>::new().map_err(UplinkError::Events)?;
     let groups = [RtnetlinkGroup::Link, RtnetlinkGroup::Ipv4Addr, RtnetlinkGroup::Ipv6Addr];

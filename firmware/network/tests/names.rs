@@ -1,5 +1,5 @@
-//! The name server of containers over real sockets: clients on addresses of the loopback stand for
-//! containers, a server of the test's own for the world's names.
+//! Tests of the containers' DNS server over real sockets. Loopback addresses stand in for
+//! containers, and a stub for the upstream resolver.
 
 #![expect(clippy::tests_outside_test_module, reason = "this file is nothing but tests")]
 
@@ -32,8 +32,7 @@ use tokio::{
 
 const SERVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 1);
 const RESOLVER: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
-/// A container that has its board's resolvers, one with its own, one that is shut in with the
-/// cluster, and somebody who is no container.
+/// Containers with the node's resolvers, with their own and without egress, and an unknown client.
 const CONTAINER: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
 const WITH_RESOLVERS: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 2);
 const SHUT_IN: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 3);
@@ -42,7 +41,7 @@ const STRANGER: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 4);
 const BACKEND: NetworkId = NetworkId::from_random(1);
 const WEB: ServiceId = ServiceId::from_random(2);
 const WORKER: ServiceId = ServiceId::from_random(3);
-/// Longer than anything here takes, on the busiest machine.
+/// A generous timeout, even for a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,7 +50,7 @@ enum By {
     Stream,
 }
 
-/// A board with the name server of its containers.
+/// A node with its DNS server.
 struct Board {
     server: SocketAddr,
     map: watch::Sender<Arc<NetworkMap>>,
@@ -60,7 +59,7 @@ struct Board {
 }
 
 impl Board {
-    /// One whose `resolv.conf` names these resolvers; a container has others of its own.
+    /// Starts a node with `resolvers` in its `resolv.conf`. One container uses `own` instead.
     async fn start(resolvers: &[SocketAddr], own: &[SocketAddr]) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let resolv_conf = folder.path().join("resolv.conf");
@@ -83,7 +82,7 @@ impl Board {
         ]);
         let (askers, for_askers) = watch::channel(Arc::new(askers));
         let (map, for_map) = watch::channel(Arc::new(map(2)));
-        // A port that is free for datagrams may be taken for connections.
+        // A free UDP port may be in use for TCP.
         let server = loop {
             if let Ok(server) = NameServer::bind((SERVER, 0).into()).await {
                 break server;
@@ -125,7 +124,7 @@ impl Board {
     }
 }
 
-/// A service with a virtual address, and one with none and so many tasks.
+/// One service with a virtual IP, and one without that has `workers` tasks.
 fn map(workers: u32) -> NetworkMap {
     let at = |last| Address { network: BACKEND, ip: [10, 0, 1, last].into() };
     let network = MappedNetwork {
@@ -185,7 +184,7 @@ async fn write(stream: &mut TcpStream, message: &[u8]) {
     stream.write_all(message).await.expect("it is sent");
 }
 
-/// A resolver that knows `known.example` at an address, and at two of them by connections alone.
+/// A stub resolver that returns one record for `known.example` over UDP and two over TCP.
 async fn resolver(ip: [u8; 4]) -> SocketAddr {
     let (datagrams, connections) = loop {
         let datagrams = UdpSocket::bind((RESOLVER, 0)).await.expect("a socket");
@@ -198,7 +197,7 @@ async fn resolver(ip: [u8; 4]) -> SocketAddr {
         let mut bytes = [0; 512];
         while let Ok((length, from)) = datagrams.recv_from(&mut bytes).await {
             let answer = resolve(&bytes[..length], ip, By::Datagram);
-            // Somebody who guesses comes first.
+            // Send mismatched responses first.
             let mut guess = answer.clone();
             guess[1] ^= 1;
             for answer in
@@ -217,7 +216,7 @@ async fn resolver(ip: [u8; 4]) -> SocketAddr {
     address
 }
 
-/// It answers in small letters, whatever it was asked in.
+/// Responds in lower case regardless of the query.
 fn resolve(query: &[u8], ip: [u8; 4], by: By) -> Vec<u8> {
     let mut query = query.to_vec();
     query[12..].make_ascii_lowercase();
@@ -236,7 +235,7 @@ fn resolve(query: &[u8], ip: [u8; 4], by: By) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn containers_find_services_and_strangers_are_refused() {
+async fn containers_resolve_services_and_unknown_clients_are_refused() {
     let board = Board::start(&[], &[]).await;
     for by in [By::Datagram, By::Stream] {
         let answer = board.ask(CONTAINER, by, "Web").await;
@@ -247,7 +246,7 @@ async fn containers_find_services_and_strangers_are_refused() {
 }
 
 #[tokio::test]
-async fn the_next_answer_follows_from_the_new_map() {
+async fn map_changes_apply_to_the_next_response() {
     let board = Board::start(&[], &[]).await;
     for workers in [2, 5, 0, 1] {
         board.map.send_replace(Arc::new(map(workers)));
@@ -258,10 +257,10 @@ async fn the_next_answer_follows_from_the_new_map() {
 }
 
 #[tokio::test]
-async fn clients_that_take_the_first_address_spread() {
+async fn the_order_of_addresses_varies() {
     let board = Board::start(&[], &[]).await;
     let mut first = BTreeSet::new();
-    // Enough that chance alone never fails it.
+    // Enough attempts to rule out a chance failure.
     for _ in 0..200 {
         first.insert(addresses(&board.ask(CONTAINER, By::Datagram, "worker").await)[0]);
     }
@@ -269,7 +268,7 @@ async fn clients_that_take_the_first_address_spread() {
 }
 
 #[tokio::test]
-async fn what_is_too_long_for_a_datagram_comes_whole_by_a_connection() {
+async fn a_response_truncated_over_udp_is_complete_over_tcp() {
     let board = Board::start(&[], &[]).await;
     board.map.send_replace(Arc::new(map(200)));
     let cut = board.ask(CONTAINER, By::Datagram, "worker").await;
@@ -279,7 +278,7 @@ async fn what_is_too_long_for_a_datagram_comes_whole_by_a_connection() {
 }
 
 #[tokio::test]
-async fn other_names_are_asked_of_the_boards_resolvers_or_of_the_containers_own() {
+async fn other_names_are_forwarded_to_the_nodes_or_containers_resolvers() {
     let (boards, own) = (resolver([192, 0, 2, 1]).await, resolver([192, 0, 2, 2]).await);
     let board = Board::start(&[boards], &[own]).await;
     for (from, last) in [(CONTAINER, 1), (WITH_RESOLVERS, 2)] {
@@ -294,7 +293,7 @@ async fn other_names_are_asked_of_the_boards_resolvers_or_of_the_containers_own(
 }
 
 #[tokio::test]
-async fn no_question_of_a_container_without_a_way_out_leaves_the_cluster() {
+async fn queries_of_a_container_without_egress_are_not_forwarded() {
     let resolver = resolver([192, 0, 2, 1]).await;
     let board = Board::start(&[resolver], &[resolver]).await;
     for by in [By::Datagram, By::Stream] {
@@ -307,7 +306,7 @@ async fn no_question_of_a_container_without_a_way_out_leaves_the_cluster() {
 }
 
 #[tokio::test]
-async fn another_resolver_answers_for_one_that_is_silent_or_gone() {
+async fn unresponsive_resolvers_are_skipped() {
     let silent = UdpSocket::bind((RESOLVER, 0)).await.expect("a socket");
     let at = silent.local_addr().expect("an address");
     let gone = SocketAddr::from((RESOLVER, 1));
@@ -319,7 +318,7 @@ async fn another_resolver_answers_for_one_that_is_silent_or_gone() {
 }
 
 #[tokio::test]
-async fn nobody_is_said_to_fail_and_we_are_nobodys_resolver() {
+async fn missing_or_looping_resolvers_give_servfail() {
     let board = Board::start(&[], &[]).await;
     let with_us = Board::start(&[board.server], &[board.server]).await;
     for board in [&board, &with_us] {
@@ -331,7 +330,7 @@ async fn nobody_is_said_to_fail_and_we_are_nobodys_resolver() {
 }
 
 #[tokio::test]
-async fn no_name_is_denied_before_the_map_has_come() {
+async fn no_name_is_denied_before_the_first_map() {
     let board = Board::start(&[resolver([192, 0, 2, 1]).await], &[]).await;
     board.map.send_replace(Arc::new(NetworkMap::default()));
     let web = board.ask(CONTAINER, By::Datagram, "web").await;

@@ -16,7 +16,7 @@ fn ping(segment: &Segment, from: u8, to: u8) -> bool {
 }
 
 #[tokio::test]
-async fn a_pulled_cable_cuts_a_board_off_and_a_plugged_one_brings_it_back() {
+async fn a_pulled_cable_cuts_a_node_off_and_a_plugged_one_brings_it_back() {
     let folder = tempfile::tempdir().expect("a folder");
     let segment = Segment::new(&folder.path().join("net"), NETWORK);
     segment.create().await.expect("root may make network namespaces; run this test as root");
@@ -32,7 +32,7 @@ async fn a_pulled_cable_cuts_a_board_off_and_a_plugged_one_brings_it_back() {
 
     segment.set_cable(2, true).await.expect("a cable is plugged in");
     assert!(segment.is_plugged_in(2).await.expect("the switch answers"));
-    // Whose address did not answer is asked for it again about once a second.
+    // A failed ARP resolution is retried about once a second.
     assert!((0..10).any(|_| ping(&segment, 1, 2)), "the board is back");
 
     segment.remove().expect("the segment is removed");

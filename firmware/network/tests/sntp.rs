@@ -1,4 +1,4 @@
-//! Asking for the time over real sockets, of servers that are right, wrong and silent.
+//! Tests over real sockets against correct, faulty and unresponsive time servers.
 
 #![expect(clippy::tests_outside_test_module, reason = "this file is nothing but tests")]
 
@@ -10,7 +10,7 @@ use std::{
 
 use bramble_network::sntp::{self, AskError, Fallback};
 
-/// A server on a port of its own whose clock is ahead by so much, and that changes its answers.
+/// Starts a server whose clock is `ahead_s` seconds ahead. `change` edits each response.
 fn server(ahead_s: i64, change: impl Fn(&mut [u8; 48]) + Send + 'static) -> String {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a socket");
     let name = socket.local_addr().expect("an address").to_string();
@@ -43,7 +43,7 @@ fn sound(ahead_s: i64) -> String {
 }
 
 #[tokio::test]
-async fn most_servers_outvote_one_that_lies() {
+async fn a_majority_outvotes_a_wrong_server() {
     let servers = [sound(7), sound(86_400), sound(7)];
     let began = Instant::now();
     let sample = sntp::ask(&servers).await.expect("two agree");
@@ -52,13 +52,13 @@ async fn most_servers_outvote_one_that_lies() {
 }
 
 #[tokio::test]
-async fn two_that_contradict_each_other_are_not_believed() {
+async fn two_conflicting_servers_are_rejected() {
     let outcome = sntp::ask(&[sound(0), sound(3600)]).await;
     assert!(matches!(outcome, Err(AskError::Disagreement(_))), "{outcome:?}");
 }
 
 #[tokio::test]
-async fn insane_servers_are_left_aside() {
+async fn invalid_servers_are_ignored() {
     let insane = [
         server(50, |answer| answer[1] = 0),
         server(50, |answer| answer[0] |= 0xc0),
@@ -73,7 +73,7 @@ async fn insane_servers_are_left_aside() {
 }
 
 #[tokio::test]
-async fn nobody_waits_long_for_silent_servers() {
+async fn unresponsive_servers_time_out() {
     let silent = UdpSocket::bind("127.0.0.1:0").expect("a socket");
     let name = silent.local_addr().expect("an address").to_string();
     let began = Instant::now();

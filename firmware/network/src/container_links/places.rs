@@ -1,7 +1,7 @@
-//! The addresses of a container, and what leads to and from them. They may change while it runs.
+//! A container's addresses and routes, which can change while it runs.
 //!
-//! Board and container know each other's hardware address from the start: nobody has to ask, and wait until
-//! an own address is known to be free.
+//! Both ends have static neighbour entries, so traffic waits for neither address resolution nor
+//! duplicate address detection.
 
 use std::{
     net::{IpAddr, Ipv6Addr},
@@ -17,11 +17,11 @@ use nlink::{
 use super::{BOARD, INTERFACE, LinkError, explain, interface};
 use crate::linked::{RESOLVER, RESOLVER_INSIDE};
 
-/// The table that has the loopback's addresses, and is asked before any that a VPN in the container adds.
+/// The `local` routing table, which precedes any table that a VPN in the container adds.
 const LOCAL: u32 = 255;
-/// The number of the loopback, in every namespace.
+/// The loopback's interface index in every namespace.
 const LOOPBACK: u32 = 1;
-/// What a container takes for its router by IPv6: the board, which has no such address.
+/// A container's IPv6 gateway. It stands for the node, which does not have this address.
 const GATEWAY: Ipv6Addr = Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 1);
 /// The metric of a subnet's on-link route, which exists only for programs that detect their local
 /// network. The route via the node has a lower one, so no proxy ARP or NDP is needed.
@@ -32,7 +32,7 @@ pub(super) struct Ends {
     id: ContainerId,
     board: Connection<Route>,
     inside: Connection<Route>,
-    /// The numbers of the board's interface and of the container's. A name is looked up anew for each request.
+    /// Interface indexes on the node and in the container. Names would cost a lookup per request.
     outer: u32,
     inner: u32,
 }
@@ -49,7 +49,7 @@ impl Ends {
         Ok(Self { id, board, inside, outer, inner })
     }
 
-    /// Those of a container that is linked.
+    /// Opens an existing link.
     pub(super) async fn open(id: ContainerId, namespace: &Path) -> Result<Self, LinkError> {
         let board = Connection::<Route>::new().map_err(explain("open a netlink socket", id))?;
         let inside = Connection::<Route>::new_in(namespace);
@@ -65,7 +65,7 @@ impl Ends {
         self.inside.add_neighbor(board).await
     }
 
-    /// Changes the places that the container has, from none or others. What stays is not touched.
+    /// Applies the difference between two sets of attachments.
     pub(super) async fn settle(
         &self,
         before: &[Attachment],
@@ -214,8 +214,8 @@ const fn link_local_prefix(ip: IpAddr) -> u8 {
     if ip.is_ipv4() { 32 } else { 64 }
 }
 
-/// Where the packets of a container go, and by which of its addresses. The last place leads to the world:
-/// answers to it, and what may go there, leave by it.
+/// A container's routes as (destination, source address). The last attachment of each address
+/// family provides the default route.
 fn ways(places: &[Attachment]) -> Vec<(Subnet, IpAddr)> {
     let mut ways = Vec::new();
     for is_ipv4 in [true, false] {
@@ -234,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_place_of_each_family_leads_to_the_world() {
+    fn the_last_attachment_of_each_family_has_the_default_route() {
         let place = |ip: &str, subnet: &str| Attachment {
             network: NetworkId::default(),
             ip: ip.parse().unwrap(),

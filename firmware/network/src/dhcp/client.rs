@@ -1,4 +1,4 @@
-//! What to say to the servers next: the client's states, as a function of time and of what it hears.
+//! The DHCP client's state machine, driven by time and received datagrams.
 
 use std::{
     net::Ipv4Addr,
@@ -11,17 +11,18 @@ use super::{
 };
 use crate::random::Random;
 
-/// The pauses after each unanswered call for servers; the last one repeats.
+/// DHCPDISCOVER retransmission delays in seconds. The last one repeats.
 const DISCOVER_PAUSES: &[u64] = &[1, 2, 4, 8, 16, 30];
-/// The pauses after each unanswered request; after the last the offer is forgotten.
+/// DHCPREQUEST retransmission delays in seconds. After the last, the offer is discarded.
 const REQUEST_PAUSES: &[u64] = &[1, 2, 4];
-/// How long we wait at least between two requests to keep an address whose lease is long.
+/// Minimum interval between renewal requests for a long lease.
 const RENEW_PAUSE: Duration = Duration::from_secs(60);
-/// How long a server that takes back or refuses what it just offered is left alone.
+/// Backoff after a server rejects the address that it just offered.
 const REFUSED_PAUSE: Duration = Duration::from_secs(2);
-/// How long a server has to grant the previous address. It may ignore clients that it does not know.
+/// How long a server has to grant the previous address. It may ignore clients that it does not
+/// know.
 const RECLAIM_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long after a conflict nothing is asked (RFC 2131).
+/// Backoff after an address conflict (RFC 2131).
 const CONFLICT_PAUSE: Duration = Duration::from_secs(10);
 
 /// The client of one interface.
@@ -38,18 +39,18 @@ pub(crate) struct Client {
     state: State,
 }
 
-/// What the client wants done.
+/// An action for the caller to perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Order {
-    /// Send this: to the server, or to everybody.
+    /// Send a datagram to a server, or broadcast it.
     Send { to: Option<Ipv4Addr>, bytes: Vec<u8> },
-    /// This is our lease now, until then; whatever we had before is not.
+    /// Replace the current lease with this one.
     Take { lease: Lease, until: Instant },
-    /// We have no lease any more.
+    /// Drop the current lease.
     GiveUp,
 }
 
-/// A lease, and since when it has been ours.
+/// A lease and its start time.
 #[derive(Debug, Clone)]
 struct Held {
     lease: Lease,
@@ -64,20 +65,20 @@ impl Held {
 
 #[derive(Debug, Clone)]
 enum State {
-    /// Calling for servers.
+    /// Broadcasting DHCPDISCOVER.
     Selecting { attempt: usize, next: Instant },
-    /// Asking for what one of them offered.
+    /// Requesting an offered address.
     Requesting { address: Ipv4Addr, server: Ipv4Addr, attempt: usize, next: Instant },
-    /// Asking whether the address that we hold is good on this network, too.
+    /// Checking that the current address is valid on this network.
     Confirming { attempt: usize, next: Instant },
     /// Requesting the previous address from a server that offered another one.
     Reclaiming { next: Instant },
-    /// Holding a lease, and asking to keep it from some time on.
+    /// Holding a lease, with the next renewal at `next`.
     Bound { next: Instant },
 }
 
 impl Client {
-    /// A client that begins now. `seed` tells boards apart that were switched on together.
+    /// Creates a client. `seed` desynchronizes nodes that boot at the same time.
     pub(crate) fn new(hardware: HardwareAddress, hostname: &str, seed: u64, now: Instant) -> Self {
         let mut random = Random::new(seed);
         Self {
@@ -110,7 +111,7 @@ impl Client {
         self.held.as_ref().map_or(next, |held| next.min(held.ends()))
     }
 
-    /// The cable was plugged in: perhaps into another network.
+    /// Handles a new carrier, which may be on a different network.
     pub(crate) fn plugged_in(&mut self, now: Instant) {
         self.begin(now);
         self.state = if self.held.is_some() {
@@ -120,7 +121,7 @@ impl Client {
         };
     }
 
-    /// Time has passed.
+    /// Handles expired timers.
     pub(crate) fn tick(&mut self, now: Instant) -> Vec<Order> {
         let mut orders = Vec::new();
         if self.held.as_ref().is_some_and(|held| held.ends() <= now) {
@@ -134,7 +135,7 @@ impl Client {
         orders
     }
 
-    /// A datagram came.
+    /// Handles a received datagram.
     pub(crate) fn hear(&mut self, bytes: &[u8], now: Instant) -> Vec<Order> {
         let Some(reply) = decode(bytes) else { return Vec::new() };
         if reply.exchange != self.exchange || reply.hardware != self.hardware {
@@ -168,7 +169,7 @@ impl Client {
         }
     }
 
-    /// Somebody else uses the address that we hold.
+    /// Declines the leased address because another device uses it.
     pub(crate) fn conflict(&mut self, now: Instant) -> Vec<Order> {
         let Some(Held { lease, .. }) = self.held.take() else { return Vec::new() };
         let query = Query::Decline { address: lease.address, server: lease.server };
@@ -194,7 +195,7 @@ impl Client {
 
     fn hear_ack(&mut self, reply: &Reply, now: Instant) -> Vec<Order> {
         let Some(lease) = Lease::new(reply) else { return Vec::new() };
-        // A datagram that is repeated must not grant anything twice.
+        // A new transaction ID prevents a duplicate ACK from taking effect.
         self.exchange = self.random.number();
         self.state = State::Bound { next: now + lease.renew_after };
         let held = Held { lease: lease.clone(), since: now };
@@ -203,7 +204,7 @@ impl Client {
         vec![Order::Take { lease, until }]
     }
 
-    /// Says what is due, and decides when to say the next.
+    /// Sends the message that is due and schedules the next.
     fn speak(&mut self, now: Instant) -> Vec<Order> {
         match self.state.clone() {
             State::Selecting { attempt, .. } => {
@@ -214,7 +215,7 @@ impl Client {
             State::Requesting { attempt, .. } | State::Confirming { attempt, .. }
                 if attempt >= REQUEST_PAUSES.len() =>
             {
-                // Nobody knows us here. What we hold stays ours until it ends.
+                // No server responded. Keep any current lease until it expires.
                 self.select(now);
                 self.speak(now)
             }
@@ -240,7 +241,7 @@ impl Client {
         }
     }
 
-    /// Asks to keep the address: its server at first, everybody when time grows short.
+    /// Renews with the lease's server, or by broadcast after the rebinding time.
     fn renew(&mut self, now: Instant) -> Vec<Order> {
         let Some(held) = self.held.clone() else {
             self.select(now);
@@ -276,7 +277,7 @@ impl Client {
         encode(query, self.exchange, seconds, self.hardware, &self.hostname)
     }
 
-    /// A pause, a little shorter or longer so that boards do not all speak at once.
+    /// The retransmission delay, with jitter so that nodes do not send at the same time.
     fn pause(&mut self, pauses: &[u64], attempt: usize) -> Duration {
         let seconds = pauses[attempt.min(pauses.len() - 1)];
         self.random.around(Duration::from_secs(seconds))

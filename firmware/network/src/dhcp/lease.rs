@@ -1,46 +1,43 @@
-//! What a server gave us, judged: an address, for how long, and what goes with it.
+//! A validated DHCP lease: address, lifetime and options.
 
 use std::{net::Ipv4Addr, time::Duration};
 
 use super::message::{Reply, is_of_a_host, mask};
 
-/// A lease shorter than this is refused: it would be nothing but renewals.
+/// Shorter leases are rejected, because they would cause constant renewals.
 const SHORTEST: Duration = Duration::from_secs(4);
-/// The longest that is believed; `u32::MAX` seconds mean "for ever".
+/// Longer leases are capped, including `u32::MAX`, which means infinite.
 const LONGEST: Duration = Duration::from_secs(10 * 365 * 86_400);
 
-/// An address that is ours for a while.
+/// A leased address and its options.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Lease {
-    /// Ours.
     pub(crate) address: Ipv4Addr,
-    /// How many of its bits name the network.
+    /// The prefix length.
     pub(crate) prefix: u8,
-    /// Who gave it.
+    /// The server that granted the lease.
     pub(crate) server: Ipv4Addr,
     /// Destination, prefix and router; the default route is one of them.
     pub(crate) routes: Vec<(Ipv4Addr, u8, Ipv4Addr)>,
-    /// Who answers for names.
     pub(crate) dns: Vec<Ipv4Addr>,
-    /// Where names without a dot are looked for.
+    /// The DNS search domain.
     pub(crate) domain: Option<String>,
-    /// Who knows the time.
     pub(crate) time_servers: Vec<Ipv4Addr>,
-    /// From when on to ask its server to keep it.
+    /// The renewal time (T1).
     pub(crate) renew_after: Duration,
-    /// From when on to ask everybody.
+    /// The rebinding time (T2).
     pub(crate) rebind_after: Duration,
-    /// When it ends.
+    /// The lease time.
     pub(crate) ends_after: Duration,
 }
 
 impl Lease {
-    /// The lease that a server's offer or acknowledgement speaks of, if it is sound.
+    /// Extracts the lease from an offer or ACK. Returns `None` if it is invalid.
     pub(crate) fn new(reply: &Reply) -> Option<Self> {
         let server = reply.server?;
         let prefix = prefix(reply.mask, reply.address)?;
         let host_bits = reply.address.to_bits() & !mask(prefix);
-        // The network's own address and its broadcast are nobody's, but in the smallest networks.
+        // The network and broadcast addresses are usable only in a /31 or /32.
         let is_nobodys = prefix < 31 && (host_bits == 0 || host_bits == !mask(prefix));
         if !is_of_a_host(&reply.address) || is_nobodys {
             return None;
@@ -65,7 +62,7 @@ impl Lease {
     }
 }
 
-/// A server's timers if they are in order, else those of RFC 2131.
+/// The server's T1 and T2 if they are consistent, otherwise the defaults of RFC 2131.
 fn timers(reply: &Reply, ends_after: Duration) -> (Duration, Duration) {
     let said = |seconds: Option<u32>| seconds.map(|seconds| Duration::from_secs(seconds.into()));
     let renew = said(reply.renewal_s).unwrap_or(ends_after / 2);
@@ -77,7 +74,7 @@ fn timers(reply: &Reply, ends_after: Duration) -> (Duration, Duration) {
     }
 }
 
-/// A server that speaks of routes means them instead of its routers (RFC 3442).
+/// Classless static routes override the router option (RFC 3442).
 fn routes(reply: &Reply) -> Vec<(Ipv4Addr, u8, Ipv4Addr)> {
     if !reply.routes.is_empty() {
         return reply.routes.clone();
@@ -86,8 +83,7 @@ fn routes(reply: &Reply) -> Vec<(Ipv4Addr, u8, Ipv4Addr)> {
     reply.routers.first().map(default).into_iter().collect()
 }
 
-/// How long the prefix is; `None` if the mask is not a valid one. A server that names no mask means
-/// that of the address's class.
+/// The prefix length, or `None` for an invalid mask. Defaults to the classful mask.
 fn prefix(said: Option<Ipv4Addr>, address: Ipv4Addr) -> Option<u8> {
     let Some(said) = said else {
         return Some(match address.octets()[0] {

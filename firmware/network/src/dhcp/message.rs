@@ -1,4 +1,4 @@
-//! What client and server say to each other: the datagrams of RFC 2131 and the options we use.
+//! DHCP messages (RFC 2131) and the options that Bramble uses.
 //!
 //! Why not the crate `dhcproto` (0.15, MIT)? It would add 30 crates to the firmware, Unicode's
 //! tables among them, to read and write a dozen options. And it understands less: it ignores all
@@ -8,28 +8,26 @@
 
 use std::net::Ipv4Addr;
 
-/// The port of servers.
 pub(crate) const SERVER_PORT: u16 = 67;
-/// The port of clients.
 pub(crate) const CLIENT_PORT: u16 = 68;
-/// A hardware address.
+/// A MAC address.
 pub(crate) type HardwareAddress = [u8; 6];
 
 const REQUEST: u8 = 1;
 const REPLY: u8 = 2;
 const ETHERNET: u8 = 1;
 const COOKIE: [u8; 4] = [99, 130, 83, 99];
-/// "Answer by broadcast": without an address we could not receive anything else.
+/// Requests a broadcast reply, because a client without an address cannot receive unicast.
 const FLAG_BROADCAST: u16 = 0x8000;
-/// Where the options begin, cookie included.
+/// The offset of the options, after the magic cookie.
 const OPTIONS_AT: usize = 240;
-/// Relays and old servers drop what is shorter (RFC 1542).
+/// Relays and old servers drop shorter messages (RFC 1542).
 const SIZE_MIN: usize = 300;
-/// The longest datagram that we accept, and say so.
+/// The maximum message size that the client accepts and advertises.
 pub(crate) const SIZE_MAX: u16 = 1472;
-/// How many addresses of one kind are kept.
+/// Maximum addresses kept per option.
 const ADDRESSES_MAX: usize = 8;
-/// How many routes are kept.
+/// Maximum routes kept.
 const ROUTES_MAX: usize = 16;
 const HOSTNAME_MAX: usize = 63;
 
@@ -53,31 +51,28 @@ const ROUTES: u8 = 121;
 const PAD: u8 = 0;
 const END: u8 = 255;
 
-/// What a client says.
+/// A client message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Query {
-    /// Who would give me an address?
+    /// DHCPDISCOVER.
     Discover,
-    /// I want this address: of that server, or of whoever knows, if I had it before.
+    /// DHCPREQUEST for an offered address or, without a server, for a previous one.
     Request { address: Ipv4Addr, server: Option<Ipv4Addr> },
-    /// I have this address and want to keep it.
+    /// DHCPREQUEST to extend the current lease.
     Renew { address: Ipv4Addr },
-    /// This address is in use already.
+    /// DHCPDECLINE: the address is already in use.
     Decline { address: Ipv4Addr, server: Ipv4Addr },
 }
 
-/// What a server says.
+/// The type of a server message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ReplyKind {
-    /// You could have this address.
     Offer,
-    /// It is yours.
     Ack,
-    /// It is not.
     Nak,
 }
 
-/// A server's answer, as it was said: nothing in it has been judged.
+/// A decoded but unvalidated server message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Reply {
     pub(crate) kind: ReplyKind,
@@ -96,7 +91,7 @@ pub(crate) struct Reply {
     pub(crate) rebinding_s: Option<u32>,
 }
 
-/// Writes what a client says.
+/// Encodes a client message.
 pub(crate) fn encode(
     query: Query,
     exchange: u32,
@@ -107,7 +102,7 @@ pub(crate) fn encode(
     let mut bytes = vec![REQUEST, ETHERNET, 6, 0];
     bytes.extend(exchange.to_be_bytes());
     bytes.extend(seconds.to_be_bytes());
-    // Who renews has an address that a server's answer can be sent to.
+    // A renewing client has an address and can receive a unicast reply.
     let (flags, ours) = match query {
         Query::Renew { address } => (0, address),
         _ => (FLAG_BROADCAST, Ipv4Addr::UNSPECIFIED),
@@ -155,7 +150,7 @@ pub(crate) fn encode(
     bytes
 }
 
-/// Reads a server's answer; `None` if the bytes are not one.
+/// Decodes a server message. Returns `None` if it is invalid.
 pub(crate) fn decode(bytes: &[u8]) -> Option<Reply> {
     let header = bytes.get(..OPTIONS_AT)?;
     if header[..3] != [REPLY, ETHERNET, 6] || header[236..] != COOKIE {
@@ -163,7 +158,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<Reply> {
     }
     let mut options = Options::default();
     options.read(&bytes[OPTIONS_AT..]);
-    // Options may continue in the old fields for a file's and a server's name.
+    // Options may continue in the legacy `file` and `sname` fields.
     let overload = options.bytes(OVERLOAD).first().copied().unwrap_or(0);
     if overload & 1 != 0 {
         options.read(&header[108..236]);
@@ -195,7 +190,7 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<Reply> {
     })
 }
 
-/// The options of a datagram; one that is said in several parts is joined (RFC 3396).
+/// A message's options, with split options concatenated (RFC 3396).
 #[derive(Debug, Default)]
 struct Options(Vec<(u8, Vec<u8>)>);
 
@@ -213,7 +208,7 @@ impl Options {
                     }
                     bytes = rest;
                 }
-                // Cut off: what came before it still counts.
+                // Truncated. Keep the options before this one.
                 _ => return,
             }
         }
@@ -237,7 +232,7 @@ fn address(bytes: &[u8]) -> Option<Ipv4Addr> {
     <[u8; 4]>::try_from(bytes).ok().map(Ipv4Addr::from)
 }
 
-/// Whether a machine can have this address.
+/// Whether this is a valid unicast host address.
 pub(crate) fn is_of_a_host(address: &Ipv4Addr) -> bool {
     let [first, ..] = address.octets();
     first != 0 && first < 224 && !address.is_loopback()
@@ -256,7 +251,7 @@ fn routes(mut bytes: &[u8]) -> Vec<(Ipv4Addr, u8, Ipv4Addr)> {
         let mut octets = [0; 4];
         octets[..significant].copy_from_slice(destination);
         let destination = Ipv4Addr::from_bits(u32::from_be_bytes(octets) & mask(*prefix));
-        // A router of 0.0.0.0 is on the link itself; those need no router of ours.
+        // A router of 0.0.0.0 marks an on-link destination, which needs no gateway route.
         if is_of_a_host(&router) && routes.len() < ROUTES_MAX {
             routes.push((destination, *prefix, router));
         }
@@ -270,7 +265,7 @@ pub(crate) fn mask(prefix: u8) -> u32 {
     u32::MAX.checked_shl(32 - u32::from(prefix.min(32))).unwrap_or(0)
 }
 
-/// A domain fit to stand in a line of `resolv.conf`.
+/// Returns the domain if it is safe to write to `resolv.conf`.
 fn domain(bytes: &[u8]) -> Option<String> {
     let text = std::str::from_utf8(bytes).ok()?.trim_end_matches(['\0', '.']);
     let is_sound = |byte: u8| byte.is_ascii_alphanumeric() || b"-._".contains(&byte);

@@ -1,7 +1,7 @@
 //! Exempts Bramble's interfaces from the `FORWARD` policy that dockerd sets for its own purposes.
 //!
-//! The exemption is the last rule, so it overrides only the policy. It is not made on a host with ufw
-//! or a default-deny input chain, where the policy is probably the administrator's.
+//! The exemption is the last rule, so it overrides only the policy. It is not made on a host with
+//! ufw or a default-deny input chain, where the policy is probably the administrator's.
 
 use std::io;
 

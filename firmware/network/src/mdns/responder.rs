@@ -126,7 +126,8 @@ impl Responder {
         multicast(messages)
     }
 
-    /// Returns the unicast replies. Multicast replies are rate-limited, and come from [`Self::tick`].
+    /// Returns the unicast replies. Multicast replies are rate-limited, and come from
+    /// [`Self::tick`].
     pub(super) fn receive(&mut self, bytes: &[u8], from: SocketAddrV4, now: Instant) -> Datagrams {
         let Some(received) = message::parse(bytes) else { return Vec::new() };
         let is_legacy = from.port() != GROUP.port();

@@ -1,19 +1,19 @@
-//! Sharing an entrance's connections among its targets.
+//! Assigns a frontend's load balancer buckets (slots) to its backends.
 
 use std::collections::BTreeMap;
 
-/// Divided evenly by one to six, ten and twelve targets.
+/// Divides evenly among one to six, ten or twelve backends.
 const SLOTS: usize = 60;
 /// Above the replica limit, and small enough for the 64 KiB of a netlink attribute.
 const MAX_SLOTS: usize = 20 * SLOTS;
 
-/// The number of slots for this many targets. It grows in steps, because a change rewrites a rule.
+/// The slot count for this many backends. It grows in steps, because a change rewrites a rule.
 pub(super) fn slot_count(targets: usize) -> usize {
     targets.next_multiple_of(SLOTS).clamp(SLOTS, MAX_SLOTS)
 }
 
-/// Divides the slots evenly among the targets, give or take one, and moves as few as possible.
-/// Beyond [`MAX_SLOTS`] targets, `turn` selects which ones are used.
+/// Divides the slots evenly among the backends, give or take one, and moves as few as possible.
+/// Beyond [`MAX_SLOTS`] backends, `turn` selects which ones are used.
 pub(super) fn share<T: Copy + Ord>(before: &[T], targets: &[T], turn: usize) -> Vec<T> {
     if targets.is_empty() {
         return Vec::new();
@@ -24,7 +24,7 @@ pub(super) fn share<T: Copy + Ord>(before: &[T], targets: &[T], turn: usize) -> 
         (0..total).filter_map(|slot| before.get(slot * before.len() / total).copied()).collect();
     let counts = counts(&before);
     let held = |target: &T| counts.get(target).copied().unwrap_or(0);
-    // Who has more may keep more.
+    // The remainder goes to the backends that already have the most slots.
     let mut quotas: Vec<(T, usize)> = chosen.iter().map(|target| (*target, held(target))).collect();
     quotas.sort_by_key(|(target, held)| (std::cmp::Reverse(*held), *target));
     let (each, more) = (total / chosen.len(), total % chosen.len());
@@ -47,8 +47,8 @@ pub(super) fn share<T: Copy + Ord>(before: &[T], targets: &[T], turn: usize) -> 
     slots.into_iter().filter_map(|slot| slot.or_else(|| left.next())).collect()
 }
 
-/// As [`share`], but when a target comes, all follow each other in turn. One that takes another's place
-/// gets that one's slots, and no other.
+/// Like [`share`], but restores round-robin order when a backend is added. A replacement gets
+/// exactly its predecessor's slots.
 pub(super) fn in_turn<T: Copy + Ord>(before: &[T], targets: &[T], turn: usize) -> Vec<T> {
     let mut free = choose(targets, turn);
     let (held, total) = (counts(before), slot_count(targets.len()));
@@ -87,7 +87,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_target_gets_its_share_and_little_moves(
+        fn slots_are_balanced_and_few_move(
             before in prop::collection::btree_set(0_u8..90, 1..80),
             after in prop::collection::btree_set(0_u8..90, 1..80),
             has_affinity: bool,
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn targets_answer_in_turn_and_a_successor_gets_the_turn_of_the_one_that_left() {
+    fn backends_rotate_and_a_replacement_inherits_its_position() {
         let five = in_turn(&in_turn(&[], &[1_u8], 0), &[1, 2, 3, 4, 5], 0);
         assert!(five.windows(5).all(|round| counts(round).len() == 5), "{five:?}");
         let four = in_turn(&five, &[1, 2, 4, 5], 0);
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replaced_target_moves_its_own_slots_alone() {
+    fn replacing_a_backend_moves_only_its_slots() {
         let old = share(&[], &[1_u8, 2, 3], 0);
         let new = share(&old, &[1, 2, 4], 0);
         let moved = old.iter().zip(&new).filter(|(old, new)| old != new);

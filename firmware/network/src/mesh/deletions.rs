@@ -1,5 +1,5 @@
-//! Notices when the mesh's routing rules or unreachable routes are deleted. systemd-networkd deletes
-//! both whenever it configures an interface.
+//! Notices when the mesh's routing rules or unreachable routes are deleted. systemd-networkd
+//! deletes both whenever it configures an interface.
 
 use bramble_cluster::Subnet;
 use futures_util::StreamExt;

@@ -1,5 +1,4 @@
-//! The kernel remembers where it sent a client, for as long as that client goes on sending. This makes it
-//! forget what is true no more.
+//! Deletes stale conntrack entries, which would otherwise last as long as their client sends.
 
 use nlink::netlink::{
     Connection, Error, Netfilter,
@@ -8,15 +7,15 @@ use nlink::netlink::{
 
 use super::plan::Plan;
 
-/// Lets go of the flows that `plan` leads elsewhere than the plan `before` it.
+/// Deletes the flows that `plan` routes differently from `before`.
 pub(super) async fn forget(
     kernel: &Connection<Netfilter>,
     plan: &Plan,
     before: &Plan,
 ) -> Result<(), Error> {
     for target in before.targets().difference(&plan.targets()) {
-        // A task finishes the connections that it has. Those that are half open would wait for all of their
-        // time-out, and datagrams have no end to wait for.
+        // A remaining task keeps its established TCP connections. Half-open ones would wait for
+        // their full timeout, and UDP flows never end.
         let made = ConntrackFilter::new()
             .proto(IpProtocol::Tcp)
             .status(ConntrackStatus::ASSURED, ConntrackStatus::ASSURED);
@@ -43,7 +42,7 @@ pub(super) async fn forget(
             }
         }
     }
-    // Who sent datagrams while nobody was behind a port was led to nobody.
+    // UDP flows that began while a port had no backend were never translated.
     for port in plan.udp_ports().difference(&before.udp_ports()) {
         let waiting = ConntrackFilter::new().proto(IpProtocol::Udp).orig_dst_port(*port);
         kernel.del_conntrack_matching(&waiting.status(ConntrackStatus::empty(), led)).await?;

@@ -1,5 +1,5 @@
-//! Notices when somebody else takes our rules out of the firewall. `nft flush ruleset` is how the services
-//! of firewalls start; without this, ports would be closed until the next change of the cluster.
+//! Detects when another program deletes Bramble's nftables rules. Firewall services run
+//! `nft flush ruleset` at startup, which would close published ports until the next cluster change.
 
 use std::{future::poll_fn, pin::Pin};
 
@@ -14,11 +14,10 @@ use super::{
     rules::{LASTING_CHAIN, TABLE},
 };
 
-/// What the kernel says of changed rules.
+/// A subscription to nftables events.
 pub(super) struct Flushes(OwnedEventStream<Nftables>);
 
 impl Flushes {
-    /// Listens from now on.
     pub(super) async fn listen() -> Result<Self, KernelError> {
         let connection = Connection::<Nftables>::new().map_err(explain("open a netlink socket"))?;
         connection.subscribe_all().map_err(explain("watch the firewall's rules"))?;
@@ -33,17 +32,16 @@ impl Flushes {
                 Some(Err(error)) if !error.is_no_buffer_space() => {
                     return Err(explain("watch the firewall's rules")(error));
                 }
-                // More was said than we could hear: it may have been that.
+                // Either a flush, or an overflow that may have hidden one.
                 Some(_) => return Ok(()),
-                // An error came before, and whoever saw it listens anew.
+                // The stream ends only after an error, on which the caller resubscribes.
                 None => std::future::pending().await,
             }
         }
     }
 }
 
-/// Whether it takes away what we never take away while we are a part of the mesh. So our own changes are
-/// none.
+/// Whether the event deletes something that a running mesh never deletes itself.
 fn is_flush(event: &NftablesEvent) -> bool {
     match event {
         NftablesEvent::DelTable(table) => table.name == TABLE && table.family == Family::Inet,

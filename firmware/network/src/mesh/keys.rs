@@ -1,8 +1,8 @@
-//! The keys of this board's end of encrypted networks. Whoever has one speaks for the board: it is in
-//! memory alone, ours and the kernel's.
+//! This node's WireGuard keys for encrypted networks. A key allows impersonating the node, so it
+//! exists only in daemon and kernel memory.
 //!
-//! A key is drawn as the daemon starts, and a new one each day. It comes into use once the map of the
-//! cluster's network says that the others have heard of it; see [`super::secure`].
+//! A key is generated at daemon startup and then daily. It takes effect once the network map has
+//! distributed it; see [`super::secure`].
 
 use std::{convert::Infallible, fmt, time::Duration};
 
@@ -15,11 +15,11 @@ use tokio::{sync::watch, time::sleep};
 
 use super::{KernelError, explain};
 
-/// The device that makes a public key of a private one. It is there for a moment.
+/// A temporary interface on which the kernel derives a public key.
 const DRAWING: &str = "bramble-key";
 /// How long a key is used.
 const LIFE: Duration = Duration::from_secs(24 * 60 * 60);
-/// The key in use, and the one that the others are to hear of.
+/// The active key and the one being distributed.
 const KEPT: usize = 2;
 
 /// The keys, newest first. Clones share them.
@@ -38,7 +38,7 @@ impl fmt::Debug for TunnelKeys {
 }
 
 impl TunnelKeys {
-    /// Draws keys for as long as the board runs.
+    /// Generates and rotates keys.
     pub async fn renew(&self) -> Infallible {
         loop {
             match draw().await {
@@ -53,19 +53,19 @@ impl TunnelKeys {
         }
     }
 
-    /// Waits until the first key is drawn, or none can be.
+    /// Waits until the first key generation has succeeded or failed.
     pub async fn settled(&self) {
         let mut pairs = self.0.subscribe();
-        // This end keeps it open.
+        // Cannot fail, because `self` holds the sender.
         let _settled = pairs.wait_for(Option::is_some).await;
     }
 
-    /// What the others are to know of this board; `None` if its kernel has no WireGuard.
+    /// The public key to advertise, or `None` if the kernel lacks WireGuard.
     pub fn public(&self) -> Option<TunnelKey> {
         self.0.borrow().as_ref()?.first().map(|pair| pair.public)
     }
 
-    /// What belongs to a public key, if it is one of ours.
+    /// The private key for one of this node's public keys.
     pub(super) fn private(&self, public: TunnelKey) -> Option<[u8; 32]> {
         let pairs = self.0.borrow();
         pairs.as_ref()?.iter().find(|pair| pair.public == public).map(|pair| pair.private)
@@ -113,7 +113,7 @@ mod tests {
     use super::{KeyPair, TunnelKeys};
 
     #[test]
-    fn the_key_in_use_is_kept_until_the_one_after_the_next() {
+    fn only_the_two_newest_keys_are_kept() {
         let keys = TunnelKeys::default();
         assert_eq!(keys.public(), None);
         for number in 1..=3 {

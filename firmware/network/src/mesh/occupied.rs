@@ -15,7 +15,7 @@ use socket2::{Domain, Socket, Type};
 use tokio::time::sleep;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// The state of a socket that waits for connections, as the kernel writes it.
+/// The LISTEN state in `/proc/net/tcp`.
 const LISTENS: &str = "0A";
 
 /// The TCP ports among `ports` on which another process listens.

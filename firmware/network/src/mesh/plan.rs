@@ -1,4 +1,4 @@
-//! What the kernel of a board should have, made of the map of the cluster's network.
+//! A node's desired kernel state, derived from the network map.
 
 pub(super) mod ingress;
 
@@ -18,51 +18,51 @@ use super::{
 };
 use crate::linked::{BoardPort, LinkMap, LinkedContainer, RESOLVER, ipv4};
 
-/// Everything that the kernel should have. The default is nothing.
+/// The desired kernel state. The default is empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Plan {
-    /// This board; `None` while it has no number.
+    /// This node; `None` while it has no number.
     pub(super) own: Option<Board>,
-    /// The other boards, by their number.
+    /// The other nodes, by their number.
     pub(super) boards: BTreeMap<u16, Board>,
-    /// The addresses of containers on other boards, and the numbers of those.
+    /// Maps each remote container address to its node's number.
     pub(super) routes: BTreeMap<IpAddr, u16>,
     /// The networks, without the ingress network.
     pub(super) networks: BTreeSet<Subnet>,
-    /// All addresses of the cluster's networks.
+    /// The subnets of all networks.
     pub(super) subnets: BTreeSet<Subnet>,
-    /// What clients connect to, and which target each slot means.
+    /// The frontends, with the backend for each slot.
     pub(super) entrances: BTreeMap<Entrance, Slots>,
-    /// The addresses of this board's containers.
+    /// The addresses of this node's containers.
     pub(super) containers: BTreeSet<IpAddr>,
-    /// Those that have no way out of the cluster.
+    /// The addresses of containers without egress.
     pub(super) kept_in: BTreeSet<IpAddr>,
-    /// The other boards' IPv6 addresses in the home.
+    /// The other nodes' IPv6 LAN addresses.
     pub(super) homes: BTreeSet<Ipv6Addr>,
-    /// The addresses of encrypted networks.
+    /// The subnets of encrypted networks.
     pub(super) encrypted: BTreeSet<Subnet>,
-    /// The encrypted tunnel, if a container of this board is on a network that needs it.
+    /// The encrypted tunnel, if a container of this node is on a network that needs it.
     pub(super) secure: Option<Secure>,
-    /// The addresses of networks that are this board's alone.
+    /// The subnets of node-local networks.
     pub(super) own_subnets: BTreeSet<Subnet>,
-    /// The board's addresses there.
+    /// The node's addresses on those networks.
     pub(super) gateways: BTreeSet<IpAddr>,
-    /// The ports of this board that lead to containers of its own.
+    /// The published ports of standalone containers.
     pub(super) ports: BTreeSet<BoardPort>,
 }
 
-/// What this board passes to others encrypted.
+/// The configuration of the encrypted tunnel.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Secure {
-    /// The key by which the others know this board.
+    /// This node's public key in the map.
     pub(super) key: Option<TunnelKey>,
-    /// The boards that have tasks on the same networks.
+    /// The nodes that have tasks on the same networks.
     pub(super) peers: BTreeMap<TunnelKey, Peer>,
-    /// The addresses of those networks.
+    /// The subnets of those networks.
     pub(super) subnets: BTreeSet<Subnet>,
 }
 
-/// A board, as the encrypted tunnel reaches it.
+/// A WireGuard peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Peer {
     pub(super) endpoint: SocketAddr,
@@ -70,52 +70,50 @@ pub(super) struct Peer {
     pub(super) ips: BTreeSet<IpAddr>,
 }
 
-/// A board, as others reach it.
+/// A node's mesh addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Board {
-    /// Its number.
     pub(super) number: u16,
     /// Its address on the ingress network.
     pub(super) ip: Ipv4Addr,
-    /// Its address in the home.
+    /// Its LAN address.
     pub(super) underlay: IpAddr,
 }
 
-/// What a client connects to.
+/// A load balancer frontend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Entrance {
     /// A port at one address. It sorts first, so its rule precedes those for all addresses.
     Bound(PortProtocol, u16, IpAddr),
-    /// A port of every board, or of this one, by IPv4.
+    /// An ingress or host-mode port on all IPv4 addresses.
     Port(PortProtocol, u16),
-    /// The same by IPv6.
+    /// The same on all IPv6 addresses.
     Port6(PortProtocol, u16),
-    /// A service's address on a network, for those who are on it.
+    /// A service's virtual IP, for clients in the given subnet.
     Virtual(IpAddr, Subnet),
 }
 
-/// Where connections go.
+/// A frontend's load balancer buckets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Slots {
     /// The number of slots that the rule chooses from.
     pub(super) count: usize,
-    /// What each slot means.
+    /// The backend of each slot.
     pub(super) targets: Vec<Target>,
-    /// Whether the client's address decides, and not whose turn it is.
+    /// Whether to hash the client's address instead of using round-robin.
     pub(super) has_affinity: bool,
 }
 
-/// A task, as connections reach it.
+/// A load balancer backend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Target {
     pub(super) ip: IpAddr,
-    /// 0 is the port that the client asked for.
+    /// 0 keeps the original destination port.
     pub(super) port: u16,
 }
 
 impl Board {
-    /// A board that has no number among others, yet or any more. Its containers reach each other, and the
-    /// world, all the same.
+    /// A node without a mesh number. Its containers still have local and outbound connectivity.
     const ALONE: Self =
         Self { number: 0, ip: RESOLVER.0, underlay: IpAddr::V4(Ipv4Addr::UNSPECIFIED) };
 
@@ -124,15 +122,14 @@ impl Board {
         Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0x62, self.number)
     }
 
-    /// In whose name it speaks by IPv6 where an answer would not find back otherwise. Nobody has the
-    /// address: answers are known before they are routed.
+    /// The IPv6 SNAT address for connections whose replies would otherwise not return. No interface
+    /// has it, because replies are translated before routing.
     pub(super) fn ip6(self) -> Ipv6Addr {
         Ipv6Addr::new(0xfd62, 0x7261, 0x6d62, 0x6c65, 0, 0, 0, self.number)
     }
 }
 
 impl Entrance {
-    /// Whether clients come by IPv4.
     pub(super) const fn is_ipv4(&self) -> bool {
         match self {
             Self::Port(..) => true,
@@ -143,8 +140,8 @@ impl Entrance {
 }
 
 impl Plan {
-    /// The plan for a board with these containers. `before` is the plan that holds until now: connections
-    /// are spread as they were as far as that is fair.
+    /// Plans for a node with these containers. Keeps the slot assignments of the previous plan,
+    /// `before`, as far as balance allows.
     pub(super) fn new(
         map: &NetworkMap,
         me: NodeId,
@@ -227,7 +224,7 @@ impl Plan {
         slots.map(|target| target.ip).chain(own).collect()
     }
 
-    /// The ports of this board that lead datagrams to somebody.
+    /// The published UDP ports that have a backend.
     pub(super) fn udp_ports(&self) -> BTreeSet<u16> {
         let served = self.entrances.iter().filter(|(_, slots)| !slots.targets.is_empty());
         let published = served.filter_map(|(entrance, _)| match *entrance {
@@ -254,7 +251,7 @@ impl Plan {
         self.subnets.iter().any(|subnet| !subnet.is_ipv4())
     }
 
-    /// The subnets that no device leads to, but for the addresses that have a route of their own.
+    /// The subnets that need an unreachable route, which their host routes override.
     pub(super) fn unrouted(&self) -> BTreeSet<Subnet> {
         let is_secure = |subnet: &&Subnet| {
             self.secure.as_ref().is_some_and(|secure| secure.subnets.contains(subnet))
@@ -263,7 +260,7 @@ impl Plan {
     }
 }
 
-/// The addresses of the networks that are this board's alone, as far as a container is there.
+/// The subnets of node-local networks that have a container.
 fn own_subnets(containers: &LinkMap) -> BTreeSet<Subnet> {
     let places = containers.values().flat_map(|container| {
         let is_own = |place: &&Attachment| container.own_networks.contains_key(&place.network);
@@ -303,7 +300,7 @@ fn is_encrypted(map: &NetworkMap, id: NetworkId) -> bool {
     map.networks.get(&id).is_some_and(|network| network.is_encrypted)
 }
 
-/// Who else is on the encrypted networks of this board's containers.
+/// The WireGuard configuration for the encrypted networks of this node's containers.
 fn secure(map: &NetworkMap, me: NodeId, containers: &LinkMap) -> Option<Secure> {
     let places = containers.values().flat_map(|container| &container.places);
     let ids = places.map(|place| place.network).filter(|id| is_encrypted(map, *id));
@@ -347,11 +344,11 @@ fn entrances(
     for service in BTreeSet::from_iter(map.endpoints.keys().chain(routed)) {
         let endpoint = map.endpoints.get(service).unwrap_or(&no_endpoint);
         let tasks = tasks.get(service).map(Vec::as_slice).unwrap_or_default();
-        // A board that is silent for others may be the one that is well: this board's own tasks stay.
+        // Local tasks always stay: this node may be healthy even if others cannot reach it.
         let is_heard = |task: &&&MappedTask| task.node == me || !silent.contains(&task.node);
         let mut heard: Vec<&MappedTask> = tasks.iter().filter(is_heard).copied().collect();
         if heard.is_empty() {
-            // To try is better than to refuse.
+            // Trying unreachable backends is better than refusing the connection.
             tasks.clone_into(&mut heard);
         }
         let mut all = of_service(map, me, endpoint, &heard);
@@ -369,7 +366,7 @@ fn entrances(
     entrances
 }
 
-/// The entrances of a service, and all targets of each.
+/// A service's frontends, each with all its backends.
 fn of_service(
     map: &NetworkMap,
     me: NodeId,
@@ -379,7 +376,7 @@ fn of_service(
     let is_ingress = |address: &&Address| {
         map.networks.get(&address.network).is_some_and(|network| network.is_ingress)
     };
-    // The ingress network has no IPv6: clients come by any other one that has, and is not encrypted.
+    // The ingress network has no IPv6, so IPv6 clients use any unencrypted network that does.
     let is_open = |address: &&Address| address.ip.is_ipv6() && !is_encrypted(map, address.network);
     let published = endpoint.ports.iter().filter(|port| port.published != 0);
     let ports = published.flat_map(|port| {
@@ -407,7 +404,7 @@ fn of_service(
     ports.chain(virtual_ones).collect()
 }
 
-/// The entrances of a published port. An unspecified host address means all of its family.
+/// The frontends of a published port. An unspecified host address means all of its family.
 fn of_port(port: &PortConfig) -> Vec<Entrance> {
     let (protocol, number) = (port.protocol, port.published);
     if port.host_ips.is_empty() {

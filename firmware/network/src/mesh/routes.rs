@@ -11,18 +11,18 @@ use nlink::{
     },
 };
 
-/// The routes and rules that are ours, by who made them.
+/// The routing protocol ID that marks Bramble's routes and rules.
 pub(super) const MADE_BY: u8 = 74;
-/// The number of the table that everybody uses.
+/// The main routing table.
 pub(super) const MAIN: u32 = 254;
 
 /// A route.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Way {
     pub(super) to: Subnet,
-    /// Where it leads; nowhere without one.
+    /// The output interface, or `None` for an unreachable route.
     pub(super) device: Option<&'static str>,
-    /// Who passes it on there.
+    /// The next hop.
     pub(super) gateway: Option<IpAddr>,
     pub(super) table: u32,
 }
@@ -42,7 +42,7 @@ macro_rules! route {
 }
 
 impl Way {
-    /// What leads there ends here: it must not leave for the home's router.
+    /// An unreachable route, which keeps traffic from leaking to the LAN router.
     pub(super) const fn nowhere(to: Subnet) -> Self {
         Self { to, device: None, gateway: None, table: MAIN }
     }
@@ -51,7 +51,7 @@ impl Way {
         Self { to, device: Some(device), gateway: None, table: MAIN }
     }
 
-    /// Makes the route, in the place of any other one to there.
+    /// Adds the route, replacing any other for the destination.
     pub(super) async fn replace(&self, kernel: &Connection<Route>) -> Result<(), Error> {
         match self.to.first() {
             IpAddr::V4(first) => kernel.replace_route(route!(Ipv4Route, V4, self, first)).await,
@@ -63,7 +63,7 @@ impl Way {
     pub(super) async fn remove(&self, kernel: &Connection<Route>) -> Result<(), Error> {
         let removed = match self.to.first() {
             IpAddr::V4(first) => {
-                // Whatever its scope is.
+                // Matches any scope.
                 let route = route!(Ipv4Route, V4, self, first).scope(RouteScope::Nowhere);
                 kernel.del_route_if_exists(route).await
             }
@@ -75,7 +75,7 @@ impl Way {
     }
 }
 
-/// Where our routes through a device lead to.
+/// The destinations of Bramble's routes through `device`.
 pub(super) async fn through(
     kernel: &Connection<Route>,
     device: &str,

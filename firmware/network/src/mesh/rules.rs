@@ -1,8 +1,7 @@
-//! The firewall's part of the mesh: one table of our own. Which target a connection gets, whose address
-//! it has, and who may speak to whom.
+//! The mesh's nftables table: load balancing, source NAT and network isolation.
 //!
-//! Rules follow from services and networks; which tasks there are is in maps, so that a task that comes or
-//! goes changes nothing but its own elements.
+//! Rules depend only on services and networks. Tasks are map elements, so adding or removing one
+//! changes no rules.
 
 mod board_ports;
 mod ipv6;
@@ -32,22 +31,21 @@ use super::{
 };
 use crate::linked::{PREFIX, RESOLVER, RESOLVER_INSIDE};
 
-/// The table.
 pub(super) const TABLE: &str = "bramble";
 /// A chain whose rules never change.
 pub(super) const LASTING_CHAIN: &str = "guard";
-/// What boards serve to each other and to people's computers: no container's business.
+/// The node's peer and remote API ports, which containers must not reach.
 const OWN_PORTS: [u16; 3] = [PORT, 2376, 7443];
 const DNS: u16 = 53;
-/// The number of SCTP among the protocols.
+/// SCTP's IP protocol number.
 const SCTP: u8 = 132;
-/// Before connections are tracked, and right after.
+/// Hook priorities before and just after conntrack.
 const BEFORE_TRACKING: i32 = -300;
 const AFTER_TRACKING: i32 = -150;
 /// A transaction is one datagram, and the maps of a large service exceed the default limit.
 const SEND_BUFFER_BYTES: usize = 8 << 20;
 
-/// The table, and the kernel that has it.
+/// Manages the table.
 pub(super) struct Rules {
     kernel: Connection<Nftables>,
     /// The plan that the table is known to follow.
@@ -62,13 +60,12 @@ impl Rules {
         Self { kernel, known: None }
     }
 
-    /// Somebody else has changed the table: it is read anew.
+    /// Forces the table to be read again after an external change.
     pub(super) fn doubt(&mut self) {
         self.known = None;
     }
 
-    /// Makes the table what the plan says. Only what is different is sent; if that is nothing but tasks,
-    /// nothing is read either.
+    /// Applies the plan, sending only differences. Reads nothing if only tasks have changed.
     pub(super) async fn apply(&mut self, plan: &Plan) -> Result<(), KernelError> {
         match (plan.own, self.known.take()) {
             (None, _) => {
@@ -99,7 +96,7 @@ impl Rules {
         Ok(())
     }
 
-    /// Sends the slots that have another target now, all at once. Clients of a lost board wait for this.
+    /// Updates all changed slots in one transaction. This is on the critical path of failover.
     async fn move_slots(&self, known: &Plan, plan: &Plan) -> Result<(), KernelError> {
         let mut change = None;
         for ((entrance, old), new) in known.entrances.iter().zip(plan.entrances.values()) {
@@ -112,7 +109,7 @@ impl Rules {
             let gone: Vec<_> = only_in(old, new).map(|(slot, _)| SetElement::mark(slot)).collect();
             let come: Vec<_> = only_in(new, old).map(|slot| element(entrance, slot)).collect();
             let mut all = change.unwrap_or_else(|| self.kernel.transaction());
-            // To delete no element is to delete all.
+            // Deleting an empty list would flush the map.
             if !gone.is_empty() {
                 all = all.del_set_elements(&map, &gone);
             }
@@ -123,7 +120,7 @@ impl Rules {
     }
 }
 
-/// The slots that mean something else in `other`, or nothing.
+/// The slots that differ or are missing in `other`.
 fn only_in<'a>(
     targets: &'a [Target],
     other: &'a [Target],
@@ -132,7 +129,7 @@ fn only_in<'a>(
     (0..).zip(targets).zip(others).filter(|((_, own), other)| Some(*own) != *other).map(|it| it.0)
 }
 
-/// What the rules follow from.
+/// The part of the plan that determines the rules.
 fn without_tasks(plan: &Plan) -> Plan {
     let mut plan = Plan { secure: None, ..plan.clone() };
     plan.routes.clear();
@@ -187,7 +184,7 @@ fn range(subnet: Subnet) -> Option<SetElement> {
     }
 }
 
-/// Nobody speaks in another's name, and what a board has on its loopback is its own.
+/// Blocks source address spoofing and access to the node's loopback.
 fn guard(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
     let before = BaseChain::filter(FilterHook::Prerouting, Priority::Custom(BEFORE_TRACKING));
     let loopback = Ipv4Addr::new(127, 0, 0, 0);
@@ -199,28 +196,28 @@ fn guard(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
         .rule(LASTING_CHAIN, |it| {
             it.match_udp_dport(PORT).match_not_in_set(PacketField::Ip4Saddr, "boards").drop()
         })
-        // Every packet passes here: most are done with by one comparison.
+        // Every packet passes this chain, so keep the common case to one comparison.
         .chain("loopback", |chain| chain)
         .try_rule(LASTING_CHAIN, |it| it.match_daddr_v4(loopback, 8).try_jump("loopback"))
         .rule("loopback", |it| look_up(it, PortProtocol::Udp).accept())
         .rule("loopback", |it| look_up(it, PortProtocol::Tcp).accept())
         .rule("loopback", |it| it.match_iif_prefix(PREFIX).drop())
         .rule("loopback", |it| it.match_iif(TUNNEL).drop());
-    // What should have come encrypted is from somebody else.
+    // Plaintext tunnel traffic for an encrypted network is forged.
     plan.encrypted.iter().fold(table, |table, subnet| {
         let (first, prefix) = (subnet.first(), subnet.prefix());
         table.rule(LASTING_CHAIN, |it| it.match_iif(TUNNEL).match_daddr(first, prefix).drop())
     })
 }
 
-/// What a container asks of its name server.
+/// Matches a container's DNS queries.
 fn look_up(rule: Rule, protocol: PortProtocol) -> Rule {
     matched_port(rule.match_daddr_v4(RESOLVER_INSIDE, 32).match_iif_prefix(PREFIX), protocol, DNS)
 }
 
-/// A connection that came in by another board is marked with that board's number, which its hardware
-/// address ends with; the answers are routed by the mark. Each packet says it anew: a client that asks
-/// from the same port again may come in by another board.
+/// Marks a tunnelled connection with the number of the node where it entered, taken from the source
+/// MAC address. Replies are routed by that mark. Every packet refreshes it, because a client may
+/// reuse its source port through another node.
 fn remember_boards(table: DeclaredTableBuilder) -> DeclaredTableBuilder {
     let after = BaseChain::filter(FilterHook::Prerouting, Priority::Custom(AFTER_TRACKING));
     let number =
@@ -260,7 +257,8 @@ fn balance(
     table = resolved::exempt(table, plan);
     for chain in ["incoming", "own"] {
         table = table.try_rule(chain, |it| {
-            // A LAN host can address a packet to 127.0.0.1, and NAT precedes the kernel's check for that.
+            // A LAN host can address a packet to 127.0.0.1, and NAT precedes the kernel's check for
+            // that.
             let it = match chain {
                 "incoming" => it.match_daddr_v4_not(Ipv4Addr::new(127, 0, 0, 0), 8),
                 _ => it,
@@ -297,7 +295,7 @@ fn map_name(entrance: &Entrance) -> String {
         Entrance::Port(protocol, port) => format!("{protocol}-{port}"),
         Entrance::Port6(protocol, port) => format!("{protocol}-{port}-ipv6"),
         Entrance::Bound(protocol, port, ip) => format!("{protocol}-{port}-{ip}").replace(':', "-"),
-        // As people may write it in a rule of their own.
+        // Colons would make the name unusable in an administrator's own rules.
         Entrance::Virtual(ip, _) => format!("service-{ip}").replace(':', "-"),
     }
 }
@@ -307,7 +305,7 @@ fn set_of(set: DeclaredSetBuilder, entrance: &Entrance, targets: &[Target]) -> D
     set.key_type(SetKeyType::Mark).map(value_of(entrance)).elements(elements)
 }
 
-/// What an entrance's map has in each slot.
+/// The value type of a frontend's map.
 fn value_of(entrance: &Entrance) -> SetDataType {
     let ip = if entrance.is_ipv4() { SetKeyType::Ipv4Addr } else { SetKeyType::Ipv6Addr };
     SetDataType::Value(match entrance {
@@ -324,7 +322,7 @@ fn element(entrance: &Entrance, (slot, target): (u32, &Target)) -> SetElement {
     })
 }
 
-/// The connections that an entrance is for.
+/// Matches a frontend's connections.
 fn matched(rule: Rule, entrance: &Entrance) -> Rule {
     let whole = if entrance.is_ipv4() { 32 } else { 128 };
     match entrance {
@@ -345,7 +343,7 @@ fn matched_port(rule: Rule, protocol: PortProtocol, port: u16) -> Rule {
         PortProtocol::Tcp => rule.match_tcp_dport(port),
         PortProtocol::Udp => rule.match_udp_dport(port),
         PortProtocol::Sctp => {
-            // It has its port where UDP has it.
+            // SCTP has its destination port at the same offset as UDP.
             let (base, dreg) = (PayloadBase::Transport, Register::R0);
             let field = Expr::Payload { dreg, base, offset: 2, len: 2 };
             let data = port.to_be_bytes().to_vec();
@@ -354,14 +352,14 @@ fn matched_port(rule: Rule, protocol: PortProtocol, port: u16) -> Rule {
     }
 }
 
-/// Chooses a slot, and sends the connection to its target.
+/// Selects a slot and translates the destination to its backend.
 fn send(rule: Rule, entrance: &Entrance, slots: &Slots, map: &str) -> Rule {
     let modulus = u32::try_from(slots.count).unwrap_or(u32::MAX);
     let drawn = rule.generate(match slots.has_affinity {
         true => {
             let ip = entrance.is_ipv4();
             let fields = vec![if ip { PacketField::Ip4Saddr } else { PacketField::Ip6Saddr }];
-            // Every board sends a client to the same task.
+            // A fixed seed makes every node send a client to the same task.
             Generated::Jhash { fields, modulus, seed: Some(PORT.into()), offset: 0 }
         }
         false => Generated::Numgen { kind: NumgenKind::Incremental, modulus, offset: 0 },
@@ -374,9 +372,9 @@ fn send(rule: Rule, entrance: &Entrance, slots: &Slots, map: &str) -> Rule {
     }
 }
 
-/// Destination NAT to what the registers hold: first the address, then the port.
+/// Destination NAT to the address and port in the registers.
 ///
-/// The library makes this of fixed values alone; so one of those is made, and pointed at the registers.
+/// The library builds this expression only from constants, so build one and patch its registers.
 fn destination(is_ipv4: bool, has_port: bool) -> Option<Expr> {
     let (family, ip, port): (_, IpAddr, _) = match is_ipv4 {
         true => (Family::Ip, Ipv4Addr::LOCALHOST.into(), Register::Reg32_01),
@@ -390,13 +388,13 @@ fn destination(is_ipv4: bool, has_port: bool) -> Option<Expr> {
     Some(nat)
 }
 
-/// Gives a connection the board's address where an answer would not find back otherwise.
+/// Applies source NAT to connections whose replies would otherwise not return.
 fn rewrite_sources(table: DeclaredTableBuilder, plan: &Plan, own: Board) -> DeclaredTableBuilder {
     let after = BaseChain::nat(NatHook::Postrouting, Priority::SrcNat);
     let loopback = Ipv4Addr::new(127, 0, 0, 0);
     let pair = [PacketField::Ip4Saddr, PacketField::Ip4Daddr];
     let mut table = table.chain("outgoing", |chain| chain.base(after));
-    // Other boards know nothing of networks that are this board's alone.
+    // Other nodes have no routes to node-local networks.
     for subnet in plan.own_subnets.iter().filter(|subnet| subnet.is_ipv4()) {
         let (first, prefix) = (subnet.first(), subnet.prefix());
         table = table.rule("outgoing", |it| {
@@ -404,23 +402,23 @@ fn rewrite_sources(table: DeclaredTableBuilder, plan: &Plan, own: Board) -> Decl
         });
     }
     table
-        // From this board to one of its own ports.
+        // From this node to one of its own ports.
         .rule("outgoing", |it| {
             it.match_oif_prefix(PREFIX).match_saddr_v4(loopback, 8).snat(own.ip, None)
         })
         .rule("outgoing", |it| it.match_oif(TUNNEL).match_saddr_v4(loopback, 8).snat(own.ip, None))
-        // From another board, which may be the one that has the task.
+        // From another node, which may be the one that has the task.
         .rule("outgoing", |it| it.match_oif(TUNNEL).match_saddr_in_set("boards").snat(own.ip, None))
-        // From a container to itself, by its service's name.
+        // Hairpin: from a container to itself through its service.
         .rule("outgoing", |it| it.match_concat_in_set(&pair, "themselves").snat(own.ip, None))
-        // From a container to the world.
+        // Outbound from a container.
         .rule("outgoing", |it| {
             let out = it.match_iif_prefix(PREFIX);
             out.match_not_in_interval_set(PacketField::Ip4Daddr, "cluster").masquerade()
         })
 }
 
-/// Who may speak to whom.
+/// The network isolation rules.
 fn forward(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
     let passing = BaseChain::filter(FilterHook::Forward, Priority::Filter);
     let incoming = BaseChain::filter(FilterHook::Input, Priority::Filter);
@@ -429,9 +427,9 @@ fn forward(table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
         .chain("forward", |chain| chain.base(passing))
         .chain("input", |chain| chain.base(incoming))
         .rule("forward", |it| it.match_ct_state(CtState::ESTABLISHED | CtState::RELATED).accept())
-        // The board that it comes from has judged it.
+        // The sending node has already filtered it.
         .rule("forward", |it| it.match_iif(TUNNEL).accept())
-        // Whoever came by an entrance was let in there.
+        // A frontend has already accepted the connection.
         .rule("forward", |it| it.match_ct_status(CtStatus::DST_NAT).accept())
         .try_rule("forward", |it| {
             it.match_in_interval_set(PacketField::Ip4Daddr, "cluster").try_jump("members")
@@ -461,7 +459,7 @@ mod tests {
     use super::{Target, destination, only_in};
 
     #[test]
-    fn only_slots_that_mean_something_else_are_sent() {
+    fn only_changed_slots_are_sent() {
         let [a, b] = [1, 2].map(|last| Target { ip: [10, 0, 0, last].into(), port: 80 });
         let slots = |targets, other| only_in(targets, other).map(|it| it.0).collect::<Vec<_>>();
         let (both, one) = ([a, b, a, b], [a; 4]);
@@ -471,7 +469,7 @@ mod tests {
     }
 
     #[test]
-    fn the_library_can_be_pointed_at_registers() {
+    fn dnat_from_registers_can_be_built() {
         for is_ipv4 in [true, false] {
             assert!(destination(is_ipv4, true).is_some() && destination(is_ipv4, false).is_some());
         }

@@ -1,12 +1,11 @@
-//! The encrypted tunnel (WireGuard), by which everything goes that boards pass to each other on encrypted
-//! networks.
+//! The WireGuard tunnel that carries all traffic of encrypted networks between nodes.
 //!
-//! Each board takes from another what comes from the addresses of that one's tasks, and nothing else.
+//! A peer's allowed IPs are exactly the addresses of its tasks.
 //!
-//! A board uses the key that the map names. All boards hear of a new one within moments of each other, and
-//! only the last of two knows that both have: so whoever changes anything greets the other at once, and
-//! nobody waits the five seconds that WireGuard does before it tries again. What is sent in between waits
-//! in the kernel.
+//! A node uses the key that the map lists for it. Nodes learn of a new key at slightly different
+//! times, and a handshake succeeds only once both have it. Each side therefore starts a handshake
+//! after every change, which avoids WireGuard's five-second retry delay. The kernel queues packets
+//! in the meantime.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -27,15 +26,15 @@ use super::{
     routes::{self, Way},
 };
 
-/// The device.
+/// The interface name.
 const SECURE: &str = "bramble1";
-/// WireGuard adds 60 bytes to a packet, and 80 where boards reach each other by IPv6.
+/// WireGuard adds 60 bytes to a packet, and 80 where nodes reach each other by IPv6.
 const MTU: u32 = 1420;
-/// The longest time in seconds between two packets that keep a connection alive: nothing needs them, but
-/// the first one, which greets the other board, is sent at once.
+/// The longest possible keepalive interval, in seconds. Keepalives are not needed, but enabling
+/// them starts a handshake immediately.
 const GREETING: u16 = u16::MAX;
 
-/// The tunnel, while a container of this board needs it.
+/// The tunnel, while a container of this node needs it.
 pub(super) struct SecureTunnel {
     kernel: Connection<Route>,
     keys: TunnelKeys,
@@ -46,7 +45,7 @@ pub(super) struct SecureTunnel {
 
 struct Device {
     settings: Connection<Wireguard>,
-    /// What the kernel has.
+    /// The kernel's current configuration.
     known: Secure,
 }
 
@@ -55,7 +54,7 @@ impl SecureTunnel {
         Self { kernel, keys, device: None, is_unknown: true }
     }
 
-    /// Adds what the plan has and the kernel has not.
+    /// Adds the parts of the plan that the kernel lacks.
     pub(super) async fn extend(&mut self, plan: &Plan) -> Result<(), KernelError> {
         let Some(wanted) = &plan.secure else { return Ok(()) };
         let device = match &mut self.device {
@@ -63,7 +62,7 @@ impl SecureTunnel {
             None => self.device.insert(Device::open(&self.kernel).await?),
         };
         let own = wanted.key.filter(|key| device.known.key != Some(*key));
-        // The key of an earlier daemon is used until the others have heard of this one's.
+        // The previous daemon's key stays in use until the map lists this daemon's.
         let private = own.and_then(|key| self.keys.private(key));
         if let Some(private) = private {
             let set = device.settings.set_device_by_name(SECURE, |it| it.private_key(private));
@@ -87,7 +86,7 @@ impl SecureTunnel {
         Ok(())
     }
 
-    /// Takes away what the plan has not.
+    /// Removes everything that is not in the plan.
     pub(super) async fn trim(&mut self, plan: &Plan) -> Result<(), KernelError> {
         let Some(wanted) = &plan.secure else {
             if self.device.take().is_some() || self.is_unknown {
@@ -126,7 +125,7 @@ impl SecureTunnel {
 }
 
 impl Device {
-    /// Makes the device, or takes over an earlier daemon's, with its connections.
+    /// Creates the interface, or adopts the previous daemon's without breaking connections.
     async fn open(kernel: &Connection<Route>) -> Result<Self, KernelError> {
         let action = || explain("create the encrypted tunnel to the other nodes");
         if kernel.get_link_by_name(SECURE).await.map_err(action())?.is_none() {

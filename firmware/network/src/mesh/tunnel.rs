@@ -1,4 +1,4 @@
-//! The tunnel to the other boards, and the routes through it.
+//! The tunnel to the other nodes, and the routes through it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,56 +26,56 @@ use crate::{
     sysctl,
 };
 
-/// The tunnel's network identifier.
+/// The VXLAN network identifier.
 const NETWORK: u32 = 7420;
-/// With less an interface has no IPv6. What is too large even so goes in two pieces.
+/// The minimum MTU for IPv6. Tunnel packets that still exceed the uplink's MTU are fragmented.
 const IPV6_MTU: u32 = 1_280;
-/// Rules of routing: first the tunnel's own packets, which carry the mark of what is in them, then what
-/// is marked.
+/// Routing rule priorities. Encapsulated packets inherit the inner packet's mark, so their rule
+/// must come first.
 const RULE_TUNNEL: u32 = 7_419;
 const RULE_MARKED: u32 = 7_420;
-/// The table that leads to a board has this number and the board's.
+/// A node's return routing table is this number plus the node's.
 const TABLES: u32 = 74_200;
 
-/// The tunnel and what leads into it.
+/// The VXLAN interface and its routes.
 pub(super) struct Tunnel {
     kernel: Connection<Route>,
-    /// What the kernel has, once that is known.
+    /// The kernel's last known state.
     known: Known,
 }
 
 #[derive(Debug, Default)]
 struct Known {
     own: Option<Board>,
-    /// The interface by which the other boards are reached, and the tunnel's MTU.
+    /// The interface by which the other nodes are reached, and the tunnel's MTU.
     uplink: Option<u32>,
     mtu: Option<u32>,
     boards: BTreeMap<u16, Board>,
     routes: BTreeMap<IpAddr, u16>,
     subnets: BTreeSet<Subnet>,
-    /// The board's addresses on networks of its own.
+    /// The node's addresses on node-local networks.
     gateways: BTreeSet<IpAddr>,
-    /// Whether IPv6 passes, too.
+    /// Whether IPv6 is configured.
     has_ipv6: bool,
     /// Whether routing rules or unreachable routes may have been deleted.
     needs_repair: bool,
 }
 
-/// The hardware address of a board's end of the tunnel: its last bytes are the board's number.
+/// The hardware address of a node's end of the tunnel: its last bytes are the node's number.
 fn hardware(number: u16) -> [u8; 6] {
     let [high, low] = number.to_be_bytes();
     [0x02, 0x62, 0, 0, high, low]
 }
 
-/// The mark of what belongs to a board: the last four bytes of its hardware address, as a register
-/// holds them.
+/// A node's firewall mark: the last four bytes of its MAC address, as an nftables register reads
+/// them.
 fn mark(number: u16) -> u32 {
     let [high, low] = number.to_be_bytes();
     u32::from_ne_bytes([0, 0, high, low])
 }
 
 impl Tunnel {
-    /// Looks at what an earlier daemon left.
+    /// Reads the state left by a previous daemon.
     pub(super) async fn open(kernel: Connection<Route>) -> Result<Self, KernelError> {
         let mut tunnel = Self { kernel, known: Known::default() };
         tunnel.known = tunnel.read().await?;
@@ -91,7 +91,7 @@ impl Tunnel {
                 continue;
             }
             match route.gateway() {
-                // Whose it is will be written anew.
+                // Node number 0 forces the route to be rewritten.
                 Some(_) => drop(known.routes.insert(ip, 0)),
                 None if route.route_type() == RouteType::Unreachable => {
                     known.subnets.insert(Subnet::new(ip, route.dst_len()));
@@ -136,7 +136,7 @@ impl Tunnel {
         Ok(())
     }
 
-    /// Adds what the plan has and the kernel has not.
+    /// Adds the parts of the plan that the kernel lacks.
     pub(super) async fn extend(&mut self, plan: &Plan) -> Result<(), KernelError> {
         let Some(own) = plan.own else { return Ok(()) };
         if self.known.own != Some(own) {
@@ -152,7 +152,7 @@ impl Tunnel {
         self.repair().await?;
         let is_ipv6_new = plan.has_ipv6() && !self.known.has_ipv6;
         if is_ipv6_new {
-            // It goes on listening to the home's router, as only those do that route nothing.
+            // Also keeps accepting router advertisements, which forwarding would disable.
             let routes = sysctl::route_ipv6(TUNNEL);
             routes.map_err(|error| explain("enable IPv6 forwarding")(error.into()))?;
         }
@@ -202,17 +202,17 @@ impl Tunnel {
         Ok(())
     }
 
-    /// Takes away what the plan has not.
+    /// Removes everything that is not in the plan.
     pub(super) async fn trim(&mut self, plan: &Plan) -> Result<(), KernelError> {
         let gone = self.known.routes.keys().filter(|ip| !plan.routes.contains_key(ip));
         for ip in gone.copied().collect::<Vec<_>>() {
-            // By whichever board it led.
+            // Matches any next hop.
             let removed = Way::through(alone(ip), TUNNEL).remove(&self.kernel).await;
             removed.map_err(explain(format!("remove the route to {ip}")))?;
             self.known.routes.remove(&ip);
         }
         for subnet in self.known.subnets.difference(&plan.unrouted()).copied().collect::<Vec<_>>() {
-            // If it is there still, another device leads to it, in the place of this route.
+            // If the subnet is still planned, a route through a device has replaced this one.
             if !plan.subnets.contains(&subnet) {
                 let removed = Way::nowhere(subnet).remove(&self.kernel).await;
                 removed.map_err(explain(format!("remove the route to {subnet}")))?;
@@ -262,7 +262,7 @@ impl Tunnel {
         if nlink::netlink::sysctl::get("net.ipv4.ip_forward").is_ok_and(|value| value == "0") {
             tracing::info!("enabling IPv4 forwarding on all interfaces");
         }
-        // Clients' addresses come in by it, and answers to this board's own loopback.
+        // The tunnel carries external client addresses, and replies to this node's loopback.
         for (name, value) in [
             ("ip_forward", "1"),
             ("conf/bramble0/rp_filter", "0"),
@@ -279,7 +279,7 @@ impl Tunnel {
         up.map_err(explain("open the tunnel"))
     }
 
-    /// Has the tunnel take no more than the uplink carries in one piece. The kernel tells those who send more.
+    /// Sets the tunnel's MTU to fit the uplink. Senders adapt through path MTU discovery.
     async fn fit(&mut self) -> Result<(), KernelError> {
         let Some(uplink) = self.known.uplink else { return Ok(()) };
         let link = self.kernel.get_link_by_index(uplink).await;
@@ -292,7 +292,7 @@ impl Tunnel {
         Ok(())
     }
 
-    /// What the tunnel has of addresses besides its own: an earlier daemon gave them to it.
+    /// The additional addresses that a previous daemon assigned to the tunnel.
     async fn gateways(&self, own: Board) -> Result<BTreeSet<IpAddr>, KernelError> {
         let addresses = self.kernel.get_addresses_by_name(TUNNEL).await;
         let addresses = addresses.map_err(explain("inspect the tunnel's addresses"))?;
@@ -304,7 +304,8 @@ impl Tunnel {
         Ok(ips.filter(is_gateway).collect())
     }
 
-    /// Removes the routes to node addresses of a replaced ingress network, which may be LAN addresses.
+    /// Removes the routes to node addresses of a replaced ingress network, which may be LAN
+    /// addresses.
     async fn remove_old_node_routes(&self, plan: &Plan) -> Result<(), KernelError> {
         let routes = super::routes::through(&self.kernel, TUNNEL).await;
         for to in routes.map_err(explain("list the routes"))? {
@@ -375,8 +376,9 @@ fn alone(ip: IpAddr) -> Subnet {
     Subnet::new(ip, if ip.is_ipv4() { 32 } else { 128 })
 }
 
-/// Sends the answers to what came in by a board back by it, and the tunnel's packets around them to where that
-/// board is. Those are known by where they are from: a rule with a port has the kernel take every packet apart.
+/// Rules that route replies back through the node where the connection entered, and the
+/// encapsulated packets by the main table. The latter are matched by input interface, because a
+/// port match would make the kernel dissect every packet.
 fn answers(family: RuleBuilder, number: u16) -> [RuleBuilder; 2] {
     let marked = family.fwmark(mark(number)).protocol(MADE_BY);
     [

@@ -113,7 +113,8 @@ impl VolumeTunnel {
     }
 }
 
-/// Adds rules to a prerouting chain that drop packets for the tunnels' addresses from anywhere else.
+/// Adds rules to a prerouting chain that drop packets for the tunnels' addresses from anywhere
+/// else.
 pub(super) fn guard(table: DeclaredTableBuilder, chain: &'static str) -> DeclaredTableBuilder {
     let broadcast = Ipv4Addr::from_bits(NETWORK.to_bits() | 0xff);
     table

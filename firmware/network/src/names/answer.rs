@@ -1,13 +1,13 @@
-//! What the map of the cluster's network says to a question, without a socket.
+//! Answers DNS questions from the network map, without I/O.
 //!
-//! Names mean what they mean to Docker's users, on the networks that the asker is on:
+//! Names resolve as in Docker, on the networks of the querying container:
 //!
 //! | name | means |
 //! |---|---|
 //! | `web`, or an alias of it | the virtual address of the service; without one, its tasks |
 //! | `tasks.web` | its tasks |
 //! | `web.2`, `web.2.ID` | the task in its second slot |
-//! | `shop`, or an alias of it | a container of a board's own |
+//! | `shop`, or an alias of it | a standalone container |
 //! | a task's host name | that task, unless the name has one of the meanings above |
 //! | each with `.NETWORK` | the same, on that network alone |
 
@@ -18,36 +18,36 @@ use bramble_cluster::{
 };
 use domain::base::iana::Rtype;
 
-/// What somebody wants to know.
+/// A DNS question.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Question {
-    /// The name, without the dot at its end.
+    /// The name without its trailing dot.
     pub(super) name: String,
-    /// What of it.
+    /// The record type.
     pub(super) kind: Rtype,
 }
 
-/// What the map says.
+/// The result of a lookup in the map.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Answer {
-    /// The name is known. There may be nothing of the kind that was asked for.
+    /// The name exists, possibly without records of the requested type.
     Known(Vec<Record>),
-    /// The address is the cluster's, and nobody there has it.
+    /// The address is in a cluster subnet but has no visible name.
     Nobody,
-    /// The name is none of the cluster's: others may know it.
+    /// The name is not in the cluster. An upstream resolver may know it.
     Foreign {
-        /// Whether the map has all networks of the asker. If not, it is older than the asker, and
-        /// the name may still turn out to be the cluster's.
+        /// Whether the map has all of the client's networks. If not, the map is stale and the name
+        /// may still belong to the cluster.
         is_certain: bool,
     },
 }
 
-/// One thing that is known of a name.
+/// A DNS record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Record {
-    /// Where it is.
+    /// An A or AAAA record.
     Address(IpAddr),
-    /// What the address is called.
+    /// A PTR record.
     Name(String),
 }
 
@@ -72,7 +72,7 @@ pub(super) fn answer(question: &Question, networks: &[NetworkId], map: &NetworkM
         Answer::Known(wanted.map(Record::Address).collect())
     };
     let mut is_known = false;
-    // The first network with somebody of that name: addresses of several would mix strangers.
+    // Use only the first network with a match, so that unrelated services are not mixed.
     for &(network, name) in &candidates {
         let Some(found) = addresses(name, network, map) else { continue };
         if !found.is_empty() {
@@ -102,13 +102,13 @@ pub(super) fn is_wanted(kind: Rtype, ip: IpAddr) -> bool {
     kind == Rtype::ANY || kind == if ip.is_ipv4() { Rtype::A } else { Rtype::AAAA }
 }
 
-/// `web` of `web.backend` for the network `backend`.
+/// Strips the network suffix: `web.backend` becomes `web` on the network `backend`.
 fn without_network<'name>(name: &'name str, network: &MappedNetwork) -> Option<&'name str> {
     let (first, last) = name.split_at_checked(name.len().checked_sub(network.name.len())?)?;
     first.strip_suffix('.').filter(|_| last.eq_ignore_ascii_case(&network.name))
 }
 
-/// The addresses that a name means on a network; `None` if it means nobody there.
+/// Resolves a name on one network. Returns `None` if it is unknown there.
 fn addresses(name: &str, network: NetworkId, map: &NetworkMap) -> Option<Vec<IpAddr>> {
     let services = services(name, network, map);
     if !services.is_empty() {
@@ -126,7 +126,7 @@ fn addresses(name: &str, network: NetworkId, map: &NetworkMap) -> Option<Vec<IpA
         .or_else(|| guests(name, network, map))
 }
 
-/// The containers of boards' own that have a name on a network. Several may share one.
+/// The addresses of the standalone containers with this name on a network. Several may share it.
 fn guests(name: &str, network: NetworkId, map: &NetworkMap) -> Option<Vec<IpAddr>> {
     let is_meant = |guest: &&MappedGuest| {
         let mut names = guest.names.get(&network).into_iter().flatten();
@@ -142,8 +142,7 @@ fn services(name: &str, network: NetworkId, map: &NetworkMap) -> Vec<ServiceId> 
     let is_meant = |(id, own): &(&ServiceId, &String)| {
         let aliases = map.endpoints.get(id).and_then(|endpoint| endpoint.names.get(&network));
         if own.eq_ignore_ascii_case(name) {
-            // One that is moved to another network has tasks on the old one until the last is
-            // replaced.
+            // A service that changed networks has tasks on the old one until all are replaced.
             return aliases.is_some() || tasks(**id, network, map).next().is_some();
         }
         aliases.is_some_and(|all| all.iter().any(|alias| alias.eq_ignore_ascii_case(name)))
@@ -151,7 +150,7 @@ fn services(name: &str, network: NetworkId, map: &NetworkMap) -> Vec<ServiceId> 
     map.services.iter().filter(is_meant).map(|(id, _)| *id).collect()
 }
 
-/// Where clients of a service go: to its virtual addresses, or else to its tasks.
+/// A service's virtual IPs, or its tasks' addresses if it has none.
 fn entrances(service: ServiceId, network: NetworkId, map: &NetworkMap) -> Vec<IpAddr> {
     let endpoint = map.endpoints.get(&service);
     let all = endpoint.into_iter().flat_map(|endpoint| &endpoint.addresses);
@@ -181,8 +180,8 @@ fn tasks(
     })
 }
 
-/// The addresses of the task with a name such as `web.2` or `web.2.ID`. The name of one that does
-/// not run now is known all the same: it may be about to.
+/// Resolves a task name such as `web.2` or `web.2.ID`. The name exists even if the task is not
+/// running, because it may be about to start.
 fn task_addresses(
     service: &str,
     rest: &str,
@@ -203,11 +202,11 @@ fn task_addresses(
     (!services.is_empty()).then(|| found.into_iter().map(|(_, _, ip)| ip).collect())
 }
 
-/// What an address is called; `None` if it is outside of the cluster.
+/// Reverse lookup. Returns `None` for an address outside the cluster.
 fn name_of(ip: IpAddr, kind: Rtype, networks: &[NetworkId], map: &NetworkMap) -> Option<Answer> {
     let is_its = |network: &MappedNetwork| network.subnets.iter().any(|it| it.contains(ip));
     let (id, network) = map.networks.iter().find(|(_, network)| is_its(network))?;
-    // The home's router knows who else is there.
+    // Other LAN addresses are left to the upstream resolver.
     let nobody = (!network.driver.is_home()).then_some(Answer::Nobody);
     if network.is_ingress || !networks.contains(id) {
         return nobody;
@@ -235,7 +234,7 @@ fn name_of(ip: IpAddr, kind: Rtype, networks: &[NetworkId], map: &NetworkMap) ->
     Some(Answer::Known(record.into_iter().collect()))
 }
 
-/// The address in `5.1.0.10.in-addr.arpa`, and in its like for IPv6.
+/// Parses a reverse name such as `5.1.0.10.in-addr.arpa`, or its `ip6.arpa` equivalent.
 pub(super) fn reversed(name: &str) -> Option<IpAddr> {
     if let Some(numbers) = name.strip_suffix(".in-addr.arpa") {
         let numbers: Vec<_> = numbers.rsplit('.').collect();

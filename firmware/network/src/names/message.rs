@@ -1,4 +1,4 @@
-//! Messages as containers send them, and our answers to them (RFC 1035; EDNS is RFC 6891).
+//! DNS queries and responses (RFC 1035; EDNS is RFC 6891).
 
 use std::net::IpAddr;
 
@@ -13,23 +13,23 @@ use domain::{
 
 use super::answer::{Question, Record};
 
-/// The longest query that is read: a question with some options.
+/// Maximum query size: one question plus options.
 pub(super) const QUERY_BYTES_MAX: usize = 4_096;
-/// The longest answer that every client takes by UDP.
+/// The UDP response size that every client accepts.
 const ANSWER_BYTES: usize = 512;
-/// The longest that we send by UDP, however much a client takes.
+/// Maximum UDP response size, whatever the client advertises.
 const ANSWER_BYTES_MAX: usize = 4_096;
-/// What an OPT record without options takes.
+/// The size of an OPT record without options.
 const OPT_BYTES: usize = 11;
-/// Where the question begins: after the header.
+/// The offset of the question, after the header.
 const QUESTION: usize = 12;
 
-/// How a message travels.
+/// The transport of a query.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Transport {
-    /// In a datagram: what is too long is cut, and the client comes back by TCP.
+    /// Oversized responses are truncated, and the client retries over TCP.
     Udp,
-    /// In a stream, each message after its length.
+    /// Each message has a length prefix.
     Tcp,
 }
 
@@ -37,12 +37,12 @@ pub(super) enum Transport {
 #[derive(Debug, Clone)]
 pub(super) struct Query {
     message: Message<Vec<u8>>,
-    /// Where the question ends.
+    /// The end offset of the question.
     end: usize,
 }
 
 impl Query {
-    /// Reads a query; `None` if it is none, and nobody waits for an answer.
+    /// Parses a query. Returns `None` for anything else, which gets no response.
     pub(super) fn read(bytes: &[u8]) -> Option<Self> {
         if bytes.len() > QUERY_BYTES_MAX {
             return None;
@@ -54,7 +54,7 @@ impl Query {
         is_sound.then_some(Self { message, end })
     }
 
-    /// What is asked, if it is a question such as names are looked up with.
+    /// The question, if this is a standard query of class IN or ANY.
     pub(super) fn question(&self) -> Option<Question> {
         let question = self.message.sole_question().ok()?;
         let is_usual = self.message.header().opcode() == Opcode::QUERY
@@ -63,19 +63,19 @@ impl Query {
         is_usual.then(|| Question { name, kind: question.qtype() })
     }
 
-    /// The same question with a number of our own.
+    /// A copy of the query with another message ID.
     pub(super) fn numbered(&self, number: u16) -> Message<Vec<u8>> {
         let mut message = self.message.clone();
         message.header_mut().set_id(number);
         message
     }
 
-    /// The answer of a resolver to [`Query::numbered`], made one to this query. `None` if it is
-    /// none.
+    /// Rewrites a resolver's response to [`Query::numbered`] for the original client. Returns
+    /// `None` if it does not match.
     pub(super) fn adopt(&self, number: u16, answer: Vec<u8>) -> Option<Relayed> {
         let mut answer = Message::from_octets(answer).ok()?;
         let header = answer.header();
-        // Some say no more than that they do not understand.
+        // Some resolvers omit the question from error responses.
         let is_bare = answer.header_counts().qdcount() == 0 && header.rcode() != Rcode::NOERROR;
         let is_its = answer.question() == self.message.question()
             && question_end(&answer) == self.end
@@ -86,13 +86,13 @@ impl Query {
         answer.header_mut().set_id(self.message.header().id());
         let mut bytes = answer.into_octets();
         if is_its {
-            // Some answer in letters of another size than they were asked in.
+            // Some resolvers change the case of the name.
             bytes[QUESTION..self.end].copy_from_slice(&self.message.as_slice()[QUESTION..self.end]);
         }
         Some(Relayed { bytes, code: header.rcode() })
     }
 
-    /// Our own answer: as many records as there is room for, and word of it if that is not all.
+    /// Builds a response with as many records as fit, setting the TC flag if any are omitted.
     pub(super) fn answer(&self, code: Rcode, records: &[Record], transport: Transport) -> Vec<u8> {
         let asked = self.message.opt();
         let size = match (transport, &asked) {
@@ -106,7 +106,7 @@ impl Query {
         let Ok(builder) = MessageBuilder::from_target(target);
         let mut builder = builder.start_error(&self.message, code);
         builder.header_mut().set_ra(true);
-        // The builder's limit is one byte more than may be there.
+        // The builder's limit is exclusive.
         builder.set_push_limit(size + 1 - OPT_BYTES);
         if let Ok(question) = self.message.sole_question() {
             let mut records = records.iter();
@@ -118,7 +118,7 @@ impl Query {
         let mut builder = builder.additional();
         if asked.is_some() {
             let size = u16::try_from(QUERY_BYTES_MAX).unwrap_or(u16::MAX);
-            // It cannot fail either: its room was kept.
+            // Cannot fail, because space was reserved above.
             let _ = builder.opt(|opt| {
                 opt.set_udp_payload_size(size);
                 Ok(())
@@ -128,12 +128,10 @@ impl Query {
     }
 }
 
-/// What a resolver answered, ready for the client.
+/// A resolver's response, rewritten for the client.
 #[derive(Debug)]
 pub(super) struct Relayed {
-    /// The message.
     pub(super) bytes: Vec<u8>,
-    /// Whether it went well.
     pub(super) code: Rcode,
 }
 
@@ -143,7 +141,7 @@ fn question_end(message: &Message<Vec<u8>>) -> usize {
     questions.pos()
 }
 
-/// Appends a record that nobody may keep: the next moment it may be wrong.
+/// Appends a record with a TTL of zero, because it can change at any time.
 fn push(
     builder: &mut AnswerBuilder<StaticCompressor<Vec<u8>>>,
     name: &ParsedName<&[u8]>,

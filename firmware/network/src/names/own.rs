@@ -1,4 +1,4 @@
-//! Names on networks that are this board's alone: what its containers call each other there.
+//! DNS names on node-local networks.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +14,7 @@ use super::{
 };
 use crate::linked::LinkMap;
 
-/// Who is who on each of these networks.
+/// The container names on each node-local network.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OwnNames(BTreeMap<NetworkId, Network>);
 
@@ -22,11 +22,11 @@ pub struct OwnNames(BTreeMap<NetworkId, Network>);
 struct Network {
     name: String,
     subnets: BTreeSet<Subnet>,
-    /// Whom each name means, in small letters. Several containers may share one.
+    /// Addresses by lower-case name. Several containers may share a name.
     containers: BTreeMap<String, BTreeSet<IpAddr>>,
-    /// Whether only those know names that have a link to somebody.
+    /// Whether names resolve only through `--link`.
     is_nameless: bool,
-    /// What each address is called first.
+    /// The primary name of each address.
     names: BTreeMap<IpAddr, String>,
 }
 
@@ -53,12 +53,12 @@ impl OwnNames {
         Self(networks)
     }
 
-    /// Whether a network is one of these.
+    /// Whether a network is node-local.
     pub(super) fn has(&self, network: NetworkId) -> bool {
         self.0.contains_key(&network)
     }
 
-    /// Answers a container; `None` if others may know.
+    /// Answers a container's question. Returns `None` if the lookup should continue elsewhere.
     pub(super) fn answer(&self, question: &Question, asker: &Asker) -> Option<Answer> {
         let mut name = question.name.to_ascii_lowercase();
         let own = || asker.networks.iter().filter_map(|id| self.0.get(id));
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn names_mean_those_on_the_same_network_alone() {
+    fn names_resolve_only_on_the_same_network() {
         let all = [
             container(1, 2, &["shop-web-1", "Web"]),
             container(1, 3, &["shop-web-2", "web"]),

@@ -1,5 +1,5 @@
-//! How much may go on at once, for each container and in all: one that asks without end must not
-//! keep the others from their answers.
+//! Limits concurrent DNS queries per container and in total, so that one container cannot starve
+//! the others.
 
 use std::{
     collections::BTreeMap,
@@ -8,16 +8,16 @@ use std::{
 
 use bramble_cluster::ContainerId;
 
-/// For one container.
+/// The limit per container.
 const PLACES_EACH: usize = 256;
-/// For all of them.
+/// The total limit.
 const PLACES: usize = 1_024;
 
-/// The places that are taken, by whom. Strangers share theirs.
+/// Permits in use per container. Unknown clients share one quota.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Places(Arc<Mutex<BTreeMap<Option<ContainerId>, usize>>>);
 
-/// A place; free again when it is dropped.
+/// A permit, released on drop.
 #[derive(Debug)]
 pub(super) struct Place {
     places: Places,
@@ -25,7 +25,7 @@ pub(super) struct Place {
 }
 
 impl Places {
-    /// A place, if there is one for this container.
+    /// Takes a permit unless a limit is reached.
     pub(super) fn take(&self, container: Option<ContainerId>) -> Option<Place> {
         let mut taken = self.taken();
         let all: usize = taken.values().sum();
@@ -62,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn one_container_cannot_take_all_places() {
+    fn one_container_cannot_take_all_permits() {
         let places = Places::default();
         let greedy: Vec<_> = (0..PLACES).filter_map(|_| places.take(container(1))).collect();
         assert_eq!(greedy.len(), PLACES_EACH);
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn many_containers_get_no_more_than_there_are() {
+    fn the_total_limit_applies_across_containers() {
         let places = Places::default();
         let everybody = (0..PLACES as u128).flat_map(|number| [container(number); 2]);
         let taken: Vec<_> = everybody.filter_map(|container| places.take(container)).collect();

@@ -1,4 +1,4 @@
-//! Questions that the cluster has no answer to, handed on to resolvers that may have one.
+//! Forwards queries for external names to upstream resolvers.
 
 use std::{
     io,
@@ -16,16 +16,16 @@ use tokio::{
 
 use super::message::{Query, Relayed, Transport};
 
-/// C libraries ask no more either.
+/// The same limit as in C libraries.
 const RESOLVERS_MAX: usize = 3;
-/// How long a resolver has before the next is asked too. It may still be the first to answer.
+/// Delay before the next resolver is also queried. The earlier one may still answer first.
 const HEAD_START: Duration = Duration::from_secs(1);
-/// How long they have in all. Clients ask again after five seconds.
+/// Overall timeout. Clients retry after five seconds.
 const PATIENCE: Duration = Duration::from_millis(4_500);
 
-/// The first useful answer of the resolvers; if there is none, what one of them said instead.
+/// Returns the first conclusive response, or else any error response.
 ///
-/// A datagram that is lost is the client's to repeat, as it would be without us.
+/// Lost datagrams are not retransmitted. The client retries, as it would without a forwarder.
 pub(super) async fn relay(
     query: &Query,
     resolvers: &[SocketAddr],
@@ -44,19 +44,19 @@ pub(super) async fn relay(
         match timeout(HEAD_START, asked.next()).await {
             Ok(Some(Ok(Ok(answer)))) if is_useful(answer.code) => return Some(answer),
             Ok(Some(Ok(Ok(answer)))) => useless = Some(answer),
-            // It failed, or it is the next one's turn.
+            // The query failed, or its head start is over.
             _ => {}
         }
     }
 }
 
-/// Whether another resolver would hardly say anything else.
+/// Whether the response is conclusive, so that another resolver would likely agree.
 fn is_useful(code: Rcode) -> bool {
     code == Rcode::NOERROR || code == Rcode::NXDOMAIN
 }
 
 async fn ask(query: &Query, resolver: SocketAddr, transport: Transport) -> io::Result<Relayed> {
-    // Whoever cannot see our question has to guess this and our port.
+    // An off-path attacker must guess both this ID and the source port.
     let mut number = [0; 2];
     getrandom::fill(&mut number).map_err(|error| io::Error::other(error.to_string()))?;
     let number = u16::from_ne_bytes(number);
@@ -68,7 +68,7 @@ async fn ask(query: &Query, resolver: SocketAddr, transport: Transport) -> io::R
                 SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
             };
             let socket = UdpSocket::bind(local).await?;
-            // Connected: answers from anybody else are not even heard.
+            // A connected socket ignores datagrams from other addresses.
             socket.connect(resolver).await?;
             socket.send(question.as_slice()).await?;
             loop {
@@ -87,7 +87,7 @@ async fn ask(query: &Query, resolver: SocketAddr, transport: Transport) -> io::R
     }
 }
 
-/// Takes room for the longest datagram only once there is one: many wait at a time.
+/// Allocates the buffer only when a datagram is ready, because many queries wait concurrently.
 async fn receive(socket: &UdpSocket) -> io::Result<Vec<u8>> {
     loop {
         socket.readable().await?;
@@ -100,7 +100,7 @@ async fn receive(socket: &UdpSocket) -> io::Result<Vec<u8>> {
     }
 }
 
-/// Reads a message after its length.
+/// Reads a length-prefixed message.
 pub(super) async fn read(stream: &mut TcpStream, longest: usize) -> io::Result<Vec<u8>> {
     let length = usize::from(stream.read_u16().await?);
     if length > longest {
@@ -111,7 +111,7 @@ pub(super) async fn read(stream: &mut TcpStream, longest: usize) -> io::Result<V
     Ok(bytes)
 }
 
-/// Writes a message after its length, in one piece: some clients read no more than one.
+/// Writes a length-prefixed message in one call, because some clients read only once.
 pub(super) async fn write(stream: &mut TcpStream, message: &[u8]) -> io::Result<()> {
     let length = u16::try_from(message.len()).map_err(io::Error::other)?;
     stream.write_all(&[&length.to_be_bytes(), message].concat()).await

@@ -1,5 +1,4 @@
-//! Who is asked for names that are none of the cluster's: those that the board's `resolv.conf`
-//! names.
+//! The upstream resolvers from the node's `resolv.conf`.
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -8,8 +7,8 @@ use std::{
 
 const PORT: u16 = 53;
 
-/// The board's resolvers now; none if the file cannot be read. It is small and in memory, so it is
-/// read for each question that leaves the cluster: whatever the uplink writes holds at once.
+/// Returns the node's resolvers, or none if the file is unreadable. The file is small and in
+/// memory, so it is read for every forwarded query and changes apply immediately.
 pub(super) async fn read(path: &Path) -> Vec<SocketAddr> {
     parse(&tokio::fs::read_to_string(path).await.unwrap_or_default())
 }
@@ -31,7 +30,7 @@ mod tests {
     use super::parse;
 
     #[test]
-    fn resolvers_are_read_and_all_else_is_left_aside() {
+    fn only_valid_nameserver_lines_are_read() {
         let text = "# nameserver 192.0.2.9\nsearch home.arpa\nnameserver\t192.0.2.1 # the router\n\
             nameserver fd00::1\nnameserver\nnameserver router\nnameserver 127.0.0.1:5353\n\
             nameservers 192.0.2.8\noptions timeout:2\n";

@@ -1,14 +1,14 @@
-//! A board's claim to the address that boards share: who takes it, who gives it up, and when.
+//! The election of the floating IP's holder.
 //!
-//! Whoever holds the address answers ARP for it. Its kernel does, so a daemon that starts anew keeps it.
-//! All other boards ask for it several times a second: that it answers is the very thing that is promised.
-//! When it does not, the first of them takes it. Nobody takes what answers, so a board that returns
-//! leaves the address where it is.
+//! The holder's kernel answers ARP for the address, so it survives a daemon restart. The other
+//! nodes probe it several times a second, which tests exactly what clients depend on. If it stops
+//! responding, the first node in order takes it over. A responding address is never taken, so there
+//! is no failback.
 //!
-//! Boards that could not hear each other may hold it at the same time. Each tells the segment twice a
-//! second that it does: when they meet, the one with the lower hardware address keeps it.
+//! Partitioned nodes may hold the address at the same time. Each announces it twice a second, and
+//! when the partition heals, the one with the lower MAC address keeps it.
 //!
-//! Pure: time and what was heard come in, messages and decisions go out.
+//! Pure: takes time and received packets, and returns actions.
 
 use std::{
     net::Ipv4Addr,
@@ -17,32 +17,32 @@ use std::{
 
 use crate::{arp::Arp, dhcp::message::HardwareAddress};
 
-/// Between two questions.
+/// The probe interval.
 const ASK_EVERY: Duration = Duration::from_millis(150);
-/// The same while a stranger has the address.
+/// The probe interval while a foreign device has the address.
 const ASK_STRANGER_EVERY: Duration = Duration::from_secs(2);
-/// Nobody has the address when questions were not answered for this long: two were lost.
+/// The address is free after this long without a reply, which means two lost probes.
 const FREE_AFTER: Duration = Duration::from_millis(350);
-/// A board waits this much longer for each that comes before it, and not for more than so many.
+/// Extra delay per preceding node, for at most `TURNS` nodes.
 const TURN: Duration = Duration::from_millis(50);
 const TURNS: u32 = 6;
-/// Between two announcements of whoever holds the address.
+/// The holder's announcement interval.
 const ANNOUNCE_EVERY: Duration = Duration::from_millis(500);
-/// The same while another machine says that it has it, too.
+/// The announcement interval during a conflict.
 const DEFEND_EVERY: Duration = Duration::from_millis(50);
-/// Who has the address for this long, and neither gives it up to a board nor answers as one, is none.
+/// A holder that neither yields nor answers for a node's address within this time is foreign.
 const STRANGER_AFTER: Duration = Duration::from_secs(1);
 
-/// The boards that may hold the address, as this board sees them.
+/// The nodes that may hold the address, as this node sees them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Company {
-    /// How many of them come before this one.
+    /// How many of them precede this node.
     pub(super) before: u32,
     /// Their own addresses on the segment.
     pub(super) addresses: Vec<Ipv4Addr>,
 }
 
-/// The claim of one board.
+/// The claim of one node.
 #[derive(Debug)]
 pub(super) struct Claim {
     address: Ipv4Addr,
@@ -51,14 +51,14 @@ pub(super) struct Claim {
     state: State,
 }
 
-/// What the claim wants done.
+/// An action for the caller to perform.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Order {
-    /// Tell one machine, or all of the segment.
+    /// Send a packet to one device, or broadcast it.
     Send { to: Option<HardwareAddress>, arp: Arp },
-    /// The address is ours.
+    /// Assign the address.
     Take,
-    /// It is not any more.
+    /// Remove the address.
     GiveUp,
 }
 
@@ -91,8 +91,8 @@ impl Other {
 }
 
 impl Claim {
-    /// A claim to an address by the interface with this hardware address. `is_held` says whether the
-    /// kernel has it already.
+    /// A claim to an address by the interface with this hardware address. `is_held` says whether
+    /// the kernel has it already.
     pub(super) fn new(
         address: Ipv4Addr,
         hardware: HardwareAddress,
@@ -106,12 +106,12 @@ impl Claim {
         Self { address, hardware, company: Company::default(), state }
     }
 
-    /// From now on these may hold it, too.
+    /// Sets the other candidates.
     pub(super) fn set_company(&mut self, company: Company) {
         self.company = company;
     }
 
-    /// The machine that has the address and is no board.
+    /// The MAC address of a foreign device that has the address.
     pub(super) fn stranger(&self) -> Option<HardwareAddress> {
         match self.state {
             State::Watching { holder: Some(holder), .. } if holder.kind == Kind::Stranger => {
@@ -121,7 +121,7 @@ impl Claim {
         }
     }
 
-    /// When to call [`Claim::tick`]; `None` is at once.
+    /// When to call [`Claim::tick`]. `None` means immediately.
     pub(super) fn wake_at(&self) -> Option<Instant> {
         match self.state {
             State::Watching { next, .. } => Some(next),
@@ -129,7 +129,7 @@ impl Claim {
         }
     }
 
-    /// Time has passed.
+    /// Handles expired timers.
     pub(super) fn tick(&mut self, now: Instant) -> Vec<Order> {
         if self.wake_at().is_some_and(|at| now < at) {
             return Vec::new();
@@ -151,12 +151,12 @@ impl Claim {
             self.state = State::Holding { announced: None, rival: None };
             return vec![Order::Take, self.announce(now)];
         }
-        // Who answered last is asked alone; when it does not, all are.
+        // Probe the last holder by unicast, and broadcast if it does not reply.
         let known = holder.filter(|_| unanswered.is_none()).map(|holder| holder.hardware);
         let question = |to, address| Order::Send { to, arp: Arp::probe(self.hardware, address) };
         let mut orders = vec![question(known, self.address)];
         if let Some(holder) = holder.as_mut().filter(|holder| holder.kind != Kind::Board) {
-            // A board answers for its own address as well.
+            // A node answers for its own address as well.
             let addresses = self.company.addresses.iter();
             orders.extend(addresses.map(|address| question(Some(holder.hardware), *address)));
             if now >= holder.since + STRANGER_AFTER {
@@ -169,7 +169,7 @@ impl Claim {
         orders
     }
 
-    /// Somebody else spoke on the segment.
+    /// Handles an ARP packet from another device.
     pub(super) fn hear(&mut self, arp: &Arp, now: Instant) -> Vec<Order> {
         let is_it = arp.sender_address == self.address;
         match &mut self.state {

@@ -1,4 +1,4 @@
-//! The question to a time server and its answer, judged.
+//! SNTP requests and response validation.
 
 use std::time::{Duration, SystemTime};
 
@@ -10,40 +10,40 @@ const QUESTION: u8 = 4 << 3 | 3;
 const MODE_SERVER: u8 = 4;
 const UNSYNCHRONIZED: u8 = 3;
 const STRATUM_MAX: u8 = 15;
-/// A server that may be this wrong is of no use.
+/// Maximum root distance of a usable server.
 const ERROR_MAX: Duration = Duration::from_secs(2);
 /// From 1900 to 1970.
 const EPOCH_OFFSET_S: u64 = 2_208_988_800;
 const ERA_S: u64 = 1 << 32;
-/// No server's time before or after these is sane: 2025 and 2100.
+/// The plausible range of server times: 2025 to 2100.
 const EARLIEST_S: u64 = 1_735_689_600;
 const LATEST_S: u64 = 4_102_444_800;
 
-/// Why an answer is not believed.
+/// Why a response was rejected.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum AnswerError {
-    /// It is not an answer to our question.
+    /// The response does not match the request.
     #[error("the response does not match the request")]
     Foreign,
-    /// The server wants no questions from us ("kiss of death").
+    /// The server sent a kiss-of-death packet.
     #[error("the server sent a kiss-of-death packet ({code})")]
     Unwelcome {
-        /// Its reason.
+        /// The kiss code.
         code: String,
     },
-    /// The server has no time itself.
+    /// The server is not synchronized.
     #[error("the server is not synchronized")]
     Unsynchronized,
-    /// It cannot be right.
+    /// The response is implausible.
     #[error("invalid response: {what}")]
     Insane {
-        /// What is wrong.
+        /// The failed check.
         what: &'static str,
     },
 }
 
-/// The question. A random number stands where our time would: it is nobody's business, and only
-/// who hears it can answer.
+/// Builds a request. A nonce replaces the transmit timestamp, which hides the local time and
+/// prevents off-path spoofing.
 pub(super) fn request(nonce: [u8; 8]) -> [u8; SIZE] {
     let mut bytes = [0; SIZE];
     bytes[0] = QUESTION;
@@ -51,7 +51,7 @@ pub(super) fn request(nonce: [u8; 8]) -> [u8; SIZE] {
     bytes
 }
 
-/// Judges an answer that came `took` after `sent_at`.
+/// Validates a response that arrived `took` after `sent_at`.
 pub(super) fn read(
     bytes: &[u8],
     nonce: [u8; 8],
@@ -93,18 +93,18 @@ pub(super) fn read(
     Ok(Sample { ahead_ns: middle_there - middle_here, error: travelled / 2 + root_error })
 }
 
-/// A time since 1970, if it is sane.
+/// Reads a timestamp as Unix time, if it is plausible.
 fn timestamp(bytes: &[u8; SIZE], at: usize) -> Option<Duration> {
     let whole = u64::from(word(bytes, at));
     let fraction = u64::from(word(bytes, at + 4));
-    // Seconds since 1900 until they overflow in 2036, and since then afterwards.
+    // Era 0 starts in 1900, and era 1 at the overflow in 2036.
     let since_1900 = if whole >> 31 == 1 { whole } else { whole + ERA_S };
     let seconds = since_1900.checked_sub(EPOCH_OFFSET_S)?;
     let nanoseconds = u32::try_from((fraction * 1_000_000_000) >> 32).ok()?;
     (EARLIEST_S..LATEST_S).contains(&seconds).then(|| Duration::new(seconds, nanoseconds))
 }
 
-/// A span of 16 bits of seconds and 16 of their fraction.
+/// Reads a duration in NTP's 16.16 fixed-point format.
 fn short(bytes: &[u8; SIZE], at: usize) -> Duration {
     Duration::from_secs(1) * word(bytes, at) / (1 << 16)
 }
@@ -113,7 +113,7 @@ fn word(bytes: &[u8; SIZE], at: usize) -> u32 {
     u32::from_be_bytes([bytes[at], bytes[at + 1], bytes[at + 2], bytes[at + 3]])
 }
 
-/// Since 1970; negative before it, as a clock may stand.
+/// Unix time in nanoseconds. Negative for a clock set before 1970.
 fn nanoseconds(time: SystemTime) -> i128 {
     match time.duration_since(SystemTime::UNIX_EPOCH) {
         Ok(since) => as_nanoseconds(since),
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_good_answer_says_how_far_we_are_behind() {
+    fn a_valid_response_gives_the_clock_offset() {
         let sample = judge(&answer()).expect("it is good");
         assert_eq!(sample.ahead_ns, 2_990_000_000);
         assert_eq!(sample.error, Duration::from_millis(10));
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn insane_answers_are_refused() {
+    fn invalid_responses_are_rejected() {
         let with = |change: &dyn Fn(&mut [u8; 48])| {
             let mut bytes = answer();
             change(&mut bytes);
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn time_goes_on_after_2036() {
+    fn timestamps_survive_the_2036_rollover() {
         let mut bytes = answer();
         // Ten seconds after the counter's overflow, on 7 February 2036.
         bytes[32..36].copy_from_slice(&10_u32.to_be_bytes());
@@ -207,12 +207,12 @@ mod tests {
 
     proptest! {
         #[test]
-        fn hostile_bytes_are_read_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
+        fn decoding_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
             let _ = judge(&bytes);
         }
 
         #[test]
-        fn whatever_a_server_says_its_time_is_of_this_century(
+        fn an_accepted_time_is_always_in_this_century(
             mut bytes in proptest::collection::vec(any::<u8>(), 48),
         ) {
             bytes[0] = 4 << 3 | 4;

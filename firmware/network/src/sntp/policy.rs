@@ -1,21 +1,22 @@
-//! When to ask for the time, and when to believe that the clock is wrong.
+//! When to poll for the time and when to step the clock.
 
 use std::time::Duration;
 
 use super::{AskError, Sample};
 
-/// What the clock may be off without being stepped: leaders and certificates tolerate it.
+/// The largest offset that causes no step. Leaders and certificates tolerate it.
 const TOLERATED_NS: u128 = 500_000_000;
 /// The first pause after a failure; it doubles with each.
 const FAILED_PAUSE: Duration = Duration::from_secs(5);
 /// The longest pause after failures.
 const FAILED_PAUSE_MAX: Duration = Duration::from_secs(900);
-/// The pauses after each success, and between later ones: a crystal drifts by a few seconds a day.
+/// Poll intervals in seconds after each success. The last repeats, because a crystal drifts by a
+/// few seconds a day.
 const SOUND_PAUSES: &[u64] = &[60, 300, 1800];
-/// How long servers that want to be left alone are.
+/// Backoff after a kiss-of-death packet.
 pub(super) const UNWELCOME_PAUSE: Duration = Duration::from_secs(3600);
 
-/// What to do about the outcome of a question.
+/// The action to take after a poll.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Verdict {
     /// Whether to step the clock.
@@ -24,7 +25,7 @@ pub struct Verdict {
     pub pause: Duration,
 }
 
-/// Remembers how the questions went.
+/// Tracks successes and failures to schedule polls.
 #[derive(Debug, Clone, Default)]
 pub struct Policy {
     successes: usize,
@@ -32,7 +33,7 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// Judges an outcome.
+    /// Records a poll's outcome and decides what to do.
     pub fn judge(&mut self, outcome: &Result<Sample, AskError>) -> Verdict {
         match outcome {
             Ok(sample) => {
@@ -80,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn silent_servers_are_asked_ever_less_often() {
+    fn failed_polls_back_off() {
         let mut policy = Policy::default();
         let silent = || Err(AskError::Nobody { reasons: vec![] });
         let pauses: Vec<u64> = (0..10).map(|_| policy.judge(&silent()).pause.as_secs()).collect();
@@ -90,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn servers_that_want_to_be_left_alone_are() {
+    fn a_refusal_pauses_polling_for_an_hour() {
         let verdict = Policy::default().judge(&Err(AskError::Unwelcome));
         assert_eq!(verdict.pause, Duration::from_secs(3600));
     }

@@ -1,21 +1,21 @@
-//! What several servers agree on.
+//! Majority selection among time samples.
 
 use std::time::Duration;
 
 /// Two servers agree if they differ by no more than their errors and this.
 const TOLERANCE: Duration = Duration::from_millis(100);
 
-/// How far our clock is behind.
+/// A measured clock offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sample {
     /// How far the server is ahead of us; negative if we are ahead of it.
     pub ahead_ns: i128,
-    /// How wrong that may be.
+    /// The error bound.
     pub error: Duration,
 }
 
 impl Sample {
-    /// What the clock should show when it shows `shown`. `None` if no clock can show it.
+    /// Applies the offset to `shown`. Returns `None` on overflow.
     pub fn correct(&self, shown: std::time::SystemTime) -> Option<std::time::SystemTime> {
         let size = Duration::from_nanos(u64::try_from(self.ahead_ns.unsigned_abs()).ok()?);
         if self.ahead_ns < 0 { shown.checked_sub(size) } else { shown.checked_add(size) }
@@ -27,18 +27,18 @@ impl Sample {
     }
 }
 
-/// The servers contradict each other, so that none is believed.
+/// No majority of the servers agrees.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the time servers contradict each other: only {agreeing} of {all} agree")]
 pub struct Disagreement {
-    /// How many of them agree at most.
+    /// The size of the largest agreeing group.
     agreeing: usize,
-    /// How many answered.
+    /// The number of responses.
     all: usize,
 }
 
-/// The median of the largest group of samples that agree, if it is most of them. One alone is
-/// believed: there is nobody to ask.
+/// The median of the largest agreeing group, if it is a majority. A single sample is accepted,
+/// because there is nothing to compare it with.
 pub(super) fn agree(samples: &[Sample]) -> Result<Sample, Disagreement> {
     let group = |middle: &Sample| -> Vec<Sample> {
         samples.iter().filter(|other| middle.agrees(other)).copied().collect()
@@ -63,18 +63,18 @@ mod tests {
     }
 
     #[test]
-    fn one_alone_is_believed() {
+    fn a_single_sample_is_accepted() {
         assert_eq!(agree(&[sample(5000)]), Ok(sample(5000)));
     }
 
     #[test]
-    fn the_median_of_those_who_agree_counts() {
+    fn the_median_of_the_majority_is_chosen() {
         let samples = [sample(20), sample(86_400_000), sample(0), sample(10)];
         assert_eq!(agree(&samples), Ok(sample(10)));
     }
 
     #[test]
-    fn two_that_contradict_each_other_are_both_refused() {
+    fn two_conflicting_samples_are_both_rejected() {
         let refused = agree(&[sample(0), sample(9000)]).expect_err("they contradict each other");
         assert_eq!(
             refused.to_string(),

@@ -1,23 +1,23 @@
-//! Which of a board's interfaces lead to its network.
+//! Selects the uplink interfaces.
 
 use super::{kernel::Link, settings::Settings};
 
-/// The longest name that the kernel gives an interface.
+/// The kernel's limit on interface names.
 const NAME_MAX: usize = 15;
 
-/// The interfaces that are used, and what is wrong with the choice.
+/// The selected interfaces and any problems with the settings.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct ChosenInterfaces {
-    /// Their indexes.
+    /// The indexes of the wired interfaces.
     pub(super) wired: Vec<u32>,
-    /// The index of the one radio that is used.
+    /// The index of the Wi-Fi adapter.
     pub(super) wireless: Option<u32>,
-    /// In words for the board's owner.
+    /// Messages for the administrator.
     pub(super) problems: Vec<String>,
 }
 
 impl ChosenInterfaces {
-    /// Chooses among the interfaces there are. `is_wireless` tells radios by their names.
+    /// Selects from `links`. `is_wireless` classifies an interface by name.
     pub(super) fn new(
         links: &[Link],
         settings: &Settings,
@@ -32,7 +32,7 @@ impl ChosenInterfaces {
                     choice.wireless = Some(link.index);
                 }
             } else if is_named || (settings.interface.is_none() && is_hardware) {
-                // What belongs to a bridge has no address of its own.
+                // A bridge port has no address of its own.
                 if link.hardware.is_some() && link.master.is_none() {
                     choice.wired.push(link.index);
                 }
@@ -64,7 +64,7 @@ fn names(links: &[Link]) -> String {
     if names.is_empty() { "none".to_owned() } else { names.join(", ") }
 }
 
-/// What the interface of a VLAN is called.
+/// The name of a VLAN interface.
 pub(super) fn vlan_name(parent: &str, vlan: u16) -> String {
     let name = format!("{parent}.{vlan}");
     if name.len() <= NAME_MAX { name } else { format!("vlan{vlan}") }
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn an_interface_that_is_not_there_is_a_problem() {
+    fn a_missing_interface_is_reported() {
         let settings = Settings { interface: Some("enp3s0".into()), ..Settings::new("board") };
         let choice = choose(&settings);
         assert_eq!(choice.wired, [0_u32; 0]);
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_radio_is_used_only_when_a_wireless_network_is_named() {
+    fn a_wifi_adapter_is_used_only_if_wifi_is_configured() {
         let mut settings = Settings::new("board");
         assert_eq!(choose(&settings).wireless, None);
         settings.wifi = Some(Wifi {
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_vlan_is_called_after_its_parent_if_that_fits() {
+    fn a_vlan_is_named_after_its_parent_if_that_fits() {
         assert_eq!(vlan_name("eth0", 10), "eth0.10");
         assert_eq!(vlan_name("enx001122334455", 4094), "vlan4094");
     }

@@ -1,4 +1,4 @@
-//! The kernel's side of an uplink: links, addresses and routes, looked at and changed by netlink.
+//! Reads and changes the uplink's interfaces, addresses and routes through netlink.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -17,10 +17,9 @@ use crate::{
     netlink::{KernelError, explain},
 };
 
-/// The routing table that everything is routed by.
 const MAIN_TABLE: u32 = 254;
-/// The kernel's label of the address that boards share. Where other addresses have the name of their
-/// interface it has this one, which is no interface's: nobody takes it for an address of the board.
+/// The address label of the floating IP. It matches no interface name, so the address is not
+/// mistaken for one of the node's own.
 const SHARED: &str = "bramble-shared";
 
 /// One interface.
@@ -28,20 +27,20 @@ const SHARED: &str = "bramble-shared";
 pub(crate) struct Link {
     pub(crate) index: u32,
     pub(crate) name: String,
-    /// `None` if it is no Ethernet.
+    /// `None` unless the interface is Ethernet.
     pub(crate) hardware: Option<HardwareAddress>,
     pub(crate) is_up: bool,
     pub(crate) has_carrier: bool,
     pub(crate) is_loopback: bool,
-    /// What kind of virtual interface it is; `None` for hardware.
+    /// The virtual interface type, or `None` for hardware.
     pub(crate) kind: Option<String>,
-    /// The interface below it.
+    /// The index of the parent interface.
     pub(crate) parent: Option<u32>,
     /// The bridge or bond that it is a port of.
     pub(crate) master: Option<u32>,
 }
 
-/// A conversation with the kernel.
+/// A netlink connection.
 pub(crate) struct Kernel(Connection<Route>);
 
 impl std::fmt::Debug for Kernel {
@@ -51,7 +50,7 @@ impl std::fmt::Debug for Kernel {
 }
 
 impl Kernel {
-    /// Begins one, in the network namespace of this thread.
+    /// Connects in this thread's network namespace.
     pub(crate) fn open() -> Result<Self, KernelError> {
         Connection::<Route>::new().map(Self).map_err(explain("open a netlink socket"))
     }
@@ -76,13 +75,12 @@ impl Kernel {
         Ok(links.into_iter().map(link).collect())
     }
 
-    /// Switches an interface on.
     pub(crate) async fn bring_up(&self, link: &Link) -> Result<(), KernelError> {
         let up = self.0.set_link_up_by_index(link.index).await;
         up.map_err(explain(format!("bring up {}", link.name)))
     }
 
-    /// Makes an interface of a VLAN on top of another.
+    /// Creates a VLAN interface on `parent`.
     pub(crate) async fn add_vlan(
         &self,
         name: &str,
@@ -93,8 +91,7 @@ impl Kernel {
         self.0.add_link(link).await.map_err(explain(format!("create {name} for VLAN {vlan}")))
     }
 
-    /// The addresses of an interface that others may use, with how many bits name the network. Without
-    /// the shared one.
+    /// An interface's usable addresses and prefix lengths, excluding the floating IP.
     pub(crate) async fn addresses(&self, index: u32) -> Result<Vec<(IpAddr, u8)>, KernelError> {
         let addresses = self.0.get_addresses_by_index(index).await;
         let addresses = addresses.map_err(explain("list a network interface's addresses"))?;
@@ -111,8 +108,8 @@ impl Kernel {
         Ok(sound.filter_map(pair).collect())
     }
 
-    /// Gives an interface the address that boards share. By its scope no connection that the board makes
-    /// to others comes from it, nor one that it forwards.
+    /// Assigns the floating IP. Its link scope keeps it from becoming the source address of
+    /// outgoing or masqueraded connections.
     pub(crate) async fn add_shared(
         &self,
         index: u32,
@@ -123,7 +120,7 @@ impl Kernel {
         added.map_err(explain(format!("acquire the floating IP {address}")))
     }
 
-    /// Whether an interface has the address as the shared one.
+    /// Whether the interface has `address` as its floating IP.
     pub(crate) async fn has_shared(
         &self,
         index: u32,
@@ -132,7 +129,7 @@ impl Kernel {
         Ok(self.shared().await?.contains(&(index, address)))
     }
 
-    /// Takes shared addresses off this board, but for one on one interface.
+    /// Removes all floating IPs except `kept`.
     pub(crate) async fn keep_shared(
         &self,
         kept: Option<(u32, Ipv4Addr)>,
@@ -157,8 +154,7 @@ impl Kernel {
         Ok(shared.filter_map(pair).collect())
     }
 
-    /// Makes an interface's IPv4 addresses and our routes through it what is wanted, and nothing
-    /// else. Doing it twice changes nothing.
+    /// Makes an interface's IPv4 addresses and Bramble's routes match `wanted`. Idempotent.
     pub(crate) async fn apply(&self, link: &Link, wanted: &Wanted) -> Result<(), KernelError> {
         let name = &link.name;
         let plan = AddressPlan::new(&self.addresses(link.index).await?, wanted.address);
@@ -194,7 +190,7 @@ impl Kernel {
         Ok(())
     }
 
-    /// The routes through an interface that are ours.
+    /// Bramble's routes through an interface.
     async fn routes(&self, index: u32) -> Result<Vec<KernelRoute>, KernelError> {
         let routes = self.0.get_routes_for_table(MAIN_TABLE).await;
         let routes = routes.map_err(explain("list the routes"))?;
@@ -223,7 +219,7 @@ fn is_shared(address: &nlink::netlink::messages::AddressMessage) -> bool {
     address.label() == Some(SHARED)
 }
 
-/// Whether an address is good beyond its own segment.
+/// Whether an address is valid beyond its own link.
 pub(crate) fn is_global(address: &Ipv6Addr) -> bool {
     !address.is_unicast_link_local() && !address.is_loopback()
 }

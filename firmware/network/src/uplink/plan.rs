@@ -1,4 +1,4 @@
-//! What to change so that an interface has the address and the routes that it should have.
+//! Computes the changes that give an interface its desired address and routes.
 
 use std::{
     collections::BTreeSet,
@@ -7,20 +7,20 @@ use std::{
 
 use crate::dhcp::message::mask;
 
-/// What an interface should have.
+/// An interface's desired state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Wanted {
-    /// The address, and how many of its bits name the network.
+    /// The address and prefix length.
     pub(crate) address: Option<(Ipv4Addr, u8)>,
-    /// For how long; for ever without.
+    /// The address lifetime, or `None` for permanent.
     pub(crate) lifetime_s: Option<u32>,
     /// Destination, prefix and router.
     pub(crate) routes: Vec<(Ipv4Addr, u8, Ipv4Addr)>,
-    /// The routes' metric: of two interfaces, the kernel uses the one with the lower.
+    /// The route metric. The kernel prefers the lowest.
     pub(crate) metric: u32,
 }
 
-/// A route of ours.
+/// A route that Bramble manages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct KernelRoute {
     pub(crate) destination: Ipv4Addr,
@@ -29,14 +29,14 @@ pub(crate) struct KernelRoute {
     pub(crate) metric: u32,
 }
 
-/// Which addresses must go.
+/// The addresses to remove.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct AddressPlan {
     pub(crate) remove: Vec<(Ipv4Addr, u8)>,
 }
 
 impl AddressPlan {
-    /// Compares what an interface has with what it should have. IPv6 is the kernel's.
+    /// Compares current and desired IPv4 addresses. The kernel manages IPv6.
     pub(crate) fn new(current: &[(IpAddr, u8)], wanted: Option<(Ipv4Addr, u8)>) -> Self {
         let in_the_way = |(address, prefix): &(IpAddr, u8)| match address {
             IpAddr::V4(address) => Some((*address, *prefix)).filter(|pair| Some(*pair) != wanted),
@@ -46,12 +46,12 @@ impl AddressPlan {
     }
 }
 
-/// Which routes must go and which are missing.
+/// The routes to remove and add.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct RoutePlan {
     pub(crate) remove: Vec<KernelRoute>,
-    /// Each with whether the kernel must be told that the router is on the link, because our
-    /// address does not say so. Routes by which other routers are reached come first.
+    /// Each with its `onlink` flag, set if the router is outside the subnet. Routes that other
+    /// routers depend on come first.
     pub(crate) add: Vec<(KernelRoute, bool)>,
 }
 
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_right_is_left_alone() {
+    fn a_matching_configuration_is_unchanged() {
         let current =
             [(IpAddr::V4(ME), 24), (IpAddr::V6([0xfe80, 0, 0, 0, 0, 0, 0, 1].into()), 64)];
         assert_eq!(AddressPlan::new(&current, wanted().address).remove, []);
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn an_old_address_and_its_route_go_and_the_new_ones_come() {
+    fn an_old_address_and_route_are_replaced() {
         let old = Ipv4Addr::new(10, 0, 0, 8);
         let current = [(IpAddr::V4(old), 24), (IpAddr::V4(ME), 16)];
         assert_eq!(AddressPlan::new(&current, wanted().address).remove, [(old, 24), (ME, 16)]);
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_router_outside_the_network_is_believed_to_be_on_the_link() {
+    fn a_router_outside_the_subnet_is_marked_onlink() {
         let mut wanted = wanted();
         wanted.routes = vec![(ANYWHERE, 0, [192, 168, 0, 1].into()), (ANYWHERE, 0, ROUTER)];
         let add = RoutePlan::new(&[], &wanted).add;

@@ -1,5 +1,5 @@
-//! One interface of the uplink: keeps its address and routes as DHCP, link-local or the
-//! configuration will have them, for as long as the interface is there.
+//! Maintains one uplink interface's address and routes, from DHCP, link-local selection or static
+//! configuration, for as long as the interface exists.
 
 use std::{
     convert::Infallible,
@@ -30,10 +30,9 @@ use crate::{
     publish::publish,
 };
 
-/// How long servers have to answer before we look for an address of our own. Asking for one takes
-/// some seconds itself.
+/// How long to wait for DHCP before probing a fallback address, which itself takes some seconds.
 const SERVERS_HAVE: Duration = Duration::from_millis(1500);
-/// Two conflicts about a leased address within this time, and it is declined.
+/// A second conflict within this time declines a leased address.
 const DEFEND_INTERVAL: Duration = Duration::from_secs(10);
 /// How long the kernel keeps an address after its lease, so that the port can take it over.
 const EXPIRY_GRACE: Duration = Duration::from_secs(5);
@@ -46,40 +45,38 @@ pub(super) enum PortError {
     /// No socket for DHCP or ARP.
     #[error("cannot open the {protocol} socket of {interface}")]
     Socket {
-        /// Which.
+        /// DHCP or ARP.
         protocol: &'static str,
-        /// Of which interface.
+        /// The interface name.
         interface: String,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
     /// The kernel refused a change.
     #[error(transparent)]
     Kernel(#[from] KernelError),
-    /// Whoever watches the interface has ended.
+    /// The uplink has stopped monitoring the interface.
     #[error("interface monitoring has stopped")]
     Unwatched,
 }
 
-/// What a port has.
+/// A port's status.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Report {
     /// Where its IPv4 address comes from, if it has one.
     pub(super) origin: Option<Origin>,
     /// The default gateway.
     pub(super) gateway: Option<Ipv4Addr>,
-    /// Who answers for names.
     pub(super) dns: Vec<IpAddr>,
-    /// Where names without a dot are looked for.
+    /// The DNS search domain.
     pub(super) domain: Option<String>,
-    /// Who knows the time.
     pub(super) time_servers: Vec<IpAddr>,
-    /// What is wrong.
+    /// A health warning.
     pub(super) problem: Option<String>,
 }
 
-/// One interface at work.
+/// The state of one managed interface.
 #[derive(Debug)]
 pub(super) struct Port {
     settings: Arc<Settings>,
@@ -98,9 +95,9 @@ pub(super) struct Port {
     has_carrier: bool,
     claim_at: Option<Instant>,
     defended: Option<Instant>,
-    /// Who uses our address, too.
+    /// Describes an address conflict.
     conflict: Option<String>,
-    /// Why servers could not be asked.
+    /// Why the last DHCP message could not be sent.
     silence: Option<String>,
 }
 
@@ -142,7 +139,7 @@ impl Port {
         })
     }
 
-    /// Works until the interface is gone or the kernel refuses.
+    /// Runs until the interface disappears or the kernel rejects a change.
     pub(super) async fn run(mut self) -> Result<Infallible, PortError> {
         if let Method::Static { .. } = self.settings.method {
             self.apply().await?;
@@ -164,7 +161,7 @@ impl Port {
                     }
                 }
                 bytes = self.arp.receive() => {
-                    // An interface that goes down says so on its sockets, once.
+                    // The socket returns one error when its interface goes down.
                     if let Some(arp) = bytes.ok().and_then(|bytes| Arp::decode(&bytes)) {
                         self.hear_neighbour(&arp).await?;
                     }
@@ -174,7 +171,7 @@ impl Port {
         }
     }
 
-    /// The cable was moved, or the interface got another hardware address.
+    /// Handles a change of carrier or MAC address.
     fn look_at_link(&mut self) {
         let link = self.link.borrow_and_update().clone();
         let now = Instant::now();
@@ -183,7 +180,7 @@ impl Port {
             self.client = Client::new(hardware, &self.settings.hostname, seed(), now);
             self.claim = Claim::new(hardware);
         }
-        // Even if it had one before: it may have been gone and back since the last look.
+        // Even if there was a carrier before: it may have flapped since the last check.
         if link.has_carrier && self.is_dynamic() {
             self.client.plugged_in(now);
             self.claim.plugged_in(now);
@@ -201,8 +198,7 @@ impl Port {
         self.settings.method == Method::Dhcp
     }
 
-    /// When something is due at the latest. Without a cable nothing is: a lease that ends meanwhile
-    /// is ended by the kernel.
+    /// The next deadline. No timers run without a carrier; the kernel then expires the lease.
     fn due(&self, now: Instant) -> Instant {
         let mut due = now + NOTHING_DUE;
         if !self.is_dynamic() || !self.has_carrier {
@@ -355,19 +351,19 @@ impl Port {
         Ok(())
     }
 
-    /// Speaks to servers. What cannot be sent now is sent again later, as if it were lost.
+    /// Sends a DHCP message. A failed send is retried like a lost packet.
     async fn send(&mut self, to: Option<Ipv4Addr>, bytes: &[u8]) {
         let sent = self.dhcp.send(to, bytes).await;
         self.silence = sent.err().map(|error| format!("cannot request a DHCP lease: {error}"));
         self.tell();
     }
 
-    /// Tells the segment. What is lost is lost, as on the wire.
+    /// Broadcasts an ARP packet. A failed send is treated as packet loss.
     fn tell_segment(&self, arp: &Arp) {
         let _ = self.arp.send_to(None, &arp.encode());
     }
 
-    /// Makes the kernel agree, then tells what we have.
+    /// Applies the desired state to the kernel and publishes the status.
     async fn apply(&mut self) -> Result<(), PortError> {
         let link = self.link.borrow().clone();
         let wanted = self.wanted(Instant::now());
@@ -383,7 +379,7 @@ impl Port {
             return Wanted { address: Some((address, prefix)), lifetime_s: None, routes, metric };
         }
         if let Some(lease) = self.last.usable() {
-            // The kernel takes the address away by itself should we not live to do it.
+            // With a lifetime, the kernel removes the address even if the daemon dies.
             let left = self.lease.as_ref().map(|(_, until)| until.saturating_duration_since(now));
             return Wanted {
                 address: Some((lease.address, lease.prefix)),
@@ -421,7 +417,7 @@ impl Port {
     }
 }
 
-/// Something that differs between boards and boots. It guards nothing.
+/// A seed that differs between nodes and boots. Not used for security.
 fn seed() -> u64 {
     getrandom::u64().unwrap_or_else(|_| u64::from(std::process::id()))
 }
@@ -433,7 +429,7 @@ mod tests {
     /// Needs root, for the port's sockets. Nothing is sent.
     #[tokio::test]
     #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-    async fn a_cable_that_is_moved_between_two_looks_has_servers_asked_anew() {
+    async fn a_carrier_flap_between_checks_restarts_dhcp() {
         let links = Kernel::open().expect("netlink").links().await.expect("the interfaces");
         let link = watch::Sender::new(links.into_iter().find(|it| it.is_loopback).expect("lo"));
         let (settings, report) = (Arc::new(Settings::new("pi")), watch::Sender::default());

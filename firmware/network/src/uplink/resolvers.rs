@@ -1,4 +1,4 @@
-//! `resolv.conf`: who answers for names.
+//! Writes `resolv.conf`.
 
 use std::{
     io::{self, Write},
@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// C libraries read no more.
+/// C libraries ignore further servers.
 pub(super) const SERVERS_MAX: usize = 3;
 
 /// The file could not be written.
@@ -31,7 +31,7 @@ fn render(servers: &[IpAddr], domain: Option<&str>) -> String {
     text
 }
 
-/// Writes the file, at once or not at all, if it says anything else.
+/// Replaces the file atomically if its content differs.
 pub(super) fn write(
     path: &Path,
     servers: &[IpAddr],
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn the_file_is_replaced_whole() {
+    fn the_file_is_replaced_atomically() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("resolv.conf");
         write(&path, &["192.0.2.1".parse().expect("an address")], None).expect("it is written");

@@ -1,33 +1,33 @@
-//! What the owner of a board said about its network, and what the board made of it.
+//! The uplink's settings and status.
 
 use std::{
     net::{IpAddr, Ipv4Addr},
     path::PathBuf,
 };
 
-/// How a board gets on its network.
+/// A node's network settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Settings {
-    /// Where its address comes from.
+    /// How the address is assigned.
     pub method: Method,
-    /// The one wired interface to use; without it, every one that has a cable.
+    /// The wired interface to use. The default is all that have a carrier.
     pub interface: Option<String>,
-    /// The VLAN (IEEE 802.1Q) that the board lives on.
+    /// The node's VLAN ID (IEEE 802.1Q).
     pub vlan: Option<u16>,
-    /// Who answers for names, instead of whom DHCP names.
+    /// DNS servers that override those from DHCP.
     pub dns: Vec<IpAddr>,
-    /// The name by which the board is known to DHCP servers.
+    /// The host name sent to DHCP servers.
     pub hostname: String,
     /// The wireless network to join, if any.
     pub wifi: Option<Wifi>,
-    /// Where to write who answers for names.
+    /// The path of `resolv.conf`.
     pub resolv_conf: PathBuf,
     /// The directory that keeps DHCP leases across reboots.
     pub leases: Option<PathBuf>,
 }
 
 impl Settings {
-    /// Everything by DHCP, on every cable.
+    /// The defaults: DHCP on all wired interfaces.
     pub fn new(hostname: &str) -> Self {
         Self {
             method: Method::Dhcp,
@@ -42,16 +42,16 @@ impl Settings {
     }
 }
 
-/// Where a board's IPv4 address comes from.
+/// Where a node's IPv4 address comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Method {
     /// From a DHCP server, or link-local while there is none.
     Dhcp,
-    /// From the board's configuration.
+    /// From the node's configuration.
     Static {
-        /// The board's address.
+        /// The node's address.
         address: Ipv4Addr,
-        /// How many of its bits name the network.
+        /// The prefix length.
         prefix: u8,
         /// The default gateway.
         gateway: Option<Ipv4Addr>,
@@ -65,9 +65,9 @@ pub struct Wifi {
     pub ssid: String,
     /// Its passphrase, or its key in 64 hexadecimal digits. `None` for an open network.
     pub passphrase: Option<String>,
-    /// The country whose rules for radios hold, as two letters.
+    /// The two-letter regulatory domain.
     pub country: Option<String>,
-    /// Whether it does not announce its name.
+    /// Whether the SSID is hidden.
     pub hidden: bool,
 }
 
@@ -81,7 +81,7 @@ impl std::fmt::Debug for Wifi {
     }
 }
 
-/// What a board has of its network.
+/// A node's network status.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Status {
     /// The interface that leads to the gateway, else the first with an address.
@@ -90,22 +90,22 @@ pub struct Status {
     pub addresses: Vec<Address>,
     /// The default gateway.
     pub gateway: Option<Ipv4Addr>,
-    /// Who answers for names.
+    /// The DNS servers.
     pub dns: Vec<IpAddr>,
-    /// Who knows the time, says the network.
+    /// The time servers from DHCP.
     pub time_servers: Vec<IpAddr>,
-    /// What is wrong, in words for the board's owner.
+    /// Health warnings for the administrator.
     pub problems: Vec<String>,
 }
 
-/// An address of the board.
+/// An address of the node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Address {
     /// The interface it belongs to.
     pub interface: String,
     /// The address.
     pub address: IpAddr,
-    /// How many of its bits name the network.
+    /// The prefix length.
     pub prefix: u8,
     /// Where it came from.
     pub origin: Origin,
@@ -114,14 +114,14 @@ pub struct Address {
 /// Where an address came from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Origin {
-    /// The board's configuration.
+    /// The node's configuration.
     Static,
     /// A DHCP server.
     Dhcp,
     /// An earlier DHCP lease that no server has confirmed.
     LastLease,
-    /// Nobody: the board chose it.
+    /// Link-local selection by the node.
     LinkLocal,
-    /// The kernel, from what routers announce.
+    /// IPv6 autoconfiguration from router advertisements.
     Autoconfiguration,
 }

@@ -1,4 +1,4 @@
-//! The two sockets of a port: DHCP's, and one that hears and speaks ARP.
+//! A port's DHCP and ARP sockets.
 
 use std::{
     io,
@@ -12,17 +12,17 @@ use tokio::{io::unix::AsyncFd, net::UdpSocket};
 
 use crate::dhcp::message::{CLIENT_PORT, HardwareAddress, SERVER_PORT, SIZE_MAX};
 
-/// No ARP message is longer on an Ethernet, padding included.
+/// Maximum size of an ARP packet on Ethernet, including padding.
 const ARP_SIZE_MAX: usize = 128;
 const ETHERTYPE_ARP: u16 = 0x0806;
 const EVERYBODY: HardwareAddress = [255; 6];
 
-/// Speaks to DHCP servers over one interface, with or without an address.
+/// A DHCP client socket on one interface, which need not have an address.
 #[derive(Debug)]
 pub(super) struct DhcpSocket(UdpSocket);
 
 impl DhcpSocket {
-    /// Opens the client's port on `interface` alone.
+    /// Binds the client port on `interface` only.
     pub(super) fn open(interface: &str) -> io::Result<Self> {
         let socket = Socket::new(Domain::IPV4, Type::DGRAM, Some(Protocol::UDP))?;
         // Each interface has a socket of its own on the same port.
@@ -34,7 +34,7 @@ impl DhcpSocket {
         UdpSocket::from_std(socket.into()).map(Self)
     }
 
-    /// Sends to a server, or to all of them.
+    /// Sends to one server, or broadcasts.
     pub(super) async fn send(&self, to: Option<Ipv4Addr>, bytes: &[u8]) -> io::Result<()> {
         let to = SocketAddrV4::new(to.unwrap_or(Ipv4Addr::BROADCAST), SERVER_PORT);
         self.0.send_to(bytes, to).await.map(|_| ())
@@ -49,7 +49,7 @@ impl DhcpSocket {
     }
 }
 
-/// Speaks ARP over one interface.
+/// An ARP packet socket on one interface.
 #[derive(Debug)]
 pub(crate) struct ArpSocket {
     socket: AsyncFd<Socket>,
@@ -57,16 +57,16 @@ pub(crate) struct ArpSocket {
 }
 
 impl ArpSocket {
-    /// Hears all ARP on the interface of this index.
+    /// Opens a socket that receives all ARP packets on the interface.
     pub(crate) fn open(index: u32) -> io::Result<Self> {
-        // Without a protocol nothing is heard before the interface is chosen.
+        // Without a protocol, the socket receives nothing until it is bound to the interface.
         let socket = Socket::new(Domain::PACKET, Type::DGRAM, None)?;
         socket.set_nonblocking(true)?;
         socket.bind(&address(index, EVERYBODY)?)?;
         Ok(Self { socket: register(socket)?, index })
     }
 
-    /// Tells one machine, or everybody.
+    /// Sends to one device, or broadcasts.
     pub(crate) fn send_to(&self, to: Option<HardwareAddress>, bytes: &[u8]) -> io::Result<()> {
         let to = address(self.index, to.unwrap_or(EVERYBODY))?;
         self.socket.get_ref().send_to(bytes, &to).map(|_| ())
@@ -87,15 +87,15 @@ impl ArpSocket {
     }
 }
 
-/// Has the runtime tell when the socket can be read.
+/// Registers the socket with the runtime.
 #[expect(unsafe_code, reason = "the safe way is deprecated")]
 fn register(socket: Socket) -> io::Result<AsyncFd<Socket>> {
-    // SAFETY: a Socket owns its descriptor and names the same one until it is dropped, which the
-    // AsyncFd that now owns it does after it has taken it off the runtime's list.
+    // SAFETY: a Socket owns its descriptor and returns the same one until it is dropped. The
+    // AsyncFd takes ownership and drops it only after deregistering it.
     unsafe { AsyncFd::register(socket) }.map_err(io::Error::from)
 }
 
-/// The address of a machine on an Ethernet segment, for ARP.
+/// The link-layer socket address for ARP.
 #[expect(unsafe_code, reason = "no crate at hand makes a packet socket's address from its parts")]
 fn address(index: u32, hardware: HardwareAddress) -> io::Result<SockAddr> {
     let [a, b, c, d, e, f] = hardware;
@@ -110,8 +110,8 @@ fn address(index: u32, hardware: HardwareAddress) -> io::Result<SockAddr> {
         sll_addr: [a, b, c, d, e, f, 0, 0],
     };
     let length = u32::try_from(size_of::<libc::sockaddr_ll>()).map_err(io::Error::other)?;
-    // SAFETY: the storage is large enough and aligned for every kind of address; it is filled with
-    // a whole sockaddr_ll whose family says so, and its length is that structure's.
+    // SAFETY: the storage is large enough and aligned for any address type. It is initialized with
+    // a complete sockaddr_ll, with the matching family and length.
     let ((), address) = unsafe {
         SockAddr::try_init(|storage, filled| {
             storage.cast::<libc::sockaddr_ll>().write(address);

@@ -1,19 +1,19 @@
-//! The kernel's settings for an interface of ours.
+//! Sysctls for uplink interfaces.
 
 use std::{io, path::Path};
 
 /// Settings below `/proc/sys/net`, with the interface's name for `*`.
 const SETTINGS: &[(&str, &str)] = &[
     ("ipv6/conf/*/disable_ipv6", "0"),
-    // 2: also while the board forwards, as it does for containers.
+    // 2: also while the node forwards, as it does for containers.
     ("ipv6/conf/*/accept_ra", "2"),
     ("ipv6/conf/*/autoconf", "1"),
-    // Without an address, the answer of a DHCP server would be refused as having come the wrong way.
+    // Reverse path filtering would drop DHCP replies while the interface has no address.
     ("ipv4/conf/*/rp_filter", "0"),
-    // A pulled cable must not swallow what another one could carry.
+    // A link without a carrier must not black-hole traffic that another could carry.
     ("ipv4/conf/*/ignore_routes_with_linkdown", "1"),
     ("ipv6/conf/*/ignore_routes_with_linkdown", "1"),
-    // A new address replaces an old one without taking its neighbours along.
+    // Removing an old primary address must not remove the others in its subnet.
     ("ipv4/conf/*/promote_secondaries", "1"),
 ];
 
@@ -27,8 +27,8 @@ pub(super) struct SysctlError {
     source: io::Error,
 }
 
-/// Lets the kernel configure IPv6 by itself on an interface, and route as boards need it. What this
-/// kernel does not know it does not need.
+/// Enables IPv6 autoconfiguration and sets the routing options. Skips sysctls that the kernel
+/// lacks.
 pub(super) fn tune(interface: &str) -> Result<(), SysctlError> {
     for (setting, value) in SETTINGS {
         let path = Path::new("/proc/sys/net").join(setting.replace('*', interface));

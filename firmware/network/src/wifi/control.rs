@@ -11,7 +11,8 @@ use tokio::{
 
 use super::diagnosis::Failure;
 
-/// For the socket to appear, and for each reply. Some driver calls block the supplicant for seconds.
+/// For the socket to appear, and for each reply. Some driver calls block the supplicant for
+/// seconds.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const CONNECT_INTERVAL: Duration = Duration::from_millis(100);
 const DATAGRAM_MAX: usize = 4096;

@@ -1,4 +1,4 @@
-//! From a passphrase to the key of a network (IEEE 802.11i, annex H.4).
+//! Derives a network's key from its passphrase (IEEE 802.11i, annex H.4).
 
 use std::num::NonZeroU32;
 
@@ -9,16 +9,16 @@ const ITERATIONS: NonZeroU32 = NonZeroU32::new(4096).expect("not zero");
 /// The pairwise master key of a network.
 pub(super) struct Key(pub(super) [u8; 32]);
 
-/// What the configuration says cannot be right.
+/// Invalid Wi-Fi settings.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum KeyError {
-    /// Too short, too long, or of other letters.
+    /// Too short, too long or with invalid characters.
     #[error("the password must be 8 to 63 ASCII characters or 64 hexadecimal digits")]
     Passphrase,
     /// Empty or too long.
     #[error("the network name (ssid) must be 1 to 32 bytes long")]
     Ssid,
-    /// No country's code.
+    /// Not a two-letter code.
     #[error("the country must be a two-letter code, such as \"DE\"")]
     Country,
 }
@@ -28,7 +28,7 @@ pub(super) fn is_hashed(passphrase: &str) -> bool {
     passphrase.len() == 64
 }
 
-/// Derives the key; 64 hexadecimal digits are one already.
+/// Derives the key. A passphrase of 64 hexadecimal digits is the key itself.
 pub(super) fn derive(passphrase: &str, ssid: &str) -> Result<Key, KeyError> {
     let bytes = passphrase.as_bytes();
     if is_hashed(passphrase) {
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_those_of_the_standard() {
+    fn keys_match_the_standard_test_vectors() {
         let first = "f42c6fc52df0ebef9ebb4b90b38a5f902e83fe1b135a70e23aed762e9710a12e";
         assert_eq!(key("password", "IEEE"), first);
         let second = "0dc0d6eb90555ed6419756b9a15ec3e3209b63df707dd508d14581f8982721af";
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_right_is_refused() {
+    fn invalid_passphrases_are_rejected() {
         let refused = |passphrase: &str, ssid: &str| derive(passphrase, ssid).err();
         assert_eq!(refused("short", "home"), Some(KeyError::Passphrase));
         assert_eq!(refused(&"g".repeat(64), "home"), Some(KeyError::Passphrase));

@@ -17,7 +17,7 @@ use world::{
     home6, is_refused, serve, virtual_address, virtual_address6,
 };
 
-/// The service 1 on boards 1 and 2, and strangers beside it.
+/// Service 1 on nodes 1 and 2, and tasks of an unrelated service.
 const TASKS: [Placed; 4] = [
     Placed { number: 1, board: 1, service: 1, network: BACK },
     Placed { number: 2, board: 2, service: 1, network: BACK },
@@ -25,13 +25,13 @@ const TASKS: [Placed; 4] = [
     Placed { number: 4, board: 2, service: 2, network: INGRESS },
 ];
 
-/// Who answers in many tries.
+/// The tasks that respond over many attempts.
 fn answering(ask: impl Fn() -> Option<(u8, String)>) -> BTreeSet<u8> {
     (0..40).filter_map(|_| Some(ask()?.0)).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_published_port_answers_on_every_board_and_sees_its_client() {
+async fn a_published_port_answers_on_every_node_and_sees_its_client() {
     let world = World::new(3, &TASKS).await;
     let client = world.home(CLIENT).to_string();
     for is_udp in [false, true] {
@@ -42,7 +42,7 @@ async fn a_published_port_answers_on_every_board_and_sees_its_client() {
             assert_eq!(seen, [Some(client.clone())].into(), "board {board}, udp: {is_udp}");
         }
     }
-    // On the board itself, by any of its addresses, and from a container.
+    // On the node itself, by any of its addresses, and from a container.
     for (from, ip) in [
         (world.board(1), world.home(1)),
         (world.board(3), IpAddr::from([127, 0, 0, 1])),
@@ -59,7 +59,7 @@ async fn a_published_port_answers_on_every_board_and_sees_its_client() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn containers_reach_their_own_network_and_the_world_and_no_other() {
+async fn containers_reach_their_network_and_the_outside_but_no_other_network() {
     let world = World::new(2, &TASKS).await;
     let [one, two, other, plain] = &TASKS;
     let ip = |network, task: &Placed| address(network, task.number).ip;
@@ -82,7 +82,7 @@ async fn containers_reach_their_own_network_and_the_world_and_no_other() {
     ] {
         assert_eq!(seen(from, to), None, "{from:?} -> {to}");
     }
-    // Somebody of the home who takes a board for a router gets nowhere.
+    // A LAN host cannot use a node as a router into the mesh.
     let route = ["route", "add", "10.1.0.0/24", "via"];
     let mut command = std::process::Command::new("ip");
     command.args(route).arg(world.home(1).to_string());
@@ -93,21 +93,21 @@ async fn containers_reach_their_own_network_and_the_world_and_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_container_on_the_homes_network_is_a_device_there() {
+async fn a_macvlan_container_is_a_device_on_the_lan() {
     let tasks = [Placed { number: 5, board: 1, service: 1, network: AT_HOME }, TASKS[1]];
     let world = World::new(2, &tasks).await;
     let [guest, _] = &tasks;
     let ip = address(AT_HOME, guest.number).ip;
-    // Other devices, another board, and its own board reach it at its address, as themselves.
+    // A LAN device, another node and its own node all reach it without NAT.
     for from in [CLIENT, 2, 1] {
         let seen = Some((guest.number, world.home(from).to_string()));
         eventually("it answers in the home", || ask(world.board(from), ip, 80, false) == seen);
-        // They see it by its address, too.
+        // Its outbound connections keep their source address too.
         serve(from, world.board(from));
         let seen = Some((from, ip.to_string()));
         assert_eq!(ask(world.task(guest), world.home(from), 80, false), seen, "to {from}");
     }
-    // Its way out is the home's router.
+    // Its default route is the LAN router.
     let beyond = IpAddr::from([192, 0, 2, 1]);
     let mut command = std::process::Command::new("ip");
     command.args(["address", "add", &format!("{beyond}/32"), "dev", "lo"]);
@@ -115,20 +115,20 @@ async fn a_container_on_the_homes_network_is_a_device_there() {
     assert!(added.expect("ip starts").wait().expect("it ends").success());
     let seen = Some((CLIENT, ip.to_string()));
     assert_eq!(ask(world.task(guest), beyond, 80, false), seen);
-    // Published ports lead to it as to any other, and it sees who comes.
+    // Published ports work as usual and preserve the client address.
     let client = world.home(CLIENT).to_string();
     for board in [1, 2] {
         let ask = || ask(world.board(CLIENT), world.home(board), 8080, false);
         eventually("both tasks answer by every board", || answering(ask) == [2, 5].into());
         assert!((0..20).all(|_| ask().is_some_and(|(_, seen)| seen == client)), "board {board}");
     }
-    // The mesh has no part in the home's network.
+    // The mesh has no routes for LAN addresses.
     assert!(!world.run(2, "ip", &["route"]).contains(&ip.to_string()));
     assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_silent_board_and_a_task_that_left_get_no_new_connection() {
+async fn unreachable_nodes_and_removed_tasks_get_no_new_connections() {
     let world = World::new(3, &TASKS).await;
     let ask = || ask(world.board(CLIENT), world.home(3), 8080, false);
     eventually("both tasks answer", || answering(ask) == [1, 2].into());
@@ -145,9 +145,9 @@ async fn a_silent_board_and_a_task_that_left_get_no_new_connection() {
     assert_eq!(world.end(), Vec::<String>::new(), "nothing is left");
 }
 
-/// A VPN, or a device that sends its log: the same port for ever, and no pause.
+/// Models a VPN or syslog client, which sends continuously from one port.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_client_that_never_stops_sending_datagrams_finds_the_task_that_is_there_now() {
+async fn a_continuous_udp_flow_moves_to_a_live_backend() {
     let world = World::new(3, &TASKS).await;
     let (home, to) = (world.board(CLIENT), (world.home(3), 8080));
     let open = std::thread::spawn(move || {
@@ -163,7 +163,7 @@ async fn a_client_that_never_stops_sending_datagrams_finds_the_task_that_is_ther
     };
     world.set_silent(&[1]);
     eventually("the second task answers", || ask() == Some(2));
-    // After two seconds the kernel takes it for a stream.
+    // After two seconds, conntrack treats the flow as a stream.
     std::thread::sleep(Duration::from_millis(2_200));
     assert_eq!([ask(), ask()], [Some(2); 2]);
     world.set_silent(&[2]);
@@ -176,7 +176,7 @@ async fn a_client_that_never_stops_sending_datagrams_finds_the_task_that_is_ther
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_firewall_that_somebody_has_flushed_is_put_back() {
+async fn flushed_firewall_rules_are_restored() {
     let world = World::new(2, &TASKS).await;
     let ask = || ask(world.board(CLIENT), world.home(1), 8080, false);
     eventually("both tasks answer", || answering(ask) == [1, 2].into());
@@ -187,7 +187,7 @@ async fn a_firewall_that_somebody_has_flushed_is_put_back() {
         eventually("all rules are back", || rules() == before);
         assert_eq!(answering(ask), [1, 2].into(), "{flush:?}");
     }
-    // What is put back is no reason to put it back again.
+    // Restoring the rules must not trigger another restore.
     let generation = || world.run(1, "nft", &["--json", "list", "ruleset"]);
     let settled = generation();
     std::thread::sleep(Duration::from_millis(300));
@@ -196,7 +196,7 @@ async fn a_firewall_that_somebody_has_flushed_is_put_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_board_answers_at_the_shared_address_whichever_is_cut_off() {
+async fn the_floating_ip_fails_over_when_its_holder_is_disconnected() {
     let world = World::new(3, &TASKS).await;
     let shared = world.home(50);
     let ask = || ask(world.board(CLIENT), shared, 8080, false);
@@ -226,7 +226,7 @@ async fn a_board_answers_at_the_shared_address_whichever_is_cut_off() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_address_that_somebody_has_is_not_shared_but_reported() {
+async fn a_floating_ip_conflict_is_reported() {
     let world = World::new(2, &[]).await;
     let taken = world.home(CLIENT);
     world.share(taken);
@@ -242,7 +242,7 @@ async fn an_address_that_somebody_has_is_not_shared_but_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn by_ipv6_everything_is_as_by_ipv4() {
+async fn ipv6_behaves_like_ipv4() {
     let world = World::new(3, &TASKS).await;
     let [one, two, other, _] = &TASKS;
     let client = home6(CLIENT).to_string();

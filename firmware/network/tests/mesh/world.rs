@@ -1,4 +1,5 @@
-//! Boards on a switch, with the mesh and with containers that say who they are and whom they see.
+//! Test nodes on a switch, with the mesh and with containers that report their task number and the
+//! client's address.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,17 +25,17 @@ use nlink::netlink::namespace;
 use tokio::sync::{oneshot, watch};
 
 const HOME: Ipv4Addr = Ipv4Addr::new(10, 67, 98, 0);
-/// The one on the switch that is no board.
+/// The LAN client, which is not a node.
 pub(crate) const CLIENT: u8 = 9;
 const PATIENCE: Duration = Duration::from_secs(20);
 
 pub(crate) const INGRESS: NetworkId = NetworkId::from_random(1);
 pub(crate) const BACK: NetworkId = NetworkId::from_random(2);
 pub(crate) const OTHER: NetworkId = NetworkId::from_random(3);
-/// The network that the boards are on, for containers.
+/// A macvlan network on the LAN.
 pub(crate) const AT_HOME: NetworkId = NetworkId::from_random(4);
 
-/// A task of a service, and where it is.
+/// A task and its placement.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Placed {
     pub(crate) number: u8,
@@ -49,7 +50,7 @@ pub(crate) struct World {
     boards: Vec<(oneshot::Sender<()>, JoinHandle<()>)>,
     map: watch::Sender<Arc<NetworkMap>>,
     silent: watch::Sender<BTreeSet<NodeId>>,
-    /// What keeps the boards from having the address that they share.
+    /// The floating IP's health warning.
     pub(crate) problem: watch::Sender<Option<String>>,
 }
 
@@ -88,7 +89,7 @@ pub(crate) fn virtual_address6() -> IpAddr {
     subnet6().address(5).expect("it is inside")
 }
 
-/// The IPv6 address of a board, or of the client, in the home.
+/// The IPv6 LAN address of a node or the client.
 pub(crate) fn home6(number: u8) -> IpAddr {
     format!("fd00:67::{number}").parse().expect("an address")
 }
@@ -99,7 +100,7 @@ pub(crate) fn virtual_address(network: NetworkId) -> IpAddr {
 }
 
 impl World {
-    /// Boards 1 to `boards`, and their tasks. The service 1 is published at 8080, tcp and udp.
+    /// Nodes 1 to `boards`, and their tasks. The service 1 is published at 8080, tcp and udp.
     pub(crate) async fn new(boards: u8, tasks: &[Placed]) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let segment = Segment::new(&folder.path().join("net"), HOME);
@@ -132,12 +133,12 @@ impl World {
         self.map.send_modify(|map| change(Arc::make_mut(map)));
     }
 
-    /// From now on the boards share this address.
+    /// Sets the floating IP.
     pub(crate) fn share(&self, address: IpAddr) {
         self.map.send_modify(|map| Arc::make_mut(map).shared_address = Some(address));
     }
 
-    /// The boards that have the address that they share.
+    /// The nodes that hold the floating IP.
     pub(crate) fn holders(&self) -> Vec<usize> {
         let has_it = |number: &usize| {
             let number = u8::try_from(*number).expect("there are few");
@@ -146,7 +147,7 @@ impl World {
         (1..=self.boards.len()).filter(has_it).collect()
     }
 
-    /// Pulls a board's cable, or plugs it in again.
+    /// Pulls a node's cable, or plugs it in again.
     pub(crate) async fn set_cable(&self, number: u8, is_plugged_in: bool) {
         self.segment.set_cable(number, is_plugged_in).await.expect("a cable is moved");
     }
@@ -198,12 +199,12 @@ impl World {
         self.boards.push((stop, thread));
     }
 
-    /// What `ip` says on a board.
+    /// Runs `ip` on a node and returns its output.
     pub(crate) fn ip(&self, number: u8, arguments: &[&str]) -> String {
         self.run(number, "ip", arguments)
     }
 
-    /// What a program says on a board.
+    /// Runs a program on a node and returns its output.
     pub(crate) fn run(&self, number: u8, program: &str, arguments: &[&str]) -> String {
         let mut command = std::process::Command::new(program);
         command.args(arguments).stdout(std::process::Stdio::piped());
@@ -212,7 +213,7 @@ impl World {
         String::from_utf8_lossy(&output).into_owned()
     }
 
-    /// The network namespace of a board, or of the client.
+    /// The network namespace of a node, or of the client.
     pub(crate) fn board(&self, number: u8) -> PathBuf {
         self.folder.path().join("net").join(number.to_string())
     }
@@ -223,12 +224,12 @@ impl World {
         folder.join(container(task.number).to_string())
     }
 
-    /// A board's address in the home.
+    /// A node's LAN address.
     pub(crate) fn home(&self, number: u8) -> IpAddr {
         self.segment.address(number).into()
     }
 
-    /// Ends the boards, which must leave nothing. Returns what is left on them.
+    /// Stops the nodes and returns any network state that they leaked.
     pub(crate) fn end(self) -> Vec<String> {
         let mut left = Vec::new();
         for (index, (stop, thread)) in self.boards.into_iter().enumerate() {
@@ -282,7 +283,7 @@ pub(crate) fn places(task: &Placed) -> Vec<Attachment> {
     named.into_iter().chain(ipv6).chain([place(INGRESS)]).collect()
 }
 
-/// The place in the home of a task that has one; the client is the home's router.
+/// A task's macvlan attachment, if any. The client acts as the LAN router.
 fn home_place(task: &Placed) -> Option<HomePlace> {
     (task.network == AT_HOME).then(|| HomePlace {
         network: AT_HOME,
@@ -379,7 +380,7 @@ pub(crate) fn serve(number: u8, namespace: PathBuf) {
     is_ready.recv().expect("it listens");
 }
 
-/// Who answers somebody at an address, and what it sees; `None` if nobody does within a moment.
+/// Returns the responding task and the client address that it saw, or `None` on failure.
 pub(crate) fn ask(from: PathBuf, ip: IpAddr, port: u16, is_udp: bool) -> Option<(u8, String)> {
     let answer = spawn(move || {
         let _inside = namespace::enter_path(&from).expect("the client's network");
@@ -404,7 +405,7 @@ pub(crate) fn ask(from: PathBuf, ip: IpAddr, port: u16, is_udp: bool) -> Option<
     answer.join().expect("the client ends")
 }
 
-/// Whether somebody hears at once that nobody listens at an address.
+/// Whether a TCP connection is refused.
 pub(crate) fn is_refused(from: PathBuf, ip: IpAddr, port: u16) -> bool {
     let answer = spawn(move || {
         let _inside = namespace::enter_path(&from).expect("the client's network");
@@ -413,7 +414,7 @@ pub(crate) fn is_refused(from: PathBuf, ip: IpAddr, port: u16) -> bool {
     answer.join().expect("the client ends") == Some(std::io::ErrorKind::ConnectionRefused)
 }
 
-/// Asks until the answers are as they should be, which they become soon.
+/// Polls until the condition is true.
 pub(crate) fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
     let until = Instant::now() + PATIENCE;
     while !holds() {

@@ -1,4 +1,4 @@
-//! Boards on a segment: one runs the uplink, the others play its network.
+//! Test nodes on a segment: one runs the uplink, and the others simulate its LAN.
 
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -34,7 +34,7 @@ impl Drop for Helper {
     }
 }
 
-/// Runs `work` in a namespace, until what it is given says stop.
+/// Runs `work` in a namespace. Its argument returns `true` when it should stop.
 pub(crate) fn in_namespace(
     namespace: &Path,
     work: impl FnOnce(&dyn Fn() -> bool) + Send + 'static,
@@ -49,14 +49,14 @@ pub(crate) fn in_namespace(
     Helper { stop, thread: Some(thread) }
 }
 
-/// A segment and the folder it lives in.
+/// A segment and the directory it lives in.
 pub(crate) struct Network {
     folder: tempfile::TempDir,
     pub(crate) segment: Segment,
 }
 
 impl Network {
-    /// A segment with two boards: 1 for the uplink, 2 for whatever serves it.
+    /// A segment with two nodes: 1 runs the uplink and 2 the servers.
     pub(crate) async fn new(network: Ipv4Addr) -> Self {
         let folder = tempfile::tempdir().expect("a folder");
         let segment = Segment::new(&folder.path().join("net"), network);
@@ -66,17 +66,17 @@ impl Network {
         Self { folder, segment }
     }
 
-    /// The namespace of a board.
+    /// The namespace of a node.
     pub(crate) fn namespace(&self, number: u8) -> PathBuf {
         self.folder.path().join("net").join(number.to_string())
     }
 
-    /// Where board 1 writes who answers for names.
+    /// The path of node 1's `resolv.conf`.
     pub(crate) fn resolv_conf(&self) -> PathBuf {
         self.folder.path().join("resolv.conf")
     }
 
-    /// Settings for board 1: all by DHCP.
+    /// Settings for node 1: all by DHCP.
     pub(crate) fn settings(&self) -> Settings {
         Settings {
             interface: Some("eth0".to_owned()),
@@ -85,7 +85,7 @@ impl Network {
         }
     }
 
-    /// Starts the uplink of board 1.
+    /// Starts the uplink of node 1.
     pub(crate) fn start(&self, settings: Settings) -> Board {
         let (told, status) = watch::channel(Status::default());
         let helper = in_namespace(&self.namespace(1), move |stop| {
@@ -118,14 +118,14 @@ impl Drop for Network {
     }
 }
 
-/// A board whose uplink runs until this is dropped.
+/// A node whose uplink runs until this is dropped.
 pub(crate) struct Board {
     status: watch::Receiver<Status>,
     _helper: Helper,
 }
 
 impl Board {
-    /// Waits until the board has what `is_right` wants, and says how long that took.
+    /// Waits until the status satisfies `is_right`, and returns the elapsed time.
     pub(crate) async fn wait(
         &mut self,
         seconds: u64,
@@ -138,13 +138,12 @@ impl Board {
         began.elapsed()
     }
 
-    /// What the board has now.
     pub(crate) fn status(&self) -> Status {
         self.status.borrow().clone()
     }
 }
 
-/// Whether the board has exactly this IPv4 address, from there.
+/// Whether this is the node's only IPv4 address and has this origin.
 pub(crate) fn has(status: &Status, address: Ipv4Addr, origin: Origin) -> bool {
     let ours: Vec<_> = status.addresses.iter().filter(|known| known.address.is_ipv4()).collect();
     matches!(ours[..], [known] if known.address == IpAddr::V4(address) && known.origin == origin)

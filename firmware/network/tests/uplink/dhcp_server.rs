@@ -1,4 +1,4 @@
-//! A DHCP server that does as it is told, right or wrong.
+//! A configurable stub DHCP server.
 
 use std::{
     net::{Ipv4Addr, SocketAddr, UdpSocket},
@@ -14,17 +14,17 @@ use crate::board::{Helper, in_namespace};
 /// How the server answers.
 #[derive(Debug, Clone)]
 pub(crate) struct Policy {
-    /// The one address that it has.
+    /// The only address in the pool.
     pub(crate) address: Ipv4Addr,
-    /// For how long, in seconds.
+    /// The lease time.
     pub(crate) lease_s: u32,
-    /// When to renew it.
+    /// The renewal time.
     pub(crate) renew_s: u32,
-    /// Whether it refuses what is asked for in any other way than by its offer.
+    /// Whether to reject requests that do not follow an offer.
     pub(crate) refuses: bool,
 }
 
-/// What a client asked.
+/// A received client message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Heard {
     /// The kind of message: 1 discover, 3 request, 4 decline.
@@ -73,12 +73,12 @@ impl DhcpServer {
         Self { policy, heard, _helper: helper }
     }
 
-    /// Answers differently from now on.
+    /// Changes the policy.
     pub(crate) fn change(&self, change: impl FnOnce(&mut Policy)) {
         change(&mut self.policy.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    /// What was asked so far.
+    /// The messages received so far.
     pub(crate) fn heard(&self) -> Vec<Heard> {
         self.heard.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

@@ -1,4 +1,4 @@
-//! The uplink on a real kernel, against servers that do right and wrong. Needs root, as it makes
+//! Tests of the uplink on a real kernel, against correct and faulty servers. Needs root to create
 //! network namespaces.
 
 #![expect(clippy::tests_outside_test_module, reason = "this file is nothing but tests")]
@@ -33,7 +33,7 @@ fn policy(address: Ipv4Addr) -> Policy {
 }
 
 #[tokio::test]
-async fn a_server_gives_an_address_and_all_that_goes_with_it() {
+async fn dhcp_assigns_an_address_and_its_options() {
     let network = Network::new([10, 67, 101, 0].into()).await;
     let server_address = network.segment.address(2);
     let first = network.segment.address(50);
@@ -53,12 +53,12 @@ async fn a_server_gives_an_address_and_all_that_goes_with_it() {
     assert!(run(&network, 1, &format!("ping -c1 -W1 -q {server_address}")), "it is reachable");
     assert!(run(&network, 1, "ip route get 192.0.2.1"), "there is a way out");
 
-    // Renewed in time, and kept beyond its first end.
+    // Renewals keep the address beyond the first lease time.
     tokio::time::sleep(Duration::from_secs(9)).await;
     assert!(has(&board.status(), first, Origin::Dhcp));
     assert!(server.heard().iter().any(|heard| heard.kind == 3 && heard.has == first));
 
-    // The server has another address for us now, and says so when asked to renew the old one.
+    // The server switches to another address at the next renewal.
     let second = network.segment.address(60);
     server.change(|policy| policy.address = second);
     board.wait(6, |status| has(status, second, Origin::Dhcp)).await;
@@ -66,7 +66,7 @@ async fn a_server_gives_an_address_and_all_that_goes_with_it() {
 }
 
 #[tokio::test]
-async fn without_a_server_the_board_chooses_an_address_and_leaves_it_when_one_comes() {
+async fn a_link_local_address_is_used_until_a_dhcp_server_appears() {
     let network = Network::new([10, 67, 102, 0].into()).await;
     let mut board = network.start(network.settings());
     let took = board
@@ -101,7 +101,7 @@ async fn a_static_address_holds_without_a_server() {
 }
 
 #[tokio::test]
-async fn a_server_that_refuses_what_it_does_not_know_is_asked_anew() {
+async fn a_rejected_address_restarts_dhcp_discovery() {
     let network = Network::new([10, 67, 104, 0].into()).await;
     let server_address = network.segment.address(2);
     let first = network.segment.address(50);
@@ -112,15 +112,15 @@ async fn a_server_that_refuses_what_it_does_not_know_is_asked_anew() {
     let mut board = network.start(network.settings());
     board.wait(5, |status| has(status, first, Origin::Dhcp)).await;
 
-    // The cable is pulled: the board has no address that leads anywhere.
+    // Without a carrier, the status lists no address.
     network.segment.set_cable(1, false).await.expect("a cable is pulled");
     board.wait(3, |status| status.addresses.is_empty()).await;
-    // It comes back within the lease: the same address, confirmed.
+    // The carrier returns within the lease time, and the address is confirmed.
     network.segment.set_cable(1, true).await.expect("a cable is plugged in");
     let took = board.wait(5, |status| has(status, first, Origin::Dhcp)).await;
     assert!(took < Duration::from_secs(3), "{took:?}");
 
-    // Moved to a network where the old address is refused: a new one, at once.
+    // On a network that rejects the old address, the node gets a new one immediately.
     let second = network.segment.address(60);
     network.segment.set_cable(1, false).await.expect("a cable is pulled");
     board.wait(3, |status| status.addresses.is_empty()).await;
@@ -159,13 +159,13 @@ async fn a_board_can_live_on_a_vlan() {
 }
 
 #[tokio::test]
-async fn an_address_that_another_machine_has_too_is_a_problem_that_is_told() {
+async fn an_address_conflict_is_reported() {
     let network = Network::new([10, 67, 106, 0].into()).await;
     let address = network.segment.address(2);
     let method = Method::Static { address, prefix: 24, gateway: None };
     let mut board = network.start(Settings { method, ..network.settings() });
     board.wait(3, |status| has(status, address, Origin::Static)).await;
-    // The other one asks for somebody, and so tells that it has the address.
+    // The other device's ARP request reveals the conflict.
     run(&network, 2, "ping -c1 -W1 -q 10.67.106.200");
     board
         .wait(5, |status| status.problems.iter().any(|text| text.contains("address conflict")))
@@ -173,7 +173,7 @@ async fn an_address_that_another_machine_has_too_is_a_problem_that_is_told() {
 }
 
 #[tokio::test]
-async fn an_interface_that_is_not_there_is_told_and_used_when_it_comes() {
+async fn a_missing_interface_is_reported_and_used_when_it_appears() {
     let network = Network::new([10, 67, 107, 0].into()).await;
     assert!(run(&network, 1, "ip link set eth0 down"));
     assert!(run(&network, 1, "ip link set eth0 name away"));
@@ -187,7 +187,7 @@ async fn an_interface_that_is_not_there_is_told_and_used_when_it_comes() {
 }
 
 #[tokio::test]
-async fn the_address_that_boards_share_is_neither_taken_away_nor_told_as_the_boards_own() {
+async fn the_floating_ip_is_neither_removed_nor_reported_as_a_node_address() {
     let network = Network::new([10, 67, 108, 0].into()).await;
     let (own, shared) = (network.segment.address(7), network.segment.address(50));
     let kernel = Connection::<Route>::new_in(network.namespace(1)).expect("the board's network");

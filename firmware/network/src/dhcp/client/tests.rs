@@ -1,4 +1,4 @@
-//! Conversations with servers, good, bad and silent.
+//! Tests against correct, faulty and unresponsive servers.
 
 use std::{
     net::Ipv4Addr,
@@ -23,7 +23,7 @@ fn client(now: Instant) -> Client {
     Client::new(ME, "rubus", 1, now)
 }
 
-/// The exchange and the kind of the one datagram among the orders.
+/// The transaction ID and message type of the only datagram in `orders`.
 fn said(orders: &[Order]) -> (u32, u8) {
     let datagrams: Vec<_> = orders
         .iter()
@@ -60,7 +60,7 @@ fn bound(now: Instant) -> Client {
 }
 
 #[test]
-fn a_lease_is_renewed_with_its_server_then_with_everybody_then_ends() {
+fn a_lease_is_renewed_then_rebound_then_expires() {
     let began = Instant::now();
     let mut client = bound(began);
     let mut now = client.wake_at();
@@ -95,7 +95,7 @@ fn a_renewal_may_change_the_address() {
 }
 
 #[test]
-fn a_refused_renewal_gives_the_address_up_and_begins_anew() {
+fn a_rejected_renewal_drops_the_address_and_restarts_discovery() {
     let mut client = bound(Instant::now());
     let now = client.wake_at();
     let (exchange, _) = said(&client.tick(now));
@@ -108,7 +108,7 @@ fn a_refused_renewal_gives_the_address_up_and_begins_anew() {
 }
 
 #[test]
-fn a_plugged_in_cable_asks_whether_the_address_is_still_good() {
+fn a_new_carrier_confirms_the_address() {
     let mut now = Instant::now();
     let mut client = bound(now);
     now += Duration::from_secs(10);
@@ -119,7 +119,7 @@ fn a_plugged_in_cable_asks_whether_the_address_is_still_good() {
     let orders = client.hear(&answer(ACK, exchange, ADDRESS), now);
     assert_eq!(taken(&orders), Some(ADDRESS.into()));
 
-    // Nobody knows us: the lease is kept, and other servers are called for.
+    // Without a response, the client keeps the lease and restarts discovery.
     client.plugged_in(now);
     let mut kinds = Vec::new();
     for _ in 0..5 {
@@ -132,7 +132,7 @@ fn a_plugged_in_cable_asks_whether_the_address_is_still_good() {
 }
 
 #[test]
-fn silence_is_answered_by_ever_rarer_calls() {
+fn discovery_backs_off_without_a_response() {
     let began = Instant::now();
     let mut client = client(began);
     let mut calls = Vec::new();
@@ -146,7 +146,7 @@ fn silence_is_answered_by_ever_rarer_calls() {
 }
 
 #[test]
-fn an_offer_that_comes_to_nothing_is_forgotten() {
+fn an_unacknowledged_offer_is_discarded() {
     let mut now = Instant::now();
     let mut client = client(now);
     let (exchange, _) = said(&client.tick(now));
@@ -170,7 +170,7 @@ fn an_address_that_another_machine_uses_is_declined() {
 }
 
 #[test]
-fn unsound_leases_are_not_taken() {
+fn invalid_leases_are_rejected() {
     let unsound: [(&[u8; 4], &[&[u8]]); 8] = [
         (&ADDRESS, &[MASK, TIME]),
         (&ADDRESS, &[FROM_SERVER, MASK]),
@@ -190,7 +190,7 @@ fn unsound_leases_are_not_taken() {
 }
 
 #[test]
-fn what_is_not_for_us_is_not_heard() {
+fn unrelated_replies_are_ignored() {
     let now = Instant::now();
     let mut client = client(now);
     let (exchange, _) = said(&client.tick(now));
@@ -202,9 +202,9 @@ fn what_is_not_for_us_is_not_heard() {
 }
 
 proptest! {
-    /// Whatever is heard and whenever: no panic, no storm of datagrams, no lease without an end.
+    /// No input or timing may cause a panic, a packet storm or an endless lease.
     #[test]
-    fn a_hostile_network_gets_little_out_of_a_client(
+    fn arbitrary_replies_cause_bounded_traffic(
         words in proptest::collection::vec((0_u8..8, any::<[u8; 4]>(), any::<u32>(), any::<u32>(), 0_u64..40), 1..60),
     ) {
         let began = Instant::now();

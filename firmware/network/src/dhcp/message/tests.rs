@@ -1,4 +1,4 @@
-//! Datagrams as they go over the wire, and as an enemy would write them.
+//! Tests of the wire format and of malformed messages.
 
 use std::net::Ipv4Addr;
 
@@ -27,7 +27,7 @@ pub(crate) fn reply(kind: u8, exchange: u32, address: [u8; 4], options: &[&[u8]]
 }
 
 #[test]
-fn a_call_for_servers_is_what_the_standard_says() {
+fn a_discover_message_matches_the_rfc() {
     let bytes = encode(Query::Discover, 0x0102_0304, 5, ME, "rubus");
     assert_eq!(bytes.len(), 300, "old relays drop what is shorter");
     assert_eq!(bytes[..12], [1, 1, 6, 0, 1, 2, 3, 4, 0, 5, 0x80, 0]);
@@ -40,7 +40,7 @@ fn a_call_for_servers_is_what_the_standard_says() {
 }
 
 #[test]
-fn who_renews_says_its_address_and_no_server() {
+fn a_renewal_has_a_client_address_and_no_server_id() {
     let address = Ipv4Addr::new(10, 0, 0, 9);
     let bytes = encode(Query::Renew { address }, 1, 0, ME, "");
     assert_eq!(bytes[10..16], [0, 0, 10, 0, 0, 9]);
@@ -84,7 +84,7 @@ fn routes_are_unpacked() {
 }
 
 #[test]
-fn a_domain_cannot_smuggle_lines_into_a_file() {
+fn a_domain_cannot_inject_lines_into_a_file() {
     let option: &[u8] = &[15, 8, b'a', b'\n', b'n', b'a', b'm', b'e', b's', b'!'];
     let read = decode(&reply(5, 7, [10, 0, 0, 9], &[option])).expect("it is an answer");
     assert_eq!(read.domain, None);
@@ -99,7 +99,7 @@ fn is_bounded(reply: &Reply) -> bool {
 
 proptest! {
     #[test]
-    fn hostile_bytes_are_read_or_refused(bytes in proptest::collection::vec(any::<u8>(), 0..1500)) {
+    fn decoding_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..1500)) {
         let _ = decode(&bytes);
     }
 
@@ -111,7 +111,7 @@ proptest! {
     }
 
     #[test]
-    fn hostile_names_of_files_hold_no_more(header in proptest::collection::vec(any::<u8>(), 192)) {
+    fn overloaded_fields_are_bounded(header in proptest::collection::vec(any::<u8>(), 192)) {
         let mut bytes = reply(5, 7, [10, 0, 0, 9], &[&[52, 1, 3]]);
         bytes[44..236].copy_from_slice(&header);
         if let Some(read) = decode(&bytes) {

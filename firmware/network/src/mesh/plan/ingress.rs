@@ -1,4 +1,4 @@
-//! The entrances that the ingress proxy needs besides its published ports.
+//! The frontends that the ingress proxy needs besides its published ports.
 
 use std::{collections::BTreeSet, net::IpAddr};
 

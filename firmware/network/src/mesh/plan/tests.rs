@@ -24,7 +24,7 @@ fn port(mode: PublishMode) -> PortConfig {
     PortConfig { name, protocol, target: 80, published: 8080, mode, host_ips: Vec::new() }
 }
 
-/// Three boards, with a task of the service on each of `tasks`.
+/// Three nodes, with a task of the service on each of `tasks`.
 fn map(tasks: &[u8], mode: PublishMode) -> NetworkMap {
     let board = |number: u8| MappedBoard {
         hostname: format!("pi-{number}"),
@@ -64,14 +64,14 @@ fn plan(map: &NetworkMap, silent: &[u8]) -> Plan {
     Plan::new(map, node(1), &LinkMap::new(), &silent, &Plan::default())
 }
 
-/// The last bytes of the addresses that a published port leads to.
+/// The last octet of each backend address.
 fn targets(plan: &Plan) -> Vec<u8> {
     let ips = plan.targets().into_iter().map(|ip| ip.to_string());
     ips.filter_map(|ip| ip.rsplit('.').next()?.parse().ok()).collect()
 }
 
 #[test]
-fn a_published_port_leads_to_all_tasks_but_those_of_silent_boards() {
+fn a_published_port_skips_tasks_on_unreachable_nodes() {
     let map = map(&[1, 2, 3], PublishMode::Ingress);
     assert_eq!(targets(&plan(&map, &[])), [1, 2, 3]);
     assert_eq!(targets(&plan(&map, &[2])), [1, 3]);
@@ -81,7 +81,7 @@ fn a_published_port_leads_to_all_tasks_but_those_of_silent_boards() {
 }
 
 #[test]
-fn a_port_of_the_boards_own_is_open_where_a_task_is() {
+fn a_host_mode_port_is_open_only_on_nodes_with_a_task() {
     let entrance = Entrance::Port(PortProtocol::Tcp, 8080);
     let here = plan(&map(&[1, 2], PublishMode::Host), &[]);
     assert_eq!(targets(&here), [1]);
@@ -93,7 +93,7 @@ fn a_port_of_the_boards_own_is_open_where_a_task_is() {
 }
 
 #[test]
-fn a_task_that_is_to_stop_keeps_its_route_and_gets_nothing_new() {
+fn a_stopping_task_keeps_its_route_but_gets_no_new_connections() {
     let mut map = map(&[1, 2], PublishMode::Ingress);
     map.tasks.get_mut(&TaskId::from_random(2)).expect("a task").is_serving = false;
     let plan = plan(&map, &[]);
@@ -103,14 +103,14 @@ fn a_task_that_is_to_stop_keeps_its_route_and_gets_nothing_new() {
 }
 
 #[test]
-fn a_board_that_the_map_does_not_know_has_no_mesh() {
+fn a_node_that_the_map_does_not_know_has_no_mesh() {
     let map = map(&[2], PublishMode::Ingress);
     let plan = Plan::new(&map, node(9), &LinkMap::new(), &BTreeSet::new(), &Plan::default());
     assert_eq!(plan, Plan::default());
 }
 
 #[test]
-fn containers_of_other_boards_own_have_routes_as_tasks_have() {
+fn remote_standalone_containers_get_routes() {
     let mut map = map(&[1], PublishMode::Ingress);
     let place = Attachment {
         network: INGRESS,

@@ -1,5 +1,5 @@
-//! The ports of this board that lead to containers of its own. Each has one target: all are in a map or
-//! two, and no rule is added for one more.
+//! Published ports of standalone containers. Each has one backend, so they are map elements and
+//! need no rules of their own.
 
 use bramble_cluster::PortProtocol;
 use nlink::netlink::nftables::{
@@ -10,7 +10,7 @@ use nlink::netlink::nftables::{
 use super::{SCTP, address, destination, ipv6};
 use crate::{linked::BoardPort, mesh::plan::Plan};
 
-/// The first words of registers, from which a key is read.
+/// The 32-bit registers that hold a lookup key.
 const WORDS: [Register; 6] = [
     Register::Reg32_00,
     Register::Reg32_01,
@@ -20,14 +20,14 @@ const WORDS: [Register; 6] = [
     Register::Reg32_05,
 ];
 
-/// Ports of one family, at one address each or at all of them.
+/// A class of ports: their address family, and whether they are bound to one address.
 #[derive(Clone, Copy)]
 struct Kind {
     is_ipv4: bool,
     is_bound: bool,
 }
 
-/// Leads connections to the ports to where they belong.
+/// Adds the DNAT maps and rules.
 pub(super) fn lead(mut table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTableBuilder {
     for is_ipv4 in [true, false] {
         for is_bound in [true, false] {
@@ -36,7 +36,7 @@ pub(super) fn lead(mut table: DeclaredTableBuilder, plan: &Plan) -> DeclaredTabl
                 port.ip.is_ipv4() == is_ipv4 && port.ip.is_unspecified() != is_bound
             });
             let elements: Vec<SetElement> = ports.map(|port| kind.element(port)).collect();
-            // The chain for IPv6 is there while any network has it.
+            // The IPv6 chain exists only while a network has IPv6.
             if elements.is_empty() || (!is_ipv4 && !plan.has_ipv6()) {
                 continue;
             }
@@ -60,7 +60,7 @@ impl Kind {
         }
     }
 
-    /// What the map's keys and values are made of.
+    /// The map's key and value types.
     fn types(self) -> (SetKeyType, SetKeyType) {
         let ip = if self.is_ipv4 { SetKeyType::Ipv4Addr } else { SetKeyType::Ipv6Addr };
         let mut key = vec![SetKeyType::InetProto, SetKeyType::InetService];
@@ -80,7 +80,7 @@ impl Kind {
         SetElement::concat(key).value(SetElement::concat([address(target), SetElement::port(to)]))
     }
 
-    /// Looks up where a connection belongs; one to another port goes on to the next rule.
+    /// Looks up the backend. A connection to another port continues with the next rule.
     fn send(self, rule: Rule) -> Rule {
         let mut rule = rule;
         let mut word = 0;
@@ -90,7 +90,7 @@ impl Kind {
             rule = rule.expr(Expr::Payload { dreg: Register::R0, base, offset, len });
             word = if self.is_ipv4 { 1 } else { 4 };
         }
-        // All protocols with ports have the one of their destination at the same place.
+        // TCP, UDP and SCTP have the destination port at the same offset.
         let base = PayloadBase::Transport;
         let rule = rule
             .expr(Expr::Meta { dreg: WORDS[word], key: MetaKey::L4Proto })

@@ -1,4 +1,4 @@
-//! What the table has besides while any network has IPv6 addresses: the same as for IPv4.
+//! The IPv6 equivalents of the IPv4 rules, present only while a network has IPv6.
 
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -15,11 +15,11 @@ use crate::{
 
 /// The chain of published ports.
 pub(super) const PORTS: &str = "ports6";
-/// Addresses that mean something on one link alone: nobody comes from there to a task.
+/// Link-local traffic cannot be forwarded to a task.
 const LINK_LOCAL: (Ipv6Addr, u8) = (Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 0), 10);
 
-/// Leads what comes to the board to its published ports. Not what its own programs ask of `::1`, where no
-/// answer would find back: it is refused at once, and they try 127.0.0.1.
+/// Sends traffic for the node to the published port chain. Excludes `::1`, because replies could
+/// not return. Such connections are refused immediately, and clients fall back to 127.0.0.1.
 pub(super) fn lead_to_ports(table: DeclaredTableBuilder) -> DeclaredTableBuilder {
     let table = table.chain(PORTS, |chain| chain);
     ["incoming", "own"].into_iter().fold(table, |table, chain| {
@@ -32,7 +32,7 @@ pub(super) fn lead_to_ports(table: DeclaredTableBuilder) -> DeclaredTableBuilder
     })
 }
 
-/// Whose address connections have, and who may speak to whom.
+/// Adds the source NAT and isolation rules.
 pub(super) fn extend(table: DeclaredTableBuilder, own: Board) -> DeclaredTableBuilder {
     forward(rewrite_sources(table, own))
 }

@@ -51,7 +51,7 @@ fn task(service: ServiceId, slot: Slot, is_serving: bool, addresses: &[Address])
 }
 
 /// `web` has virtual addresses on both networks, `database` has none, and `agent` runs on every
-/// board.
+/// node.
 fn map() -> NetworkMap {
     let tasks = [
         task(WEB, Slot::Replica(1), true, &[at(BACKEND, "10.0.1.11"), at(INGRESS, "10.0.0.9")]),
@@ -106,7 +106,7 @@ fn addresses(name: &str, networks: &[NetworkId]) -> Vec<String> {
 const FOREIGN: Answer = Answer::Foreign { is_certain: true };
 
 #[test]
-fn a_service_is_at_its_virtual_address_on_the_networks_of_the_asker() {
+fn a_service_resolves_to_its_virtual_ip_on_the_clients_networks() {
     assert_eq!(addresses("web", &[BACKEND]), ["10.0.1.2"]);
     assert_eq!(addresses("WEB", &[FRONTEND]), ["10.0.2.2"]);
     assert_eq!(addresses("web", &[BACKEND, FRONTEND]), ["10.0.1.2"], "the first network counts");
@@ -119,7 +119,7 @@ fn a_service_is_at_its_virtual_address_on_the_networks_of_the_asker() {
 }
 
 #[test]
-fn a_service_without_a_virtual_address_is_at_its_serving_tasks() {
+fn a_service_without_a_virtual_ip_resolves_to_its_serving_tasks() {
     for name in ["database", "db", "tasks.database", "tasks.db", "DB.backend"] {
         assert_eq!(addresses(name, BOTH), ["10.0.1.21", "10.0.1.22"], "{name}");
     }
@@ -135,7 +135,7 @@ fn several_services_with_one_alias_are_all_found() {
 }
 
 #[test]
-fn tasks_are_found_one_by_one() {
+fn individual_tasks_resolve() {
     assert_eq!(addresses("tasks.web", &[BACKEND]), ["10.0.1.11", "10.0.1.12"]);
     assert_eq!(addresses("Tasks.Web", &[FRONTEND]), ["10.0.2.12"]);
     assert_eq!(addresses("web.1", BOTH), ["10.0.1.11"]);
@@ -151,7 +151,7 @@ fn tasks_are_found_one_by_one() {
 }
 
 #[test]
-fn a_network_may_be_named() {
+fn a_name_can_have_a_network_suffix() {
     assert_eq!(addresses("web.backend", BOTH), ["10.0.1.2"]);
     assert_eq!(addresses("web.frontend", BOTH), ["10.0.2.2"]);
     assert_eq!(addresses("site.example.frontend", BOTH), ["10.0.2.2"]);
@@ -190,7 +190,7 @@ fn a_service_that_is_moved_to_another_network_is_found_on_the_old_one() {
 }
 
 #[test]
-fn all_other_names_are_for_others_to_know() {
+fn all_other_names_are_foreign() {
     for name in
         ["", ".", "example.com", "web.example.com", "web.", "tasks.", "tasks.nobody", "1", "xweb"]
     {
@@ -202,7 +202,7 @@ fn all_other_names_are_for_others_to_know() {
 }
 
 #[test]
-fn while_the_map_lacks_a_network_of_the_asker_nothing_is_certain() {
+fn answers_are_uncertain_while_the_map_lacks_a_client_network() {
     let unknown = NetworkId::from_random(9);
     let uncertain = Answer::Foreign { is_certain: false };
     assert_eq!(ask("cache", Rtype::A, &[BACKEND, unknown]), uncertain);
@@ -225,7 +225,7 @@ fn name_of(ip: &str, networks: &[NetworkId]) -> Answer {
 }
 
 #[test]
-fn addresses_have_names_that_lead_back_to_them() {
+fn reverse_names_resolve_back_to_their_addresses() {
     let [web, database, agent] = [102, 101 + 2, 107].map(TaskId::from_random);
     let node = NodeId::from_random(5);
     for (ip, expected) in [
@@ -244,7 +244,7 @@ fn addresses_have_names_that_lead_back_to_them() {
 }
 
 #[test]
-fn addresses_of_the_cluster_that_the_asker_may_not_know_are_nobodys() {
+fn unused_and_hidden_cluster_addresses_have_no_reverse_name() {
     for ip in ["10.0.1.99", "10.0.1.1", "10.0.0.9", "fd01::99"] {
         assert_eq!(name_of(ip, BOTH), Answer::Nobody, "{ip}");
     }
@@ -257,9 +257,9 @@ fn addresses_of_the_cluster_that_the_asker_may_not_know_are_nobodys() {
     }
 }
 
-/// Containers on the home's network have names there. Of laptops and lamps its router knows.
+/// The map names containers on the LAN. The router names all other devices.
 #[test]
-fn the_homes_router_is_asked_who_else_is_in_the_home() {
+fn reverse_lookups_of_other_lan_devices_are_forwarded() {
     let home = NetworkId::from_random(4);
     let mut map = map();
     let network = network("home", &["192.168.1.0/24"]);
@@ -279,7 +279,7 @@ fn the_homes_router_is_asked_who_else_is_in_the_home() {
 }
 
 #[test]
-fn containers_of_boards_own_are_found_by_their_names_while_their_board_is_there() {
+fn standalone_containers_resolve_while_their_node_is_up() {
     let guest = |number: u8, is_there| MappedGuest {
         node: NodeId::from_random(5),
         places: vec![Attachment {

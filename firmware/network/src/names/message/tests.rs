@@ -3,7 +3,7 @@ use proptest::prelude::{any, prop, prop_assert, prop_assert_eq, proptest};
 
 use super::*;
 
-/// A query for the addresses of `name`, by a client that takes answers of so many bytes.
+/// An A query for `name`, with an optional EDNS payload size.
 fn query(name: &str, size: Option<u16>) -> Vec<u8> {
     let mut builder = MessageBuilder::new_vec().question();
     builder.header_mut().set_id(7);
@@ -33,13 +33,13 @@ fn addresses(count: u8) -> Vec<Record> {
     (0..count).map(|last| Record::Address([10, 0, 1, last].into())).collect()
 }
 
-/// What a resolver would answer: the question again and nothing else.
+/// A resolver's response without records.
 fn resolved(query: &Message<Vec<u8>>, code: Rcode) -> Vec<u8> {
     MessageBuilder::new_vec().start_answer(query, code).expect("there is room").finish()
 }
 
 #[test]
-fn an_answer_keeps_number_and_letters_of_the_question() {
+fn a_response_preserves_the_id_and_case_of_the_query() {
     let query = query("WeB.BackEnd", None);
     let answer = message(read(&query).answer(Rcode::NOERROR, &addresses(2), Transport::Udp));
     assert!(answer.is_answer(&message(query.clone())));
@@ -62,7 +62,7 @@ fn an_edns_query_is_answered_with_an_opt_record() {
 }
 
 #[test]
-fn an_answer_that_is_too_long_is_cut_for_datagrams_alone() {
+fn long_responses_are_truncated_only_over_udp() {
     for (size, room) in [(None, 512), (Some(0), 512), (Some(1_232), 1_232), (Some(65_535), 4_096)] {
         let query = read(&query("web", size));
         let whole = message(query.answer(Rcode::NOERROR, &addresses(255), Transport::Tcp));
@@ -71,13 +71,13 @@ fn an_answer_that_is_too_long_is_cut_for_datagrams_alone() {
         let count = usize::from(cut.header_counts().ancount());
         assert_eq!(cut.header().tc(), count < 255);
         assert_eq!(cut.opt().is_some(), size.is_some());
-        // No more is left out than has to be.
+        // Truncation keeps as many records as fit.
         assert!(cut.as_slice().len() <= room && (count == 255 || count > (room - 50) / 16));
     }
 }
 
 #[test]
-fn what_waits_for_no_answer_gets_none() {
+fn invalid_queries_get_no_response() {
     let sound = query("web", None);
     let changed = |at: usize, byte: u8| {
         let mut bytes = sound.clone();
@@ -95,7 +95,7 @@ fn what_waits_for_no_answer_gets_none() {
 }
 
 #[test]
-fn a_resolver_answers_the_question_that_it_was_asked() {
+fn an_upstream_response_must_match_the_query() {
     let query = read(&query("Example.COM", None));
     let sent = query.numbered(99);
     let answer = resolved(&sent, Rcode::NOERROR);
@@ -112,7 +112,7 @@ fn a_resolver_answers_the_question_that_it_was_asked() {
     assert!(query.adopt(99, resolved(&other, Rcode::NOERROR)).is_none(), "another name");
     assert!(query.adopt(99, sent.clone().into_octets()).is_none(), "no answer at all");
 
-    // One that does not understand us may say no more than that.
+    // An error response may omit the question.
     let bare = |code| {
         let mut bytes = resolved(&sent, code)[..QUESTION].to_vec();
         bytes[5] = 0;
@@ -124,7 +124,7 @@ fn a_resolver_answers_the_question_that_it_was_asked() {
 
 proptest! {
     #[test]
-    fn no_bytes_make_it_panic(
+    fn arbitrary_bytes_do_not_panic(
         bytes in prop::collection::vec(any::<u8>(), 0..200),
         changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..4),
         name in "[a-zA-Z0-9_-]{1,63}(\\.[a-z]{1,9}){0,5}",
@@ -158,7 +158,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_asked_is_what_is_read(name in "[a-z0-9_-]{1,63}(\\.[a-z]{1,9}){0,5}") {
+    fn questions_round_trip(name in "[a-z0-9_-]{1,63}(\\.[a-z]{1,9}){0,5}") {
         let message = message(query(&name, None));
         let asked: Asked<_> = message.sole_question().expect("there is one");
         let read = read(message.as_slice()).question().expect("it is a look-up");

@@ -11,18 +11,18 @@ use crate::{arp::Arp, dhcp::message::HardwareAddress};
 
 const SHARED: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 50);
 const BOARDS: u8 = 5;
-/// What is promised.
+/// The failover time target.
 const SOON: Duration = Duration::from_secs(1);
 
-/// A machine on a segment, with a kernel that answers for what it has.
+/// A simulated device that answers ARP for its addresses.
 struct Machine {
     hardware: HardwareAddress,
     ip: Ipv4Addr,
-    /// Machines with the same number hear each other.
+    /// Devices on the same segment can reach each other.
     segment: u8,
     is_on: bool,
     has_shared: bool,
-    /// A stranger has none.
+    /// `None` for a foreign device.
     claim: Option<Claim>,
 }
 
@@ -35,7 +35,7 @@ fn ip(number: u8) -> Ipv4Addr {
     Ipv4Addr::new(192, 168, 1, number)
 }
 
-/// Boards with higher numbers have lower hardware addresses: the order of one is not that of the other.
+/// MAC addresses descend as node numbers ascend, so that the two orders differ.
 fn hardware(number: u8) -> HardwareAddress {
     [2, 0, 0, 0, 0, 200 - number]
 }
@@ -61,7 +61,7 @@ impl Home {
         Self { machines: (1..=BOARDS).map(machine).collect(), now }
     }
 
-    /// Somebody who has the address and has never heard of boards.
+    /// Adds a foreign device that uses the address.
     fn add_stranger(&mut self, hardware: HardwareAddress) {
         let (ip, claim) = (SHARED, None);
         let stranger = Machine { hardware, ip, segment: 0, is_on: true, has_shared: true, claim };
@@ -127,7 +127,7 @@ impl Home {
         }
     }
 
-    /// How many hold the address on each segment where there is anybody.
+    /// The holders on each segment that has a running device.
     fn holders(&self) -> BTreeMap<u8, Vec<Ipv4Addr>> {
         let mut holders: BTreeMap<u8, Vec<Ipv4Addr>> = BTreeMap::new();
         for machine in self.machines.iter().filter(|machine| machine.is_on) {
@@ -160,7 +160,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 200, ..ProptestConfig::default() })]
 
     #[test]
-    fn boards_that_hear_each_other_have_one_holder_within_a_second(
+    fn each_partition_has_one_holder_within_a_second(
         rounds in prop::collection::vec(prop::collection::vec((event(), 0_u64..300), 1..6), 1..8),
     ) {
         let mut home = Home::new();
@@ -195,7 +195,7 @@ proptest! {
 }
 
 #[test]
-fn a_board_that_returns_leaves_the_address_where_it_is() {
+fn a_returning_node_does_not_reclaim_the_address() {
     let mut home = Home::new();
     home.pass(SOON);
     assert_eq!(home.holders()[&0], [ip(1)], "the first board takes it");
@@ -211,15 +211,15 @@ fn a_board_that_returns_leaves_the_address_where_it_is() {
 }
 
 #[test]
-fn what_a_stranger_has_is_left_to_it_and_reported_until_it_goes() {
-    // One whose hardware address is lower than the boards', and one whose is higher.
+fn a_foreign_holder_keeps_the_address_and_is_reported_until_it_leaves() {
+    // Test a MAC address below the nodes' and one above.
     for first in [0, 0xfe] {
         let (mut home, stranger) = (Home::new(), [first, 0, 0, 0, 0, 9]);
         home.pass(SOON);
         assert!(home.machines.iter().all(|it| it.claim.as_ref().unwrap().stranger().is_none()));
         home.add_stranger(stranger);
         for _ in 0..40 {
-            // It speaks to somebody now and then.
+            // The device sends occasional unrelated requests.
             let arp = Arp { target_address: ip(77), ..Arp::announcement(stranger, SHARED) };
             home.obey(BOARDS.into(), vec![Order::Send { to: None, arp }]);
             home.pass(Duration::from_millis(100));

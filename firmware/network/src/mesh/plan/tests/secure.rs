@@ -1,4 +1,4 @@
-//! Which tasks are reached by the encrypted tunnel.
+//! Tests of which tasks use the encrypted tunnel.
 
 use std::{collections::BTreeSet, net::SocketAddr};
 
@@ -27,7 +27,7 @@ fn address(network: NetworkId, number: u8) -> Address {
     Address { network, ip: subnet(network).address(number.into()).expect("it is inside") }
 }
 
-/// Three boards, and a task of each number on board and networks.
+/// A map of three nodes, with tasks given as (number, node, networks).
 fn map(tasks: &[(u8, u8, &[NetworkId])]) -> NetworkMap {
     let board = |number: u8| MappedBoard {
         hostname: format!("board{number}"),
@@ -63,7 +63,7 @@ fn map(tasks: &[(u8, u8, &[NetworkId])]) -> NetworkMap {
     }
 }
 
-/// A container of this board on some networks.
+/// A container of this node on some networks.
 fn container(number: u8, networks: &[NetworkId]) -> LinkMap {
     let place = |network: &NetworkId| Attachment {
         network: *network,
@@ -81,7 +81,7 @@ fn plan(map: &NetworkMap, containers: &LinkMap) -> Plan {
 }
 
 #[test]
-fn what_is_encrypted_has_no_way_by_the_open_tunnel() {
+fn encrypted_networks_have_no_route_through_the_plain_tunnel() {
     let map = map(&[
         (11, 1, &[SECRET, PLAIN]),
         (12, 2, &[SECRET, PLAIN]),
@@ -94,7 +94,7 @@ fn what_is_encrypted_has_no_way_by_the_open_tunnel() {
     assert_eq!(open, ["10.1.0.12", "10.1.0.13", "10.1.0.14", "10.1.0.15"]);
     let secure = here.secure.as_ref().expect("a container needs it");
     assert_eq!((secure.key, &secure.subnets), (Some([1; 32]), &[subnet(SECRET)].into()));
-    // Neither the tasks of a network that nobody here is on, nor a board that has no key.
+    // Excludes networks without a local container, and nodes without a key.
     let ips = [12, 14].map(|number| address(SECRET, number).ip).into();
     let endpoint = SocketAddr::from(([192, 0, 2, 2], 7421));
     assert_eq!(secure.peers, [([2; 32], Peer { endpoint, ips })].into());
@@ -103,7 +103,7 @@ fn what_is_encrypted_has_no_way_by_the_open_tunnel() {
 }
 
 #[test]
-fn a_board_without_a_container_on_an_encrypted_network_has_no_encrypted_tunnel() {
+fn a_node_without_a_container_on_an_encrypted_network_has_no_encrypted_tunnel() {
     let map = map(&[(11, 1, &[PLAIN]), (12, 2, &[SECRET, PLAIN])]);
     let here = plan(&map, &container(11, &[PLAIN]));
     assert_eq!(here.secure, None);
