@@ -1,7 +1,7 @@
-//! Loading: what `docker save`, `skopeo` and `buildctl` write, as a stream or a folder.
+//! Loads the output of `docker save`, `skopeo` and `buildctl` from a stream or a directory.
 //!
-//! An archive may name its parts before or after them, so every file is first set aside, hashed;
-//! then the archive's own table of contents says which of them are images.
+//! An archive's index may come before or after its blobs. Every file is therefore spooled and
+//! hashed first, and the index then determines which ones form images.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,16 +27,16 @@ use super::{
     tar_stream::{EntryKind, TarReader},
 };
 
-/// How often progress is told.
+/// Bytes between progress reports.
 const TELL_EVERY_BYTES: u64 = 1 << 20;
-/// Links from one name to the next, at most.
+/// Maximum length of a chain of links.
 const LINK_HOPS: usize = 8;
 /// Where both OCI layouts and newer `docker save` archives keep their blobs.
 const BLOBS_FOLDER: &str = "blobs/sha256/";
 
 impl ImageStore {
-    /// Loads all images of an archive: what `docker save` writes (its old and its OCI layout) or
-    /// an OCI archive, plain or compressed. `total` is the stream's length, if it is known.
+    /// Loads all images from a `docker save` archive (legacy or OCI layout) or an OCI archive,
+    /// optionally compressed. `total` is the stream's length, if known.
     pub async fn load(
         &self,
         archive: impl AsyncRead + Send + Unpin + 'static,
@@ -54,7 +54,7 @@ impl ImageStore {
         .await
     }
 
-    /// The same, of a stream that blocks. Blocks.
+    /// Loads all images from a synchronous reader. Blocks.
     pub fn load_from(
         &self,
         archive: impl Read,
@@ -68,7 +68,7 @@ impl ImageStore {
         })
     }
 
-    /// Does something that brings blobs; those of a failure go again.
+    /// Runs an operation that adds blobs, and garbage-collects them if it fails.
     pub(super) fn collect_after<T, E>(
         &self,
         act: impl FnOnce(&mut Pins) -> Result<T, E>,
@@ -83,7 +83,7 @@ impl ImageStore {
     }
 }
 
-/// Writes an OCI layout folder as an archive that can be sent to be loaded. Blocks.
+/// Writes an OCI layout directory as a loadable archive. Blocks.
 pub fn archive_folder(folder: &Path, archive: impl Write) -> io::Result<()> {
     let mut builder = tar::Builder::new(archive);
     builder.mode(tar::HeaderMode::Deterministic);
@@ -105,9 +105,9 @@ pub fn archive_folder(folder: &Path, archive: impl Write) -> io::Result<()> {
 
 /// One file of an archive.
 enum Part {
-    /// Set aside.
+    /// A regular file, spooled to disk.
     Spooled(SpooledBlob),
-    /// Another name of a file.
+    /// A link to another path.
     Link(String),
 }
 
@@ -119,7 +119,7 @@ struct Files<'a> {
     total: u64,
 }
 
-/// `manifest.json` of `docker save`: one image of several.
+/// One entry in the `manifest.json` of `docker save`.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct SavedImage {
@@ -164,14 +164,14 @@ impl<'a> Files<'a> {
                 _ => return Err(LoadError::NotAFile { path: shown }),
             }
         }
-        // What follows the end is read, so that the sender is not cut off while it writes.
+        // Drain trailing data, so that the sender does not get a broken pipe.
         let rest = limits.archive_bytes.saturating_sub(self.total);
         io::copy(&mut archive.into_inner().take(rest), &mut io::sink())
             .map_err(|error| unbomb(TarError::Read(error)))?;
         Ok(())
     }
 
-    /// Sets a file aside. A later one of the same path replaces it.
+    /// Spools a file, replacing any earlier one with the same path.
     fn spool(&mut self, path: String, size: u64, data: &mut impl Read) -> Result<(), LoadError> {
         let limit = self.store.limits.archive_bytes;
         self.total = self.total.saturating_add(size);
@@ -194,7 +194,7 @@ impl<'a> Files<'a> {
         Ok(())
     }
 
-    /// Where a file's links lead.
+    /// Follows links to a file.
     fn find(&self, path: &str) -> Result<(String, &SpooledBlob), LoadError> {
         let missing = || LoadError::Missing { path: path.to_owned() };
         let mut at = plain(path.as_bytes()).ok_or_else(missing)?;
@@ -211,7 +211,7 @@ impl<'a> Files<'a> {
         Ok(self.find(path)?.1.read(self.store.limits.document_bytes)?)
     }
 
-    /// Makes images of the files.
+    /// Imports the images that the files describe.
     fn import(
         mut self,
         pins: &mut Pins,
@@ -234,7 +234,7 @@ impl<'a> Files<'a> {
             let mut provide = |digest| self.provide(digest);
             let import = Import::new(&store, pins, &mut provide, progress);
             let image = import.run(root, &names, clock::now())?;
-            // It may have had others before.
+            // Report only the archive's names, although the image may have others.
             let names = names.iter().map(ImageName::full).collect();
             images.push(StoredImage { names, ..image });
         }
@@ -252,7 +252,7 @@ impl<'a> Files<'a> {
         let spooled = match path.and_then(|path| self.parts.remove(&path)) {
             Some(Part::Spooled(blob)) => blob,
             _ => {
-                // A file that is called like it but is not it is no gap but a lie.
+                // A file that is named after the digest is a mismatch, not a missing blob.
                 let path = format!("{BLOBS_FOLDER}{}", digest.hex());
                 return match self.find(&path) {
                     Ok((_, blob)) => {
@@ -279,7 +279,7 @@ impl<'a> Files<'a> {
         Ok(saved)
     }
 
-    /// The images of an OCI layout. Their names are in its index, or in `docker save`'s table.
+    /// The images of an OCI layout, with names from its index or from `manifest.json`.
     fn roots_of_index(
         &self,
         saved: &[SavedImage],
@@ -303,7 +303,7 @@ impl<'a> Files<'a> {
         Ok(roots)
     }
 
-    /// The names that `docker save`'s table gives the image of a manifest.
+    /// The names that `manifest.json` gives to the image with this manifest.
     fn saved_names(
         &self,
         digest: Digest,
@@ -326,7 +326,7 @@ impl<'a> Files<'a> {
         Ok(names)
     }
 
-    /// Makes manifests for the images of `docker save`'s old layout, which has none.
+    /// Generates manifests for the legacy `docker save` layout, which has none.
     fn roots_of_saved(
         &self,
         saved: &[SavedImage],
@@ -360,7 +360,7 @@ impl<'a> Files<'a> {
     }
 }
 
-/// What a layer that begins so is.
+/// Detects a layer's media type from its first bytes.
 const fn layer_media_type(magic: &[u8]) -> &'static str {
     match magic {
         [0x1f, 0x8b, ..] => media::LAYER_GZIP,
@@ -383,8 +383,8 @@ fn check_names(count: usize) -> Result<(), OverLimit> {
     Ok(())
 }
 
-/// The name that an OCI layout gives an image: containerd's annotation, or the specification's
-/// own where that is more than a tag.
+/// An image's name in an OCI layout: containerd's annotation, or the OCI one if it is more than a
+/// tag.
 fn name_of(descriptor: &Descriptor) -> Result<Option<ImageName>, LoadError> {
     let Some(annotations) = &descriptor.annotations else { return Ok(None) };
     let name = annotations.get("io.containerd.image.name").or_else(|| {
@@ -395,7 +395,7 @@ fn name_of(descriptor: &Descriptor) -> Result<Option<ImageName>, LoadError> {
     Ok(name.map(|name| name.parse()).transpose()?)
 }
 
-/// A path in an archive made plain; `None` if it leaves the archive or is no text.
+/// Normalizes an archive path. Returns `None` if it escapes the archive or is not UTF-8.
 fn plain(path: &[u8]) -> Option<String> {
     let mut names = Vec::new();
     for name in std::str::from_utf8(path).ok()?.split('/') {
@@ -408,12 +408,12 @@ fn plain(path: &[u8]) -> Option<String> {
     Some(names.join("/"))
 }
 
-/// Says that a bomb is a bomb, rather than that the archive could not be read.
+/// Reports a decompression bomb as an exceeded limit instead of a read error.
 fn unbomb(error: TarError) -> LoadError {
     error.over_limit().map_or(LoadError::Archive(error), LoadError::OverLimit)
 }
 
-/// Tells how much of a stream was read.
+/// A reader that reports progress.
 struct Telling<'a, R> {
     inner: R,
     bytes: u64,

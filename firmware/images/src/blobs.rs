@@ -1,7 +1,7 @@
-//! The blobs: `blobs/sha256/<hex>`, each named by what it holds.
+//! Content-addressed blobs in `blobs/sha256/<hex>`.
 //!
-//! A blob appears whole or not at all: it is written to `incoming/`, hashed on the way, fsynced and
-//! renamed. A download that was cut stays in `partial/` and is resumed.
+//! A blob appears atomically: it is hashed while being written to `incoming/`, then synced and
+//! renamed. An interrupted download stays in `partial/` and is resumed.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -33,50 +33,50 @@ pub(super) use partial::PartialBlob;
 /// A blob could not be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum BlobError {
-    /// It is not here.
+    /// The blob is not in the store.
     #[error("blob {digest} not found on this node")]
     Missing {
-        /// Which.
+        /// The digest.
         digest: Digest,
     },
-    /// It does not have the size that its image says.
+    /// The size differs from the descriptor's.
     #[error("blob {digest} has {found} bytes instead of {expected}")]
     WrongSize {
-        /// Which.
+        /// The digest.
         digest: Digest,
-        /// What the image says.
+        /// The declared size.
         expected: u64,
-        /// What there is.
+        /// The actual size.
         found: u64,
     },
-    /// What it holds does not have its digest.
+    /// The content does not match the digest.
     #[error("blob {expected} does not match its digest: got {found}")]
     WrongDigest {
-        /// What it is called.
+        /// The expected digest.
         expected: Digest,
-        /// What its bytes are called.
+        /// The actual digest.
         found: Digest,
     },
     /// It is too large.
     #[error(transparent)]
     OverLimit(#[from] OverLimit),
-    /// There is no room for it.
+    /// The disk is full.
     #[error(transparent)]
     DiskFull(#[from] DiskFull),
-    /// The file system refused.
+    /// A file system operation failed.
     #[error("cannot {action} {}", path.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
-        /// On which file.
+        /// The path.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         #[source]
         source: io::Error,
     },
 }
 
-/// Makes an [`BlobError`] of what went wrong with `path`.
+/// Converts an I/O error on `path` to a [`BlobError`].
 fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> BlobError {
     move |source| match disk_full(&source, path) {
         Some(full) => BlobError::DiskFull(full),
@@ -84,7 +84,7 @@ fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> BlobEr
     }
 }
 
-/// SHA-256, step by step.
+/// An incremental SHA-256 hasher.
 #[derive(Clone)]
 pub(super) struct Hasher(ring::digest::Context);
 
@@ -111,7 +111,7 @@ pub fn digest_of(bytes: &[u8]) -> Digest {
     hasher.finish()
 }
 
-/// The folder of blobs. All functions block; callers are on blocking threads.
+/// The directory of blobs. All functions block; callers are on blocking threads.
 #[derive(Debug, Clone)]
 pub(super) struct BlobStore {
     root: PathBuf,
@@ -120,10 +120,10 @@ pub(super) struct BlobStore {
 }
 
 impl BlobStore {
-    /// Opens the folder, and throws away what an earlier process was about to write.
+    /// Opens the directory and deletes a previous process's unfinished writes.
     pub(super) fn open(root: &Path, limits: Arc<Limits>) -> Result<Self, BlobError> {
         let incoming = root.join("incoming");
-        // The folder stays: a full disk would have no room for a new one.
+        // Keep the directory, because a full disk could not recreate it.
         for left in fs::read_dir(&incoming).into_iter().flatten().flatten() {
             fs::remove_file(left.path()).map_err(failed("empty", &incoming))?;
         }
@@ -140,7 +140,7 @@ impl BlobStore {
         Ok(store)
     }
 
-    /// Where a blob is, or would be.
+    /// A blob's path, whether or not it exists.
     pub(super) fn path(&self, digest: Digest) -> PathBuf {
         self.folder().join(digest.hex())
     }
@@ -149,13 +149,13 @@ impl BlobStore {
         self.root.join("blobs/sha256")
     }
 
-    /// A blob's size, if it is here.
+    /// A blob's size, if it exists.
     pub(super) fn size(&self, digest: Digest) -> Option<u64> {
         let metadata = fs::symlink_metadata(self.path(digest)).ok()?;
         metadata.is_file().then_some(metadata.len())
     }
 
-    /// Opens a blob, and checks the little that can be checked without reading it.
+    /// Opens a blob and checks its size, but not its digest.
     pub(super) fn open_blob(
         &self,
         digest: Digest,
@@ -191,7 +191,7 @@ impl BlobStore {
         }
     }
 
-    /// Begins a blob whose digest is not known yet.
+    /// Starts writing a blob whose digest is not known yet.
     pub(super) fn writer(&self) -> Result<BlobWriter, BlobError> {
         let number = self.sequence.fetch_add(1, Ordering::Relaxed);
         let path = self.root.join("incoming").join(number.to_string());
@@ -219,7 +219,7 @@ impl BlobStore {
         Ok(digest)
     }
 
-    /// All blobs that are here.
+    /// Lists all blobs.
     pub(super) fn list(&self) -> Result<Vec<Digest>, BlobError> {
         let folder = self.folder();
         let entries = fs::read_dir(&folder).map_err(failed("list", &folder))?;
@@ -232,7 +232,7 @@ impl BlobStore {
         Ok(digests)
     }
 
-    /// Removes a blob; it is fine if it is gone already.
+    /// Removes a blob if it exists.
     pub(super) fn remove(&self, digest: Digest) -> Result<(), BlobError> {
         let path = self.path(digest);
         bramble_durable::if_exists(fs::remove_file(&path))
@@ -250,12 +250,12 @@ struct Spool {
 
 impl Drop for Spool {
     fn drop(&mut self) {
-        // Renamed already if it was kept; else what cannot be removed now is at the next start.
+        // A committed file has been renamed. The next start deletes any other leftover.
         let _ = fs::remove_file(&self.path);
     }
 }
 
-/// A blob on its way in.
+/// A blob being written.
 pub(super) struct BlobWriter {
     spool: Spool,
     file: File,
@@ -265,7 +265,6 @@ pub(super) struct BlobWriter {
 }
 
 impl BlobWriter {
-    /// Takes the next bytes.
     pub(super) fn append(&mut self, bytes: &[u8]) -> Result<(), BlobError> {
         write_sparse(&mut self.file, bytes, &mut self.space)
             .map_err(failed("write", &self.spool.path))?;
@@ -274,12 +273,12 @@ impl BlobWriter {
         Ok(())
     }
 
-    /// How much was written.
+    /// The bytes written so far.
     pub(super) const fn size(&self) -> u64 {
         self.size
     }
 
-    /// All is written; what it is called is now known.
+    /// Ends the write and computes the digest.
     pub(super) fn finish(self) -> Result<SpooledBlob, BlobError> {
         let Self { spool, file, hasher, size, .. } = self;
         file.set_len(size).map_err(failed("write", &spool.path))?;
@@ -298,8 +297,8 @@ impl Write for BlobWriter {
     }
 }
 
-/// Writes `bytes`, but leaves a hole for zeros: a bomb of zeros takes no room on the card.
-/// The caller sets the file's length at the end.
+/// Writes `bytes`, leaving a hole for zeros so that a bomb of zeros uses no disk space. The caller
+/// must set the file's length at the end.
 pub(super) fn write_sparse(
     file: &mut File,
     bytes: &[u8],
@@ -315,7 +314,7 @@ pub(super) fn write_sparse(
     file.write_all(bytes)
 }
 
-/// A whole file of which only the name is missing.
+/// A complete file that is not yet committed to the store.
 #[derive(Debug)]
 pub(super) struct SpooledBlob {
     spool: Spool,
@@ -324,12 +323,10 @@ pub(super) struct SpooledBlob {
 }
 
 impl SpooledBlob {
-    /// What its bytes are called.
     pub(super) const fn digest(&self) -> Digest {
         self.digest
     }
 
-    /// How many they are.
     pub(super) const fn size(&self) -> u64 {
         self.size
     }
@@ -343,7 +340,6 @@ impl SpooledBlob {
         fs::read(&self.spool.path).map_err(failed("read", &self.spool.path))
     }
 
-    /// Its first bytes.
     pub(super) fn first_bytes(&self, count: u64) -> Result<Vec<u8>, BlobError> {
         let mut bytes = Vec::new();
         File::open(&self.spool.path)
@@ -352,7 +348,7 @@ impl SpooledBlob {
         Ok(bytes)
     }
 
-    /// What its bytes are called by SHA-512. Reads them again.
+    /// Reads the file again to compute its SHA-512.
     pub(super) fn long_digest(&self) -> Result<ContentDigest, BlobError> {
         let mut hasher = LongHasher::new();
         let mut file = File::open(&self.spool.path).map_err(failed("open", &self.spool.path))?;
@@ -365,7 +361,7 @@ impl SpooledBlob {
         }
     }
 
-    /// Makes it a blob, for good.
+    /// Commits the file durably as a blob.
     pub(super) fn keep(self) -> Result<Digest, BlobError> {
         let Self { spool, digest, .. } = self;
         let file = File::open(&spool.path).map_err(failed("open", &spool.path))?;
@@ -373,7 +369,7 @@ impl SpooledBlob {
         Ok(digest)
     }
 
-    /// Makes blobs of files that were written through to the disk already.
+    /// Commits files that are already synced.
     pub(super) fn keep_written(files: Vec<Self>) -> Result<(), BlobError> {
         let Some(folder) = files.first().map(|file| file.spool.folder.clone()) else {
             return Ok(());
@@ -386,7 +382,7 @@ impl SpooledBlob {
     }
 }
 
-/// Writes `file` through to the disk and gives it its final name.
+/// Syncs `file` and renames it durably.
 fn keep(file: &File, from: &Path, to: &Path) -> Result<(), BlobError> {
     file.sync_all().map_err(failed("write", from))?;
     bramble_durable::rename(from, to).map_err(failed("rename", from))

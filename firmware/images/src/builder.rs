@@ -1,7 +1,6 @@
-//! Images made here, of files: the built-in `whoami` is this firmware's own binary.
+//! Builds images from a list of files. The built-in `whoami` image contains the firmware binary.
 //!
-//! The same files and settings make the same bytes, so every board that builds an image builds the
-//! same one.
+//! Builds are reproducible, so every node produces the same image.
 
 use std::{
     collections::BTreeMap,
@@ -18,10 +17,10 @@ use super::{
     manifest::{Descriptor, Manifest, media, native_platform},
 };
 
-/// What a file of a new image holds.
+/// The content of a file in a new image.
 #[derive(Debug, Clone)]
 pub enum FileContent {
-    /// What that file of this board holds.
+    /// A copy of a local file.
     Copy(PathBuf),
     /// These bytes.
     Bytes(Vec<u8>),
@@ -36,12 +35,12 @@ pub enum BuildError {
     /// A file changed while it was read.
     #[error("a file of the image changed while it was read")]
     Changed,
-    /// Its documents could not be written.
+    /// The manifest or configuration could not be encoded.
     #[error("cannot encode the image metadata")]
     Describe(#[source] serde_json::Error),
 }
 
-/// An image to be: files in one layer, and how it runs.
+/// Builds a single-layer image from files and a runtime configuration.
 #[derive(Debug, Clone)]
 pub struct ImageBuilder {
     platform: Platform,
@@ -102,24 +101,24 @@ impl Default for ImageBuilder {
 }
 
 impl ImageBuilder {
-    /// An image of nothing, for machines like this one.
+    /// Starts an empty image for the native platform.
     pub fn new() -> Self {
         Self { platform: native_platform(), entries: BTreeMap::new(), run: RunConfig::default() }
     }
 
-    /// For other machines.
+    /// Sets the platform.
     pub fn platform(mut self, platform: Platform) -> Self {
         self.platform = platform;
         self
     }
 
-    /// Adds a file; the folders above it come with it.
+    /// Adds a file and its parent directories.
     pub fn file(mut self, path: &str, content: FileContent, mode: u32) -> Self {
         self.add(path, Node::File { content, mode });
         self
     }
 
-    /// Adds a folder.
+    /// Adds a directory.
     pub fn folder(mut self, path: &str, mode: u32) -> Self {
         self.add(path, Node::Folder { mode });
         self
@@ -131,13 +130,13 @@ impl ImageBuilder {
         self
     }
 
-    /// The program and its first arguments.
+    /// Sets the entrypoint.
     pub fn entrypoint<S: Into<String>>(mut self, words: impl IntoIterator<Item = S>) -> Self {
         self.run.entrypoint = words.into_iter().map(Into::into).collect();
         self
     }
 
-    /// The arguments after them.
+    /// Sets the default arguments.
     pub fn command<S: Into<String>>(mut self, words: impl IntoIterator<Item = S>) -> Self {
         self.run.cmd = words.into_iter().map(Into::into).collect();
         self
@@ -149,7 +148,7 @@ impl ImageBuilder {
         self
     }
 
-    /// Names a port that it listens on (`80/tcp`).
+    /// Exposes a port, such as `80/tcp`.
     pub fn expose(mut self, port: &str) -> Self {
         self.run.exposed_ports.insert(port.to_owned(), BTreeMap::new());
         self
@@ -161,25 +160,25 @@ impl ImageBuilder {
         self
     }
 
-    /// Who the program runs as, `user[:group]`.
+    /// Sets the user, as `user[:group]`.
     pub fn user(mut self, user: &str) -> Self {
         user.clone_into(&mut self.run.user);
         self
     }
 
-    /// Where the program starts.
+    /// Sets the working directory.
     pub fn working_dir(mut self, path: &str) -> Self {
         path.clone_into(&mut self.run.working_dir);
         self
     }
 
-    /// What asks the program to end.
+    /// Sets the stop signal.
     pub fn stop_signal(mut self, signal: &str) -> Self {
         self.run.stop_signal = Some(signal.to_owned());
         self
     }
 
-    /// Writes the image as an OCI archive that any loader takes. Returns its digest. Blocks.
+    /// Writes the image as an OCI archive and returns its digest. Blocks.
     pub fn write_archive(
         &self,
         name: &ImageName,
@@ -217,7 +216,7 @@ impl ImageBuilder {
         if self.hash_layer(&mut *writer)? != (layer, layer_size) {
             return Err(BuildError::Changed);
         }
-        // A tar archive, and so the layer, is whole blocks: no padding.
+        // The layer is itself a tar archive of whole blocks, so it needs no padding.
         tar.into_inner().and_then(|mut archive| archive.flush()).map_err(BuildError::Write)?;
         Ok(digest)
     }
@@ -257,7 +256,7 @@ impl ImageBuilder {
         tar.into_inner().and_then(|mut archive| archive.flush()).map_err(BuildError::Write)
     }
 
-    /// Writes the layer's archive and says what it is called and how long it is.
+    /// Writes the layer's archive and returns its digest and size.
     fn hash_layer(&self, archive: impl Write) -> Result<(Digest, u64), BuildError> {
         let mut hashing = HashingWriter { inner: archive, hasher: Hasher::new(), size: 0 };
         self.write_layer(&mut hashing)?;
@@ -281,7 +280,7 @@ impl ImageBuilder {
     }
 }
 
-/// A header that says nothing of when and by whom.
+/// A header with a zero timestamp and owner.
 pub(super) fn header(kind: tar::EntryType, size: u64, mode: u32) -> tar::Header {
     let mut header = tar::Header::new_ustar();
     header.set_entry_type(kind);

@@ -1,8 +1,8 @@
-//! What a container wrote, as the archive of a layer.
+//! Archives a container's writable layer.
 //!
-//! The kernel keeps it in the upper folder of the container's root. What is gone is there as a
-//! character device 0:0, and a folder that hides the ones below it has an attribute; in an archive
-//! both are files with names of their own (OCI image specification, "Whiteouts").
+//! In the overlayfs upper directory, a deleted file is a character device 0:0 and an opaque
+//! directory has an extended attribute. In the archive, both become specially named files (OCI
+//! image specification, "Whiteouts").
 
 use std::{
     collections::BTreeMap,
@@ -29,38 +29,36 @@ use super::{
     tar_writer::header,
 };
 
-/// The attribute by which overlayfs hides what is below a folder.
+/// The attribute that marks an overlayfs directory as opaque.
 pub(super) const OPAQUE: &str = "trusted.overlay.opaque";
-/// What the runtime makes in a root file system: to mount something there, and to say that it is one of
-/// a container. Empty, it is nobody's.
+/// Mount points and markers that the runtime creates. They are not changes while they are empty.
 pub(super) const MOUNT_POINTS: [&str; 7] =
     [".dockerenv", "etc/hostname", "etc/hosts", "etc/resolv.conf", "dev", "proc", "sys"];
 
-/// What a container wrote could not be made a layer.
+/// A writable layer could not be archived.
 #[derive(Debug, thiserror::Error)]
 pub enum ChangesError {
-    /// There is too much of something.
+    /// A limit was exceeded.
     #[error(transparent)]
     OverLimit(#[from] OverLimit),
-    /// Somebody wrote to a file meanwhile.
+    /// A file changed while it was read.
     #[error("`{}` changed while it was read: pause the container, or try again", path.display())]
     Changed {
-        /// Which.
+        /// The path.
         path: PathBuf,
     },
     /// A file could not be read, or the archive not written.
     #[error("cannot archive `{}`", path.display())]
     Io {
-        /// What was being archived.
+        /// The path.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         #[source]
         source: io::Error,
     },
 }
 
-/// Writes what is in the folder `upper` as a layer's archive, in an order that depends on names
-/// alone. Returns how many entries that are.
+/// Writes `upper` as a layer archive, ordered by name. Returns the number of entries.
 pub(super) fn archive_changes(
     upper: &Path,
     archive: impl Write,
@@ -87,14 +85,14 @@ struct Changes<'a, W: Write> {
     archive: tar::Builder<W>,
     limits: &'a Limits,
     entries: u64,
-    /// Where we are, from the layer's folder.
+    /// The current path, relative to the layer's root.
     path: Vec<u8>,
-    /// Files with several names, by device and number, and the first of their names.
+    /// The first path of each hard-linked file, by device and inode.
     links: BTreeMap<(u64, u64), Vec<u8>>,
 }
 
 impl<W: Write> Changes<'_, W> {
-    /// Archives all that is in a folder.
+    /// Archives a directory's contents.
     fn folder(&mut self, folder: &OwnedFd, depth: usize) -> Result<(), ChangesError> {
         if depth > self.limits.depth {
             let what = "directory depth in a layer";
@@ -166,7 +164,7 @@ impl<W: Write> Changes<'_, W> {
                 self.append(&mut ustar(kind, &stat), None, &[], None)
             }
             FileType::Fifo => self.append(&mut ustar(EntryType::Fifo, &stat), None, &[], None),
-            // A socket means nothing without who listens.
+            // A socket is useless without its listener.
             FileType::Socket | FileType::Unknown => Ok(()),
         }
     }
@@ -206,7 +204,7 @@ impl<W: Write> Changes<'_, W> {
         }
     }
 
-    /// Writes an empty file that says something of its folder, in place of the last name.
+    /// Writes an empty whiteout marker in place of the last path component.
     fn marker(&mut self, name: &[u8]) -> Result<(), ChangesError> {
         let start = self.path.iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1);
         let last = self.path.split_off(start);
@@ -218,7 +216,7 @@ impl<W: Write> Changes<'_, W> {
         written
     }
 
-    /// Writes an entry for the current path. What the old header has no room for goes before it.
+    /// Writes an entry for the current path, with PAX records for fields that ustar cannot hold.
     fn append(
         &mut self,
         header: &mut Header,
@@ -256,7 +254,7 @@ impl<W: Write> Changes<'_, W> {
         openat(parent, name, flags, Mode::empty()).map_err(|errno| self.failed(errno.into()))
     }
 
-    /// Whether this was only made for something to be mounted there.
+    /// Whether this is an empty mount point created by the runtime.
     fn is_mount_point(&self, parent: &OwnedFd, name: &[u8], stat: &Stat) -> bool {
         if !MOUNT_POINTS.iter().any(|path| path.as_bytes() == self.path) {
             return false;
@@ -286,10 +284,10 @@ fn ustar(kind: EntryType, stat: &Stat) -> Header {
     header(Header::new_ustar(), kind, stat)
 }
 
-/// The extended attributes that a layer keeps, by their names in an archive.
+/// The extended attributes to keep, as PAX records.
 fn attributes(file: impl AsFd) -> io::Result<Vec<(String, Vec<u8>)>> {
     let named = |(name, value): Attribute| {
-        // A name that is no text cannot stand in an archive.
+        // PAX keys must be UTF-8.
         let name = String::from_utf8(name).map_err(io::Error::other)?;
         Ok((format!("SCHILY.xattr.{name}"), value))
     };

@@ -1,4 +1,4 @@
-//! New images of containers: what one stands on, and what it wrote as a layer on top.
+//! Commits a container: its image plus its writable layer becomes a new image.
 
 use std::{collections::BTreeSet, io::BufWriter, path::Path, sync::Arc};
 
@@ -17,22 +17,22 @@ use super::{
     store::{Inner, Pins},
 };
 
-/// An image could not be made of a container.
+/// A container could not be committed.
 #[derive(Debug, thiserror::Error)]
 pub enum CommitError {
-    /// It has no root file system here.
+    /// The container has no root file system on this node.
     #[error("container {container} has no file system on this node")]
     UnknownContainer {
         /// The name of its root file system.
         container: String,
     },
-    /// What it stands on went.
+    /// The container's image was removed.
     #[error("the image of container {container} was removed: its layers cannot be reused")]
     ImageGone {
         /// The name of its root file system.
         container: String,
     },
-    /// The image that it stands on cannot be read.
+    /// The container's image cannot be read.
     #[error(transparent)]
     Config(#[from] ConfigError),
     /// Its root file system cannot be unmounted or moved.
@@ -41,13 +41,13 @@ pub enum CommitError {
     /// An archive of files cannot be read.
     #[error("cannot read the archive")]
     Read(#[source] std::io::Error),
-    /// What it wrote cannot be archived.
+    /// The writable layer cannot be archived.
     #[error(transparent)]
     Changes(#[from] ChangesError),
     /// A blob could not be written.
     #[error(transparent)]
     Blob(#[from] BlobError),
-    /// The image's documents would not be valid.
+    /// The manifest or configuration would be invalid.
     #[error("cannot encode the image metadata")]
     Describe(#[from] DocumentError),
     /// The store refused the image.
@@ -56,8 +56,8 @@ pub enum CommitError {
 }
 
 impl ImageStore {
-    /// Makes an image of what a container stands on and what it has written, by these names. Its
-    /// root file system stays as it is; the container should rest meanwhile.
+    /// Commits a container as an image with these names. Its root file system is unchanged. The
+    /// container should be paused or stopped.
     pub async fn commit(
         &self,
         container: &str,
@@ -99,7 +99,7 @@ impl Inner {
         self.finish(&draft, names, pins)
     }
 
-    /// An image that is here, to make another one of it. Blocks.
+    /// Opens a stored image as the base of a new one. Blocks.
     pub(super) fn draft(&self, digest: Digest) -> Result<Draft, ConfigError> {
         let image = self.image(digest).ok_or(ConfigError::Unknown { digest })?;
         let (_, config) = self.config_document(digest)?;
@@ -111,7 +111,7 @@ impl Inner {
         }
     }
 
-    /// Archives what a container wrote; nothing makes no layer. Blocks.
+    /// Archives a writable layer. Returns `None` if it is empty. Blocks.
     pub(super) fn archive_layer(&self, upper: &Path) -> Result<Option<SpooledBlob>, CommitError> {
         let mut writer = self.blobs.writer()?;
         let archive = BufWriter::with_capacity(CHUNK_BYTES, &mut writer);
@@ -119,7 +119,7 @@ impl Inner {
         Ok(if entries == 0 { None } else { Some(writer.finish()?) })
     }
 
-    /// Writes the documents of a draft whose layers are all here, and lists it. Blocks.
+    /// Writes a draft's metadata and registers the image. Its layers must be present. Blocks.
     pub(super) fn finish(
         self: &Arc<Self>,
         draft: &Draft,

@@ -1,4 +1,4 @@
-//! Streams as they come: plain, gzip or zstd, told apart by their first bytes, and bounded.
+//! Bounded decompression. Detects plain, gzip and zstd streams by their magic bytes.
 
 use std::{
     cell::Cell,
@@ -11,7 +11,7 @@ use flate2::bufread::MultiGzDecoder;
 
 use super::{Limits, limits::OverLimit};
 
-/// How much is read at a time.
+/// The read buffer size.
 pub(super) const CHUNK_BYTES: usize = 64 * 1024;
 /// The largest zstd window, 128 MiB, as `zstd --long` and `--ultra` use. It bounds the memory of a
 /// decoder. The default levels of builders need at most 8 MiB.
@@ -20,7 +20,7 @@ const ZSTD_WINDOW_LOG: u32 = 27;
 const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 const ZSTD_MAGIC: [u8; 4] = [0x28, 0xb5, 0x2f, 0xfd];
 
-/// What a stream turned out to be, decoded.
+/// A decompressed stream.
 pub(super) struct Decoded<'a> {
     inner: Box<dyn Read + 'a>,
     consumed: Rc<Cell<u64>>,
@@ -37,7 +37,7 @@ impl fmt::Debug for Decoded<'_> {
 }
 
 impl<'a> Decoded<'a> {
-    /// Looks at the first bytes of `reader` and decodes what they announce.
+    /// Selects a decoder from the first bytes of `reader`.
     pub(super) fn new(mut reader: impl Read + 'a, limits: &Limits) -> io::Result<Self> {
         let mut magic = Vec::with_capacity(ZSTD_MAGIC.len());
         reader.by_ref().take(ZSTD_MAGIC.len() as u64).read_to_end(&mut magic)?;
@@ -83,10 +83,10 @@ impl Read for Decoded<'_> {
     }
 }
 
-/// Decodes a stream of whatever length, if it is compressed.
+/// Decompresses a stream if necessary, without an expansion limit.
 ///
 /// # Errors
-/// If its beginning cannot be read.
+/// Fails if the first bytes cannot be read.
 pub fn decompressed<'a>(reader: impl Read + 'a) -> io::Result<impl Read + 'a> {
     Decoded::new(reader, &Limits { expansion: u64::MAX, ..Limits::default() })
 }
@@ -115,7 +115,7 @@ pub fn zstd_decoder(source: impl BufRead, window_log: u32) -> io::Result<impl Re
     Ok(decoder)
 }
 
-/// Whether a zstd stream may begin with these bytes because a skippable frame does.
+/// Whether the bytes start a skippable zstd frame.
 fn is_skippable(magic: &[u8]) -> bool {
     matches!(magic, [0x50..=0x5f, 0x2a, 0x4d, 0x18])
 }

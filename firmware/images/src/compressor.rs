@@ -1,4 +1,4 @@
-//! Compressing a stream while it is written.
+//! Streaming compression.
 
 use std::{
     fmt,
@@ -14,7 +14,7 @@ const ZSTD_LEVEL: i32 = 1;
 /// How a stream is compressed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Compression {
-    /// Not at all.
+    /// Uncompressed.
     #[default]
     None,
     /// `.gz`
@@ -23,7 +23,7 @@ pub enum Compression {
     Zstd,
 }
 
-/// Nobody knows the compression.
+/// An unknown compression name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("unknown compression `{0}`: expected gzip or zstd")]
 pub struct UnknownCompression(String);
@@ -41,7 +41,7 @@ impl FromStr for Compression {
     }
 }
 
-/// Compresses what is written to it. Without [`Self::finish`] its end is missing.
+/// A compressing writer. The output is incomplete until [`Self::finish`] is called.
 pub struct Compressor<W: Write>(Inner<W>);
 
 enum Inner<W: Write> {
@@ -57,14 +57,15 @@ impl<W: Write> fmt::Debug for Compressor<W> {
 }
 
 impl<W: Write> Compressor<W> {
-    /// Passes what is written on to `target`.
+    /// Creates a compressor that writes to `target`.
     pub fn new(target: W, compression: Compression) -> Self {
         Self(match compression {
             Compression::None => Inner::None(target),
-            // The board is slow, and the card and the network are not.
+            // The CPU is the bottleneck, not the SD card or the network.
             Compression::Gzip => Inner::Gzip(GzEncoder::new(target, flate2::Compression::fast())),
             Compression::Zstd => {
-                // One frame with a checksum, so that a decoder detects any truncation or corruption.
+                // One frame with a checksum, so that a decoder detects any truncation or
+                // corruption.
                 let mut encoder =
                     zstd::Encoder::new(target, ZSTD_LEVEL).expect("the level is valid");
                 encoder.include_checksum(true).expect("the frame has not started");
@@ -73,10 +74,10 @@ impl<W: Write> Compressor<W> {
         })
     }
 
-    /// Writes the end.
+    /// Ends the stream and returns the target.
     ///
     /// # Errors
-    /// If the target takes no more.
+    /// Fails if the target cannot be written.
     pub fn finish(self) -> io::Result<W> {
         let mut target = match self.0 {
             Inner::None(target) => target,
@@ -100,7 +101,7 @@ impl<W: Write> Write for Compressor<W> {
     fn flush(&mut self) -> io::Result<()> {
         match &mut self.0 {
             Inner::None(target) => target.flush(),
-            // What was written so far is of no use to anybody: the end is what counts.
+            // A partial compressed stream is useless, so flushing gains nothing.
             Inner::Gzip(_) | Inner::Zstd(_) => Ok(()),
         }
     }

@@ -1,4 +1,4 @@
-//! What an image says of how it wants to be run.
+//! The runtime configuration of an image.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,12 +8,12 @@ use std::{
 use bramble_cluster::{Digest, Healthcheck, Platform};
 use serde::Deserialize;
 
-/// An image's configuration: what a container of it does unless its service says otherwise.
+/// An image's configuration: the defaults for its containers.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ImageConfig {
-    /// What its binaries run on.
+    /// The image's platform.
     pub platform: Platform,
-    /// When it was built (RFC 3339); empty if it does not say.
+    /// The build time (RFC 3339), or empty if unknown.
     pub created: String,
     /// The program and its first arguments.
     pub entrypoint: Vec<String>,
@@ -23,17 +23,17 @@ pub struct ImageConfig {
     pub env: Vec<String>,
     /// `user[:group]`, by name or number; empty is root.
     pub user: String,
-    /// Where the program starts; empty is `/`.
+    /// The working directory. Empty means `/`.
     pub working_dir: String,
     /// Labels.
     pub labels: BTreeMap<String, String>,
-    /// What asks the program to end (`SIGTERM` if `None`).
+    /// The stop signal, `SIGTERM` by default.
     pub stop_signal: Option<String>,
-    /// Paths that want a volume of their own.
+    /// Paths that get anonymous volumes.
     pub volumes: BTreeSet<String>,
     /// Ports that it listens on (`80/tcp`).
     pub exposed_ports: BTreeSet<String>,
-    /// How to see whether it works.
+    /// The health check.
     pub healthcheck: Option<Healthcheck>,
     /// The digests of its layers' uncompressed archives, lowest first.
     pub layers: Vec<Digest>,
@@ -75,7 +75,7 @@ fn keys(map: Option<BTreeMap<String, serde::de::IgnoredAny>>) -> BTreeSet<String
     map.map(|map| map.into_keys().collect()).unwrap_or_default()
 }
 
-/// As it is written; every field may be missing or null.
+/// The JSON form. Every field may be missing or null.
 #[derive(Deserialize)]
 struct RawConfig {
     architecture: Option<String>,
@@ -105,7 +105,7 @@ struct RawRun {
     healthcheck: Option<RawHealthcheck>,
 }
 
-/// Docker's addition; times are in nanoseconds, 0 is "not said".
+/// A Docker extension. Times are in nanoseconds, and 0 means unset.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct RawHealthcheck {
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn nulls_and_gaps_are_defaults() {
+    fn null_and_missing_fields_get_defaults() {
         for text in [
             "{}",
             r#"{"config":null,"rootfs":null}"#,
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_configuration_is_refused() {
+    fn invalid_configurations_are_rejected() {
         let deep = "[".repeat(100_000);
         for text in ["", "[]", "7", r#"{"rootfs":{"diff_ids":["md5:00"]}}"#, deep.as_str()] {
             assert!(ImageConfig::parse(text.as_bytes()).is_err());

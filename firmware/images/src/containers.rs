@@ -1,20 +1,20 @@
-//! What each container stands on. `containers/<id>/image` keeps it from one process to the next.
+//! Each container's image and layers, persisted in `containers/<id>/image`.
 
 use std::{collections::BTreeMap, fs, io, path::Path};
 
 use bramble_cluster::Digest;
 use serde::{Deserialize, Serialize};
 
-/// The image and the layers that each container stands on.
+/// The image and layers of each container.
 pub(super) type Containers = BTreeMap<String, (Digest, Vec<Digest>)>;
 
-/// What is kept of a container on the disk. Variants are only ever appended.
+/// The stored form. Variants are only ever appended.
 #[derive(Serialize, Deserialize)]
 enum ContainerFile {
     V1 { image: Digest, layers: Vec<Digest> },
 }
 
-/// The containers of an earlier process, and what they stand on.
+/// Loads the container records of a previous process.
 pub(super) fn read(folder: &Path) -> io::Result<Containers> {
     let mut containers = Containers::new();
     for entry in fs::read_dir(folder.join("containers"))? {
@@ -23,7 +23,7 @@ pub(super) fn read(folder: &Path) -> io::Result<Containers> {
             Ok(bytes) => postcard::from_bytes(&bytes).ok(),
             Err(_) => None,
         };
-        // One that was cut short stands on nothing: it was never mounted.
+        // An interrupted creation was never mounted and uses no layers.
         let (image, layers) = match file {
             Some(ContainerFile::V1 { image, layers }) => (image, layers),
             None => (Digest::default(), Vec::new()),

@@ -1,4 +1,4 @@
-//! Digests as registries' clients write them.
+//! Digests in the forms that registry clients use.
 
 use std::{fmt, str::FromStr};
 
@@ -7,12 +7,12 @@ use bramble_cluster::{Digest, ParseDigestError};
 /// Hexadecimal digits of a SHA-512.
 const LONG_DIGITS: usize = 128;
 
-/// What a client calls a blob: by SHA-256, as the store does, or by SHA-512.
+/// A SHA-256 digest, as the store uses, or a SHA-512 digest.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ContentDigest {
-    /// The store's own name of it.
+    /// A SHA-256 digest.
     Short(Digest),
-    /// A SHA-512, as it is written.
+    /// A SHA-512 digest in text form.
     Long(String),
 }
 
@@ -45,7 +45,7 @@ impl FromStr for ContentDigest {
     }
 }
 
-/// The SHA-512 of bytes, piece by piece.
+/// An incremental SHA-512 hasher.
 pub(super) struct LongHasher(ring::digest::Context);
 
 impl LongHasher {
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_kinds_read_back_as_themselves() {
+    fn both_digest_kinds_round_trip() {
         let mut hasher = LongHasher::new();
         hasher.update(b"{}");
         let long = hasher.finish();

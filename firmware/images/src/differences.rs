@@ -1,4 +1,4 @@
-//! What a container changed in its root file system.
+//! Lists a container's file system changes, for `docker diff`.
 
 use std::{collections::BTreeSet, os::fd::OwnedFd, path::Path, sync::Arc};
 
@@ -14,33 +14,33 @@ use super::{
     store::Inner,
 };
 
-/// Differences that are told of at most.
+/// Maximum reported differences.
 const DIFFERENCES: usize = 100_000;
-/// Folders inside each other that are looked into.
+/// Maximum directory depth.
 const DEPTH: usize = 256;
 
-/// What became of a path.
+/// How a path changed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DifferenceKind {
-    /// It is another one, or something in it is.
+    /// The path or its contents changed.
     Modified,
-    /// The image has none.
+    /// The path is not in the image.
     Added,
-    /// The image has one.
+    /// The path was deleted.
     Removed,
 }
 
-/// A path that is not as in the image.
+/// A path that differs from the image.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Difference {
     /// The path, absolute.
     pub path: String,
-    /// What became of it.
+    /// The kind of change.
     pub kind: DifferenceKind,
 }
 
 impl ImageStore {
-    /// What a container changed, folders before what is in them.
+    /// Lists a container's changes, with directories before their contents.
     pub async fn differences(&self, container: &str) -> Result<Vec<Difference>, RootfsError> {
         let inner = Arc::clone(&self.inner);
         let container = container.to_owned();
@@ -73,13 +73,13 @@ impl Inner {
     }
 }
 
-/// What a container wrote, held against the layers below, the topmost first.
+/// Compares a writable layer with the image's layers, topmost first.
 struct Comparison {
     layers: Vec<OwnedFd>,
     found: BTreeSet<Difference>,
-    /// Folders in which the runtime made something: their time says nothing.
+    /// Directories in which the runtime created a file, so their mtime is meaningless.
     served: BTreeSet<Vec<u8>>,
-    /// Folders that have another time, and else are as they were.
+    /// Directories that differ only in their mtime.
     touched: BTreeSet<Vec<u8>>,
 }
 
@@ -144,7 +144,7 @@ impl Comparison {
                 return;
             }
             None => DifferenceKind::Added,
-            // A folder is here because something in it is, unless it was changed itself.
+            // An otherwise unchanged directory was copied up for its contents.
             Some(former) if is_directory(stat) && is_same_folder(&former, stat) => {
                 if (former.st_mtime, former.st_mtime_nsec) != (stat.st_mtime, stat.st_mtime_nsec) {
                     self.touched.insert(path.to_owned());
@@ -169,7 +169,7 @@ impl Comparison {
         }
     }
 
-    /// What the image has at a path.
+    /// The metadata of a path in the image.
     fn former(&self, path: &[u8]) -> Option<Stat> {
         let name = path.strip_prefix(b"/")?;
         for layer in &self.layers {
@@ -179,7 +179,7 @@ impl Comparison {
                     let stat = rustix::fs::fstat(&found).ok()?;
                     return (!is_whiteout(&stat)).then_some(stat);
                 }
-                // Something else than a folder is above it in this layer: it hides what is below.
+                // A parent is not a directory in this layer, which hides the lower layers.
                 Err(Errno::NOTDIR) => return None,
                 Err(_) => {}
             }
@@ -188,13 +188,13 @@ impl Comparison {
     }
 }
 
-/// Whether the runtime made this, which the image lacks, and nobody has written to it.
+/// Whether an added path is an empty mount point created by the runtime.
 fn is_the_runtimes(path: &[u8], stat: &Stat) -> bool {
     let is_empty = is_directory(stat) || stat.st_size == 0;
     is_empty && MOUNT_POINTS.iter().any(|known| path.strip_prefix(b"/") == Some(known.as_bytes()))
 }
 
-/// Whether a folder was copied up, and nobody has changed whose it is.
+/// Whether a copied-up directory still has its mode and owner.
 fn is_same_folder(former: &Stat, stat: &Stat) -> bool {
     is_directory(former)
         && former.st_mode == stat.st_mode
@@ -214,7 +214,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_are_told_as_docker_tells_them() {
+    fn changes_are_reported_as_in_docker() {
         let folder = tempfile::tempdir().unwrap();
         let at = |path: &str| folder.path().join(path);
         for path in ["lower/etc/deep", "lower/same", "upper/etc/deep", "upper/same", "upper/new/in"]
@@ -231,7 +231,7 @@ mod tests {
         device("upper/gone");
         device("upper/never");
         fs::write(at("upper/.dockerenv"), "").unwrap();
-        // Folders that were copied up because of what is in them have their old time.
+        // Directories that were copied up for their contents keep their mtime.
         for name in ["same", "etc"] {
             let time = fs::metadata(at("lower").join(name)).unwrap().modified().unwrap();
             fs::File::open(at("upper").join(name)).unwrap().set_modified(time).unwrap();
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn files_that_the_runtime_made_to_mount_on_are_no_change() {
+    fn runtime_mount_points_are_not_changes() {
         let folder = tempfile::tempdir().unwrap();
         let at = |path: &str| folder.path().join(path);
         for path in ["lower/etc", "lower/srv", "upper/etc", "upper/srv"] {

@@ -1,4 +1,4 @@
-//! Images in the making: a configuration and layers that are here, and no name yet.
+//! Drafts: unnamed images under construction, whose layers are in the store.
 
 use bramble_cluster::{Digest, Platform};
 use serde::{Deserialize, Serialize};
@@ -10,21 +10,21 @@ use super::{
     manifest::{Descriptor, Manifest, check_count, media},
 };
 
-/// An image in the making. Each step makes another one of it ([`Draft::then`]).
+/// An image under construction. Each build step derives a new draft ([`Draft::then`]).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Draft {
-    /// Its configuration, as its blob will be: JSON of the OCI image specification.
+    /// The configuration as OCI JSON.
     document: String,
     /// The archives of its layers, lowest first.
     blobs: Vec<Descriptor>,
-    /// What they are called unpacked.
+    /// The layers' diff IDs.
     layers: Vec<Digest>,
-    /// The image that it was before any step, if there was one.
+    /// The stored image that the draft still equals, if any.
     #[serde(skip)]
     image: Option<Digest>,
 }
 
-/// A layer that was made here.
+/// A locally built layer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NewLayer {
     /// The digest of its archive, which is not compressed.
@@ -33,16 +33,16 @@ pub struct NewLayer {
     pub(super) size: u64,
 }
 
-/// What a step says of the image that it makes.
+/// A build step's metadata.
 #[derive(Debug, Clone, Default)]
 pub struct Change {
-    /// How containers of the image run: the `config` of its configuration, in Docker's words.
+    /// The `config` object of the image's configuration, in Docker's format.
     pub run: ConfigJson,
-    /// What made it, for the image's history: an instruction, a command.
+    /// The instruction or command, for the image's history.
     pub created_by: String,
-    /// Who; empty is nobody new.
+    /// The author. Empty keeps the previous one.
     pub author: String,
-    /// What a person says to it.
+    /// A comment for the image's history.
     pub comment: String,
 }
 
@@ -64,7 +64,7 @@ impl std::fmt::Display for ConfigJson {
 }
 
 impl Draft {
-    /// An image of nothing.
+    /// An empty image.
     pub fn scratch(platform: &Platform) -> Self {
         let document = json!({
             "architecture": platform.architecture,
@@ -76,7 +76,7 @@ impl Draft {
         Self { document: document.to_string(), blobs: Vec::new(), layers: Vec::new(), image: None }
     }
 
-    /// What is known of an image that is here.
+    /// A draft of a stored image.
     pub(super) fn of(
         image: Digest,
         config: Vec<u8>,
@@ -89,12 +89,12 @@ impl Draft {
         Ok(Self { document, blobs: manifest.layers, layers, image: Some(image) })
     }
 
-    /// What Docker calls its id: the digest of its configuration.
+    /// The Docker image ID: the digest of the configuration.
     pub fn id(&self) -> Digest {
         digest_of(self.document.as_bytes())
     }
 
-    /// What an image of it is called in lists: the digest of its manifest.
+    /// The manifest digest, which identifies the image in listings.
     pub fn image(&self) -> Digest {
         let manifest = || self.documents().map_or_else(|_| self.id(), |(_, it)| digest_of(&it));
         self.image.unwrap_or_else(manifest)
@@ -110,7 +110,7 @@ impl Draft {
         &self.layers
     }
 
-    /// Everything that it needs to be here: its layers, and their archives.
+    /// The digests of the layers and blobs that the draft depends on.
     pub(super) fn needs(&self) -> impl Iterator<Item = Digest> + '_ {
         self.layers.iter().copied().chain(self.blobs.iter().map(|blob| blob.digest))
     }
@@ -120,7 +120,7 @@ impl Draft {
         &self.blobs
     }
 
-    /// The image that a step makes of this one. Without a layer, it has the same files.
+    /// Applies a build step. Without a layer, the files are unchanged.
     pub fn then(
         &self,
         change: Change,
@@ -148,7 +148,7 @@ impl Draft {
             }
             None => step["empty_layer"] = json!(true),
         }
-        // What Docker notes of the containers that it builds in.
+        // Docker's records of its build containers.
         for name in ["container", "container_config", "docker_version", "id", "parent"] {
             document.remove(name);
         }
@@ -171,8 +171,8 @@ impl Draft {
         Ok(Self { document: Value::Object(document).to_string(), image: None, ..self })
     }
 
-    /// What a step made of `before`, if this image was made by the same step of the same image: its
-    /// history says so. Containers of it run as `run` says.
+    /// Uses this image as a build cache. If its history shows the step `created_by` on top of
+    /// `before`, returns that step's result with the configuration `run`.
     pub fn step_after(&self, before: &Self, created_by: &str, run: &ConfigJson) -> Option<Self> {
         let mut document: Map<String, Value> = serde_json::from_str(&self.document).ok()?;
         let earlier: Map<String, Value> = serde_json::from_str(&before.document).ok()?;

@@ -1,10 +1,9 @@
-//! `bramble-blob/1`: boards hand each other blobs.
+//! `bramble-blob/1`: blob transfer between nodes.
 //!
-//! The one who asks sends [`Request`] frames, the one who has answers each with a [`Reply`]
-//! `Begin`, chunks and an `End` (or says why not), one request after the other on a stream. A
-//! request begins at any offset, so a transfer that was cut goes on where it was, with whoever has
-//! the blob. The stream comes from outside: this module knows nothing of who is at its other end,
-//! and trusts him in nothing.
+//! The client sends [`Request`] frames, one at a time. The server answers each with [`Reply`]
+//! frames: `Begin`, chunks and `End`, or an error. A request can start at any offset, so an
+//! interrupted transfer resumes from any node that has the blob. The caller supplies the stream,
+//! and this module does not trust the peer.
 
 use std::{io, time::Duration};
 
@@ -23,38 +22,38 @@ pub use serve::ServeError;
 
 /// Bytes of a blob in one frame.
 const CHUNK_BYTES: usize = 128 * 1024;
-/// Bytes in a frame, at most: a chunk and what says that it is one.
+/// Maximum frame size: a chunk and its header.
 const FRAME_BYTES: usize = CHUNK_BYTES + 64;
-/// The number of [`Reply::Chunk`].
+/// The variant index of [`Reply::Chunk`].
 const CHUNK: u8 = 1;
 /// How long one frame may take.
 const FRAME_TIME: Duration = Duration::from_secs(10);
 
-/// What is asked for. Variants are only ever appended.
+/// A client message. Variants are only ever appended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 enum Request {
-    /// A blob from an offset on.
+    /// Requests a blob, starting at an offset.
     Blob { digest: Digest, offset: u64 },
 }
 
-/// What is answered. Variants are only ever appended.
+/// A server message. Variants are only ever appended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 enum Reply<'a> {
-    /// The whole blob has this size; from the offset on it follows.
+    /// The blob's total size. Data from the requested offset follows.
     Begin { size: u64 },
     /// The next bytes.
     Chunk(&'a [u8]),
-    /// That was all.
+    /// The end of the blob.
     End,
-    /// It is not here.
+    /// The server does not have the blob.
     Missing,
-    /// It cannot be read, or not from there.
+    /// The blob is unreadable, or the offset is invalid.
     Failed(&'a str),
-    /// It comes, and is not here yet. Another reply follows.
+    /// The server is still downloading the blob. Another reply follows.
     Later,
 }
 
-/// Writes one frame: its length (four bytes, the highest first) and a value in postcard.
+/// Writes one frame: a four-byte big-endian length and a postcard value.
 async fn send<T: Serialize>(
     stream: &mut (impl AsyncWrite + Unpin),
     buffer: &mut Vec<u8>,
@@ -66,8 +65,8 @@ async fn send<T: Serialize>(
     write(stream, buffer).await
 }
 
-/// The same for [`Reply::Chunk`], whose bytes postcard takes one by one: that cost more than all else which
-/// boards do to hand each other an image.
+/// A fast path for [`Reply::Chunk`]. postcard encodes it byte by byte, which cost more than the
+/// rest of an image transfer.
 async fn send_chunk(
     stream: &mut (impl AsyncWrite + Unpin),
     buffer: &mut Vec<u8>,
@@ -85,7 +84,7 @@ async fn send_chunk(
     write(stream, buffer).await
 }
 
-/// Writes a frame, the first four bytes of which are for its length.
+/// Fills in the length in the first four bytes and writes the frame.
 async fn write(stream: &mut (impl AsyncWrite + Unpin), buffer: &mut [u8]) -> io::Result<()> {
     let length = u32::try_from(buffer.len() - 4).map_err(io::Error::other)?;
     buffer[..4].copy_from_slice(&length.to_be_bytes());
@@ -119,7 +118,7 @@ async fn receive(
     Ok(true)
 }
 
-/// Reads a request that owns what it says.
+/// Decodes a frame into an owned value.
 fn parse<T: DeserializeOwned>(frame: &[u8]) -> io::Result<T> {
     postcard::from_bytes(frame).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }

@@ -1,5 +1,5 @@
-//! Fetches images from wherever they are: several layers at a time if the sources can, and each
-//! unpacked as soon as it is here, while others still come.
+//! Fetches images from any source. Layers download concurrently if the sources allow it, and are
+//! unpacked while later ones are still downloading.
 
 mod arm;
 mod tally;
@@ -23,62 +23,62 @@ use crate::{
     store::{Inner, Pins},
 };
 
-/// Layers that come at the same time from sources that can.
+/// Maximum concurrent layer downloads.
 const TRANSFERS: usize = 3;
 
-/// An image could not be fetched. What came of it is kept, and the next attempt goes on from there.
+/// An image could not be fetched. Downloaded data is kept for the next attempt.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
-    /// Nobody is known to have it.
+    /// The image has no known source.
     #[error("no node has image {image}")]
     NoSource {
-        /// Which.
+        /// The image digest.
         image: Digest,
     },
-    /// None of its sources gave a blob.
+    /// No source provided a blob.
     #[error("failed to fetch blob {blob} of image {image} from any source: {}", reasons.join("; "))]
     Refused {
-        /// Which image.
+        /// The image digest.
         image: Digest,
-        /// Which blob.
+        /// The blob digest.
         blob: Digest,
-        /// What happened with each of them last.
+        /// The last error from each source.
         reasons: Vec<String>,
     },
-    /// A document of it is not valid.
+    /// A manifest, index or configuration is invalid.
     #[error("`{blob}` is not valid")]
     Document {
-        /// Which blob.
+        /// The blob digest.
         blob: Digest,
-        /// What is wrong with it.
+        /// The cause.
         #[source]
         source: DocumentError,
     },
-    /// It is not for boards like this one.
+    /// The image does not support this node's platform.
     #[error("image {image} does not support {platform}, only {}", given.join(", "))]
     NoPlatform {
-        /// Which.
+        /// The image digest.
         image: Digest,
-        /// What this board is.
+        /// This node's platform.
         platform: String,
-        /// What it is for.
+        /// The image's platforms.
         given: Vec<String>,
     },
     /// A blob could not be written.
     #[error(transparent)]
     Blob(#[from] BlobError),
-    /// The blobs came, but make no image.
+    /// The downloaded blobs do not form a usable image.
     #[error("image {image} was downloaded but cannot be used")]
     Unusable {
-        /// Which.
+        /// The image digest.
         image: Digest,
-        /// Why not.
+        /// The cause.
         #[source]
         source: Box<LoadError>,
     },
 }
 
-/// One image on its way.
+/// A fetch in progress.
 struct Fetch {
     store: Arc<Inner>,
     image: Digest,
@@ -88,8 +88,8 @@ struct Fetch {
 }
 
 impl ImageStore {
-    /// Fetches an image from whichever of the sources gives it, and lists it by these names.
-    /// Fetching an image that is here is fine, and asks nobody.
+    /// Fetches an image from any of the sources and gives it these names. Contacts no source if the
+    /// image is already present.
     pub async fn fetch(
         &self,
         image: Digest,
@@ -148,17 +148,17 @@ impl Fetch {
         self.transfer.blob(Wanted::Blob(digest), Some(size), limit).await?;
         let store = Arc::clone(&self.store);
         let config = crate::blocking(move || store.blobs.read_document(digest)).await?;
-        // One that is wrong is refused when the image is put together.
+        // The import rejects an invalid configuration later.
         let layers = ImageConfig::parse(&config).map(|config| config.layers).unwrap_or_default();
         self.layers(&manifest.layers, &layers).await
     }
 
-    /// Keeps a blob or a layer until all is here.
+    /// Protects a blob or layer from garbage collection until the fetch ends.
     fn pin(&self, digest: Digest) {
         self.pins.lock().unwrap_or_else(PoisonError::into_inner).add(digest);
     }
 
-    /// Fetches the manifest for this board, and what leads to it.
+    /// Fetches the manifest for this node's platform, and the indexes above it.
     async fn manifest(&mut self) -> Result<Manifest, FetchError> {
         let image = self.image;
         let (mut blob, mut size) = (image, None);
@@ -191,7 +191,7 @@ impl Fetch {
         Err(FetchError::NoPlatform { image, platform, given })
     }
 
-    /// Fetches layers, and unpacks each when it and those below it are here.
+    /// Fetches the layers, and unpacks each once it and all lower ones have arrived.
     async fn layers(self, blobs: &[Descriptor], layers: &[Digest]) -> Result<(), FetchError> {
         let Self { store, image, pins, tally, transfer } = self;
         let mut known = BTreeSet::new();
@@ -225,7 +225,7 @@ impl Fetch {
             let mut budget = store.limits.unpacked_bytes;
             for (index, (blob, layer)) in blobs.iter().zip(layers).enumerate() {
                 let (blob, layer, below) = (blob.digest, *layer, layers[..index].to_vec());
-                // The sender is in this function.
+                // Cannot fail, because this function holds the sender.
                 let _ = here.wait_for(|arrived| arrived.contains(&blob)).await;
                 tally::lock(&tally).layer(blob, LayerStep::Unpacking);
                 let (store, pins) = (Arc::clone(&store), Arc::clone(&pins));

@@ -1,5 +1,5 @@
-//! Images of one archive of files: what `docker export` and `debootstrap` make, without a word on how it
-//! runs.
+//! Imports a root file system archive without a configuration, as from `docker export` or
+//! `debootstrap`.
 
 use std::{collections::BTreeSet, io::Read};
 

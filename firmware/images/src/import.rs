@@ -1,4 +1,5 @@
-//! From blobs to an image: every part is there, fits the others, and unpacks; then it is listed.
+//! Turns blobs into an image: checks that they are complete and consistent, unpacks the layers and
+//! registers the image.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,52 +20,52 @@ use super::{
     unpack::{LowerLayers, Unpacker},
 };
 
-/// An image could not be loaded. Nothing of it stays.
+/// An image could not be loaded. No partial data remains.
 #[derive(Debug, thiserror::Error)]
 pub enum LoadError {
     /// The archive cannot be read.
     #[error("cannot load the archive")]
     Archive(#[from] TarError),
-    /// The archive is one of something else.
+    /// The archive contains no image.
     #[error("the archive contains no image: neither index.json nor manifest.json was found")]
     NoImage,
-    /// Something is not in the archive.
+    /// A referenced file is missing from the archive.
     #[error("`{path}` is missing")]
     Missing {
-        /// What the archive's manifest calls it.
+        /// Its path in the archive.
         path: String,
     },
-    /// Something in the archive is no file, or a link to none.
+    /// An entry is neither a file nor a link to one.
     #[error("`{path}` is not part of an image")]
     NotAFile {
-        /// What it is called.
+        /// Its path in the archive.
         path: String,
     },
     /// A manifest, index or configuration is not valid.
     #[error("`{path}` is not valid")]
     Document {
-        /// Which.
+        /// The path.
         path: String,
-        /// What is wrong with it.
+        /// The cause.
         #[source]
         source: DocumentError,
     },
-    /// None of the index's images is whole.
+    /// No platform in the index is complete.
     #[error("{digest} is a multi-platform image, and no platform has all of its blobs")]
     NoPlatform {
-        /// Which index.
+        /// The digest.
         digest: Digest,
     },
-    /// It has a name that cannot be.
+    /// An image name is invalid.
     #[error(transparent)]
     Name(#[from] ParseImageNameError),
-    /// A blob cannot be read or written, or is not what it should be.
+    /// A blob is invalid, or cannot be read or written.
     #[error(transparent)]
     Blob(#[from] BlobError),
     /// A layer cannot be unpacked.
     #[error(transparent)]
     Unpack(#[from] UnpackError),
-    /// There is too much of something.
+    /// A limit was exceeded.
     #[error(transparent)]
     OverLimit(#[from] OverLimit),
     /// The list of images cannot be written.
@@ -72,23 +73,22 @@ pub enum LoadError {
     Index(#[from] IndexError),
 }
 
-/// One image for one platform, whole.
+/// A complete image for one platform.
 struct Parts {
     digest: Digest,
     manifest: Manifest,
     config: ImageConfig,
 }
 
-/// Makes one image of blobs.
+/// Imports one image from blobs.
 pub(super) struct Import<'a> {
     store: &'a Arc<Inner>,
     pins: &'a mut Pins,
-    /// Brings a blob into the store if it is not there, or says that it is missing.
+    /// Adds a blob to the store if necessary, or reports it as missing.
     provide: &'a mut dyn FnMut(Digest) -> Result<(), LoadError>,
     progress: &'a mut dyn FnMut(Progress),
     blobs: BTreeMap<Digest, u64>,
-    /// What an index leads to again is not looked at again: an index of indexes of the same
-    /// manifests would never end.
+    /// Skips repeated references, which would make nested indexes take exponential time.
     visited: BTreeSet<Digest>,
 }
 
@@ -102,7 +102,7 @@ impl<'a> Import<'a> {
         Self { store, pins, provide, progress, blobs: BTreeMap::new(), visited: BTreeSet::new() }
     }
 
-    /// Checks, unpacks and lists the image of `root`, by names that a person gave it at `named_at`.
+    /// Verifies, unpacks and registers `root` with names that a user assigned at `named_at`.
     /// Blocks.
     pub(super) fn run(
         mut self,
@@ -146,7 +146,7 @@ impl<'a> Import<'a> {
         })?)
     }
 
-    /// Brings a blob here and keeps it here.
+    /// Adds a blob to the store and pins it.
     fn take(&mut self, digest: Digest, size: Option<u64>) -> Result<(), LoadError> {
         self.pins.add(digest);
         (self.provide)(digest)?;
@@ -165,7 +165,7 @@ impl<'a> Import<'a> {
         Ok(self.store.blobs.read_document(digest)?)
     }
 
-    /// Gathers the images under a digest: one, or those of an index that are here whole.
+    /// Collects the image of a manifest, or the complete images of an index.
     fn collect(
         &mut self,
         digest: Digest,
@@ -191,7 +191,7 @@ impl<'a> Import<'a> {
             Document::Index(manifests) => {
                 let before = found.len();
                 for child in manifest::images(&manifests) {
-                    // What a platform lacks is dropped with it.
+                    // Drop the blobs of an incomplete platform.
                     let blobs = self.blobs.clone();
                     match self.collect(child.digest, Some(child.size), depth + 1, found) {
                         Err(LoadError::Missing { .. } | LoadError::NoPlatform { .. }) => {
@@ -212,7 +212,7 @@ impl<'a> Import<'a> {
         }
     }
 
-    /// The parts of one manifest, all brought here.
+    /// Adds all blobs of a manifest to the store.
     fn parts(&mut self, digest: Digest, manifest: Manifest) -> Result<Parts, LoadError> {
         let Descriptor { digest: id, size, .. } = manifest.config;
         let bytes = self.document(id, Some(size))?;
@@ -228,7 +228,7 @@ impl<'a> Import<'a> {
         Ok(Parts { digest, manifest, config })
     }
 
-    /// Unpacks an image's layers, or looks through them if they are not for this board.
+    /// Unpacks an image's layers, or only validates them if they are for another platform.
     fn unpack(
         &mut self,
         parts: &Parts,
@@ -253,7 +253,7 @@ impl<'a> Import<'a> {
 }
 
 impl Inner {
-    /// Unpacks a layer unless it is here already. Returns what is left of the budget. Blocks.
+    /// Unpacks a layer unless it is present. Returns the remaining budget. Blocks.
     pub(super) fn unpack_layer(
         &self,
         layer: Digest,
@@ -273,7 +273,7 @@ impl Inner {
             return Ok(budget);
         }
         if self.new_layer_path(layer).is_dir() {
-            // A build that is under way made the same one.
+            // A build in progress has produced the same layer.
             self.settle(&[layer])?;
             return Ok(budget);
         }
@@ -315,13 +315,13 @@ impl Inner {
         Ok(Unpacker::new(layer, None, &self.limits, budget)?.unpack(file)?)
     }
 
-    /// Where a layer is, or would be.
+    /// A layer's directory, whether or not it exists.
     pub(super) fn layer_path(&self, layer: Digest) -> PathBuf {
         let new = self.new_layer_path(layer);
         if new.is_dir() { new } else { self.kept_layer_path(layer) }
     }
 
-    /// Where a layer stays.
+    /// A layer's permanent directory.
     pub(super) fn kept_layer_path(&self, layer: Digest) -> PathBuf {
         self.folder.join("layers").join(layer.hex())
     }

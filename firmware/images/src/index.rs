@@ -1,4 +1,4 @@
-//! The index: which images there are, by what names, made of what. One small file, replaced whole.
+//! The index of stored images with their names and blobs: one small file, replaced atomically.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,31 +11,31 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use super::manifest::{self, PlatformOf};
 
-/// An image that is here, whole.
+/// A complete image in the store.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredImage {
     /// The digest of its manifest, or of its index if it is for several platforms: its identity.
     pub digest: Digest,
-    /// The digest of the configuration that runs here: what Docker calls the image's id.
+    /// The Docker image ID: the configuration digest of the selected manifest.
     pub id: Digest,
-    /// The manifest that runs here.
+    /// The manifest selected for this node.
     pub manifest: Digest,
-    /// What that manifest is for.
+    /// That manifest's platform.
     pub platform: Platform,
     /// Its names, in full (`docker.io/library/whoami:latest`).
     pub names: BTreeSet<String>,
-    /// All its blobs that are here, with their sizes.
+    /// The stored blobs and their sizes.
     pub blobs: BTreeMap<Digest, u64>,
     /// Its layers, lowest first: the digests of their uncompressed archives.
     pub layers: Vec<Digest>,
-    /// When a person last gave it a name here; zero if it only came from another board.
+    /// When a user last named it on this node. Zero if it was only fetched automatically.
     pub named_at: Timestamp,
-    /// When it was built, as its configuration says (RFC 3339); empty if it does not.
+    /// The build time from its configuration (RFC 3339), or empty.
     pub created: String,
 }
 
 impl StoredImage {
-    /// Whether a board of this kind can run it. One that does not say what it is for is tried.
+    /// Whether the image runs on `platform`. An image without an architecture is assumed to.
     pub fn runs_on(&self, platform: &Platform) -> bool {
         let Platform { os, architecture } = self.platform.clone();
         architecture.is_empty()
@@ -52,29 +52,29 @@ impl StoredImage {
 /// The index could not be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum IndexError {
-    /// The file system refused.
+    /// A file system operation failed.
     #[error("cannot {action} the image index {}", path.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
-        /// On which file.
+        /// The path.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// It is not an index, or one of a later version.
+    /// The file is corrupt or from a newer version.
     #[error("the image index {} is corrupt or was written by a newer version", path.display())]
     Damaged {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// The cause.
         #[source]
         source: postcard::Error,
     },
 }
 
-/// What is on the disk. Variants are only ever appended.
+/// The stored form. Variants are only ever appended.
 #[derive(Serialize, Deserialize)]
 enum IndexFile {
     V1(Vec<StoredImage>),
@@ -98,7 +98,7 @@ pub(super) fn load<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, IndexE
     decoded.map_err(|source| IndexError::Damaged { path: path.to_owned(), source })
 }
 
-/// Replaces a file of the store: whatever happens, there is the old one or the new one.
+/// Replaces a file of the store atomically.
 pub(super) fn replace(path: &Path, encoded: postcard::Result<Vec<u8>>) -> Result<(), IndexError> {
     let bytes = encoded.map_err(|source| IndexError::Damaged { path: path.to_owned(), source })?;
     bramble_durable::write(path, &bytes).map_err(failed("write", path))
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn the_index_reads_back_as_itself() {
+    fn the_index_round_trips() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("index");
         assert_eq!(read(&path).unwrap(), BTreeMap::new());
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_index_is_an_error_and_stays_as_it_is() {
+    fn a_corrupt_index_is_an_error_and_is_left_unchanged() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("index");
         std::fs::write(&path, [7, 7, 7]).unwrap();

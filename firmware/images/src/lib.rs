@@ -1,42 +1,42 @@
-//! Images on this board: kept by digest, loaded from archives, fetched from other boards, mounted.
+//! The node's image store: content-addressed storage, archive loading, fetching and mounting.
 //!
 //! # Terms
 //! - **blob**: bytes named by their digest: manifests, indexes, configurations, layers' archives.
-//! - **layer**: the difference between two file systems; its archive is a blob, and unpacked once
-//!   it is a folder named by the digest of the uncompressed archive, shared by all images and
-//!   containers that have it.
-//! - **image**: a manifest (or an index of manifests for several platforms) and all blobs that
-//!   hang on it. It is listed when all of them are here, checked and unpacked; never before.
-//! - **draft**: an image in the making. It has no name, and is listed when it is finished.
-//! - **root file system**: what a container sees as `/`: an image's layers and what it writes.
-//! - **files**: a tree that a container may be at work in, of which parts are copied as archives.
-//! - **source**: somebody who gives images: another board, or a registry ([`BlobSource`]).
+//! - **layer**: a file system diff. Its archive is a blob. It is unpacked once into a directory
+//!   named after its diff ID (the digest of the uncompressed archive), which all images and
+//!   containers share.
+//! - **image**: a manifest, or a multi-platform index, and the blobs that it references. It is
+//!   listed only once they are all present, verified and unpacked.
+//! - **draft**: an unnamed image under construction, listed when it is finished.
+//! - **root file system**: a container's `/`, made of an image's layers and a writable layer.
+//! - **files**: a directory tree, possibly in use by a container, that is copied as archives.
+//! - **source**: another node or a registry that provides images ([`BlobSource`]).
 //!
-//! This crate owns all files below the store's folder, and knows nothing of what runs: a container
-//! is a name that stands on an image. Who asks for images, and with whom the board speaks, is the
-//! caller's.
+//! This crate owns all files under the store's directory. It knows nothing about processes: a
+//! container is only a name that references an image. The caller decides which images to fetch and
+//! which peers to contact.
 //!
-//! # On the disk
+//! # Disk layout
 //! ```text
-//! index                       the images, their names and blobs (postcard, versioned, replaced whole)
-//! pushed                      the same for what was pushed and no board runs
-//! pulled                      the tags that came from a registry
-//! blobs/sha256/<hex>          every blob
-//! layers/<hex>                every unpacked layer, by the digest of its uncompressed archive
-//! containers/<id>/            one root file system each: image, upper, work, rootfs (mounted)
-//! partial/<hex>               downloads that were cut, to be resumed
-//! caches/<name>/              folders that builds keep for themselves
-//! steps/<hex>                 what builds made, by the step that made it; losing one costs time alone
-//! incoming/ making/ unpacking/ trash/ what is under way; emptied when the store is opened
+//! index               the images, their names and blobs (postcard, versioned, replaced atomically)
+//! pushed              the same for pushed images that no node runs
+//! pulled              the tags that came from a registry
+//! blobs/sha256/<hex>  blobs
+//! layers/<hex>        unpacked layers, by diff ID
+//! containers/<id>/    one root file system each: image, upper, work, rootfs (mounted)
+//! partial/<hex>       interrupted downloads, to be resumed
+//! caches/<name>/      cache mounts of builds
+//! steps/<hex>         the build cache, by step; losing an entry only costs time
+//! incoming/ making/ unpacking/ trash/  temporary files, removed when the store is opened
 //! ```
 //!
 //! # Invariants
-//! - What has its final name is whole and was written through: power may go at any instant.
-//! - Nothing in an archive or from a peer is believed: digests, sizes, counts, depths and paths are
-//!   checked, memory is bounded whatever they say, and what fails leaves nothing behind.
-//! - No path of an archive is ever looked up outside of its layer's folder.
-//! - What an image, a container or a transfer under way needs is never removed.
-//! - Nothing is written while nothing happens.
+//! - A file with its final name is complete and synced, so power can fail at any time.
+//! - Archives and peers are untrusted. Digests, sizes, counts, depths and paths are checked, memory
+//!   use is bounded, and a failed operation leaves nothing behind.
+//! - No path of an archive is ever looked up outside of its layer's directory.
+//! - Data that an image, a container or an active transfer needs is never removed.
+//! - An idle store writes nothing.
 
 #![forbid(unsafe_code)]
 
@@ -135,57 +135,57 @@ pub use workbench::Workbench;
 use bramble_cluster::Digest;
 use bramble_threads::blocking;
 
-/// How far a load or a fetch is.
+/// The progress of a load or fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Progress {
-    /// An archive is read.
+    /// An archive is being read.
     Reading {
-        /// How much was.
+        /// Bytes read.
         bytes: u64,
-        /// How much there is, if that is known.
+        /// The total size, if known.
         total: Option<u64>,
     },
-    /// Blobs come from a source.
+    /// Blobs are being downloaded.
     Fetching {
-        /// How much came.
+        /// Bytes received.
         bytes: u64,
-        /// How much there is.
+        /// The total size.
         total: u64,
     },
-    /// Something happens with one layer of an image that is fetched.
+    /// The progress of one layer in a fetch.
     Layer {
         /// Its blob.
         blob: Digest,
-        /// What.
+        /// Its current step.
         step: LayerStep,
     },
-    /// A layer is unpacked.
+    /// A layer is being unpacked.
     Unpacking {
-        /// Which, counted from 1.
+        /// Its number, starting at 1.
         layer: usize,
-        /// How many there are.
+        /// The number of layers.
         layers: usize,
     },
 }
 
-/// How far a layer is that is fetched.
+/// The state of a layer in a fetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LayerStep {
-    /// It is here already.
+    /// Already present.
     Known,
-    /// It will come.
+    /// Queued for download.
     Waiting,
-    /// It comes.
+    /// Downloading.
     Fetching {
-        /// How much of it came.
+        /// Bytes received.
         bytes: u64,
-        /// How large it is.
+        /// The layer's size.
         total: u64,
     },
-    /// It is here, and has its digest.
+    /// Downloaded and verified.
     Fetched,
-    /// It is unpacked.
+    /// Being unpacked.
     Unpacking,
-    /// It is ready.
+    /// Ready for use.
     Unpacked,
 }

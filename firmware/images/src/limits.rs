@@ -1,6 +1,6 @@
-//! How much an image may be. Everything that an archive or a peer can grow is bounded here.
+//! Limits on everything that an archive or a peer can make grow.
 
-/// The bounds of a store; whatever is over one ends in an error that names it.
+/// A store's limits. Exceeding one causes an error that names it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Limits {
     /// Bytes of an archive, once decompressed.
@@ -19,17 +19,17 @@ pub struct Limits {
     pub layer_entries: u64,
     /// Bytes of a path or of a link's target in a layer.
     pub path_bytes: usize,
-    /// Folders above a file in a layer.
+    /// Directory depth in a layer.
     pub depth: usize,
     /// Bytes of the extended attributes and other extras of one entry.
     pub extras_bytes: u64,
-    /// Beyond [`Limits::free_expansion`], how many bytes one compressed byte may become.
+    /// The maximum decompression ratio beyond [`Limits::free_expansion`].
     pub expansion: u64,
-    /// How many bytes may come out of a decompressor before [`Limits::expansion`] is looked at.
+    /// Decompressed bytes allowed before [`Limits::expansion`] applies.
     pub free_expansion: u64,
-    /// Bytes of the disk that images leave free: the log and the tasks live on it too.
+    /// Disk space left free for the Raft log and for tasks.
     pub reserve_bytes: u64,
-    /// Downloads that were cut and are kept to be resumed.
+    /// Interrupted downloads kept for resumption.
     pub partial_downloads: usize,
 }
 
@@ -57,12 +57,12 @@ impl Default for Limits {
     }
 }
 
-/// What was over a limit: part of every error of this kind.
+/// A limit was exceeded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{what} exceeds the limit of {limit}")]
 pub struct OverLimit {
-    /// What there is too much of.
+    /// The limited quantity.
     pub what: &'static str,
-    /// How much there may be.
+    /// The limit.
     pub limit: u64,
 }

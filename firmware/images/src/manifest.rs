@@ -1,4 +1,4 @@
-//! Manifests and indexes: which blobs an image is made of, and which of several fits a board.
+//! Manifests, indexes and platform selection.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -15,7 +15,7 @@ pub(super) mod media {
     pub(crate) const LAYER_GZIP: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
     pub(crate) const LAYER_ZSTD: &str = "application/vnd.oci.image.layer.v1.tar+zstd";
 
-    /// What a registry is asked for: manifests and indexes, the specification's and Docker's.
+    /// The manifest and index types accepted from a registry, both OCI and Docker.
     pub(crate) const READ: [&str; 4] = [
         MANIFEST,
         "application/vnd.oci.image.index.v1+json",
@@ -27,7 +27,7 @@ pub(super) mod media {
 /// How deeply indexes may be nested.
 pub(super) const INDEX_DEPTH: usize = 3;
 
-/// What refers to a blob.
+/// An OCI content descriptor.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Descriptor {
@@ -53,7 +53,7 @@ impl Descriptor {
     }
 }
 
-/// What a manifest in an index is for.
+/// The platform of a manifest in an index.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct PlatformOf {
     #[serde(default)]
@@ -85,8 +85,7 @@ pub(super) struct Manifest {
 }
 
 impl Manifest {
-    /// The manifest of a configuration and layers that came without one. The same parts make the
-    /// same bytes, so that an archive loaded on two boards is one image.
+    /// Generates a manifest deterministically, so that an archive has one digest on all nodes.
     pub(super) fn of(config: Descriptor, layers: Vec<Descriptor>) -> Self {
         Self { schema_version: 2, media_type: media::MANIFEST, config, layers }
     }
@@ -101,25 +100,25 @@ pub(super) enum Document {
     Index(Vec<Descriptor>),
 }
 
-/// A document is not what it should be.
+/// A manifest, index or configuration is invalid.
 #[derive(Debug, thiserror::Error)]
 pub enum DocumentError {
-    /// It is not JSON, or lacks what it must have.
+    /// Invalid JSON or a missing field.
     #[error("invalid JSON for this media type")]
     Json(#[from] serde_json::Error),
     /// It has neither a configuration nor manifests.
     #[error("expected a manifest or an index")]
     Shapeless,
-    /// It has too much of something.
+    /// A limit was exceeded.
     #[error(transparent)]
     OverLimit(#[from] OverLimit),
-    /// It refers to something by what is no digest.
+    /// A descriptor has an invalid digest.
     #[error("invalid digest `{text}`")]
     BadDigest {
-        /// What stands there.
+        /// The invalid value.
         text: String,
     },
-    /// The configuration names other layers than the manifest.
+    /// The configuration and the manifest have different layer counts.
     #[error("the configuration has {in_config} layers, but the manifest has {in_manifest}")]
     Layers {
         /// How many digests the configuration lists.
@@ -153,7 +152,7 @@ pub(super) fn parse(bytes: &[u8], limits: &Limits) -> Result<Document, DocumentE
     }
 }
 
-/// Whether there is too much of something.
+/// Fails if `count` exceeds `limit`.
 pub(super) fn check_count(
     what: &'static str,
     count: usize,
@@ -165,7 +164,7 @@ pub(super) fn check_count(
     Ok(())
 }
 
-/// What this program's binaries run on, by the names of the OCI image specification.
+/// This binary's platform, in OCI terms.
 pub fn native_platform() -> Platform {
     let architecture = match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -175,7 +174,7 @@ pub fn native_platform() -> Platform {
     Platform { os: "linux".to_owned(), architecture: architecture.to_owned() }
 }
 
-/// How well `of` runs on a board of `platform`; `None` is not at all, less is better.
+/// Ranks `of` for a node of `platform`. Lower is better, and `None` is incompatible.
 pub(super) fn fitness(of: &PlatformOf, platform: &Platform) -> Option<u32> {
     if of.os != platform.os {
         return None;
@@ -195,7 +194,7 @@ pub(super) fn fitness(of: &PlatformOf, platform: &Platform) -> Option<u32> {
     }
 }
 
-/// Which of an index's manifests are images (and not attestations of one).
+/// The image manifests of an index, excluding attestations.
 pub(super) fn images(manifests: &[Descriptor]) -> impl Iterator<Item = &Descriptor> {
     manifests.iter().filter(|descriptor| {
         let is_unknown = |platform: &PlatformOf| platform.os == "unknown";
@@ -207,7 +206,7 @@ pub(super) fn images(manifests: &[Descriptor]) -> impl Iterator<Item = &Descript
     })
 }
 
-/// The manifest of an index that fits a board best; one that does not say what it is for fits all.
+/// The best manifest for a platform. One without a platform matches any.
 pub(super) fn choose<'a>(
     manifests: &'a [Descriptor],
     platform: &Platform,

@@ -1,4 +1,4 @@
-//! Files that a build is given: archives that are no layers, unpacked into folders of its own.
+//! Build inputs: archives and downloads, unpacked into temporary directories.
 
 use std::{
     fs::{self, File},
@@ -24,7 +24,7 @@ use super::{
     unpack::Unpacker,
 };
 
-/// Archives that Docker unpacks and this cannot read: how they begin, and what they are called.
+/// Magic bytes and names of compression formats that Docker supports and Bramble does not.
 const UNREADABLE: [(&[u8], &str); 2] = [(b"\xfd7zXZ\0", "xz"), (b"BZh", "bzip2")];
 
 /// An archive of files could not be unpacked.
@@ -33,29 +33,29 @@ pub enum MaterialError {
     /// It cannot be read.
     #[error("cannot read the archive")]
     Archive(#[source] TarError),
-    /// It is compressed in a way that is not known here.
+    /// The compression format is unsupported.
     #[error("unsupported compression {0}: expected gzip or zstd")]
     Compression(&'static str),
-    /// One of its entries is not acceptable.
+    /// An entry was rejected.
     #[error("`{path}` {reason}")]
     Entry {
-        /// What the entry is called, shortened if need be.
+        /// The entry's path, possibly truncated.
         path: String,
-        /// What is wrong with it.
+        /// The cause.
         reason: String,
     },
-    /// There is too much of something.
+    /// A limit was exceeded.
     #[error(transparent)]
     OverLimit(#[from] OverLimit),
-    /// There is no room for it.
+    /// The disk is full.
     #[error(transparent)]
     DiskFull(#[from] DiskFull),
-    /// The file system refused.
+    /// A file system operation failed.
     #[error("cannot write {}", path.display())]
     Io {
-        /// What was written.
+        /// The path.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         #[source]
         source: io::Error,
     },
@@ -78,14 +78,14 @@ impl From<UnpackError> for MaterialError {
 }
 
 impl Workbench {
-    /// Makes an empty folder. It is on the disk of the images, and goes when the build is cleaned.
+    /// Creates an empty directory on the store's disk, which is removed when the build is cleaned.
     ///
     /// # Errors
-    /// If the file system refuses.
+    /// Fails on a file system error.
     pub fn folder(&self) -> Result<PathBuf, MaterialError> {
         static NUMBER: AtomicU64 = AtomicU64::new(0);
         let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-        // In a folder of its own: what an archive replaces is put beside it.
+        // It needs its own parent, because unpacking moves replaced entries beside it.
         let workshop = self.store.folder.join("unpacking").join(format!("files-{number}"));
         let folder = workshop.join("files");
         let failed = |source| MaterialError::Io { path: folder.clone(), source };
@@ -94,10 +94,10 @@ impl Workbench {
         Ok(folder)
     }
 
-    /// A folder that builds find again, by its name. Nothing but builds needs what is in it.
+    /// Returns a named cache directory that persists across builds. Only builds use its content.
     ///
     /// # Errors
-    /// If the file system refuses.
+    /// Fails on a file system error.
     pub fn cache_folder(&self, name: &str) -> Result<PathBuf, MaterialError> {
         let folder = self.store.folder.join("caches").join(name);
         let failed = |source| MaterialError::Io { path: folder.clone(), source };
@@ -105,7 +105,7 @@ impl Workbench {
         Ok(folder)
     }
 
-    /// Unpacks an archive, compressed or not, into a new folder.
+    /// Unpacks an archive, compressed or not, into a new directory.
     pub async fn unpack(
         self: &Arc<Self>,
         archive: impl AsyncRead + Send + Unpin + 'static,
@@ -114,10 +114,10 @@ impl Workbench {
         self.blocking(move |bench| bench.unpack_into_new(archive)).await
     }
 
-    /// Fetches a file by its address into a new folder, by this name.
+    /// Downloads a URL to the file `name` in a new directory.
     ///
     /// # Errors
-    /// If it is not to be had, or cannot be written.
+    /// Fails if the download or the write fails.
     pub async fn download(
         self: &Arc<Self>,
         address: &str,
@@ -134,7 +134,7 @@ impl Workbench {
             let folder = bench.folder().map_err(|error| failed(io::Error::other(error)))?;
             let path = folder.join(name);
             bench.write_file(&path, body).map_err(failed)?;
-            // Without a time of its own it is always the same: as old as can be.
+            // Without Last-Modified, the epoch keeps the result reproducible.
             let time = modified.map_or(SystemTime::UNIX_EPOCH, SystemTime::from);
             File::open(&path).and_then(|file| file.set_modified(time)).map_err(failed)?;
             Ok(folder)
@@ -142,7 +142,7 @@ impl Workbench {
         .await
     }
 
-    /// Writes a new file, as long as there is room.
+    /// Writes a new file while checking free space.
     fn write_file(&self, path: &Path, mut content: impl Read) -> io::Result<()> {
         let mut file =
             fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
@@ -159,10 +159,10 @@ impl Workbench {
         }
     }
 
-    /// Unpacks a file into a new folder, if it is an archive. Blocks.
+    /// Unpacks a file into a new directory, if it is an archive. Blocks.
     ///
     /// # Errors
-    /// If it is one and cannot be unpacked.
+    /// Fails if the file is an archive and cannot be unpacked.
     pub fn unpack_file(&self, path: &Path) -> Result<Option<PathBuf>, MaterialError> {
         let failed = |source| MaterialError::Io { path: path.to_owned(), source };
         let open = || File::open(path).map_err(failed);
@@ -180,7 +180,7 @@ impl Workbench {
         self.unpack_into_new(open()?).map(Some)
     }
 
-    /// Removes the build's own folders.
+    /// Removes the build's own directories.
     pub async fn clean(self: &Arc<Self>) {
         self.blocking(|bench| {
             let folders =

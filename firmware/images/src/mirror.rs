@@ -1,6 +1,5 @@
-//! Images of other registries, for computers that have this board for a mirror. What one of them asks for
-//! is fetched and passed on, and kept for the next: until nobody has wanted it for two weeks, or until the
-//! room is needed for something else.
+//! The pull-through cache for clients that use this node as a registry mirror. Content is streamed
+//! to the client and kept until it is unused for two weeks or its space is needed.
 
 use std::{collections::BTreeMap, io, sync::Arc};
 
@@ -17,22 +16,22 @@ use crate::{
     store::{Inner, Pins, is_tagged},
 };
 
-/// Pieces that may wait for whoever reads them.
+/// Maximum chunks buffered for the client.
 const PIECES: usize = 4;
 
-/// A manifest was not to be had.
+/// A manifest could not be mirrored.
 #[derive(Debug, thiserror::Error)]
 pub enum MirrorError {
-    /// Its registry does not say what the name means, or cannot be asked.
+    /// The registry could not resolve the name or is unreachable.
     #[error(transparent)]
     Refused(#[from] PullRefused),
-    /// It was not given.
+    /// The download failed.
     #[error(transparent)]
     Source(#[from] SourceError),
-    /// What was given is something else.
+    /// The manifest does not match its digest.
     #[error("the registry returned a different manifest than requested")]
     WrongDigest,
-    /// The same.
+    /// The manifest is invalid.
     #[error("the registry returned an invalid manifest")]
     Document(#[from] DocumentError),
     /// It could not be read or written.
@@ -43,20 +42,20 @@ pub enum MirrorError {
     Index(#[from] IndexError),
 }
 
-/// A blob that another registry gives.
+/// A blob streamed from an upstream registry.
 #[derive(Debug)]
 pub struct MirroredBlob {
     /// Its size.
     pub size: u64,
-    /// Its bytes, as they come.
+    /// Its content.
     pub pieces: mpsc::Receiver<io::Result<Bytes>>,
 }
 
 impl ImageStore {
-    /// The manifest that a name means at its registry now. It is kept.
+    /// Resolves a name upstream, and returns and caches its manifest.
     ///
     /// # Errors
-    /// If the registry does not give it.
+    /// Fails if the registry does not provide the manifest.
     pub async fn mirror_manifest(&self, name: &ImageName) -> Result<FoundManifest, MirrorError> {
         let (digest, sources) = self.ask_registries(name, None).await?;
         let inner = Arc::clone(&self.inner);
@@ -70,11 +69,10 @@ impl ImageStore {
         crate::blocking(move || inner.keep_mirrored(&name, digest, bytes)).await
     }
 
-    /// Begins to read a blob of an image at its registry. It is kept if there is room, and if a manifest
-    /// that is has it.
+    /// Streams a blob from upstream. It is cached if there is space and a cached manifest uses it.
     ///
     /// # Errors
-    /// If the registry does not give it.
+    /// Fails if the registry does not provide the blob.
     pub async fn mirror_blob(
         &self,
         name: &ImageName,
@@ -104,7 +102,7 @@ async fn read_manifest(
                 continue;
             }
         };
-        // The source has them in memory, and says no more than a manifest may have.
+        // The source has already buffered the manifest and limited its size.
         let mut bytes = Vec::new();
         while let Some(chunk) = open.chunks.next().await {
             bytes.extend_from_slice(&chunk?);
@@ -114,7 +112,7 @@ async fn read_manifest(
     Err(refused.into())
 }
 
-/// Passes a blob on from the first source that gives it, and keeps it. It ends when nobody reads any more.
+/// Streams a blob from the first source that has it, and caches it. Stops if the client leaves.
 async fn relay(
     store: ImageStore,
     sources: Vec<Box<dyn BlobSource>>,
@@ -151,7 +149,7 @@ async fn relay(
                 return;
             }
         }
-        // Before the reader hears that this is the end, so that it is here for whoever asks next.
+        // Commit before the client sees the end, so that the next request hits the cache.
         let kept = match upload {
             Ok(upload) => store.end_upload(upload, ContentDigest::Short(blob)).await.is_ok(),
             Err(_) => false,
@@ -166,8 +164,7 @@ async fn relay(
 }
 
 impl Inner {
-    /// Notes a manifest that came from its registry, and what hangs on it: that stays when it comes.
-    /// Blocks.
+    /// Records a mirrored manifest and its references, so that those blobs are kept later. Blocks.
     fn keep_mirrored(
         self: &Arc<Self>,
         name: &ImageName,
@@ -176,7 +173,7 @@ impl Inner {
     ) -> Result<FoundManifest, MirrorError> {
         let outline = Outline::parse(&bytes, &self.limits)?;
         let media_type = outline.media_type().to_owned();
-        // It must not be collected before it is noted.
+        // Prevent garbage collection until it is recorded.
         let mut pins = Pins::new(Arc::clone(self));
         pins.add(digest);
         self.blobs.write(&bytes)?;
@@ -190,7 +187,7 @@ impl Inner {
         self.change_pushed(|pushed| {
             if is_tagged(&tag) {
                 pushed.artifacts.values_mut().for_each(|artifact| {
-                    // What a person pushed by that name is his.
+                    // A tag that a user pushed is left alone.
                     if artifact.named_at == Timestamp::default() {
                         artifact.names.remove(&tag);
                     }

@@ -1,5 +1,5 @@
-//! What a registry has to know of a manifest: what it refers to, in whichever digests, and what kind of
-//! thing it is. Whether it makes an image that runs is for [`crate::import`] to say.
+//! A registry's view of a manifest: its type and its references, with any digest algorithm.
+//! [`crate::import`] decides whether it is a runnable image.
 
 use std::collections::BTreeMap;
 
@@ -9,11 +9,11 @@ use crate::{ContentDigest, DocumentError, Limits, manifest::check_count};
 
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 const INDEX: &str = "application/vnd.oci.image.index.v1+json";
-/// Configurations of images that run.
+/// The configuration media types of runnable images.
 const IMAGE_CONFIGS: [&str; 2] =
     ["application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json"];
 
-/// A manifest or an index, as far as a registry reads it.
+/// The fields of a manifest or index that a registry needs.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Outline {
@@ -26,7 +26,7 @@ pub(crate) struct Outline {
     annotations: Option<BTreeMap<String, String>>,
 }
 
-/// What a manifest refers to.
+/// A descriptor in a manifest.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Part {
@@ -36,20 +36,20 @@ pub(crate) struct Part {
     pub(crate) size: u64,
 }
 
-/// A manifest as the list of those that refer to another one has it.
+/// An entry in the referrers API.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Referrer {
-    /// What it is.
+    /// Its media type.
     pub media_type: String,
     /// Its digest, as it was pushed.
     pub digest: String,
     /// Its size, in bytes.
     pub size: u64,
-    /// What it is for.
+    /// Its artifact type.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub artifact_type: Option<String>,
-    /// What it says of itself.
+    /// Its annotations.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub annotations: Option<BTreeMap<String, String>>,
 }
@@ -59,7 +59,7 @@ impl Part {
         self.digest.parse().map_err(|_| DocumentError::BadDigest { text: self.digest.clone() })
     }
 
-    /// Whether it may be elsewhere: some base images of Windows may not be handed on.
+    /// Whether the layer is non-distributable, as in some Windows base images.
     pub(crate) fn is_foreign(&self) -> bool {
         self.media_type.contains("nondistributable") || self.media_type.contains("foreign")
     }
@@ -95,24 +95,24 @@ impl Outline {
         self.config.iter().chain(self.layers())
     }
 
-    /// The manifest that this one says something of.
+    /// The digest of the manifest that this one refers to.
     pub(crate) fn subject(&self) -> Option<&str> {
         self.subject.as_ref().map(|subject| subject.digest.as_str())
     }
 
-    /// Whether this is meant to be run.
+    /// Whether this is a runnable image.
     pub(crate) fn is_image(&self) -> bool {
         let kind = self.config.as_ref().map(|config| config.media_type.as_str());
         kind.is_some_and(|kind| IMAGE_CONFIGS.contains(&kind))
     }
 
-    /// What it was pushed as. Those that do not say are told apart by their shape.
+    /// The declared media type, or one inferred from the structure.
     pub(crate) fn media_type(&self) -> &str {
         let shape = if self.manifests.is_some() { INDEX } else { MANIFEST };
         self.media_type.as_deref().unwrap_or(shape)
     }
 
-    /// Itself, for the list of those that refer to its subject.
+    /// This manifest's entry in its subject's referrers list.
     pub(crate) fn referrer(&self, digest: &ContentDigest, size: u64) -> Referrer {
         let config = self.config.as_ref().map(|config| config.media_type.clone());
         let own = self.artifact_type.clone().filter(|own| !own.is_empty());
@@ -137,13 +137,13 @@ mod tests {
     use super::*;
     use crate::{ImageConfig, manifest};
 
-    /// A manifest, an index and a configuration, each with all that is read of it.
+    /// A manifest, an index and a configuration with every field that is parsed.
     const DOCUMENTS: [&str; 3] = [
         r#"{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json","config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":"sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa","size":7},"layers":[{"mediaType":"application/vnd.oci.image.layer.v1.tar+gzip","digest":"sha256:bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb","size":9}],"annotations":{"a":"b"}}"#,
         r#"{"schemaVersion":2,"mediaType":"application/vnd.oci.image.index.v1+json","manifests":[{"mediaType":"application/vnd.oci.image.manifest.v1+json","digest":"sha256:cccccccccccccccccccccccccccccccccccccccccccccccccccccccccccccccc","size":5,"platform":{"os":"linux","architecture":"arm","variant":"v7"}}],"subject":{"digest":"x","size":1}}"#,
         r#"{"os":"linux","architecture":"arm64","created":"2026-01-01T00:00:00Z","rootfs":{"type":"layers","diff_ids":["sha256:dddddddddddddddddddddddddddddddddddddddddddddddddddddddddddddddd"]},"config":{"Env":["A=b"],"Cmd":["/a"],"Healthcheck":{"Test":["CMD","x"],"Interval":5}},"history":[{"created_by":"x","empty_layer":true}]}"#,
     ];
-    /// What takes the place of a part.
+    /// Fragments to splice into the documents.
     const PARTS: [&str; 12] = [
         "",
         "null",
@@ -161,7 +161,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_damage_to_a_document_is_a_panic(
+        fn corrupt_documents_do_not_panic(
             changes in vec((any::<Index>(), 0..40_usize, any::<Index>()), 1..5),
         ) {
             for document in DOCUMENTS {
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_manifest_says_what_it_is_or_its_shape_does() {
+    fn the_media_type_is_declared_or_inferred() {
         let index = parse(r#"{"manifests":[]}"#).unwrap();
         assert_eq!((index.media_type(), index.is_image()), (INDEX, false));
         let text = r#"{"mediaType":"x/y","config":{"mediaType":"c","digest":"d","size":1},
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_manifest_is_refused() {
+    fn invalid_manifests_are_rejected() {
         for text in ["", "{}", "[]", r#"{"layers":[]}"#, r#"{"manifests":7}"#] {
             assert!(parse(text).is_err(), "{text}");
         }

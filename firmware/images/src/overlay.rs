@@ -1,4 +1,4 @@
-//! Mounting layers on one another with overlayfs.
+//! Mounts layers with overlayfs.
 //!
 //! The layers are given one by one (`lowerdir+`), so their number is bounded by the kernel (500)
 //! and not by the 4,096 bytes of mount(2)'s options. Kernels before 6.8 get those options, with
@@ -19,17 +19,17 @@ use rustix::{
     },
 };
 
-/// What the kernel takes as one value of a mount's configuration.
+/// The kernel's limit on one fsconfig value.
 const VALUE_BYTES: usize = 255;
-/// Options that all have: nothing of an image's attributes may redirect a look-up, and layers are
-/// shared by many mounts.
+/// Options for every mount. An image's attributes must not redirect lookups, and many mounts share
+/// each layer.
 const OPTIONS: [(&str, &str); 3] =
     [("redirect_dir", "nofollow"), ("metacopy", "off"), ("index", "off")];
 
 /// Mounts `layers`, the topmost first, under `upper` at `target`. Device nodes do not work in it.
 ///
-/// Unless it `lasts` it is `volatile`: what such a container writes into its root is not worth a sync
-/// of the card, since it does not outlive its board's boot. Volumes are not mounted by this.
+/// Unless `lasts` is set, the mount is `volatile`: the container does not survive a reboot, so its
+/// writes need no sync. Volumes are not affected.
 pub(super) fn mount(
     layers: &[PathBuf],
     upper: &Path,
@@ -39,7 +39,7 @@ pub(super) fn mount(
 ) -> io::Result<()> {
     let empty;
     let layers = if layers.is_empty() {
-        // An image of nothing is an empty folder.
+        // An image without layers gets an empty lower directory.
         empty = [work.with_file_name("empty")];
         fs::create_dir_all(&empty[0])?;
         &empty[..]
@@ -54,7 +54,7 @@ pub(super) fn mount(
     }
 }
 
-/// Gives each layer to the kernel by a call of its own.
+/// Passes each layer in its own fsconfig call.
 pub(super) fn mount_one_by_one(
     layers: &[PathBuf],
     upper: &Path,
@@ -81,7 +81,7 @@ pub(super) fn mount_one_by_one(
     move_mount(&mount, "", CWD, target, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)
 }
 
-/// The same for older kernels.
+/// Uses mount(2), for older kernels.
 pub(super) fn mount_by_options(
     layers: &[PathBuf],
     upper: &Path,
@@ -107,7 +107,7 @@ pub(super) fn mount_by_options(
     rustix::mount::mount("overlay", target, "overlay", MountFlags::NODEV, options.as_c_str())
 }
 
-/// A path that the kernel takes as a value: itself, or an open descriptor's if it is too long.
+/// Returns the path, or a `/proc/self/fd` alias if it is too long for fsconfig.
 fn short(path: &Path, held: &mut Vec<OwnedFd>) -> rustix::io::Result<PathBuf> {
     if path.as_os_str().len() <= VALUE_BYTES {
         return Ok(path.to_owned());

@@ -1,4 +1,4 @@
-//! Pushing: an image of this board to a registry. What the registry has is not sent again.
+//! Pushes an image to a registry, skipping blobs that it already has.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,59 +21,59 @@ use crate::{
 /// Bytes that are read and sent at a time.
 const PIECE_BYTES: usize = 64 * 1_024;
 
-/// How far a push is with one blob.
+/// The state of one blob in a push.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PushStep {
-    /// It is looked for there.
+    /// Checking whether the registry has it.
     Preparing,
-    /// The registry has it.
+    /// The registry already has it.
     Known,
-    /// It is sent.
+    /// Uploading.
     Sending {
-        /// How much was.
+        /// Bytes sent.
         bytes: u64,
-        /// How much there is.
+        /// The blob's size.
         total: u64,
     },
-    /// The registry has it now.
+    /// Uploaded.
     Sent,
 }
 
-/// Tells how far a push is.
+/// A progress callback for a push.
 pub type TellPush = Arc<dyn Fn(Digest, PushStep) + Send + Sync>;
 
-/// What a registry has now.
+/// The result of a push.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Published {
-    /// What the name means there.
+    /// The digest of the pushed manifest.
     pub digest: Digest,
     /// Bytes of that manifest.
     pub size: u64,
-    /// Whether the image is for several platforms, of which only this board's is here and was sent.
+    /// Whether only this node's platform of a multi-platform image was available and pushed.
     pub is_partial: bool,
 }
 
-/// An image was not pushed, or not all of it.
+/// A push failed, possibly after uploading some blobs.
 #[derive(Debug, thiserror::Error)]
 pub enum PublishError {
-    /// It is not here.
+    /// The image is not in the store.
     #[error("image {digest} not found on this node")]
     Unknown {
-        /// Which.
+        /// The digest.
         digest: Digest,
     },
-    /// A blob of it cannot be read.
+    /// A blob cannot be read.
     #[error(transparent)]
     Blob(#[from] BlobError),
-    /// A document of it is not valid.
+    /// A manifest is invalid.
     #[error("a manifest of the image is not valid")]
     Document(#[from] DocumentError),
-    /// The registry did not take it.
+    /// A registry request failed.
     #[error(transparent)]
     Registry(#[from] RegistryError),
 }
 
-/// What is sent: blobs, then manifests, each after those that it refers to.
+/// The upload order: blobs, then manifests, each after those that it references.
 #[derive(Debug, Default)]
 struct Parts {
     blobs: BTreeMap<Digest, u64>,
@@ -81,7 +81,7 @@ struct Parts {
 }
 
 impl ImageStore {
-    /// Pushes an image by a name.
+    /// Pushes an image as `name`.
     pub async fn publish(
         &self,
         image: Digest,
@@ -117,7 +117,7 @@ impl ImageStore {
         Ok(published)
     }
 
-    /// Sends a blob unless the registry has it, or takes it over from another of its repositories.
+    /// Uploads a blob, unless the registry has it or can mount it from the repository `from`.
     async fn send(
         &self,
         session: &mut Session,
@@ -159,7 +159,7 @@ impl ImageStore {
     }
 }
 
-/// Another repository of the registry that has the image: its blobs need not be sent again.
+/// Another repository in the same registry that has the image, for cross-repository mounts.
 fn sibling(image: &StoredImage, name: &ImageName) -> Option<String> {
     let (registry, path) = name.repository().split_once('/')?;
     let others = image.names.iter().filter_map(|other| other.parse::<ImageName>().ok());
@@ -170,7 +170,7 @@ fn sibling(image: &StoredImage, name: &ImageName) -> Option<String> {
     paths.next()
 }
 
-/// The parts of an image; if those of other platforms are not here, of this board's alone.
+/// Collects an image's parts, or only this node's platform if others are missing.
 fn collect(
     blobs: &BlobStore,
     limits: &Limits,
@@ -186,7 +186,7 @@ fn collect(
     Ok((parts, true))
 }
 
-/// Gathers what hangs on a manifest; whether all of it is here.
+/// Collects everything that a manifest references. Returns whether all of it is present.
 fn gather(
     blobs: &BlobStore,
     limits: &Limits,

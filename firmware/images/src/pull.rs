@@ -1,4 +1,4 @@
-//! Pulls: what a name means at its registry, fetched from there.
+//! Pulls: resolves a name at its registry and fetches the image.
 
 use std::collections::BTreeSet;
 
@@ -12,29 +12,28 @@ use crate::{
 /// An image that was pulled.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pulled {
-    /// It.
+    /// The stored image.
     pub image: StoredImage,
-    /// Whether the name meant another one here, or none.
+    /// Whether the name is new on this node or referred to another image.
     pub is_news: bool,
 }
 
 /// An image could not be pulled.
 #[derive(Debug, thiserror::Error)]
 pub enum PullError {
-    /// Its registry does not say what the name means, or cannot be asked.
+    /// The registry could not resolve the name or is unreachable.
     #[error(transparent)]
     Refused(#[from] PullRefused),
     /// It could not be fetched.
     #[error(transparent)]
     Fetch(#[from] FetchError),
-    /// It could not be given its name.
+    /// It could not be tagged.
     #[error(transparent)]
     Name(#[from] ChangeImageError),
 }
 
 impl ImageStore {
-    /// Pulls an image and names it. Whoever of `holders` has it is asked for its blobs before the
-    /// registry is: other boards, which are nearer.
+    /// Pulls and tags an image. The nodes in `holders` are closer, so they are tried first.
     pub async fn pull(
         &self,
         name: &ImageName,
@@ -45,7 +44,8 @@ impl ImageStore {
         self.pull_variant(name, None, credentials, holders, progress).await
     }
 
-    /// Like [`Self::pull`]. With `arm_version`, pulls the 32-bit ARM image for at most that version.
+    /// Like [`Self::pull`]. With `arm_version`, pulls the 32-bit ARM image for at most that
+    /// version.
     pub async fn pull_variant(
         &self,
         name: &ImageName,
@@ -79,7 +79,7 @@ impl ImageStore {
         Ok(Pulled { image, is_news: former != Some(digest) })
     }
 
-    /// What a name means at the first of its registries that says it, and all who may have that.
+    /// Resolves a name at the first mirror or registry that knows it. Returns all as sources.
     pub(crate) async fn ask_registries(
         &self,
         name: &ImageName,

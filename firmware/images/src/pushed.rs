@@ -1,5 +1,5 @@
-//! What was pushed to the cluster's own registry and is no image that runs here: signatures, charts,
-//! the parts of an image for several platforms. One small file, replaced whole.
+//! The index of non-runnable artifacts in the cluster registry, such as signatures, charts and
+//! parts of multi-platform images. One small file, replaced atomically.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,26 +11,26 @@ use serde::{Deserialize, Serialize};
 
 use crate::{IndexError, index};
 
-/// A manifest that was pushed, with all that hangs on it.
+/// A pushed manifest and its blobs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Artifact {
-    /// Its names, in full. One without a tag says of which repository it is.
+    /// Fully qualified names. A name without a tag records repository membership.
     pub(crate) names: BTreeSet<String>,
-    /// Its blobs with their sizes, itself among them.
+    /// Its blobs and their sizes, including the manifest.
     pub(crate) blobs: BTreeMap<Digest, u64>,
     /// When it was pushed last.
     pub(crate) named_at: Timestamp,
 }
 
-/// All of them, by the digests of their manifests.
+/// All artifacts, by manifest digest.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Pushed {
     pub(crate) artifacts: BTreeMap<Digest, Artifact>,
-    /// Blobs that clients call by SHA-512.
+    /// Maps SHA-512 digests to the store's SHA-256 digests.
     pub(crate) long_digests: BTreeMap<String, Digest>,
 }
 
-/// What is on the disk. Variants are only ever appended.
+/// The stored form. Variants are only ever appended.
 #[derive(Serialize, Deserialize)]
 enum PushedFile {
     V1(Pushed),
@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_pushed_reads_back_and_its_bytes_are_frozen() {
+    fn the_artifact_index_round_trips_and_its_encoding_is_frozen() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("pushed");
         assert_eq!(Pushed::read(&path).unwrap(), Pushed::default());

@@ -1,11 +1,11 @@
-//! Registries: where images come from and go to (OCI distribution specification 1.1).
+//! The registry client (OCI distribution specification 1.1).
 //!
-//! [`Registries`] knows how each of them is reached. A [`Session`] speaks with one about one
-//! repository: it logs in when asked to, and keeps its connection and its token. What is asked, and
-//! what is made of the answer, is whoever holds the session's: [`RegistrySource`] gives blobs.
+//! [`Registries`] holds the connection settings. A [`Session`] accesses one repository,
+//! authenticates on demand, and reuses its connection and token. Callers build the requests and
+//! interpret the responses; for example, [`RegistrySource`] downloads blobs.
 //!
-//! A registry is a stranger. Its answers are bounded in size and time, its redirections never lead
-//! from TLS to none, and credentials go to nobody but itself and whom it names for logging in.
+//! Registries are untrusted. Responses have size and time limits, redirects never downgrade from
+//! TLS, and credentials go only to the registry and its token service.
 
 mod backoff;
 mod challenge;
@@ -39,35 +39,36 @@ pub use self::{
     source::RegistrySource,
 };
 
-/// The registry that names without one mean, and where it really is.
+/// The default registry's name and its actual host.
 const DOCKER_HUB: (&str, &str) = ("docker.io", "registry-1.docker.io");
 
-/// What a person says of registries.
+/// The user's registry settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RegistryOptions {
-    /// Registries that may use unverified TLS or HTTP, as `host` or `host:port`. Loopback always may.
+    /// Registries that may use unverified TLS or HTTP, as `host` or `host:port`. Loopback always
+    /// may.
     pub insecure: Vec<String>,
-    /// `https://host[:port]` each: asked before Docker Hub for what is Docker Hub's.
+    /// Docker Hub mirrors as `https://host[:port]`, tried before Docker Hub.
     pub mirrors: Vec<String>,
-    /// Authorities that sign registries' certificates, beside those that browsers trust.
+    /// CAs to trust in addition to the public roots.
     pub authorities: Vec<CertificateDer<'static>>,
-    /// Who leads to them, where the home has no way out of its own.
+    /// Proxies for networks without direct internet access.
     pub proxies: Proxies,
 }
 
-/// The certificates of an authority cannot be read.
+/// A CA file cannot be read.
 #[derive(Debug, thiserror::Error)]
 #[error("no valid certificate found in {}", path.display())]
 pub struct ReadAuthorityError {
-    /// From which file.
+    /// The file.
     pub path: PathBuf,
-    /// Why not; `None` if it holds none.
+    /// The cause, or `None` if the file has no certificates.
     #[source]
     source: Option<pem::Error>,
 }
 
 impl RegistryOptions {
-    /// Trusts the authorities of a PEM file, too.
+    /// Adds the CAs in a PEM file.
     pub fn add_authorities(&mut self, path: &Path) -> Result<(), ReadAuthorityError> {
         let error = |source| ReadAuthorityError { path: path.to_owned(), source };
         let read = CertificateDer::pem_file_iter(path).and_then(Iterator::collect);
@@ -80,7 +81,7 @@ impl RegistryOptions {
     }
 }
 
-/// How registries are reached. Cheap to clone.
+/// Connection settings for registries. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct Registries(Arc<Inner>);
 
@@ -96,7 +97,7 @@ impl fmt::Debug for Registries {
     }
 }
 
-/// Who logs in to a registry. Never printed.
+/// Registry credentials. Redacted in debug output.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Credentials {
@@ -104,18 +105,18 @@ pub struct Credentials {
     pub username: String,
     /// The password, or a token that serves as one.
     pub password: String,
-    /// A token that a registry gave at log-in; it takes the place of both.
+    /// A refresh token from the registry, which replaces the user name and password.
     #[serde(rename = "identitytoken")]
     pub identity_token: String,
 }
 
 impl Credentials {
-    /// Reads them from JSON, as Docker writes it; `None` if they are nobody's.
+    /// Parses Docker's JSON format. Returns `None` if it is invalid or anonymous.
     pub fn read(json: &[u8]) -> Option<Self> {
         serde_json::from_slice(json).ok().filter(|read: &Self| !read.is_nobody())
     }
 
-    /// Whether they say nothing.
+    /// Whether the credentials are empty.
     pub fn is_nobody(&self) -> bool {
         self.username.is_empty() && self.identity_token.is_empty()
     }
@@ -132,7 +133,7 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// What a session is for.
+/// The permissions that a session requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Access {
     /// Reading.
@@ -142,7 +143,7 @@ pub enum Access {
 }
 
 impl Registries {
-    /// Registries as a person wants them reached.
+    /// Applies the user's settings.
     pub fn new(options: RegistryOptions) -> Self {
         let connector = Connector::new(options.proxies.clone(), &options.authorities);
         Self(Arc::new(Inner { options, connector }))
@@ -160,7 +161,7 @@ impl Registries {
         Ok(Answer::new(server.to_string(), response))
     }
 
-    /// A conversation about the repository of `name`. Nobody is asked yet.
+    /// Creates a session for the repository of `name`, without connecting.
     pub fn session(
         &self,
         name: &ImageName,
@@ -173,14 +174,14 @@ impl Registries {
         Session::new(self.clone(), registry, path, origin, credentials, access)
     }
 
-    /// Conversations with all who may have what `name` means: mirrors first, the registry last.
+    /// Creates pull sessions for `name`: mirrors first, then the registry.
     pub fn sessions(&self, name: &ImageName, credentials: Option<Credentials>) -> Vec<Session> {
         let mut sessions = self.mirrors(name);
         sessions.push(self.session(name, credentials, Access::Pull));
         sessions
     }
 
-    /// The mirrors that may have what `name` means. They get no credentials.
+    /// Sessions for the mirrors that apply to `name`. They get no credentials.
     fn mirrors(&self, name: &ImageName) -> Vec<Session> {
         let (registry, path) = split(name);
         let mirrors = self.0.options.mirrors.iter().filter(|_| registry == DOCKER_HUB.0);
@@ -193,7 +194,7 @@ impl Registries {
         mirrors.collect()
     }
 
-    /// A conversation about no repository: to see whether credentials are right.
+    /// Creates a session without a repository, for checking credentials.
     pub fn login(&self, registry: &str, credentials: Credentials) -> Session {
         let registry = registry_of_login(registry);
         let host = if registry == DOCKER_HUB.0 { DOCKER_HUB.1 } else { registry };
@@ -204,7 +205,7 @@ impl Registries {
         Origin::parse(host, !self.may_be_plain(host))
     }
 
-    /// Whether a registry may be spoken to without TLS.
+    /// Whether a registry may be used without TLS.
     fn may_be_plain(&self, host: &str) -> bool {
         Origin::parse(host, true)
             .is_some_and(|origin| origin.is_loopback() || origin.is_among(&self.0.options.insecure))
@@ -215,7 +216,7 @@ impl Registries {
     }
 }
 
-/// The registry that `docker login` means by an address, as names of images have it. Docker Hub has several.
+/// Normalizes a `docker login` address to the registry in image names. Docker Hub has several.
 pub fn registry_of_login(address: &str) -> &str {
     let address = address.strip_prefix("https://").unwrap_or(address);
     let address = address.strip_prefix("http://").unwrap_or(address);

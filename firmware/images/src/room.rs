@@ -1,8 +1,8 @@
-//! Room on the card: which images go by themselves, and when.
+//! Automatic image eviction.
 //!
-//! Only what came by itself, for a task or for a computer that has the board for a mirror: it can be had
-//! again. What a person loaded, pulled, built or
-//! named stays until he removes it; it may be the last copy.
+//! Only images fetched automatically, for a task or a mirror client, are evicted, because they can
+//! be fetched again. An image that a user loaded, pulled, built or tagged may be the last copy and
+//! stays until the user removes it.
 
 use std::{
     collections::BTreeSet,
@@ -17,28 +17,27 @@ use super::{
     FetchError, ImageStore, LoadError, UnpackError, blobs::BlobError, clock, store::Inner,
 };
 
-/// An image that nothing used for so long goes, however much room there is.
+/// An image unused for this long is evicted regardless of free space.
 const OLD: Duration = Duration::from_secs(14 * 24 * 3_600);
-/// One that was in use so short a time ago stays, however little room there is: the next task may
-/// want it.
+/// An image used this recently is kept regardless of free space, because the next task may need it.
 const RECENT: Duration = Duration::from_secs(600);
 
-/// An image, as far as it matters whether it goes.
+/// The properties of an image that decide its eviction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Candidate {
     image: Digest,
     used_at: Timestamp,
-    /// Whether a container stands on it.
+    /// Whether a container uses it.
     is_in_use: bool,
-    /// Whether a person gave it its name.
+    /// Whether a user named it.
     is_given: bool,
-    /// Whether a service runs it, or ran it before its last update: a board that fails or an update that
-    /// is taken back would want it at once.
+    /// Whether it is a service's current or previous image, which a failover or rollback needs
+    /// immediately.
     is_services: bool,
 }
 
-/// Which images go, the longest unused first: all that are old, and if room is scarce all that nobody
-/// needed of late. A service's image is never removed: this node may hold the last copy.
+/// The images to evict, least recently used first: all old ones, and under disk pressure all not
+/// used recently. A service's image is never removed: this node may hold the last copy.
 fn to_remove(mut candidates: Vec<Candidate>, now: Timestamp, is_scarce: bool) -> Vec<Digest> {
     let age = if is_scarce { RECENT } else { OLD };
     candidates.retain(|it| !it.is_in_use && !it.is_given && !it.is_services);
@@ -48,7 +47,7 @@ fn to_remove(mut candidates: Vec<Candidate>, now: Timestamp, is_scarce: bool) ->
 }
 
 impl ImageStore {
-    /// Hears what the cluster's services run, and would run again if their last update were taken back.
+    /// Sets the current and rollback images of the cluster's services.
     pub fn set_services(&self, images: BTreeSet<Digest>) {
         self.inner.state().services = Some(images);
     }
@@ -65,8 +64,8 @@ impl ImageStore {
         Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
     }
 
-    /// Removes images that came by themselves and that nothing needs any more: old ones, and if room
-    /// `is_scarce` younger ones. Returns how many went.
+    /// Evicts old, unused images that were fetched automatically, and newer ones too if space
+    /// `is_scarce`. Returns the number removed.
     pub async fn make_room(&self, is_scarce: bool) -> usize {
         let inner = Arc::clone(&self.inner);
         crate::blocking(move || inner.make_room(is_scarce)).await
@@ -112,7 +111,7 @@ impl Inner {
         removed
     }
 
-    /// The same for what was passed on from other registries.
+    /// Evicts mirrored content by the same rules.
     fn forget_mirrored(&self, is_scarce: bool) -> usize {
         let mut removed = 0;
         let services = self.referenced(is_scarce).unwrap_or_default();
@@ -139,7 +138,7 @@ impl Inner {
         removed
     }
 
-    /// When an image was last used: its manifest's file keeps that. One without is as good as new.
+    /// An image's last use, stored as its manifest's mtime. Defaults to now.
     fn used_at(&self, manifest: Digest) -> Timestamp {
         let modified = fs::metadata(self.blobs.path(manifest)).and_then(|it| it.modified());
         modified
@@ -148,14 +147,14 @@ impl Inner {
             .map_or_else(clock::now, clock::timestamp)
     }
 
-    /// Notes that an image was in use until now.
+    /// Records the current time as an image's last use.
     pub(crate) fn note_use(&self, image: Digest) {
         if let Some(image) = self.image(image) {
             self.note_use_of(image.manifest);
         }
     }
 
-    /// The same, given its manifest.
+    /// Records a use by manifest digest.
     pub(crate) fn note_use_of(&self, manifest: Digest) {
         let file = fs::File::options().write(true).open(self.blobs.path(manifest));
         let noted = file.and_then(|file| file.set_modified(std::time::SystemTime::now()));
@@ -166,7 +165,7 @@ impl Inner {
 }
 
 impl FetchError {
-    /// Whether there was no room.
+    /// Whether the disk was full.
     pub fn is_disk_full(&self) -> bool {
         match self {
             Self::Blob(BlobError::DiskFull(_)) => true,
@@ -198,14 +197,14 @@ mod tests {
     }
 
     #[test]
-    fn old_images_go_and_young_ones_only_when_room_is_scarce() {
+    fn newer_images_are_evicted_only_under_disk_pressure() {
         let images = [image(1, HOUR), image(2, OLD), image(3, OLD + HOUR), image(4, RECENT / 2)];
         assert_eq!(gone(&images, false), [3, 2]);
         assert_eq!(gone(&images, true), [3, 2, 1]);
     }
 
     #[test]
-    fn what_is_in_use_or_was_given_by_a_person_stays() {
+    fn images_in_use_or_named_by_a_user_are_kept() {
         let used = Candidate { is_in_use: true, ..image(1, OLD * 2) };
         let given = Candidate { is_given: true, ..image(2, OLD * 2) };
         assert!(gone(&[used, given], true).is_empty());

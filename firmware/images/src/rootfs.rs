@@ -1,7 +1,7 @@
-//! The root file systems of containers: an image's layers, and what the container writes on top.
+//! Container root file systems: an image's layers under a writable layer.
 //!
-//! `containers/<id>/`: `image` says what it stands on, `upper` takes what it writes, `work` is the
-//! kernel's, `rootfs` is where it is mounted.
+//! In `containers/<id>/`, `image` records the image and layers, `upper` is the writable layer,
+//! `work` belongs to overlayfs, and `rootfs` is the mount point.
 
 use std::{
     collections::BTreeSet,
@@ -27,74 +27,73 @@ use super::{
     store::Inner,
 };
 
-/// Bytes in a container's id.
+/// Maximum length of a container ID.
 const ID_BYTES: usize = 64;
 
 /// A container's root file system could not be mounted or removed.
 #[derive(Debug, thiserror::Error)]
 pub enum RootfsError {
-    /// The image is not here.
+    /// The image is not in the store.
     #[error("image {digest} not found on this node")]
     UnknownImage {
-        /// Which.
+        /// The digest.
         digest: Digest,
     },
-    /// The container's id cannot name a folder.
+    /// The container ID is not a valid directory name.
     #[error("invalid container ID `{id}`")]
     BadId {
-        /// What was given.
+        /// The invalid ID.
         id: String,
     },
-    /// The image's documents cannot be read.
+    /// The image's metadata cannot be read.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// A layer that was not unpacked yet cannot be.
+    /// A missing layer could not be unpacked.
     #[error("failed to unpack the image's layers")]
     Unpack(#[source] Box<LoadError>),
-    /// The kernel refused.
+    /// A file system or mount operation failed.
     #[error("cannot {action} {}", path.display())]
     Io {
-        /// What was tried.
+        /// The operation that failed.
         action: &'static str,
-        /// Where.
+        /// The path.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         #[source]
         source: io::Error,
     },
 }
 
 impl ImageStore {
-    /// Mounts a root file system for a container and returns where it is. Mounting it again is
-    /// fine: it is the same one, with what the container wrote.
+    /// Mounts a container's root file system and returns its path. Idempotent: an existing mount
+    /// keeps its writable layer.
     pub async fn mount(&self, container: &str, image: Digest) -> Result<PathBuf, RootfsError> {
         let inner = Arc::clone(&self.inner);
         let container = container.to_owned();
         super::blocking(move || inner.mount(&container, image, false)).await
     }
 
-    /// The same for a container that runs again after its board has: what it wrote comes back.
+    /// Mounts a root file system whose writable layer survives a reboot.
     pub async fn mount_kept(&self, container: &str, image: Digest) -> Result<PathBuf, RootfsError> {
         let inner = Arc::clone(&self.inner);
         let container = container.to_owned();
         super::blocking(move || inner.mount(&container, image, true)).await
     }
 
-    /// Unmounts a container's root file system and removes what it wrote. It is fine if there is
-    /// none.
+    /// Unmounts a container's root file system and deletes its writable layer, if any.
     pub async fn unmount(&self, container: &str) -> Result<(), RootfsError> {
         let inner = Arc::clone(&self.inner);
         let container = container.to_owned();
         super::blocking(move || inner.unmount(&container)).await
     }
 
-    /// The folders that take what a mounted container writes. The kernel prepares files in one, and moves them.
+    /// The directories that receive a container's writes. overlayfs stages files in `work`.
     pub fn written_to(&self, container: &str) -> Vec<PathBuf> {
         let folder = self.inner.folder.join("containers").join(container);
         ["upper", "work", "work/work"].map(|name| folder.join(name)).into()
     }
 
-    /// How many bytes a container has written into its root file system, as far as can be seen.
+    /// The approximate size of a container's writable layer in bytes.
     pub async fn written(&self, container: &str) -> u64 {
         let upper = self.inner.folder.join("containers").join(container).join("upper");
         let counted = bramble_threads::spawn_blocking(move || {
@@ -104,7 +103,7 @@ impl ImageStore {
                     match entry.metadata() {
                         Ok(metadata) if metadata.is_dir() => folders.push(entry.path()),
                         Ok(metadata) => bytes = bytes.saturating_add(metadata.len()),
-                        // Gone meanwhile.
+                        // Deleted concurrently.
                         Err(_) => {}
                     }
                 }
@@ -168,7 +167,7 @@ impl Inner {
         self.mount_or_clean(container, digest, &image.layers, ensured, is_kept)
     }
 
-    /// Mounts a new root file system of layers that are here, and no image's yet. Blocks.
+    /// Mounts a new root file system from layers that belong to no image yet. Blocks.
     pub(super) fn mount_layers(
         &self,
         container: &str,
@@ -181,7 +180,7 @@ impl Inner {
         self.mount_or_clean(container, Digest::default(), layers, Ok(()), false)
     }
 
-    /// Mounts layers, if they are `ensured`; leaves nothing if that fails.
+    /// Mounts the layers if `ensured` is `Ok`, and cleans up on failure.
     fn mount_or_clean(
         &self,
         container: &str,
@@ -210,7 +209,7 @@ impl Inner {
         Ok(rootfs)
     }
 
-    /// What a container stands on that was mounted before, if it is whole.
+    /// The layers of a previously mounted container, if its directories and layers are intact.
     fn layers_below(&self, container: &str, folder: &Path) -> Option<Vec<Digest>> {
         let layers = self.layers_of(container)?;
         let is_whole = has_directories(folder) && self.is_unpacked(&layers);
@@ -219,8 +218,8 @@ impl Inner {
 
     fn mount_on(&self, layers: &[Digest], folder: &Path, lasts: bool) -> Result<(), RootfsError> {
         let rootfs = folder.join("rootfs");
-        // The topmost layer comes first in an overlay. The kernel takes none twice, and the same layer
-        // further down has nothing that is not hidden by it.
+        // overlayfs takes the topmost layer first and rejects duplicates. A lower copy of a layer
+        // is completely hidden by the upper one.
         let mut seen = BTreeSet::new();
         let layers = self.layer_paths(layers).into_iter().rev();
         let layers: Vec<_> = layers.filter(|layer| seen.insert(layer.clone())).collect();
@@ -228,7 +227,7 @@ impl Inner {
             .map_err(failed("mount", &rootfs))
     }
 
-    /// Unpacks layers that are missing: the folder was damaged, or the image was another board's.
+    /// Unpacks layers that are missing, after corruption or for an image meant for another node.
     pub(super) fn ensure_layers(
         &self,
         manifest: Digest,
@@ -252,7 +251,7 @@ impl Inner {
         Ok(())
     }
 
-    /// Makes a container's folder anew; what an earlier one by its id wrote goes.
+    /// Creates a container's directories, replacing any with the same ID.
     fn make_folders(
         &self,
         folder: &Path,
@@ -269,14 +268,14 @@ impl Inner {
         for name in ["upper", "work", "rootfs"] {
             let path = folder.join(name);
             fs::create_dir(&path).map_err(failed("create", &path))?;
-            // The upper folder's mode is that of the container's `/`, whatever our umask is.
+            // The upper directory's mode is that of the container's `/`, whatever our umask is.
             let mode = fs::Permissions::from_mode(0o755);
             fs::set_permissions(&path, mode).map_err(failed("create", &path))?;
         }
         Ok(())
     }
 
-    /// Unmounts a container's root file system, and leaves what it wrote. Blocks.
+    /// Unmounts a container's root file system but keeps its writable layer. Blocks.
     pub(super) fn detach(&self, container: &str) -> Result<(), RootfsError> {
         let rootfs = self.folder.join("containers").join(container).join("rootfs");
         detach(&rootfs).map_err(failed("unmount", &rootfs))
@@ -303,14 +302,14 @@ impl Inner {
     }
 }
 
-/// Unmounts all that is mounted at `path`; nothing is fine.
+/// Unmounts everything at `path`, if anything.
 fn detach(path: &Path) -> io::Result<()> {
     loop {
         match unmount(path, UnmountFlags::NOFOLLOW) {
             Ok(()) => {}
             Err(Errno::INVAL | Errno::NOENT) => return Ok(()),
             Err(Errno::BUSY) => {
-                // Something still stands in it; it goes when that does.
+                // Still in use. A lazy unmount completes when the last user exits.
                 tracing::warn!(path = %path.display(), "mount is still in use; detached it");
                 unmount(path, UnmountFlags::NOFOLLOW | UnmountFlags::DETACH)?;
             }

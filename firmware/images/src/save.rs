@@ -1,5 +1,5 @@
-//! Saving: images as an archive that `docker load`, `skopeo` and [`ImageStore::load`] take. It is an OCI
-//! layout, with Docker's own table of contents beside it for what knows no other.
+//! Saves images as an archive for `docker load`, `skopeo` and [`ImageStore::load`]. It is an OCI
+//! layout, with Docker's `manifest.json` for older tools.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,28 +19,28 @@ use crate::{
     store::Pins,
 };
 
-/// Images could not be saved. What was written of the archive is of no use.
+/// Images could not be saved. The partial archive is unusable.
 #[derive(Debug, thiserror::Error)]
 pub enum SaveError {
-    /// One of them is not here any more.
+    /// An image is no longer in the store.
     #[error("image {digest} not found on this node")]
     Unknown {
-        /// Which.
+        /// The digest.
         digest: Digest,
     },
     /// A blob could not be read.
     #[error(transparent)]
     Blob(#[from] BlobError),
-    /// A document of an image is not valid.
+    /// A manifest or configuration is invalid.
     #[error("`{digest}` is not valid")]
     Document {
-        /// Which blob.
+        /// The digest.
         digest: Digest,
-        /// What is wrong with it.
+        /// The cause.
         #[source]
         source: DocumentError,
     },
-    /// The archive could not be written: whoever wanted it has gone.
+    /// The archive could not be written, usually because the client disconnected.
     #[error("cannot write the archive")]
     Write(#[from] io::Error),
 }
@@ -64,7 +64,7 @@ struct Entry {
     annotations: BTreeMap<&'static str, String>,
 }
 
-/// What an archive holds, as its tables of contents say.
+/// An archive's blobs and index entries.
 #[derive(Default)]
 struct Contents {
     blobs: BTreeSet<Digest>,
@@ -73,7 +73,7 @@ struct Contents {
 }
 
 impl ImageStore {
-    /// Writes images with these of their names as one archive; what they share is in it once. Blocks.
+    /// Writes the images with these names to one archive, storing shared blobs once. Blocks.
     pub fn save(
         &self,
         images: &BTreeMap<Digest, BTreeSet<ImageName>>,

@@ -1,4 +1,4 @@
-//! Where images come from.
+//! The interface of image sources.
 
 use std::{fmt::Display, io, time::Duration};
 
@@ -7,34 +7,33 @@ use bramble_cluster::Digest;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 
-/// Somebody who has images: another board ([`BoardSource`](crate::BoardSource)), or a registry.
+/// A provider of images: another node ([`BoardSource`](crate::BoardSource)) or a registry.
 ///
-/// It is asked for one blob at a time, and keeps what serves for the next: a connection, a token. It
-/// never waits for ever. Its name is for people: it stands before the reason when it fails.
+/// It serves one blob at a time and may reuse a connection or token. Every operation must have a
+/// timeout. Its display name prefixes its errors.
 ///
-/// Nothing that it gives is believed: whoever asks checks size and digest. A transfer that was cut
-/// goes on where it was, with the same source or another.
+/// Sources are untrusted: the caller verifies sizes and digests. An interrupted transfer resumes
+/// from the same or another source.
 #[async_trait]
 pub trait BlobSource: Display + Send {
-    /// Opens a blob, from an offset on.
+    /// Opens a blob at an offset.
     async fn open(&mut self, wanted: Wanted, offset: u64) -> Result<OpenBlob<'_>, SourceError>;
 
-    /// The same source once more, to be asked at the same time; `None` if that is of no use.
+    /// A copy for concurrent downloads, or `None` if those would not help.
     fn another(&self) -> Option<Box<dyn BlobSource>> {
         None
     }
 
-    /// Whether it is beyond the home: a connection there may be cut for some seconds.
+    /// Whether the source is outside the LAN, where outages of some seconds are expected.
     fn is_far(&self) -> bool {
         false
     }
 }
 
-/// What a source is asked for.
+/// The content requested from a source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Wanted {
-    /// What an image is made of: its manifest, or an index of manifests. Registries keep these apart
-    /// from all other blobs.
+    /// A manifest or index. Registries serve these separately from other blobs.
     Manifest(Digest),
     /// A configuration or a layer.
     Blob(Digest),
@@ -49,11 +48,11 @@ impl Wanted {
     }
 }
 
-/// A blob that a source has begun to give.
+/// A blob being streamed from a source.
 pub struct OpenBlob<'a> {
-    /// The size of the whole blob, wherever this begins; `None` if the source omits it.
+    /// The total size regardless of the offset, or `None` if the source omits it.
     pub size: Option<u64>,
-    /// Its bytes from the offset on. They end where the blob does, or with an error.
+    /// The bytes from the offset to the end of the blob, or up to an error.
     pub chunks: BoxStream<'a, Result<Bytes, SourceError>>,
 }
 
@@ -63,16 +62,16 @@ impl std::fmt::Debug for OpenBlob<'_> {
     }
 }
 
-/// A source did not give a blob, or not all of it.
+/// A source failed to provide a complete blob.
 #[derive(Debug, thiserror::Error)]
 pub enum SourceError {
     /// It has no such blob.
     #[error("does not have the blob")]
     Missing,
-    /// It has its reasons, or makes no sense.
+    /// It rejected the request or sent an invalid response.
     #[error("{reason}")]
     Refused {
-        /// What it says, or what is wrong with what it says.
+        /// The cause.
         reason: String,
     },
     /// It is temporarily unavailable.
@@ -83,7 +82,7 @@ pub enum SourceError {
         /// The minimum delay before a retry.
         delay: Duration,
     },
-    /// It cannot be reached, or the connection was cut.
+    /// It is unreachable, or the connection was interrupted.
     #[error(transparent)]
     Connection(#[from] io::Error),
 }

@@ -1,4 +1,4 @@
-//! Room on the disk, looked at before it runs out.
+//! Checks free disk space before it runs out.
 
 use std::{
     io,
@@ -8,18 +8,18 @@ use std::{
 
 use rustix::fs::fstatvfs;
 
-/// How much is written between two looks.
+/// Maximum bytes written between checks.
 const LOOK_EVERY_BYTES: u64 = 8 << 20;
 
-/// There is no room for images.
+/// There is not enough disk space for images.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the disk is full: {}", self.describe())]
 pub struct DiskFull {
-    /// Where it was to be written.
+    /// The path being written.
     pub path: PathBuf,
-    /// What is free there, if that was looked at before the disk itself refused.
+    /// The free space, if the check failed before the write itself did.
     pub free_bytes: Option<u64>,
-    /// What images leave free.
+    /// The space that images must leave free.
     pub reserve_bytes: u64,
 }
 
@@ -36,7 +36,7 @@ impl DiskFull {
     }
 }
 
-/// Watches the free room of the disk that something is written to.
+/// Monitors free space during a write.
 #[derive(Debug)]
 pub(super) struct SpaceWatch {
     path: PathBuf,
@@ -45,7 +45,7 @@ pub(super) struct SpaceWatch {
 }
 
 impl SpaceWatch {
-    /// Watches over what is written under `path`; the first write looks.
+    /// Monitors writes under `path`. The first write triggers a check.
     pub(super) fn new(path: &Path, reserve_bytes: u64) -> Self {
         Self { path: path.to_owned(), reserve_bytes, until_look: 0 }
     }
@@ -61,7 +61,7 @@ impl SpaceWatch {
         if free_bytes < self.reserve_bytes.saturating_add(count) {
             return Err(io::Error::new(io::ErrorKind::StorageFull, self.full(free_bytes)));
         }
-        // The closer the end, the more often.
+        // Check more often as space runs out.
         let spare = (free_bytes - self.reserve_bytes - count) / 2;
         self.until_look = spare.min(LOOK_EVERY_BYTES);
         Ok(())
@@ -78,7 +78,7 @@ fn free_bytes(fd: BorrowedFd<'_>) -> io::Result<u64> {
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
-/// What `error` says about the disk, if it says that the disk is full.
+/// Converts `error` if it means that the disk is full.
 pub(super) fn disk_full(error: &io::Error, path: &Path) -> Option<DiskFull> {
     if let Some(full) = error.get_ref().and_then(|inner| inner.downcast_ref::<DiskFull>()) {
         return Some(full.clone());

@@ -37,7 +37,8 @@ impl StagedBlobs {
         Ok(())
     }
 
-    /// Adds an image to the store. Its fully qualified names may include repositories without a tag.
+    /// Adds an image to the store. Its fully qualified names may include repositories without a
+    /// tag.
     pub fn import(&mut self, image: Digest, names: BTreeSet<String>) -> Result<(), LoadError> {
         let (inner, blobs) = (&self.store.inner, &mut self.blobs);
         let mut provide = |digest: Digest| -> Result<(), LoadError> {

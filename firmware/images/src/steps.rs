@@ -1,7 +1,7 @@
-//! What builds made step by step, so that the next build need not: `steps/<key>`, a draft each.
+//! The build cache: one draft per step in `steps/<key>`.
 //!
-//! A step that is lost costs time and nothing else. So its file is not written through: one that
-//! was cut short is no step, and goes when the store is opened.
+//! Losing a step only costs time, so its file is not synced. A truncated file is ignored, and
+//! deleted when the store is opened.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,25 +14,25 @@ use bramble_cluster::Digest;
 
 use super::{Draft, ImageStore, store::Inner};
 
-/// Steps that are kept at most; the ones that were not used for longest go.
+/// Maximum cached steps. The least recently used are evicted.
 const STEPS: usize = 1_000;
-/// How long a step is kept that no build uses.
+/// How long an unused step is kept.
 const KEPT: Duration = Duration::from_hours(14 * 24);
 
-/// What each step needs to be here.
+/// The blobs and layers that each step depends on.
 pub(super) type Steps = BTreeMap<Digest, Vec<Digest>>;
 
-/// What went with forgotten steps.
+/// The result of pruning the build cache.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ForgottenSteps {
-    /// Which steps.
+    /// The removed steps.
     pub steps: Vec<Digest>,
-    /// Bytes of the archives that nothing else needed.
+    /// The blob bytes reclaimed.
     pub bytes: u64,
 }
 
 impl ImageStore {
-    /// Forgets the steps of builds that were not used since `before`, and what only they needed.
+    /// Removes the steps not used since `before`, and the data that only they needed.
     pub async fn forget_steps(&self, before: SystemTime) -> ForgottenSteps {
         let inner = std::sync::Arc::clone(&self.inner);
         super::blocking(move || {
@@ -56,24 +56,23 @@ impl Inner {
         self.folder.join("steps").join(step.hex())
     }
 
-    /// What an earlier build made by a step. Blocks.
+    /// Returns a step's cached result. Blocks.
     pub(super) fn cached_step(&self, step: Digest) -> Option<Draft> {
         if !self.has_step(step) {
             return None;
         }
         let path = self.step_path(step);
         let draft = serde_json::from_slice(&fs::read(&path).ok()?).ok()?;
-        // It was used now; if that cannot be noted, it goes earlier.
+        // Record the use. A failure only makes the step expire earlier.
         let _ = fs::File::open(&path).and_then(|file| file.set_modified(SystemTime::now()));
         Some(draft)
     }
 
-    /// Whether a step is known.
     pub(super) fn has_step(&self, step: Digest) -> bool {
         self.state().steps.contains_key(&step)
     }
 
-    /// Notes what a step made. Blocks.
+    /// Caches a step's result. Blocks.
     pub(super) fn write_step(&self, step: Digest, draft: &Draft) {
         let written = serde_json::to_vec(draft)
             .map_err(std::io::Error::other)
@@ -84,7 +83,7 @@ impl Inner {
         }
     }
 
-    /// Forgets the steps that stand on layers which were an image's and are no longer. Blocks.
+    /// Removes the steps that depend on any of `layers` that no image has any more. Blocks.
     pub(super) fn forget_steps_without(&self, layers: &BTreeSet<Digest>) {
         let steps: Vec<Digest> = {
             let state = self.state();
@@ -96,7 +95,7 @@ impl Inner {
         self.forget(&steps);
     }
 
-    /// Reads the steps of earlier processes. What is old, damaged or lacks a part goes. Blocks.
+    /// Loads the cache, deleting expired, corrupt and incomplete steps. Blocks.
     pub(super) fn read_steps(&self) {
         let now = SystemTime::now();
         let mut found = Steps::new();
@@ -122,7 +121,7 @@ impl Inner {
         self.forget(&gone);
     }
 
-    /// All steps on the disk, the one that was not used for longest first.
+    /// All steps on disk, least recently used first.
     fn steps_by_age(&self) -> Vec<(SystemTime, Digest)> {
         let entries = fs::read_dir(self.folder.join("steps")).into_iter().flatten().flatten();
         let mut steps: Vec<_> = entries

@@ -1,4 +1,4 @@
-//! The store itself: what there is, what is in use, and what may go.
+//! The image store: listing, resolving, tagging and removal.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,23 +31,23 @@ pub(super) use state::{Pins, is_tagged};
 
 use state::{State, take_names};
 
-/// Archives that are loaded at the same time; more wait.
+/// Maximum concurrent archive loads.
 const LOADS: usize = 4;
-/// Blobs that are handed to other boards at the same time; more wait.
+/// Maximum concurrent blob transfers to other nodes.
 const SERVED: usize = 8;
-/// Hexadecimal digits that name an image by its id, at least.
+/// Minimum length of an image ID prefix.
 const SHORT_ID_DIGITS: usize = 4;
 
-/// What a store needs to know.
+/// A store's configuration.
 #[derive(Debug, Clone)]
 pub struct ImageStoreOptions {
-    /// The folder that is the store's alone.
+    /// A directory dedicated to the store.
     pub folder: PathBuf,
-    /// What it refuses.
+    /// Size and count limits.
     pub limits: Limits,
-    /// What its images run on.
+    /// The node's platform.
     pub platform: Platform,
-    /// How registries are reached.
+    /// The registry settings.
     pub registries: Registries,
 }
 
@@ -63,7 +63,7 @@ impl ImageStoreOptions {
     }
 }
 
-/// The images of this board. Cheap to clone; all clones are one store.
+/// This node's images. Clones share state.
 #[derive(Debug, Clone)]
 pub struct ImageStore {
     pub(super) inner: Arc<Inner>,
@@ -80,10 +80,10 @@ pub(super) struct Inner {
     pub(super) loads: Arc<Semaphore>,
     pub(super) served: Semaphore,
     state: Mutex<State>,
-    /// Held by whoever writes the index.
+    /// Held while an index is written.
     changing: Mutex<()>,
     changes: watch::Sender<u64>,
-    /// Held by whoever moves new layers to where they stay; read by who mounts some.
+    /// Write-locked while new layers move to their final paths, and read-locked during mounts.
     pub(super) settling: RwLock<()>,
     locks: Mutex<BTreeMap<Digest, Weak<Mutex<()>>>>,
     fetches: Mutex<BTreeMap<Digest, Weak<tokio::sync::Mutex<()>>>>,
@@ -98,12 +98,12 @@ pub enum OpenStoreError {
     /// The blobs could not be read.
     #[error(transparent)]
     Blobs(#[from] BlobError),
-    /// The file system refused.
+    /// A file system operation failed.
     #[error("cannot open the image store in {}", path.display())]
     Io {
-        /// Which folder.
+        /// The path.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         #[source]
         source: io::Error,
     },
@@ -112,16 +112,16 @@ pub enum OpenStoreError {
 /// An image could not be found.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ResolveError {
-    /// There is none of that name.
+    /// No image has this name.
     #[error("no such image: {name}")]
     Unknown {
-        /// The name, as it was given.
+        /// The requested name.
         name: String,
     },
-    /// The beginning of an id fits several.
+    /// The ID prefix matches several images.
     #[error("ambiguous ID prefix {name}: it matches several images")]
     Ambiguous {
-        /// The beginning, as it was given.
+        /// The prefix.
         name: String,
     },
 }
@@ -132,18 +132,18 @@ pub enum ConfigError {
     /// There is no such image.
     #[error("image {digest} not found on this node")]
     Unknown {
-        /// Which.
+        /// The digest.
         digest: Digest,
     },
     /// Its blob could not be read.
     #[error(transparent)]
     Blob(#[from] BlobError),
-    /// It is no configuration.
+    /// The configuration is invalid.
     #[error("the configuration {digest} is not valid")]
     Invalid {
-        /// Which blob.
+        /// The digest.
         digest: Digest,
-        /// What is wrong with it.
+        /// The cause.
         #[source]
         source: DocumentError,
     },
@@ -152,15 +152,15 @@ pub enum ConfigError {
 /// An image could not be tagged.
 #[derive(Debug, thiserror::Error)]
 pub enum ChangeImageError {
-    /// There is none of that name.
+    /// The image was not found.
     #[error(transparent)]
     Resolve(#[from] ResolveError),
-    /// It has as many names as an image may have.
+    /// The image has reached the tag limit.
     #[error("image {digest} has reached the limit of {limit} tags")]
     TooManyNames {
-        /// Which image.
+        /// The digest.
         digest: Digest,
-        /// How many names an image may have.
+        /// The limit.
         limit: usize,
     },
     /// The index could not be written.
@@ -169,7 +169,7 @@ pub enum ChangeImageError {
 }
 
 impl ImageStore {
-    /// Opens a store, and throws away what an earlier process left half-done. Blocks.
+    /// Opens a store and deletes a previous process's unfinished work. Blocks.
     pub fn open(options: ImageStoreOptions) -> Result<Self, OpenStoreError> {
         let ImageStoreOptions { folder, limits, platform, registries } = options;
         let failed = |path: &Path| {
@@ -182,7 +182,7 @@ impl ImageStore {
         let trash = folder.join("trash");
         let trash = Trash::open(&trash).map_err(failed(&trash))?;
         for under_way in ["unpacking", "making"].map(|name| folder.join(name)) {
-            // The folder stays: a full disk would have no room for a new one.
+            // Keep the directory, because a full disk could not recreate it.
             for left in fs::read_dir(&under_way).into_iter().flatten().flatten() {
                 trash.discard(&left.path()).map_err(failed(&under_way))?;
             }
@@ -190,7 +190,7 @@ impl ImageStore {
         for name in ["unpacking", "making", "layers", "containers", "steps"] {
             use std::os::unix::fs::DirBuilderExt;
             let path = folder.join(name);
-            // Closed to others: layers hold set-uid programs and devices of strangers.
+            // Private, because layers contain untrusted setuid programs and device nodes.
             let mut builder = fs::DirBuilder::new();
             builder.recursive(true).mode(0o700).create(&path).map_err(failed(&path))?;
         }
@@ -220,17 +220,17 @@ impl ImageStore {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// How registries are reached.
+    /// The registry settings.
     pub fn registries(&self) -> &Registries {
         &self.inner.registries
     }
 
-    /// All images that are here, whole.
+    /// Lists all complete images.
     pub fn list(&self) -> Vec<StoredImage> {
         self.inner.state().images.values().cloned().collect()
     }
 
-    /// The same, as a node reports them to its cluster (holders are left to the cluster).
+    /// Lists the images for the node's report. The cluster fills in the holders.
     pub fn images(&self) -> Vec<Image> {
         let to_image = |image: StoredImage| Image {
             digest: image.digest,
@@ -242,23 +242,22 @@ impl ImageStore {
         self.list().into_iter().map(to_image).collect()
     }
 
-    /// Counts changes of the list; wakes whoever waits for one.
+    /// A counter that increases with every change to the image list.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.inner.changes.subscribe()
     }
 
-    /// The image of a digest.
+    /// Looks up an image by digest.
     pub fn find(&self, digest: Digest) -> Option<StoredImage> {
         self.inner.state().images.get(&digest).cloned()
     }
 
-    /// The image that a person means: by name, by `name@digest`, by digest, by (the beginning of)
-    /// its id.
+    /// Looks up an image by name, `name@digest`, digest, ID or ID prefix.
     pub fn resolve(&self, name: &str) -> Result<StoredImage, ResolveError> {
         resolve(&self.inner.state().images, name)
     }
 
-    /// How a container of the image runs unless its service says otherwise.
+    /// Returns an image's parsed configuration.
     pub async fn config(&self, digest: Digest) -> Result<ImageConfig, ConfigError> {
         let inner = Arc::clone(&self.inner);
         super::blocking(move || {
@@ -269,13 +268,13 @@ impl ImageStore {
         .await
     }
 
-    /// The same as the image has it: JSON of the OCI image specification.
+    /// Returns an image's configuration as raw OCI JSON.
     pub async fn config_document(&self, digest: Digest) -> Result<Vec<u8>, ConfigError> {
         let inner = Arc::clone(&self.inner);
         super::blocking(move || Ok(inner.config_document(digest)?.1)).await
     }
 
-    /// Gives an image one more name; an image that had it loses it.
+    /// Tags an image, moving the tag from any other.
     pub async fn tag(&self, digest: Digest, name: ImageName) -> Result<(), ChangeImageError> {
         let inner = Arc::clone(&self.inner);
         super::blocking(move || {
@@ -285,15 +284,15 @@ impl ImageStore {
         .await
     }
 
-    /// The containers that stand on an image.
+    /// The containers that use an image.
     pub fn users(&self, digest: Digest) -> Vec<String> {
         let state = self.inner.state();
         let users = state.containers().iter().filter(|(_, (used, _))| *used == digest);
         users.map(|(container, _)| container.clone()).collect()
     }
 
-    /// Takes names from an image, and the image itself if it `is_removed`. Its layers stay as long as
-    /// containers stand on them. What is not here is gone already.
+    /// Untags an image, or removes it if `is_removed`. Its layers stay while containers use them. A
+    /// missing image is not an error.
     pub async fn give_up(
         &self,
         digest: Digest,

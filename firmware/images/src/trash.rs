@@ -1,9 +1,9 @@
-//! Removal of whole trees, whatever a container made of them.
+//! Removes directory trees of any depth.
 //!
-//! A container can nest folders deeper than any stack or descriptor table: a recursive removal
-//! would end the daemon. So a tree is renamed into the trash, which takes it out of use at once,
-//! and taken apart from the top: every folder in a folder is moved up beside it. Nothing new is
-//! made for that, so it works on a disk that is full.
+//! A container can nest directories deeply enough to exhaust the stack or the descriptor table, so
+//! recursive removal could crash the daemon. A tree is instead renamed into the trash, which takes
+//! it out of use immediately, and flattened from the top by moving subdirectories up. This creates
+//! no files, so it works on a full disk.
 
 use std::{
     ffi::{CStr, OsStr},
@@ -21,7 +21,7 @@ use rustix::{
     io::Errno,
 };
 
-/// The folder that things are removed in.
+/// The directory that holds trees during their removal.
 #[derive(Debug)]
 pub(super) struct Trash {
     folder: PathBuf,
@@ -29,7 +29,7 @@ pub(super) struct Trash {
 }
 
 impl Trash {
-    /// Opens the trash, and empties it of what an earlier process left.
+    /// Opens the trash and deletes a previous process's leftovers.
     pub(super) fn open(folder: &Path) -> io::Result<Self> {
         fs::create_dir_all(folder)?;
         let mut largest = 0;
@@ -42,12 +42,12 @@ impl Trash {
         Ok(Self { folder: folder.to_owned(), sequence: AtomicU64::new(largest) })
     }
 
-    /// Removes a tree. It is out of its place at once; that it is gone takes longer.
+    /// Moves a tree out of place immediately, then deletes it.
     pub(super) fn discard(&self, path: &Path) -> io::Result<()> {
         self.take(path)?.map_or(Ok(()), Discarded::remove)
     }
 
-    /// Takes a tree out of its place, to be removed later; `None` if there is none.
+    /// Moves a tree to the trash for later deletion. Returns `None` if it does not exist.
     pub(super) fn take(&self, path: &Path) -> io::Result<Option<Discarded>> {
         let number = self.sequence.fetch_add(1, Ordering::Relaxed);
         let discarded = self.folder.join(number.to_string());
@@ -74,7 +74,7 @@ impl Discarded {
     }
 }
 
-/// Removes what an open folder has by a name, and all that is in it.
+/// Removes the entry `name` of an open directory, recursively.
 pub(super) fn remove_at(folder: &OwnedFd, name: &[u8]) -> io::Result<()> {
     let folder = PathBuf::from(format!("/proc/self/fd/{}", folder.as_raw_fd()));
     remove(&folder.join(OsStr::from_bytes(name)))
@@ -111,7 +111,7 @@ fn remove(tree: &Path) -> io::Result<()> {
     }
 }
 
-/// Empties `folder`: its files are removed, its folders move up into `top` to be emptied later.
+/// Empties `folder`: its files are removed, its directories move up into `top` to be emptied later.
 fn flatten(top: &OwnedFd, folder: &OwnedFd, moved: &mut u64) -> io::Result<()> {
     let mut entries = Dir::read_from(folder)?;
     while let Some(entry) = entries.read() {
@@ -124,7 +124,7 @@ fn flatten(top: &OwnedFd, folder: &OwnedFd, moved: &mut u64) -> io::Result<()> {
             unlinkat(folder, name, AtFlags::empty())?;
         } else if unlinkat(folder, name, AtFlags::REMOVEDIR).is_err() {
             loop {
-                // The name may be taken by what an interrupted run moved.
+                // An interrupted run may have used this name.
                 let new = format!("moved-{moved}");
                 *moved += 1;
                 match renameat(folder, name, top, new.as_str()) {
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn removal_stays_inside_and_what_is_missing_is_fine() {
+    fn removal_stays_inside_the_tree_and_ignores_missing_paths() {
         let folder = tempfile::tempdir().unwrap();
         let trash = Trash::open(&folder.path().join("trash")).unwrap();
         let outside = folder.path().join("outside");
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_earlier_process_left_goes_at_the_next_opening() {
+    fn leftovers_are_deleted_on_open() {
         let folder = tempfile::tempdir().unwrap();
         fs::create_dir_all(folder.path().join("7/tree/a/b")).unwrap();
         fs::write(folder.path().join("7/tree/a/file"), "x").unwrap();

@@ -1,8 +1,8 @@
-//! A layer's archive made a folder that overlayfs can stack.
+//! Unpacks a layer archive into a directory for overlayfs.
 //!
-//! Every name is looked up by the kernel inside the layer's folder (`openat2`, `RESOLVE_IN_ROOT`):
-//! there is no path in an archive that reaches out of it. Whiteouts become what overlayfs calls so:
-//! a character device 0:0 hides one name, the attribute `trusted.overlay.opaque` all of a folder.
+//! The kernel resolves every path inside the layer's directory (`openat2` with `RESOLVE_IN_ROOT`),
+//! so no entry can escape. Whiteouts are converted to overlayfs's format: a character device 0:0
+//! hides one name, and the attribute `trusted.overlay.opaque` hides a directory's lower contents.
 
 use std::{
     fs::File,
@@ -30,13 +30,13 @@ pub(super) use lower::LowerLayers;
 pub(super) use path::{Location, PathError};
 pub(super) use tree::{Present, Tree};
 
-/// What hides a name of the layers below.
+/// Marks a deleted name.
 const WHITEOUT_PREFIX: &[u8] = b".wh.";
-/// What hides all that the layers below have in a folder.
+/// Marks an opaque directory.
 const OPAQUE_MARKER: &[u8] = b".wh..wh..opq";
-/// What aufs kept for itself, and some archives still carry.
+/// Internal aufs files, which some archives still contain.
 const AUFS_PREFIX: &[u8] = b".wh..wh.";
-/// What a file, folder, link or device takes on the disk beside its content, about.
+/// The approximate disk overhead of one entry.
 const INODE_BYTES: usize = 4_096;
 
 /// A layer could not be unpacked.
@@ -45,56 +45,56 @@ pub enum UnpackError {
     /// Its archive cannot be read.
     #[error("cannot read layer {layer}")]
     Archive {
-        /// Which.
+        /// The layer digest.
         layer: Digest,
-        /// Why not.
+        /// The cause.
         #[source]
         source: TarError,
     },
-    /// One of its entries is not acceptable.
+    /// An entry was rejected.
     #[error("layer {layer}: `{path}` {reason}")]
     Entry {
-        /// Which.
+        /// The layer digest.
         layer: Digest,
-        /// What the entry is called, shortened if need be.
+        /// The entry's path, possibly truncated.
         path: String,
-        /// What is wrong with it.
+        /// The cause.
         reason: String,
     },
     /// It is too large.
     #[error("layer {layer}")]
     OverLimit {
-        /// Which.
+        /// The layer digest.
         layer: Digest,
-        /// In what.
+        /// The exceeded limit.
         #[source]
         source: OverLimit,
     },
-    /// There is no room for it.
+    /// The disk is full.
     #[error("not enough space for layer {layer}")]
     DiskFull {
-        /// Which.
+        /// The layer digest.
         layer: Digest,
-        /// What there is.
+        /// The cause.
         #[source]
         source: DiskFull,
     },
-    /// It is not what the configuration names.
+    /// The layer does not match the configuration's diff ID.
     #[error("layer {layer} does not match its digest: got {found}")]
     WrongDigest {
-        /// What the configuration says.
+        /// The expected digest.
         layer: Digest,
-        /// What it is.
+        /// The actual digest.
         found: Digest,
     },
-    /// The file system refused.
+    /// A file system operation failed.
     #[error("layer {layer}: cannot write {}", path.display())]
     Io {
-        /// Which.
+        /// The layer digest.
         layer: Digest,
-        /// What was written.
+        /// The path.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         #[source]
         source: io::Error,
     },
@@ -104,26 +104,26 @@ pub enum UnpackError {
 pub(super) struct Unpacker<'a> {
     tree: Option<Tree>,
     limits: &'a Limits,
-    /// What is being written, and where: for errors.
+    /// The layer and its destination, for error messages.
     layer: Digest,
     folder: PathBuf,
     space: SpaceWatch,
     /// How many bytes may still be unpacked.
     budget: u64,
-    /// Whether names can hide those of layers below.
+    /// Whether to interpret whiteouts.
     is_layer: bool,
-    /// The folders' times, set when nothing is written into them any more.
+    /// Directory mtimes, applied after all entries are written.
     folder_times: Vec<(Location, i64, u32)>,
     folder_bytes: usize,
     chunk: Vec<u8>,
 }
 
-/// Bytes of folders' paths that are kept until the end of a layer.
+/// Maximum total size of the directory paths buffered for a layer.
 pub(super) const FOLDER_PATHS_BYTES: usize = 16 << 20;
 
 impl<'a> Unpacker<'a> {
-    /// Prepares to unpack `layer` (named by the digest of its uncompressed archive) into the empty
-    /// folder `into`, which must exist; without one, the archive is only looked through.
+    /// Prepares to unpack the layer with this diff ID into the existing, empty directory `into`.
+    /// Without a directory, the archive is only validated.
     pub(super) fn new(
         layer: Digest,
         into: Option<&Path>,
@@ -156,8 +156,8 @@ impl<'a> Unpacker<'a> {
         self
     }
 
-    /// Unpacks a layer's blob, compressed or not, and returns what is left of the budget.
-    /// When it fails, what was written is the caller's to remove.
+    /// Unpacks an optionally compressed layer and returns the remaining budget. On failure, the
+    /// caller must remove the partial output.
     pub(super) fn unpack(mut self, blob: impl Read) -> Result<u64, UnpackError> {
         let found = self.take(blob)?;
         if found != self.layer {
@@ -173,14 +173,13 @@ impl<'a> Unpacker<'a> {
         Ok(self.budget)
     }
 
-    /// Unpacks an archive that is no layer: nothing in it has a second meaning, and it is not
-    /// written through to the disk.
+    /// Unpacks an ordinary archive, without interpreting whiteouts or syncing.
     pub(super) fn unpack_files(mut self, archive: impl Read) -> Result<(), UnpackError> {
         self.is_layer = false;
         self.take(archive).map(drop)
     }
 
-    /// Unpacks all of an archive, and says what its digest is.
+    /// Unpacks an archive and returns its uncompressed digest.
     fn take(&mut self, blob: impl Read) -> Result<Digest, UnpackError> {
         let decoded = Decoded::new(blob, self.limits)
             .map_err(|error| self.unreadable(TarError::Read(error)))?;
@@ -201,7 +200,7 @@ impl<'a> Unpacker<'a> {
         Ok(found)
     }
 
-    /// Reads what follows the archive's end, for the digest is over all of it.
+    /// Reads trailing data, which the digest also covers.
     fn drain(&mut self, mut rest: Hashing<Decoded<'_>>) -> Result<Digest, UnpackError> {
         loop {
             match rest.read(&mut self.chunk) {
@@ -221,7 +220,7 @@ impl<'a> Unpacker<'a> {
             .map_err(|error| self.refused(entry, error))?;
         self.spend(INODE_BYTES)?;
         let Some(name) = location.name() else {
-            // The layer's own folder.
+            // The layer's root.
             if entry.kind != EntryKind::Folder {
                 return Err(self.refused(entry, "is the layer's root but is not a directory"));
             }
@@ -258,7 +257,7 @@ impl<'a> Unpacker<'a> {
         }
     }
 
-    /// Hides what an entry says that is gone.
+    /// Applies a whiteout entry.
     fn hide(&mut self, entry: &Entry, at: &Location, name: &[u8]) -> Result<(), UnpackError> {
         if name == OPAQUE_MARKER {
             return self.write(entry, |tree| tree.hide_folder(&at.parent()));
@@ -272,7 +271,7 @@ impl<'a> Unpacker<'a> {
         self.write(entry, |tree| tree.hide(&hidden))
     }
 
-    /// Makes a folder, or takes its attributes if it is there; its time comes at the end.
+    /// Creates a directory or updates its attributes. Its mtime is set at the end.
     fn finish_folder(&mut self, entry: &Entry, location: Location) -> Result<(), UnpackError> {
         self.write(entry, |tree| tree.folder(&location, entry))?;
         self.folder_bytes += location.bytes();
@@ -330,7 +329,7 @@ impl<'a> Unpacker<'a> {
         }
     }
 
-    /// Does one thing to the tree, if there is one.
+    /// Applies an operation to the tree, unless the archive is only being validated.
     fn write(
         &mut self,
         entry: &Entry,
@@ -385,7 +384,7 @@ impl<'a> Unpacker<'a> {
     }
 }
 
-/// A path as a message shows it: no control characters, not too long.
+/// Truncates a path and replaces its control characters, for messages.
 pub(super) fn readable(path: &[u8]) -> String {
     const SHOWN: usize = 200;
     String::from_utf8_lossy(path)
@@ -395,7 +394,7 @@ pub(super) fn readable(path: &[u8]) -> String {
         .collect()
 }
 
-/// Reads until `chunk` is full or the data ends: whole chunks of zeros make whole holes.
+/// Reads until `chunk` is full or the data ends, so that runs of zeros become aligned holes.
 pub(super) fn fill(source: &mut impl Read, chunk: &mut [u8]) -> io::Result<usize> {
     let mut filled = 0;
     while filled < chunk.len() {

@@ -1,4 +1,4 @@
-//! Blobs that somebody sends piece by piece: the pushes of the cluster's own registry.
+//! Chunked blob uploads to the cluster registry.
 
 use bramble_cluster::Digest;
 use bytes::Bytes;
@@ -8,7 +8,7 @@ use crate::{
     blobs::{BlobWriter, SpooledBlob},
 };
 
-/// A blob on its way in. Dropped before its end, it leaves nothing.
+/// An upload in progress. Dropping it deletes the data.
 pub struct Upload {
     writer: BlobWriter,
     limit: u64,
@@ -20,15 +20,15 @@ impl std::fmt::Debug for Upload {
     }
 }
 
-/// An upload did not become a blob. Nothing of it stays.
+/// An upload failed and was deleted.
 #[derive(Debug, thiserror::Error)]
 pub enum UploadError {
-    /// Its bytes are not what the sender says.
+    /// The content does not match the declared digest.
     #[error("digest mismatch: expected {expected}, got {found}")]
     WrongDigest {
-        /// What was announced.
+        /// The declared digest.
         expected: ContentDigest,
-        /// What came.
+        /// The actual digest.
         found: ContentDigest,
     },
     /// It could not be written.
@@ -37,15 +37,15 @@ pub enum UploadError {
 }
 
 impl ImageStore {
-    /// Begins one.
+    /// Starts an upload.
     pub async fn begin_upload(&self) -> Result<Upload, BlobError> {
         let blobs = self.inner.blobs.clone();
         let limit = self.inner.limits.archive_bytes;
         crate::blocking(move || Ok(Upload { writer: blobs.writer()?, limit })).await
     }
 
-    /// Ends an upload: it is a blob from now on, if its bytes have the digest that the sender says. It
-    /// stays while others are sent and until an image has it, see [`Self::forget_loose_blobs`].
+    /// Verifies the digest and commits the blob. It is retained during further uploads, until a
+    /// manifest references it; see [`Self::forget_loose_blobs`].
     pub async fn end_upload(
         &self,
         upload: Upload,
@@ -56,7 +56,7 @@ impl ImageStore {
             let spooled = upload.writer.finish()?;
             check(&spooled, &expected)?;
             let digest = spooled.digest();
-            // Before it has its name: from then on it can be collected.
+            // Retain it before the rename exposes it to garbage collection.
             inner.hold_loose(digest, &expected);
             spooled.keep()?;
             Ok(digest)
@@ -77,12 +77,12 @@ fn check(spooled: &SpooledBlob, expected: &ContentDigest) -> Result<(), UploadEr
 }
 
 impl Upload {
-    /// How many bytes came.
+    /// The bytes received so far.
     pub const fn size(&self) -> u64 {
         self.writer.size()
     }
 
-    /// Takes the next bytes.
+    /// Appends a chunk.
     pub async fn append(mut self, bytes: Bytes) -> Result<Self, BlobError> {
         let limit = self.limit;
         if self.size().saturating_add(bytes.len() as u64) > limit {

@@ -1,5 +1,4 @@
-//! How much room images take on this board's disk: their archives, and their layers unpacked. What
-//! several images have is there once.
+//! The disk usage of images: their blobs and unpacked layers. Shared data is counted once.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +13,7 @@ use rustix::fs::{XattrFlags, getxattr, setxattr};
 
 use crate::{ImageStore, StoredImage};
 
-/// Where an unpacked layer says how many bytes it takes. It never changes, and is counted once.
+/// The extended attribute that caches the size of an immutable, unpacked layer.
 const BYTES: &str = "trusted.bramble.bytes";
 /// Bytes in a block of [`MetadataExt::blocks`].
 const BLOCK_BYTES: u64 = 512;
@@ -26,7 +25,7 @@ enum Piece {
     Layer(Digest),
 }
 
-/// What each image takes, at one moment.
+/// A snapshot of the images' disk usage.
 #[derive(Debug, Clone, Default)]
 pub struct Usage {
     bytes: BTreeMap<Piece, u64>,
@@ -34,7 +33,7 @@ pub struct Usage {
 }
 
 impl ImageStore {
-    /// Looks at what the images take. The first look at a layer counts its files.
+    /// Measures disk usage. Each layer's files are scanned only the first time.
     pub async fn usage(&self) -> Usage {
         let (inner, images) = (Arc::clone(&self.inner), self.list());
         crate::blocking(move || {
@@ -58,23 +57,23 @@ impl ImageStore {
 }
 
 impl Usage {
-    /// What all images take together.
+    /// The bytes used by all images.
     pub fn total(&self) -> u64 {
         self.bytes.values().sum()
     }
 
-    /// What an image takes, shared or not.
+    /// The bytes used by an image, including shared data.
     pub fn of(&self, image: Digest) -> u64 {
         self.sum(image, |_| true)
     }
 
-    /// What it takes that other images have, too.
+    /// The bytes that an image shares with others.
     pub fn shared(&self, image: Digest) -> u64 {
         let others = || self.images.iter().filter(|(digest, _)| **digest != image);
         self.sum(image, |piece| others().any(|(_, pieces)| pieces.contains(piece)))
     }
 
-    /// What an unpacked layer takes.
+    /// The size of an unpacked layer.
     pub fn layer(&self, layer: Digest) -> u64 {
         self.bytes.get(&Piece::Layer(layer)).copied().unwrap_or(0)
     }
@@ -85,25 +84,25 @@ impl Usage {
     }
 }
 
-/// What an unpacked layer takes.
+/// The cached size of an unpacked layer.
 fn layer_bytes(layer: &Path) -> u64 {
     let mut noted = [0; 20];
     let read = getxattr(layer, BYTES, &mut noted).ok();
     let noted = read.and_then(|count| std::str::from_utf8(noted.get(..count)?).ok()?.parse().ok());
     noted.unwrap_or_else(|| {
         let bytes = count(layer);
-        // Where it cannot be noted it is counted again the next time.
+        // If caching fails, the next call scans again.
         let _ = setxattr(layer, BYTES, bytes.to_string().as_bytes(), XattrFlags::empty());
         bytes
     })
 }
 
-/// Counts what the files of a folder take, each once whatever number of names it has.
+/// Sums a directory's disk usage, counting hard-linked files once.
 fn count(folder: &Path) -> u64 {
     let (mut bytes, mut linked) = (0, BTreeSet::new());
     let mut folders = vec![folder.to_owned()];
     while let Some(folder) = folders.pop() {
-        // What cannot be read is not counted: nobody has to fail for that.
+        // Skip unreadable entries instead of failing.
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
             let Ok(metadata) = entry.metadata() else { continue };
             if metadata.nlink() == 1 || metadata.is_dir() || linked.insert(metadata.ino()) {
@@ -122,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_with_two_names_is_counted_once() {
+    fn a_hard_linked_file_is_counted_once() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("a/b");
         fs::create_dir_all(&path).unwrap();
@@ -134,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn what_images_share_is_there_once() {
+    fn shared_data_is_counted_once() {
         let digest = |byte| Digest::from_bytes([byte; 32]);
         let (own, other, shared) = (Piece::Blob(digest(1)), Piece::Blob(digest(2)), digest(3));
         let shared = Piece::Layer(shared);

@@ -1,8 +1,8 @@
-//! Where images are built: root file systems of drafts, and layers of what was written there.
+//! The workspace of a build: mounts drafts and turns their changes into layers.
 //!
-//! A new layer is the folder that was written to, moved aside: nothing is unpacked again. It waits in
-//! `making/`, and its archive in `incoming/`, until a build has ended; then all are written through
-//! to the disk at once and get their names. What a cut leaves there goes at the next start.
+//! A new layer is the renamed upper directory, so nothing is unpacked again. It waits in `making/`,
+//! and its archive in `incoming/`, until the build ends. All are then synced together and renamed.
+//! The next start deletes the leftovers of an interrupted build.
 
 use std::{
     collections::BTreeSet,
@@ -23,13 +23,13 @@ use super::{
     store::{Inner, Pins},
 };
 
-/// Keeps what a build uses and makes, until it is dropped.
+/// Retains a build's inputs and outputs until it is dropped.
 pub struct Workbench {
     pub(super) store: Arc<Inner>,
     pins: Mutex<Pins>,
     /// Archives of new layers.
     archives: Mutex<Vec<SpooledBlob>>,
-    /// Folders of the build's own.
+    /// The build's temporary directories.
     pub(super) folders: Mutex<Vec<PathBuf>>,
 }
 
@@ -40,7 +40,7 @@ impl std::fmt::Debug for Workbench {
 }
 
 impl ImageStore {
-    /// A place to build an image.
+    /// Creates a workspace for one build.
     pub fn workbench(&self) -> Arc<Workbench> {
         let (store, pins) = (Arc::clone(&self.inner), Pins::new(Arc::clone(&self.inner)));
         let (archives, folders) = (Mutex::default(), Mutex::default());
@@ -49,7 +49,7 @@ impl ImageStore {
 }
 
 impl Workbench {
-    /// An image that is here, to build on.
+    /// Opens a stored image as a base.
     pub async fn open(self: &Arc<Self>, image: Digest) -> Result<Draft, RootfsError> {
         self.blocking(move |bench| {
             let draft = bench.store.draft(image)?;
@@ -62,12 +62,12 @@ impl Workbench {
         .await
     }
 
-    /// What an earlier build made by this step.
+    /// Returns a step's cached result.
     pub async fn cached(self: &Arc<Self>, step: Digest) -> Option<Draft> {
         self.blocking(move |bench| {
             let draft = bench.store.cached_step(step)?;
             bench.pin(&draft);
-            // It may have been forgotten just before.
+            // The step may have been pruned before it was pinned.
             bench.store.has_step(step).then_some(draft)
         })
         .await
@@ -83,7 +83,7 @@ impl Workbench {
         self.blocking(move |bench| bench.store.mount_layers(&container, &layers)).await
     }
 
-    /// Unmounts a root file system. What was written there becomes a layer, if it was anything.
+    /// Unmounts a root file system and turns its changes, if any, into a layer.
     pub async fn take_layer(
         self: &Arc<Self>,
         container: &str,
@@ -92,18 +92,18 @@ impl Workbench {
         self.blocking(move |bench| bench.take(&container)).await
     }
 
-    /// Unmounts a root file system, and forgets what was written there.
+    /// Unmounts a root file system and discards its changes.
     pub async fn unmount(self: &Arc<Self>, container: &str) -> Result<(), RootfsError> {
         let container = container.to_owned();
         self.blocking(move |bench| bench.store.unmount(&container)).await
     }
 
-    /// Writes new layers through to the disk, and notes which steps made which drafts.
+    /// Syncs the new layers and adds the steps to the build cache.
     pub async fn keep(self: &Arc<Self>, steps: Vec<(Digest, Draft)>) -> Result<(), CommitError> {
         self.blocking(move |bench| bench.keep_all(&steps)).await
     }
 
-    /// Lists a draft as an image, by these names.
+    /// Registers a draft as an image with these names.
     pub async fn finish(
         self: &Arc<Self>,
         draft: &Draft,
@@ -156,7 +156,7 @@ impl Workbench {
         Ok(layer)
     }
 
-    /// Takes `/etc` out of what a command wrote if nothing but a mount point was made there, and gone.
+    /// Drops `/etc` from a layer if it was copied up only for mount points that are now removed.
     fn remove_touched_folder(&self, container: &str, etc: &Path) {
         let attributes = |path: &Path| {
             let found = fs::symlink_metadata(path).ok().filter(fs::Metadata::is_dir)?;
@@ -168,12 +168,12 @@ impl Workbench {
         let below = below.find_map(|path| attributes(&path));
         let is_opaque = lgetxattr(etc, OPAQUE, &mut [0; 1]).is_ok();
         if below.is_some() && attributes(etc) == below && !is_opaque {
-            // Only an empty folder goes.
+            // Succeeds only if the directory is empty.
             let _ = fs::remove_dir(etc);
         }
     }
 
-    /// Gives a folder that was written to its place among new layers.
+    /// Moves an upper directory to the pending layers.
     fn move_aside(&self, upper: &Path, layer: Digest) -> Result<(), RootfsError> {
         let lock = self.store.lock(layer);
         let _alone = lock.lock().unwrap_or_else(PoisonError::into_inner);
@@ -201,22 +201,22 @@ impl Workbench {
 }
 
 impl Inner {
-    /// Where a layer that was just made waits.
+    /// The path of a pending layer.
     pub(super) fn new_layer_path(&self, layer: Digest) -> PathBuf {
         self.folder.join("making").join(layer.hex())
     }
 
-    /// Writes new layers through to the disk, and gives them their names. Blocks.
+    /// Syncs pending layers and moves them to their final paths. Blocks.
     pub(super) fn settle(&self, layers: &[Digest]) -> Result<(), BlobError> {
         let failed = |source| BlobError::Io { action: "write", path: self.folder.clone(), source };
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let folder = rustix::fs::open(&self.folder, flags, Mode::empty());
         folder.and_then(syncfs).map_err(|errno| failed(errno.into()))?;
-        // Whoever mounts layers finds them in one place or the other.
+        // A concurrent mount must not see a layer's path change.
         let _alone = self.settling.write().unwrap_or_else(PoisonError::into_inner);
         for layer in layers {
             match fs::rename(self.new_layer_path(*layer), self.kept_layer_path(*layer)) {
-                // Another build made the same one, and was quicker.
+                // Another build has already committed the same layer.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 result => result.map_err(failed)?,
             }
@@ -225,11 +225,11 @@ impl Inner {
     }
 }
 
-/// Takes away what the runtime made to mount something there, where nobody has put anything.
+/// Removes the runtime's mount points if they are empty.
 fn remove_mount_points(upper: &Path) {
     for path in MOUNT_POINTS.map(|name| upper.join(name)) {
         match fs::symlink_metadata(&path) {
-            // Only an empty folder goes.
+            // Succeeds only if the directory is empty.
             Ok(found) if found.is_dir() => drop(fs::remove_dir(&path)),
             Ok(found) if found.is_file() && found.len() == 0 => drop(fs::remove_file(&path)),
             _ => {}

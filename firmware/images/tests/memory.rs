@@ -1,22 +1,23 @@
-//! A large image takes little memory. Alone in its process, whose memory it looks at. Needs root.
+//! Tests that loading a large image needs little memory. Runs in its own process to measure it.
+//! Needs root.
 
 use std::io::{Read, Write};
 
 use bramble_images::{ImageStore, ImageStoreOptions};
 
-/// Eight times what it may take.
+/// Eight times the memory limit.
 const LAYER_BYTES: u64 = 128 << 20;
-/// What loading it may take, whatever its size.
+/// The memory limit for loading an image of any size.
 const MEMORY_BYTES: u64 = 16 << 20;
 
-/// The most that this process ever had in memory.
+/// This process's peak resident memory.
 fn peak() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find(|line| line.starts_with("VmHWM:")).unwrap();
     line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() * 1024
 }
 
-/// Bytes that are no zeros, cheaply.
+/// A cheap source of nonzero bytes.
 struct Pattern(u64);
 
 impl Read for Pattern {

@@ -1,4 +1,4 @@
-//! Downloads that were cut: what there is of them waits in `partial/` to be resumed.
+//! Interrupted downloads, kept in `partial/` for resumption.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -13,7 +13,7 @@ use bramble_cluster::Digest;
 use super::{BlobError, BlobStore, Hasher, failed, keep};
 use crate::{compression::CHUNK_BYTES, space::SpaceWatch};
 
-/// The beginning of a blob. Dropped, it stays on the disk; [`BlobStore::resume`] goes on with it.
+/// A partly downloaded blob. It stays on disk when dropped, for [`BlobStore::resume`].
 pub(crate) struct PartialBlob {
     digest: Digest,
     path: PathBuf,
@@ -25,7 +25,7 @@ pub(crate) struct PartialBlob {
 }
 
 impl BlobStore {
-    /// Goes on with a download, or begins it. What is there already is read once, for the digest.
+    /// Starts or resumes a download. Existing data is read once to restore the hash state.
     pub(crate) fn resume(&self, digest: Digest) -> Result<PartialBlob, BlobError> {
         let path = self.root.join("partial").join(digest.hex());
         let mut file = OpenOptions::new()
@@ -59,7 +59,7 @@ impl BlobStore {
         })
     }
 
-    /// Forgets the oldest downloads if there are too many.
+    /// Deletes the oldest partial downloads beyond the limit.
     pub(super) fn prune_partial(&self) -> Result<(), BlobError> {
         let folder = self.root.join("partial");
         let mut found: Vec<(SystemTime, PathBuf)> = Vec::new();
@@ -76,7 +76,7 @@ impl BlobStore {
         Ok(())
     }
 
-    /// Forgets the beginning of a download.
+    /// Deletes a partial download.
     pub(crate) fn forget_partial(&self, digest: Digest) -> Result<(), BlobError> {
         let path = self.root.join("partial").join(digest.hex());
         bramble_durable::if_exists(fs::remove_file(&path))
@@ -86,12 +86,11 @@ impl BlobStore {
 }
 
 impl PartialBlob {
-    /// How much there is of it.
+    /// The bytes downloaded so far.
     pub(crate) const fn offset(&self) -> u64 {
         self.offset
     }
 
-    /// Takes the next bytes.
     pub(crate) fn append(&mut self, bytes: &[u8]) -> Result<(), BlobError> {
         self.space
             .before_write(&self.file, bytes.len())
@@ -102,7 +101,7 @@ impl PartialBlob {
         Ok(())
     }
 
-    /// All bytes are here: it becomes a blob if they are what was asked for, else it is forgotten.
+    /// Commits the blob if its digest matches, and deletes it otherwise.
     pub(crate) fn finish(self) -> Result<(), BlobError> {
         let Self { digest, path, destination, file, hasher, .. } = self;
         let found = hasher.finish();

@@ -13,7 +13,7 @@ fn files(folder: &std::path::Path, name: &str) -> usize {
 }
 
 #[test]
-fn a_blob_is_found_by_what_it_holds() {
+fn blobs_are_addressed_by_content() {
     let (folder, store) = store(Limits::default());
     let digest = store.write(b"abc").unwrap();
     assert_eq!(
@@ -41,7 +41,7 @@ fn a_blob_that_was_tampered_with_is_noticed() {
 }
 
 #[test]
-fn holes_of_zeros_read_back_and_take_no_room() {
+fn sparse_blobs_read_back_and_use_no_space() {
     use std::os::unix::fs::MetadataExt;
     let (_folder, store) = store(Limits { document_bytes: 1 << 30, ..Limits::default() });
     let mut whole = vec![0; 8 << 20];
@@ -58,7 +58,7 @@ fn holes_of_zeros_read_back_and_take_no_room() {
 }
 
 #[test]
-fn what_was_not_kept_leaves_nothing_even_over_a_crash() {
+fn uncommitted_blobs_are_removed_even_after_a_crash() {
     let (folder, store) = store(Limits::default());
     let mut writer = store.writer().unwrap();
     writer.append(b"abc").unwrap();
@@ -74,7 +74,7 @@ fn what_was_not_kept_leaves_nothing_even_over_a_crash() {
 }
 
 #[test]
-fn a_download_goes_on_where_it_was_cut() {
+fn an_interrupted_download_resumes() {
     let (folder, store) = store(Limits::default());
     let digest = digest_of(b"first second");
     let mut partial = store.resume(digest).unwrap();
@@ -90,7 +90,7 @@ fn a_download_goes_on_where_it_was_cut() {
 }
 
 #[test]
-fn a_download_of_other_bytes_is_refused_and_forgotten() {
+fn a_download_with_the_wrong_digest_is_deleted() {
     let (folder, store) = store(Limits::default());
     let mut partial = store.resume(Digest::from_bytes([1; 32])).unwrap();
     partial.append(b"lies").unwrap();
@@ -100,7 +100,7 @@ fn a_download_of_other_bytes_is_refused_and_forgotten() {
 }
 
 #[test]
-fn only_so_many_cut_downloads_are_kept() {
+fn the_number_of_partial_downloads_is_limited() {
     let (folder, store) = store(Limits::default());
     for byte in 0..10 {
         store.resume(Digest::from_bytes([byte; 32])).unwrap().append(b"x").unwrap();
@@ -111,7 +111,7 @@ fn only_so_many_cut_downloads_are_kept() {
 }
 
 #[test]
-fn a_full_disk_is_called_so_before_it_is_full() {
+fn reaching_the_reserve_is_reported_as_a_full_disk() {
     let limits = Limits { reserve_bytes: u64::MAX / 2, ..Limits::default() };
     let (folder, store) = store(limits);
     let error = store.write(b"abc").unwrap_err();

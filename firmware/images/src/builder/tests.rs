@@ -23,10 +23,10 @@ fn archive(builder: &ImageBuilder) -> (String, Vec<u8>) {
 }
 
 #[test]
-fn the_same_files_make_the_same_bytes() {
+fn builds_are_reproducible() {
     let (first, second) = (archive(&builder()), archive(&builder()));
     assert!(first == second);
-    // Frozen: boards of different versions must mean the same image.
+    // Frozen, because all firmware versions must build the same image.
     assert_eq!(first.0, "sha256:5b4f97c3d2cc4e3d452302eeea1708797ce7b557dd25f204ec984690f49cdc26");
     assert_ne!(archive(&builder().env("X=1")).0, first.0);
 }

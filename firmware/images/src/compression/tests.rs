@@ -26,7 +26,7 @@ fn decode(bytes: &[u8]) -> std::io::Result<Vec<u8>> {
 }
 
 #[test]
-fn frames_of_the_reference_encoder_follow_one_another_with_skippable_ones_between() {
+fn concatenated_and_skippable_zstd_frames_are_decoded() {
     let frame = hex::decode(REFERENCE_FRAME).unwrap();
     let skippable = [&[0x53, 0x2a, 0x4d, 0x18, 5, 0, 0, 0][..], b"aside"].concat();
     let stream = [&skippable[..], &frame, &skippable, &frame, &skippable].concat();
@@ -36,14 +36,14 @@ fn frames_of_the_reference_encoder_follow_one_another_with_skippable_ones_betwee
 }
 
 #[test]
-fn members_of_gzip_follow_one_another() {
+fn concatenated_gzip_members_are_decoded() {
     let stream = [gzip(b"one "), gzip(b"two")].concat();
     assert_eq!(decode(&stream).unwrap(), b"one two");
     assert!(decode(&stream[..stream.len() - 2]).is_err());
 }
 
 #[test]
-fn a_bomb_ends_at_the_first_byte_too_much() {
+fn a_decompression_bomb_stops_at_the_limit() {
     let zeros = vec![0; 4 << 20];
     let limits = Limits { expansion: 50, free_expansion: 1 << 20, ..Limits::default() };
     for bomb in [gzip(&zeros), compress_to_vec(&zeros[..], CompressionLevel::Fastest)] {
@@ -52,7 +52,7 @@ fn a_bomb_ends_at_the_first_byte_too_much() {
         assert!(error.to_string().contains("bomb"), "{error}");
         assert!(out.len() < 2 << 20);
     }
-    // The same bytes without compression are no bomb.
+    // The limit does not apply to uncompressed data.
     let mut out = Vec::new();
     Decoded::new(&zeros[..], &limits).unwrap().read_to_end(&mut out).unwrap();
     assert_eq!(out.len(), zeros.len());
@@ -79,7 +79,7 @@ proptest! {
     }
 
     #[test]
-    fn no_damage_makes_a_decoder_panic(
+    fn corruption_does_not_panic_a_decoder(
         changes in vec((any::<usize>(), any::<u8>()), 0..30),
         is_zstd in any::<bool>(),
         noise in vec(any::<u8>(), 0..2_000),

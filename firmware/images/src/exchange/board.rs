@@ -1,4 +1,4 @@
-//! The side that wants blobs: another board as a source of images.
+//! The client side: another node as an image source.
 
 use std::{
     fmt::{self, Display},
@@ -17,22 +17,21 @@ use tokio::{
 use super::{FRAME_TIME, Reply, Request, receive, send};
 use crate::{BlobSource, OpenBlob, SourceError, Wanted, source::refused};
 
-/// How long it may take to reach a board.
+/// Timeout for connecting to a node.
 const CONNECT_TIME: Duration = Duration::from_secs(5);
-/// Characters of a board's reason that are told on.
+/// Maximum length of a peer's error message.
 const REASON_CHARACTERS: usize = 200;
 
-/// Another board that has an image.
+/// Another node that has an image.
 pub struct BoardSource<C, S> {
     name: String,
     connect: C,
-    /// The stream to it, between two blobs.
+    /// The idle stream, reused for the next blob.
     idle: Option<S>,
 }
 
 impl<C, S> BoardSource<C, S> {
-    /// A board by its name for people. `connect` opens a stream to it; it is called again after a
-    /// cut.
+    /// Creates a source with a display name. `connect` opens a stream, also after an interruption.
     pub fn new(name: impl Display, connect: C) -> Self {
         Self { name: name.to_string(), connect, idle: None }
     }
@@ -58,7 +57,7 @@ where
     S: AsyncRead + AsyncWrite + Unpin + Send,
 {
     async fn open(&mut self, wanted: Wanted, offset: u64) -> Result<OpenBlob<'_>, SourceError> {
-        // Taken out: a stream is only kept if an answer was read to its end.
+        // The stream is put back only after a complete response.
         let mut stream = match self.idle.take() {
             Some(stream) => stream,
             None => {
@@ -70,7 +69,7 @@ where
         let mut frame = Vec::new();
         let request = Request::Blob { digest: wanted.digest(), offset };
         send(&mut stream, &mut frame, &request).await?;
-        // It says so as long as it comes there, and no longer.
+        // The peer sends this only while its own download is in progress.
         while matches!(next(&mut stream, &mut frame).await?, Reply::Later) {}
         let size = match parse_reply(&frame)? {
             Reply::Begin { size } => size,

@@ -1,4 +1,4 @@
-//! The side that has blobs.
+//! The server side of blob transfers.
 
 use std::{
     io::{self, Seek, SeekFrom},
@@ -15,20 +15,19 @@ use crate::{BlobError, ImageStore};
 /// How long a stream may be idle between two requests.
 const IDLE_TIME: Duration = Duration::from_secs(60);
 
-/// Between two looks for a blob that comes.
+/// Poll interval for a blob that is being downloaded.
 const LATER_PAUSE: Duration = Duration::from_millis(250);
 
-/// A stream of requests ended before its time.
+/// Serving a stream failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {
-    /// The other side is gone, silent, or speaks another language.
+    /// The peer disconnected, timed out or violated the protocol.
     #[error("the blob transfer was interrupted")]
     Cut(#[from] io::Error),
 }
 
 impl ImageStore {
-    /// Answers the requests of one stream until it ends. Few blobs are sent at the same time, over
-    /// all streams; the others wait.
+    /// Serves one stream until it closes. Concurrent transfers are limited across all streams.
     pub async fn serve(
         &self,
         mut stream: impl AsyncRead + AsyncWrite + Unpin,
@@ -37,7 +36,7 @@ impl ImageStore {
         let mut chunk = vec![0; CHUNK_BYTES];
         while receive(&mut stream, &mut frame, IDLE_TIME).await? {
             let Request::Blob { digest, offset } = parse(&frame)?;
-            // What this board fetches from a registry, others take from here as soon as it is.
+            // Peers wait for this node's registry download and then copy the blob from here.
             while self.inner.is_coming(digest) {
                 send(&mut stream, &mut frame, &Reply::Later).await?;
                 tokio::time::sleep(LATER_PAUSE).await;

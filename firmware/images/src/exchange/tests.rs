@@ -15,7 +15,7 @@ fn frames_are_frozen() {
 }
 
 #[tokio::test]
-async fn a_frame_reads_back_and_an_end_between_frames_is_an_end() {
+async fn frames_round_trip_and_eof_between_frames_is_clean() {
     let (mut here, mut there) = tokio::io::duplex(64);
     let mut buffer = Vec::new();
     send(&mut here, &mut buffer, &Reply::Chunk(b"abc")).await.unwrap();
@@ -28,7 +28,7 @@ async fn a_frame_reads_back_and_an_end_between_frames_is_an_end() {
 }
 
 #[tokio::test]
-async fn a_frame_that_is_too_long_or_late_or_cut_is_refused() {
+async fn oversized_late_and_truncated_frames_are_rejected() {
     use tokio::io::AsyncWriteExt;
     let patience = std::time::Duration::from_millis(50);
     let mut buffer = Vec::new();
@@ -47,7 +47,7 @@ async fn a_frame_that_is_too_long_or_late_or_cut_is_refused() {
 }
 
 #[tokio::test]
-async fn a_chunk_is_written_as_any_other_reply() {
+async fn the_chunk_fast_path_matches_postcard() {
     for length in [0, 1, 127, 128, 16_383, 16_384, CHUNK_BYTES] {
         let chunk = vec![200; length];
         let (mut plain, mut quick) = (Vec::new(), Vec::new());

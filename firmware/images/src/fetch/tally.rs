@@ -1,4 +1,4 @@
-//! How far a fetch is, and who hears of it.
+//! Progress reporting for fetches.
 
 use std::{
     collections::BTreeSet,
@@ -9,16 +9,15 @@ use bramble_cluster::Digest;
 
 use crate::{LayerStep, Progress};
 
-/// Tells how far a fetch is.
+/// Counts fetched bytes and notifies a listener.
 pub(super) struct Tally {
     listener: Box<dyn FnMut(Progress) + Send>,
     bytes: u64,
     total: u64,
-    /// The layers that come.
+    /// The layers being downloaded.
     layers: BTreeSet<Digest>,
 }
 
-/// The tally, for one word.
 pub(super) fn lock(tally: &Mutex<Tally>) -> MutexGuard<'_, Tally> {
     tally.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -32,7 +31,7 @@ impl Tally {
         (self.listener)(step);
     }
 
-    /// Tells of one layer. Of one that is here already, nothing more is told; nor of what is none.
+    /// Reports a layer's step. Ignores blobs that are not layers, and later steps of existing ones.
     pub(super) fn layer(&mut self, blob: Digest, step: LayerStep) {
         if step == LayerStep::Waiting {
             self.layers.insert(blob);
@@ -42,13 +41,13 @@ impl Tally {
         }
     }
 
-    /// It is known how much there is, beyond what has come.
+    /// Sets the number of bytes that remain.
     pub(super) fn expect(&mut self, more: u64) {
         self.total = self.bytes.saturating_add(more);
         self.add(0);
     }
 
-    /// More has come.
+    /// Counts received bytes.
     pub(super) fn add(&mut self, more: u64) {
         self.bytes = self.bytes.saturating_add(more);
         if self.total > 0 {
@@ -57,7 +56,7 @@ impl Tally {
         }
     }
 
-    /// Some of what came was wrong.
+    /// Subtracts bytes that failed verification.
     pub(super) fn take_back(&mut self, wrong: u64) {
         self.bytes = self.bytes.saturating_sub(wrong);
     }

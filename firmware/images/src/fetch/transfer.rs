@@ -1,4 +1,4 @@
-//! Blobs from sources, one after the other.
+//! Downloads blobs one at a time, failing over between sources.
 
 use std::{
     sync::{Arc, Mutex},
@@ -18,23 +18,23 @@ use crate::{
     source::refused, store::Inner,
 };
 
-/// After a round over all sources that brought nothing; it doubles with each.
+/// The initial backoff after a round without progress. It doubles each time.
 const ROUND_PAUSE: Duration = Duration::from_millis(200);
-/// Rounds over all sources for one blob, at most.
+/// Maximum rounds over all sources for one blob.
 const ROUNDS: usize = 1_000;
-/// Rounds in a row that may bring nothing.
+/// Maximum consecutive rounds without progress.
 const FRUITLESS_ROUNDS: u32 = 3;
-/// The same, while a source that is far away cannot be reached: some seconds.
+/// The higher limit while a remote source is unreachable, which amounts to several seconds.
 const FRUITLESS_ROUNDS_FAR: u32 = 7;
 
 /// Bytes that are written at once.
 const WRITE_BYTES: usize = 256 << 10;
 
-/// What came of asking one source.
+/// The result of trying one source.
 enum Came {
-    /// The blob is here.
+    /// The blob is complete.
     Whole,
-    /// It is not: this is what there is of it, and why there is no more.
+    /// The data so far, and the error that ended the transfer.
     Partial(Box<PartialBlob>, SourceError),
 }
 
@@ -43,10 +43,10 @@ pub(super) struct Transfer {
     store: Arc<Inner>,
     image: Digest,
     sources: Vec<Box<dyn BlobSource>>,
-    /// The place of the source that gave the last blob. It is asked first for the next.
+    /// The index of the last successful source, which is tried first.
     last: usize,
     tally: Arc<Mutex<Tally>>,
-    /// How much came.
+    /// Bytes received.
     bytes: u64,
 }
 
@@ -60,7 +60,7 @@ impl Transfer {
         Self { store, image, sources, last: 0, tally, bytes: 0 }
     }
 
-    /// One that goes on at the same time, if all sources can give two blobs at once.
+    /// Creates a concurrent transfer, if all sources support one.
     pub(super) fn another(&self) -> Option<Self> {
         let sources = self.sources.iter().map(|source| source.another()).collect::<Option<_>>()?;
         let mut another =
@@ -73,7 +73,7 @@ impl Transfer {
         self.sources
     }
 
-    /// Fetches one blob unless it is here.
+    /// Fetches one blob unless it is present.
     pub(super) async fn blob(
         &mut self,
         wanted: Wanted,
@@ -81,7 +81,7 @@ impl Transfer {
         limit: u64,
     ) -> Result<(), FetchError> {
         let blob = wanted.digest();
-        // Images share layers. A manifest is small, and may be the image that is locked already.
+        // Lock layers, which images share. A manifest is small and may be locked as the image.
         let lock = matches!(wanted, Wanted::Blob(_)).then(|| self.store.fetch_lock(blob));
         let _alone = match &lock {
             Some(lock) => Some(lock.lock().await),
@@ -108,8 +108,7 @@ impl Transfer {
                     let came_before = partial.offset();
                     match self.ask(wanted, size, limit, partial).await? {
                         Came::Whole => return Ok(()),
-                        // Perhaps not this source gave wrong bytes, but whoever began: once more,
-                        // from the start.
+                        // The bad bytes may be from an earlier source, so retry from the start.
                         Came::Partial(left, _) if left.offset() < came_before => partial = *left,
                         Came::Partial(left, reason) => {
                             partial = *left;
@@ -144,7 +143,7 @@ impl Transfer {
         Err(FetchError::Refused { image: self.image, blob, reasons })
     }
 
-    /// Asks one source for what is missing of a blob.
+    /// Requests the rest of a blob from one source.
     async fn ask(
         &mut self,
         wanted: Wanted,
@@ -211,8 +210,8 @@ impl Transfer {
     }
 }
 
-/// The next bytes of a blob, so many that it is worth to write them; and why no more follow, if that is
-/// not because `rest` is all there should be. `Some(None)` is too many or too few.
+/// Collects enough chunks for one write, up to `rest` bytes. The second value is set on failure:
+/// `Some(None)` means that the source sent too many or too few bytes.
 async fn gather(
     chunks: &mut BoxStream<'_, Result<Bytes, SourceError>>,
     mut rest: u64,
@@ -232,7 +231,7 @@ async fn gather(
     (gathered, None)
 }
 
-/// What there is of a blob already, if that can be its beginning.
+/// Opens a partial download, restarting it if it is longer than the blob.
 async fn resume(
     store: &Arc<Inner>,
     blob: Digest,

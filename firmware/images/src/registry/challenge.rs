@@ -1,25 +1,25 @@
-//! How a registry wants to be logged in to: its `WWW-Authenticate` headers.
+//! Parses a registry's `WWW-Authenticate` headers.
 
 use hyper::{HeaderMap, header};
 
-/// Characters of a header that are looked at.
+/// Maximum header length.
 const HEADER_CHARACTERS: usize = 8_192;
 
-/// What a registry asks for.
+/// An authentication challenge.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Challenge {
-    /// The name and the password with each request.
+    /// HTTP basic authentication.
     Basic,
-    /// A token, which somebody else gives.
+    /// A bearer token from a token service.
     Bearer {
-        /// Who.
+        /// The token service's URL.
         realm: String,
-        /// For which service.
+        /// The `service` parameter for the token request.
         service: Option<String>,
     },
 }
 
-/// The best challenge of an answer that Bramble can meet: a token, if there is a choice.
+/// The best supported challenge in a response. Bearer is preferred.
 pub(super) fn parse(headers: &HeaderMap) -> Option<Challenge> {
     let values = headers.get_all(header::WWW_AUTHENTICATE).iter();
     let mut challenges: Vec<_> =
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_no_challenge() {
+    fn invalid_challenges_are_ignored() {
         for text in ["", "Negotiate", "Bearer", "Bearer service=\"a\"", "Bearer realm"] {
             assert_eq!(parse_one(text), None, "{text}");
         }

@@ -1,4 +1,4 @@
-//! What goes wrong with registries, in their own words and in Docker's.
+//! Registry errors and their Docker-compatible messages.
 
 use std::{io, time::Duration};
 
@@ -9,49 +9,49 @@ use serde::Deserialize;
 
 use super::Backoff;
 
-/// Characters of a registry's own words that are told on.
+/// Maximum length of a registry's message.
 const MESSAGE_CHARACTERS: usize = 400;
 
-/// A registry did not do what it was asked for.
+/// A registry request failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RegistryError {
-    /// It cannot be reached, or the connection was cut.
+    /// The registry is unreachable, or the connection was interrupted.
     #[error("registry {registry} cannot be reached")]
     Unreachable {
-        /// Which.
+        /// The registry.
         registry: String,
-        /// Why not.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// It refused.
+    /// The registry returned an error.
     #[error("{code}: {message}")]
     Refused {
-        /// Which status code it gave.
+        /// The HTTP status.
         status: StatusCode,
-        /// What kind of refusal: `denied`, `manifest unknown`, as Docker writes it.
+        /// The error code as Docker prints it, such as `denied` or `manifest unknown`.
         code: String,
-        /// Its words.
+        /// The registry's message.
         message: String,
         /// The `Retry-After` header.
         retry_after: Option<Duration>,
     },
-    /// It was asked too often.
+    /// The rate limit was reached.
     #[error("{} is reached, toomanyrequests: {message}", limit_of(registry))]
     TooMany {
-        /// Which.
+        /// The registry.
         registry: String,
-        /// Its words.
+        /// The registry's message.
         message: String,
-        /// When it wants to be asked again, if it says so.
+        /// The `Retry-After` header.
         retry_after: Option<Duration>,
     },
-    /// It does not keep to the specification.
+    /// The registry violated the specification.
     #[error("registry {registry} {reason}")]
     Senseless {
-        /// Which.
+        /// The registry.
         registry: String,
-        /// What is wrong.
+        /// The cause.
         reason: String,
     },
 }
@@ -88,7 +88,7 @@ struct RawError {
 }
 
 impl RegistryError {
-    /// Reads an answer that is a refusal.
+    /// Parses an error response.
     pub(super) fn read(
         registry: &str,
         status: StatusCode,
@@ -131,18 +131,18 @@ impl RegistryError {
         (delay <= Backoff::PULL).then_some(delay)
     }
 
-    /// Whether the registry says that there is no such thing.
+    /// Whether the status is 404.
     pub fn is_missing(&self) -> bool {
         matches!(self, Self::Refused { status: StatusCode::NOT_FOUND, .. })
     }
 
-    /// Whether the registry wants to know who asks, or does not let him.
+    /// Whether the status is 401 or 403.
     pub fn is_denied(&self) -> bool {
         let refused = [StatusCode::UNAUTHORIZED, StatusCode::FORBIDDEN];
         matches!(self, Self::Refused { status, .. } if refused.contains(status))
     }
 
-    /// What came of a pull, in Docker's words.
+    /// Wraps the error in Docker's message for a failed pull.
     pub fn of_pull(self, name: &ImageName) -> PullRefused {
         let familiar = name.digest().map_or_else(
             || name.familiar(),
@@ -163,7 +163,7 @@ impl RegistryError {
     }
 }
 
-/// An image was not given by its registry.
+/// A registry did not provide an image.
 #[derive(Debug, thiserror::Error)]
 #[error("{what}")]
 pub struct PullRefused {
@@ -172,13 +172,13 @@ pub struct PullRefused {
 }
 
 impl PullRefused {
-    /// What the registry said.
+    /// The underlying registry error.
     pub const fn refusal(&self) -> &RegistryError {
         &self.source
     }
 }
 
-/// A stranger's words as a message shows them: no control characters, not too long.
+/// Truncates untrusted text and replaces its control characters.
 fn shown(text: &str) -> String {
     let characters = text.chars().take(MESSAGE_CHARACTERS);
     characters.map(|it| if it.is_control() { ' ' } else { it }).collect()
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn refusals_are_told_as_docker_tells_them() {
+    fn error_messages_match_dockers() {
         let denied = r#"{"errors":[{"code":"DENIED","message":"requested access to the resource is denied"}]}"#;
         assert_eq!(
             pulled("me/secret", "docker.io", 401, denied),
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_that_say_nothing_are_told_by_their_code() {
+    fn errors_without_a_message_report_their_status() {
         for body in ["", "<html>", "{}", r#"{"errors":null}"#, r#"{"errors":[{}]}"#] {
             let text = pulled("ghcr.io/a/b", "ghcr.io", 502, body);
             let expected = "cannot pull ghcr.io/a/b:latest: ghcr.io returned 502 bad gateway";

@@ -1,4 +1,4 @@
-//! What names mean at a registry: digests, platforms, tags.
+//! Looks up digests, platforms and tags in a registry.
 
 use std::time::Duration;
 
@@ -16,23 +16,23 @@ use crate::{
     manifest::{self, Document},
 };
 
-/// Tags of a repository, at most.
+/// Maximum tags per repository.
 const TAGS: usize = 10_000;
-/// Bytes of a list of tags.
+/// Maximum size of one page of tags.
 const TAGS_BYTES: usize = 4 << 20;
 /// How long resolving a name waits for a rate limit to pass.
 const RATE_LIMIT_WAIT: Duration = Duration::from_secs(10);
 
-/// What a name means at a registry.
+/// A name resolved by a registry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Resolved {
     /// The digest of its manifest or index.
     pub digest: Digest,
-    /// Bytes of that.
+    /// Its size in bytes.
     pub size: u64,
     /// Its media type.
     pub media_type: String,
-    /// What it is for.
+    /// The supported platforms.
     pub platforms: Vec<Platform>,
 }
 
@@ -42,7 +42,7 @@ struct RawTags {
 }
 
 impl Registries {
-    /// What a name means now, and what that is for: mirrors are asked first.
+    /// Resolves a name to its digest and platforms, trying mirrors first.
     pub async fn resolve(
         &self,
         name: &ImageName,
@@ -88,7 +88,7 @@ impl Registries {
 }
 
 impl Session {
-    /// The digest that a name means now. Nothing is downloaded, which counts for those who count.
+    /// Resolves a name to its digest. Avoids a download, which would count against rate limits.
     pub async fn digest(&mut self, name: &ImageName) -> Result<Digest, RegistryError> {
         if let Some(digest) = name.digest() {
             return Ok(digest);
@@ -100,7 +100,7 @@ impl Session {
             }
             answer => answer,
         };
-        // Registries need not say it, nor understand the question.
+        // A registry may omit the header or not support HEAD.
         let known = answer.ok().and_then(|it| it.header("docker-content-digest")?.parse().ok());
         if let Some(digest) = known {
             return Ok(digest);
@@ -109,7 +109,7 @@ impl Session {
         Ok(digest_of(&answer.bytes(MANIFEST_BYTES).await?))
     }
 
-    /// What a name means now, and what that is for.
+    /// Resolves a name to its digest and platforms.
     pub async fn resolve(&mut self, name: &ImageName) -> Result<Resolved, RegistryError> {
         let digest = name.digest().map(|digest| digest.to_string());
         let reference = digest.as_deref().or_else(|| name.tag()).unwrap_or_default();
@@ -131,7 +131,7 @@ impl Session {
             Document::Manifest(manifest) => {
                 let call = Call::new(Method::GET, format!("blobs/{}", manifest.config.digest));
                 let config = self.send(call).await?.bytes(MANIFEST_BYTES).await?;
-                // What is no image's has no platform.
+                // An artifact that is not an image has no platform.
                 let platform = ImageConfig::parse(&config).map(|config| config.platform);
                 platform.into_iter().filter(|it| !it.architecture.is_empty()).collect()
             }
@@ -155,7 +155,7 @@ impl Session {
             if tags.len() > TAGS {
                 return Err(self.senseless(format!("lists more than {TAGS} tags")));
             }
-            // A page without tags that names another would go on for ever.
+            // Stop at an empty page, which could otherwise link onwards forever.
             page = next.filter(|_| tags.len() > before);
         }
         Ok(tags)

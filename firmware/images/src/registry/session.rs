@@ -1,4 +1,4 @@
-//! A conversation with one registry about one repository.
+//! A session with one repository of a registry.
 
 mod scheme;
 
@@ -24,28 +24,27 @@ use super::{
     token,
 };
 
-/// Redirections that are followed.
+/// Maximum redirects per request.
 const REDIRECTIONS: usize = 5;
-/// Bytes of an answer that is a refusal.
+/// Maximum size of an error response.
 const REFUSAL_BYTES: usize = 64 << 10;
-/// How long a registry may be silent in the midst of an answer.
+/// Idle timeout while reading a response.
 const SILENCE: Duration = Duration::from_secs(60);
 
-/// A conversation with a registry. It logs in when it is asked to, and keeps connection and token for
-/// the next request.
+/// A registry session. It authenticates on demand and reuses its connection and token.
 #[derive(Debug)]
 pub struct Session {
     registries: Registries,
-    /// As names have it: `docker.io`.
+    /// As in image names, such as `docker.io`.
     registry: String,
-    /// The path there: `library/nginx`; empty is none.
+    /// Such as `library/nginx`. Empty for a login session.
     repository: String,
-    /// Where it is; `None` if that is no place.
+    /// The endpoint, or `None` if the host is invalid.
     origin: Option<Origin>,
-    /// Whether it is known that it speaks TLS, or not.
+    /// Whether the scheme has been determined.
     is_settled: bool,
     credentials: Option<Credentials>,
-    /// What a token is asked for: `repository:library/nginx:pull`.
+    /// Token scopes, such as `repository:library/nginx:pull`.
     scopes: Vec<String>,
     authorization: Option<HeaderValue>,
     client: Client,
@@ -63,20 +62,19 @@ pub struct Call {
     allowed: Option<StatusCode>,
 }
 
-/// What a request carries.
+/// A request body.
 #[derive(Default)]
 pub enum Content {
-    /// Nothing.
+    /// No body.
     #[default]
     Nothing,
     /// Bytes in memory.
     Bytes(Bytes),
-    /// Bytes that come by and by. They cannot be sent twice, so the session must have been let in
-    /// before.
+    /// A stream. It cannot be resent, so the session must already be authenticated.
     Stream {
-        /// How many they are.
+        /// The length in bytes.
         length: u64,
-        /// They themselves.
+        /// The data.
         chunks: BoxStream<'static, io::Result<Bytes>>,
     },
 }
@@ -88,14 +86,14 @@ impl std::fmt::Debug for Content {
 }
 
 impl Call {
-    /// A request. The target is a path below the repository (`manifests/latest`), a path of the
-    /// registry (`/v2/`), or a whole address that the registry gave.
+    /// Creates a request. The target is relative to the repository (`manifests/latest`), an
+    /// absolute path (`/v2/`), or a URL from the registry.
     pub fn new(method: Method, target: impl Into<String>) -> Self {
         let (headers, content) = (HeaderMap::new(), Content::Nothing);
         Self { method, target: target.into(), headers, content, allowed: None }
     }
 
-    /// With one more header. One whose value cannot be a header is left out.
+    /// Adds a header, unless its value is invalid.
     #[must_use]
     pub fn header(mut self, name: HeaderName, value: &str) -> Self {
         if let Ok(value) = HeaderValue::from_str(value) {
@@ -104,14 +102,14 @@ impl Call {
         self
     }
 
-    /// With something in it.
+    /// Sets the body.
     #[must_use]
     pub fn content(mut self, content: Content) -> Self {
         self.content = content;
         self
     }
 
-    /// An answer with this status is no error.
+    /// Accepts this status as a success.
     #[must_use]
     pub const fn allowing(mut self, status: StatusCode) -> Self {
         self.allowed = Some(status);
@@ -119,7 +117,7 @@ impl Call {
     }
 }
 
-/// What a registry answers.
+/// A registry's response.
 #[derive(Debug)]
 pub struct Answer {
     registry: String,
@@ -127,7 +125,7 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// What a server answers that is no registry, or is asked for something else.
+    /// Wraps a response from any server.
     pub(super) fn new(registry: String, response: Response<Incoming>) -> Self {
         Self { registry, response }
     }
@@ -142,7 +140,7 @@ impl Answer {
         self.response.headers().get(name)?.to_str().ok()
     }
 
-    /// Reads it, if it has no more than `limit` bytes.
+    /// Reads the body, failing if it exceeds `limit` bytes.
     pub async fn bytes(self, limit: usize) -> Result<Bytes, RegistryError> {
         let registry = self.registry.clone();
         let mut chunks = self.chunks();
@@ -161,7 +159,7 @@ impl Answer {
         Ok(bytes.freeze())
     }
 
-    /// Its bytes as they come. One that is silent for a minute is cut.
+    /// Streams the body, with an idle timeout of one minute.
     pub fn chunks(self) -> BoxStream<'static, io::Result<Bytes>> {
         try_unfold(self.response.into_body(), |mut body| async move {
             loop {
@@ -169,7 +167,7 @@ impl Answer {
                 let frame =
                     frame.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "timed out"))?;
                 let Some(frame) = frame else { return Ok(None) };
-                // Trailers are nothing to us.
+                // Ignore trailers.
                 if let Ok(data) = frame.map_err(io::Error::other)?.into_data() {
                     return Ok(Some((data, body)));
                 }
@@ -206,7 +204,7 @@ impl Session {
         session
     }
 
-    /// Asks to be let in to one more repository of the registry: to take a blob over from there.
+    /// Adds another repository to the token's scope, for cross-repository blob mounts.
     pub fn also(&mut self, repository: &str, access: Access) {
         let actions = match access {
             Access::Pull => "pull",
@@ -216,7 +214,7 @@ impl Session {
         self.authorization = None;
     }
 
-    /// The same conversation over connections of its own, for what is asked at the same time.
+    /// Copies the session with separate connections, for concurrent requests.
     #[must_use]
     pub fn another(&self) -> Self {
         Self {
@@ -233,18 +231,18 @@ impl Session {
         }
     }
 
-    /// The registry, as names of images have it.
+    /// The registry as it appears in image names.
     pub fn registry(&self) -> &str {
         &self.registry
     }
 
-    /// Whether the registry takes the credentials.
+    /// Checks that the registry accepts the credentials.
     pub async fn check_log_in(&mut self) -> Result<(), RegistryError> {
         let answer = self.send(Call::new(Method::GET, "/v2/")).await?;
         answer.bytes(REFUSAL_BYTES).await.map(|_| ())
     }
 
-    /// Sends a request and returns the answer, once the registry lets it in. A refusal is an error.
+    /// Sends a request, authenticating if necessary. An error status is returned as an error.
     pub async fn send(&mut self, call: Call) -> Result<Answer, RegistryError> {
         let origin = self.settle().await?;
         let Call { method, target, headers, mut content, allowed } = call;
@@ -285,7 +283,7 @@ impl Session {
                     && can_repeat
             });
             let answer = Answer { registry: self.registry.clone(), response };
-            // Read to its end, for the connection serves the next request.
+            // Drain the body, so that the connection can be reused.
             let body = answer.bytes(REFUSAL_BYTES).await.unwrap_or_default();
             let Some(challenge) = challenge else {
                 return Err(RegistryError::read(&self.registry, status, &headers, &body));
@@ -311,7 +309,7 @@ impl Session {
         origin.is_secure && !self.registries.may_be_plain(&self.registry)
     }
 
-    /// The address of what a call is about.
+    /// Resolves a request target to a URL.
     fn locate(&self, origin: &Origin, target: &str) -> Result<Uri, RegistryError> {
         let address = if target.starts_with("http://") || target.starts_with("https://") {
             target.to_owned()
@@ -323,7 +321,7 @@ impl Session {
         address.parse().map_err(|_| self.senseless(format!("returned the invalid URL `{address}`")))
     }
 
-    /// Where a redirection leads; never from TLS to none.
+    /// Returns a redirect's target, rejecting a downgrade from TLS.
     fn follow(&self, from: &Uri, headers: &HeaderMap) -> Result<Uri, RegistryError> {
         let next = headers.get(header::LOCATION).and_then(|next| next.to_str().ok());
         let next = next.ok_or_else(|| self.senseless("returned a redirect without a location"))?;
@@ -336,7 +334,8 @@ impl Session {
         Ok(next)
     }
 
-    /// The `Authorization` header for a challenge; `None` if it needs credentials and there are none.
+    /// The `Authorization` header for a challenge; `None` if it needs credentials and there are
+    /// none.
     async fn log_in(
         &mut self,
         origin: &Origin,
@@ -412,7 +411,7 @@ fn pull_scope(path: &str) -> Option<String> {
     Some(format!("repository:{repository}:pull"))
 }
 
-/// A request as it goes over a connection. What can be sent once is taken out of `content`.
+/// Builds the HTTP request. Moves a streamed body out of `content`.
 fn write(head: &Request<()>, content: &mut Content) -> Request<Body> {
     let (body, length): (Body, Option<u64>) = match content {
         Content::Nothing => (full_body(Bytes::new()), None),

@@ -12,7 +12,7 @@ use hyper::{
 use super::{Answer, Call, RegistryError, Session};
 use crate::{BlobSource, OpenBlob, SourceError, Wanted, manifest::media, source::refused};
 
-/// Bytes of a manifest, at most; what a store takes is less.
+/// Maximum manifest download size. The store's own limit is lower.
 pub(super) const MANIFEST_BYTES: usize = 8 << 20;
 
 /// A registry that has an image.
@@ -20,7 +20,7 @@ pub(super) const MANIFEST_BYTES: usize = 8 << 20;
 pub struct RegistrySource(Session);
 
 impl RegistrySource {
-    /// The repository that a session is about.
+    /// Uses the session's repository.
     pub const fn new(session: Session) -> Self {
         Self(session)
     }
@@ -65,7 +65,7 @@ impl BlobSource for RegistrySource {
         let (size, begin) = match answer.status() {
             StatusCode::RANGE_NOT_SATISFIABLE => {
                 let size = number(&answer, header::CONTENT_RANGE, 1);
-                // All is here already, and the registry calls that an error.
+                // The download is already complete, which the registry reports as an error.
                 let size = size.filter(|size| *size == offset);
                 let size = size.ok_or_else(|| ends_before(offset))?;
                 return Ok(OpenBlob { size: Some(size), chunks: stream::empty().boxed() });
@@ -78,7 +78,7 @@ impl BlobSource for RegistrySource {
             }
             _ => (length(), Some(0)),
         };
-        // Some begin anew whatever they are asked for.
+        // Some registries ignore the range and start at the beginning.
         let skipped = begin.and_then(|begin: u64| offset.checked_sub(begin));
         let mut skipped =
             skipped.ok_or_else(|| refused("returned a different range than requested"))?;
@@ -102,7 +102,7 @@ impl BlobSource for RegistrySource {
     }
 }
 
-/// A number in a header: the whole of it, or what stands behind its slash.
+/// Parses the slash-separated field `part` of a header as a number.
 fn number(answer: &Answer, name: HeaderName, part: usize) -> Option<u64> {
     answer.header(name)?.split('/').nth(part)?.trim().parse().ok()
 }

@@ -9,7 +9,7 @@ fn registries() -> Registries {
 }
 
 #[test]
-fn only_what_is_named_and_this_machine_may_be_without_tls() {
+fn only_insecure_and_loopback_registries_may_skip_tls() {
     let registries = registries();
     for (host, may_be) in [
         ("localhost", true),
@@ -28,7 +28,7 @@ fn only_what_is_named_and_this_machine_may_be_without_tls() {
 }
 
 #[test]
-fn mirrors_are_asked_first_for_what_is_docker_hubs_and_hear_no_password() {
+fn docker_hub_mirrors_come_first_and_get_no_credentials() {
     let registries = registries();
     let user = Credentials { username: "me".to_owned(), ..Credentials::default() };
     let sessions = registries.sessions(&"nginx".parse().unwrap(), Some(user.clone()));

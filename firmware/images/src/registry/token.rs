@@ -1,4 +1,4 @@
-//! Log-in: passwords with each request, or a token from whom the registry names.
+//! Registry authentication: basic credentials and bearer tokens.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
@@ -11,19 +11,19 @@ use serde::Deserialize;
 
 use super::Credentials;
 
-/// Bytes of an answer with a token.
+/// Maximum size of a token response.
 pub(super) const ANSWER_BYTES: usize = 256 << 10;
-/// What Bramble calls itself where tokens are given.
+/// The OAuth client ID.
 const CLIENT: &str = "bramble";
 
-/// The name and the password, as a header.
+/// The `Authorization` header for basic authentication.
 pub(super) fn basic(credentials: &Credentials) -> HeaderValue {
     let Credentials { username, password, .. } = credentials;
     let text = format!("Basic {}", STANDARD.encode(format!("{username}:{password}")));
     secret(&text)
 }
 
-/// Asks for a token; `None` if `realm` is no address.
+/// Builds a token request. Returns `None` if `realm` is not a valid URL.
 pub(super) fn request(
     realm: &str,
     service: Option<&str>,
@@ -57,7 +57,7 @@ struct RawToken {
     access_token: Option<String>,
 }
 
-/// The token of an answer, as a header.
+/// Converts a token response to an `Authorization` header.
 pub(super) fn read(answer: &[u8]) -> Option<HeaderValue> {
     let RawToken { token, access_token } = serde_json::from_slice(answer).ok()?;
     let token = token.or(access_token).filter(|token| !token.is_empty())?;
@@ -78,7 +78,7 @@ mod tests {
     use super::{Credentials, basic, read, request};
 
     #[test]
-    fn tokens_are_asked_for_with_what_there_is() {
+    fn token_requests_use_the_available_credentials() {
         let realm = "https://auth.docker.io/token";
         let scopes = ["repository:library/nginx:pull".to_owned()];
         let (anonymous, _) = request(realm, Some("registry"), &scopes, None).unwrap();

@@ -1,4 +1,4 @@
-//! Pushing a manifest: all that it refers to is here, and an image is ready to run.
+//! Accepts a pushed manifest: verifies its references and makes an image ready to run.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,41 +18,41 @@ use crate::{
     outline::{Outline, Part},
 };
 
-/// What became of a manifest that was pushed.
+/// The result of a manifest push.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PushedManifest {
     /// Its digest, as it was pushed.
     pub digest: ContentDigest,
-    /// The manifest that it says something of.
+    /// The digest of the manifest that it refers to.
     pub subject: Option<String>,
-    /// Why no board can run it, if it is an image.
+    /// Why no node can run it, if it is an image.
     pub flaw: Option<String>,
 }
 
-/// A manifest was not taken. Nothing of it stays.
+/// A manifest was rejected and not stored.
 #[derive(Debug, thiserror::Error)]
 pub enum PushManifestError {
-    /// The repository or the tag cannot be called so.
+    /// The repository or tag name is invalid.
     #[error(transparent)]
     Name(#[from] ParseImageNameError),
-    /// It is no manifest.
+    /// The manifest is invalid.
     #[error("invalid manifest")]
     Document(#[from] DocumentError),
-    /// Its bytes are not what the sender says.
+    /// The content does not match the declared digest.
     #[error("manifest digest mismatch: expected {expected}, got {found}")]
     WrongDigest {
-        /// What was announced.
+        /// The declared digest.
         expected: ContentDigest,
-        /// What came.
+        /// The actual digest.
         found: ContentDigest,
     },
-    /// Something that it refers to was not pushed before.
+    /// A referenced blob has not been pushed.
     #[error("{} not found: push it before the manifest that references it", blobs[0])]
     Missing {
-        /// What is missing, at least one.
+        /// The missing blobs. Never empty.
         blobs: Vec<ContentDigest>,
     },
-    /// There is too much of something.
+    /// A limit was exceeded.
     #[error(transparent)]
     OverLimit(#[from] OverLimit),
     /// It could not be read or written.
@@ -63,13 +63,13 @@ pub enum PushManifestError {
     Index(#[from] IndexError),
 }
 
-/// What hangs on a manifest.
+/// Collects a manifest's references.
 struct Parts<'a> {
     store: &'a Inner,
     pins: &'a mut Pins,
     found: BTreeMap<Digest, u64>,
     missing: Vec<ContentDigest>,
-    /// Whether there is an image in it that is meant to be run.
+    /// Whether they include a runnable image.
     is_image: bool,
 }
 
@@ -94,7 +94,7 @@ impl Parts<'_> {
         Ok(())
     }
 
-    /// Notes a part; its digest here if it is there and was not noted before.
+    /// Records a reference. Returns its store digest if it is present and not yet recorded.
     fn take(&mut self, part: &Part) -> Result<Option<Digest>, PushManifestError> {
         let digest = part.digest()?;
         let known = self.store.known(&digest);
@@ -115,16 +115,15 @@ impl Parts<'_> {
     }
 }
 
-/// Where a manifest is pushed to.
+/// The destination of a push.
 pub(super) struct Place {
-    /// The repository in full.
+    /// The fully qualified repository.
     pub(super) member: String,
-    /// By which tags.
     pub(super) tags: BTreeSet<ImageName>,
 }
 
 impl Inner {
-    /// Takes a manifest. Blocks.
+    /// Stores a pushed manifest. Blocks.
     pub(super) fn push(
         self: &Arc<Self>,
         pins: &mut Pins,
@@ -145,7 +144,7 @@ impl Inner {
         }
         self.blobs.write(bytes)?;
         let mut flaw = None;
-        // By its digest alone it may be a part of something, and not for this board.
+        // An untagged manifest may belong to an index and be for another platform.
         let is_listed = self.image(root).is_some() || (is_image && !place.tags.is_empty());
         let is_listed = is_listed
             && match self.list_image(root, &place, &found, pins) {
@@ -162,7 +161,7 @@ impl Inner {
         Ok(PushedManifest { digest, subject: outline.subject().map(str::to_owned), flaw })
     }
 
-    /// What a manifest is called from now on, if it is what the sender says.
+    /// Verifies the declared digest, and returns the digest under which the manifest is served.
     fn check_announced(
         &self,
         root: Digest,
@@ -202,7 +201,7 @@ impl Inner {
         }
         self.change(|images, _| {
             if let Some(image) = images.get_mut(&root) {
-                // What is not for a board is the registry's all the same: attestations, other platforms.
+                // The registry must also keep attestations and other platforms.
                 image.blobs.extend(found);
                 image.names.insert(place.member.clone());
             }
@@ -210,7 +209,7 @@ impl Inner {
         })
     }
 
-    /// Keeps what no board runs, and gives the tags to what was pushed last.
+    /// Records a non-runnable artifact, and moves the tags to the latest push.
     fn note_artifact(
         &self,
         root: Digest,

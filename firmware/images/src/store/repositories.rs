@@ -1,8 +1,8 @@
-//! The store as the cluster's own registry sees it.
+//! The cluster registry's view of the store.
 //!
-//! An image that runs is an image like any other, by a name of that registry (`localhost:5000/app:1`);
-//! everything else that is pushed is an artifact. Both also have the name without a tag: so what lost
-//! its tag to a newer one is still found by its digest.
+//! A runnable image is stored like any other, under a name such as `localhost:5000/app:1`.
+//! Everything else is an artifact. Both also get the name without a tag, so that they can be found
+//! by digest after their tag has moved.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -23,28 +23,28 @@ use crate::{
     pushed::{Artifact, Pushed},
 };
 
-/// A manifest that is here.
+/// A stored manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundManifest {
     /// Its digest, as it was pushed.
     pub digest: ContentDigest,
-    /// What it is.
+    /// Its media type.
     pub media_type: String,
     /// Its bytes.
     pub bytes: Vec<u8>,
-    /// When a person last gave it a name here; zero if it came from another board.
+    /// When a user last named it on this node. Zero if it was only fetched automatically.
     pub named_at: Timestamp,
 }
 
-/// Something could not be taken out of the registry.
+/// A deletion from the registry failed.
 #[derive(Debug, thiserror::Error)]
 pub enum UnlistError {
-    /// Something else needs it.
+    /// Another manifest references the content.
     #[error("{digest} is referenced by {whole}: delete that first")]
     IsPart {
-        /// What was to go.
+        /// The content to delete.
         digest: ContentDigest,
-        /// What has it.
+        /// The manifest that references it.
         whole: Digest,
     },
     /// The list could not be written.
@@ -72,8 +72,8 @@ impl Root {
 }
 
 impl ImageStore {
-    /// Takes a manifest into a repository of the cluster's own registry, by any number of tags. All
-    /// that it refers to must be here. An image is ready to run when this returns.
+    /// Stores a manifest in a repository with any number of tags. All its references must be
+    /// present. An image is ready to run when this returns.
     pub async fn push_manifest(
         &self,
         repository: &str,
@@ -103,7 +103,7 @@ impl ImageStore {
         crate::blocking(move || inner.find_manifest(&repository, &reference)).await
     }
 
-    /// The repositories that have anything here, by their paths in the registry.
+    /// The paths of the repositories that have content on this node.
     pub fn repositories(&self) -> BTreeSet<String> {
         let names = self.inner.roots().into_iter().flat_map(|root| root.names);
         let path = |name: String| {
@@ -124,7 +124,7 @@ impl ImageStore {
         names.filter_map(tag).collect()
     }
 
-    /// The manifests of a repository that say something of another one.
+    /// The manifests in a repository that refer to `subject`.
     pub async fn referrers(&self, repository: &str, subject: &str) -> Vec<Referrer> {
         let (inner, subject) = (Arc::clone(&self.inner), subject.to_owned());
         let repositories = spellings(repository);
@@ -142,7 +142,7 @@ impl ImageStore {
         .await
     }
 
-    /// Opens a blob that was pushed, or that an image here has, and says how long it is.
+    /// Opens any stored blob at `offset`, and returns it with its size.
     pub async fn open_blob(
         &self,
         digest: &ContentDigest,
@@ -163,7 +163,7 @@ impl ImageStore {
         .await
     }
 
-    /// Keeps a blob that is here for a manifest that is about to be pushed; whether it is here.
+    /// Retains a blob for an upcoming manifest push. Returns whether the blob exists.
     pub fn hold_blob(&self, digest: &ContentDigest) -> bool {
         let known = self.inner.known(digest);
         let known = known.filter(|digest| self.inner.blobs.size(*digest).is_some());
@@ -173,7 +173,7 @@ impl ImageStore {
         })
     }
 
-    /// Forgets a blob that no image has; `false` if there is none.
+    /// Deletes an unreferenced blob. Returns `false` if it does not exist.
     pub async fn forget_blob(&self, digest: &ContentDigest) -> Result<bool, UnlistError> {
         let (inner, digest) = (Arc::clone(&self.inner), digest.clone());
         crate::blocking(move || {
@@ -190,7 +190,7 @@ impl ImageStore {
         .await
     }
 
-    /// Forgets all blobs that were sent and never named in a manifest.
+    /// Deletes all uploaded blobs that no manifest references.
     pub async fn forget_loose_blobs(&self) {
         let inner = Arc::clone(&self.inner);
         crate::blocking(move || {
@@ -200,8 +200,8 @@ impl ImageStore {
         .await;
     }
 
-    /// Takes a tag, or by its digest a manifest with all of its tags, out of a repository; `false` if it
-    /// is not there. Images that have other names, or that containers stand on, stay.
+    /// Deletes a tag, or by digest a manifest and all its tags, from a repository. Returns `false`
+    /// if it does not exist. Images that have other names or containers are kept.
     pub async fn unlist(&self, repository: &str, reference: &str) -> Result<bool, UnlistError> {
         let Ok(name) = ImageName::own(repository, "latest") else { return Ok(false) };
         let (inner, member) = (Arc::clone(&self.inner), name.repository().to_owned());
@@ -220,8 +220,8 @@ impl ImageStore {
     }
 }
 
-/// What a repository of the registry may be called in full: its own name, or that of an image from
-/// elsewhere (`library/nginx`, `ghcr.io/a/b`).
+/// The qualified names that a repository path can mean: one in the cluster registry, or an external
+/// one (`library/nginx`, `ghcr.io/a/b`).
 fn spellings(repository: &str) -> Vec<String> {
     let own = ImageName::own(repository, "latest");
     let other = repository.parse::<ImageName>();
@@ -267,7 +267,7 @@ impl Inner {
             }),
         };
         let Some((known, digest, named_at)) = found else { return Ok(None) };
-        // A layer may be asked for as a manifest: it is none, whatever its size.
+        // A layer requested as a manifest is not found, whatever its size.
         let bytes = match self.blobs.read_document(known) {
             Err(BlobError::Missing { .. } | BlobError::OverLimit(_)) => return Ok(None),
             result => result?,
@@ -296,8 +296,8 @@ impl Inner {
         }
     }
 
-    /// Takes names from what has them, of one manifest or of all; whether anything had one. What has none
-    /// left goes.
+    /// Removes matching names from one manifest or from all, and deletes those left unnamed.
+    /// Returns whether any matched.
     fn unlist_names(
         &self,
         of: Option<Digest>,
@@ -328,7 +328,7 @@ impl Inner {
         Ok(was_there)
     }
 
-    /// Changes what was pushed and runs nowhere: on the disk first, then for all to see. Blocks.
+    /// Updates the artifact index, on disk first and then in memory. Blocks.
     pub(crate) fn change_pushed<E: From<IndexError>>(
         &self,
         act: impl FnOnce(&mut Pushed) -> Result<(), E>,
@@ -347,7 +347,7 @@ impl Inner {
         Ok(())
     }
 
-    /// Keeps a blob that has just come, by whichever digest it is called.
+    /// Retains a newly uploaded blob and records the client's digest for it.
     pub(crate) fn hold_loose(&self, digest: Digest, spoken: &ContentDigest) {
         let mut state = self.state();
         state.loose.insert(digest);
@@ -356,7 +356,7 @@ impl Inner {
         }
     }
 
-    /// The digest by which a blob is kept here.
+    /// Translates a client's digest to the store's.
     pub(super) fn known(&self, digest: &ContentDigest) -> Option<Digest> {
         match digest {
             ContentDigest::Short(digest) => Some(*digest),

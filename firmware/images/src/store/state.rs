@@ -1,4 +1,4 @@
-//! What is in memory of a store, and how it changes.
+//! The store's in-memory state and garbage collection.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,32 +17,32 @@ use crate::{
 #[derive(Debug, Default)]
 pub(crate) struct State {
     pub(crate) images: BTreeMap<Digest, StoredImage>,
-    /// Blobs and layers that are about to be an image's.
+    /// Reference counts of blobs and layers that are about to belong to an image.
     pins: BTreeMap<Digest, usize>,
-    /// Of these, what comes from beyond the home: other boards may wait for it.
+    /// The pinned blobs being fetched from outside the LAN, which other nodes can wait for.
     coming: BTreeMap<Digest, usize>,
-    /// The image and the layers that containers stand on.
+    /// The image and layers of each container.
     containers: Containers,
-    /// What the steps of builds need, which nobody else may.
+    /// The blobs and layers that the build cache keeps.
     pub(crate) steps: Steps,
-    /// What the cluster's services run, and would run again; `None` until that was said.
+    /// The services' current and rollback images, or `None` until they are known.
     pub(crate) services: Option<BTreeSet<Digest>>,
     /// The images of stored stack revisions.
     pub(crate) revisions: BTreeSet<Digest>,
-    /// What was pushed and runs nowhere.
+    /// The non-runnable artifacts.
     pub(super) pushed: Pushed,
-    /// Blobs that somebody has sent or mounted, and will name in a manifest.
+    /// Uploaded or mounted blobs that await a manifest.
     pub(super) loose: BTreeSet<Digest>,
 }
 
 impl Inner {
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
-        // Whatever panicked left it whole: it is only changed by single steps.
+        // A panic cannot leave the state inconsistent, because each update is a single step.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Changes the list of images: on the disk first, then for all to see. Only other changes wait
-    /// for the disk. Blocks.
+    /// Updates the image index, on disk first and then in memory. Readers never wait for the disk.
+    /// Blocks.
     pub(crate) fn change<T, E: From<IndexError>>(
         &self,
         act: impl FnOnce(&mut BTreeMap<Digest, StoredImage>, &Containers) -> Result<T, E>,
@@ -62,8 +62,7 @@ impl Inner {
         Ok(result)
     }
 
-    /// The same for a change that images may go by: what nothing needs any more goes with them, steps of
-    /// builds included. Blocks.
+    /// Updates the index, then collects unused data, including cached build steps. Blocks.
     pub(crate) fn change_and_collect<T, E: From<IndexError>>(
         &self,
         act: impl FnOnce(&mut BTreeMap<Digest, StoredImage>, &Containers) -> Result<T, E>,
@@ -78,9 +77,9 @@ impl Inner {
         Ok(result)
     }
 
-    /// Adds an image, all of whose blobs are here. The names that a person gave it leave other
-    /// images; those that it was fetched by do not: it may be an older one, for a task that
-    /// still runs it. Blocks.
+    /// Adds an image whose blobs are all present. Names that a user assigned move from other
+    /// images. Names from an automatic fetch do not, because it may be an older image for a running
+    /// task. Blocks.
     pub(crate) fn register(&self, mut image: StoredImage) -> Result<StoredImage, IndexError> {
         if image.named_at != Timestamp::default() {
             self.forget_pulls(&image.names)?;
@@ -102,19 +101,18 @@ impl Inner {
         })
     }
 
-    /// The configuration of an image that is here, as it is written, and its digest. Blocks.
+    /// A stored image's configuration digest and raw configuration. Blocks.
     pub(crate) fn config_document(&self, digest: Digest) -> Result<(Digest, Vec<u8>), ConfigError> {
         let image = self.state().images.get(&digest).map(|image| image.id);
         let id = image.ok_or(ConfigError::Unknown { digest })?;
         Ok((id, self.blobs.read_document(id)?))
     }
 
-    /// The image of a digest.
     pub(crate) fn image(&self, digest: Digest) -> Option<StoredImage> {
         self.state().images.get(&digest).cloned()
     }
 
-    /// Notes that a container stands on an image; `None` if the image is not here.
+    /// Records that a container uses an image. Returns `None` if the image is missing.
     pub(crate) fn use_image(&self, container: &str, digest: Digest) -> Option<StoredImage> {
         let mut state = self.state();
         let image = state.images.get(&digest)?.clone();
@@ -122,58 +120,56 @@ impl Inner {
         Some(image)
     }
 
-    /// Notes that a container stands on layers that are no image's yet.
+    /// Records that a container uses layers that belong to no image yet.
     pub(crate) fn use_layers(&self, container: &str, layers: &[Digest]) {
         let standing = (Digest::default(), layers.to_vec());
         self.state().containers.insert(container.to_owned(), standing);
     }
 
-    /// The image that a container stands on.
     pub(crate) fn image_of(&self, container: &str) -> Option<Digest> {
         self.state().containers.get(container).map(|(image, _)| *image)
     }
 
-    /// The layers that a container stands on, the lowest first; none if it was never mounted.
+    /// A container's layers, lowest first, or `None` if it was never mounted.
     pub(crate) fn layers_of(&self, container: &str) -> Option<Vec<Digest>> {
         let state = self.state();
         let (_, layers) = state.containers.get(container)?;
         (!layers.is_empty()).then(|| layers.clone())
     }
 
-    /// Notes that a container is gone; whether an image had gone before it.
+    /// Removes a container's record. Returns whether its image had already been removed.
     pub(crate) fn release_image(&self, container: &str) -> bool {
         let mut state = self.state();
         let Some((digest, _)) = state.containers.remove(container) else { return false };
         digest != Digest::default() && !state.images.contains_key(&digest)
     }
 
-    /// Whether a blob is not here yet, and comes.
+    /// Whether a blob is still being downloaded.
     pub(crate) fn is_coming(&self, digest: Digest) -> bool {
         let is_coming = self.state().coming.contains_key(&digest);
         is_coming && self.blobs.size(digest).is_none()
     }
 
-    /// The containers that stand on images here.
+    /// The containers that have a record.
     pub(crate) fn containers(&self) -> Vec<String> {
         self.state().containers.keys().cloned().collect()
     }
 
-    /// A lock for whoever makes the thing of this digest.
+    /// The lock for creating the object with this digest.
     pub(crate) fn lock(&self, digest: Digest) -> Arc<Mutex<()>> {
         keyed(&self.locks, digest)
     }
 
-    /// A lock for whoever fetches the image of this digest.
+    /// The lock for fetching this digest.
     pub(crate) fn fetch_lock(&self, digest: Digest) -> Arc<tokio::sync::Mutex<()>> {
         keyed(&self.fetches, digest)
     }
 
-    /// Removes blobs and layers that nothing needs. What cannot be removed now is tried again
-    /// the next time. Blocks.
+    /// Removes unused blobs and layers. The next run retries any failures. Blocks.
     pub(crate) fn collect_garbage(&self) {
         let mut discarded = Vec::new();
         {
-            // Held until all is out of its place: nothing becomes needed while it goes.
+            // Hold the lock until everything is unlinked, so that nothing gains a user meanwhile.
             let state = self.state();
             let needed = state.needed();
             for digest in self.blobs.list().unwrap_or_default() {
@@ -199,7 +195,7 @@ impl Inner {
                 }
             }
         }
-        // A layer is many files, and nobody has to wait for them.
+        // Deleting a layer's files is slow, so do it without the lock.
         for tree in discarded {
             if let Err(error) = tree.remove() {
                 tracing::warn!(%error, "failed to remove discarded files; they will be removed at the next start");
@@ -217,7 +213,6 @@ impl State {
         Self { images, containers, pushed, ..Self::default() }
     }
 
-    /// What containers stand on.
     pub(super) const fn containers(&self) -> &Containers {
         &self.containers
     }
@@ -233,7 +228,7 @@ impl State {
             })
     }
 
-    /// The blobs and layers that something needs.
+    /// The blobs and layers in use.
     fn needed(&self) -> BTreeSet<Digest> {
         let mut needed: BTreeSet<Digest> = self.pins.keys().copied().collect();
         for image in self.images.values() {
@@ -263,7 +258,7 @@ impl Pins {
         Self { store, digests: Vec::new(), is_far: false }
     }
 
-    /// The same for what comes from beyond the home. Other boards may wait for it here.
+    /// Pins for a download from outside the LAN, which other nodes can wait for.
     pub(crate) const fn from_afar(store: Arc<Inner>) -> Self {
         Self { store, digests: Vec::new(), is_far: true }
     }
@@ -299,7 +294,7 @@ fn count_down(counts: &mut BTreeMap<Digest, usize>, digest: &Digest) {
     }
 }
 
-/// The lock of a digest; the map forgets those that nobody holds.
+/// Returns the lock for a digest, and prunes unused locks.
 fn keyed<T: Default>(map: &Mutex<BTreeMap<Digest, Weak<T>>>, digest: Digest) -> Arc<T> {
     let mut map = map.lock().unwrap_or_else(PoisonError::into_inner);
     map.retain(|_, lock| lock.strong_count() > 0);
@@ -311,15 +306,15 @@ fn keyed<T: Default>(map: &Mutex<BTreeMap<Digest, Weak<T>>>, digest: Digest) -> 
     lock
 }
 
-/// Takes names from the images that have them: a name means one image, unless it has no tag and only
-/// says of which repository they are.
+/// Removes tags from the images that have them. Untagged names only record repository membership
+/// and can be shared.
 pub(super) fn take_names(images: &mut BTreeMap<Digest, StoredImage>, names: &BTreeSet<String>) {
     for image in images.values_mut() {
         image.names.retain(|name| !is_tagged(name) || !names.contains(name));
     }
 }
 
-/// Whether a name in full has a tag.
+/// Whether a fully qualified name has a tag.
 pub(crate) fn is_tagged(name: &str) -> bool {
     name.rsplit('/').next().is_some_and(|last| last.contains(':'))
 }

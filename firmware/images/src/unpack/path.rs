@@ -1,9 +1,9 @@
-//! Where an entry goes: the names from the layer's folder down, and nothing else.
+//! Normalized entry paths, confined to a layer's root.
 
-/// Bytes in one name; what file systems allow.
+/// The file system limit for one path component.
 const NAME_BYTES: usize = 255;
 
-/// The path cannot be one inside a layer.
+/// A path is invalid inside a layer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum PathError {
     #[error("escapes the layer")]
@@ -18,12 +18,12 @@ pub(crate) enum PathError {
     NoName,
 }
 
-/// A place in a layer. Joined by slashes, without `.` and `..`; empty is the layer's own folder.
+/// A slash-separated path in a layer, without `.` or `..`. Empty for the root.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Location(Vec<u8>);
 
 impl Location {
-    /// Reads an entry's path. An absolute one is meant from the layer's folder.
+    /// Parses an entry's path. Absolute paths are relative to the layer's root.
     pub(crate) fn parse(path: &[u8], depth: usize) -> Result<Self, PathError> {
         let mut names: Vec<&[u8]> = Vec::new();
         for name in path.split(|byte| *byte == b'/') {
@@ -41,29 +41,28 @@ impl Location {
         Ok(Self(names.join(&b'/')))
     }
 
-    /// The path, relative to the layer's folder; `.` for that itself.
+    /// The relative path, or `.` for the root.
     pub(crate) fn as_bytes(&self) -> &[u8] {
         if self.0.is_empty() { b"." } else { &self.0 }
     }
 
-    /// How long it is.
+    /// The size in memory.
     pub(crate) const fn bytes(&self) -> usize {
         self.0.len() + size_of::<Self>()
     }
 
-    /// The last name; the layer's own folder has none.
+    /// The last component, or `None` for the root.
     pub(crate) fn name(&self) -> Option<&[u8]> {
         let name = self.0.rsplit(|byte| *byte == b'/').next()?;
         (!name.is_empty()).then_some(name)
     }
 
-    /// The folder it is in.
     pub(crate) fn parent(&self) -> Self {
         let end = self.0.iter().rposition(|byte| *byte == b'/').unwrap_or(0);
         Self(self.0[..end].to_vec())
     }
 
-    /// Another name in the same folder.
+    /// Another name in the same directory.
     pub(crate) fn sibling(&self, name: &[u8]) -> Result<Self, PathError> {
         if matches!(name, b"" | b"." | b"..") || name.contains(&b'/') {
             return Err(PathError::NoName);
@@ -76,7 +75,7 @@ impl Location {
         Ok(Self(path))
     }
 
-    /// The same place below another one.
+    /// This path appended to `folder`.
     pub(crate) fn below(&self, folder: &Self) -> Self {
         match (folder.0.is_empty(), self.0.is_empty()) {
             (true, _) => self.clone(),
@@ -85,7 +84,7 @@ impl Location {
         }
     }
 
-    /// All folders above it, and itself, from the top.
+    /// All ancestors from the top, followed by the path itself.
     pub(crate) fn ladder(&self) -> impl Iterator<Item = Self> + '_ {
         let ends = self.0.iter().enumerate().filter(|(_, byte)| **byte == b'/').map(|(at, _)| at);
         let whole = (!self.0.is_empty()).then_some(self.0.len());
@@ -103,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_are_made_plain() {
+    fn paths_are_normalized() {
         for (path, plain) in [
             ("a/b", "a/b"),
             ("./a//b/", "a/b"),
@@ -120,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_that_leave_or_are_too_much_are_refused() {
+    fn escaping_and_oversized_paths_are_rejected() {
         assert_eq!(parse(".."), Err(PathError::Leaves));
         assert_eq!(parse("a/../../b"), Err(PathError::Leaves));
         assert_eq!(parse("/../etc"), Err(PathError::Leaves));
@@ -130,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn parents_siblings_and_ladders_fit_together() {
+    fn parents_siblings_and_ancestors_are_consistent() {
         let location = Location::parse(b"a/b/c", 4).unwrap();
         assert_eq!(location.name(), Some(&b"c"[..]));
         assert_eq!(location.parent().as_bytes(), b"a/b");

@@ -22,10 +22,10 @@ fn layer(files: &[(&str, &[u8])]) -> Vec<u8> {
 }
 
 #[test]
-fn what_is_unpacked_is_counted() {
+fn unpacked_bytes_count_against_the_budget() {
     let limits = Limits { unpacked_bytes: 20_000, ..Limits::default() };
     let archive = layer(&[("a", &[1; 3_000]), ("b", &[2; 4_000])]);
-    // The blocks of zeros at the end are no part of the image, but they are read.
+    // Trailing zero blocks are not image content, but they count too.
     assert_eq!(look_through(&archive, &limits).unwrap(), 20_000 - 7_000 - 2 * 4_096 - 512);
     let archive = layer(&[("a", &[1; 7_000]), ("b", &[2; 7_000])]);
     let error = look_through(&archive, &limits).unwrap_err();
@@ -33,7 +33,7 @@ fn what_is_unpacked_is_counted() {
 }
 
 #[test]
-fn the_digest_is_over_all_bytes_also_those_behind_the_end() {
+fn the_digest_covers_trailing_bytes() {
     let mut archive = layer(&[("a", b"abc")]);
     let digest = digest_of(&archive);
     archive.extend([0; 512]);
@@ -44,14 +44,14 @@ fn the_digest_is_over_all_bytes_also_those_behind_the_end() {
 }
 
 #[test]
-fn messages_show_no_control_characters_and_no_novels() {
+fn paths_in_messages_are_sanitized_and_truncated() {
     assert_eq!(readable(b"a\x1b[31m\nb"), "a?[31m?b");
     assert!(readable(&[b'x'; 10_000]).len() < 300);
 }
 
 proptest! {
     #[test]
-    fn no_bytes_make_it_panic(bytes in vec(any::<u8>(), 0..3_000)) {
+    fn unpacking_never_panics(bytes in vec(any::<u8>(), 0..3_000)) {
         let magic: [&[u8]; 3] = [&[], &[0x1f, 0x8b, 8, 0], &[0x28, 0xb5, 0x2f, 0xfd]];
         for start in magic {
             let bytes = [start, &bytes].concat();
@@ -60,7 +60,7 @@ proptest! {
     }
 
     #[test]
-    fn no_damage_to_a_layer_goes_unnoticed(place in any::<usize>(), bit in 0..8_u32) {
+    fn any_corruption_of_a_layer_is_detected(place in any::<usize>(), bit in 0..8_u32) {
         let mut archive = layer(&[("folder/file", &[7; 2_000]), ("other", b"abc")]);
         let digest = digest_of(&archive);
         let place = place % archive.len();

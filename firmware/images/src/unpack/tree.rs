@@ -1,4 +1,4 @@
-//! The folder that an archive is unpacked into. Every look-up is the kernel's, confined to it.
+//! The destination of an unpacked archive. The kernel confines every lookup to it.
 
 use std::{
     collections::BTreeSet,
@@ -26,18 +26,18 @@ use crate::{
     trash,
 };
 
-/// Where replaced folders go until the layer is done; beside the layer's folder.
+/// A sibling of the layer's directory that holds replaced directories until the layer is done.
 const DISCARD: &str = "discard";
-/// The kernel's bounds of an attribute's name and value.
+/// The kernel's limit on an attribute name.
 const ATTRIBUTE_NAME_BYTES: usize = 255;
 const FOLDER_MODE: Mode = Mode::from_raw_mode(0o755);
 
-/// Why something could not be presented in the tree.
+/// Why an entry could not be written.
 #[derive(Debug)]
 pub(crate) enum Present {
-    /// The archive asks for what must not be.
+    /// The entry is not allowed.
     Refused(String),
-    /// The file system refused.
+    /// A file system operation failed.
     Io(io::Error),
 }
 
@@ -53,7 +53,7 @@ impl From<io::Error> for Present {
     }
 }
 
-/// What was where something new goes.
+/// The previous occupant of a new entry's path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Former {
     Nothing,
@@ -61,17 +61,16 @@ enum Former {
     Folder,
 }
 
-/// A folder while it is written: a layer's, which contains nothing but this layer, or the root of a
-/// container, which may be at work in it.
+/// A directory being written: either a single layer, or the root of a possibly running container.
 pub(crate) struct Tree {
     root: OwnedFd,
-    /// Where a layer's replaced folders go, and how many did. A container's are removed.
+    /// The destination and count of a layer's replaced directories. A container's are deleted.
     discard: Option<OwnedFd>,
     discarded: u64,
     root_depth: usize,
-    /// How many folders may be above anything.
+    /// The maximum directory depth.
     depth: usize,
-    /// The last folder written into: entries come sorted by folder.
+    /// The last directory written into: entries come sorted by directory.
     last: Option<(Location, Rc<OwnedFd>)>,
     pub(super) lower: Rc<LowerLayers>,
 }
@@ -83,7 +82,7 @@ impl AsFd for Tree {
 }
 
 impl Tree {
-    /// Opens the empty folder `into`. Beside it, a folder for what is replaced is made.
+    /// Opens the empty directory `into`, and creates a sibling for replaced entries.
     pub(crate) fn open(into: &Path, depth: usize) -> io::Result<Self> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let beside = into.with_file_name(DISCARD);
@@ -102,7 +101,7 @@ impl Tree {
         })
     }
 
-    /// The root of a container, with all that is mounted in it.
+    /// Opens a container's root, including its mounts.
     pub(crate) fn of_container(root: OwnedFd, depth: usize) -> io::Result<Self> {
         let root_depth = depth_of(&root)?;
         Ok(Self {
@@ -116,7 +115,7 @@ impl Tree {
         })
     }
 
-    /// Makes a folder, or takes it as it is, and gives it its attributes.
+    /// Creates a directory if necessary and sets its attributes.
     pub(crate) fn folder(&mut self, location: &Location, entry: &Entry) -> Result<(), Present> {
         let Some(name) = location.name() else {
             return set_attributes(&self.root, entry);
@@ -133,7 +132,7 @@ impl Tree {
         set_attributes(&folder, entry)
     }
 
-    /// Makes an empty file to be written.
+    /// Creates an empty file for writing.
     pub(crate) fn file(&mut self, location: &Location) -> Result<File, Present> {
         let (parent, name) = self.place(location)?;
         let flags =
@@ -160,7 +159,7 @@ impl Tree {
         set_time(&parent, name, entry.seconds, entry.nanoseconds)
     }
 
-    /// Gives a file of this layer a second name.
+    /// Creates a hard link to a file in this layer.
     pub(crate) fn hard_link(
         &mut self,
         location: &Location,
@@ -180,13 +179,13 @@ impl Tree {
         }
         let (parent, name) = self.place(location)?;
         match linkat(&*target_parent, target_name, &*parent, name, AtFlags::empty()) {
-            // What it links to was in the place that it takes.
+            // Clearing the link's path removed its target.
             Err(Errno::NOENT) => Err(missing()),
             result => Ok(result?),
         }
     }
 
-    /// Makes a device or a named pipe.
+    /// Creates a device node or FIFO.
     pub(crate) fn node(&mut self, location: &Location, entry: &Entry) -> Result<(), Present> {
         let (kind, device) = match entry.kind {
             EntryKind::CharDevice => (FileType::CharacterDevice, entry.device),
@@ -197,12 +196,12 @@ impl Tree {
         let number = makedev(device.0, device.1);
         mknodat(&*parent, name, kind, Mode::RUSR | Mode::WUSR, number)?;
         set_owner(&parent, name, entry)?;
-        // It was made just now and nobody else writes here: it is no link.
+        // The node was just created and there is no other writer, so it is not a symlink.
         chmodat(&*parent, name, mode_of(entry), AtFlags::empty())?;
         set_time(&parent, name, entry.seconds, entry.nanoseconds)
     }
 
-    /// Hides a name of the layers below. What this layer has by that name stays.
+    /// Whites out a name in the lower layers. An entry of this layer with that name is kept.
     pub(super) fn hide(&mut self, location: &Location) -> Result<(), Present> {
         let parent = self.parent_of(location)?;
         let name = location.name().unwrap_or_default();
@@ -216,13 +215,13 @@ impl Tree {
         }
     }
 
-    /// Hides all that the layers below have in a folder.
+    /// Makes a directory opaque.
     pub(super) fn hide_folder(&mut self, location: &Location) -> Result<(), Present> {
         let folder = self.folder_at(location)?;
         Ok(hide_all(&open_directory(&folder, b".")?)?)
     }
 
-    /// Sets a folder's time, if it is still there.
+    /// Sets a directory's time, if it is still there.
     pub(crate) fn set_folder_time(
         &mut self,
         location: &Location,
@@ -257,12 +256,12 @@ impl Tree {
         Ok(())
     }
 
-    /// Writes all of it through to the disk.
+    /// Syncs the file system.
     pub(super) fn sync(&self) -> io::Result<()> {
         Ok(syncfs(&self.root)?)
     }
 
-    /// The folder that `location` is in and its name there, where nothing is any more.
+    /// Clears `location` and returns its parent directory and name.
     fn place<'a>(&mut self, location: &'a Location) -> Result<(Rc<OwnedFd>, &'a [u8]), Present> {
         let parent = self.parent_of(location)?;
         let name = location.name().unwrap_or_default();
@@ -270,7 +269,7 @@ impl Tree {
         Ok((parent, name))
     }
 
-    /// Takes away what is in the place of something new; a folder stays for a folder.
+    /// Removes an existing entry, unless both it and the new one are directories.
     fn clear(
         &mut self,
         parent: &OwnedFd,
@@ -299,19 +298,19 @@ impl Tree {
         self.folder_at(&location.parent())
     }
 
-    /// Whether something stands for what a layer hides; a container sees no such thing.
+    /// Whether an entry is a whiteout. A container's merged view has none.
     fn is_hidden(&self, stat: &Stat) -> bool {
         self.discard.is_some() && is_whiteout(stat)
     }
 
-    /// Whether there is a folder at `location`, or something else; `None` if there is nothing.
+    /// Whether `location` is a directory, or `None` if it does not exist.
     pub(crate) fn has_folder(&mut self, location: &Location) -> Result<Option<bool>, Present> {
         let Some(name) = location.name() else { return Ok(Some(true)) };
         let parent = self.parent_of(location)?;
         Ok(look(&parent, name)?.map(|stat| is_directory(&stat)))
     }
 
-    /// The folder at `location`, made with all above it if it is missing.
+    /// Opens the directory at `location`, creating it and its parents if necessary.
     fn folder_at(&mut self, location: &Location) -> Result<Rc<OwnedFd>, Present> {
         if let Some((_, folder)) = self.last.as_ref().filter(|(last, _)| last == location) {
             return Ok(Rc::clone(folder));
@@ -324,7 +323,7 @@ impl Tree {
         Ok(folder)
     }
 
-    /// The folder at `location`. Links on the way are followed inside the layer.
+    /// The directory at `location`. Links on the way are followed inside the layer.
     fn existing(&self, location: &Location) -> Result<Rc<OwnedFd>, Present> {
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let path = location.as_bytes();
@@ -333,7 +332,7 @@ impl Tree {
             result => return Ok(Rc::new(result?)),
         }
         let folder = self.open_in(path, flags, ResolveFlags::empty())?;
-        // Links can lead deeper than any path is long; there, removal would have no end.
+        // Symlinks can nest directories beyond any path length, which makes removal unbounded.
         if depth_of(&folder)?.saturating_sub(self.root_depth) > self.depth {
             return Err(Present::Refused(
                 "is nested too deeply after resolving symbolic links".to_owned(),
@@ -374,8 +373,7 @@ impl Tree {
         Ok(parent)
     }
 
-    /// Makes a folder that no entry announced. One that this layer hides is made anew, hiding what
-    /// is below.
+    /// Creates an implicit parent directory. If it replaces a whiteout, it is made opaque.
     fn make_folder(&self, parent: &OwnedFd, name: &[u8]) -> Result<(), Present> {
         match look(parent, name)? {
             None => mkdirat(parent, name, FOLDER_MODE)?,
@@ -407,7 +405,7 @@ fn hide_all(folder: &OwnedFd) -> rustix::io::Result<()> {
     fsetxattr(folder, OPAQUE, b"y", XattrFlags::empty())
 }
 
-/// How many folders are above an open one.
+/// The depth of an open directory.
 fn depth_of(folder: &OwnedFd) -> io::Result<usize> {
     Ok(path_of(folder)?.components().count())
 }
@@ -427,7 +425,7 @@ fn mode_of(entry: &Entry) -> Mode {
 }
 
 fn owner_of(entry: &Entry) -> Result<(Option<Uid>, Option<Gid>), Present> {
-    // The last number means "unchanged" to the kernel.
+    // chown treats `u32::MAX` as "unchanged".
     let id = |number: u64| {
         u32::try_from(number)
             .ok()
@@ -442,7 +440,7 @@ fn set_owner(parent: &OwnedFd, name: &[u8], entry: &Entry) -> Result<(), Present
     Ok(chownat(parent, name, owner, group, AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
-/// Sets owner, mode and extended attributes, in this order: each takes from those after it.
+/// Sets owner, mode and extended attributes, in that order because each can reset the later ones.
 fn set_attributes(file: impl AsFd, entry: &Entry) -> Result<(), Present> {
     let (owner, group) = owner_of(entry)?;
     fchown(&file, owner, group)?;
@@ -455,7 +453,7 @@ fn set_attributes(file: impl AsFd, entry: &Entry) -> Result<(), Present> {
             return Err(Present::Refused("has an extended attribute without a name".to_owned()));
         }
         match fsetxattr(&file, name.as_slice(), value, XattrFlags::empty()) {
-            // Not every file system has all kinds of them (tmpfs).
+            // Some file systems, such as tmpfs, do not support every attribute namespace.
             Ok(()) | Err(Errno::OPNOTSUPP) => {}
             Err(Errno::INVAL | Errno::RANGE | Errno::TOOBIG | Errno::PERM) => {
                 return Err(Present::Refused("has a bad extended attribute".to_owned()));

@@ -1,4 +1,4 @@
-//! Archives made by hand, honest and otherwise.
+//! Builders for valid and malformed archives.
 
 use std::{collections::BTreeMap, io::Write};
 
@@ -51,7 +51,7 @@ impl Tar {
         self
     }
 
-    /// A header that announces more (or less) than follows.
+    /// A file whose declared size differs from its data.
     pub(crate) fn lying_file(mut self, path: &str, announced: u64, data: &[u8]) -> Self {
         self.header(b'0', path, "", announced, 0o644, (0, 0));
         self.data(data);
@@ -71,7 +71,7 @@ impl Tar {
         self.mode(b'x', "pax", 0o644, &bytes)
     }
 
-    /// The archive, ended.
+    /// Terminates the archive and returns it.
     pub(crate) fn end(mut self) -> Vec<u8> {
         self.0.extend([0; 1024]);
         self.0
@@ -126,7 +126,7 @@ impl Tar {
     }
 }
 
-/// The hexadecimal digits of bytes' digest.
+/// The hexadecimal SHA-256 of `bytes`.
 pub(crate) fn hex_of(bytes: &[u8]) -> String {
     digest(&SHA256, bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
@@ -141,7 +141,7 @@ pub(crate) fn zstd(bytes: &[u8]) -> Vec<u8> {
     ruzstd::encoding::compress_to_vec(bytes, ruzstd::encoding::CompressionLevel::Fastest)
 }
 
-/// How layers are packed in an archive.
+/// A layer compression function.
 pub(crate) type Packing = fn(&[u8]) -> Vec<u8>;
 
 pub(crate) fn plain(bytes: &[u8]) -> Vec<u8> {
@@ -158,7 +158,7 @@ pub(crate) struct Parts {
     pub(crate) manifest_size: usize,
 }
 
-/// An image of layers' archives.
+/// Builds an image from layer archives.
 pub(crate) fn image(layers: &[Vec<u8>], packing: Packing) -> Parts {
     image_for(layers, packing, bramble_images::native_platform().architecture.as_str())
 }
@@ -194,7 +194,7 @@ pub(crate) fn image_for(layers: &[Vec<u8>], packing: Packing, architecture: &str
     parts
 }
 
-/// What an index says of an image.
+/// An image's descriptor in an index.
 pub(crate) fn descriptor(parts: &Parts, name: Option<&str>) -> Value {
     let mut descriptor = json!({
         "mediaType": "application/vnd.oci.image.manifest.v1+json",
@@ -207,7 +207,7 @@ pub(crate) fn descriptor(parts: &Parts, name: Option<&str>) -> Value {
     descriptor
 }
 
-/// An OCI archive of blobs and what its index lists.
+/// An OCI archive with these blobs and index entries.
 pub(crate) fn oci_of(blobs: &BTreeMap<String, Vec<u8>>, manifests: &[Value]) -> Tar {
     let index = json!({"schemaVersion": 2, "manifests": manifests});
     let mut tar = Tar::new().folder("blobs/").folder("blobs/sha256/");
@@ -223,8 +223,8 @@ pub(crate) fn oci(parts: &Parts, name: Option<&str>) -> Vec<u8> {
     oci_of(&parts.blobs, &[descriptor(parts, name)]).end()
 }
 
-/// What `docker save` wrote before version 25: a folder per layer, no manifest; the second of two
-/// equal layers is a link to the first.
+/// The `docker save` format before version 25: a directory per layer and no OCI manifest. A
+/// repeated layer is a link to the first copy.
 pub(crate) fn saved(parts: &Parts, name: &str) -> Vec<u8> {
     let mut tar = Tar::new();
     let mut paths = Vec::new();
@@ -248,7 +248,7 @@ pub(crate) fn saved(parts: &Parts, name: &str) -> Vec<u8> {
         .end()
 }
 
-/// What `docker save` writes since version 25: an OCI layout, and the old table beside it.
+/// The `docker save` format since version 25: an OCI layout plus `manifest.json`.
 pub(crate) fn saved_oci(parts: &Parts, name: &str) -> Vec<u8> {
     let blob = |hex: &String| format!("blobs/sha256/{hex}");
     let layers: Vec<_> = parts.layers.iter().map(blob).collect();

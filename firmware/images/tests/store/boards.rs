@@ -1,4 +1,4 @@
-//! Another board as a source, over streams that can be cut.
+//! Another node as a source, over streams that can be interrupted.
 
 use std::{
     io,
@@ -23,7 +23,7 @@ pub(crate) fn serve(store: &ImageStore) -> DuplexStream {
     here
 }
 
-/// What went over the streams to a board.
+/// Counts the streams and bytes from a node.
 #[derive(Default)]
 pub(crate) struct Traffic {
     streams: AtomicUsize,
@@ -40,8 +40,7 @@ impl Traffic {
     }
 }
 
-/// A board that has what a store has. Of the streams to it, the n-th is cut after `cuts[n]` bytes,
-/// the others never.
+/// A node that serves `store`. Its nth stream is interrupted after `cuts[n]` bytes, if given.
 pub(crate) fn board(store: &ImageStore, cuts: &[u64]) -> (Box<dyn BlobSource>, Arc<Traffic>) {
     let traffic = Arc::new(Traffic::default());
     let (store, cuts, counted) = (store.clone(), cuts.to_vec(), Arc::clone(&traffic));
@@ -53,7 +52,7 @@ pub(crate) fn board(store: &ImageStore, cuts: &[u64]) -> (Box<dyn BlobSource>, A
     (source, traffic)
 }
 
-/// A board to which this opens streams.
+/// A node source that uses `connect`.
 pub(crate) fn named<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     name: &str,
     connect: impl Fn() -> io::Result<S> + Send + 'static,
@@ -61,7 +60,7 @@ pub(crate) fn named<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     Box::new(BoardSource::new(name, move || std::future::ready(connect())))
 }
 
-/// A stream that is cut when so many bytes have come in, and counts them.
+/// A stream that counts received bytes and ends after a limit.
 struct Cut {
     inner: DuplexStream,
     left: u64,

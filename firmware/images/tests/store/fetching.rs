@@ -1,4 +1,4 @@
-//! Images that come from other boards.
+//! Tests of fetching from other nodes.
 
 use std::{
     collections::BTreeSet,
@@ -43,8 +43,8 @@ pub(crate) fn holder() -> (Scene, StoredImage) {
     (scene, image)
 }
 
-/// Fetches over streams of which the n-th is cut after `cuts[n]` bytes, the others never. Returns
-/// how many bytes came, over how many streams.
+/// Fetches with the nth stream interrupted after `cuts[n]` bytes. Also returns the numbers of bytes
+/// and streams.
 async fn fetch_with_cuts(
     from: &ImageStore,
     to: &ImageStore,
@@ -57,7 +57,7 @@ async fn fetch_with_cuts(
 }
 
 #[tokio::test]
-async fn an_image_comes_whole_with_progress_and_its_names() {
+async fn a_fetch_reports_progress_and_names_the_image() {
     let (from, image) = holder();
     let to = Scene::new();
     let told = Arc::new(Mutex::new(Vec::new()));
@@ -78,12 +78,12 @@ async fn an_image_comes_whole_with_progress_and_its_names() {
     let (bytes, total) = last.unwrap();
     assert_eq!(bytes, total);
     assert!(told.contains(&Progress::Unpacking { layer: 2, layers: 2 }));
-    // What is here needs nobody.
+    // A stored image needs no source.
     to.store.fetch(image.digest, names(), vec![], |_| {}).await.unwrap();
 }
 
 #[tokio::test]
-async fn a_transfer_that_is_cut_anywhere_goes_on_from_there() {
+async fn a_transfer_resumes_after_an_interruption_at_any_point() {
     let (from, image) = holder();
     let whole = {
         let to = Scene::new();
@@ -118,14 +118,14 @@ async fn a_transfer_that_is_cut_anywhere_goes_on_from_there() {
         let text = |error| format!("cut at {cut}: {}", chain(&error));
         assert_eq!(result.map_err(text).unwrap().blobs, image.blobs);
         assert_eq!(streams, 2, "cut at {cut}");
-        // What came before the cut did not come again, but for the frame that was cut.
+        // Only the interrupted frame was transferred twice.
         assert!(passed <= whole + 128 * 1024 + 200, "cut at {cut}: {passed} of {whole}");
         assert_eq!(fs::read_dir(to.images().join("partial")).unwrap().count(), 0);
     }
 }
 
 #[tokio::test]
-async fn a_fetch_that_failed_is_gone_on_with_by_another_process() {
+async fn a_failed_fetch_resumes_after_a_restart() {
     let (from, image) = holder();
     let mut to = Scene::new();
     let cuts = [400_000, 0, 0, 0, 0];
@@ -140,7 +140,7 @@ async fn a_fetch_that_failed_is_gone_on_with_by_another_process() {
     assert!(first + second < whole + 200_000, "{first} + {second} of {whole}");
 }
 
-/// A holder that answers every request with one frame after another, whatever was asked.
+/// A peer that answers every request with the same frames.
 fn liar(frames: Vec<Vec<u8>>) -> DuplexStream {
     let (here, mut there) = duplex(1 << 20);
     tokio::spawn(async move {
@@ -159,7 +159,7 @@ fn liar(frames: Vec<Vec<u8>>) -> DuplexStream {
 }
 
 #[tokio::test]
-async fn holders_that_lie_are_passed_over() {
+async fn misbehaving_peers_are_skipped() {
     let (from, image) = holder();
     let begin = |size: u64| postcard::to_stdvec(&(0u8, size)).unwrap();
     let chunk = |bytes: &[u8]| postcard::to_stdvec(&(1u8, bytes)).unwrap();
@@ -199,7 +199,7 @@ async fn holders_that_lie_are_passed_over() {
 }
 
 #[tokio::test]
-async fn a_server_survives_whatever_is_sent_to_it() {
+async fn the_server_survives_invalid_requests() {
     let (from, _) = holder();
     for bytes in [&b"GET / HTTP/1.1\r\n\r\n"[..], &[0, 0, 0, 1, 9], &[0xff; 100], &[0, 0, 0, 0]] {
         let (mut here, there) = duplex(1 << 16);
@@ -209,7 +209,7 @@ async fn a_server_survives_whatever_is_sent_to_it() {
         here.shutdown().await.unwrap();
         assert!(served.await.unwrap().is_err());
     }
-    // A request beyond the end, and one for what is not there, on one stream.
+    // An offset beyond the end and a missing blob, on one stream.
     let (mut here, there) = duplex(1 << 16);
     let store = from.store.clone();
     let served = tokio::spawn(async move { store.serve(there).await });
@@ -228,7 +228,7 @@ async fn a_server_survives_whatever_is_sent_to_it() {
 }
 
 #[tokio::test]
-async fn of_several_platforms_only_ones_own_is_fetched() {
+async fn only_the_native_platform_is_fetched() {
     let native = bramble_images::native_platform().architecture;
     let layer = |text: &str| vec![Tar::new().file("file", text.as_bytes()).end()];
     let mine = image_for(&layer("mine"), gzip, &native);
@@ -253,7 +253,7 @@ async fn of_several_platforms_only_ones_own_is_fetched() {
 }
 
 #[tokio::test]
-async fn those_who_want_the_same_image_share_one_transfer() {
+async fn concurrent_fetches_share_one_transfer() {
     let (from, image) = holder();
     let to = Scene::new();
     let mut tasks = tokio::task::JoinSet::new();
@@ -275,7 +275,7 @@ async fn those_who_want_the_same_image_share_one_transfer() {
 }
 
 #[tokio::test]
-async fn an_image_that_is_fetched_takes_no_name_that_a_person_gave() {
+async fn a_fetch_does_not_take_a_tag_that_a_user_assigned() {
     let (from, old) = holder();
     let to = Scene::new();
     let new = image(&[Tar::new().file("new", b"x").end()], plain);
@@ -283,7 +283,7 @@ async fn an_image_that_is_fetched_takes_no_name_that_a_person_gave() {
     let (fetched, _, _) = fetch_with_cuts(&from.store, &to.store, old.digest, &[]).await;
     assert!(fetched.unwrap().names.is_empty());
     assert_eq!(to.store.resolve("app:1").unwrap().digest, new.digest);
-    // Fetched again under a name that is free, it gets that too; loaded by a person, it gets his.
+    // A fetch can add an unused name, and a user can move a tag.
     let names = BTreeSet::from(["app:old".parse().unwrap()]);
     to.store.fetch(old.digest, names, vec![], |_| {}).await.unwrap();
     assert_eq!(to.store.resolve("app:old").unwrap().digest, old.digest);

@@ -50,7 +50,7 @@ impl Drop for SmallDisk {
     }
 }
 
-/// Bytes that no compressor makes smaller.
+/// Incompressible bytes.
 fn noise(length: usize) -> Vec<u8> {
     let mut state = 1u64;
     std::iter::repeat_with(|| {
@@ -62,7 +62,7 @@ fn noise(length: usize) -> Vec<u8> {
 }
 
 #[test]
-fn a_full_disk_is_called_so_and_everything_is_cleaned() {
+fn a_full_disk_is_reported_and_cleaned_up() {
     for reserve_bytes in [0, 1 << 20] {
         let disk = SmallDisk::new();
         let store = open(disk.path(), Limits { reserve_bytes, ..Limits::default() });
@@ -70,12 +70,12 @@ fn a_full_disk_is_called_so_and_everything_is_cleaned() {
         let small = image(&[Tar::new().file("small", &noise(100_000)).end()], gzip);
         let crowd: Vec<u8> = (0..500).fold(Tar::new(), |tar, n| tar.folder(&n.to_string())).end();
         for archive in [
-            // Too large to be set aside.
+            // Too large to spool.
             oci(&image(&[Tar::new().file("a", &noise(9 << 20)).end()], plain), None),
-            // Room for the blob, not for what is in it.
+            // The blob fits, but its unpacked content does not.
             oci(&image(&[Tar::new().file("a", &noise(5 << 20)).end()], plain), None),
             oci(&image(&[Tar::new().file("a", &[7; 9 << 20]).end()], gzip), None),
-            // Room enough, but not for so many files.
+            // Enough bytes, but too few inodes.
             oci(&image(std::slice::from_ref(&crowd), gzip), None),
         ] {
             let error = store.load_from(&archive[..], None, |_| {}).unwrap_err();
@@ -89,10 +89,10 @@ fn a_full_disk_is_called_so_and_everything_is_cleaned() {
 }
 
 #[test]
-fn a_store_opens_on_a_disk_that_has_no_room_for_one_more_folder() {
+fn a_store_opens_without_space_for_a_new_directory() {
     let disk = SmallDisk::new();
     drop(open(disk.path(), Limits::default()));
-    // What is open gives no room back, as on ext4 before its journal is written.
+    // Deleting an open directory frees nothing, as on ext4 before a journal commit.
     let _held =
         ["incoming", "making", "unpacking"].map(|it| File::open(disk.path().join(it)).unwrap());
     assert!((0..400).any(|number| fs::create_dir(disk.path().join(number.to_string())).is_err()));
@@ -100,7 +100,7 @@ fn a_store_opens_on_a_disk_that_has_no_room_for_one_more_folder() {
 }
 
 #[tokio::test]
-async fn what_a_service_would_go_back_to_stays_when_others_make_room() {
+async fn a_services_rollback_image_is_not_evicted() {
     let from = Scene::new();
     let load = |name: &str, byte: usize| {
         let layer = Tar::new().file(name, &noise(900_000 + byte)).end();
@@ -109,7 +109,7 @@ async fn what_a_service_would_go_back_to_stays_when_others_make_room() {
     let [before, other, next] =
         [("before:1", 1), ("other:1", 2), ("next:1", 3)].map(|(a, b)| load(a, b));
     let disk = SmallDisk::new();
-    // Each takes its size twice: as it came, and unpacked.
+    // Each image is stored twice: as a blob and unpacked.
     let reserve_bytes = disk.free() - 4_500_000;
     let store = open(disk.path(), Limits { reserve_bytes, ..Limits::default() });
     let fetch = async |digest| {

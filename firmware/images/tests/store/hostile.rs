@@ -1,4 +1,4 @@
-//! Hostile archives end in a clear error, or harmlessly inside; nothing outside changes.
+//! Malicious archives must fail with a clear error or stay confined to their layer.
 
 use std::{
     fs,
@@ -22,7 +22,7 @@ use crate::{
     scene::{Scene, fingerprint},
 };
 
-/// Loads a layer that must be refused, and nothing may have changed.
+/// Asserts that a layer is rejected and nothing changes.
 fn refused(layer: impl Fn(&str) -> Vec<u8>, reason: &str) {
     let scene = Scene::new();
     let outside = scene.outside().display().to_string();
@@ -39,7 +39,7 @@ fn refused_archive(scene: &Scene, archive: &[u8], reason: &str) {
     assert!(scene.store.list().is_empty());
 }
 
-/// Loads a layer that is strange but harmless: returns its folder; nothing outside has changed.
+/// Loads an unusual layer, asserts that nothing outside changed, and returns its directory.
 fn harmless(layer: impl Fn(&str) -> Vec<u8>) -> (Scene, PathBuf) {
     let scene = Scene::new();
     let outside = scene.outside();
@@ -65,7 +65,7 @@ fn paths_that_leave_the_layer_are_refused() {
 }
 
 #[test]
-fn absolute_paths_are_meant_from_the_layer() {
+fn absolute_paths_are_relative_to_the_layer() {
     let (_scene, folder) = harmless(|outside| {
         Tar::new().file("/etc/evil", b"x").file(&format!("{outside}/secret"), b"x").end()
     });
@@ -81,7 +81,7 @@ fn writing_through_a_link_stays_inside_or_fails() {
     let relative =
         |_: &str| Tar::new().symlink("link", "../../../../outside").file("link/secret", b"x").end();
     refused(relative, "not a directory");
-    // It exists inside: followed there, and nowhere else.
+    // The target exists inside the layer, where the link is resolved.
     let (_scene, folder) = harmless(|outside| {
         Tar::new()
             .folder(&outside[1..])
@@ -98,13 +98,13 @@ fn writing_through_a_link_stays_inside_or_fails() {
         Tar::new().symlink("link", &secret).file("link", b"mine").end()
     });
     assert!(fs::symlink_metadata(folder.join("link")).unwrap().is_file());
-    // Links in a circle, and a link to itself.
+    // A symlink loop, and an empty target.
     refused(|_| Tar::new().symlink("a", "b").symlink("b", "a").file("a/x", b"").end(), "a/x");
     refused(|_| Tar::new().symlink("a", "").end(), "empty link target");
 }
 
 #[test]
-fn a_folder_over_a_link_does_not_take_what_it_points_to() {
+fn a_directory_replaces_a_symlink_without_following_it() {
     let (_scene, folder) = harmless(|outside| {
         Tar::new()
             .symlink("link", &format!("{outside}/folder"))
@@ -124,13 +124,13 @@ fn hard_links_reach_nothing_outside() {
     refused(|outside| Tar::new().symlink("l", outside).hard_link("a", "l/secret").end(), missing);
     refused(|_| Tar::new().folder("d").hard_link("a", "d").end(), "hard link to a directory");
     refused(|_| Tar::new().hard_link("a", "/").end(), missing);
-    // In the place of the folder that its target is in.
+    // The link replaces its target's parent directory.
     let (_scene, folder) =
         harmless(|_| Tar::new().folder("d").file("d/f", b"").hard_link("d", "d/f").end());
     assert!(folder.join("d").is_file());
     let (_scene, folder) = harmless(|outside| {
         let secret = format!("{outside}/secret");
-        // A second name of a link is a link, and not what it points to.
+        // A hard link to a symlink does not follow it.
         Tar::new().symlink("link", &secret).hard_link("second", "link").file("second", b"x").end()
     });
     assert_eq!(fs::read(folder.join("second")).unwrap(), b"x");
@@ -140,7 +140,7 @@ fn hard_links_reach_nothing_outside() {
 }
 
 #[test]
-fn whiteouts_of_parents_and_of_no_name_are_refused() {
+fn whiteouts_with_invalid_names_are_rejected() {
     for name in [".wh.", ".wh..", ".wh...", "a/.wh.."] {
         refused(|_| Tar::new().file(name, b"").end(), "whiteout with an invalid name");
     }
@@ -159,7 +159,7 @@ fn whiteouts_of_parents_and_of_no_name_are_refused() {
 }
 
 #[test]
-fn sizes_that_lie_are_noticed() {
+fn wrong_sizes_are_detected() {
     refused(|_| Tar::new().lying_file("a", 1 << 30, b"short").end(), "size is wrong");
     refused(|_| Tar::new().lying_file("a", 1 << 40, b"short").end(), "limit");
     refused(|_| Tar::new().lying_file("a", u64::MAX, b"short").end(), "limit");
@@ -177,17 +177,17 @@ fn sizes_that_lie_are_noticed() {
         blobs.insert(hex_of(&index), index);
         refused_archive(&scene, &oci_of(&blobs, &[outer]).end(), "bytes instead of");
     }
-    // The archive itself lies, or is cut.
+    // The outer archive is truncated or has a wrong size.
     let archive = oci(&parts, None);
     refused_archive(&scene, &archive[..700], "cannot load the archive");
     refused_archive(&scene, &Tar::new().lying_file("index.json", 1 << 40, b"{}").end(), "limit");
 }
 
 #[test]
-fn what_does_not_match_its_digest_is_refused() {
+fn digest_mismatches_are_rejected() {
     let scene = Scene::new();
     let parts = image(&[Tar::new().file("a", b"x").end()], gzip);
-    // A blob that is not what it is called: the layer, the configuration, the manifest.
+    // Corrupt the layer, the configuration and the manifest in turn.
     for hex in [&parts.layers[0], &parts.config, &parts.manifest] {
         let mut tar = Tar::new();
         for (name, bytes) in &parts.blobs {
@@ -216,7 +216,7 @@ fn what_does_not_match_its_digest_is_refused() {
 }
 
 #[test]
-fn a_bomb_of_ten_gibibytes_of_zeros_ends_soon_and_takes_no_room() {
+fn a_ten_gibibyte_bomb_fails_quickly_and_uses_no_space() {
     const SIZE: u64 = 10 << 30;
     let scene = Scene::new();
     let before = scene.fingerprint();
@@ -228,7 +228,7 @@ fn a_bomb_of_ten_gibibytes_of_zeros_ends_soon_and_takes_no_room() {
         flate2::Compression::new(2),
     );
     let mut bomb = Vec::new();
-    // The whole of it would take minutes to make; the digest is never reached.
+    // Generating all of it would take minutes, and the load fails before the digest check.
     layer.by_ref().take(5 << 20).read_to_end(&mut bomb).unwrap();
     let mut parts = image(&[Tar::new().file("a", b"x").end()], gzip);
     let manifest = String::from_utf8(parts.blobs[&parts.manifest].clone()).unwrap();
@@ -254,7 +254,7 @@ fn a_bomb_of_ten_gibibytes_of_zeros_ends_soon_and_takes_no_room() {
 }
 
 #[test]
-fn more_than_the_limits_of_anything_is_called_so() {
+fn every_exceeded_limit_is_reported() {
     let scene = Scene::with(Limits {
         layer_entries: 50,
         archive_entries: 60,
@@ -290,7 +290,7 @@ fn more_than_the_limits_of_anything_is_called_so() {
 }
 
 #[test]
-fn depth_by_links_is_bounded_too() {
+fn depth_through_symlinks_is_bounded() {
     let mut tar = Tar::new();
     let step = "d/".repeat(100);
     let mut prefix = String::new();
@@ -305,7 +305,7 @@ fn depth_by_links_is_bounded_too() {
 }
 
 #[test]
-fn entries_that_come_twice_replace_one_another() {
+fn a_later_entry_replaces_an_earlier_one() {
     let (_scene, folder) = harmless(|outside| {
         Tar::new()
             .file("a", b"first")
@@ -330,7 +330,7 @@ fn entries_that_come_twice_replace_one_another() {
 }
 
 #[test]
-fn strange_entries_of_the_archive_itself_are_refused() {
+fn invalid_outer_archive_entries_are_rejected() {
     let scene = Scene::new();
     for (tar, reason) in [
         (Tar::new(), "contains no image"),
@@ -357,7 +357,7 @@ fn strange_entries_of_the_archive_itself_are_refused() {
     refused_archive(&scene, &Tar::new().file("manifest.json", &deep).end(), "not valid");
     let parts = image(&[Tar::new().file("a", b"x").end()], gzip);
     refused_archive(&scene, &oci(&parts, Some("../Evil Name")), "invalid image reference");
-    // An index in an index in an index, and one that contains itself by no trick at all.
+    // Indexes nested beyond the depth limit.
     let mut blobs = parts.blobs.clone();
     let mut root = descriptor(&parts, None);
     for _ in 0..5 {
@@ -366,7 +366,7 @@ fn strange_entries_of_the_archive_itself_are_refused() {
         blobs.insert(hex_of(&index), index);
     }
     refused_archive(&scene, &oci_of(&blobs, &[root]).end(), "index nesting depth");
-    // Indexes of 200 times the same index: as a tree, eight million manifests.
+    // Three levels of 200 identical references would expand to eight million manifests.
     let mut blobs = parts.blobs.clone();
     let mut root = descriptor(&parts, None);
     for _ in 0..3 {
@@ -411,13 +411,13 @@ fn owners_attributes_and_devices_are_bounded() {
     assert!(attribute("trusted.overlay.redirect", &mut value).is_err());
     assert!(attribute("security.selinux", &mut value).is_err());
     assert_eq!(attribute("user.mine", &mut value), Ok(4));
-    // Nobody but root gets near the device.
+    // Only root can reach the device node.
     let layers = folder.parent().unwrap();
     assert_eq!(fs::metadata(layers).unwrap().mode() & 0o777, 0o700);
 }
 
 #[test]
-fn no_damage_to_an_archive_panics_or_changes_anything_outside() {
+fn corrupt_archives_neither_panic_nor_escape() {
     let scene = Scene::new();
     let before = fingerprint(&scene.outside());
     let layer = Tar::new()
@@ -448,7 +448,7 @@ fn no_damage_to_an_archive_panics_or_changes_anything_outside() {
 proptest! {
     #![proptest_config(Config { cases: 60, failure_persistence: None, ..Config::default() })]
 
-    /// Layers of random entries with nasty names: whatever they do, they do it inside.
+    /// Random entries with malicious names must stay inside the layer.
     #[test]
     fn no_sequence_of_entries_reaches_outside(
         entries in vec((0..8_u8, 0..NAMES.len(), 0..NAMES.len()), 1..40),
@@ -480,7 +480,7 @@ proptest! {
     }
 }
 
-/// Names that lead somewhere.
+/// Paths that collide or try to escape.
 const NAMES: [&str; 14] = [
     "a",
     "b",

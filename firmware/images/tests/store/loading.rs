@@ -1,4 +1,4 @@
-//! Archives of every kind are loaded, and are the same image.
+//! Tests that all archive formats load as the same image.
 
 use std::{
     collections::BTreeSet,
@@ -24,7 +24,7 @@ fn layers() -> Vec<Vec<u8>> {
     vec![
         Tar::new().folder("etc/").file("etc/a", b"one").file("whoami", &[7; 100_000]).end(),
         Tar::new().file("etc/b", b"two").symlink("link", "/etc/a").end(),
-        // The same again: builders write empty layers several times.
+        // A repeated layer, as builders produce with empty layers.
         Tar::new().file("etc/b", b"two").symlink("link", "/etc/a").end(),
     ]
 }
@@ -34,7 +34,7 @@ fn digest(hex: &str) -> Digest {
 }
 
 #[test]
-fn every_kind_of_archive_with_every_packing_is_the_same_image() {
+fn every_format_and_compression_gives_the_same_image() {
     let packings: [Packing; 3] = [plain, gzip, zstd];
     for packing in packings {
         let parts = image(&layers(), packing);
@@ -62,7 +62,7 @@ fn every_kind_of_archive_with_every_packing_is_the_same_image() {
 }
 
 #[test]
-fn an_archive_without_a_manifest_gets_the_same_one_everywhere() {
+fn a_generated_manifest_is_deterministic() {
     let archive = saved(&image(&layers(), plain), "whoami:1");
     let digests = [Scene::new(), Scene::new()].map(|scene| scene.load(&archive).unwrap()[0].digest);
     assert_eq!(digests[0], digests[1]);
@@ -93,7 +93,7 @@ async fn a_stream_is_loaded_with_progress_and_its_configuration_read() {
 }
 
 #[test]
-fn a_folder_can_be_sent_as_an_archive() {
+fn a_directory_can_be_sent_as_an_archive() {
     let scene = Scene::new();
     let parts = image(&layers(), gzip);
     let folder = tempfile::tempdir().unwrap();
@@ -122,7 +122,7 @@ fn index_of(images: &[(&str, &Parts)]) -> (Vec<u8>, serde_json::Value) {
             one
         })
         .collect();
-    // What buildkit adds for each: a description that is no image.
+    // BuildKit adds attestation manifests, which are not images.
     manifests.push(json!({"mediaType": "application/vnd.oci.image.manifest.v1+json",
         "digest": format!("sha256:{}", "0".repeat(64)), "size": 10,
         "platform": {"os": "unknown", "architecture": "unknown"}}));
@@ -134,12 +134,12 @@ fn index_of(images: &[(&str, &Parts)]) -> (Vec<u8>, serde_json::Value) {
 }
 
 #[test]
-fn of_several_platforms_the_fitting_one_runs_and_missing_ones_are_no_harm() {
+fn the_native_platform_is_selected_and_others_may_be_missing() {
     let native = bramble_images::native_platform().architecture;
     let mine = image_for(&layers(), gzip, &native);
     let other = image_for(&[Tar::new().file("other", b"x").end()], gzip, "riscv64");
     let (index, root) = index_of(&[("riscv64", &other), (&native, &mine)]);
-    // All are here.
+    // All platforms are present.
     let mut blobs = mine.blobs.clone();
     blobs.extend(other.blobs.clone());
     blobs.insert(hex_of(&index), index.clone());
@@ -148,7 +148,7 @@ fn of_several_platforms_the_fitting_one_runs_and_missing_ones_are_no_harm() {
     assert_eq!((images.len(), images[0].digest), (1, digest(&hex_of(&index))));
     assert_eq!(images[0].manifest, digest(&mine.manifest));
     assert_eq!(images[0].blobs.len(), blobs.len());
-    // Only the fitting one is here, as after a pull; then only a part of another.
+    // Only the native platform is present, as after a pull. Then add part of another.
     let mut blobs = mine.blobs.clone();
     blobs.insert(hex_of(&index), index.clone());
     for _ in 0..2 {
@@ -160,7 +160,7 @@ fn of_several_platforms_the_fitting_one_runs_and_missing_ones_are_no_harm() {
         assert!(kept <= blobs.len());
         blobs.insert(other.manifest.clone(), other.blobs[&other.manifest].clone());
     }
-    // None is here.
+    // No platform is present.
     blobs.retain(|hex, _| *hex == hex_of(&index));
     let scene = Scene::new();
     let before = scene.fingerprint();
@@ -170,7 +170,7 @@ fn of_several_platforms_the_fitting_one_runs_and_missing_ones_are_no_harm() {
 }
 
 #[tokio::test]
-async fn several_images_share_what_they_have_in_common() {
+async fn images_share_common_layers() {
     let scene = Scene::new();
     let base = layers().remove(0);
     let one = image(std::slice::from_ref(&base), gzip);
@@ -194,7 +194,7 @@ async fn several_images_share_what_they_have_in_common() {
 }
 
 #[tokio::test]
-async fn names_mean_the_image_that_got_them_last() {
+async fn a_tag_moves_to_the_latest_image() {
     let mut scene = Scene::new();
     let first = scene.load(&oci(&image(&layers(), plain), Some(NAME))).unwrap().remove(0);
     let other = image(&[Tar::new().file("x", b"y").end()], plain);
@@ -227,7 +227,7 @@ async fn names_mean_the_image_that_got_them_last() {
 }
 
 #[tokio::test]
-async fn what_is_built_here_is_the_same_everywhere_and_loads_anywhere() {
+async fn a_built_image_is_reproducible_and_loadable() {
     let there = Scene::new();
     let builder = ImageBuilder::new()
         .file("/whoami", FileContent::Copy("/proc/self/exe".into()), 0o755)

@@ -1,4 +1,4 @@
-//! Images made here: of what a container wrote, and step by step.
+//! Tests of commits and build steps.
 
 use std::{
     collections::BTreeSet,
@@ -31,7 +31,7 @@ fn base(scene: &Scene) -> StoredImage {
     scene.load(&oci(&image(&[layer], gzip), None)).unwrap().remove(0)
 }
 
-/// Does to a root file system all that a program may do.
+/// Makes every kind of change to a root file system.
 fn change(rootfs: &Path) {
     let at = |name: &str| rootfs.join(name);
     for name in ["gone", "folder/gone"] {
@@ -52,7 +52,7 @@ fn change(rootfs: &Path) {
     mknodat(CWD, at("pipe"), FileType::Fifo, Mode::RUSR, 0).unwrap();
     fs::create_dir_all(at(&"long-name/".repeat(30))).unwrap();
     fs::write(at(&"long-name/".repeat(30)).join("file"), vec![7; 100_000]).unwrap();
-    // The runtime's own: something was mounted there.
+    // A mount point created by the runtime.
     fs::create_dir(at("proc")).unwrap();
 }
 
@@ -64,7 +64,7 @@ fn step(text: &str) -> Change {
     }
 }
 
-/// The files of an image as another board has them, which fetched it.
+/// Fetches an image into another store and returns its files there.
 async fn elsewhere(store: &ImageStore, image: &StoredImage) -> crate::scene::Fingerprint {
     let other = Scene::new();
     let holders = vec![board(store, &[]).0];
@@ -79,7 +79,7 @@ fn below(rootfs: &Path) -> crate::scene::Fingerprint {
 }
 
 #[tokio::test]
-async fn a_container_becomes_an_image_that_every_board_has_alike() {
+async fn a_committed_container_is_identical_on_other_nodes() {
     let scene = Scene::new();
     let base = base(&scene);
     let rootfs = scene.store.mount("one", base.digest).await.unwrap();
@@ -111,7 +111,7 @@ async fn a_container_becomes_an_image_that_every_board_has_alike() {
 }
 
 #[tokio::test]
-async fn what_a_step_wrote_is_the_layer_and_the_next_build_finds_it() {
+async fn a_steps_changes_become_a_cached_layer() {
     let mut scene = Scene::new();
     let base = base(&scene);
     let key = base.digest;
@@ -124,7 +124,7 @@ async fn what_a_step_wrote_is_the_layer_and_the_next_build_finds_it() {
     let layer = bench.take_layer("build-1").await.unwrap();
     let next = draft.then(step("RUN change"), layer, &Limits::default()).unwrap();
 
-    // The next step sees it before anything reached the disk.
+    // The next step sees the layer before it is synced.
     let rootfs = bench.mount("build-2", &next).await.unwrap();
     assert!(rootfs.join("program").exists() && !rootfs.join("gone").exists());
     assert!(!rootfs.join("proc").exists());
@@ -151,7 +151,7 @@ async fn what_a_step_wrote_is_the_layer_and_the_next_build_finds_it() {
 }
 
 #[tokio::test]
-async fn steps_that_nobody_needs_are_forgotten() {
+async fn unused_steps_are_pruned() {
     let scene = Scene::new();
     let base = base(&scene);
     let bench = scene.store.workbench();

@@ -1,4 +1,4 @@
-//! Images that come from registries, honest and others.
+//! Tests of pulls from correct and faulty registries.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -40,7 +40,7 @@ async fn an_image_is_pulled_once_and_named() {
 }
 
 #[tokio::test]
-async fn a_registry_lets_in_whom_it_knows() {
+async fn a_private_registry_needs_valid_credentials() {
     let (from, image) = holder();
     let to = Scene::new();
     let registry = Registry::start(&from.images(), &image, &[Fault::Locked], &[]).await;
@@ -53,7 +53,7 @@ async fn a_registry_lets_in_whom_it_knows() {
 }
 
 #[tokio::test]
-async fn whoever_has_the_blobs_for_a_registry_hears_no_token() {
+async fn a_redirect_target_receives_no_token() {
     let (from, image) = holder();
     let to = Scene::new();
     let store = Registry::start(&from.images(), &image, &[], &[]).await;
@@ -66,10 +66,10 @@ async fn whoever_has_the_blobs_for_a_registry_hears_no_token() {
 }
 
 #[tokio::test]
-async fn a_registry_that_only_a_proxy_knows_the_way_to_is_reached() {
+async fn a_registry_is_reached_through_a_proxy() {
     let (from, image) = holder();
     let to = Scene::new();
-    // What is asked of a proxy for a server without TLS is what the server is asked, but for the address.
+    // The stub can act as the proxy, because a plain HTTP proxy request differs only in its URL.
     let registry = Registry::start(&from.images(), &image, &[], &[]).await;
     let proxy = format!("http://me:secret@{}", registry.address());
     let proxies = Proxies::new(&proxy, &proxy, "").unwrap();
@@ -84,7 +84,7 @@ async fn a_registry_that_only_a_proxy_knows_the_way_to_is_reached() {
 }
 
 #[tokio::test]
-async fn a_transfer_that_is_cut_goes_on_where_it_was() {
+async fn an_interrupted_pull_resumes() {
     let (from, image) = holder();
     for faults in [&[][..], &[Fault::Rangeless]] {
         let to = Scene::new();
@@ -97,7 +97,7 @@ async fn a_transfer_that_is_cut_goes_on_where_it_was() {
 }
 
 #[tokio::test]
-async fn a_registry_that_lies_harms_nothing() {
+async fn a_misbehaving_registry_adds_no_image() {
     let (from, image) = holder();
     for (fault, reason) in [
         (Fault::Swapped, "sent data that does not match the digest"),

@@ -1,4 +1,4 @@
-//! A registry on this machine that has what a store has, and can be made to misbehave.
+//! A stub registry that serves a store's blobs, with injectable faults.
 
 use std::{
     collections::BTreeMap,
@@ -25,23 +25,23 @@ use tokio::net::TcpListener;
 
 type Body = UnsyncBoxBody<Bytes, io::Error>;
 
-/// What a registry is asked for.
+/// The expected basic credentials.
 pub(crate) const USER: &str = "Basic bWU6c2VjcmV0";
 
-/// What it does wrong.
+/// An injected fault or quirk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
-    /// It wants a token, and gives one to `me` with the password `secret`.
+    /// It requires a token, and issues one to `me` with the password `secret`.
     Locked,
-    /// It answers blobs with more bytes than it announces: for ever.
+    /// It sends blobs that never end.
     Endless,
-    /// It answers blobs with others.
+    /// It sends the wrong blob content.
     Swapped,
     /// It ignores ranges.
     Rangeless,
-    /// It sends those who want blobs to another port of this machine, which must not see a token.
+    /// It redirects blob requests to another local port, which must not receive a token.
     Elsewhere(u16),
-    /// It has a limit, and it is reached.
+    /// It reports that the rate limit is reached.
     Limited,
     /// It omits `Content-Length` from blobs.
     Chunked,
@@ -51,20 +51,20 @@ pub(crate) enum Fault {
     Busy { path: &'static str, count: usize, status: u16, retry_after: &'static str },
 }
 
-/// A registry that serves `app` from a folder of blobs.
+/// A registry that serves `app` from a directory of blobs.
 #[derive(Debug)]
 pub(crate) struct Registry {
     blobs: BTreeMap<Digest, Bytes>,
     manifests: BTreeMap<String, Bytes>,
     faults: Vec<Fault>,
-    /// Of how many bytes each answer with a blob is cut, in the order of the answers.
+    /// The byte counts after which successive blob responses are interrupted.
     cuts: Mutex<Vec<u64>>,
     port: u16,
     pub(crate) asked: Mutex<Vec<String>>,
 }
 
 impl Registry {
-    /// Serves an image of a store, by the tag `1`.
+    /// Serves a stored image under the tag `1`.
     pub(crate) async fn start(
         folder: &std::path::Path,
         image: &StoredImage,
@@ -114,7 +114,6 @@ impl Registry {
         SocketAddr::from(([127, 0, 0, 1], self.port))
     }
 
-    /// It as a source.
     pub(crate) fn source(&self) -> RegistrySource {
         let access = bramble_images::Access::Pull;
         RegistrySource::new(Registries::default().session(&self.name(), None, access))
@@ -223,7 +222,7 @@ impl Registry {
         let cut = cut.and_then(|cut| usize::try_from(cut).ok()).filter(|cut| *cut < length);
         let given = stream::iter([Ok(Frame::data(rest.slice(..cut.unwrap_or(length))))]);
         let end = stream::iter(cut).then(|_| async {
-            // What was given before gets through.
+            // Let the preceding data reach the client.
             tokio::time::sleep(Duration::from_millis(20)).await;
             Err(io::Error::other("cut"))
         });

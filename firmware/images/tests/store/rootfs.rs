@@ -29,7 +29,7 @@ fn mounts_under(folder: &Path) -> usize {
 }
 
 #[tokio::test]
-async fn what_upper_layers_hide_is_hidden_and_the_rest_is_not() {
+async fn whiteouts_hide_only_their_targets() {
     let scene = Scene::new();
     let layers = [
         Tar::new()
@@ -52,13 +52,13 @@ async fn what_upper_layers_hide_is_hidden_and_the_rest_is_not() {
             .file("folder/new", b"2")
             .file("folder/.wh.old", b"")
             .file(".wh.whole", b"")
-            // The marker may come after what it must not hide.
+            // The opaque marker may follow entries of its own layer.
             .file("opaque/new", b"2")
             .file("opaque/.wh..wh..opq", b"")
             .folder("became-folder")
             .file("became-folder/y", b"2")
             .file("became-file", b"2")
-            // Hidden and made anew: only the new content is there.
+            // Deleted and recreated, so only the new content is visible.
             .file(".wh.twice", b"")
             .file("twice/y", b"2")
             .end(),
@@ -96,7 +96,7 @@ async fn the_same_layer_may_come_twice() {
 }
 
 #[tokio::test]
-async fn everything_that_an_archive_says_of_a_file_is_there() {
+async fn all_file_metadata_is_preserved() {
     let scene = Scene::new();
     // The capability to bind low ports, as setcap writes it.
     let capability = [1, 0, 0, 2, 0, 4, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
@@ -140,7 +140,7 @@ async fn everything_that_an_archive_says_of_a_file_is_there() {
     assert!(look("null").file_type().is_char_device() && look("null").rdev() == 0x103);
     assert!(look("pipe").file_type().is_fifo());
     assert_eq!(fs::read(rootfs.join("long-name/".repeat(30)).join("file")).unwrap(), b"long");
-    // Devices of an image are there and do not work.
+    // An image's device nodes exist but cannot be opened.
     let refused = fs::write(rootfs.join("null"), "x").unwrap_err();
     assert_eq!(refused.kind(), std::io::ErrorKind::PermissionDenied);
     assert_eq!(rootfs.metadata().unwrap().mode() & 0o777, 0o755);
@@ -182,7 +182,7 @@ async fn containers_share_layers_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn an_image_may_have_more_layers_than_mount_options_have_room() {
+async fn the_layer_count_is_not_limited_by_mount_option_length() {
     let scene = Scene::new();
     let layers: Vec<_> = (0..200)
         .map(|number| Tar::new().file("top", number.to_string().as_bytes()).end())
@@ -194,9 +194,9 @@ async fn an_image_may_have_more_layers_than_mount_options_have_room() {
 }
 
 #[test]
-fn both_ways_of_mounting_give_the_same() {
+fn both_mount_apis_give_the_same_result() {
     let folder = tempfile::tempdir().unwrap();
-    // Longer than the kernel takes as one value: descriptors stand in for such paths.
+    // Paths too long for fsconfig are passed as descriptors.
     for base in [folder.path().join("short"), folder.path().join("long-".repeat(50)).join("er")] {
         let layers: Vec<PathBuf> = (0..130).map(|number| base.join(number.to_string())).collect();
         for (number, layer) in layers.iter().enumerate() {
@@ -243,7 +243,7 @@ async fn a_layer_that_is_gone_is_unpacked_again() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_mounted_leaves_nothing() {
+async fn a_failed_mount_leaves_nothing_behind() {
     let scene = Scene::new();
     let unknown = scene.store.mount("one", bramble_cluster::Digest::default()).await;
     assert!(matches!(unknown, Err(RootfsError::UnknownImage { .. })));
@@ -254,7 +254,7 @@ async fn what_cannot_be_mounted_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn many_mounts_at_once_come_and_go() {
+async fn concurrent_mounts_and_unmounts_succeed() {
     let scene = Scene::new();
     let layer = Tar::new().file("file", b"image").end();
     let image = scene.load(&oci(&image(&[layer], plain), None)).unwrap().remove(0);

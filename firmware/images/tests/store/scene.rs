@@ -1,4 +1,4 @@
-//! A store in a folder of its own, and a neighbourhood that must not change.
+//! A test store next to a directory that must not change.
 
 use std::{
     collections::BTreeMap,
@@ -10,14 +10,13 @@ use std::{
 use bramble_cluster::Digest;
 use bramble_images::{ImageStore, ImageStoreOptions, Limits, LoadError, StoredImage};
 
-/// A store, and beside it a folder that nothing may touch.
+/// A store, and beside it a directory that nothing may touch.
 pub(crate) struct Scene {
     folder: tempfile::TempDir,
     pub(crate) store: ImageStore,
 }
 
-/// Everything that can be seen of a tree without reading another: kinds, modes, owners, times,
-/// sizes, contents.
+/// A tree's file types, modes, owners, times, sizes and contents, without following symlinks.
 pub(crate) type Fingerprint = BTreeMap<PathBuf, (u32, u32, u32, u64, i64, i64, Vec<u8>)>;
 
 impl Scene {
@@ -39,12 +38,12 @@ impl Scene {
         Self { folder, store }
     }
 
-    /// The folder that nothing may touch.
+    /// The directory that nothing may touch.
     pub(crate) fn outside(&self) -> PathBuf {
         self.folder.path().join("outside")
     }
 
-    /// The store's folder.
+    /// The store's directory.
     pub(crate) fn images(&self) -> PathBuf {
         self.folder.path().join("images")
     }
@@ -64,12 +63,12 @@ impl Scene {
         self.store.give_up(image.digest, &image.names, true).await.expect("removes");
     }
 
-    /// The folder of an unpacked layer.
+    /// The directory of an unpacked layer.
     pub(crate) fn layer(&self, digest: Digest) -> PathBuf {
         self.images().join("layers").join(digest.hex())
     }
 
-    /// What a failed load must not change: everything outside, and all that the store keeps.
+    /// A fingerprint of the store and its surroundings, which a failed load must not change.
     pub(crate) fn fingerprint(&self) -> Fingerprint {
         fingerprint(self.folder.path())
     }
@@ -77,7 +76,7 @@ impl Scene {
 
 impl Drop for Scene {
     fn drop(&mut self) {
-        // Whatever a test mounted goes with it, also when it fails.
+        // Unmount everything, even if the test failed.
         for entry in fs::read_dir(self.images().join("containers")).into_iter().flatten().flatten()
         {
             let rootfs = entry.path().join("rootfs");
@@ -91,7 +90,7 @@ pub(crate) fn open(folder: &Path, limits: Limits) -> ImageStore {
     ImageStore::open(options).expect("the store opens")
 }
 
-/// A tree's fingerprint. The times of the store's own working folders change, their content not.
+/// A tree's fingerprint, ignoring the mtimes of the store's working directories.
 pub(crate) fn fingerprint(folder: &Path) -> Fingerprint {
     let mut found = Fingerprint::new();
     let mut folders = vec![folder.to_owned()];

@@ -1,4 +1,4 @@
-//! What every source of images must do: [`check`] runs any of them through it.
+//! The contract of image sources, which [`check`] tests for each of them.
 
 use std::fs;
 
@@ -8,12 +8,12 @@ use futures_util::{FutureExt, StreamExt, future::BoxFuture};
 
 use crate::{boards::board, fetching::holder, registry::Registry, scene::Scene};
 
-/// Makes a source that has an image of a store. Its n-th transfer is cut after `cuts[n]` bytes.
+/// Creates a source for a stored image. Its nth transfer is interrupted after `cuts[n]` bytes.
 type MakeSource =
     dyn for<'a> Fn(&'a Scene, &'a StoredImage, &'a [u64]) -> BoxFuture<'a, Box<dyn BlobSource>>;
 
 #[tokio::test]
-async fn a_board_is_a_source() {
+async fn a_node_is_a_source() {
     check(&|scene, _, cuts| async move { board(&scene.store, cuts).0 }.boxed()).await;
 }
 
@@ -106,7 +106,7 @@ async fn a_cut_is_an_error_and_the_rest_can_be_had(
     assert!(came == bytes_of(scene, blob));
 }
 
-/// What a source gives of a blob, and how that ended.
+/// Reads a blob from a source. Returns the bytes received and the outcome.
 async fn read(
     source: &mut dyn BlobSource,
     wanted: Wanted,
