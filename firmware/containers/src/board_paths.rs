@@ -1,4 +1,4 @@
-//! The paths of the board that people's files mount, where a board has them elsewhere or not at all.
+//! Resolves bind mount sources that a node has at a different path or not at all.
 
 use std::{
     io,
@@ -12,22 +12,21 @@ use crate::Layout;
 /// Where Docker's clients look for the engine.
 const DOCKER_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
 
-/// A path of the board, as a container asks for it.
+/// A resolved bind mount source.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum BoardPath {
-    /// It is there.
     There(PathBuf),
-    /// It is not, and a folder on the board's disk takes its place.
+    /// Missing; a directory on the data partition is to be created in its place.
     ToMake(PathBuf),
-    /// It is not.
     Missing,
 }
 
-/// Finds a path. The engine's socket is this board's own API, whoever else listens there.
+/// Resolves a path. Docker's socket always maps to this node's API, even if another engine listens
+/// there.
 ///
-/// The root file system of a card is memory. So what is missing there is kept on the data partition, as
-/// it is wherever the data folder has a folder for it; a machine that has none has a say in what there
-/// is.
+/// An appliance's root file system is in memory, so missing paths are redirected to the data
+/// partition. This happens only if the data directory has a `paths` directory. Elsewhere the host's
+/// administrator decides which paths exist.
 pub(crate) fn find(layout: &Layout, source: &Path) -> BoardPath {
     if DOCKER_SOCKETS.iter().any(|socket| Path::new(socket) == source) {
         return BoardPath::There(layout.api_socket());
@@ -79,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_missing_is_kept_in_the_data_folder_if_that_has_room_for_it() {
+    fn missing_paths_are_redirected_if_the_paths_directory_exists() {
         let folder = tempfile::tempdir().expect("a folder");
         let layout = Layout::new("/run/b", folder.path(), "/bramble");
         let source = &folder.path().join("missing/data");
@@ -93,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn the_engines_socket_is_the_boards_own() {
+    fn the_docker_socket_maps_to_the_nodes_api() {
         let layout = Layout::new("/run/b", "/data/b", "/bramble");
         for socket in DOCKER_SOCKETS {
             let found = find(&layout, Path::new(socket));

@@ -16,24 +16,24 @@ use crate::{
     volumes,
 };
 
-/// By this file in their root, programs know that they are in a container.
+/// Programs detect that they run in a container by this file in their root.
 const MARK: &str = ".dockerenv";
-/// The extension of an order while its bundle is written.
+/// The extension of the order file while its bundle is being written.
 const UNFINISHED: &str = "new";
 
-/// Lies among the files of a container that has not been told of their new content.
+/// Marks a container whose files have changed but that has not been signalled yet.
 const UNTOLD: &str = "untold";
 
 /// A container could not be created.
 #[derive(Debug, thiserror::Error)]
 pub enum CreateError {
-    /// It was started before.
+    /// The container was already started.
     #[error("container {id} was already started")]
     Exists {
-        /// Which.
+        /// The container's ID.
         id: ContainerId,
     },
-    /// A field of what was asked for makes no sense.
+    /// A field of the request is invalid.
     #[error(transparent)]
     Invalid(#[from] SpecError),
     /// A volume could not be made.
@@ -42,22 +42,22 @@ pub enum CreateError {
     /// A file could not be written.
     #[error("cannot write {path}")]
     File {
-        /// Which.
+        /// The path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
 }
 
-/// Writes a bundle, anew if there is one.
+/// Writes a bundle, replacing any existing one.
 pub(crate) fn create(layout: &Layout, request: &ContainerRequest) -> Result<(), CreateError> {
     let id = request.id;
     let written = spec::write(layout, request)?;
     for volume in &written.volumes {
         volumes::ensure(layout, id, &request.rootfs, volume)?;
     }
-    // As Docker has it, a program starts in a folder that nobody has made.
+    // Like Docker, create the working directory if it is missing.
     let directory = Path::new(&request.spec.directory);
     in_root::make_folders(&request.rootfs, directory)
         .map_err(|source| CreateError::File { path: directory.to_owned(), source })?;
@@ -84,7 +84,7 @@ fn write(
     written: &Written,
 ) -> Result<(), CreateError> {
     let fail = |path: PathBuf| move |source| CreateError::File { path, source };
-    // Only root looks into a bundle: environment and arguments may hold secrets.
+    // Only root may read a bundle: the environment and arguments may hold secrets.
     let mut directory = fs::DirBuilder::new();
     directory.recursive(true).mode(0o700);
     directory.create(bundle).map_err(fail(bundle.to_owned()))?;
@@ -94,7 +94,7 @@ fn write(
     let config = config.map_err(fail(layout.config(id)))?;
     let unfinished = layout.order(id).with_extension(UNFINISHED);
     for (path, contents) in [
-        // First: whoever cleans up after us must see whose this is.
+        // Written first, so that cleanup after a crash can find the owner.
         (unfinished.clone(), order.as_slice()),
         (bundle.join("hosts"), written.files.hosts.as_bytes()),
         (bundle.join("hostname"), written.files.hostname.as_bytes()),
@@ -103,11 +103,12 @@ fn write(
     ] {
         fs::write(&path, contents).map_err(fail(path))?;
     }
-    // Last: by this name it says that the bundle is whole.
+    // Done last: the final name marks the bundle as complete.
     fs::rename(&unfinished, layout.order(id)).map_err(fail(unfinished))
 }
 
-/// Writes what is put into a container. The folder is root's alone, the files are whose they should be.
+/// Writes the files to mount into a container. The directory is private to root, and each file has
+/// its requested owner.
 fn put(folder: &Path, files: &[ContainerFile]) -> Result<(), CreateError> {
     if files.is_empty() {
         return Ok(());
@@ -121,21 +122,21 @@ fn put(folder: &Path, files: &[ContainerFile]) -> Result<(), CreateError> {
         let path = folder.join(number.to_string());
         fs::write(&path, &*file.content).map_err(fail(&path))?;
         chown(&path, Some(file.user), Some(file.group)).map_err(fail(&path))?;
-        // After the owner: a change of that takes bits away.
+        // After `chown`, which clears the setuid and setgid bits.
         fs::set_permissions(&path, Permissions::from_mode(file.mode)).map_err(fail(&path))?;
     }
     Ok(())
 }
 
-/// Gives the files of a container that runs these contents. If it has yet to be told of any, also by an
-/// earlier daemon, returns the mark that says so.
+/// Updates the files of a running container. Returns the marker file if the container still needs
+/// to be signalled, including for a change by an earlier daemon.
 pub(crate) fn renew_files(folder: &Path, files: &[ContainerFile]) -> io::Result<Option<PathBuf>> {
     let mark = folder.join(UNTOLD);
     for (number, file) in files.iter().enumerate() {
         let path = folder.join(number.to_string());
         if fs::read(&path)? != *file.content {
             fs::write(&mark, "")?;
-            // In place: the container has this very file mounted.
+            // Write in place, because the bind mount refers to this inode.
             let mounted = fs::File::options().write(true).open(path)?;
             mounted.write_all_at(&file.content, 0)?;
             mounted.set_len(file.content.len() as u64)?;
@@ -144,7 +145,7 @@ pub(crate) fn renew_files(folder: &Path, files: &[ContainerFile]) -> io::Result<
     Ok(mark.exists().then_some(mark))
 }
 
-/// All bundles, unfinished ones too, and whose their containers are.
+/// All bundles, including incomplete ones, with their owners.
 pub(crate) fn list(layout: &Layout) -> Vec<(ContainerId, Owner)> {
     let entries = fs::read_dir(layout.bundles()).into_iter().flatten().flatten();
     let owned = entries.filter_map(|entry| {
@@ -156,7 +157,7 @@ pub(crate) fn list(layout: &Layout) -> Vec<(ContainerId, Owner)> {
     owned.collect()
 }
 
-/// Reads what the keeper must know of a container, if it is there and makes sense.
+/// Reads the supervisor's settings for a container; `None` if they are missing or invalid.
 pub(crate) fn read_order(path: &Path) -> Option<OrderV1> {
     let Order::V1(order) = postcard::from_bytes(&fs::read(path).ok()?).ok()?;
     Some(order)

@@ -1,6 +1,7 @@
-//! Cgroups from the keeper's side: what is in them, whether memory ran out, their removal.
+//! The supervisor's cgroup operations: listing processes, detecting OOM kills, and removal.
 //!
-//! libcontainer makes them and puts processes in. The keeper looks and removes, without waiting.
+//! libcontainer creates and populates the cgroups. The supervisor inspects and removes them without
+//! blocking.
 
 mod changes;
 mod entrance;
@@ -24,14 +25,14 @@ use crate::mount_table::MountTable;
 
 /// Where the hierarchies are mounted.
 const ROOT: &str = "/sys/fs/cgroup";
-/// Where processes go that must leave a root.
+/// The cgroup for processes that must leave a root cgroup.
 const LEAF: &str = "init";
-/// Hierarchies that are looked for in the mount table at most.
+/// The maximum number of hierarchies taken from the mount table.
 const HIERARCHIES: usize = 32;
-/// Cgroups inside each other that a container may have made, at most this deep.
+/// The maximum depth of the nested cgroups that a container may have created.
 const DEPTH: usize = 64;
 
-/// Whether this board has one unified (v2) hierarchy; else it has v1 hierarchies.
+/// Whether this node uses cgroup v2 rather than v1.
 pub(crate) fn is_unified() -> bool {
     statfs(ROOT).is_ok_and(|stat| stat.filesystem_type() == CGROUP2_SUPER_MAGIC)
 }
@@ -61,23 +62,23 @@ pub fn enter_delegated_cgroup() -> io::Result<Option<PathBuf>> {
     Ok(Some(own.join("containers")))
 }
 
-/// Makes room for the containers' cgroups, which are below `parent`.
+/// Prepares `parent` to hold the containers' cgroups.
 pub(crate) fn make_room(parent: &Path) -> io::Result<()> {
     if is_unified() { make_room_in(Path::new(ROOT), parent) } else { Ok(()) }
 }
 
-/// The parent is there before any container: of two that start at once, and find that it is not,
-/// libcontainer lets the one fail that makes it second.
+/// Creates the parent in advance. If two containers start at once and both try to create it,
+/// libcontainer fails the second.
 fn make_room_in(root: &Path, parent: &Path) -> io::Result<()> {
     fs::create_dir_all(below(root, parent))?;
     vacate(root)
 }
 
-/// Empties the root of a hierarchy that is not the system's own, as in a container: the kernel lets
-/// such a cgroup have processes, or controllers for those below it, and not both (cgroups(7), "no
-/// internal processes"). Whoever is there moves below.
+/// Moves all processes of `root` to a leaf, unless it is the real root cgroup. Any other cgroup,
+/// such as a container's, cannot both hold processes and enable controllers for its children
+/// (cgroups(7), "no internal processes").
 fn vacate(root: &Path) -> io::Result<()> {
-    // Every cgroup has this file but the system's own root, for which there is no such rule.
+    // Only the real root cgroup, which is exempt from the rule, lacks this file.
     if !root.join("cgroup.type").exists() {
         return Ok(());
     }
@@ -88,7 +89,7 @@ fn vacate(root: &Path) -> io::Result<()> {
     }
     for process in fs::read_to_string(root.join("cgroup.procs"))?.lines() {
         match fs::write(leaf.join("cgroup.procs"), process) {
-            // It ended meanwhile.
+            // The process has exited.
             Err(error) if error.raw_os_error() == Some(Errno::ESRCH as i32) => {}
             moved => moved?,
         }
@@ -96,14 +97,14 @@ fn vacate(root: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// All hierarchies of this board.
+/// All hierarchies of this node.
 #[derive(Debug, Clone)]
 pub(crate) struct Hierarchies {
     mounts: Vec<PathBuf>,
 }
 
 impl Hierarchies {
-    /// Finds what is mounted.
+    /// Finds the mounted hierarchies.
     pub(crate) fn find() -> io::Result<Self> {
         let mounts = MountTable::read()?.mount_points(&["cgroup", "cgroup2"]);
         Ok(Self {
@@ -111,7 +112,7 @@ impl Hierarchies {
         })
     }
 
-    /// How many processes of a cgroup the kernel killed for want of memory.
+    /// The number of OOM kills in a cgroup.
     pub(crate) fn memory_kills(&self, cgroup: &Path) -> u64 {
         let count = |file: PathBuf| {
             let text = fs::read_to_string(file).ok()?;
@@ -126,23 +127,24 @@ impl Hierarchies {
             .unwrap_or(0)
     }
 
-    /// The processes in a cgroup and below, by their numbers; some may be named several times.
+    /// The PIDs in a cgroup and its descendants, possibly with duplicates.
     pub(crate) fn processes(&self, cgroup: &Path) -> Vec<i32> {
         let mut found = Vec::new();
         self.visit_processes(cgroup, |pid| found.push(pid));
         found
     }
 
-    /// A cgroup's folders in all hierarchies.
+    /// A cgroup's directories in all hierarchies.
     pub(crate) fn folders(&self, cgroup: &Path) -> Vec<PathBuf> {
         self.mounts.iter().map(|mount| below(mount, cgroup)).collect()
     }
 
-    /// Kills every process in a cgroup and below; says whether there were any.
+    /// Kills every process in a cgroup and its descendants. Returns whether there were any.
     pub(crate) fn kill_all(&self, cgroup: &Path) -> bool {
         let mut found = false;
         self.visit_processes(cgroup, |pid| {
-            // 0 is a process of another pid namespace: signalling it would hit us.
+            // A process in another PID namespace is listed as 0; `kill(0)` would signal our own
+            // group.
             if pid > 0 {
                 found = true;
                 let _ = kill(Pid::from_raw(pid), Signal::SIGKILL);
@@ -161,8 +163,8 @@ impl Hierarchies {
         }
     }
 
-    /// Removes a cgroup and what is below it from every hierarchy; says whether all are gone. A
-    /// cgroup whose last process ended a moment ago may need another try.
+    /// Removes a cgroup and its descendants from every hierarchy. Returns whether all are gone. A
+    /// cgroup whose last process has just exited may need a retry.
     pub(crate) fn remove(&self, cgroup: &Path) -> bool {
         let mut is_gone = true;
         for mount in &self.mounts {
@@ -178,7 +180,7 @@ impl Hierarchies {
         is_gone
     }
 
-    /// The cgroups right below one, by their names.
+    /// The direct children of a cgroup.
     pub(crate) fn children(&self, cgroup: &Path) -> Vec<PathBuf> {
         let mut names: Vec<PathBuf> = self
             .mounts
@@ -195,12 +197,12 @@ impl Hierarchies {
     }
 }
 
-/// A cgroup's folder in a hierarchy. The cgroup is absolute within it.
+/// A cgroup's directory in a hierarchy. The cgroup is absolute within it.
 fn below(mount: &Path, cgroup: &Path) -> PathBuf {
     mount.join(cgroup.strip_prefix("/").unwrap_or(cgroup))
 }
 
-/// Calls `with` for every folder below `path`, then for itself.
+/// Calls `with` for every directory below `path`, then for itself.
 fn visit(path: &Path, depth: usize, with: &mut impl FnMut(&Path)) {
     if depth == 0 {
         return;
@@ -228,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_kills_are_counted_in_both_worlds() {
+    fn oom_kills_are_counted_on_v1_and_v2() {
         let unified = "low 0\nhigh 0\nmax 7\noom 2\noom_kill 3\noom_group_kill 0\n";
         let (_mount, hierarchies) = hierarchy("memory.events", unified);
         assert_eq!(hierarchies.memory_kills(Path::new("/bramble/one")), 3);
@@ -239,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn two_containers_that_start_at_once_both_find_their_cgroups_parent() {
+    fn the_parent_cgroup_is_created_idempotently() {
         let root = tempfile::tempdir().unwrap();
         for _ in 0..2 {
             make_room_in(root.path(), Path::new("/deep/bramble")).unwrap();
@@ -248,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn processes_leave_a_root_that_is_not_the_systems_own() {
+    fn processes_are_moved_out_of_a_nested_root() {
         let root = tempfile::tempdir().unwrap();
         let root = root.path();
         fs::write(root.join("cgroup.procs"), "1\n").unwrap();
@@ -277,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_removed_is_not_gone() {
+    fn a_failed_removal_is_reported() {
         let (_mount, hierarchies) = hierarchy("busy", "");
         assert_eq!(hierarchies.children(Path::new("/bramble")), [Path::new("/bramble/one")]);
         assert!(!hierarchies.remove(Path::new("/bramble/one")));

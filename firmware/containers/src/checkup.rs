@@ -1,4 +1,4 @@
-//! What is known of whether containers work.
+//! The health check status of containers.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -7,43 +7,43 @@ use std::{
 
 use bramble_cluster::{ContainerId, Timestamp};
 
-/// Whether a container works.
+/// A container's health.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Health {
-    /// It has no test: it works as long as it runs.
+    /// It has no health check, and counts as healthy while it runs.
     #[default]
     Untested,
-    /// No test has passed yet, and not enough have failed.
+    /// No check has passed yet, and the retries are not exhausted.
     Starting,
-    /// It works.
+    /// Its health check passes.
     Healthy,
-    /// It runs, and does not work.
+    /// It is running, but its health check fails.
     Unhealthy,
 }
 
-/// What the tests of a container said.
+/// A container's health check status.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Checkup {
-    /// The verdict.
+    /// The current health.
     pub health: Health,
-    /// How many tests in a row have failed and count.
+    /// The number of consecutive failures that count towards the retries.
     pub failures: u32,
-    /// The last results, the oldest first.
+    /// The latest results, oldest first.
     pub probes: VecDeque<Probe>,
 }
 
-/// One test of a container.
+/// The result of one health check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Probe {
-    /// When it began.
+    /// The start time.
     pub started_at: Timestamp,
-    /// When it ended.
+    /// The end time.
     pub ended_at: Timestamp,
-    /// The exit code; 0 is good, -1 took too long or could not begin.
+    /// The exit code: 0 is healthy, and -1 means that the check timed out or failed to start.
     pub exit_code: i32,
-    /// The beginning of what it wrote, or why it could not.
+    /// The truncated output, or the error.
     pub output: String,
 }
 
-/// What is known of the containers that run, by id. One that is not here was not looked at yet.
+/// The health status of running containers. One that is missing has not been inspected yet.
 pub type Checkups = Arc<BTreeMap<ContainerId, Arc<Checkup>>>;

@@ -1,4 +1,4 @@
-//! The daemon's side of the conversation with the keeper.
+//! The daemon's client for the supervisor.
 
 mod attach;
 pub(crate) mod delivery;
@@ -49,19 +49,19 @@ use crate::{
     volumes,
 };
 
-/// Requests that wait to be sent.
+/// The capacity of the request queue.
 const CALLS: usize = 64;
-/// How often the daemon gives a sign of life.
+/// The daemon's heartbeat interval.
 const SIGN_EVERY: Duration = Duration::from_secs(5);
-/// Events that a slow listener may be behind before it misses some.
+/// How many events a subscriber may lag behind before it misses some.
 const EVENTS: usize = 1_024;
 
-/// All containers that the keeper knows, by id.
+/// All containers that the supervisor knows, by id.
 pub type Containers = Arc<BTreeMap<ContainerId, ContainerStatus>>;
 
-/// The keeper, as the daemon sees it. A cheap handle; the connection ends with the last of them.
+/// A cheap handle to the supervisor. Dropping the last clone closes the connection.
 ///
-/// It does not reconnect: a keeper that is gone takes its daemon with it.
+/// It does not reconnect, because the daemon is killed when the supervisor exits.
 #[derive(Debug, Clone)]
 pub struct Keeper {
     shared: Arc<Shared>,
@@ -86,48 +86,48 @@ impl Drop for Shared {
     }
 }
 
-/// The keeper could not be reached.
+/// The supervisor could not be reached.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
-    /// Nobody listens, or not for us.
+    /// The socket is missing or refused the connection.
     #[error("cannot connect to the supervisor at {path}")]
     Connect {
         /// Its socket.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// It did not greet us.
+    /// The handshake failed.
     #[error("invalid handshake from the supervisor at {path}")]
     Greeting {
         /// Its socket.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: CallError,
     },
 }
 
-/// The keeper did not do what it was asked for.
+/// A request to the supervisor failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
-    /// The keeper is gone, and its containers with it.
+    /// The supervisor is gone, and its containers with it.
     #[error("lost the connection to the supervisor")]
     Gone,
-    /// It says why.
+    /// The supervisor rejected the request.
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// A file of the bundle could not be written or removed.
     #[error("cannot access {path}")]
     File {
-        /// Which.
+        /// The path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// A field of the request makes no sense.
+    /// A field of the request is invalid.
     #[error(transparent)]
     Invalid(#[from] crate::SpecError),
     /// A volume could not be given back.
@@ -136,7 +136,7 @@ pub enum CallError {
 }
 
 impl Keeper {
-    /// Connects to the keeper that listens at `socket`, and learns all that it has.
+    /// Connects to the supervisor at `socket` and receives the status of all containers.
     pub async fn connect(socket: &Path) -> Result<Self, ConnectError> {
         let path = || socket.to_owned();
         let stream = wire::connect(socket)
@@ -180,8 +180,8 @@ impl Keeper {
         }
     }
 
-    /// A keeper that is not there: it has no containers, and whoever asks it for something is told so.
-    /// For tests of what stands on a keeper and does not need one to run.
+    /// A disconnected handle that has no containers and fails every request. For tests that need a
+    /// handle but no running supervisor.
     pub fn absent(layout: Layout) -> Self {
         let (calls, _) = mpsc::channel(1);
         let (_, containers) = watch::channel(Containers::default());
@@ -202,46 +202,45 @@ impl Keeper {
         Self { shared: Arc::new(shared) }
     }
 
-    /// Where the keeper has things.
+    /// The supervisor's paths.
     pub fn layout(&self) -> &Layout {
         &self.shared.layout
     }
 
-    /// All containers that were started and not removed, as of now.
+    /// A snapshot of all containers that were started and not removed.
     pub fn list(&self) -> Vec<ContainerStatus> {
         self.shared.containers.borrow().values().cloned().collect()
     }
 
-    /// All containers that were created and never started, and whose they are.
+    /// All containers that were created but never started, with their owners.
     pub fn unstarted(&self) -> Vec<(ContainerId, Owner)> {
         let mut created = bundle::list(self.layout());
         created.retain(|(id, _)| !self.shared.containers.borrow().contains_key(id));
         created
     }
 
-    /// All containers, always as they are. When the keeper is gone, `changed` fails.
+    /// Watches all containers. `changed` fails once the supervisor is gone.
     pub fn containers(&self) -> watch::Receiver<Containers> {
         self.shared.containers.clone()
     }
 
-    /// Whether the containers that run also work, as [`attend`](crate::attend) finds.
+    /// Watches the health of running containers, as determined by [`attend`](crate::attend).
     pub fn checkups(&self) -> watch::Receiver<Checkups> {
         self.shared.checkups.subscribe()
     }
 
-    /// Where what is found of them is told.
     pub(crate) fn tell_checkups(&self) -> &watch::Sender<Checkups> {
         &self.shared.checkups
     }
 
-    /// What happens from now on. A listener that falls behind misses events and must look at
-    /// [`Keeper::containers`], which never misses any.
+    /// Subscribes to events. A subscriber that lags misses events and must consult
+    /// [`Keeper::containers`], which is always current.
     pub fn events(&self) -> broadcast::Receiver<KeeperEvent> {
         self.shared.events.subscribe()
     }
 
-    /// Makes a container's files, and its volumes where they are new. Nothing runs yet; doing it
-    /// again before the start begins anew.
+    /// Creates a container's bundle and any new volumes, without starting it. Calling this again
+    /// before the start replaces the bundle.
     pub async fn create(&self, request: ContainerRequest) -> Result<(), CreateError> {
         if self.shared.containers.borrow().contains_key(&request.id) {
             return Err(CreateError::Exists { id: request.id });
@@ -250,7 +249,7 @@ impl Keeper {
         self.blocking(move |layout| bundle::create(layout, &request)).await
     }
 
-    /// Starts a created container; returns when it runs, with its first process.
+    /// Starts a created container, and returns its PID once it is running.
     pub async fn start(&self, id: impl Into<ContainerId>) -> Result<u32, CallError> {
         let id = id.into();
         let _pass = self.shared.holds.pass(|| mounted::Mounted::of(self.layout(), id)).await?;
@@ -260,8 +259,8 @@ impl Keeper {
         }
     }
 
-    /// Asks a container to end with its stop signal, and kills it after `grace`, or after its own
-    /// grace period. Returns at once; the keeper sees it through even if this daemon dies.
+    /// Sends a container its stop signal, and kills it after `grace` or its own grace period.
+    /// Returns immediately; the supervisor completes the stop even if this daemon dies.
     pub async fn stop(
         &self,
         id: impl Into<ContainerId>,
@@ -273,21 +272,21 @@ impl Keeper {
         self.shared.call(Request::Stop { id, grace_milliseconds }, Vec::new()).await.map(|_| ())
     }
 
-    /// Lets these tasks' containers run for this long. Unless it is said again before, the keeper kills them
-    /// then: whatever becomes of this daemon, they do not run when others have taken their place.
+    /// Leases these tasks for `left`. The supervisor kills them unless the lease is renewed, so
+    /// they never run alongside their replacements, even if this daemon fails.
     pub async fn lease(&self, tasks: Vec<TaskId>, left: Duration) -> Result<(), CallError> {
         let milliseconds = u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
         self.shared.call(Request::Lease { tasks, milliseconds }, Vec::new()).await.map(|_| ())
     }
 
-    /// Sends a signal to a container's first process.
+    /// Sends a signal to a container's PID 1.
     pub async fn signal(&self, id: impl Into<ContainerId>, signal: i32) -> Result<(), CallError> {
         let id = id.into();
         self.shared.call(Request::Signal { id, signal }, Vec::new()).await.map(|_| ())
     }
 
-    /// Passes on what a container writes from now on, and where its input is written. It may not have
-    /// started yet: then from its start on.
+    /// Attaches to a container's standard streams. If it has not started yet, the attachment
+    /// receives all of its output.
     pub async fn attach(&self, id: impl Into<ContainerId>) -> Result<Attachment, CallError> {
         let (attachment, socket) = Attachment::new()
             .map_err(|source| CallError::File { path: self.layout().socket(), source })?;
@@ -295,12 +294,12 @@ impl Keeper {
         Ok(attachment)
     }
 
-    /// Ends a container's standard input. Whoever else has it open ends it last.
+    /// Closes the supervisor's end of a container's stdin. EOF follows once all copies are closed.
     pub async fn close_input(&self, id: impl Into<ContainerId>) -> Result<(), CallError> {
         self.shared.call(Request::CloseInput { id: id.into() }, Vec::new()).await.map(|_| ())
     }
 
-    /// Says how large a container's terminal is.
+    /// Resizes a container's terminal.
     pub async fn resize(
         &self,
         id: impl Into<ContainerId>,
@@ -311,7 +310,7 @@ impl Keeper {
         self.shared.call(request, Vec::new()).await.map(|_| ())
     }
 
-    /// Stops all processes of a container where they are, or lets them go on.
+    /// Pauses or unpauses a container.
     pub async fn pause(
         &self,
         id: impl Into<ContainerId>,
@@ -327,7 +326,7 @@ impl Keeper {
         Hierarchies::find().is_ok_and(|hierarchies| hierarchies.is_frozen(&cgroup))
     }
 
-    /// Sets what a container that runs may use from now on. Zero leaves a limit as it is.
+    /// Updates a running container's resource limits. Zero leaves a limit unchanged.
     pub async fn limit(
         &self,
         id: impl Into<ContainerId>,
@@ -348,7 +347,7 @@ impl Keeper {
         changed.await.map_err(|source| CallError::File { path, source })
     }
 
-    /// Runs a further process in a container.
+    /// Starts an exec process in a container.
     pub async fn exec(
         &self,
         id: impl Into<ContainerId>,
@@ -363,8 +362,8 @@ impl Keeper {
         self.shared.call(Request::SignalExec { exec, signal }, Vec::new()).await.map(|_| ())
     }
 
-    /// Forgets a container with all its files, its log, and the volumes that were its own. Kills it
-    /// if it runs. Returns when all is gone; a container that never was is gone already.
+    /// Removes a container with its files, log and anonymous volumes, killing it if necessary.
+    /// Returns when the removal is complete. Succeeds if the container does not exist.
     pub async fn remove(&self, id: impl Into<ContainerId>) -> Result<(), CallError> {
         let id = id.into();
         match self.shared.call(Request::Remove { id }, Vec::new()).await {
@@ -378,13 +377,14 @@ impl Keeper {
         Ok(self.blocking(remove).await?)
     }
 
-    /// Gives back what is mounted for the volumes of a container that has ended, unless others need it.
+    /// Gives back what is mounted for the volumes of a container that has ended, unless others need
+    /// it.
     pub async fn release_volumes(&self, id: impl Into<ContainerId>) -> Result<(), VolumeError> {
         let id = id.into();
         self.blocking(move |layout| volumes::release(layout, id)).await
     }
 
-    /// Gives the files that were put into a container these contents, and sends it a signal if any is new.
+    /// Updates the files mounted into a container, and sends it `signal` if any has changed.
     pub async fn renew_files(
         &self,
         id: impl Into<ContainerId>,
@@ -394,7 +394,7 @@ impl Keeper {
         let id = id.into();
         let folder = self.layout().files(id);
         let failed = |source| CallError::File { path: folder.clone(), source };
-        // They are in memory: nothing waits for a disk.
+        // The files are on tmpfs, so this does not block.
         let Some(mark) = bundle::renew_files(&folder, &files).map_err(failed)? else {
             return Ok(());
         };
@@ -402,7 +402,7 @@ impl Keeper {
         std::fs::remove_file(mark).map_err(failed)
     }
 
-    /// Forgets the files that were put into a container that has ended; its log stays.
+    /// Removes the files that were mounted into an exited container. Its log is kept.
     pub async fn forget_files(&self, id: impl Into<ContainerId>) -> Result<(), CallError> {
         let path = self.layout().files(id.into());
         blocking(move || {
@@ -412,14 +412,14 @@ impl Keeper {
         .await
     }
 
-    /// Reads what a container wrote.
+    /// Reads a container's log.
     pub fn logs(&self, id: impl Into<ContainerId>, query: LogQuery) -> Result<LogReader, LogError> {
         LogReader::with_saved(self.layout(), &self.layout().log(id.into()), query)
     }
 }
 
-/// Tells the keeper that this runtime makes progress, while the connection lasts. A daemon that
-/// stops telling is killed and started again.
+/// Sends heartbeats while connected, to show that the async runtime makes progress. The supervisor
+/// kills and restarts a daemon that stops sending them.
 async fn give_signs_of_life(shared: Weak<Shared>) {
     while let Some(shared) = shared.upgrade() {
         if shared.call(Request::Alive, Vec::new()).await.is_err() {

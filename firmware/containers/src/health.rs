@@ -1,7 +1,7 @@
-//! Health: whether a container that runs also works, by the test that it brings along.
+//! Container health checks.
 //!
-//! The daemon tests, the keeper runs the tests' processes. A daemon that was started again begins to
-//! judge anew: what works is found to work at the first test.
+//! The daemon schedules the checks, and the supervisor runs their processes. A restarted daemon
+//! starts from scratch: a container is healthy again after its first passing check.
 
 mod course;
 mod probe;
@@ -18,16 +18,16 @@ use crate::{
     runtime_spec::RuntimeSpec, spec,
 };
 
-/// Results of tests that are kept of a container; Docker keeps as many.
+/// The number of results kept per container, as in Docker.
 const PROBES: usize = 5;
-/// Between two looks whether a paused container goes on.
+/// How often to poll a paused container.
 const PAUSED: Duration = Duration::from_secs(1);
 
-/// Tests every container that runs and brings a test, and tells what it finds as
-/// [`Keeper::checkups`]. Ends with the keeper; a daemon has one of it.
+/// Runs the health checks of all running containers and publishes the results to
+/// [`Keeper::checkups`]. Returns when the supervisor is gone. Run it once per daemon.
 pub async fn attend(keeper: Keeper) -> Result<Infallible, CallError> {
     let mut containers = keeper.containers();
-    // Whoever is in here is tested by a task of its own, which ends when its container has.
+    // One task per checked container, which ends after the container exits.
     let mut patients = JoinSet::new();
     loop {
         let known = Arc::clone(&containers.borrow_and_update());
@@ -63,7 +63,7 @@ pub async fn attend(keeper: Keeper) -> Result<Infallible, CallError> {
     }
 }
 
-/// How to tell of each container that it works, if it can be told.
+/// Each container's health check, if it has one.
 async fn tests_of(
     keeper: &Keeper,
     containers: Vec<ContainerId>,
@@ -78,7 +78,7 @@ fn test_of(layout: &Layout, id: ContainerId) -> Option<Healthcheck> {
     probe::command(&test).is_some().then_some(test)
 }
 
-/// Tests a container until it has ended.
+/// Checks a container until it exits.
 async fn test_on(keeper: Keeper, id: ContainerId, since: Timestamp, test: Healthcheck) {
     let Some(command) = probe::command(&test) else { return };
     let age = now().since(since);
@@ -87,7 +87,7 @@ async fn test_on(keeper: Keeper, id: ContainerId, since: Timestamp, test: Health
     let mut next = course.next(age);
     loop {
         sleep_until(started + next).await;
-        // Whoever stands still cannot answer.
+        // A paused container cannot respond.
         if keeper.is_paused(id) {
             next = started.elapsed() + PAUSED;
             continue;

@@ -19,7 +19,7 @@ pub(crate) fn open_at(root: &Path, path: &Path, flags: OFlags) -> io::Result<Own
     Ok(open_root(root)?.open_subpath(path, flags).map_err(os_error)?.into())
 }
 
-/// Reads a regular file of at most `limit` bytes; of a longer one, its beginning.
+/// Reads the first `limit` bytes of a regular file.
 pub(crate) fn read(root: &Path, path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     let file = File::from(open_at(root, path, OFlags::RDONLY | OFlags::NONBLOCK)?);
     if !file.metadata()?.is_file() {
@@ -30,7 +30,7 @@ pub(crate) fn read(root: &Path, path: &Path, limit: u64) -> io::Result<Vec<u8>> 
     Ok(bytes)
 }
 
-/// Makes a folder below `root`, and those above it, where they are not there yet.
+/// Creates a directory and any missing parents below `root`.
 pub(crate) fn make_folders(root: &Path, path: &Path) -> io::Result<()> {
     let (root, path) = (open_root(root)?, Path::new("/").join(path));
     if root.open_subpath(&path, OpenFlags::O_PATH | OpenFlags::O_DIRECTORY).is_ok() {
@@ -43,7 +43,7 @@ pub(crate) fn make_folders(root: &Path, path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes an empty file in `root` itself, unless something is called that already.
+/// Creates an empty file directly in `root`, unless the name exists.
 pub(crate) fn make_file(root: &Path, name: &str) -> io::Result<()> {
     let flags = OpenFlags::O_EXCL | OpenFlags::O_WRONLY;
     let created = open_root(root)?.create_file(name, flags, &Permissions::from_mode(MODE));

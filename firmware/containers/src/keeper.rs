@@ -1,11 +1,11 @@
-//! The keeper: the process that owns the containers of a board.
+//! The supervisor: the process that owns the containers of a node.
 //!
-//! One thread, one loop (`turn`): wait for something to happen, do all of it, arm the next
-//! deadline. Nothing in it waits for anybody else, and nothing that a container, a daemon or a
-//! helper does may end it. What it must not lose, it writes to the run directory before it tells.
+//! It is a single-threaded event loop (`turn`) that never blocks on another process. No container,
+//! daemon or helper may be able to crash it. State that must not be lost is written to the run
+//! directory before it is reported.
 //!
-//! As PID 1 or as a plain process it is the parent of everything (a child subreaper): the daemon,
-//! the helpers, and the containers' first processes, which helpers clone as their siblings.
+//! As PID 1 or as a child subreaper, it is the parent of the daemon, the helpers and each
+//! container's PID 1, which helpers clone as their sibling.
 
 mod api_socket;
 mod attachments;
@@ -31,39 +31,39 @@ use std::{ffi::OsString, fs, io, path::PathBuf, sync::Arc, time::Duration};
 use self::turn::State;
 use crate::Layout;
 
-/// What the keeper is given.
+/// The supervisor's configuration.
 #[derive(Debug, Clone)]
 pub struct KeeperOptions {
-    /// Where things are. The folders are made if they are not there.
+    /// The paths to use. Missing directories are created.
     pub layout: Layout,
-    /// The daemon's program and arguments. The keeper starts it again whenever it ends, unless it
-    /// ends with one of [`exit_code`].
+    /// The daemon's program and arguments. The supervisor restarts it whenever it exits, except as
+    /// described in [`exit_code`].
     pub daemon: Vec<OsString>,
     /// The helper's program and first arguments; `/proc/self/exe oci` unless this is a test.
     pub helper: Vec<OsString>,
-    /// How long the daemon has to end when the board does.
+    /// How long the daemon has to exit at shutdown.
     pub daemon_grace: Duration,
-    /// The longest wait before the daemon is started again; the first is 0.1 s, and each failure
-    /// doubles it.
+    /// The maximum delay before the daemon is restarted. The delay starts at 0.1 s and doubles with
+    /// each failure.
     pub longest_restart_delay: Duration,
-    /// How many helpers work at once.
+    /// The maximum number of concurrent helpers.
     pub helpers: usize,
-    /// How long a daemon may give no sign of life before it is killed and started again.
+    /// The heartbeat timeout, after which the daemon is killed and restarted.
     pub daemon_patience: Duration,
-    /// The same from a daemon's start until it first greets.
+    /// The timeout from a daemon's start to its handshake.
     pub start_patience: Duration,
-    /// How long the board may be without a living daemon before its watchdog is fed no more.
+    /// How long the node may lack a responsive daemon before the watchdog is no longer fed.
     pub board_patience: Duration,
-    /// How often the daemon may fail at its start before the board reboots instead: on a system that
-    /// is on trial, so that the old one comes back.
+    /// How many startup failures of the daemon cause a reboot. Set during a trial boot, so that the
+    /// previous system is restored.
     pub failures_max: Option<u32>,
-    /// The hardware's watchdog, armed: it reboots the board when it is not fed. Shared, so that
-    /// whoever armed it can put it to rest at the end.
+    /// The armed hardware watchdog, which reboots the node unless it is fed. Shared so that the
+    /// caller can disarm it at shutdown.
     pub watchdog: Option<Arc<fs::File>>,
 }
 
 impl KeeperOptions {
-    /// The options for a daemon and a layout, with what is usual for the rest.
+    /// The default options for a layout and a daemon.
     pub fn new(layout: Layout, daemon: Vec<OsString>) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
@@ -82,68 +82,68 @@ impl KeeperOptions {
     }
 }
 
-/// How a daemon says by its exit code that it does not want to be restarted.
+/// Exit codes with which the daemon requests a shutdown or a restart.
 pub mod exit_code {
-    /// The board is to end: its containers are stopped, then the keeper ends.
+    /// Shut down: the supervisor stops all containers and exits.
     pub const END: i32 = 0;
-    /// Start again at once, without back-off.
+    /// Restart the daemon immediately, without backoff.
     pub const RESTART: i32 = 64;
-    /// As [`END`], then the board reboots.
+    /// As [`END`], then the node reboots.
     pub const REBOOT: i32 = 65;
-    /// As [`END`], then the board powers off.
+    /// As [`END`], then the node powers off.
     pub const POWER_OFF: i32 = 66;
-    /// Its configuration is no good: starting it again would not help (`EX_CONFIG`).
+    /// The configuration is invalid, so a restart would not help (`EX_CONFIG`).
     pub const REFUSED: i32 = 78;
 }
 
-/// Why the keeper has ended. All containers are stopped and all is cleaned.
+/// Why the supervisor exited. All containers have been stopped and cleaned up.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeeperEnd {
-    /// A signal asked for it.
+    /// It received a termination signal.
     Signal,
-    /// The daemon asked for it.
+    /// The daemon requested a shutdown.
     Daemon,
-    /// The daemon asked for it; the board is to reboot.
+    /// The daemon requested a reboot.
     Reboot,
-    /// The daemon asked for it; the board is to power off.
+    /// The daemon requested a power-off.
     PowerOff,
-    /// The daemon cannot work with its configuration, and has said why.
+    /// The daemon rejected its configuration and has reported the reason.
     Refused,
 }
 
-/// The keeper could not begin.
+/// The supervisor failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum KeeperError {
-    /// There is one already.
+    /// Another supervisor is running.
     #[error("{path} is locked by another supervisor: is Bramble already running?")]
     Taken {
         /// The lock.
         path: PathBuf,
     },
-    /// A file or folder of the run directory could not be used.
+    /// A file or directory of the run directory could not be used.
     #[error("cannot access {path}")]
     File {
-        /// Which.
+        /// The path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
-    /// The kernel refused something that a keeper needs.
+    /// A required system call failed.
     #[error("cannot {what}")]
     System {
-        /// What.
+        /// The operation.
         what: &'static str,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },
 }
 
-/// Keeps the containers of this board until it is asked to end.
+/// Supervises this node's containers until shutdown.
 ///
-/// Must be called while this process has one thread. Cleans what a previous life left, then starts
-/// the daemon.
+/// Must be called while this process is single-threaded. Cleans up after the previous supervisor,
+/// then starts the daemon.
 pub fn run(options: KeeperOptions) -> Result<KeeperEnd, KeeperError> {
     let mut state = State::begin(options)?;
     loop {

@@ -1,4 +1,4 @@
-//! Where things are on the run directory and the data directory.
+//! Paths in the run directory and the data directory.
 
 use std::path::{Path, PathBuf};
 
@@ -9,7 +9,7 @@ use crate::ExecId;
 /// See [`Layout::diskless_marker`]. It is next to the volumes directory.
 pub(crate) const DISKLESS: &str = "diskless";
 
-/// The paths of one board. Clone it freely.
+/// The paths of one node. Clone it freely.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Layout {
     run_dir: PathBuf,
@@ -38,12 +38,12 @@ impl Layout {
         &self.data_dir
     }
 
-    /// The cgroup above all containers'.
+    /// The parent cgroup of all containers.
     pub fn cgroup(&self) -> &Path {
         &self.cgroup
     }
 
-    /// Where the keeper listens.
+    /// Where the supervisor listens.
     pub fn socket(&self) -> PathBuf {
         self.run_dir.join("keeper.sock")
     }
@@ -53,7 +53,7 @@ impl Layout {
         self.run_dir.join("containers")
     }
 
-    /// A container's folder.
+    /// A container's bundle directory.
     pub fn bundle(&self, id: ContainerId) -> PathBuf {
         self.bundles().join(id.to_string())
     }
@@ -63,12 +63,12 @@ impl Layout {
         self.bundle(id).join("log")
     }
 
-    /// The log of what runs more than once, over all of its runs.
+    /// The log of a restartable container, which spans all of its runs.
     pub fn lasting_log(&self, name: &str) -> PathBuf {
         self.lasting_logs().join(name).join("log")
     }
 
-    /// All of those, each in a folder by its name.
+    /// The parent of those logs, with one directory per name.
     pub fn lasting_logs(&self) -> PathBuf {
         self.run_dir.join("logs")
     }
@@ -101,7 +101,8 @@ impl Layout {
         self.data_dir.join("volumes")
     }
 
-    /// A file that exists if the data directory is in memory. No named volume is then created in it.
+    /// A file that exists if the data directory is in memory. No named volume is then created in
+    /// it.
     pub fn diskless_marker(&self) -> PathBuf {
         self.data_dir.join(DISKLESS)
     }
@@ -111,18 +112,18 @@ impl Layout {
         self.run_dir.join("dashboard")
     }
 
-    /// Where the board's API answers.
+    /// The node's API socket.
     pub fn api_socket(&self) -> PathBuf {
         self.run_dir.join("bramble.sock")
     }
 
-    /// What containers mount from paths that the board does not have. Whoever makes this folder wants
-    /// them made here.
+    /// Holds substitutes for missing bind mount sources. They are created only if this directory
+    /// exists.
     pub fn paths(&self) -> PathBuf {
         self.data_dir.join("paths")
     }
 
-    /// Where images are kept, and on them the root file systems of containers.
+    /// The image store, which includes the root file systems of containers.
     pub fn images(&self) -> PathBuf {
         self.data_dir.join("images")
     }
@@ -154,7 +155,7 @@ impl Layout {
         self.bundle(id).join("order")
     }
 
-    /// What is put into a container.
+    /// The files that are mounted into a container.
     pub(crate) fn files(&self, id: ContainerId) -> PathBuf {
         self.bundle(id).join("files")
     }

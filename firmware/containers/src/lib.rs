@@ -1,49 +1,50 @@
-//! Runs containers on this board: the keeper, libcontainer, volumes, logs.
+//! Runs containers on this node: the supervisor, libcontainer, volumes, logs.
 //!
-//! This crate owns every process of every container, its standard output, its exit code, its
-//! cgroup and its files on this board. It does not decide what runs: the agent does. It knows
-//! nothing of images: a container is given a root file system that is mounted already.
+//! This crate owns the processes, output, exit code, cgroup and files of every container on this
+//! node. The agent decides what runs. This crate knows nothing about images: each container is
+//! given a root file system that is already mounted.
 //!
 //! # Terms
-//! - **keeper**: the process that owns the containers ([`keeper::run`]). It has one thread, does
-//!   nothing while nothing happens, and outlives the daemon, which it starts and restarts.
-//! - **daemon**: everything else of Bramble on this board; talks to the keeper through [`Keeper`].
-//! - **helper**: this binary executed again for some milliseconds, `bramble oci …` ([`oci::main`]),
-//!   to start a process in a container: libcontainer, and what does it here for further ones, clone in
-//!   ways that only a process with one thread survives. What it starts become children of the keeper.
-//! - **owner**: whose a container is ([`Owner`]): a task's, which the agent runs for the cluster, or
-//!   this board's alone. Each removes only its own.
-//! - **container**: one run of a program and all that it starts. It is *created* by the
-//!   daemon ([`Keeper::create`]: files alone), *started* by the keeper, and stays *exited*, with its
-//!   log, until it is removed. It is never started twice.
-//! - **bundle**: a container's folder on the run directory: specification, files, log, status.
-//! - **exec**: a further process in a running container.
-//! - **attachment**: who sees what a container writes as it writes it, and types into it.
-//! - **checkup**: what the tests of a container say ([`Checkup`]): whether it works, not only runs.
-//! - **ring**: a container's log, the youngest part of what it wrote.
+//! - **supervisor** (`keeper` in identifiers): the process that owns the containers
+//!   ([`keeper::run`]). It is single-threaded and event-driven, and outlives the daemon, which it
+//!   starts and restarts.
+//! - **daemon**: the rest of Bramble on this node. It calls the supervisor through [`Keeper`].
+//! - **helper**: a short-lived run of this binary, `bramble oci …` ([`oci::main`]), that starts a
+//!   process in a container. libcontainer and the exec code clone in ways that are safe only in a
+//!   single-threaded process. The new process becomes a child of the supervisor.
+//! - **owner**: whether a container belongs to a task, which the agent runs for the cluster, or is
+//!   standalone ([`Owner`]). Each owner removes only its own containers.
+//! - **container**: one run of a program and its descendants. It is *created* by the daemon
+//!   ([`Keeper::create`], which only writes files), *started* by the supervisor, and stays
+//!   *exited*, with its log, until it is removed. It is never started twice.
+//! - **bundle**: a container's directory in the run directory: specification, files, log, status.
+//! - **exec**: an additional process in a running container.
+//! - **attachment**: a live connection to a container's standard streams.
+//! - **checkup**: a container's health check status ([`Checkup`]).
+//! - **ring**: a container's log, which holds its most recent output.
 //!
 //! # The run directory
-//! It is on memory (tmpfs) and everything in it is lost with the board, as the containers are.
+//! It is on tmpfs, so a reboot discards it along with the containers.
 //! ```text
 //! keeper.sock                    the daemon connects here
-//! keeper.lock                    held by the one keeper
+//! keeper.lock                    held by the supervisor
 //! oci/<id>/                      libcontainer's state, from start to exit
 //! containers/<id>/config.json    OCI runtime specification
-//!                 order          what the keeper must know to start and stop it
-//!                 status         what became of it
+//!                 order          the supervisor's settings for starting and stopping it
+//!                 status         its latest state
 //!                 hosts hostname resolv.conf
-//!                 files/<number> what was to be put into it, until it has ended
+//!                 files/<number> files mounted into it, kept until it exits
 //!                 log/<number>   segments of the ring
-//! logs/<name>/log/<number>       the same for what runs more than once
+//! logs/<name>/log/<number>       the same for restartable containers
 //! ```
 //!
 //! # Invariants
-//! - The keeper does not panic, never waits for a container, a daemon or a disk, and holds no
-//!   collection that input can grow without a limit.
-//! - The daemon may die at any moment: no container, line of a log or exit code is lost.
-//! - A container that has ended leaves no process, mount or cgroup; a removed one no file.
+//! - The supervisor does not panic, never blocks on a container, a daemon or a disk, and has no
+//!   collection that input can grow without bound.
+//! - The daemon may die at any time without the loss of a container, log line or exit code.
+//! - An exited container leaves no process, mount or cgroup. A removed one leaves no file.
 //! - Paths inside an image or a container are only ever resolved with `RESOLVE_IN_ROOT`.
-//! - What a keeper that was killed left behind is cleaned before the next one serves.
+//! - A new supervisor cleans up after a killed one before it serves requests.
 
 mod board_paths;
 mod bundle;

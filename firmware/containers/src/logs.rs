@@ -1,8 +1,8 @@
-//! Logs: what containers write, with its time, in a ring of bounded size.
+//! Logs: timestamped container output in a ring of bounded size.
 //!
-//! The keeper writes (`ring`), the daemon reads ([`LogReader`]); they share nothing but files.
-//! A ring is a folder of segments with growing numbers; the oldest is removed when a new one would
-//! be too many. A segment is a sequence of records (`record`).
+//! The supervisor writes (`ring`) and the daemon reads ([`LogReader`]); they share only files. A
+//! ring is a directory of sequentially numbered segments, and rotation removes the oldest. A
+//! segment is a sequence of records (`record`).
 //!
 //! The daemon copies rings to the data disk or to a syslog server ([`copy_logs`], [`LogStore`]).
 
@@ -29,23 +29,23 @@ pub use self::{
     syslog::options::{LogSource, Syslog},
 };
 
-/// Bytes of one entry at most; longer lines become several entries.
+/// The maximum size of an entry. Longer lines are split.
 pub const LINE_BYTES: usize = 16 * 1024;
 
-/// Something that a container wrote.
+/// One entry of a container's log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogEntry {
-    /// When, in nanoseconds since the Unix epoch, by the board's clock.
+    /// Nanoseconds since the Unix epoch, by the node's clock.
     pub at_nanoseconds: u64,
-    /// Where to.
+    /// The stream that it was written to.
     pub stream: LogStream,
-    /// A line without its end, or a part of one.
+    /// A line without its newline, or part of a line.
     pub line: Vec<u8>,
-    /// Whether the line goes on in the next entry of this stream.
+    /// Whether the line continues in the next entry of this stream.
     pub is_partial: bool,
 }
 
-/// Where a container wrote to.
+/// A container's output stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogStream {
     /// Its standard output.
@@ -57,9 +57,9 @@ pub enum LogStream {
 /// Which part of a log to read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct LogQuery {
-    /// Whether to wait for more until the container ends.
+    /// Whether to wait for new entries until the container exits.
     pub follow: bool,
-    /// Only the last so many entries of what is there now.
+    /// Start with only this many of the newest existing entries.
     pub tail: Option<usize>,
     /// Only entries of this time or later, in nanoseconds since the Unix epoch.
     pub since_nanoseconds: Option<u64>,
@@ -70,18 +70,18 @@ pub struct LogQuery {
 /// A log could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// The container is not there, or not created by this version.
+    /// The container does not exist, or was not created by this version.
     #[error("no log found at {path}")]
     NotFound {
-        /// Where it should be.
+        /// The expected path.
         path: PathBuf,
     },
     /// A file could not be read.
     #[error("cannot read the log at {path}")]
     Read {
-        /// Which.
+        /// The path.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         #[source]
         source: io::Error,
     },

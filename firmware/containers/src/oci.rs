@@ -1,9 +1,9 @@
-//! The helper: a short life of this binary that starts a process in a container.
+//! The helper: a short-lived run of this binary that starts a process in a container.
 //!
-//! libcontainer, which starts a container's first, clones with the raw system call and runs
-//! ordinary Rust in the clone, changes the directory and the dumpable flag of its caller, and
-//! waits. A process of its own, with one thread, is where that is harmless. What it clones are its
-//! siblings: children of the keeper.
+//! To start a container's PID 1, libcontainer uses the raw `clone` system call and runs ordinary
+//! Rust in the child. It also changes its caller's working directory and dumpable flag, and blocks.
+//! That is harmless only in a separate single-threaded process. The cloned processes are the
+//! helper's siblings, and thus children of the supervisor.
 
 mod devices;
 mod exec;
@@ -38,7 +38,7 @@ use crate::{
     spec::{UNCONFINED, WITH_INIT},
 };
 
-/// What a helper is told: the layout, the container, what to do, and open descriptors.
+/// The helper's parsed command line.
 struct Arguments {
     layout: Layout,
     id: ContainerId,
@@ -50,19 +50,19 @@ struct Arguments {
 enum Task {
     /// Creates the container and starts it.
     Start,
-    /// Runs a further process in it; `first` is its first one.
+    /// Starts an exec. `first` is a pidfd of the container's PID 1.
     Exec { name: String, has_terminal: bool, first: OwnedFd },
 }
 
-/// Does what the keeper asks for; `arguments` are those after `oci`. Returns the exit code, which
-/// only matters when nothing was reported.
+/// The helper's entry point; `arguments` are those after `oci`. The exit code matters only if no
+/// report was sent.
 ///
-/// Must be called in a process with one thread, by the keeper.
+/// Must be called in a single-threaded process started by the supervisor.
 pub fn main(arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let Some(arguments) = Arguments::read(arguments) else {
         return ExitCode::FAILURE;
     };
-    // A container begins with a plain mask, whatever the keeper's is.
+    // Do not let the container inherit the supervisor's umask.
     umask(Mode::from_bits_truncate(0o022));
     let report = match &arguments.task {
         Task::Start => start(&arguments),
@@ -87,7 +87,7 @@ impl Arguments {
         let name = if verb == "start" { None } else { Some(text()?) };
         let mut file = || {
             let number: RawFd = text()?.parse().ok().filter(|number| *number > 2)?;
-            // SAFETY: the keeper opened it for this process, which owns it alone.
+            // SAFETY: the supervisor opened it for this process, which owns it alone.
             Some(unsafe { OwnedFd::from_raw_fd(number) })
         };
         let (control, streams) = (file()?, [file()?, file()?, file()?]);
@@ -173,7 +173,7 @@ fn send(control: &OwnedFd, report: &HelperReport, files: &[OwnedFd]) -> io::Resu
     Ok(packet::send(control, &[IoSlice::new(&packet)], files, MsgFlags::empty())?)
 }
 
-/// An error and what caused it, in one line.
+/// Formats an error and its causes on one line.
 fn chain(error: impl std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();

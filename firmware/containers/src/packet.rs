@@ -35,7 +35,8 @@ pub(crate) fn receive(socket: &OwnedFd, packet: &mut [u8]) -> nix::Result<(usize
     let mut files = Vec::new();
     for control in message.cmsgs().into_iter().flatten() {
         if let ControlMessageOwned::ScmRights(raw) = control {
-            // SAFETY: the kernel has just opened them for this process, so they have no other owner.
+            // SAFETY: the kernel has just opened them for this process, so they have no other
+            // owner.
             files.extend(raw.into_iter().map(|file| unsafe { OwnedFd::from_raw_fd(file) }));
         }
     }

@@ -1,4 +1,4 @@
-//! The processes of a container, as `/proc` tells of them.
+//! Lists a container's processes from `/proc`.
 
 use std::{fs, path::Path, time::Duration};
 
@@ -7,23 +7,23 @@ use nix::unistd::{SysconfVar, sysconf};
 
 use crate::{Layout, cgroups::Hierarchies};
 
-/// Processes that are told of at most.
+/// The maximum number of processes listed.
 const PROCESSES: usize = 4_096;
-/// Bytes of a command line that are told.
+/// Command lines are truncated to this size.
 const COMMAND_BYTES: usize = 4_096;
 
-/// A process. What the kernel does not tell of one that is ending is empty.
+/// A process. Some fields may be empty if it is exiting.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Process {
-    /// Its number on the board.
+    /// The PID on the host.
     pub pid: u32,
-    /// Its parent's.
+    /// The parent's PID.
     pub parent: u32,
-    /// Its group's.
+    /// The process group ID.
     pub group: u32,
-    /// Whose it is.
+    /// The user ID.
     pub user: u32,
-    /// What the kernel calls it: the first 15 characters of its program's name.
+    /// The kernel's `comm`: the first 15 characters of the program's name.
     pub name: String,
     /// Its command line.
     pub command: String,
@@ -31,21 +31,21 @@ pub struct Process {
     pub state: char,
     /// The device number of its terminal; 0 if it has none.
     pub terminal: u32,
-    /// How long it has been computing.
+    /// The CPU time used.
     pub cpu: Duration,
     /// When it was started.
     pub started_at: Timestamp,
-    /// How nice it is to others.
+    /// The nice value.
     pub nice: i32,
     /// How many threads it has.
     pub threads: u32,
-    /// Bytes of its addresses.
+    /// The virtual memory size.
     pub virtual_bytes: u64,
-    /// Bytes of its memory.
+    /// The resident set size.
     pub resident_bytes: u64,
 }
 
-/// All processes of a container, by their numbers.
+/// All processes of a container, sorted by PID.
 pub(crate) fn list(layout: &Layout, id: bramble_cluster::ContainerId) -> Vec<Process> {
     let Ok(hierarchies) = Hierarchies::find() else { return Vec::new() };
     let mut pids = hierarchies.processes(&layout.container_cgroup(id));
@@ -56,7 +56,7 @@ pub(crate) fn list(layout: &Layout, id: bramble_cluster::ContainerId) -> Vec<Pro
     pids.into_iter().filter_map(|pid| read(Path::new("/proc"), pid, machine)).collect()
 }
 
-/// What turns the kernel's numbers into amounts.
+/// System constants for converting the kernel's units.
 #[derive(Debug, Clone, Copy)]
 struct Machine {
     booted_at: u64,
@@ -94,7 +94,7 @@ fn read(proc: &Path, pid: i32, machine: Machine) -> Option<Process> {
     Some(process)
 }
 
-/// The words of a command, separated by spaces; a process without one has its name in brackets.
+/// The arguments joined by spaces, or the name in brackets if there are none.
 fn command_line(bytes: &[u8], name: &str) -> String {
     let bytes = bytes.get(..COMMAND_BYTES).unwrap_or(bytes);
     let text = String::from_utf8_lossy(bytes).trim_end_matches('\0').replace('\0', " ");
@@ -106,7 +106,7 @@ fn parse(stat: &str, machine: Machine) -> Option<Process> {
     let (pid, rest) = stat.split_once(" (")?;
     let (name, rest) = rest.rsplit_once(") ")?;
     let fields: Vec<&str> = rest.split_whitespace().collect();
-    // As proc(5) numbers them; the state is the third.
+    // Fields are numbered as in proc(5), where the state is the third.
     let field = |number: usize| fields.get(number - 3).copied().unwrap_or_default();
     let number = |at: usize| field(at).parse::<u64>().unwrap_or(0);
     let small = |at: usize| field(at).parse::<u32>().unwrap_or(0);
@@ -135,7 +135,7 @@ mod tests {
     const MACHINE: Machine = Machine { booted_at: 1_000, ticks: 100, page_bytes: 4_096 };
 
     #[test]
-    fn a_name_may_hold_what_surrounds_it() {
+    fn a_name_may_contain_parentheses() {
         let stat =
             "7 (a) R (b) S 1 7 7 34816 7 4194560 0 0 0 0 150 50 0 0 20 -5 3 0 200 8192 2 0\n";
         let process = parse(stat, MACHINE).unwrap();
@@ -150,13 +150,13 @@ mod tests {
     }
 
     #[test]
-    fn a_command_is_its_words() {
+    fn arguments_are_joined_with_spaces() {
         assert_eq!(command_line(b"sh\0-c\0a b\0", "sh"), "sh -c a b");
         assert_eq!(command_line(b"", "kworker"), "[kworker]");
     }
 
     #[test]
-    fn this_process_is_as_it_is() {
+    fn the_current_process_can_be_read() {
         let own = std::process::id();
         let proc = Path::new("/proc");
         let found = read(proc, i32::try_from(own).unwrap(), Machine::look(proc)).unwrap();

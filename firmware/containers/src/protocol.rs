@@ -1,8 +1,8 @@
-//! What the daemon and the keeper say to each other, and the helper to the keeper.
+//! The supervisor's protocols with the daemon and with helpers.
 //!
-//! One packet of a `SOCK_SEQPACKET` socket is one message, postcard. An exec's standard streams
-//! travel with its packet as file descriptors. Variants and fields are only ever appended: a
-//! daemon may be younger than its keeper.
+//! Each `SOCK_SEQPACKET` packet is one postcard message. An exec's standard streams are attached as
+//! file descriptors. Variants and fields may only be appended, because a daemon may be newer than
+//! its supervisor.
 
 use std::path::PathBuf;
 
@@ -11,147 +11,145 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ContainerState, ExecId, KeeperEvent, Owner};
 
-/// The version that [`Request::Hello`] names.
+/// The protocol version sent in [`Request::Hello`].
 pub(crate) const VERSION: u16 = 1;
-/// Bytes in one message at most.
+/// The maximum message size.
 pub(crate) const MESSAGE_BYTES: usize = 32 * 1024;
-/// Bytes of a reason in a message; longer ones are cut.
+/// Error messages are truncated to this size.
 pub(crate) const REASON_BYTES: usize = 4 * 1024;
-/// File descriptors with one message: standard input, output and error.
+/// The maximum number of descriptors per message: stdin, stdout and stderr.
 pub(crate) const MESSAGE_FILES: usize = 3;
 
-/// A request and its number, which the answer repeats.
+/// A request and its number, which the response echoes.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Call {
     pub(crate) number: u64,
     pub(crate) request: Request,
 }
 
-/// What a daemon asks for.
+/// A request from the daemon.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Request {
-    /// Comes first; the keeper tells of all containers, then answers.
+    /// The handshake. The supervisor sends the status of all containers, then responds.
     Hello { version: u16 },
-    /// Starts a created container; answered when it runs.
+    /// Starts a created container. Responds once it is running.
     Start { id: ContainerId },
-    /// Asks a container to end, and kills it after its grace period. Answered at once.
+    /// Sends the stop signal, and kills the container after its grace period. Responds immediately.
     Stop { id: ContainerId, grace_milliseconds: Option<u64> },
-    /// Sends a signal to a container's first process.
+    /// Sends a signal to a container's PID 1.
     Signal { id: ContainerId, signal: i32 },
-    /// Starts a process in a container. Its description is a file in the bundle; three streams
-    /// travel with this.
+    /// Starts an exec, described by a file in the bundle. Carries the three standard streams.
     Exec { id: ContainerId, exec: ExecId, has_terminal: bool },
     /// Sends a signal to an exec.
     SignalExec { exec: ExecId, signal: i32 },
-    /// Forgets a container and its files; kills it if it runs. Answered when all is gone.
+    /// Removes a container and its files, killing it if necessary. Responds when that is complete.
     Remove { id: ContainerId },
-    /// The daemon makes progress.
+    /// The daemon's heartbeat.
     Alive,
-    /// Passes on what a container reads and writes, by the socket that travels with this. It may not
-    /// have started yet.
+    /// Attaches the enclosed socket to a container, which need not have started yet.
     Attach { id: ContainerId },
-    /// Ends a container's standard input, once nobody else has it open.
+    /// Closes the supervisor's end of a container's stdin.
     CloseInput { id: ContainerId },
-    /// Says how large a container's terminal is.
+    /// Resizes a container's terminal.
     Resize { id: ContainerId, rows: u16, columns: u16 },
-    /// The containers of these tasks end when this time is over, unless this is said again before.
+    /// Kills the containers of these tasks after this time, unless the lease is renewed.
     Lease { tasks: Vec<TaskId>, milliseconds: u64 },
 }
 
-/// What a packet of an attachment's socket begins with; what was written follows.
+/// The first byte of a packet on an attachment's socket. The payload follows.
 pub(crate) mod attached {
-    /// The file that travels with this is where the container's input is written.
+    /// The enclosed descriptor is the container's stdin.
     pub(crate) const INPUT: u8 = 0;
-    /// Its standard output, or what its terminal shows.
+    /// Standard output, or terminal output.
     pub(crate) const OUTPUT: u8 = 1;
-    /// Its standard error.
+    /// Standard error.
     pub(crate) const ERROR: u8 = 2;
 }
 
-/// What the keeper says.
+/// A message from the supervisor.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Message {
-    /// To the request of this number.
+    /// The response to the request with this number.
     Answer { number: u64, result: Result<Answer, Refusal> },
-    /// To every daemon that is connected.
+    /// Broadcast to all connected daemons.
     Event(KeeperEvent),
 }
 
-/// What was asked for is done.
+/// A successful response.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Answer {
-    /// Nothing more to say.
+    /// Success without a result.
     Done,
-    /// To a hello: where things are.
+    /// The handshake response, with the supervisor's layout.
     Hello { version: u16, run_dir: String, data_dir: String, cgroup: String },
     /// The process runs.
     Started { pid: u32 },
 }
 
-/// Why the keeper did not do what was asked for.
+/// Why the supervisor rejected a request.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     /// There is no such container.
     #[error("no such container: {id}")]
     NotFound {
-        /// Which.
+        /// The container's ID.
         id: ContainerId,
     },
     /// There is no such exec.
     #[error("no such exec: {exec}")]
     ExecNotFound {
-        /// Which.
+        /// The exec's ID.
         exec: ExecId,
     },
-    /// It was started before.
+    /// The container was already started.
     #[error("container {id} was already started")]
     Exists {
-        /// Which.
+        /// The container's ID.
         id: ContainerId,
     },
-    /// It does not run.
+    /// The container is not running.
     #[error("container {id} is not running")]
     NotRunning {
-        /// Which.
+        /// The container's ID.
         id: ContainerId,
     },
-    /// It could not be started.
+    /// The process could not be started.
     #[error("{reason}")]
     NotStarted {
-        /// Why, in a person's words.
+        /// A human-readable reason.
         reason: String,
     },
-    /// A limit of the keeper is reached.
+    /// A limit of the supervisor is reached.
     #[error("the supervisor has reached its limit of {limit} {what}")]
     OverLimit {
-        /// Of what.
+        /// The limited resource.
         what: String,
         /// The limit.
         limit: u64,
     },
-    /// The keeper is ending and starts nothing.
+    /// The supervisor is shutting down and starts no new processes.
     #[error("this node is shutting down")]
     Ending,
-    /// The request makes no sense to this keeper.
+    /// The request is invalid, or unknown to this supervisor.
     #[error("invalid request to the supervisor: {reason}")]
     Malformed {
-        /// Why.
+        /// The cause.
         reason: String,
     },
 }
 
-/// What a helper reports to the keeper, in this order.
+/// What a helper reports to the supervisor, in this order.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum HelperReport {
-    /// The process exists and waits. A terminal's master side travels with this.
+    /// The process has been created. Carries the terminal's master side, if any.
     Created { pid: i32 },
-    /// It was told to go on.
+    /// The process has been started.
     Started,
     /// It could not be started.
     Failed { reason: String },
 }
 
-/// What the keeper must know of a container besides its OCI specification. A file in the bundle.
+/// A bundle file with the supervisor's settings that are not in the OCI specification.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Order {
     V1(OrderV1),
@@ -167,17 +165,17 @@ pub(crate) struct OrderV1 {
     pub(crate) segments: u32,
     pub(crate) has_terminal: bool,
     pub(crate) has_open_stdin: bool,
-    /// Where its log goes on, if not in its bundle.
+    /// The log directory, if it is outside the bundle.
     pub(crate) log: Option<PathBuf>,
 }
 
-/// What became of a container. A file in the bundle.
+/// A bundle file with the container's status.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum StatusFile {
     V1 { state: ContainerState, started_at: Timestamp },
 }
 
-/// Cuts a reason to what fits into a message.
+/// Truncates a reason to fit into a message.
 pub(crate) fn cut_reason(mut reason: String) -> String {
     reason.truncate(reason.floor_char_boundary(REASON_BYTES));
     reason
@@ -204,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_reason_is_cut_between_characters() {
+    fn a_long_reason_is_truncated_at_a_character_boundary() {
         let cut = cut_reason("é".repeat(REASON_BYTES));
         assert!(cut.len() <= REASON_BYTES && cut.len() > REASON_BYTES - 2);
     }

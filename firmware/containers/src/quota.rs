@@ -1,4 +1,4 @@
-//! How much a container may write outside its volumes: a project quota of the file system.
+//! Limits the size of a container's writable layer with a file system project quota.
 
 use std::{
     fs::File,
@@ -10,13 +10,13 @@ use std::{
 use nix::{errno::Errno, libc};
 use rustix::fs::fstatvfs;
 
-/// Our projects have this bit: a machine's owner counts his from 1.
+/// Set in our project IDs to avoid the administrator's, which usually count from 1.
 const OURS: u32 = 1 << 30;
-/// `FS_XFLAG_PROJINHERIT`: what is made in a folder belongs to its project.
+/// `FS_XFLAG_PROJINHERIT`: new files inherit the directory's project.
 const INHERITED: u32 = 0x200;
 /// `QCMD(Q_SETQUOTA, PRJQUOTA)`.
 const SET_PROJECT_QUOTA: u32 = 0x80_0008 << 8 | 2;
-/// What a limit is rounded up to: the kernel does not tell of one below a block.
+/// The minimum limit. The kernel does not report one that is smaller than a block.
 const LEAST: u64 = 64 << 10;
 
 /// `struct fsxattr`.
@@ -29,7 +29,7 @@ struct Attributes {
     rest: [u32; 3],
 }
 
-/// The file system does not keep a container to a size.
+/// The file system cannot enforce a size limit.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "this node cannot limit a container's size: remove the storage option `size`, or put \
@@ -38,10 +38,10 @@ struct Attributes {
 )]
 pub struct QuotaError(#[from] io::Error);
 
-/// Lets all that is made in some folders from now on take so many bytes together; 0 is no limit.
+/// Limits the total size of everything created in these directories from now on. 0 is unlimited.
 ///
 /// # Errors
-/// If their file system has no project quotas, or only counts.
+/// If their file system has no project quotas, or does not enforce them.
 pub async fn limit_size(folders: Vec<PathBuf>, bytes: u64) -> Result<(), QuotaError> {
     if bytes > 0 {
         bramble_threads::blocking(move || limit(&folders, bytes.max(LEAST))).await?;
@@ -52,10 +52,10 @@ pub async fn limit_size(folders: Vec<PathBuf>, bytes: u64) -> Result<(), QuotaEr
 fn limit(folders: &[PathBuf], bytes: u64) -> io::Result<()> {
     let folders = folders.iter().map(File::open).collect::<io::Result<Vec<_>>>()?;
     let Some(first) = folders.first() else { return Ok(()) };
-    // No other folder has its number while it is there, so nothing has to be remembered.
+    // The inode number is unique while the directory exists, so no allocation state is needed.
     let project =
         OURS | u32::try_from(first.metadata()?.ino() % u64::from(OURS)).unwrap_or_default();
-    // `struct if_dqblk`: the hard limit in KiB comes first, and last what is to be set.
+    // `struct if_dqblk`: the hard limit in KiB is first, and the mask of valid fields is last.
     let quota = [bytes / 1_024, 0, 0, 0, 0, 0, 0, 0, libc::QIF_BLIMITS.into()];
     // SAFETY: the kernel reads as many bytes as `quota` has.
     Errno::result(unsafe {

@@ -1,4 +1,4 @@
-//! What is asked for: a container, or a process in one.
+//! Requests to create a container or an exec.
 
 use std::{collections::BTreeSet, net::IpAddr, path::PathBuf};
 
@@ -7,129 +7,129 @@ use serde::{Deserialize, Serialize};
 
 use crate::TerminalSize;
 
-/// Everything that a container is made from.
+/// The parameters of a new container.
 #[derive(Debug, Clone)]
 pub struct ContainerRequest {
-    /// Its name on this board.
+    /// Its ID on this node.
     pub id: ContainerId,
-    /// Whose it is.
+    /// Its owner.
     pub owner: Owner,
-    /// What it runs, whole: what the image says is in it already, and no template is.
+    /// The final specification, with the image's defaults merged and templates expanded.
     pub spec: ContainerSpec,
     /// The ports that it listens on (`80/tcp`).
     pub exposed_ports: BTreeSet<String>,
-    /// What it may use.
+    /// Its resource limits.
     pub resources: ResourceLimits,
-    /// What it gets when others want it, too.
+    /// Its share of contended resources.
     pub share: Share,
-    /// What its log goes to; `None` is Bramble's bounded ring.
+    /// Its log driver; `None` is Bramble's bounded ring.
     pub log_driver: Option<LogDriver>,
-    /// The root file system, mounted and this container's own.
+    /// Its private root file system, already mounted.
     pub rootfs: PathBuf,
     /// Its network.
     pub network: NetworkMode,
-    /// Where its log goes on; `None` keeps one for this run alone.
+    /// A log directory to append to; `None` creates a log for this run only.
     pub log: Option<PathBuf>,
-    /// What it may do beyond others.
+    /// Its additional privileges.
     pub privileges: Privileges,
-    /// What it shares with others.
+    /// The namespaces that it shares.
     pub sharing: Sharing,
-    /// Files that are put into it. They are kept in memory.
+    /// Files to mount into it. They are kept in memory.
     pub files: Vec<ContainerFile>,
 }
 
-/// What a container gets of its board when others want it, too. Zero and empty mean nothing said.
+/// A container's share of contended resources. Zero and empty values mean unset.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Share {
-    /// Processor time against others, who have 1024.
+    /// The relative CPU weight (`--cpu-shares`); the default is 1024.
     pub cpu_weight: u64,
-    /// The processors that it runs on: `0-2,4`.
+    /// The CPUs that it may run on: `0-2,4`.
     pub cpus: String,
-    /// The nodes of memory that it uses, where a board has several.
+    /// The NUMA nodes that it may use.
     pub memory_nodes: String,
-    /// Bytes of memory that others get last.
+    /// The memory reservation (soft limit).
     pub kept_memory_bytes: i64,
-    /// Bytes of memory and swap together; -1 is without limit.
+    /// The limit on memory plus swap; -1 is unlimited.
     pub memory_and_swap_bytes: i64,
 }
 
-/// What a container may do beyond others.
+/// A container's security options.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Privileges {
-    /// Everything that its board may: all capabilities and devices, no filter, nothing hidden.
+    /// `--privileged`: all capabilities and devices, no seccomp filter and no masked paths.
     pub is_privileged: bool,
-    /// Without the filter of system calls.
+    /// Whether the seccomp filter is disabled.
     pub is_unconfined: bool,
-    /// Whether no program gives it more than it began with, as `sudo` does.
+    /// Whether setuid programs such as `sudo` are prevented from gaining privileges.
     pub has_no_new_privileges: bool,
-    /// Devices of the board.
+    /// Host devices to expose.
     pub devices: Vec<Device>,
-    /// Further rules on devices, as cgroups have them: `c 189:* rwm`.
+    /// Additional device cgroup rules: `c 189:* rwm`.
     pub device_rules: Vec<String>,
-    /// What it does not see, and what it does not write; `None` is what others do not.
+    /// The masked paths; `None` uses the defaults.
     pub masked_paths: Option<Vec<String>>,
-    /// See above.
+    /// The read-only paths; `None` uses the defaults.
     pub read_only_paths: Option<Vec<String>>,
 }
 
-/// A device of the board in a container.
+/// A host device that is exposed in a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Device {
-    /// Its path on the board.
+    /// Its path on the node.
     pub source: PathBuf,
     /// Its path in the container.
     pub target: PathBuf,
-    /// What may be done with it: some of `rwm`.
+    /// The permissions: a subset of `rwm`.
     pub access: String,
 }
 
-/// What a container shares with others, of what each usually has for itself.
+/// The namespaces that a container can share with the host or another container.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Sharing {
-    /// The processes that it sees.
+    /// The PID namespace.
     pub processes: Namespace,
-    /// Memory and messages between processes.
+    /// The IPC namespace.
     pub ipc: Namespace,
-    /// The host name.
+    /// The UTS namespace.
     pub hostname: Namespace,
 }
 
-/// Whose namespace a container is in.
+/// Which namespace a container uses.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Namespace {
-    /// Its own.
+    /// A private one.
     #[default]
     Own,
-    /// The board's.
+    /// The host's.
     Board,
-    /// That of the process with this number.
+    /// That of the process with this PID.
     Of(u32),
 }
 
-/// A file that is put into a container, which can read it alone.
+/// A file that is mounted read-only into a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ContainerFile {
-    /// Where, absolute.
+    /// The absolute path in the container.
     pub target: String,
-    /// What is in it.
+    /// The content.
     pub content: Content,
-    /// Whose it is.
+    /// The owner's user ID.
     pub user: u32,
-    /// Which group's.
+    /// The group ID.
     pub group: u32,
     /// Its permission bits.
     pub mode: u32,
 }
 
-/// Whose a container is. Who finds one that is not his leaves it alone. Variants are only ever
+/// A container's owner. Each component manages only its own containers. Variants may only be
 /// appended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Owner {
-    /// The cluster's, for this task.
+    /// A task of the cluster.
     Task(TaskId),
-    /// This board's alone: of somebody who asked for it here, or of Bramble itself.
+    /// A standalone container, created on this node by a user or by Bramble itself.
     Board,
-    /// A build's, for one of its steps. It ends with the build.
+    /// A build step. It does not outlive the build.
     Build,
 }
 
@@ -146,25 +146,25 @@ impl Owner {
 /// A container's network.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum NetworkMode {
-    /// The board's own.
+    /// The host's network.
     #[default]
     Board,
-    /// One of its own.
+    /// A private network namespace.
     Own(OwnNetwork),
 }
 
-/// A network that was made for a container.
+/// A container's private network.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OwnNetwork {
     /// Its namespace.
     pub namespace: PathBuf,
-    /// The address that the container's host name means; `None` if it is on no network.
+    /// The address that the container's hostname resolves to; `None` if it is on no network.
     pub ip: Option<IpAddr>,
-    /// Who answers names there. Who else is to be asked is his affair.
+    /// The DNS server, which is responsible for forwarding other queries.
     pub resolver: Option<IpAddr>,
 }
 
-/// A process to run in a container that runs.
+/// A process to start in a running container.
 #[derive(Debug, Clone, Default)]
 pub struct ExecRequest {
     /// The program and its arguments.
@@ -177,7 +177,7 @@ pub struct ExecRequest {
     pub user: String,
     /// Whether it has a terminal.
     pub has_terminal: bool,
-    /// How large that is at first, if anybody knows.
+    /// The initial terminal size, if known.
     pub terminal_size: Option<TerminalSize>,
     /// Whether it has all capabilities and no seccomp filter.
     pub is_privileged: bool,

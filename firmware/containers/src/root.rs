@@ -1,4 +1,4 @@
-//! The root of a container: what its programs see as `/`, for somebody who looks in from outside.
+//! Access to a container's root directory from the host.
 
 use std::{
     fs, io,
@@ -20,12 +20,12 @@ use crate::{
     runtime_spec::{Bind, RuntimeSpec},
 };
 
-/// The root of a container with all that is mounted in it.
+/// A container's root directory, including its mounts.
 #[derive(Debug)]
 pub struct ContainerRoot {
-    /// The folder, to look things up in.
+    /// The directory against which paths are resolved.
     pub folder: OwnedFd,
-    /// What is mounted for one that does not run is there as long as this.
+    /// Keeps the mount namespace for a stopped container alive.
     _mounts: Option<OwnedFd>,
 }
 
@@ -35,14 +35,14 @@ impl From<OwnedFd> for ContainerRoot {
     }
 }
 
-/// That of a container that runs, whose first process is `pid`.
+/// The root of a running container whose PID 1 is `pid`.
 pub(crate) fn of_running(pid: u32) -> io::Result<ContainerRoot> {
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let folder = rustix::fs::open(format!("/proc/{pid}/root"), flags, Mode::empty())?;
     Ok(folder.into())
 }
 
-/// That of a container that ended, from what it was started with.
+/// The root of an exited container, reconstructed from its specification.
 pub(crate) fn of_ended(layout: &Layout, id: ContainerId) -> io::Result<ContainerRoot> {
     let spec = RuntimeSpec::load(layout, id)?;
     ContainerRoot::at_rest(spec.rootfs(), spec.binds().collect())
@@ -54,13 +54,12 @@ impl ContainerRoot {
         open_at(format!("/proc/self/fd/{}/.", self.folder.as_raw_fd()).as_ref(), path, OFlags::PATH)
     }
 
-    /// That of a container that does not run: its root file system, and its volumes. They are mounted
-    /// for whoever asks, and for nobody else. Blocks.
+    /// The root of a stopped container, with `binds` mounted in a private mount namespace. Blocks.
     pub fn at_rest(rootfs: impl Into<PathBuf>, mut binds: Vec<Bind>) -> io::Result<Self> {
         // Parents go first, as in a running container.
         binds.sort_by_key(|bind| Path::new(&bind.target).components().count());
         let rootfs = rootfs.into();
-        // The namespace is the thread's: none of this process's others sees what is mounted in it.
+        // A dedicated thread unshares the namespace, so the other threads do not see the mounts.
         let thread = thread::Builder::new().name("mounts".to_owned());
         let mounting = thread.spawn(move || mounted(&rootfs, &binds))?;
         mounting.join().unwrap_or_else(|_| Err(io::Error::other("the volumes were not mounted")))
@@ -77,7 +76,7 @@ fn mounted(root: &Path, binds: &[Bind]) -> io::Result<ContainerRoot> {
             make_folders(root, Path::new(target))?;
         }
         let place = match open_at(root, Path::new(target), OFlags::PATH) {
-            // A file that is mounted when the container starts: there is nothing of it before.
+            // The mount point for a file does not exist until the container starts.
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             result => result?,
         };
@@ -85,7 +84,7 @@ fn mounted(root: &Path, binds: &[Bind]) -> io::Result<ContainerRoot> {
         let flags = MsFlags::MS_BIND | MsFlags::MS_REC;
         mount(Some(source), place.as_str(), nothing, flags, nothing)?;
         if *is_read_only {
-            // What was opened before is below the new mount.
+            // The earlier descriptor refers to the covered directory, so open the path again.
             let above = open_at(root, Path::new(target), OFlags::PATH)?;
             let above = format!("/proc/self/fd/{}", above.as_raw_fd());
             let flags = MsFlags::MS_BIND | MsFlags::MS_REMOUNT | MsFlags::MS_RDONLY;

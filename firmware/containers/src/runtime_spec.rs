@@ -1,7 +1,7 @@
 //! The files of a bundle that the daemon writes and the supervisor's helper reads.
 //!
-//! The helper can be an older release than the daemon, and a bundle can be older than the daemon. The
-//! annotations and the exec file therefore keep their names and types.
+//! The helper can be an older release than the daemon, and a bundle can be older than the daemon.
+//! The annotations and the exec file therefore keep their names and types.
 
 use std::{
     fs, io,

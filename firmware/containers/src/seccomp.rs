@@ -1,7 +1,7 @@
-//! The seccomp filter: what Docker's default profile lets through, as a program of our own.
+//! Builds a seccomp filter that matches Docker's default profile.
 //!
-//! libcontainer knows seccomp only through a C library. The filter is written here and applied by
-//! the helper's executor, just before the container's program is executed.
+//! libcontainer supports seccomp only through a C library. The filter is generated here and
+//! installed by the helper's executor just before `execve`.
 
 mod architecture;
 mod filter;
@@ -14,7 +14,7 @@ use nix::{libc, sys::prctl};
 use self::architecture::ARCHITECTURES;
 pub(crate) use self::filter::Instruction;
 
-/// The filter for a container with these capabilities, a bit each.
+/// The filter for a container with this capability mask.
 pub(crate) fn program(capabilities: u64) -> Vec<Instruction> {
     let programs = ARCHITECTURES.iter().map(|architecture| {
         let rules = profile::rules(architecture.number, capabilities);
@@ -23,8 +23,8 @@ pub(crate) fn program(capabilities: u64) -> Vec<Instruction> {
     filter::by_architecture(programs)
 }
 
-/// Puts the filter over this process, for ever. The kernel allows that to a process that may administer
-/// the system, and to one that gains no privileges: a keeper in somebody's container has only the second.
+/// Installs the filter permanently. That requires `CAP_SYS_ADMIN` or `no_new_privs`; a supervisor
+/// that itself runs in a container may have to use the latter.
 pub(crate) fn apply(program: &[Instruction]) -> io::Result<()> {
     #[repr(C)]
     struct Program {

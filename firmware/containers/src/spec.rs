@@ -1,4 +1,4 @@
-//! Writes OCI runtime specifications: what Docker would run for the same request.
+//! Generates OCI runtime specifications that match Docker's for the same request.
 
 mod capabilities;
 mod devices;
@@ -32,31 +32,31 @@ use crate::{
     volumes::NewVolume,
 };
 
-/// How long a container has to stop if nobody says otherwise.
+/// The default stop grace period.
 const GRACE_MILLISECONDS: u64 = 10_000;
-/// Bytes of one segment of a log, and how many segments, if nobody says otherwise: 1 MiB in all.
+/// The default size and number of log segments: 1 MiB in total.
 const SEGMENT_BYTES: u64 = 128 * 1024;
 const SEGMENTS: u32 = 8;
-/// Bytes of all segments of one log at most: it is kept in memory.
+/// The maximum total size of a log, which is kept in memory.
 const RING_BYTES: u64 = 64 * 1024 * 1024;
-/// The annotation that tells the helper to leave the seccomp filter out.
+/// The annotation that disables the seccomp filter.
 pub(crate) const UNCONFINED: &str = "bramble.seccomp.unconfined";
 
-/// The annotation that makes the helper put a tiny init before the container's program.
+/// The annotation that makes the helper run a minimal init as PID 1.
 pub(crate) const WITH_INIT: &str = "bramble.init";
-/// The annotation that keeps how to tell that the container works: a `Healthcheck`, in JSON.
+/// The annotation that stores the `Healthcheck` as JSON.
 const HEALTHCHECK: &str = "bramble.healthcheck";
 /// The annotation that keeps the ports that the container listens on (OCI image specification,
 /// "Annotation fields").
 const EXPOSED_PORTS: &str = "org.opencontainers.image.exposedPorts";
 
-/// A container cannot be made of what was asked for.
+/// A container request is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{field}: {reason}")]
 pub struct SpecError {
     /// The field of the specification, by its name in the cluster's types.
     pub field: String,
-    /// What is wrong, in a person's words.
+    /// A human-readable reason.
     pub reason: String,
 }
 
@@ -77,13 +77,13 @@ impl From<OciSpecError> for SpecError {
 pub(crate) struct Written {
     /// The OCI runtime specification.
     pub(crate) config: RuntimeSpec,
-    /// What the keeper must know besides.
+    /// The supervisor's additional settings.
     pub(crate) order: OrderV1,
     /// `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf`.
     pub(crate) files: HostFiles,
     /// Volumes that may have to be made.
     pub(crate) volumes: Vec<NewVolume>,
-    /// Folders of the board that have to be made.
+    /// Host directories to create.
     pub(crate) folders: Vec<PathBuf>,
 }
 
@@ -206,7 +206,7 @@ fn ring(driver: Option<&LogDriver>) -> Result<(u64, u32), SpecError> {
         })?,
     };
     let total = bytes.saturating_mul(files).clamp(4 * 1024, RING_BYTES);
-    // None larger than a mebibyte: what is being written cannot give way to other logs.
+    // At most 1 MiB each, because the segment being written cannot be evicted.
     let segments = u32::try_from(total.div_ceil(1 << 20)).unwrap_or_default().max(SEGMENTS);
     Ok((total.div_ceil(segments.into()), segments))
 }

@@ -1,6 +1,6 @@
-//! What a container uses of its board: processors, memory, disks, its network.
+//! A container's CPU, memory, block I/O and network statistics.
 //!
-//! Numbers are the kernel's, from whichever generation of cgroups there is; what it does not tell is 0.
+//! The values come from cgroup v1 or v2. Those that the kernel does not report are 0.
 
 use std::{
     collections::BTreeMap,
@@ -16,62 +16,62 @@ use crate::{
     cgroups::{self, Hierarchies},
 };
 
-/// Interfaces and disks that are told of at most.
+/// The maximum number of interfaces or disks reported.
 const DEVICES: usize = 64;
-/// The kernel's ticks in a second, where it counts in these.
+/// Clock ticks per second (`USER_HZ`).
 const TICKS: u64 = 100;
 
-/// What a container has used since it began, and uses now.
+/// A container's cumulative and current resource usage.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Usage {
-    /// Whether the numbers are of the second generation of cgroups.
+    /// Whether the values come from cgroup v2.
     pub is_unified: bool,
-    /// How long it has computed.
+    /// The total CPU time.
     pub cpu: Duration,
-    /// The part of it that the kernel did for it.
+    /// The CPU time in kernel mode.
     pub cpu_in_kernel: Duration,
-    /// The part of it that its programs did themselves.
+    /// The CPU time in user mode.
     pub cpu_in_programs: Duration,
-    /// The same by processor, where that is told.
+    /// The CPU time per CPU, if available.
     pub cpu_by_processor: Vec<Duration>,
-    /// How long all processors of the board have been there, busy or idle.
+    /// The total time of all the node's CPUs, including idle time.
     pub board_cpu: Duration,
-    /// How many processors the board has.
+    /// The number of CPUs on the node.
     pub processors: usize,
-    /// Periods that it had a share of processors for.
+    /// The number of elapsed CPU quota periods.
     pub periods: u64,
-    /// Those in which it wanted more than that.
+    /// The number of periods in which it was throttled.
     pub throttled_periods: u64,
-    /// How long it waited for the next.
+    /// The total time throttled.
     pub throttled: Duration,
-    /// Bytes of memory, files that are cached included.
+    /// The memory usage, including the page cache.
     pub memory_bytes: u64,
-    /// The most that it was, where that is told.
+    /// The peak memory usage, if available.
     pub memory_peak_bytes: u64,
-    /// How much there may be: its limit, or all of the board.
+    /// The memory limit, or the node's total memory.
     pub memory_limit_bytes: u64,
-    /// What the memory is used for, as the kernel names it.
+    /// The entries of `memory.stat`.
     pub memory: BTreeMap<String, u64>,
-    /// Processes and threads.
+    /// The number of processes and threads.
     pub pids: u64,
-    /// How many there may be; `None` if there is no limit.
+    /// The limit on that number, if any.
     pub pids_limit: Option<u64>,
-    /// What it read and wrote, by the number of the disk.
+    /// Block I/O by major and minor device number.
     pub disks: BTreeMap<(u32, u32), Traffic>,
-    /// What it received and sent, by interface. It has none if it shares the board's.
+    /// Network counters by interface. Empty with host networking.
     pub interfaces: BTreeMap<String, [u64; 8]>,
 }
 
-/// What passed between a container and a disk.
+/// A container's I/O on one block device.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Traffic {
     /// Bytes that were read.
     pub read_bytes: u64,
     /// Bytes that were written.
     pub written_bytes: u64,
-    /// How often something was read.
+    /// The number of read operations.
     pub reads: u64,
-    /// How often something was written.
+    /// The number of write operations.
     pub writes: u64,
 }
 
@@ -95,7 +95,7 @@ pub(crate) fn counters(layout: &Layout, ids: &[ContainerId]) -> BTreeMap<Contain
     ids.iter().filter_map(read).collect()
 }
 
-/// Looks at a container, whose first process is `pid`.
+/// Samples a container whose PID 1 is `pid`.
 pub(crate) fn look(layout: &Layout, id: ContainerId, pid: u32) -> Usage {
     let cgroup = layout.container_cgroup(id);
     let folders = Hierarchies::find().map(|all| all.folders(&cgroup)).unwrap_or_default();
@@ -114,7 +114,7 @@ pub(crate) fn look(layout: &Layout, id: ContainerId, pid: u32) -> Usage {
     usage
 }
 
-/// A container's folders in all hierarchies.
+/// A container's directories in all hierarchies.
 struct Files(Vec<PathBuf>);
 
 impl Files {
@@ -125,7 +125,7 @@ impl Files {
             .unwrap_or_default()
     }
 
-    /// The one number in a file; `max` is none.
+    /// Reads a file with a single number; `max` gives `None`.
     fn number(&self, name: &str) -> Option<u64> {
         self.read(name).trim().parse().ok()
     }
@@ -210,7 +210,7 @@ impl Files {
     }
 }
 
-/// Lines of a name and a number.
+/// Parses `name value` lines.
 fn values(text: &str) -> BTreeMap<String, u64> {
     let lines = text.lines().filter_map(|line| {
         let mut words = line.split_whitespace();
@@ -219,11 +219,11 @@ fn values(text: &str) -> BTreeMap<String, u64> {
     lines.collect()
 }
 
-/// How long the processors have been there, and how many they are, from `/proc/stat`.
+/// The total CPU time and the number of CPUs, from `/proc/stat`.
 fn board_cpu(stat: &str) -> (Duration, usize) {
     let mut lines = stat.lines().filter(|line| line.starts_with("cpu"));
     let all = lines.next().unwrap_or_default();
-    // Time of guests stands behind these, and is in them already.
+    // Guest time comes after these fields and is already included in them.
     let ticks: u64 =
         all.split_whitespace().skip(1).take(7).filter_map(|it| it.parse::<u64>().ok()).sum();
     (Duration::from_millis(ticks.saturating_mul(1_000) / TICKS), lines.count())
@@ -234,7 +234,7 @@ fn device(text: &str) -> Option<(u32, u32)> {
     Some((major.parse().ok()?, minor.parse().ok()?))
 }
 
-/// Lines as `8:0 rbytes=1 wbytes=2 rios=3 wios=4 …`.
+/// Parses lines such as `8:0 rbytes=1 wbytes=2 rios=3 wios=4 …`.
 fn disks(text: &str) -> BTreeMap<(u32, u32), Traffic> {
     let lines = text.lines().filter_map(|line| {
         let mut words = line.split_whitespace();
@@ -255,7 +255,7 @@ fn disks(text: &str) -> BTreeMap<(u32, u32), Traffic> {
     lines.take(DEVICES).collect()
 }
 
-/// Lines as `8:0 Read 1`.
+/// Parses lines such as `8:0 Read 1`.
 fn legacy_disks(text: &str, is_bytes: bool, disks: &mut BTreeMap<(u32, u32), Traffic>) {
     for line in text.lines().take(DEVICES * 8) {
         let words: Vec<&str> = line.split_whitespace().collect();
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn both_generations_tell_the_same() {
+    fn cgroup_v1_and_v2_give_the_same_usage() {
         let traffic = Traffic { read_bytes: 4_096, written_bytes: 8_192, reads: 1, writes: 2 };
         let unified = usage(
             &[
@@ -360,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_nothing() {
+    fn malformed_values_are_ignored() {
         let empty = Usage { is_unified: true, memory_limit_bytes: u64::MAX, ..Usage::default() };
         assert_eq!(
             usage(&[("cpu.stat", "usage_usec"), ("io.stat", "8 rbytes\nx:y z=1")], true),
@@ -371,7 +371,7 @@ mod tests {
     }
 
     #[test]
-    fn the_board_and_its_interfaces_are_read() {
+    fn the_node_and_its_interfaces_are_read() {
         let stat = "cpu  100 0 100 800 0 0 0 0 50 0\ncpu0 50 0 50 400 0 0 0\ncpu1 50 0 50 400 0 0 0\nintr 1\n";
         assert_eq!(board_cpu(stat), (Duration::from_secs(10), 2));
         let text = "Inter-|   Receive\n face |bytes packets\n    lo: 1 1 0 0 0 0 0 0 1 1 0 0 0 0 0 0\n  eth0: 10 2 3 4 0 0 0 0 50 6 7 8 0 0 0 0\n";

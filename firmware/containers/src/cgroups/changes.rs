@@ -1,4 +1,4 @@
-//! What can be changed about a container that runs: whether it does, and what it may use.
+//! Freezes running containers and updates their resource limits.
 
 use std::{fs, io, path::Path};
 
@@ -7,29 +7,28 @@ use bramble_cluster::ResourceLimits;
 use super::{Hierarchies, below, has_memory_controller};
 use crate::Share;
 
-/// Microseconds over which processor time is counted out.
+/// The CPU quota period, in microseconds.
 const CPU_PERIOD: u64 = 100_000;
 
 impl Hierarchies {
-    /// Stops all processes of a cgroup where they are, or lets them go on.
+    /// Freezes or thaws a cgroup.
     pub(crate) fn freeze(&self, cgroup: &Path, is_frozen: bool) -> io::Result<()> {
         let (unified, legacy) = if is_frozen { ("1", "FROZEN") } else { ("0", "THAWED") };
         self.write(cgroup, &[("cgroup.freeze", unified), ("freezer.state", legacy)])
     }
 
-    /// Whether the processes of a cgroup are stopped where they are.
     pub(crate) fn is_frozen(&self, cgroup: &Path) -> bool {
         self.any_file(cgroup, "cgroup.freeze", |text| text.trim() == "1")
             || self.any_file(cgroup, "freezer.state", |text| text.trim() == "FROZEN")
     }
 
-    /// Whether the last of the processes of a frozen cgroup has stopped: each does so when it next could run.
+    /// Whether freezing is complete. Each process stops only when it is next scheduled.
     pub(crate) fn stands_still(&self, cgroup: &Path) -> bool {
         self.any_file(cgroup, "cgroup.events", |text| text.lines().any(|line| line == "frozen 1"))
             || self.any_file(cgroup, "freezer.state", |text| text.trim() == "FROZEN")
     }
 
-    /// Sets what a cgroup may use from now on. Zero leaves a limit as it is.
+    /// Updates a cgroup's limits. Zero leaves a limit unchanged.
     pub(crate) fn limit(
         &self,
         cgroup: &Path,
@@ -50,7 +49,7 @@ impl Hierarchies {
             self.write(cgroup, &[("pids.max", &limits.limit_pids.to_string())])?;
         }
         if share.cpu_weight != 0 {
-            // The unified hierarchy has weights from 1 to 10,000 where the other had 2 to 262,144.
+            // Maps v1 shares (2 to 262,144) to v2 weights (1 to 10,000).
             let weight = 1 + share.cpu_weight.clamp(2, 262_144).saturating_sub(2) * 9_999 / 262_142;
             let (unified, legacy) = (weight.to_string(), share.cpu_weight.to_string());
             self.write(cgroup, &[("cpu.weight", &unified), ("cpu.shares", &legacy)])?;
@@ -75,7 +74,7 @@ impl Hierarchies {
             .any(|it| fs::read_to_string(it.join(name)).is_ok_and(|text| test(&text)))
     }
 
-    /// Writes the first of the files that a cgroup has: they are called otherwise in the two worlds.
+    /// Writes the first of `files` that exists, since v1 and v2 use different names.
     fn write(&self, cgroup: &Path, files: &[(&str, &str)]) -> io::Result<()> {
         let folders = self.mounts.iter().map(|mount| below(mount, cgroup));
         let candidates =
@@ -94,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_world_is_told_in_its_own_words() {
+    fn freezing_works_on_v1_and_v2() {
         for (file, frozen) in [("cgroup.freeze", "1"), ("freezer.state", "FROZEN")] {
             let mount = tempfile::tempdir().unwrap();
             let folder = mount.path().join("one");

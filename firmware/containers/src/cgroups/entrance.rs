@@ -1,4 +1,4 @@
-//! How a further process gets into the cgroup of a container that runs.
+//! Places an exec process in the cgroup of a running container.
 
 use std::{
     fs::{self, File},
@@ -9,18 +9,18 @@ use std::{
 
 use super::{Hierarchies, ROOT, below, is_unified};
 
-/// Where it goes, and how. To move a process that has begun, the kernel would have all processes of the
-/// board wait for some milliseconds; neither way here needs that.
+/// How to join the cgroup. Both methods avoid migrating a whole process, which takes a global
+/// kernel lock for several milliseconds.
 #[derive(Debug)]
 pub(crate) enum Entrance {
-    /// v2: it is cloned into this folder.
+    /// v2: the process is cloned into this cgroup directory.
     Unified(File),
-    /// v1: it moves its only thread itself, into each of these.
+    /// v1: the process moves its only thread by writing to each of these files.
     Each(Vec<PathBuf>),
 }
 
 impl Entrance {
-    /// That of a container's cgroup; `first` is its first process.
+    /// Opens a container's cgroup. `first` is a pidfd of its PID 1.
     pub(crate) fn open(cgroup: &Path, first: &OwnedFd) -> io::Result<Self> {
         if !is_unified() {
             let folders = Hierarchies::find()?.folders(cgroup).into_iter();
@@ -32,8 +32,8 @@ impl Entrance {
             };
         }
         let folder = below(Path::new(ROOT), cgroup);
-        // Who divides its cgroup, as a system or a container runtime in a container does, may have no
-        // process in it.
+        // A cgroup with controllers enabled for its children cannot hold processes. Init systems
+        // and nested container runtimes enable them.
         let is_divided =
             !fs::read_to_string(folder.join("cgroup.subtree_control"))?.trim().is_empty();
         let folder = match is_divided {
@@ -43,7 +43,7 @@ impl Entrance {
         Ok(Self::Unified(File::open(folder)?))
     }
 
-    /// What the process is to be cloned into.
+    /// The cgroup directory to clone into.
     pub(crate) fn folder(&self) -> Option<&File> {
         match self {
             Self::Unified(folder) => Some(folder),
@@ -51,17 +51,17 @@ impl Entrance {
         }
     }
 
-    /// Moves this process, which has one thread, unless it is there already.
+    /// Moves this single-threaded process into the cgroup, unless it was cloned into it.
     pub(crate) fn enter(&self) -> io::Result<()> {
         match self {
             Self::Unified(_) => Ok(()),
-            // 0 is whoever writes.
+            // 0 means the writing thread.
             Self::Each(tasks) => tasks.iter().try_for_each(|tasks| fs::write(tasks, "0")),
         }
     }
 }
 
-/// The cgroup that a process is in, which is to be `within` another or that itself.
+/// The cgroup of a process, which must be `within` or one of its descendants.
 fn cgroup_of(process: &OwnedFd, within: &Path) -> io::Result<PathBuf> {
     let about = fs::read_to_string(format!("/proc/self/fdinfo/{}", process.as_raw_fd()))?;
     let number = about.lines().find_map(|line| line.strip_prefix("Pid:")).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! What a container writes, as it writes it, from the daemon's side.
+//! The daemon's side of an attachment to a container's standard streams.
 
 use std::{fs::File, io, os::fd::OwnedFd};
 
@@ -10,25 +10,25 @@ use tokio::{
 
 use crate::{LogStream, packet::receive, protocol::attached};
 
-/// Bytes of a packet at most: what the keeper reads at once, and its kind.
+/// The maximum packet size: the supervisor's read size plus one byte for the kind.
 const PACKET_BYTES: usize = 64 * 1024 + 1;
 
-/// Where a container's input is written: a pipe, or its terminal.
+/// A container's stdin: a pipe or its terminal.
 pub type Input = pipe::Sender;
 
-/// What a container writes, until it ends.
+/// Streams a container's output until it exits.
 #[derive(Debug)]
 pub struct Attachment {
     socket: AsyncFd<OwnedFd>,
     packet: Vec<u8>,
 }
 
-/// Something of a container.
+/// An item received from an attachment.
 #[derive(Debug)]
 pub enum Attached {
-    /// Its input. It comes once, before anything that the container writes, if it reads any.
+    /// The container's stdin, if it is open. Sent once, before any output.
     Input(Input),
-    /// What it wrote.
+    /// A chunk of output.
     Output(LogStream, Vec<u8>),
 }
 
@@ -42,10 +42,10 @@ impl Attachment {
         Ok((Self { socket, packet: vec![0; PACKET_BYTES] }, theirs))
     }
 
-    /// What comes next; `None` when the container has ended, or will never start. Cancel-safe.
+    /// The next item; `None` if the container has exited or will never start. Cancel-safe.
     ///
     /// # Errors
-    /// If the board is out of descriptors.
+    /// If the node is out of descriptors.
     pub async fn next(&mut self) -> io::Result<Option<Attached>> {
         loop {
             let (length, mut files) = self
@@ -64,14 +64,14 @@ impl Attachment {
                 (attached::ERROR, _) => {
                     return Ok(Some(Attached::Output(LogStream::Error, bytes.to_vec())));
                 }
-                // A younger keeper says more than this daemon knows.
+                // Ignore unknown kinds from a newer supervisor.
                 _ => {}
             }
         }
     }
 }
 
-/// The keeper has made it non-blocking. A terminal is no pipe, but is written like one.
+/// The supervisor has already made it non-blocking. A terminal can be written like a pipe.
 fn open(file: OwnedFd) -> io::Result<Input> {
     pipe::Sender::from_file_unchecked(File::from(file))
 }

@@ -1,4 +1,4 @@
-//! A further process in a container, from the daemon's side.
+//! The daemon's side of an exec.
 
 use std::{
     fs::{self, File},
@@ -33,7 +33,7 @@ pub struct ExecIo {
 }
 
 impl ExecIo {
-    /// No input, and nobody reads the output.
+    /// Connects all three streams to `/dev/null`.
     pub fn null() -> io::Result<Self> {
         let open =
             || Ok::<_, io::Error>(File::options().read(true).write(true).open("/dev/null")?.into());
@@ -48,7 +48,7 @@ impl ExecIo {
         Ok((Self { stdin, stdout, stderr }, Terminal { socket }))
     }
 
-    /// Pipes, and their other ends: where to write the input, where to read output and error.
+    /// Creates pipes, and returns the caller's ends of stdin, stdout and stderr.
     pub fn piped() -> io::Result<(Self, pipe::Sender, pipe::Receiver, pipe::Receiver)> {
         let (stdin, input) = io::pipe()?;
         let (output, stdout) = io::pipe()?;
@@ -64,15 +64,15 @@ impl ExecIo {
 /// A process that runs in a container.
 #[derive(Debug)]
 pub struct RunningExec {
-    /// Its name.
+    /// The exec's ID.
     pub id: ExecId,
-    /// Its number on the board.
+    /// Its PID on the host.
     pub pid: u32,
     exit: oneshot::Receiver<i32>,
 }
 
 impl RunningExec {
-    /// Waits for its end and returns its exit code, 128 + n if signal n ended it.
+    /// Waits for the process and returns its exit code, or 128 + n if signal n killed it.
     pub async fn wait(self) -> Result<i32, CallError> {
         self.exit.await.map_err(|_| CallError::Gone)
     }

@@ -1,4 +1,4 @@
-//! Looking into containers, from the daemon's side. None of it disturbs the keeper.
+//! Inspects containers from the daemon, without involving the supervisor.
 
 use std::{collections::BTreeMap, io, path::PathBuf};
 
@@ -11,19 +11,19 @@ use crate::{
 };
 
 impl Keeper {
-    /// What a container sees as `/`, with its volumes, whether it runs or not.
+    /// A container's root directory including its volumes, whether or not it is running.
     pub async fn root(&self, id: impl Into<ContainerId>) -> io::Result<ContainerRoot> {
         let id = id.into();
         let pid = self.pid(id);
         self.blocking(move |layout| match pid.map(root::of_running) {
             Some(Ok(root)) => Ok(root),
-            // It has ended meanwhile.
+            // It may have exited in the meantime.
             Some(Err(_)) | None => root::of_ended(layout, id),
         })
         .await
     }
 
-    /// Where a container's root file system is mounted on the board, without its volumes.
+    /// Where a container's root file system is mounted on the node, without its volumes.
     pub async fn rootfs(&self, id: impl Into<ContainerId>) -> io::Result<PathBuf> {
         let id = id.into();
         self.blocking(move |layout| Ok(RuntimeSpec::load(layout, id)?.rootfs().to_owned())).await
@@ -35,7 +35,7 @@ impl Keeper {
         self.blocking(move |layout| processes::list(layout, id)).await
     }
 
-    /// What a container uses; nothing if it does not run.
+    /// A container's resource usage; all zero if it is not running.
     pub async fn usage(&self, id: impl Into<ContainerId>) -> Usage {
         let id = id.into();
         let Some(pid) = self.pid(id) else { return Usage::default() };

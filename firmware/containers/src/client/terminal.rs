@@ -16,14 +16,14 @@ use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf, unix::AsyncFd};
 
 use crate::{TerminalSize, packet::receive_file};
 
-/// Where the terminal of an exec arrives.
+/// The socket that receives an exec's terminal.
 #[derive(Debug)]
 pub struct Terminal {
     pub(super) socket: OwnedFd,
 }
 
 impl Terminal {
-    /// The terminal, once the exec runs.
+    /// Receives the terminal. The exec must have started.
     pub fn open(self) -> io::Result<TerminalStream> {
         let master = receive_file(&self.socket);
         let master =
@@ -36,15 +36,14 @@ impl Terminal {
     }
 }
 
-/// A terminal's master side: what is written to it is typed, what is read from it is shown. Clones are
-/// the same terminal; it is gone with the last of them.
+/// The master side of a pseudoterminal. Clones share it, and dropping the last one closes it.
 #[derive(Debug, Clone)]
 pub struct TerminalStream {
     master: Arc<AsyncFd<OwnedFd>>,
 }
 
 impl TerminalStream {
-    /// Tells the program how large its terminal is.
+    /// Resizes the terminal.
     pub fn resize(&self, size: TerminalSize) -> io::Result<()> {
         Ok(size.apply(self.master.get_ref().as_fd())?)
     }
@@ -97,7 +96,7 @@ impl AsyncWrite for TerminalStream {
         Poll::Ready(Ok(()))
     }
 
-    /// A terminal has no end that could be said.
+    /// Does nothing, because a terminal cannot be half-closed.
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
     }

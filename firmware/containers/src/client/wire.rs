@@ -1,4 +1,4 @@
-//! Packets of the socket to the keeper, under tokio.
+//! Async packet I/O on the supervisor's socket.
 
 use std::{
     collections::BTreeMap,
@@ -26,7 +26,7 @@ use crate::{
 
 pub(super) type Stream = Arc<AsyncFd<OwnedFd>>;
 
-/// A request on its way.
+/// A queued request.
 #[derive(Debug)]
 pub(super) struct Outgoing {
     pub(super) number: u64,
@@ -34,7 +34,7 @@ pub(super) struct Outgoing {
     pub(super) files: Vec<OwnedFd>,
 }
 
-/// Who waits for what.
+/// The waiters for responses and exec exit codes.
 #[derive(Debug, Default)]
 pub(super) struct Waiting {
     pub(super) answers: BTreeMap<u64, oneshot::Sender<Result<Answer, Refusal>>>,
@@ -52,7 +52,7 @@ pub(super) fn connect(path: &Path) -> io::Result<Stream> {
     Ok(Arc::new(unsafe { AsyncFd::register_with_interest(stream, interest) }?))
 }
 
-/// Sends what comes, until nobody is left to send or to read it.
+/// Sends requests until the channel or the socket closes.
 pub(super) async fn write(stream: Stream, mut outgoing: mpsc::Receiver<Outgoing>) {
     while let Some(Outgoing { number, request, files }) = outgoing.recv().await {
         let Ok(packet) = postcard::to_stdvec(&Call { number, request }) else { continue };
@@ -67,7 +67,7 @@ pub(super) async fn write(stream: Stream, mut outgoing: mpsc::Receiver<Outgoing>
     }
 }
 
-/// Receives answers and events.
+/// Receives responses and events.
 pub(super) struct Reader {
     pub(super) stream: Stream,
     pub(super) waiting: Arc<Mutex<Waiting>>,
@@ -76,7 +76,7 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    /// Runs until the keeper is gone; then all who wait learn that.
+    /// Runs until the supervisor is gone, then fails all waiters.
     pub(super) async fn run(self) {
         let mut buffer = vec![0; MESSAGE_BYTES];
         loop {

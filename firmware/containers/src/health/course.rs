@@ -1,4 +1,5 @@
-//! How tests add up to a verdict, and when the next is due. Ages are counted from the container's start.
+//! Derives health from check results and schedules the next check. Ages are measured from the
+//! container's start.
 
 use std::time::Duration;
 
@@ -10,11 +11,11 @@ use crate::Health;
 const INTERVAL: Duration = Duration::from_secs(30);
 const TIMEOUT: Duration = Duration::from_secs(30);
 const RETRIES: u32 = 3;
-/// When a container is tested first. Until it works it is tested after twice its age: a service is
-/// there as soon as it works, not an interval later.
+/// The delay before the first check. While the container is starting, each check is due at twice
+/// its age, so that a service becomes available without waiting for a full interval.
 const FIRST: Duration = Duration::from_millis(250);
 
-/// The course of a container's health.
+/// A container's health state machine.
 #[derive(Debug, Clone)]
 pub(super) struct Course {
     interval: Duration,
@@ -53,7 +54,7 @@ impl Course {
         self.timeout
     }
 
-    /// The age at which the container is tested after a test, or its start, at `age`.
+    /// The age of the next check, given the `age` of the previous check or of the start.
     pub(super) fn next(&self, age: Duration) -> Duration {
         if self.health != Health::Starting {
             return age + self.interval;
@@ -67,7 +68,7 @@ impl Course {
         if age < counts { next.min(counts) } else { next }
     }
 
-    /// Takes a test into account that ended at `age`.
+    /// Records a check that finished at `age`.
     pub(super) fn judge(&mut self, age: Duration, has_passed: bool) {
         if has_passed {
             (self.health, self.failures) = (Health::Healthy, 0);
@@ -82,8 +83,8 @@ impl Course {
         }
     }
 
-    /// The age from which on a failure counts while the container starts: no verdict comes earlier than
-    /// if it were tested once an interval.
+    /// The age from which a failure counts while the container is starting. This keeps the extra
+    /// early checks from making it unhealthy sooner.
     fn counts_from(&self) -> Duration {
         self.start_period + self.interval.saturating_mul(self.failures.saturating_add(1))
     }
@@ -106,7 +107,7 @@ mod tests {
         })
     }
 
-    /// Lets every test fail; returns the ages of the tests and the age of the verdict.
+    /// Fails every check. Returns the ages of the checks and the age of becoming unhealthy.
     fn fail(course: &mut Course) -> (Vec<Duration>, Duration) {
         let (mut ages, mut age) = (Vec::new(), Duration::ZERO);
         while course.health() != Health::Unhealthy {
@@ -119,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn what_works_soon_is_healthy_soon() {
+    fn a_fast_container_is_healthy_before_the_first_interval() {
         let mut course = course(30, 3, 0);
         let first = course.next(Duration::ZERO);
         assert_eq!(first, FIRST);
@@ -129,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_never_works_is_unhealthy_when_docker_says_so() {
+    fn a_failing_container_becomes_unhealthy_at_the_same_age_as_in_docker() {
         let (ages, verdict) = fail(&mut course(10, 3, 0));
         assert_eq!(verdict, seconds(30));
         assert!(ages.len() < 15, "{ages:?}");
@@ -138,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_worked_may_fail_a_little() {
+    fn a_healthy_container_tolerates_failures_below_the_retry_limit() {
         let mut course = course(1, 3, 0);
         course.judge(seconds(1), true);
         for _ in 0..2 {
@@ -156,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn an_interval_of_nothing_still_lets_time_pass() {
+    fn a_tiny_interval_still_advances_time() {
         let mut course = Course::new(&Healthcheck {
             interval: Some(Duration::from_nanos(1)),
             ..Healthcheck::default()

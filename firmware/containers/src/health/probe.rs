@@ -1,4 +1,4 @@
-//! One test: a process in the container, its exit code and the beginning of what it wrote.
+//! Runs one health check and captures its exit code and output.
 
 use std::time::Duration;
 
@@ -10,12 +10,12 @@ use tokio::{
 
 use crate::{CallError, ExecIo, ExecRequest, Keeper, Probe, keeper::clock::now};
 
-/// Bytes of a test's output that are kept; Docker keeps as many.
+/// How much of a check's output is kept, as in Docker.
 const OUTPUT_BYTES: usize = 4_096;
-/// What Docker says for a test that has no exit code.
+/// Docker's value for a check without an exit code.
 const NO_EXIT_CODE: i32 = -1;
 
-/// The command of a test; `None` if there is none.
+/// The command of a health check; `None` if it is disabled or empty.
 pub(super) fn command(test: &Healthcheck) -> Option<Vec<String>> {
     match test.test.split_first()? {
         (kind, command) if kind == "CMD" && !command.is_empty() => Some(command.to_vec()),
@@ -26,7 +26,6 @@ pub(super) fn command(test: &Healthcheck) -> Option<Vec<String>> {
     }
 }
 
-/// Tests a container.
 pub(super) async fn run(
     keeper: &Keeper,
     id: ContainerId,
@@ -55,7 +54,7 @@ async fn test(
     let running = keeper.exec(id, request, io).await?;
     let exec = running.id;
     let mut output = Vec::new();
-    // What it writes beyond that is read, too: nobody is to wait for a reader.
+    // Drain excess output too, so that the process never blocks on a full pipe.
     let read = async {
         let mut more = Vec::new();
         tokio::join!(take(&mut stdout, &mut output), take(&mut stderr, &mut more));
@@ -73,7 +72,7 @@ async fn test(
     }
 }
 
-/// Reads all, keeps the beginning.
+/// Reads to EOF and keeps the first `OUTPUT_BYTES`.
 async fn take(source: &mut (impl AsyncRead + Unpin), kept: &mut Vec<u8>) {
     let mut buffer = [0; 1_024];
     while let Ok(count @ 1..) = source.read(&mut buffer).await {
@@ -87,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_test_is_a_command_a_line_for_the_shell_or_nothing() {
+    fn cmd_cmd_shell_and_none_are_parsed() {
         let command = |test: &[&str]| {
             let test = test.iter().map(|word| (*word).to_owned()).collect();
             command(&Healthcheck { test, ..Healthcheck::default() })

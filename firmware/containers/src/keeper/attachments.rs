@@ -1,8 +1,8 @@
-//! Who sees what a container writes as it writes it, and who types.
+//! Attachments to the standard streams of containers.
 //!
-//! A log holds whole lines and forgets the oldest; an attachment gets every byte. So a container whose
-//! attachment is not read waits, as a program does whose pipe is full: nothing of it is read until there
-//! is room again, or the attachment is gone.
+//! Unlike a log, which drops its oldest lines, an attachment receives every byte. A slow one
+//! therefore applies backpressure: the container's output is not read until the attachment catches
+//! up or closes.
 
 use std::{
     collections::VecDeque,
@@ -24,17 +24,17 @@ use crate::{
     protocol::{Answer, attached},
 };
 
-/// Attachments on one board at most.
+/// The maximum number of attachments per node.
 const ATTACHMENTS: usize = 512;
 
-/// A socket that a container's streams are passed on by.
+/// A socket to which a container's streams are forwarded.
 #[derive(Debug)]
 pub(super) struct Attachment {
     container: ContainerId,
     socket: OwnedFd,
-    /// What did not fit into the socket: one packet of each stream, or all that is left at the end.
+    /// Packets that did not fit into the socket: one per stream, or all remaining output at exit.
     backlog: VecDeque<Packet>,
-    /// Whether the container has ended: this does, too, when all is sent.
+    /// Whether the container has exited. The attachment then closes once its backlog is sent.
     has_ended: bool,
 }
 
@@ -46,7 +46,7 @@ struct Packet {
 }
 
 impl State {
-    /// Takes up an attachment. A container that is not known yet may still start.
+    /// Registers an attachment. An unknown container is accepted, because it may start later.
     pub(super) fn attach(
         &mut self,
         id: ContainerId,
@@ -63,7 +63,7 @@ impl State {
         }
         let state = self.containers.get(&id).map(|container| &container.state);
         if matches!(state, Some(ContainerState::Exited(_) | ContainerState::NotStarted { .. })) {
-            // Closing the socket says that nothing comes.
+            // Closing the socket signals EOF.
             return Ok(Answer::Done);
         }
         let token = self.token();
@@ -77,7 +77,7 @@ impl State {
         Ok(Answer::Done)
     }
 
-    /// Gives a container's input to one attachment, or to all.
+    /// Sends a container's stdin descriptor to one attachment, or to all.
     pub(super) fn offer_input(&mut self, id: ContainerId, only: Option<u64>) {
         let Some(input) = self.containers.get(&id).and_then(|it| it.stdin.as_ref()) else { return };
         let mut copies = Vec::new();
@@ -93,7 +93,7 @@ impl State {
         }
     }
 
-    /// Passes on what a container wrote.
+    /// Forwards a container's output to its attachments.
     pub(super) fn pass_on(&mut self, id: ContainerId, stream: LogStream, bytes: &[u8]) {
         let kind = match stream {
             LogStream::Output => attached::OUTPUT,
@@ -107,7 +107,7 @@ impl State {
         }
     }
 
-    /// The container has ended, and all it wrote was passed on.
+    /// Flushes and closes the attachments of an exited container whose output has been drained.
     pub(super) fn end_attachments(&mut self, id: ContainerId) {
         for token in self.attachments_of(id) {
             if let Some(attachment) = self.attachments.get_mut(&token) {
@@ -117,7 +117,7 @@ impl State {
         }
     }
 
-    /// There is room in an attachment's socket, or nobody at its other end.
+    /// Handles an attachment's socket becoming writable or being closed by the peer.
     pub(super) fn serve_attachment(&mut self, token: u64, is_writable: bool) {
         let Some(attachment) = self.attachments.get(&token) else { return };
         let id = attachment.container;
@@ -177,7 +177,7 @@ impl Packet {
 }
 
 impl State {
-    /// Ends a container's input. A terminal has none of its own to end.
+    /// Closes a container's stdin. A terminal has no separate input to close.
     pub(super) fn close_input(&mut self, id: ContainerId) -> Result<Answer, Refusal> {
         let container = self.containers.get_mut(&id).ok_or(Refusal::NotFound { id })?;
         if !container.order.has_terminal {
@@ -186,7 +186,6 @@ impl State {
         Ok(Answer::Done)
     }
 
-    /// Says how large a container's terminal is.
     pub(super) fn resize(
         &mut self,
         id: ContainerId,
@@ -194,7 +193,7 @@ impl State {
         columns: u16,
     ) -> Result<Answer, Refusal> {
         let container = self.containers.get(&id).ok_or(Refusal::NotFound { id })?;
-        // Docker's engine takes a size for a container without a terminal, too.
+        // Docker also accepts a resize for a container without a terminal.
         if !container.order.has_terminal {
             return Ok(Answer::Done);
         }

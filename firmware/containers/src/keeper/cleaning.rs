@@ -1,4 +1,4 @@
-//! What is removed when a container has ended: its cgroup and libcontainer's state.
+//! Removes an exited container's cgroup and libcontainer state.
 
 use std::{
     fs,
@@ -9,12 +9,12 @@ use bramble_cluster::ContainerId;
 
 use super::turn::State;
 
-/// The first wait for a cgroup that is still busy; doubled each time.
+/// The initial retry delay for a busy cgroup. It doubles with each attempt.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
-/// How often it is tried: about half a minute in all.
+/// The number of attempts, which take about half a minute in total.
 const TRIES: u32 = 13;
 
-/// A removal that did not succeed yet.
+/// A removal that is waiting for a retry.
 #[derive(Debug)]
 pub(super) struct Cleaning {
     tries: u32,
@@ -28,7 +28,7 @@ impl Cleaning {
 }
 
 impl State {
-    /// Cleans after a container whose processes have all ended.
+    /// Cleans up after a container whose processes have all exited.
     pub(super) fn clean(&mut self, id: ContainerId) {
         let layout = &self.options.layout;
         let cgroup = layout.container_cgroup(id);

@@ -1,4 +1,4 @@
-//! The time by the board's clock, as records and logs keep it.
+//! Timestamps for status records and logs.
 
 use std::time::SystemTime;
 
@@ -9,7 +9,7 @@ pub fn now() -> Timestamp {
     Timestamp::default() + SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
 }
 
-/// Now, as logs have it.
+/// The current time in nanoseconds since the Unix epoch.
 pub(super) fn nanoseconds() -> u64 {
     let since_epoch = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since_epoch.as_nanos()).unwrap_or(u64::MAX)

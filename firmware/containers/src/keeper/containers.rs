@@ -1,4 +1,4 @@
-//! The keeper's record of a container, and what can be asked of it.
+//! The supervisor's container records and lifecycle operations.
 
 use std::{
     fs,
@@ -23,32 +23,30 @@ use crate::{
     protocol::{Answer, Order, OrderV1, StatusFile},
 };
 
-/// Containers on one board at most, ended ones included.
+/// The maximum number of containers per node, including exited ones.
 const CONTAINERS: usize = 1_000;
-/// The longest grace period: a day.
 const LONGEST_GRACE: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// A container.
+/// The supervisor's record of a container.
 #[derive(Debug)]
 pub(super) struct Container {
     pub(super) state: ContainerState,
     pub(super) order: OrderV1,
-    /// Its first process, until it is reaped.
+    /// Its PID 1, until that is reaped.
     pub(super) pid: Option<Pid>,
-    /// How its first process ended, while the helper that started it has not reported yet.
+    /// The PID and exit code, if PID 1 exited before the helper reported.
     early_end: Option<(Pid, i32)>,
-    /// Whether a helper starts it, or waits to.
+    /// Whether a helper is starting it or is queued to.
     pub(super) has_helper: bool,
     pub(super) ring: Ring,
     pub(super) started_at: Timestamp,
-    /// Kept open so that the container's input does not end: a pipe, or its terminal.
+    /// A pipe or its terminal, kept open so that the container does not read EOF.
     pub(super) stdin: Option<OwnedFd>,
-    /// When it is to be killed.
     pub(super) kill_at: Option<Instant>,
-    /// A stop that was asked for before it ran, with its grace period.
+    /// The grace period of a stop that was requested before it was running.
     stop_wish: Option<Duration>,
     pub(super) cleaning: Option<Cleaning>,
-    /// Who waits for its start, and for its removal.
+    /// Pending start and remove requests.
     pub(super) starters: Vec<Asker>,
     removers: Vec<Asker>,
 }
@@ -73,7 +71,7 @@ impl Container {
         }
     }
 
-    /// When something must be done about it.
+    /// The next kill or cleanup deadline.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let cleaning = self.cleaning.as_ref().map(Cleaning::next_try);
         [self.kill_at, cleaning].into_iter().flatten().min()
@@ -84,7 +82,7 @@ impl Container {
         self.pid.is_none() && !self.has_helper && self.cleaning.is_none()
     }
 
-    /// Writes down what became of it, before anybody is told.
+    /// Writes the status file. Must precede reporting the status.
     pub(super) fn save(&self, layout: &Layout, id: ContainerId) {
         let file = StatusFile::V1 { state: self.state.clone(), started_at: self.started_at };
         let bytes = postcard::to_stdvec(&file).unwrap_or_default();
@@ -94,7 +92,6 @@ impl Container {
         }
     }
 
-    /// What daemons are told of it.
     pub(super) fn status(&self, id: ContainerId) -> ContainerStatus {
         ContainerStatus { id, owner: self.order.owner, state: self.state.clone() }
     }
@@ -105,7 +102,7 @@ impl Container {
 
     pub(super) fn signal(&self, signal: i32) {
         if let Some(pid) = self.pid {
-            // SAFETY: sends a signal to a child that is not reaped, so the number is still its.
+            // SAFETY: signals a child that has not been reaped, so its PID cannot have been reused.
             unsafe { libc::kill(pid.as_raw(), signal) };
         }
     }
@@ -185,7 +182,7 @@ impl State {
         asker: Asker,
     ) -> Result<Option<Answer>, Refusal> {
         let Some(container) = self.containers.get_mut(&id) else {
-            // Created and never started: there is nothing but files.
+            // Created but never started, so only its files exist.
             return match fs::remove_dir_all(self.options.layout.bundle(id)) {
                 Ok(()) => Ok(Some(Answer::Done)),
                 Err(_) => Err(Refusal::NotFound { id }),
@@ -199,7 +196,7 @@ impl State {
         Ok(None)
     }
 
-    /// Removes a container that is to be removed, once nothing of it is left but files.
+    /// Completes a requested removal once only the container's files remain.
     pub(super) fn finish_removal(&mut self, id: ContainerId) {
         let Some(container) = self.containers.get_mut(&id) else { return };
         if container.removers.is_empty() || !container.is_at_rest() {
@@ -214,7 +211,7 @@ impl State {
         }
     }
 
-    /// The helper says that the process went on: the container runs.
+    /// Handles the helper's report that the container is running.
     pub(super) fn container_started(&mut self, id: ContainerId) {
         let Some(container) = self.containers.get_mut(&id) else { return };
         let early_end = container.early_end.take();
@@ -237,12 +234,12 @@ impl State {
         }
     }
 
-    /// It will never run.
+    /// Handles a failed start.
     pub(super) fn container_not_started(&mut self, id: ContainerId, reason: String) {
         let Some(container) = self.containers.get_mut(&id) else { return };
         container.has_helper = false;
         container.stdin = None;
-        // Its process, if there is one, waits for a start that will not come.
+        // Its process, if any, would wait forever to be started.
         container.signal(libc::SIGKILL);
         container.early_end = None;
         if !matches!(container.state, ContainerState::Starting) {
@@ -252,7 +249,7 @@ impl State {
         container.save(&self.options.layout, id);
         let starters = std::mem::take(&mut container.starters);
         self.end_log(id);
-        // Events come before answers: who has an answer finds it in what it knows.
+        // Send the event first, so that the client's state is current when the response arrives.
         self.tell(id);
         for asker in starters {
             self.answer(asker, Err(Refusal::NotStarted { reason: reason.clone() }));
@@ -260,7 +257,7 @@ impl State {
         self.clean(id);
     }
 
-    /// Its first process has ended and is reaped; with it, all others of the container have.
+    /// Handles the exit of a container's PID 1, which also terminates its other processes.
     pub(super) fn container_ended(&mut self, id: ContainerId, code: i32) {
         let Some(container) = self.containers.get_mut(&id) else { return };
         let pid = container.pid.take();
@@ -313,7 +310,7 @@ impl State {
         self.containers.values().for_each(|container| container.signal(libc::SIGKILL));
     }
 
-    /// Tells every daemon where a container is.
+    /// Broadcasts a container's status.
     pub(super) fn tell(&mut self, id: ContainerId) {
         if let Some(container) = self.containers.get(&id) {
             let status = container.status(id);

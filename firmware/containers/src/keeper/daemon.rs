@@ -1,4 +1,4 @@
-//! The daemon as the keeper sees it: a child that is always there.
+//! Starts the daemon and restarts it when it exits.
 
 use std::{
     os::unix::process::CommandExt,
@@ -16,21 +16,22 @@ use nix::{
 
 use super::{KeeperEnd, api_socket::ApiSocket, exit_code, turn::State};
 
-/// How long to wait before the daemon is started again, the first time.
+/// The initial restart delay.
 const FIRST_DELAY: Duration = Duration::from_millis(100);
-/// A daemon that ran for so long did not fail at its start.
+/// After this uptime, an exit no longer counts as a startup failure.
 const STEADY: Duration = Duration::from_secs(30);
-/// After this many failures in a row, API clients get an error instead of waiting for the next daemon.
+/// After this many failures in a row, API clients get an error instead of waiting for the next
+/// daemon.
 const FAILURES_BEFORE_REJECTING: u32 = 3;
 
-/// The daemon's place.
+/// The daemon's process and restart state.
 #[derive(Debug, Default)]
 pub(super) struct Daemon {
     pid: Option<Pid>,
     started_at: Option<Instant>,
     start_at: Option<Instant>,
     delay: Option<Duration>,
-    /// Failures since one ran steadily.
+    /// Failures since the last stable run.
     failures: u32,
     pub(super) api_socket: ApiSocket,
 }
@@ -40,12 +41,12 @@ impl Daemon {
         self.pid
     }
 
-    /// When it is to be started.
+    /// The time of the next start.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.start_at
     }
 
-    /// It is not started again.
+    /// Cancels a scheduled start.
     pub(super) fn forget_start(&mut self) {
         self.start_at = None;
     }
@@ -56,7 +57,7 @@ impl Daemon {
         }
     }
 
-    /// Plans the next start.
+    /// Schedules a restart with backoff.
     fn retry(&mut self, now: Instant, longest: Duration) {
         let was_steady = self.started_at.is_some_and(|at| now.duration_since(at) >= STEADY);
         let delay = match self.delay {
@@ -89,9 +90,9 @@ impl State {
         // SAFETY: the closure makes system calls and allocates nothing.
         unsafe {
             command.pre_exec(move || {
-                // What the keeper waits for by descriptor, the daemon handles as it likes.
+                // Unblock the signals that the supervisor blocks for its signalfd.
                 SigSet::empty().thread_set_mask()?;
-                // A daemon without its keeper would hold the board's ports for nothing.
+                // An orphaned daemon would needlessly hold the node's ports.
                 prctl::set_pdeathsig(Signal::SIGKILL)?;
                 if nix::unistd::getppid() != keeper {
                     return Err(nix::errno::Errno::ESRCH.into());
@@ -113,7 +114,7 @@ impl State {
         }
     }
 
-    /// The daemon has ended with this code (128 + n by signal n).
+    /// Handles the daemon's exit. `code` is 128 + n for signal n.
     pub(super) fn daemon_ended(&mut self, code: i32) {
         self.daemon.pid = None;
         self.life.ends();

@@ -1,4 +1,4 @@
-//! The end of a board, in order: the daemon is told, then containers stop, then all is cleaned.
+//! Graceful shutdown: stops the daemon, then the containers, then cleans up.
 
 use std::{fs, time::Instant};
 
@@ -7,11 +7,11 @@ use nix::sys::signal::Signal;
 use super::{KeeperEnd, previous, turn::State};
 use crate::logs::LogStore;
 
-/// An end under way.
+/// A shutdown in progress.
 #[derive(Debug)]
 pub(super) struct Ending {
     end: KeeperEnd,
-    /// Until when the daemon may take; none once it is gone.
+    /// The daemon's deadline; `None` once it has exited.
     daemon_until: Option<Instant>,
     are_containers_told: bool,
     is_hurried: bool,
@@ -24,7 +24,7 @@ impl Ending {
 }
 
 impl State {
-    /// Begins to end. Asked a second time, it does not wait for anybody any more.
+    /// Begins the shutdown. A second call skips all grace periods.
     pub(super) fn begin_end(&mut self, end: KeeperEnd) {
         if let Some(ending) = &mut self.ending {
             ending.is_hurried = true;
@@ -61,7 +61,7 @@ impl State {
         }
     }
 
-    /// Whether the end is reached; cleans the board then.
+    /// If everything has stopped, cleans up and returns the reason for the shutdown.
     pub(super) fn ended(&mut self) -> Option<KeeperEnd> {
         let ending = self.ending.as_ref()?;
         let is_quiet = self.daemon.pid().is_none()

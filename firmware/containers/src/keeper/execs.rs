@@ -1,4 +1,4 @@
-//! Execs: further processes in running containers.
+//! Execs: additional processes in running containers.
 
 use std::os::fd::OwnedFd;
 
@@ -8,16 +8,16 @@ use nix::{libc, unistd::Pid};
 use super::{helper::Job, sessions::Asker, turn::State};
 use crate::{ContainerState, ExecId, KeeperEvent, Refusal, protocol::Answer};
 
-/// Execs on one board at most.
+/// The maximum number of execs per node.
 const EXECS: usize = 256;
 
-/// An exec.
+/// The supervisor's record of an exec.
 #[derive(Debug)]
 pub(super) struct Exec {
     pid: Option<Pid>,
-    /// How it ended, while its helper has not reported yet.
+    /// The PID and exit code, if it exited before its helper reported.
     early_end: Option<(Pid, i32)>,
-    /// Who waits for its start; none once it runs.
+    /// The pending start request; `None` once it is running.
     starter: Option<Asker>,
 }
 
@@ -65,14 +65,14 @@ impl State {
         if !(1..=libc::SIGRTMAX()).contains(&signal) {
             return Err(Refusal::Malformed { reason: format!("invalid signal: {signal}") });
         }
-        // SAFETY: sends a signal to a child that is not reaped, so the number is still its.
+        // SAFETY: signals a child that has not been reaped, so its PID cannot have been reused.
         unsafe { libc::kill(pid.as_raw(), signal) };
         Ok(Answer::Done)
     }
 
     pub(super) fn exec_created(&mut self, exec: ExecId, pid: Pid) {
         let Some(exec) = self.execs.get_mut(&exec) else { return };
-        // libcontainer starts an exec before it says which process that is.
+        // An exec starts before its PID is reported, so it may already have been reaped.
         match self.strays.iter().position(|(stray, _)| *stray == pid) {
             Some(position) => exec.early_end = Some(self.strays.swap_remove(position)),
             None => exec.pid = Some(pid),
@@ -96,7 +96,7 @@ impl State {
         let Some(exec) = self.execs.get_mut(&id) else { return };
         let Some(asker) = exec.starter.take() else { return };
         if let Some(pid) = exec.pid {
-            // SAFETY: sends a signal to a child that is not reaped, so the number is still its.
+            // SAFETY: signals a child that has not been reaped, so its PID cannot have been reused.
             unsafe { libc::kill(pid.as_raw(), libc::SIGKILL) };
         }
         self.execs.remove(&id);

@@ -1,8 +1,8 @@
-//! The program that helpers execute: this one, so that no container can write to it.
+//! Protects the helpers' executable, which is this binary, from being overwritten by containers.
 //!
-//! A container can reach the file of a process that enters it (`/proc/<pid>/exe`), and its root is
-//! the board's root. The helper therefore runs from a read-only mount of the file that nobody else
-//! can see or change.
+//! A container can reach the executable of a process that enters it (`/proc/<pid>/exe`), and its
+//! root user is the host's. The helper therefore runs from a detached read-only mount that no other
+//! process can see or change.
 
 use std::{
     ffi::OsString,
@@ -17,17 +17,17 @@ use rustix::{
     mount::{OpenTreeFlags, open_tree},
 };
 
-/// What to execute, and the first arguments.
+/// The helper's program and leading arguments.
 #[derive(Debug)]
 pub(super) struct Executable {
     path: PathBuf,
     arguments: Vec<OsString>,
-    /// Held: the path leads through it.
+    /// Kept open because `path` refers to it.
     _file: Option<OwnedFd>,
 }
 
 impl Executable {
-    /// Guards the program named first; on kernels that cannot, executes it as it is.
+    /// Protects the program of `command`, or uses it unprotected if the kernel lacks support.
     pub(super) fn new(command: &[OsString]) -> Self {
         let (program, arguments) = match command.split_first() {
             Some((program, arguments)) => (PathBuf::from(program), arguments.to_vec()),
@@ -58,7 +58,7 @@ impl Executable {
 fn read_only(path: &std::path::Path) -> io::Result<OwnedFd> {
     let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
     let file = open_tree(CWD, std::fs::canonicalize(path)?, flags)?;
-    // SAFETY: an all-zero value of this plain structure is valid, and asks for nothing.
+    // SAFETY: all zeros is a valid value of this plain C struct, and sets no options.
     let mut attributes: libc::mount_attr = unsafe { std::mem::zeroed() };
     attributes.attr_set = libc::MOUNT_ATTR_RDONLY;
     // SAFETY: the empty path names the descriptor, and the structure has the size that is given.
@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-    fn it_runs_and_nobody_can_write_to_it() {
+    fn the_executable_runs_and_cannot_be_written() {
         assert!(nix::unistd::geteuid().is_root(), "this test makes a mount and must run as root");
         let folder = tempfile::tempdir().unwrap();
         let program = folder.path().join("true");

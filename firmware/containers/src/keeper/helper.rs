@@ -29,26 +29,26 @@ use crate::{
     protocol::{HelperReport, MESSAGE_BYTES, cut_reason},
 };
 
-/// A helper that has not reported for so long is killed.
+/// A helper that has not reported within this time is killed.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// Helpers that wait for their turn at most.
+/// The maximum number of queued jobs.
 const QUEUE: usize = 2_048;
 
-/// What a helper is for.
+/// A job for a helper.
 #[derive(Debug)]
 pub(super) enum Job {
     Start { id: ContainerId },
     Exec { id: ContainerId, exec: ExecId, files: [OwnedFd; 3], has_terminal: bool },
 }
 
-/// Whose process a helper starts.
+/// The container or exec that a helper starts.
 #[derive(Debug, Clone, Copy)]
 enum Subject {
     Container(ContainerId),
     Exec(ExecId),
 }
 
-/// A helper at work.
+/// A running helper.
 #[derive(Debug)]
 pub(super) struct Helper {
     pid: Pid,
@@ -60,7 +60,7 @@ pub(super) struct Helper {
 }
 
 impl State {
-    /// Gives a job to a helper, now or when one of those at work is done.
+    /// Runs a job now, or queues it until another helper exits.
     pub(super) fn enqueue(&mut self, job: Job) {
         if self.queue.len() >= QUEUE {
             return self.job_failed(
@@ -88,7 +88,7 @@ impl State {
         }
     }
 
-    /// A container whose helper has not begun is not started at all.
+    /// Cancels a container's start if it is still queued.
     pub(super) fn forget_queued_start(&mut self, id: ContainerId, reason: &str) {
         let is_it = |job: &Job| matches!(job, Job::Start { id: queued } if *queued == id);
         if self.queue.iter().any(is_it) {
@@ -126,7 +126,7 @@ impl State {
         let passed: Vec<RawFd> =
             [&theirs].into_iter().chain(&streams).chain(&first).map(AsRawFd::as_raw_fd).collect();
         command.args(passed.iter().map(RawFd::to_string));
-        // This process has one thread: nothing else can be executed while these are inheritable.
+        // This process is single-threaded, so no other child can inherit these descriptors.
         set_inheritable(&passed, true)?;
         let spawned = command.spawn();
         set_inheritable(&passed, false)?;
@@ -139,7 +139,7 @@ impl State {
         Ok(())
     }
 
-    /// The first process of a container. It is not reaped yet, so its number is still its.
+    /// A pidfd of a container's PID 1. It has not been reaped, so the PID cannot have been reused.
     fn first_process(&self, id: ContainerId) -> io::Result<OwnedFd> {
         let pid = self.containers.get(&id).and_then(|container| container.pid);
         let pid = pid.ok_or_else(|| io::Error::other("the container has exited"))?;
@@ -147,9 +147,9 @@ impl State {
         Ok(pidfd_open(pid, PidfdFlags::empty())?)
     }
 
-    /// Makes the three streams of a new container; what it writes to is read from now on.
+    /// Creates the standard streams of a new container and starts reading its output.
     fn streams_of(&mut self, id: ContainerId) -> io::Result<[OwnedFd; 3]> {
-        // A terminal is input, too.
+        // A terminal provides stdin itself.
         let has_stdin = self.containers.get(&id).is_some_and(|container| {
             container.order.has_open_stdin && !container.order.has_terminal
         });
@@ -173,7 +173,7 @@ impl State {
         Ok([stdin, output(LogStream::Output)?, output(LogStream::Error)?])
     }
 
-    /// Reads all that a helper has reported.
+    /// Reads a helper's pending reports.
     pub(super) fn hear_helper(&mut self, token: u64) {
         let mut packet = vec![0; MESSAGE_BYTES];
         while let Some(helper) = self.helpers.get_mut(&token) {
@@ -213,7 +213,7 @@ impl State {
                 if let Some(container) = self.containers.get_mut(&id) {
                     container.pid = Some(pid);
                 }
-                // A terminal's master side: both its input and what it shows.
+                // A terminal's master side carries both input and output.
                 for file in files {
                     let _ = fcntl(&file, FcntlArg::F_SETFL(OFlag::O_NONBLOCK));
                     if let Some(container) = self.containers.get_mut(&id) {
@@ -235,7 +235,7 @@ impl State {
         }
     }
 
-    /// If this was a helper, makes room for the next, and says so.
+    /// If `pid` was a helper, handles its exit, starts the next job and returns `true`.
     pub(super) fn helper_ended(&mut self, pid: Pid, code: i32) -> bool {
         let Some(token) =
             self.helpers.iter().find(|(_, helper)| helper.pid == pid).map(|(token, _)| *token)
@@ -261,7 +261,7 @@ impl State {
     pub(super) fn kill_slow_helpers(&mut self, now: Instant) {
         for helper in self.helpers.values_mut().filter(|helper| helper.deadline <= now) {
             helper.deadline = now + PATIENCE;
-            // SAFETY: sends a signal to a child that is not reaped, so the number is still its.
+            // SAFETY: signals a child that has not been reaped, so its PID cannot have been reused.
             unsafe { libc::kill(helper.pid.as_raw(), libc::SIGKILL) };
         }
     }

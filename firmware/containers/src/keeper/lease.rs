@@ -1,6 +1,6 @@
-//! Tasks that must not run twice: they may run for as long as the leader counts on this board, which the daemon
-//! hears and passes on as a lease. When it does not renew that, because it hangs or is gone, the keeper ends them
-//! in time: the leader starts others elsewhere.
+//! Fences tasks that must not run twice. They may run only while the leader considers this node up,
+//! which the daemon passes on as a lease. If the daemon hangs or dies and fails to renew it, the
+//! supervisor kills them before the leader starts replacements elsewhere.
 
 use std::{
     collections::BTreeSet,
@@ -12,10 +12,10 @@ use bramble_cluster::{ContainerId, TaskId};
 use super::{containers::Container, turn::State};
 use crate::protocol::Answer;
 
-/// A lease is renewed several times a second; no word of a daemon holds for longer.
+/// The maximum lease duration. Leases are renewed several times a second.
 const LONGEST: Duration = Duration::from_secs(10);
 
-/// What may run, and until when.
+/// The leased tasks and their expiry time.
 #[derive(Debug, Default)]
 pub(super) struct Lease {
     tasks: BTreeSet<TaskId>,
@@ -23,14 +23,13 @@ pub(super) struct Lease {
 }
 
 impl Lease {
-    /// When it runs out.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.until
     }
 }
 
 impl State {
-    /// These tasks, and of those with a lease before no others, end when this time is over.
+    /// Replaces the lease. Only these tasks are killed when it expires.
     pub(super) fn renew_lease(&mut self, tasks: Vec<TaskId>, left: Duration) -> Answer {
         let until = (!tasks.is_empty()).then(|| Instant::now() + left.min(LONGEST));
         self.lease = Lease { tasks: tasks.into_iter().collect(), until };
@@ -50,7 +49,7 @@ impl State {
         let leased: Vec<ContainerId> = leased.map(|(id, _)| *id).collect();
         for id in leased {
             tracing::warn!(%id, "lease expired; killing the task so that it cannot run on two nodes");
-            // There is no time to ask it.
+            // There is no time for a graceful stop.
             drop(self.stop(id, Some(Duration::ZERO)));
         }
     }

@@ -1,9 +1,8 @@
-//! Whether the daemon lives, and whether the board does: when a daemon that hangs is killed, and
-//! when the hardware's watchdog is no longer fed.
+//! Liveness monitoring: kills a hung daemon and feeds the hardware watchdog.
 //!
-//! The daemon gives a sign of life every few seconds, by the threads that do its work. One that
-//! falls silent is killed, and started again as any that ends. Only when none has lived for long
-//! is the board left to its watchdog, because a reboot takes the containers down with it.
+//! The daemon sends a heartbeat every few seconds from its worker threads. If the heartbeats stop,
+//! it is killed and restarted. The watchdog is left to expire only after a long time without a
+//! responsive daemon, because a reboot also stops the containers.
 
 use std::{
     io::Write,
@@ -12,23 +11,23 @@ use std::{
 
 use super::{KeeperOptions, turn::State};
 
-/// How often the watchdog is fed. The Raspberry Pi's bites after 15 s.
+/// How often the watchdog is fed. The Raspberry Pi's expires after 15 s.
 const FEED_EVERY: Duration = Duration::from_secs(4);
 
-/// What is known of the daemon's life.
+/// The daemon's liveness state.
 #[derive(Debug)]
 pub(super) struct Life {
-    /// How long a daemon that greeted may be silent.
+    /// The heartbeat timeout after the handshake.
     daemon_patience: Duration,
-    /// How long a daemon may take until it greets.
+    /// The timeout for the handshake.
     start_patience: Duration,
-    /// How long the board may be without a living daemon.
+    /// How long the node may lack a responsive daemon.
     board_patience: Duration,
-    /// When the daemon of now was started, if there is one.
+    /// When the current daemon was started, if there is one.
     started: Option<Instant>,
-    /// Whether the daemon of now has greeted.
+    /// Whether the current daemon has completed the handshake.
     has_greeted: bool,
-    /// The last sign of any daemon, or the keeper's beginning.
+    /// The last heartbeat of any daemon, or the supervisor's start.
     last_sign: Instant,
     feed_at: Instant,
 }
@@ -46,24 +45,24 @@ impl Life {
         }
     }
 
-    /// A daemon was started.
+    /// Records a daemon's start.
     pub(super) fn begins(&mut self, now: Instant) {
         self.started = Some(now);
         self.has_greeted = false;
     }
 
-    /// The daemon has ended.
+    /// Records the daemon's exit.
     pub(super) fn ends(&mut self) {
         self.started = None;
     }
 
-    /// The daemon gave a sign of life.
+    /// Records a heartbeat.
     pub(super) fn sign(&mut self, now: Instant) {
         self.has_greeted = true;
         self.last_sign = now;
     }
 
-    /// When the daemon of now counts as hung; none if there is no daemon.
+    /// When the current daemon counts as hung; `None` if there is no daemon.
     pub(super) fn hung_at(&self) -> Option<Instant> {
         let started = self.started?;
         Some(match self.has_greeted {
@@ -79,13 +78,13 @@ impl Life {
 }
 
 impl State {
-    /// Kills a daemon that hangs, and feeds the watchdog while the board is alive. While the board
-    /// ends in order it is alive: everything in that has its own deadline.
+    /// Kills a hung daemon, and feeds the watchdog while the node is alive. That includes a
+    /// graceful shutdown, in which every step has its own deadline.
     pub(super) fn watch_life(&mut self, now: Instant) {
         if self.ending.is_none() && self.life.hung_at().is_some_and(|at| at <= now) {
             tracing::error!("the daemon is unresponsive; killing it");
             self.daemon.signal(nix::sys::signal::Signal::SIGKILL);
-            // It is dead now; asked again only if even that takes long.
+            // Reset the timeout, so that the kill is repeated only if the daemon is slow to die.
             self.life.begins(now);
         }
         let Some(watchdog) = &self.options.watchdog else { return };
@@ -94,7 +93,7 @@ impl State {
         }
         self.life.feed_at = now + FEED_EVERY;
         if self.ending.is_some() || self.life.is_board_alive(now) {
-            // Any byte feeds it, but for the `V` that would put it to rest (watchdog-api.rst).
+            // Any byte feeds it. Avoid `V`, which allows it to be disarmed (watchdog-api.rst).
             let _ = (&**watchdog).write(b"\0");
         }
     }
@@ -117,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn a_daemon_that_never_greets_has_the_patience_of_a_start() {
+    fn the_start_timeout_applies_until_the_handshake() {
         let now = Instant::now();
         let mut life = life(now);
         assert_eq!(life.hung_at(), None);
@@ -126,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn every_sign_defers_the_end_of_patience() {
+    fn each_heartbeat_extends_the_deadline() {
         let now = Instant::now();
         let mut life = life(now);
         life.begins(now);
@@ -140,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_board_without_a_living_daemon_is_left_to_its_watchdog_only_after_long() {
+    fn the_watchdog_is_fed_until_the_node_timeout_expires() {
         let now = Instant::now();
         let mut life = life(now);
         life.begins(now);

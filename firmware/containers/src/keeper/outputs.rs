@@ -1,4 +1,4 @@
-//! What containers write: pipes (or terminals) whose reading ends are the keeper's.
+//! Reads container output from pipes and terminals.
 
 use std::{
     io,
@@ -10,9 +10,9 @@ use bramble_cluster::ContainerId;
 use super::{clock::nanoseconds, turn::State};
 use crate::logs::{Lines, LogStream};
 
-/// Bytes that are read from a container at once.
+/// The size of one read.
 const READ_BYTES: usize = 64 * 1024;
-/// Reads of one pipe while its container ends: more than a pipe can hold.
+/// The maximum number of reads to drain a pipe at exit, which covers more than its capacity.
 const LAST_READS: usize = 64;
 
 /// One stream of one container.
@@ -22,11 +22,11 @@ pub(super) struct Output {
     stream: LogStream,
     file: OwnedFd,
     lines: Lines,
-    /// Whether it is not read for now, because an attachment is behind.
+    /// Whether reading is paused because an attachment lags.
     is_paused: bool,
 }
 
-/// What a read found.
+/// The outcome of one read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Read {
     Some,
@@ -35,7 +35,7 @@ enum Read {
 }
 
 impl State {
-    /// Reads a container's stream from now on. The file must not block.
+    /// Starts reading a container's stream. The file must be non-blocking.
     pub(super) fn add_output(
         &mut self,
         container: ContainerId,
@@ -49,14 +49,14 @@ impl State {
         Ok(())
     }
 
-    /// Reads once: a container that writes without end must not keep the others waiting.
+    /// Reads only once, so that a noisy container cannot starve the others.
     pub(super) fn read_output(&mut self, token: u64) {
         if self.read_once(token) == Read::End {
             self.close_output(token);
         }
     }
 
-    /// Reads what is left of an ended container's streams, and closes them.
+    /// Drains and closes an exited container's streams.
     pub(super) fn drain_outputs(&mut self, id: ContainerId) {
         let tokens: Vec<u64> = self
             .outputs
@@ -93,14 +93,14 @@ impl State {
                 Read::Some
             }
             Err(nix::errno::Errno::EAGAIN | nix::errno::Errno::EINTR) => Read::NothingNow,
-            // A terminal whose other side is closed says EIO.
+            // A terminal returns EIO once its other side is closed.
             Err(_) => Read::End,
         };
         self.buffer = buffer;
         read
     }
 
-    /// Reads nothing more of a container until [`Self::resume_outputs`].
+    /// Stops reading a container's output until [`Self::resume_outputs`].
     pub(super) fn pause_outputs(&mut self, id: ContainerId) {
         for output in self.outputs.values_mut().filter(|it| it.container == id && !it.is_paused) {
             output.is_paused = true;
@@ -108,11 +108,10 @@ impl State {
         }
     }
 
-    /// Reads on where it was paused.
     pub(super) fn resume_outputs(&mut self, id: ContainerId) {
         for (token, output) in &mut self.outputs {
             if output.container == id && output.is_paused {
-                // What cannot be watched again is read when its container ends.
+                // A stream that cannot be registered again is drained when its container exits.
                 output.is_paused = self.poller.add(output.file.as_fd(), *token).is_err();
             }
         }

@@ -8,10 +8,10 @@ use std::{
 
 use nix::sys::epoll::{Epoll, EpollCreateFlags, EpollEvent, EpollFlags, EpollTimeout};
 
-/// Events that one wait returns at most.
+/// The maximum number of events per wait.
 const EVENTS: usize = 128;
 
-/// Something happened to the descriptor with this token.
+/// A readiness event for the descriptor with this token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Ready {
     pub(super) token: u64,
@@ -28,28 +28,28 @@ impl Poller {
         Ok(Self { epoll: Epoll::new(EpollCreateFlags::EPOLL_CLOEXEC)? })
     }
 
-    /// Watches a descriptor for something to read. Closing it ends the watch.
+    /// Watches a descriptor for readability until it is closed.
     pub(super) fn add(&self, file: impl AsFd, token: u64) -> io::Result<()> {
         Ok(self.epoll.add(file, EpollEvent::new(EpollFlags::EPOLLIN, token))?)
     }
 
-    /// Watches it no more, until it is added again.
+    /// Stops watching a descriptor until it is added again.
     pub(super) fn pause(&self, file: BorrowedFd<'_>) {
         let _ = self.epoll.delete(file);
     }
 
-    /// Also watches it for room to write, or no longer.
+    /// Enables or disables watching for writability.
     pub(super) fn want_write(&self, file: BorrowedFd<'_>, token: u64, is_wanted: bool) {
         let write = if is_wanted { EpollFlags::EPOLLOUT } else { EpollFlags::empty() };
         let mut event = EpollEvent::new(EpollFlags::EPOLLIN | write, token);
         let _ = self.epoll.modify(file, &mut event);
     }
 
-    /// Waits at most so long; without a limit if there is none.
+    /// Waits for events, with an optional timeout.
     pub(super) fn wait(&self, limit: Option<Duration>) -> io::Result<Vec<Ready>> {
         let timeout = match limit {
             None => EpollTimeout::NONE,
-            // Rounded up, or the last millisecond would be spent in a spin.
+            // Round up, to avoid spinning during the last millisecond.
             Some(limit) => EpollTimeout::try_from(limit + Duration::from_micros(999))
                 .unwrap_or(EpollTimeout::MAX),
         };

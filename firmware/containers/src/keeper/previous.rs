@@ -1,4 +1,4 @@
-//! What a keeper that was killed left behind: processes, cgroups, mounts, records.
+//! Cleans up the processes, cgroups, mounts and records of a supervisor that was killed.
 
 use std::{collections::BTreeMap, fs, time::Duration};
 
@@ -11,14 +11,14 @@ use crate::{
     protocol::StatusFile,
 };
 
-/// Waiting for killed processes to vanish: so often, so long each time.
+/// The number of polls, and their interval, while waiting for killed processes to exit.
 const TRIES: u32 = 200;
 const PAUSE: Duration = Duration::from_millis(10);
 /// The exit code of a container that was killed.
 const KILLED: i32 = 137;
 
-/// Kills and removes what is left, and returns the containers that were there: those that had
-/// ended as they ended, those that ran as killed.
+/// Kills and removes the leftovers, and returns the previous containers. Exited ones keep their
+/// status, and running ones are reported as killed.
 pub(super) fn clean(
     layout: &Layout,
     hierarchies: &Hierarchies,
@@ -39,8 +39,8 @@ pub(super) fn clean(
     adopt(layout)
 }
 
-/// Unmounts the root file systems of containers. Whatever else is mounted below our folders is not
-/// ours: the board's owner may keep volumes on a disk of its own.
+/// Unmounts the root file systems of containers. Other mounts below our directories are left alone,
+/// because the administrator may keep volumes on a separate disk.
 fn unmount_roots(layout: &Layout) {
     for mount in MountTable::read().unwrap_or_default().mount_points(&["overlay"]) {
         if layout.is_rootfs(&mount) {
@@ -64,7 +64,7 @@ fn adopt(layout: &Layout) -> BTreeMap<ContainerId, Container> {
     containers
 }
 
-/// The record of a container that was started; none for one that was merely created.
+/// The record of a started container; `None` if it was only created.
 fn record(layout: &Layout, id: ContainerId) -> Option<Container> {
     let order = bundle::read_order(&layout.order(id))?;
     let status = postcard::from_bytes(&fs::read(layout.status(id)).ok()?).ok()?;

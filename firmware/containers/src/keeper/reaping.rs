@@ -1,20 +1,20 @@
-//! Ended children: all of them are reaped, whoever they were.
+//! Reaps all exited children, known or not.
 
 use nix::{errno::Errno, libc, unistd::Pid};
 
 use super::turn::State;
 
-/// Unknown children that ended while helpers are at work: libcontainer's intermediate processes,
-/// orphans of the daemon, and execs that were faster than the helper that names them.
+/// The maximum number of unknown children whose exit is remembered while helpers run. These are
+/// libcontainer's intermediate processes, orphans of the daemon, and execs that exited before their
+/// helper reported the PID.
 const STRAYS: usize = 8_192;
 
 impl State {
-    /// Reaps every child that has ended.
     pub(super) fn reap(&mut self) {
         loop {
             let mut status = 0;
-            // By hand: the wrapper of `nix` fails, and loses the child, for real-time signals.
-            // SAFETY: any child is asked for, and the status is written to a variable that lives.
+            // Uses libc because the `nix` wrapper fails for real-time signals and loses the child.
+            // SAFETY: waits for any child, and writes the status to a live variable.
             let pid = unsafe { libc::waitpid(-1, &raw mut status, libc::WNOHANG | libc::__WALL) };
             match pid {
                 1.. if libc::WIFEXITED(status) => {
@@ -37,7 +37,8 @@ impl State {
         if self.ended_process(pid, code) {
             return;
         }
-        // A container is named by its helper before it can end: the name is there, if not read yet.
+        // A helper reports a container's PID before it can exit, but the report may still be
+        // unread.
         self.hear_all_helpers();
         if self.ended_process(pid, code) {
             return;
@@ -47,7 +48,7 @@ impl State {
         }
     }
 
-    /// If this was a container's or an exec's process, sees to it.
+    /// If `pid` belongs to a container or an exec, handles its exit and returns `true`.
     fn ended_process(&mut self, pid: Pid, code: i32) -> bool {
         let container = self.containers.iter().find(|(_, container)| container.pid == Some(pid));
         if let Some(id) = container.map(|(id, _)| *id) {

@@ -1,4 +1,4 @@
-//! Daemons that are connected. There is one, but for a moment there may be two.
+//! Daemon connections. There is normally one, but two may overlap briefly.
 
 use std::{
     collections::VecDeque,
@@ -27,33 +27,33 @@ use crate::{
     protocol::{Answer, Call, MESSAGE_BYTES, Message, Request, VERSION},
 };
 
-/// Daemons at most.
+/// The maximum number of connections.
 const SESSIONS: usize = 8;
-/// Messages that wait for a daemon to read them. One that reads slower is disconnected: when it
-/// connects again, it is told everything anew.
+/// The maximum number of unsent messages. A slower daemon is disconnected, and receives the full
+/// state when it reconnects.
 const BACKLOG: usize = 8_192;
-/// Requests of one daemon that are served before the others have their turn.
+/// How many requests of one connection are served before yielding to the others.
 const REQUESTS: usize = 32;
 
 /// A daemon's connection.
 #[derive(Debug)]
 pub(super) struct Session {
     stream: OwnedFd,
-    /// Who connected.
+    /// The peer's PID.
     peer: i32,
     backlog: VecDeque<Vec<u8>>,
-    /// Whether it said hello; until then it hears no events.
+    /// Whether the handshake is complete. No events are sent before that.
     is_greeted: bool,
 }
 
-/// Who asked, and the number of the request.
+/// Identifies a request that awaits a response.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Asker {
     session: u64,
     number: u64,
 }
 
-/// Listens for daemons of root.
+/// Listens on a socket that only root can use.
 pub(super) fn listen(path: &Path) -> io::Result<OwnedFd> {
     drop(fs::remove_file(path));
     let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
@@ -66,11 +66,11 @@ pub(super) fn listen(path: &Path) -> io::Result<OwnedFd> {
     Ok(listener)
 }
 
-/// The connection that waits, and the process that made it.
+/// Accepts a pending connection, and returns it with the peer's PID.
 pub(super) fn accept(listener: &OwnedFd) -> io::Result<Option<(OwnedFd, i32)>> {
     let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
     let stream = match accept4(listener.as_raw_fd(), flags) {
-        // SAFETY: the kernel has just opened it for us.
+        // SAFETY: the kernel has just returned this descriptor, so it has no other owner.
         Ok(stream) => unsafe { OwnedFd::from_raw_fd(stream) },
         Err(nix::errno::Errno::EAGAIN) => return Ok(None),
         Err(error) => return Err(error.into()),
@@ -91,7 +91,7 @@ impl State {
         }
     }
 
-    /// Sends what waits, and serves what came.
+    /// Flushes the backlog and serves incoming requests.
     pub(super) fn serve_session(&mut self, token: u64, is_writable: bool) {
         if is_writable {
             self.send_backlog(token);
@@ -116,7 +116,7 @@ impl State {
         let call: Call = match postcard::from_bytes(packet) {
             Ok(call) => call,
             Err(error) => {
-                // The number comes first; if it reads, its asker gets an answer.
+                // The request number comes first, so it may still be readable for the response.
                 let number = postcard::take_from_bytes(packet).map_or(0, |(number, _)| number);
                 let reason = error.to_string();
                 let asker = Asker { session, number };
@@ -149,13 +149,13 @@ impl State {
         };
         match result {
             Ok(Some(answer)) => self.answer(asker, Ok(answer)),
-            // The answer comes later.
+            // The response is deferred.
             Ok(None) => {}
             Err(refusal) => self.answer(asker, Err(refusal)),
         }
     }
 
-    /// A sign of life counts if it is the daemon's own.
+    /// Records a heartbeat, but only from the supervised daemon.
     fn hear_of_life(&mut self, session: u64) {
         let peer = self.sessions.get(&session).map(|session| session.peer);
         if peer.is_some() && peer == self.daemon.pid().map(Pid::as_raw) {
@@ -163,7 +163,7 @@ impl State {
         }
     }
 
-    /// Tells of all containers, then answers.
+    /// Sends the status of all containers, then returns the handshake response.
     fn greet(&mut self, token: u64) -> Option<Answer> {
         self.sessions.get_mut(&token)?.is_greeted = true;
         self.hear_of_life(token);

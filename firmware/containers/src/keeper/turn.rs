@@ -1,4 +1,4 @@
-//! The keeper's state and its loop.
+//! The supervisor's state and its loop.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -44,17 +44,17 @@ use crate::{
     logs::Budget,
 };
 
-/// Tokens of the two descriptors that are always there; others count up from [`FIRST_TOKEN`].
+/// The tokens of the two permanent descriptors. Others count up from [`FIRST_TOKEN`].
 const SIGNALS: u64 = 0;
 const LISTENER: u64 = 1;
 const FIRST_TOKEN: u64 = 2;
-/// Open files that the keeper may have, and those it starts may.
+/// The open file limits of the supervisor and its children.
 const SOFT_FILES: u64 = 65_536;
 const HARD_FILES: u64 = 1_048_576;
-/// After a panic, which is a bug, the loop goes on, but not in a spin.
+/// The loop continues after a panic. This pause keeps it from spinning.
 const PANIC_PAUSE: Duration = Duration::from_millis(100);
 
-/// Everything the keeper knows.
+/// The supervisor's state.
 #[derive(Debug)]
 pub(super) struct State {
     pub(super) options: KeeperOptions,
@@ -63,14 +63,14 @@ pub(super) struct State {
     pub(super) poller: Poller,
     pub(super) containers: BTreeMap<ContainerId, Container>,
     pub(super) execs: BTreeMap<ExecId, Exec>,
-    /// By token, as sessions and outputs are.
+    /// Keyed by token, like sessions and outputs.
     pub(super) helpers: BTreeMap<u64, Helper>,
     pub(super) sessions: BTreeMap<u64, Session>,
     pub(super) outputs: BTreeMap<u64, Output>,
     pub(super) attachments: BTreeMap<u64, Attachment>,
-    /// Helpers that wait for their turn.
+    /// Jobs that are waiting for a helper.
     pub(super) queue: VecDeque<Job>,
-    /// Unknown children that ended, and how, while helpers are at work.
+    /// The PIDs and exit codes of unknown children that exited while helpers were running.
     pub(super) strays: Vec<(Pid, i32)>,
     pub(super) daemon: Daemon,
     pub(super) life: Life,
@@ -81,12 +81,12 @@ pub(super) struct State {
     next_token: u64,
     signals: SignalFd,
     listener: OwnedFd,
-    /// Held, not used: its lock keeps other keepers away.
+    /// Held to exclude other supervisors.
     _lock: Flock<fs::File>,
 }
 
 impl State {
-    /// Takes the run directory, cleans it, and starts the daemon.
+    /// Locks and cleans the run directory, and starts the daemon.
     pub(super) fn begin(options: KeeperOptions) -> Result<Self, KeeperError> {
         let layout = &options.layout;
         for folder in [layout.run_dir().to_owned(), layout.bundles(), layout.oci_states()] {
@@ -140,14 +140,14 @@ impl State {
         Ok(state)
     }
 
-    /// Waits for something to happen and does all of it. Returns when the keeper has ended.
+    /// Runs one iteration of the event loop. Returns `Some` when the shutdown is complete.
     pub(super) fn turn(&mut self) -> Result<Option<KeeperEnd>, KeeperError> {
         let limit = self.next_deadline().map(|at| at.saturating_duration_since(Instant::now()));
         let ready = self
             .poller
             .wait(limit)
             .map_err(|source| KeeperError::System { what: "wait", source })?;
-        // A panic is a bug, and half a change may be made; still better than a board that is gone.
+        // A panic may leave a change half applied, but that is better than losing the node.
         let turned = catch_unwind(AssertUnwindSafe(|| {
             for ready in ready {
                 self.take(ready);
@@ -194,7 +194,6 @@ impl State {
         }
     }
 
-    /// When something must be done though nothing happens.
     fn next_deadline(&self) -> Option<Instant> {
         let containers = self.containers.values().filter_map(Container::deadline);
         let helpers = self.helpers.values().map(|helper| helper.deadline);
@@ -236,8 +235,8 @@ fn take_lock(path: &Path) -> Result<Flock<fs::File>, KeeperError> {
     })
 }
 
-/// Lets this process, and all that come from it, have many open files: each container takes some
-/// of the keeper's. The kernel gives its first process few.
+/// Raises the open file limit of this process and its descendants. Each container uses several of
+/// the supervisor's descriptors, and the kernel's default for PID 1 is low.
 fn raise_file_limit() {
     if setrlimit(Resource::RLIMIT_NOFILE, SOFT_FILES, HARD_FILES).is_err()
         && let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE)
@@ -246,7 +245,7 @@ fn raise_file_limit() {
     }
 }
 
-/// Blocks the signals that the loop handles, and returns where they arrive.
+/// Blocks the signals that the loop handles, and returns a signalfd for them.
 fn catch_signals() -> io::Result<SignalFd> {
     let mut caught = SigSet::empty();
     for signal in [Signal::SIGCHLD, Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP] {

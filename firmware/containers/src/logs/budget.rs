@@ -1,5 +1,5 @@
-//! Logs are in memory, and all of a board share one budget. When it is spent, those of ended containers give
-//! way first, and then the longest ones. Each loses its oldest lines.
+//! All logs of a node share one memory budget. When it is exceeded, the oldest lines are evicted,
+//! first from exited containers and then from the longest logs.
 
 use std::{
     fs,
@@ -12,25 +12,26 @@ use super::{
 };
 use crate::Layout;
 
-/// The part of a board's memory that logs may have.
+/// The budget is the node's memory divided by this.
 const SHARE: u64 = 16;
-/// Logs are measured whenever this part of the budget was written, and that much is kept free.
+/// Logs are measured after each 1/`STEP` of the budget is written, and that much is kept free.
 const STEP: u64 = 8;
-/// The end of a log stays if it is no longer than this: it says why its container ended, and costs little.
+/// A log's tail of up to this size is never evicted: it is cheap and shows why the container
+/// exited.
 const LAST_WORDS: u64 = 16 * 1_024;
 
 #[derive(Debug)]
 pub(crate) struct Budget {
     bytes: u64,
-    /// What was written since the logs were measured.
+    /// Bytes written since the last measurement.
     added: u64,
 }
 
-/// A segment that could go. The greatest goes first.
+/// An eviction candidate. The greatest is evicted first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Spare {
     has_ended: bool,
-    /// How long its log is from here on.
+    /// The size of this segment and all newer ones of its log.
     from_here: u64,
     bytes: u64,
     folder: PathBuf,
@@ -43,7 +44,8 @@ impl Budget {
         Self { bytes: memory / SHARE, added: 0 }
     }
 
-    /// Counts what was written, and makes room if that is due. `open` are the logs that are being written.
+    /// Accounts for written bytes and evicts segments if necessary. `open` lists the logs that are
+    /// being written.
     pub(crate) fn spend<'a>(
         &mut self,
         bytes: u64,
@@ -61,7 +63,7 @@ impl Budget {
             && let Some(spare) = spares.pop()
         {
             if spare.from_here == spare.bytes {
-                // Whoever follows this log must still find its end.
+                // Followers must still find an end marker.
                 let mut end = Vec::new();
                 record::append_end(&mut end, 0);
                 drop(fs::write(segment(&spare.folder, spare.number + 1), end));
@@ -72,14 +74,14 @@ impl Budget {
     }
 }
 
-/// The bytes of all logs, and what of them could go.
+/// The total size of all logs, and the eviction candidates.
 fn measure(layout: &Layout, open: &[&Path]) -> (u64, Vec<Spare>) {
     let (mut used, mut spares) = (0, Vec::new());
     let owners = [layout.bundles(), layout.lasting_logs()].into_iter().flat_map(fs::read_dir);
     for folder in owners.flatten().flatten().map(|owner| owner.path().join("log")) {
         let (has_ended, mut from_here) = (!open.contains(&folder.as_path()), 0);
         for (age, number) in numbers(&folder).unwrap_or_default().into_iter().rev().enumerate() {
-            // An empty one takes room, too.
+            // An empty segment also uses memory.
             let bytes = fs::metadata(segment(&folder, number)).map_or(0, |it| it.len()).max(1);
             from_here += bytes;
             if from_here > LAST_WORDS && (has_ended || age > 0) {
@@ -99,7 +101,7 @@ mod tests {
     use crate::logs::{LogQuery, LogReader, LogStream, Ring};
 
     #[tokio::test]
-    async fn a_flood_takes_the_room_of_ended_logs_then_its_own_and_not_that_of_a_quiet_one() {
+    async fn a_flood_evicts_exited_logs_then_its_own_but_spares_quiet_ones() {
         let folder = tempfile::tempdir().unwrap();
         let layout = Layout::new(folder.path(), folder.path(), "/");
         let names = ["ended", "crashed", "quiet", "flood"];

@@ -1,5 +1,5 @@
-//! The daemon's task that copies rings to their destinations. Each log has its own worker, so a slow
-//! destination delays no other.
+//! The daemon's task that copies rings to their destinations. Each log has its own worker, so a
+//! slow destination delays no other.
 
 use std::{
     cmp::Reverse,

@@ -1,11 +1,11 @@
-//! Waits for a folder to change.
+//! Waits for a directory to change.
 
 use std::{io, mem::MaybeUninit, os::fd::OwnedFd, path::Path};
 
 use rustix::fs::inotify::{self, CreateFlags, Reader, WatchFlags};
 use tokio::io::unix::AsyncFd;
 
-/// Wakes when a file of a folder is written, made or removed.
+/// Wakes when a file in a directory is written, created or removed.
 #[derive(Debug)]
 pub(super) struct Watch {
     descriptor: AsyncFd<OwnedFd>,

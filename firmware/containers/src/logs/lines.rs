@@ -1,8 +1,8 @@
-//! Cuts what a container writes into lines.
+//! Splits container output into lines.
 
 use super::{LINE_BYTES, LogStream, Ring};
 
-/// What came of one stream since its last line end.
+/// Buffers the incomplete last line of a stream.
 #[derive(Debug)]
 pub(crate) struct Lines {
     stream: LogStream,
@@ -14,7 +14,7 @@ impl Lines {
         Self { stream, rest: Vec::new() }
     }
 
-    /// Takes what was read, and puts the lines that it completes into the ring.
+    /// Consumes output and adds the completed lines to the ring.
     pub(crate) fn take(&mut self, mut bytes: &[u8], at: u64, ring: &mut Ring) {
         while let Some(end) = bytes.iter().position(|byte| *byte == b'\n') {
             let (line, after) = bytes.split_at(end);
@@ -24,14 +24,14 @@ impl Lines {
             bytes = after.split_first().map_or(&[], |(_, after)| after);
         }
         self.add(bytes, at, ring);
-        // Between two lines a quiet container costs nothing.
+        // Free the buffer, so that a quiet container uses no memory.
         if self.rest.is_empty() {
             self.rest = Vec::new();
         }
         ring.flush();
     }
 
-    /// The stream has ended: what is left is the last line.
+    /// Flushes the remainder as the last line at EOF.
     pub(crate) fn end(&mut self, at: u64, ring: &mut Ring) {
         if !self.rest.is_empty() {
             ring.add(at, self.stream, &self.rest, false);
@@ -40,7 +40,7 @@ impl Lines {
         ring.flush();
     }
 
-    /// Adds a part of a line; full parts go into the ring.
+    /// Buffers part of a line, writing a partial entry whenever it exceeds the size limit.
     fn add(&mut self, mut part: &[u8], at: u64, ring: &mut Ring) {
         while self.rest.len() + part.len() > LINE_BYTES {
             let (fitting, after) = part.split_at(LINE_BYTES - self.rest.len());

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::Layout;
 
-/// Bytes that are read at once at most.
+/// The maximum size of one read.
 const CHUNK: usize = 64 * 1024;
 
 /// Reads a log, entry by entry.
@@ -28,18 +28,18 @@ pub struct LogReader {
     /// Segments on the data disk, which are read where the ring lacks them.
     saved: Option<PathBuf>,
     query: LogQuery,
-    /// The segment that is being read, its number, and what of it is not parsed yet.
+    /// The current segment, its number, and its unparsed bytes.
     file: Option<File>,
     number: u64,
     buffer: Vec<u8>,
     position: usize,
-    /// Entries that were read ahead, to find the last ones.
+    /// Entries that were read ahead to find the tail.
     ahead: VecDeque<LogEntry>,
     watch: Option<Watched>,
     has_ended: bool,
 }
 
-/// What is watched: the log's folder, or its bundle while that has none.
+/// Watches the log's directory, or the bundle until that directory exists.
 #[derive(Debug)]
 enum Watched {
     Folder(Watch),
@@ -47,7 +47,7 @@ enum Watched {
 }
 
 impl LogReader {
-    /// Opens the log in a folder of a bundle. The folder may not be there yet, its bundle must.
+    /// Opens a log directory. It need not exist yet, but its bundle must.
     pub fn open(folder: &Path, query: LogQuery) -> Result<Self, LogError> {
         Self::new(folder, None, query)
     }
@@ -87,7 +87,7 @@ impl LogReader {
         Ok(reader)
     }
 
-    /// The next entry. When following, waits for one; `None` says that nothing more will come.
+    /// The next entry, waiting for one when following. `None` marks the end.
     pub async fn next(&mut self) -> Result<Option<LogEntry>, LogError> {
         if let Some(entry) = self.ahead.pop_front() {
             return Ok(Some(entry));
@@ -107,7 +107,7 @@ impl LogReader {
         }
     }
 
-    /// The next entry that is there now.
+    /// The next entry that is available without waiting.
     pub fn next_now(&mut self) -> Result<Option<LogEntry>, LogError> {
         while let Some(entry) = self.next_record().map_err(|source| self.fail(source))? {
             if self.selects(&entry) {
@@ -184,10 +184,10 @@ impl LogReader {
                     self.position += length;
                     return Ok(Some(entry));
                 }
-                // A container that ran again goes on in the next segment.
+                // A restarted container continues in the next segment.
                 Found::End => self.has_ended = !self.open_next()?,
                 Found::Incomplete | Found::Malformed if self.fill()? => {}
-                // A record that never was completed ends with its segment.
+                // Skip a truncated record at the end of a segment.
                 Found::Incomplete | Found::Malformed => {
                     if !self.open_next()? {
                         return Ok(None);
@@ -198,14 +198,14 @@ impl LogReader {
         Ok(None)
     }
 
-    /// Reads more of this segment; says whether there was more.
+    /// Reads more of this segment. Returns whether there was more.
     fn fill(&mut self) -> io::Result<bool> {
         let Some(file) = &mut self.file else { return Ok(false) };
         let more = file.metadata()?.len().saturating_sub(file.stream_position()?);
         self.buffer.drain(..self.position);
         self.position = 0;
         if more == 0 {
-            // Who follows waits from here on, perhaps for days, and hundreds may: not with such a buffer.
+            // Free the buffer: hundreds of followers may wait here for days.
             self.buffer.shrink_to_fit();
             return Ok(false);
         }
@@ -216,12 +216,12 @@ impl LogReader {
         Ok(read? > 0)
     }
 
-    /// Goes on with the next segment; says whether there is one.
+    /// Advances to the next segment. Returns whether there is one.
     fn open_next(&mut self) -> io::Result<bool> {
         let numbers = self.segments()?;
         let current = self.number;
         for number in numbers.into_iter().filter(|number| *number > current) {
-            // The writer finished this segment before it made the next: look once more.
+            // The writer finished this segment before creating the next, so read it once more.
             if self.fill()? {
                 return Ok(true);
             }
@@ -231,7 +231,7 @@ impl LogReader {
                     (self.buffer, self.position) = (Vec::new(), 0);
                     return Ok(true);
                 }
-                // Rotated away meanwhile.
+                // Removed by rotation in the meantime.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
             }
@@ -239,13 +239,13 @@ impl LogReader {
         Ok(false)
     }
 
-    /// Waits until something may have come.
+    /// Waits until there may be new entries.
     async fn wait(&mut self) -> Result<(), LogError> {
         let has_folder = self.folder.is_dir();
         let fail = |path: PathBuf| move |source| LogError::Read { path, source };
         match &self.watch {
-            // Removed with its container. A segment that is gone and has no successor says so too,
-            // and first: while it is open here, the kernel does not tell of its folder's end.
+            // The log was removed with its container. Also check for an unlinked last segment:
+            // while it is open here, inotify does not report the directory's deletion.
             Some(Watched::Folder(_)) if !has_folder || self.is_removed() => self.has_ended = true,
             Some(Watched::Folder(watch)) => {
                 watch.changed().await.map_err(fail(self.folder.clone()))?;
@@ -253,7 +253,7 @@ impl LogReader {
             Some(Watched::Bundle(watch)) if !has_folder => {
                 watch.changed().await.map_err(fail(self.bundle().to_owned()))?;
             }
-            // Look again after a watch begins: what came in between woke nobody.
+            // Return after adding a watch, so that the caller reads anything written before it.
             Some(Watched::Bundle(_)) | None => {
                 let path = if has_folder { &self.folder } else { self.bundle() };
                 match Watch::new(path) {

@@ -1,4 +1,4 @@
-//! Records: 16 bytes of head, then the line.
+//! The record format: a 16-byte header, then the line.
 //!
 //! ```text
 //! u32 length of the line | u8 stream | u8 flags | u16 0 | u64 nanoseconds since the epoch
@@ -7,27 +7,25 @@
 
 use super::{LINE_BYTES, LogEntry, LogStream};
 
-/// Bytes of a head.
+/// The header size in bytes.
 pub(super) const HEAD: usize = 16;
 const END: u8 = 0;
 const OUTPUT: u8 = 1;
 const ERROR: u8 = 2;
 const PARTIAL: u8 = 1;
 
-/// What a reader finds.
+/// The result of parsing a record.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Found {
-    /// An entry, and how many bytes it took.
+    /// An entry and its encoded size.
     Entry(LogEntry, usize),
-    /// The container has ended; nothing follows.
+    /// The end marker: the container has exited.
     End,
-    /// The bytes end within a record, or before one.
+    /// More bytes are needed.
     Incomplete,
-    /// These bytes are no record.
     Malformed,
 }
 
-/// Appends a record.
 pub(super) fn append(buffer: &mut Vec<u8>, at: u64, stream: LogStream, line: &[u8], partial: bool) {
     let stream = match stream {
         LogStream::Output => OUTPUT,
@@ -38,7 +36,7 @@ pub(super) fn append(buffer: &mut Vec<u8>, at: u64, stream: LogStream, line: &[u
     buffer.extend_from_slice(line);
 }
 
-/// Appends the mark that nothing follows.
+/// Appends the end marker.
 pub(super) fn append_end(buffer: &mut Vec<u8>, at: u64) {
     head(buffer, 0, END, 0, at);
 }
@@ -78,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_reads_back_as_itself_and_every_part_of_it_is_incomplete() {
+    fn a_record_round_trips_and_every_prefix_is_incomplete() {
         let mut bytes = Vec::new();
         append(&mut bytes, 77, LogStream::Error, b"hello", true);
         append_end(&mut bytes, 78);
@@ -99,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_malformed() {
+    fn garbage_is_malformed() {
         assert_eq!(read(&[0xff; 64]), Found::Malformed);
         let mut bytes = Vec::new();
         append(&mut bytes, 1, LogStream::Output, b"x", false);

@@ -1,4 +1,4 @@
-//! The keeper's side of a log: appends records, keeps the folder within its size.
+//! The supervisor's side of a log: appends records and rotates segments.
 
 use std::{
     fs::{self, File},
@@ -8,25 +8,24 @@ use std::{
 
 use super::{LogStream, record};
 
-/// A log that is being written. Writing never fails and never waits for a reader: what does not
-/// fit is lost, the oldest first.
+/// A log writer. It never fails or waits for a reader, and drops the oldest lines when full.
 #[derive(Debug)]
 pub(crate) struct Ring {
     folder: PathBuf,
     segment_bytes: u64,
     segments: u64,
     number: u64,
-    /// The youngest segment; none before the first line.
+    /// The newest segment; `None` before the first line.
     file: Option<File>,
     written: u64,
-    /// Bytes that were written since somebody asked.
+    /// Bytes written since the last `take_added`.
     added: u64,
-    /// Records that are collected for one write.
+    /// Records batched for one write.
     buffer: Vec<u8>,
 }
 
 impl Ring {
-    /// A log in `folder`, which is made with the first line. No segments: nothing is kept.
+    /// A log in `folder`, which is created with the first line. Zero `segments` disables logging.
     pub(crate) fn new(folder: PathBuf, segment_bytes: u64, segments: u32) -> Self {
         let segments = u64::from(segments);
         Self {
@@ -41,12 +40,12 @@ impl Ring {
         }
     }
 
-    /// Goes on behind what an earlier run of the same container wrote, if there is such a log.
+    /// Continues the log of the container's previous run, if there is one.
     pub(crate) fn go_on(&mut self) {
         let last = numbers(&self.folder).ok().and_then(|numbers| numbers.last().copied());
         let Some(last) = last.filter(|_| self.segments > 0) else { return };
         self.number = last;
-        // At once, so that whoever reads sees that the last end was not the end.
+        // Open a segment now, so that readers do not stop at the previous end marker.
         if let Err(error) = self.open_next() {
             tracing::warn!(folder = %self.folder.display(), %error, "failed to reopen a container log");
         }
@@ -60,14 +59,13 @@ impl Ring {
         }
     }
 
-    /// Writes what was added.
     pub(crate) fn flush(&mut self) {
         let buffer = std::mem::take(&mut self.buffer);
         if buffer.is_empty() || self.segments == 0 {
             return;
         }
         if self.write(&buffer).is_err() {
-            // Memory is full: give back what this log has, and try once more.
+            // Memory is full: free this log's segments and retry.
             self.file = None;
             self.remove_segments_before(self.number + 1);
             if let Err(error) = self.write(&buffer) {
@@ -77,7 +75,7 @@ impl Ring {
         }
     }
 
-    /// Marks the end; a reader that follows stops there.
+    /// Writes the end marker, at which followers stop.
     pub(crate) fn end(&mut self, at: u64) {
         record::append_end(&mut self.buffer, at);
         self.flush();
@@ -89,7 +87,7 @@ impl Ring {
         std::mem::take(&mut self.added)
     }
 
-    /// Where it is, while it is being written.
+    /// The log's directory, while it is being written.
     pub(crate) fn open_folder(&self) -> Option<&Path> {
         self.file.as_ref().map(|_| self.folder.as_path())
     }
@@ -123,12 +121,12 @@ impl Ring {
     }
 }
 
-/// The path of a segment; names sort as numbers do.
+/// The path of a segment, zero-padded so that names sort numerically.
 pub(super) fn segment(folder: &Path, number: u64) -> PathBuf {
     folder.join(format!("{number:010}"))
 }
 
-/// The numbers of the segments that are there, ascending.
+/// The numbers of the existing segments, ascending.
 pub(super) fn numbers(folder: &Path) -> io::Result<Vec<u64>> {
     let mut numbers = Vec::new();
     for entry in fs::read_dir(folder)? {

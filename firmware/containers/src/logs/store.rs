@@ -61,7 +61,8 @@ pub(super) struct Failure {
     records: Vec<u8>,
 }
 
-/// A node's saved logs. Each is identified by the path of its ring. Methods block unless they are async.
+/// A node's saved logs. Each is identified by the path of its ring. Methods block unless they are
+/// async.
 #[derive(Debug, Clone)]
 pub struct LogStore(Layout);
 
@@ -84,7 +85,8 @@ impl LogStore {
         self.enqueue(log, ROUTE, &Route { log: log.to_owned(), destination })
     }
 
-    /// Queues the last lines of a failed container. `group` identifies its service, or the container.
+    /// Queues the last lines of a failed container. `group` identifies its service, or the
+    /// container.
     pub fn record_failure(&self, log: &Path, group: String) -> io::Result<()> {
         let number = Position::end(log).segment;
         let is_saved = matches!(self.destination(log), Some(Destination::Disk { .. }))

@@ -21,7 +21,8 @@ use super::position::Position;
 
 /// For connecting, and for sending one message.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// An unused connection is closed, because a server that lost power would silently drop its next lines.
+/// An unused connection is closed, because a server that lost power would silently drop its next
+/// lines.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Forwarder {
@@ -37,7 +38,8 @@ impl Forwarder {
         Self { syslog, position: Position::forwarded(&log), log, connection: None }
     }
 
-    /// Sends the next lines, or returns `false` at the end of the log. A failed batch is sent again in full.
+    /// Sends the next lines, or returns `false` at the end of the log. A failed batch is sent again
+    /// in full.
     pub(super) async fn send_batch(&mut self) -> io::Result<bool> {
         let (entries, next) = self.position.read(&self.log)?;
         if next == self.position {

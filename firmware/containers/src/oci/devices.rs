@@ -1,8 +1,8 @@
-//! The device filter on v2: a small program at the container's cgroup.
+//! The device filter for cgroup v2: a BPF program attached to the container's cgroup.
 //!
-//! v1 has rules, which libcgroups writes. v2 asks a program at each access; libcgroups would need a
-//! C library for one, and without it lets everything through. Any device may be made (which the
-//! capabilities govern); those that every container has, and those that it was given, may be used.
+//! On v1, libcgroups writes the device rules. On v2 it would need a C library to load a program,
+//! and allows everything without one. This filter allows `mknod` for any device, subject to
+//! capabilities, but access only to the default devices and those granted to the container.
 
 use std::{
     fs::File,
@@ -14,7 +14,7 @@ use std::{
 use nix::libc;
 use oci_spec::runtime::{LinuxDeviceCgroup, LinuxDeviceType};
 
-/// The devices that every container has: major and minor number; no minor is any.
+/// The major and minor numbers of the default devices. `None` matches any minor number.
 const DEVICES: [(i32, Option<i32>); 10] = [
     (1, Some(3)),    // null
     (1, Some(5)),    // zero
@@ -30,22 +30,22 @@ const DEVICES: [(i32, Option<i32>); 10] = [
 
 const BLOCK: i32 = 1;
 const CHARACTER: i32 = 2;
-/// What may be done with a device, a bit each.
+/// The access letters and their bits.
 const ACCESSES: [(char, i32); 3] = [('m', MAKE), ('r', 2), ('w', 4)];
 const MAKE: i32 = 1;
 
-/// Lets some devices be used; what it does not name is any.
+/// An allow rule. `None` is a wildcard.
 #[derive(Debug, Clone, Copy, Default)]
 struct Rule {
     kind: Option<i32>,
     major: Option<i32>,
     minor: Option<i32>,
-    /// What may not be done.
+    /// The denied access bits.
     refused: i32,
 }
 
 impl Rule {
-    /// As the specification has it; `None` if it allows nothing.
+    /// Converts an OCI rule; `None` for a deny rule.
     fn read(rule: &LinuxDeviceCgroup) -> Option<Self> {
         if !rule.allow() {
             return None;
@@ -62,13 +62,13 @@ impl Rule {
         Some(Self { kind, major: number(rule.major()), minor: number(rule.minor()), refused })
     }
 
-    /// Whether it lets everything be used.
+    /// Whether it allows all access to all devices.
     fn is_everything(&self) -> bool {
         matches!(self, Self { kind: None, major: None, minor: None, refused: 0 })
     }
 }
 
-/// One instruction of the kernel's BPF machine.
+/// One BPF instruction.
 #[repr(C)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Instruction {
@@ -135,7 +135,7 @@ fn load(program: &[Instruction]) -> io::Result<OwnedFd> {
         flags: 0,
     };
     let file = bpf(5, &load)?; // BPF_PROG_LOAD
-    // SAFETY: the kernel has just opened it for us.
+    // SAFETY: the kernel has just returned this descriptor, so it has no other owner.
     Ok(unsafe { OwnedFd::from_raw_fd(file) })
 }
 
@@ -174,7 +174,7 @@ fn program(rules: &[Rule]) -> Vec<Instruction> {
         make(SHIFT_RIGHT, 3, 0, 0, 16),
         make(AND, 2, 0, 0, 0xffff),
         make(SET, 0, 0, 0, 1),
-        // Merely making a node is allowed.
+        // `mknod` alone is allowed.
         make(JUMP_UNLESS_EQUAL, 3, 0, 1, MAKE),
         make(EXIT, 0, 0, 0, 0),
     ];
@@ -185,7 +185,7 @@ fn program(rules: &[Rule]) -> Vec<Instruction> {
         refused: 0,
     });
     for rule in own.chain(rules.iter().copied()) {
-        // What a device must be to be allowed; each test that fails leads to the next rule.
+        // The rule's conditions. Each jumps to the next rule if it fails.
         let mut tests: Vec<(u8, i32)> = Vec::new();
         tests.extend(rule.kind.map(|kind| (2, kind)));
         tests.extend(rule.major.map(|major| (4, major)));

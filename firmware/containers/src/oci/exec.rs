@@ -1,12 +1,13 @@
-//! A further process in a container that runs.
+//! Starts an exec process in a running container.
 //!
-//! It gets what the container's first process has: cgroup, namespaces, root. libcontainer would do it, too,
-//! but reads the board's mounts and the container's whole specification many times over for it, which takes
-//! longer than all else that somebody waits for who calls `docker exec`.
+//! The process joins the cgroup, namespaces and root of the container's PID 1. libcontainer could
+//! do this, but it repeatedly reads the host's mounts and the whole specification, which would
+//! dominate the latency of `docker exec`.
 //!
-//! The helper has no thread but one and no memory but its own. It clones the process as its sibling: a child
-//! of the keeper. A container can see that process before its program runs, and may not touch it: it cannot be
-//! traced, and no descriptor of the board is open in it any more when it is the container's user.
+//! The helper is single-threaded and shares no memory. It clones the process as its sibling, a
+//! child of the supervisor. The container can see that process before `execve` but must not be able
+//! to exploit it, so it is not traceable and closes all host descriptors before switching to the
+//! container's user.
 
 use std::{
     convert::Infallible,
@@ -34,18 +35,18 @@ use super::{
 };
 use crate::{cgroups::Entrance, protocol::HelperReport, runtime_spec::ExecSpec};
 
-/// What a further process is and where.
+/// The parameters of an exec.
 struct Order<'a> {
     process: Process,
     guards: Guards,
     streams: &'a [OwnedFd; 3],
     has_terminal: bool,
-    /// The container's first process. A number could be another's by now.
+    /// A pidfd of the container's PID 1, because a PID could be reused.
     first: &'a OwnedFd,
     entrance: Entrance,
 }
 
-/// Runs it. The description that the daemon wrote is used up.
+/// Starts the exec, and removes the description that the daemon wrote.
 pub(super) fn run(
     arguments: &Arguments,
     name: &str,
@@ -70,25 +71,25 @@ pub(super) fn run(
         fs::write("/proc/self/oom_score_adj", adjustment.to_string()).map_err(chain)?;
     }
     prctl::set_dumpable(false).map_err(chain)?;
-    // What is cloned from now on is in there.
+    // This affects only children cloned afterwards.
     setns(first, CloneFlags::CLONE_NEWPID).map_err(entering)?;
     let (mut reasons, failure) = io::pipe().map_err(chain)?;
     let Some(pid) = clone(&order.entrance).map_err(entering)? else {
         let Err(reason) = order.carry_out(failure.as_raw_fd());
         drop((&failure).write_all(reason.as_bytes()));
-        // SAFETY: ends this clone without running what its parent registered for an orderly exit.
+        // SAFETY: exits the clone without running the parent's exit handlers.
         unsafe { libc::_exit(1) }
     };
     drop(failure);
     report_created(arguments, pid.as_raw(), None)?;
-    // It closes when the program takes over.
+    // The pipe closes on a successful `execve`.
     let mut reason = String::new();
     reasons.read_to_string(&mut reason).map_err(chain)?;
     if reason.is_empty() { Ok(HelperReport::Started) } else { Err(reason) }
 }
 
 impl Order<'_> {
-    /// In the new process: becomes what was ordered. `failure` stays open until then.
+    /// Sets up the new process and executes the program. `failure` stays open until then.
     fn carry_out(&self, failure: RawFd) -> Result<Infallible, String> {
         let process = &self.process;
         self.entrance.enter().map_err(|error| format!("cgroup: {error}"))?;
@@ -113,7 +114,8 @@ impl Order<'_> {
         if process.no_new_privileges() == Some(true) {
             prctl::set_no_new_privs().map_err(chain)?;
         }
-        // Where its user may not go himself, he may be put; unless root may not, either, as on a share.
+        // Try as root first, since the user may lack access. Retry as the user if root is denied,
+        // as on a network share.
         let is_there = match chdir(process.cwd()) {
             Err(Errno::EPERM | Errno::EACCES) => false,
             result => result.map(|()| true).map_err(|error| misplaced(process.cwd(), error))?,
@@ -122,7 +124,7 @@ impl Order<'_> {
         if !is_there {
             chdir(process.cwd()).map_err(|error| misplaced(process.cwd(), error))?;
         }
-        // A folder outside of the container has no path in it.
+        // Fails if the working directory is outside the container.
         getcwd().map_err(|error| misplaced(process.cwd(), error))?;
         program::check(process)?;
         program::execute(process, self.guards).map_err(chain)
@@ -133,17 +135,17 @@ fn entering(error: Errno) -> String {
     format!("failed to enter the container: {}", error.desc().to_lowercase())
 }
 
-/// In Docker's words.
+/// Docker's message for an invalid working directory.
 fn misplaced(folder: &Path, error: Errno) -> String {
     let reason = error.desc().to_lowercase();
     format!("chdir to cwd (\"{}\") set in config.json failed: {reason}", folder.display())
 }
 
-/// Clones this process as its sibling; `None` is the clone.
+/// Clones this process as its sibling. Returns `None` in the clone.
 fn clone(entrance: &Entrance) -> nix::Result<Option<Pid>> {
     /// `CLONE_INTO_CGROUP`.
     const INTO_CGROUP: u64 = 1 << 33;
-    // SAFETY: an all-zero value of this plain structure is valid, and asks for nothing.
+    // SAFETY: all zeros is a valid value of this plain C struct, and sets no options.
     let mut arguments: libc::clone_args = unsafe { std::mem::zeroed() };
     arguments.flags = libc::CLONE_PARENT.unsigned_abs().into();
     if let Some(cgroup) = entrance.folder() {
@@ -151,25 +153,26 @@ fn clone(entrance: &Entrance) -> nix::Result<Option<Pid>> {
         arguments.cgroup = u64::from(cgroup.as_raw_fd().unsigned_abs());
     }
     let size = size_of::<libc::clone_args>();
-    // SAFETY: this process has one thread, so that its clone has all that it had; no memory is shared.
+    // SAFETY: this process is single-threaded, so the clone loses no threads; no memory is shared.
     let pid = unsafe { libc::syscall(libc::SYS_clone3, &raw const arguments, size) };
     let pid = Errno::result(pid)?;
     Ok((pid != 0).then(|| Pid::from_raw(i32::try_from(pid).unwrap_or(0))))
 }
 
-/// Closes all descriptors but the standard streams and one more.
+/// Closes all descriptors except the standard streams and `kept`.
 fn close_all_but(kept: RawFd) -> nix::Result<()> {
     const FIRST: RawFd = 3;
     for (first, last) in [(FIRST, kept - 1), (kept + 1, RawFd::MAX)] {
         if first <= last {
-            // SAFETY: this process uses none of them from here on, and ends without closing them again.
+            // SAFETY: this process uses none of them from here on, and ends without closing them
+            // again.
             Errno::result(unsafe { libc::syscall(libc::SYS_close_range, first, last, 0) })?;
         }
     }
     Ok(())
 }
 
-/// Leaves root's rights in use: `program::execute` gives them up.
+/// Keeps root's capabilities effective; `program::execute` drops them.
 fn become_user(user: &User, capabilities: CapabilitySet) -> io::Result<()> {
     rights::bound(capabilities)?;
     let groups = user.additional_gids().iter().flatten().map(|group| Gid::from_raw(*group));

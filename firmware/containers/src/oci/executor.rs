@@ -1,4 +1,4 @@
-//! What libcontainer calls when a container's first process is ready to become its program.
+//! The libcontainer callback that executes the program of a container's PID 1.
 
 use std::collections::HashMap;
 

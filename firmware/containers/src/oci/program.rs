@@ -1,4 +1,4 @@
-//! The last steps in a container's process before its program takes over.
+//! The final setup of a container process before `execve`.
 
 use std::{
     convert::Infallible,
@@ -27,40 +27,40 @@ use rustix::thread::CapabilitySet;
 use super::{init, rights};
 use crate::{TerminalSize, seccomp};
 
-/// Exit codes of a program that cannot be executed, as shells have them.
+/// The shell's conventional exit codes for a program that cannot be executed.
 const NOT_FOUND: i32 = 127;
 const NOT_EXECUTABLE: i32 = 126;
-/// The first device number of a terminal's own side.
+/// The major device number of pseudoterminal slaves.
 const TERMINALS: u64 = 136;
 
-/// What stands around the program.
+/// Options for running the program.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Guards {
-    /// No filter of system calls.
+    /// Whether to skip the seccomp filter.
     pub(super) is_unconfined: bool,
-    /// A tiny init as the first process.
+    /// Whether to run a minimal init as PID 1.
     pub(super) has_init: bool,
 }
 
-/// The program does not run.
+/// The program could not be executed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ExecuteError {
-    /// It cannot be passed to a program.
+    /// A string contains a NUL byte.
     #[error("an argument or environment variable contains a NUL byte")]
     ZeroByte(#[from] NulError),
-    /// The kernel refused something.
+    /// A system call failed.
     #[error("failed to set up the container process: {0}")]
     System(#[from] Errno),
     /// Capabilities could not be dropped.
     #[error("failed to drop capabilities: {0}")]
     Capabilities(#[source] io::Error),
-    /// The kernel refused the filter of system calls.
+    /// The kernel rejected the seccomp filter.
     #[error("seccomp: {0}")]
     Filter(#[source] io::Error),
 }
 
-/// Gives up what the container does not have, then executes its program. This process is its user already,
-/// and still has more rights than he has.
+/// Drops privileges and executes the program. This process has already switched to the container's
+/// user, but still has root's capabilities.
 pub(super) fn execute(process: &Process, guards: Guards) -> Result<Infallible, ExecuteError> {
     let strings = |list: &[String]| {
         list.iter().map(|text| CString::new(text.as_str())).collect::<Result<Vec<_>, _>>()
@@ -80,12 +80,12 @@ pub(super) fn execute(process: &Process, guards: Guards) -> Result<Infallible, E
         resize(size);
     }
     reset_signals();
-    // A container without its keeper has no log, no exit code and nobody to stop it.
+    // Without the supervisor, nothing would record the container's log or exit code, or stop it.
     prctl::set_pdeathsig(Signal::SIGKILL)?;
     if !filter.is_empty() {
         seccomp::apply(&filter).map_err(ExecuteError::Filter)?;
     }
-    // As the kernel does when such a user executes a program.
+    // A non-root user loses all capabilities, as the kernel would enforce on `execve`.
     rights::keep(if user == 0 { capabilities } else { CapabilitySet::empty() })
         .map_err(ExecuteError::Capabilities)?;
     if guards.has_init {
@@ -95,14 +95,14 @@ pub(super) fn execute(process: &Process, guards: Guards) -> Result<Infallible, E
     let mut stderr = io::stderr();
     drop(writeln!(stderr, "exec {}: {}", program.to_string_lossy(), error.desc()));
     let code = if error == Errno::ENOENT { NOT_FOUND } else { NOT_EXECUTABLE };
-    // SAFETY: ends this clone without running what its parent registered for an orderly exit.
+    // SAFETY: exits the clone without running the parent's exit handlers.
     unsafe { libc::_exit(code) }
 }
 
-/// Whether there is such a program.
+/// Checks that the program exists and is executable.
 ///
 /// # Errors
-/// In Docker's words.
+/// With Docker's message.
 pub(super) fn check(process: &Process) -> Result<(), String> {
     let program = arguments(process).first().cloned().unwrap_or_default();
     let fail = |reason: &str| Err(format!("exec: \"{program}\": {reason}"));
@@ -149,13 +149,13 @@ fn find(process: &Process) -> Option<PathBuf> {
     found.iter().find(is_executable).or_else(|| found.first()).cloned()
 }
 
-/// Pipes and terminals are the user's, so that his programs can open them by name (`/dev/stdout`), as many
-/// images have their logs do. All else is left alone: `/dev/null` is the board's.
+/// Gives the user ownership of pipes and terminals so that programs can open `/dev/stdout`, which
+/// many images log to. Other files are left alone, since `/dev/null` is the host's.
 fn own_streams(user: Uid) {
     let (input, output, error) = (io::stdin(), io::stdout(), io::stderr());
     for stream in [input.as_fd(), output.as_fd(), error.as_fd()] {
         if is_of_the_process(stream) {
-            // Without that it works as well, but for those names.
+            // A failure only breaks those paths.
             let _ = fchown(stream, Some(user), None);
         }
     }
@@ -171,7 +171,7 @@ fn is_of_the_process(stream: BorrowedFd<'_>) -> bool {
     })
 }
 
-/// What Rust and the keeper ignore or block, a program expects as it is by default.
+/// Restores the default handling of the signals that Rust and the supervisor ignore or block.
 fn reset_signals() {
     for number in 1..=libc::SIGRTMAX() {
         // SAFETY: the default action needs no handler.
@@ -180,7 +180,7 @@ fn reset_signals() {
     let _ = sigprocmask(SigmaskHow::SIG_SETMASK, Some(&SigSet::empty()), None);
 }
 
-/// Before the program looks. It works as well without.
+/// Sets the terminal size before the program can query it. Best effort.
 fn resize(size: ConsoleSize) {
     let [rows, columns] = [size.height(), size.width()].map(|it| u16::try_from(it).unwrap_or(0));
     let _ = TerminalSize { rows, columns }.apply(std::io::stdin().as_fd());

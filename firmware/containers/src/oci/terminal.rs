@@ -1,5 +1,5 @@
-//! Terminals. That of a container's first process is made by libcontainer, which sends its master side to a
-//! socket; those of further ones are made here.
+//! Pseudoterminals. libcontainer creates the one for PID 1 and sends its master side to a socket.
+//! Those for execs are created here.
 
 use std::{
     fs::{self, File},
@@ -42,8 +42,8 @@ impl Console {
         &self.path
     }
 
-    /// The master side. It was sent before the process said that it is ready, so this does not
-    /// wait.
+    /// Receives the master side. It was sent before the process reported ready, so this does not
+    /// block.
     pub(super) fn receive(self) -> Result<OwnedFd, String> {
         let (stream, _) = self.listener.accept().map_err(chain)?;
         receive_file(&stream.into()).ok_or_else(|| "no terminal was allocated".to_owned())
@@ -56,8 +56,8 @@ impl Drop for Console {
     }
 }
 
-/// Makes a terminal in the container that this process is in, and makes it this process's own. Its master
-/// side is sent over `socket`. This process leads a session without a terminal.
+/// Creates a pseudoterminal in the current container, makes it the controlling terminal, and sends
+/// its master side over `socket`. The caller must be a session leader without a terminal.
 pub(super) fn open(socket: &OwnedFd) -> io::Result<()> {
     /// `DEVPTS_SUPER_MAGIC`.
     const TERMINALS: i128 = 0x1cd1;
@@ -71,15 +71,15 @@ pub(super) fn open(socket: &OwnedFd) -> io::Result<()> {
     Errno::result(unsafe {
         libc::ioctl(master.as_raw_fd(), libc::TIOCSPTLCK, &raw const unlocked)
     })?;
-    // By the master side, not by a name that could lead elsewhere.
+    // Open the slave through the master, because a path could be redirected.
     let flags = libc::O_RDWR | libc::O_NOCTTY | libc::O_CLOEXEC;
     // SAFETY: takes flags, and returns a descriptor.
     let slave = unsafe { libc::ioctl(master.as_raw_fd(), libc::TIOCGPTPEER, flags) };
-    // SAFETY: the kernel has just opened it for us.
+    // SAFETY: the kernel has just returned this descriptor, so it has no other owner.
     let slave = unsafe { OwnedFd::from_raw_fd(Errno::result(slave)?) };
     let files = [OwnedFd::from(master)];
     packet::send(socket, &[IoSlice::new(b"t")], &files, MsgFlags::empty())?;
-    // SAFETY: takes a number.
+    // SAFETY: the request takes an integer argument.
     Errno::result(unsafe { libc::ioctl(slave.as_raw_fd(), libc::TIOCSCTTY, 0) })?;
     Ok(connect([slave.as_raw_fd(); 3])?)
 }
@@ -87,7 +87,7 @@ pub(super) fn open(socket: &OwnedFd) -> io::Result<()> {
 /// Makes these the standard streams of this process.
 pub(super) fn connect(streams: [RawFd; 3]) -> nix::Result<()> {
     for (number, stream) in (0..).zip(streams) {
-        // SAFETY: both are open, and what the standard streams were before is nobody's any more.
+        // SAFETY: both are open, and nothing else owns the previous standard streams.
         Errno::result(unsafe { libc::dup2(stream, number) })?;
     }
     Ok(())

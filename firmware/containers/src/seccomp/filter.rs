@@ -1,5 +1,5 @@
-//! Writes classic BPF: a search tree over the system calls' numbers, so that a call passes some
-//! ten comparisons instead of hundreds.
+//! Generates classic BPF. A binary search over the system call numbers takes about ten comparisons
+//! instead of hundreds.
 
 /// `struct sock_filter` of the kernel.
 #[repr(C)]
@@ -11,28 +11,28 @@ pub(crate) struct Instruction {
     pub(super) value: u32,
 }
 
-/// What happens to a system call.
+/// The action for a system call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
     Allow,
     /// It fails with this error number.
     Refuse(u16),
-    /// Its first argument decides. Only its low half counts: the kernel reads no more of it.
+    /// Depends on the low 32 bits of the first argument, which are all that the kernel reads.
     ByArgument(&'static [Case]),
     /// Allowed if its first argument has none of these bits.
     Without(u32),
 }
 
-/// From this value of the argument on, until the next case.
+/// Applies from this argument value up to the next case.
 pub(super) type Case = (u32, bool);
 
-/// From this number on, until the next rule.
+/// Applies from this system call number up to the next rule.
 pub(super) type Rule = (u32, Verdict);
 
 pub(super) const EPERM: u16 = 1;
 pub(super) const ENOSYS: u16 = 38;
 
-/// `struct seccomp_data`: where the number, the architecture and the first argument are.
+/// Offsets in `struct seccomp_data`.
 const NUMBER: u32 = 0;
 const ARCHITECTURE: u32 = 4;
 const ARGUMENT: u32 = 16;
@@ -47,13 +47,13 @@ const JUMP_IF_ANY_BIT: u16 = 0x45;
 const RETURN_ALLOW: u32 = 0x7fff_0000;
 const RETURN_ERROR: u32 = 0x0005_0000;
 
-/// Joins the programs of several architectures. A call of any other fails.
+/// Joins the programs of several architectures. Calls from any other architecture fail.
 pub(super) fn by_architecture(
     programs: impl Iterator<Item = (u32, Vec<Instruction>)>,
 ) -> Vec<Instruction> {
     let mut all = vec![plain(LOAD, ARCHITECTURE)];
     for (architecture, program) in programs {
-        // A jump if equal reaches 255 instructions at most, an unconditional one all.
+        // A conditional jump spans at most 255 instructions, so use an unconditional one.
         all.push(Instruction { code: JUMP_IF_EQUAL, if_true: 1, if_false: 0, value: architecture });
         all.push(plain(JUMP, length(&program) + 1));
         all.push(plain(LOAD, NUMBER));

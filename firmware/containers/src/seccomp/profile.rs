@@ -1,4 +1,4 @@
-//! What Docker's default profile lets a container call.
+//! The system calls that Docker's default profile allows.
 
 use std::collections::BTreeMap;
 
@@ -50,7 +50,7 @@ timerfd_settime timerfd_settime64 times tkill truncate truncate64 ugetrlimit uma
 unlinkat uretprobe utime utimensat utimensat_time64 utimes vfork vmsplice wait4 waitid waitpid \
 write writev";
 
-/// Calls that a capability opens: its number in the kernel, and their names.
+/// Calls that require a capability, by capability number.
 const BY_CAPABILITY: [(u32, &str); 15] = [
     (2, "open_by_handle_at"),
     (16, "delete_module init_module finit_module"),
@@ -88,8 +88,8 @@ const PERSONALITIES: &[Case] = &[
     (0xffff_ffff, true),
 ];
 
-/// The address families of sockets. Left out are those that reach the machine's host (VSOCK) or
-/// the kernel's own (ALG), and those that nobody has used for long.
+/// The allowed socket address families. Excludes those that reach the hypervisor (VSOCK) or the
+/// kernel's crypto API (ALG), and obsolete ones.
 const FAMILIES: &[Case] = &[
     (0, true),
     (12, false),
@@ -123,7 +123,8 @@ pub(super) fn rules(number: fn(&str) -> Option<u32>, capabilities: u64) -> Vec<R
     set("socket", Verdict::ByArgument(FAMILIES));
     set("personality", Verdict::ByArgument(PERSONALITIES));
     set("clone", Verdict::Without(NAMESPACE_FLAGS));
-    // Its flags are in memory, where no filter sees them; told so, C libraries use `clone`.
+    // A filter cannot inspect its flags, which are in memory. ENOSYS makes libc fall back to
+    // `clone`.
     set("clone3", Verdict::Refuse(ENOSYS));
     for (capability, names) in BY_CAPABILITY.iter().chain(&BY_NEWER_CAPABILITY) {
         if capabilities & 1 << capability != 0 {
@@ -133,7 +134,7 @@ pub(super) fn rules(number: fn(&str) -> Option<u32>, capabilities: u64) -> Vec<R
     join(verdicts)
 }
 
-/// Fills the gaps with refusals, and joins neighbours of one verdict.
+/// Fills the gaps with denials, and merges adjacent rules with the same verdict.
 fn join(verdicts: BTreeMap<u32, Verdict>) -> Vec<Rule> {
     let mut rules: Vec<Rule> = vec![(0, Verdict::Refuse(EPERM))];
     let mut next = 0;

@@ -66,7 +66,7 @@ fn every_number_gets_the_verdict_of_its_rule() {
 }
 
 #[test]
-fn what_is_dangerous_is_refused_and_what_is_common_is_not() {
+fn dangerous_calls_are_denied_and_common_ones_allowed() {
     let program = program(0);
     for architecture in &ARCHITECTURES {
         let verdict = |name, argument| {
@@ -100,7 +100,7 @@ fn what_is_dangerous_is_refused_and_what_is_common_is_not() {
 }
 
 #[test]
-fn capabilities_open_their_calls() {
+fn capabilities_allow_their_calls() {
     let program = program(1 << 21 | 1 << 22);
     let native = &ARCHITECTURES[0];
     for name in ["mount", "unshare", "clone3", "reboot"] {

@@ -1,4 +1,4 @@
-//! Capabilities: Docker's default set, what is added and what is dropped.
+//! Computes capabilities from Docker's default set and the add and drop lists.
 
 use oci_spec::runtime::LinuxCapabilities;
 use rustix::thread::{CapabilitySet, capabilities};
@@ -23,9 +23,9 @@ const DEFAULT: CapabilitySet = CapabilitySet::CHOWN
 
 /// The capabilities of a container.
 ///
-/// As in Docker, `ALL` in the added list starts from all, `ALL` in the dropped list starts from none,
-/// and the other list still applies. A container gets only what this process has (`own`): any other
-/// name is rejected, and `ALL` means `own`.
+/// As in Docker, `ALL` in the added list starts from all, `ALL` in the dropped list starts from
+/// none, and the other list still applies. A container gets only what this process has (`own`): any
+/// other name is rejected, and `ALL` means `own`.
 pub(super) fn effective(
     own: CapabilitySet,
     added: &[String],
@@ -49,8 +49,8 @@ pub(super) fn own() -> CapabilitySet {
     capabilities(None).map_or(CapabilitySet::all(), |sets| sets.permitted)
 }
 
-/// Sets only the bounding set. The helper reduces the others itself, after it has used them to install
-/// the seccomp filter.
+/// Sets only the bounding set. The helper reduces the others itself, after it has used them to
+/// install the seccomp filter.
 pub(super) fn bounded(set: CapabilitySet) -> LinuxCapabilities {
     let names = set.iter_names().filter_map(|(name, _)| name.parse().ok());
     let mut sets = LinuxCapabilities::default();
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn a_capability_that_is_none_is_refused_by_field() {
+    fn an_unknown_capability_is_rejected_by_field() {
         let error = effective(CapabilitySet::all(), &["CAP_FLY".to_owned()], &[]).unwrap_err();
         assert_eq!(
             error.to_string(),
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_gives_what_he_does_not_have() {
+    fn a_capability_that_the_node_lacks_cannot_be_added() {
         let own = !CapabilitySet::SYS_RESOURCE;
         let error = effective(own, &["SYS_RESOURCE".to_owned()], &[]).unwrap_err();
         assert!(error.reason.contains("CAP_SYS_RESOURCE is not available on this node"), "{error}");

@@ -1,4 +1,4 @@
-//! The board's devices that a container gets.
+//! Exposes host devices in a container.
 
 use std::{
     fs, io,
@@ -12,13 +12,13 @@ use oci_spec::runtime::{LinuxDevice, LinuxDeviceCgroup, LinuxDeviceType};
 use super::SpecError;
 use crate::{Device, Privileges};
 
-/// What every container has in `/dev` by itself.
+/// Entries of `/dev` that are private to each container.
 const OWN: [&str; 6] = ["pts", "shm", "mqueue", "console", "ptmx", "fd"];
-/// Folders in each other that are looked through, and devices that are taken at most.
+/// The maximum directory depth and number of devices.
 const DEPTH: usize = 4;
 const DEVICES: usize = 4_096;
 
-/// The nodes in the container, and the rules on what may be used.
+/// The container's device nodes and device cgroup rules.
 pub(super) struct Devices {
     pub(super) nodes: Vec<LinuxDevice>,
     pub(super) rules: Vec<LinuxDeviceCgroup>,
@@ -70,7 +70,7 @@ impl Devices {
                 format!("device {} not found on this node: {error}", source.display()),
             )
         };
-        // Links lead to where a device is today: `/dev/serial/by-id/…`.
+        // Resolve links such as `/dev/serial/by-id/…` to the current device.
         let path = fs::canonicalize(source).map_err(missing)?;
         if path.is_dir() {
             self.add_folder(&path, target, access, DEPTH);
@@ -87,7 +87,7 @@ impl Devices {
         }
     }
 
-    /// All devices of a folder. What is gone meanwhile is left out.
+    /// Adds all devices in a directory, skipping any that disappear meanwhile.
     fn add_folder(&mut self, folder: &Path, target: &Path, access: &str, depth: usize) {
         for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
             let (path, name) = (entry.path(), entry.file_name());
@@ -112,7 +112,7 @@ impl Devices {
     }
 }
 
-/// A device's node and the rule that lets it be used; `None` if the path is something else.
+/// A device node and its allow rule; `None` if the path is not a device.
 fn node(
     path: &Path,
     target: &Path,
@@ -133,7 +133,7 @@ fn node(
     Ok(Some((node, rule)))
 }
 
-/// `c 189:* rwm`, as cgroups have it.
+/// Parses a device cgroup rule such as `c 189:* rwm`.
 fn read_rule(text: &str) -> Option<LinuxDeviceCgroup> {
     let mut words = text.split_whitespace();
     let (kind, numbers, access) = (words.next()?, words.next()?, words.next()?);
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_is_a_node_and_the_right_to_use_it() {
+    fn a_device_gets_a_node_and_an_allow_rule() {
         let devices = write(&device("/dev/null", "rw")).unwrap();
         assert_eq!(devices.nodes[0].path(), Path::new("/dev/null"));
         let rule = json!({ "allow": true, "type": "c", "major": 1, "minor": 3, "access": "rw" });
@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_device_is_refused_by_field() {
+    fn an_invalid_device_is_rejected_by_field() {
         for (path, access) in [("/dev/nothing", "rw"), ("/etc/passwd", "r"), ("/dev/null", "rx")] {
             let error = write(&device(path, access)).err().unwrap();
             assert_eq!(error.field, "devices[0]", "{path}");
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn rules_are_read_as_cgroups_have_them() {
+    fn device_rules_are_parsed_in_cgroup_syntax() {
         let rule = json!({ "allow": true, "type": "c", "major": 189, "access": "rmw" });
         assert_eq!(json!(read_rule("c 189:* rmw")), rule);
         for text in ["", "c 189 rwm", "x 1:2 r", "c 1:2 q", "c 1:2 r more", "c one:2 r"] {

@@ -1,4 +1,4 @@
-//! The Linux part of a specification: namespaces, cgroup and limits, what is hidden.
+//! The Linux section of a specification: namespaces, cgroup limits and masked paths.
 
 use std::collections::HashMap;
 
@@ -11,14 +11,14 @@ use oci_spec::runtime::{
 use super::{SpecError, devices};
 use crate::{ContainerRequest, Layout, Namespace, NetworkMode, Share, cgroups};
 
-/// Microseconds over which processor time is counted out.
+/// The CPU quota period, in microseconds.
 const CPU_PERIOD: u64 = 100_000;
-/// The least memory that a container can start with.
+/// The minimum memory limit of a container.
 pub const LEAST_MEMORY: u64 = 6 * 1024 * 1024;
-/// The kernel counts out processor time in no less than this many microseconds.
+/// The kernel's minimum CPU quota, in microseconds.
 const LEAST_QUOTA: u64 = 1_000;
 
-/// What a container must not see, as Docker hides it.
+/// Docker's default masked paths.
 const MASKED: [&str; 11] = [
     "/proc/acpi",
     "/proc/asound",
@@ -32,7 +32,7 @@ const MASKED: [&str; 11] = [
     "/sys/devices/virtual/powercap",
     "/sys/firmware",
 ];
-/// What a container must not write, as Docker guards it.
+/// Docker's default read-only paths.
 const READ_ONLY: [&str; 5] =
     ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
 
@@ -76,12 +76,12 @@ pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Linux
         .build()?)
 }
 
-/// Which paths are kept from a container.
+/// The requested paths, or the defaults.
 fn hidden(asked: &Option<Vec<String>>, usual: &[&str]) -> Vec<String> {
     asked.clone().unwrap_or_else(|| usual.iter().map(ToString::to_string).collect())
 }
 
-/// Whether containers can swap, and be kept from it: cgroup v1 often cannot.
+/// Whether swap exists and can be limited, which cgroup v1 often does not support.
 fn has_swap() -> bool {
     let swaps = std::fs::read_to_string("/proc/swaps").unwrap_or_default();
     swaps.lines().count() > 1 && std::path::Path::new("/sys/fs/cgroup/cgroup.controllers").exists()
@@ -126,7 +126,7 @@ fn unless_default<T: Default + PartialEq>(value: T) -> Option<T> {
     (value != T::default()).then_some(value)
 }
 
-/// Kernel parameters of the container's own namespaces; others are the board's.
+/// Validates sysctls. Only namespaced ones are allowed, because others affect the whole node.
 fn sysctls(asked: &Labels, has_network: bool) -> Result<HashMap<String, String>, SpecError> {
     const IPC: [&str; 8] = [
         "kernel.msgmax",
@@ -161,7 +161,7 @@ fn sysctls(asked: &Labels, has_network: bool) -> Result<HashMap<String, String>,
     }
     let mut sysctls = HashMap::new();
     if has_network {
-        // As in Docker: programs that are not root listen at port 80 too, and ping.
+        // As in Docker, non-root programs may bind low ports and use ping.
         sysctls.insert("net.ipv4.ip_unprivileged_port_start".to_owned(), "0".to_owned());
         sysctls.insert("net.ipv4.ping_group_range".to_owned(), "0 2147483647".to_owned());
     }

@@ -1,4 +1,4 @@
-//! Mounts: what every container has, and what is asked for.
+//! A container's default and requested mounts.
 
 use std::{
     collections::BTreeSet,
@@ -16,17 +16,17 @@ use crate::{
     volumes::{self, ANONYMOUS_LABEL, NewVolume},
 };
 
-/// Bytes of `/dev/shm`.
+/// The default size of `/dev/shm`.
 const SHARED_MEMORY: u64 = 64 << 20;
 
-/// Where systemd has a v1 hierarchy for itself.
+/// systemd's named v1 hierarchy.
 const SYSTEMD: &str = "/sys/fs/cgroup/systemd";
 
 /// The mounts of a container.
 pub(super) struct Mounts {
     pub(super) entries: Vec<OciMount>,
     pub(super) volumes: Vec<NewVolume>,
-    /// Folders of the board that have to be made.
+    /// Host directories to create.
     pub(super) folders: Vec<PathBuf>,
 }
 
@@ -45,7 +45,7 @@ pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Mount
     for (index, mount) in request.spec.mounts.iter().enumerate() {
         let field = format!("mounts[{index}]");
         let target = target(&field, &mount.target, &mut targets)?;
-        // What is asked for replaces what every container has there.
+        // A requested mount replaces the default one at the same target.
         system.retain(|entry| *entry.destination() != target);
         mounts.add(layout, request.id, &field, mount, target)?;
     }
@@ -53,7 +53,7 @@ pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Mount
         let field = format!("files[{index}]");
         let target = target(&field, &file.target, &mut targets)?;
         let source = layout.files(request.id).join(index.to_string());
-        // A config may be the script that a container begins with.
+        // No `noexec`, because a config may be the entrypoint script.
         let options = ["rbind", "rprivate", "nosuid", "nodev", "ro"];
         mounts.entries.push(entry(&target, "bind", &source, &options));
     }
@@ -75,7 +75,7 @@ pub(super) fn write(layout: &Layout, request: &ContainerRequest) -> Result<Mount
 }
 
 impl Mounts {
-    /// Where a path of the board is; one that is to be made is noted.
+    /// Resolves a bind mount source, and records it if it must be created.
     fn board_path(
         &mut self,
         layout: &Layout,
@@ -91,7 +91,7 @@ impl Mounts {
                 self.folders.push(path.clone());
                 Ok(path)
             }
-            // Docker's words.
+            // Docker's message.
             BoardPath::Missing => Err(SpecError::new(
                 field,
                 format!(
@@ -102,7 +102,7 @@ impl Mounts {
         }
     }
 
-    /// The kernel's own file systems may be written.
+    /// Makes the kernel's file systems writable.
     fn open_system(&mut self) {
         for entry in &mut self.entries {
             if let Some(options) = entry.options_mut() {
@@ -111,7 +111,7 @@ impl Mounts {
         }
     }
 
-    /// The board's own folder stands in for the container's.
+    /// Replaces a default mount with the host's directory.
     fn share(&mut self, path: &str) {
         self.entries.retain(|entry| entry.destination() != Path::new(path));
         if Path::new(path).is_dir() {
@@ -181,7 +181,7 @@ impl Mounts {
     }
 }
 
-/// What every container has.
+/// The default mounts.
 fn defaults(spec: &ContainerSpec, is_privileged: bool) -> Vec<OciMount> {
     let shared = spec.shared_memory_bytes;
     let shared = format!("size={}", if shared == 0 { SHARED_MEMORY } else { shared });
@@ -206,13 +206,13 @@ fn defaults(spec: &ContainerSpec, is_privileged: bool) -> Vec<OciMount> {
         entry("/dev/shm", "tmpfs", Path::new("shm"), &shared),
         entry("/sys", "sysfs", Path::new("sysfs"), &with(&["ro"])),
     ];
-    // On a v1 board a container sees no cgroups: nine mounts would cost more than all the rest. One that runs
-    // containers itself, as BuildKit does, needs them.
+    // On v1, cgroups are normally not mounted: nine mounts would cost more than the rest of the
+    // setup. Nested runtimes such as BuildKit need them.
     if cgroups::is_unified() || is_privileged {
         all.push(entry("/sys/fs/cgroup", "cgroup", Path::new("cgroup"), &with(&["ro"])));
     }
-    // Containers have no cgroup of their own in the hierarchy of the board's systemd: there they would make
-    // some beside those of the board's services.
+    // Hide the host's systemd hierarchy. A container has no cgroup of its own in it, and would
+    // create cgroups next to those of the host's services.
     if is_privileged && Path::new(SYSTEMD).is_dir() {
         all.push(entry(SYSTEMD, "tmpfs", Path::new("tmpfs"), &with(&["mode=755"])));
     }

@@ -1,4 +1,4 @@
-//! What a container is called, and whom it knows: hostname, hosts, resolv.conf.
+//! A container's hostname, `hosts` and `resolv.conf`.
 
 use std::{fmt::Write, fs, net::IpAddr};
 
@@ -7,9 +7,9 @@ use bramble_cluster::{ContainerId, ContainerSpec};
 use super::SpecError;
 use crate::NetworkMode;
 
-/// Bytes in a host name (the kernel's limit).
+/// The kernel's maximum hostname length.
 const HOSTNAME_BYTES: usize = 64;
-/// Bytes of the board's `resolv.conf` that a container gets.
+/// The maximum size of a host `resolv.conf` that is passed to containers.
 const RESOLV_CONF_BYTES: usize = 64 * 1024;
 
 /// The files that Bramble writes for a container.
@@ -19,11 +19,11 @@ pub(crate) struct HostFiles {
     pub(crate) hosts: String,
     /// `/etc/hostname`
     pub(crate) hostname: String,
-    /// `/etc/resolv.conf`; `None` takes the board's.
+    /// `/etc/resolv.conf`; `None` takes the node's.
     pub(crate) resolv_conf: Option<String>,
 }
 
-/// The host name: the one asked for, or the first 12 characters of the container's id.
+/// The requested hostname, or the first 12 characters of the container's ID.
 pub(super) fn hostname(spec: &ContainerSpec, id: ContainerId) -> Result<String, SpecError> {
     let hostname = &spec.hostname;
     if hostname.is_empty() {
@@ -92,7 +92,7 @@ fn resolv_conf(
         }
     }
     if let Some(resolver) = resolver {
-        // A name without a dot is first of all one of the cluster's.
+        // Try a name without a dot as a cluster name before applying search domains.
         let _ = writeln!(text, "nameserver {resolver}\noptions ndots:0");
         if spec.dns_search.is_empty() {
             text.push_str(&lines(&board_resolv_conf(), &["search", "domain"]));
@@ -113,7 +113,7 @@ fn resolv_conf(
     Ok(Some(text))
 }
 
-/// What the board knows of resolvers.
+/// The host's `resolv.conf`.
 pub(crate) fn board_resolv_conf() -> String {
     let mut text = fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
     if text.len() > RESOLV_CONF_BYTES {

@@ -1,4 +1,4 @@
-//! The process of a container: arguments, environment, identity, what it may do.
+//! The process section of a specification: arguments, environment, user and privileges.
 
 use bramble_cluster::{ContainerSpec, Ulimit};
 use nix::sys::resource::{Resource, getrlimit};
@@ -16,10 +16,9 @@ use crate::{
     runtime_spec::{ExecSpec, RuntimeSpec},
 };
 
-/// Where programs are looked for unless the image says otherwise.
+/// The default `PATH`.
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
-/// Open files of a process unless a ulimit says otherwise. What the kernel gives its first
-/// process (1024, 4096) is too little for many servers.
+/// The default `nofile` limits. The kernel's (1024, 4096) are too low for many servers.
 const DEFAULT_FILES: (u64, u64) = (65_536, 524_288);
 
 pub(super) fn write(
@@ -49,8 +48,8 @@ pub(super) fn write(
         .rlimits(limits(&spec.ulimits)?)
         .no_new_privileges(request.privileges.has_no_new_privileges)
         .build()?;
-    // A container that says nothing is not to inherit what protects the keeper. It is raised where
-    // that is so, and otherwise left alone: a keeper without privileges may not lower anything.
+    // A container must not inherit the supervisor's OOM protection. Otherwise an unset value is
+    // left alone, because an unprivileged supervisor cannot lower it.
     if spec.oom_score_adjustment != 0 || own_oom_score_adjustment() < 0 {
         process.set_oom_score_adj(Some(spec.oom_score_adjustment));
     }
@@ -62,7 +61,7 @@ fn own_oom_score_adjustment() -> i32 {
     text.trim().parse().unwrap_or(0)
 }
 
-/// An exec's process: the container's, with what the request says.
+/// An exec's process: the container's, with the request's overrides.
 pub(crate) fn write_exec(
     container: &RuntimeSpec,
     request: &ExecRequest,
@@ -102,7 +101,7 @@ pub(crate) fn write_exec(
     Ok(ExecSpec { process, is_unconfined: request.is_privileged })
 }
 
-/// Another user is at home elsewhere, unless somebody chose a home for all.
+/// Updates `HOME` for a different user, unless it was set explicitly.
 fn move_home(environment: &mut Vec<String>, owner: u32, tables: &Tables, identity: &Identity) {
     let owner = owner.to_string();
     let owner = tables.find("user", &owner).map(|owner| format!("HOME={}", owner.home));
@@ -112,8 +111,8 @@ fn move_home(environment: &mut Vec<String>, owner: u32, tables: &Tables, identit
 }
 
 fn user(identity: &Identity) -> User {
-    // The own group among the further ones, as after a login: a program that changes its group stays in
-    // it, and does not get what a file denies to that group.
+    // Add the primary group to the supplementary groups, as a login does. Otherwise a setgid
+    // program could leave the group and bypass file permissions that deny it access.
     let mut groups = vec![identity.group];
     groups.extend(identity.further_groups.iter().filter(|group| **group != identity.group));
     let mut user = User::default();
@@ -130,7 +129,7 @@ fn arguments(spec: &ContainerSpec) -> Result<Vec<String>, SpecError> {
     }
 }
 
-/// What every container has, then what was asked for.
+/// The default variables, overridden by the requested ones.
 fn environment(
     spec: &ContainerSpec,
     hostname: &str,
@@ -149,7 +148,7 @@ fn environment(
     Ok(all)
 }
 
-/// Sets `NAME=value`; a mere `NAME` takes the variable away.
+/// Sets `NAME=value`. A bare `NAME` unsets the variable.
 fn set(all: &mut Vec<String>, entry: String) {
     let name = entry.split('=').next().unwrap_or_default().to_owned();
     let is_same = |other: &String| other.split('=').next() == Some(name.as_str());
@@ -163,7 +162,7 @@ fn set(all: &mut Vec<String>, entry: String) {
 }
 
 fn limits(ulimits: &[Ulimit]) -> Result<Vec<PosixRlimit>, SpecError> {
-    // Not more than the keeper has: raising it again is not everybody's right.
+    // Stay within the supervisor's hard limit, since raising it requires privileges.
     let (soft, hard) = DEFAULT_FILES;
     let own = getrlimit(Resource::RLIMIT_NOFILE).map_or(hard, |(_, hard)| hard);
     let (soft, hard) = (soft.min(own), hard.min(own));
@@ -176,7 +175,7 @@ fn limits(ulimits: &[Ulimit]) -> Result<Vec<PosixRlimit>, SpecError> {
         let kind = format!("RLIMIT_{}", ulimit.name.to_ascii_uppercase()).parse();
         let kind =
             kind.map_err(|_| SpecError::new(field(), format!("unknown ulimit `{}`", ulimit.name)))?;
-        // -1 is without limit, which the kernel writes as all bits set.
+        // -1 is unlimited, which the kernel represents with all bits set.
         let bound = |value: i64| match value {
             -1 => Ok(u64::MAX),
             value => u64::try_from(value)
@@ -202,7 +201,7 @@ fn limits(ulimits: &[Ulimit]) -> Result<Vec<PosixRlimit>, SpecError> {
     Ok(all)
 }
 
-/// An absolute directory; nothing said is the root.
+/// Validates an absolute directory. Empty means `/`.
 fn absolute(field: &str, directory: &str) -> Result<String, SpecError> {
     match directory {
         "" => Ok("/".to_owned()),
@@ -213,7 +212,7 @@ fn absolute(field: &str, directory: &str) -> Result<String, SpecError> {
     }
 }
 
-/// Texts that can be passed to a program: without zero bytes.
+/// Rejects strings with NUL bytes, which cannot be passed to a program.
 fn checked(field: &str, texts: &[String]) -> Result<Vec<String>, SpecError> {
     match texts.iter().position(|text| text.contains('\0')) {
         Some(index) => Err(SpecError::new(format!("{field}[{index}]"), "contains a NUL byte")),

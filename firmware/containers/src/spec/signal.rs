@@ -4,8 +4,8 @@ use std::str::FromStr;
 
 use nix::sys::signal::Signal;
 
-/// Real-time signals as programs count them. C libraries keep some of the kernel's for themselves,
-/// not all the same number.
+/// The conventional range of real-time signals. C libraries reserve a varying number of the
+/// kernel's.
 const FIRST_REAL_TIME: i32 = 34;
 const LAST_REAL_TIME: i32 = 64;
 

@@ -59,7 +59,7 @@ fn libcontainer_can_read_what_is_written() {
 }
 
 #[test]
-fn what_nobody_asked_for_is_as_docker_has_it() {
+fn the_defaults_match_dockers() {
     let Written { config, order, .. } = written(|_| {});
     assert_eq!(config["process"]["args"], json!(["/program"]));
     assert_eq!(config["process"]["cwd"], json!("/"));
@@ -69,7 +69,7 @@ fn what_nobody_asked_for_is_as_docker_has_it() {
 }
 
 #[test]
-fn variables_are_replaced_and_taken_away() {
+fn variables_are_replaced_and_unset() {
     let written = written(|request| {
         request.spec.environment = texts(&["KEEP=1", "KEEP=2", "HOSTNAME"]);
     });
@@ -113,7 +113,7 @@ fn labels_ports_and_healthcheck_stay_with_the_container() {
 }
 
 #[test]
-fn a_label_cannot_switch_the_filter_off() {
+fn a_label_cannot_disable_seccomp() {
     let written = written(|request| {
         request.spec.labels = Labels::from([(UNCONFINED.to_owned(), "1".to_owned())]);
     });
@@ -121,7 +121,7 @@ fn a_label_cannot_switch_the_filter_off() {
 }
 
 #[test]
-fn a_log_has_the_size_that_was_asked_for() {
+fn a_log_has_the_requested_size() {
     let ring = |options: &[(&str, &str)]| {
         let options = options.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         let written = written(|request| {
@@ -137,7 +137,7 @@ fn a_log_has_the_size_that_was_asked_for() {
 }
 
 #[test]
-fn nonsense_is_refused_by_field() {
+fn invalid_values_are_rejected_by_field() {
     type Change = fn(&mut ContainerSpec);
     let mount = |target: &str, kind: MountKind| Mount {
         kind,
@@ -226,7 +226,8 @@ fn mounts_follow_the_system_mounts_in_order_of_depth() {
     assert!(order.is_sorted(), "{order:?}");
 }
 
-/// The builders of `oci-spec` start from a sample container, with a host name, limits and capabilities.
+/// The builders of `oci-spec` start from a sample container, with a host name, limits and
+/// capabilities.
 #[test]
 fn no_default_of_the_library_reaches_the_specification() {
     let keys = |value: &Value| {

@@ -5,10 +5,10 @@ use std::path::Path;
 use super::SpecError;
 use crate::in_root;
 
-/// Bytes of `/etc/passwd` or `/etc/group` that are read.
+/// How much of `/etc/passwd` or `/etc/group` is read.
 const TABLE_BYTES: u64 = 1024 * 1024;
 
-/// Who a process runs as.
+/// A process's user, groups and home directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Identity {
     pub(super) user: u32,
@@ -17,7 +17,7 @@ pub(super) struct Identity {
     pub(super) home: String,
 }
 
-/// The numbers of `user[:group]` in a root file system; nothing is root.
+/// Resolves `user[:group]` to IDs in a root file system. Empty means root.
 pub fn identity(rootfs: &Path, user: &str) -> Result<(u32, u32), SpecError> {
     let identity = Tables::read(rootfs).find("user", user)?;
     Ok((identity.user, identity.group))
@@ -46,7 +46,7 @@ struct Group {
 }
 
 impl Tables {
-    /// Reads the tables; an image without them is an image without names.
+    /// Reads the tables. Missing files are treated as empty.
     pub(super) fn read(rootfs: &Path) -> Self {
         let text = |path| {
             in_root::read(rootfs, Path::new(path), TABLE_BYTES)
@@ -78,7 +78,7 @@ impl Tables {
         Self { users: users.collect(), groups: groups.collect() }
     }
 
-    /// Who `user[:group]` is, in names or numbers. Empty is root.
+    /// Resolves `user[:group]`, given as names or IDs. Empty means root.
     pub(super) fn find(&self, field: &str, text: &str) -> Result<Identity, SpecError> {
         let (user, group) = match text.split_once(':') {
             Some((user, group)) => (user, Some(group)),
@@ -103,7 +103,7 @@ impl Tables {
         let is_member = |group: &&Group| {
             known.is_some_and(|known| group.members.contains(&known.name)) && group.id != group_id
         };
-        // As Docker: a group that is named replaces the groups that the user is a member of.
+        // As in Docker, an explicit group replaces the user's supplementary groups.
         let further_groups = match group {
             Some(_) => Vec::new(),
             None => self.groups.iter().filter(is_member).map(|group| group.id).collect(),
@@ -117,7 +117,7 @@ impl Tables {
         })
     }
 
-    /// The number of a group.
+    /// Resolves a group to its ID.
     pub(super) fn group(&self, field: &str, text: &str) -> Result<u32, SpecError> {
         let known = self.groups.iter().find(|known| known.name == text).map(|known| known.id);
         text.parse()
@@ -127,8 +127,8 @@ impl Tables {
     }
 }
 
-/// Whose files become that are given to `user[:group]` of an image: its numbers. A user without a group
-/// has the one that is called the same, as Docker has it for copied files.
+/// Resolves `user[:group]` to the IDs for files copied into an image. As in Docker, the group
+/// defaults to the one with the user's name.
 ///
 /// # Errors
 /// If the image has no such user or group.
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn names_and_numbers_find_their_identity() {
+    fn names_and_ids_are_resolved() {
         let tables = tables();
         let web = tables.find("user", "web").unwrap();
         assert_eq!((web.user, web.group, web.home.as_str()), (33, 33, "/var/www"));

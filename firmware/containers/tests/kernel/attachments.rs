@@ -1,4 +1,4 @@
-//! Who sees what a container writes as it writes it, and types into it; and logs over several runs.
+//! Attachments, and logs that span several runs.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tokio::io::AsyncWriteExt;
 use crate::board::{Board, ended, run};
 
 #[tokio::test]
-async fn an_attachment_passes_on_every_byte_both_ways() {
+async fn an_attachment_forwards_every_byte_both_ways() {
     let board = Board::start();
     let keeper = board.connect().await;
     let mut request = board.shell(1, "cat; echo end >&2");
@@ -28,7 +28,7 @@ async fn an_attachment_passes_on_every_byte_both_ways() {
         drop(input);
         typist.close_input(id).await.unwrap();
     });
-    // More than all that lies between fits: the container waits for whoever does not read.
+    // The input exceeds all buffers, so the container blocks until its output is read.
     tokio::time::sleep(Duration::from_millis(100)).await;
     assert!(!typing.is_finished());
     let (mut output, mut errors) = (Vec::new(), Vec::new());
@@ -47,7 +47,7 @@ async fn an_attachment_passes_on_every_byte_both_ways() {
 }
 
 #[tokio::test]
-async fn a_log_may_go_on_over_several_runs() {
+async fn a_log_can_span_several_runs() {
     let board = Board::start();
     let keeper = board.connect().await;
     let folder = keeper.layout().lasting_log("one");
@@ -59,7 +59,7 @@ async fn a_log_may_go_on_over_several_runs() {
         run(&keeper, request).await;
         keeper.remove(id).await.unwrap();
     }
-    // Whoever follows it stops at its end, not at that of the first run.
+    // A follower must not stop at the end marker of the first run.
     let query = LogQuery { follow: true, ..LogQuery::default() };
     let mut log = LogReader::open(&folder, query).unwrap();
     let mut lines = Vec::new();

@@ -1,4 +1,4 @@
-//! A board to test: a keeper in a folder of its own, and busybox as the image.
+//! A test node: a supervisor in a temporary directory, with busybox as the image.
 
 use std::{
     collections::BTreeSet,
@@ -29,7 +29,7 @@ const STAND_IN: &str = env!("CARGO_BIN_EXE_bramble-stand-in");
 
 static BOARDS: AtomicU32 = AtomicU32::new(0);
 
-/// A board; ends with its value.
+/// A test node, which is stopped on drop.
 #[derive(Debug)]
 pub(crate) struct Board {
     pub(crate) layout: Layout,
@@ -38,7 +38,7 @@ pub(crate) struct Board {
 }
 
 impl Board {
-    /// A board whose daemon is this test.
+    /// A node whose daemon is this test.
     pub(crate) fn start() -> Self {
         Self::start_with(&["idle"])
     }
@@ -47,12 +47,12 @@ impl Board {
         Self::start_as(|_, _| daemon.iter().map(|argument| (*argument).into()).collect())
     }
 
-    /// A board whose daemon starts containers, wherever it was when it was killed.
+    /// A node whose daemon starts containers, and resumes after being killed.
     pub(crate) fn start_as_daemon(containers: u128, lines: u128) -> Self {
         Self::start_daemon_of(Command::new(STAND_IN), containers, lines)
     }
 
-    /// The same, with a keeper that waits so long for signs of life.
+    /// The same, with the given heartbeat timeout.
     pub(crate) fn start_as_watched_daemon(patience_seconds: u32) -> Self {
         let mut program = Command::new(STAND_IN);
         program.env("PATIENCE_SECONDS", patience_seconds.to_string());
@@ -68,8 +68,8 @@ impl Board {
         })
     }
 
-    /// A board in namespaces of its own, whose daemon starts one container with a line of shell.
-    /// `before` is the shell's part before the keeper takes over, and how it does that.
+    /// A node in its own namespaces, whose daemon starts one container with a shell command.
+    /// `before` is the shell code that precedes the supervisor's `exec`.
     pub(crate) fn start_within(unshare: &str, before: &str, line: &str) -> Self {
         let mut wrapper = Command::new("unshare");
         wrapper.args(unshare.split(' ')).args([
@@ -107,7 +107,7 @@ impl Board {
         command.args(daemon).spawn().unwrap()
     }
 
-    /// Starts a keeper again on what the last one left.
+    /// Starts a new supervisor on the previous one's state.
     pub(crate) fn restart(&mut self) {
         self.keeper = self.spawn_again();
     }
@@ -131,7 +131,7 @@ impl Board {
         self.folder.path().join("rootfs")
     }
 
-    /// A container that runs a line of shell.
+    /// A container that runs a shell command.
     pub(crate) fn shell(&self, number: u128, line: &str) -> ContainerRequest {
         ContainerRequest {
             id: ContainerId::from_random(number),
@@ -154,7 +154,7 @@ impl Board {
         }
     }
 
-    /// What is left of the board outside of its folder.
+    /// The resources that the node has leaked outside its directory.
     pub(crate) fn leftovers(&self) -> Vec<String> {
         let mut found = Vec::new();
         let own = self.layout.cgroup().strip_prefix("/").unwrap();
@@ -215,7 +215,7 @@ impl Drop for Board {
     }
 }
 
-/// The processes whose parent this is, zombies too.
+/// The children of a process, including zombies.
 pub(crate) fn children_of(parent: u32) -> Vec<u32> {
     let text = fs::read_to_string(format!("/proc/{parent}/task/{parent}/children"));
     text.unwrap_or_default().split_whitespace().map(|pid| pid.parse().unwrap()).collect()
@@ -240,7 +240,7 @@ fn make_rootfs(rootfs: &Path) {
     fs::write(rootfs.join("data/of-image"), "from the image\n").unwrap();
 }
 
-/// Creates and starts a container, waits for its end, and returns how it ended.
+/// Creates and starts a container, and waits for its exit.
 pub(crate) async fn run(keeper: &Keeper, request: ContainerRequest) -> ContainerExit {
     let id = request.id;
     keeper.create(request).await.unwrap();
@@ -248,7 +248,7 @@ pub(crate) async fn run(keeper: &Keeper, request: ContainerRequest) -> Container
     ended(keeper, id).await
 }
 
-/// Waits until a container has ended.
+/// Waits until a container has exited.
 pub(crate) async fn ended(keeper: &Keeper, id: ContainerId) -> ContainerExit {
     let mut containers = keeper.containers();
     let wait = containers.wait_for(|all| {
@@ -261,7 +261,7 @@ pub(crate) async fn ended(keeper: &Keeper, id: ContainerId) -> ContainerExit {
     }
 }
 
-/// What a container wrote, to both streams, one line each.
+/// A container's log of both streams, one entry per line.
 pub(crate) async fn log(keeper: &Keeper, id: ContainerId) -> String {
     let mut reader = keeper.logs(id, LogQuery::default()).unwrap();
     let mut text = String::new();
@@ -272,14 +272,14 @@ pub(crate) async fn log(keeper: &Keeper, id: ContainerId) -> String {
     text
 }
 
-/// Runs a container to its end and returns its exit code and its log.
+/// Runs a container to completion and returns its exit code and log.
 pub(crate) async fn output(keeper: &Keeper, request: ContainerRequest) -> (i32, String) {
     let id = request.id;
     let exit = run(keeper, request).await;
     (exit.code, log(keeper, id).await)
 }
 
-/// Runs a line of shell in a container and returns its exit code and output.
+/// Runs a shell command in a container and returns its exit code and output.
 pub(crate) async fn exec(keeper: &Keeper, id: ContainerId, line: &str) -> (i32, String) {
     let command = ["/bin/sh", "-c", line].map(str::to_owned).to_vec();
     let (io, input, mut output, _error) = ExecIo::piped().unwrap();

@@ -45,7 +45,7 @@ async fn two_hundred_cycles_in_parallel_leave_nothing_behind() {
 }
 
 #[tokio::test]
-async fn a_failed_start_says_why_and_leaves_nothing() {
+async fn a_failed_start_reports_the_cause_and_leaks_nothing() {
     let board = Board::start();
     let keeper = board.connect().await;
     for (number, program, reason) in [
@@ -67,7 +67,7 @@ async fn a_failed_start_says_why_and_leaves_nothing() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_asked_for_is_refused() {
+async fn invalid_requests_are_rejected() {
     let board = Board::start();
     let keeper = board.connect().await;
     let request = board.shell(1, "sleep 1000");

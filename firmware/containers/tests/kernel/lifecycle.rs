@@ -1,4 +1,4 @@
-//! Containers begin, run, and end.
+//! The container lifecycle.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ async fn a_container_runs_and_its_exit_code_and_output_are_kept() {
 }
 
 #[tokio::test]
-async fn an_exec_runs_beside_and_reports_its_exit_code() {
+async fn an_exec_runs_and_reports_its_exit_code() {
     let board = Board::start();
     let keeper = board.connect().await;
     let request = board.shell(1, "sleep 1000");
@@ -77,7 +77,7 @@ async fn an_exec_may_have_a_terminal() {
 }
 
 #[tokio::test]
-async fn an_init_reaps_and_hands_signals_on() {
+async fn an_init_reaps_orphans_and_forwards_signals() {
     let board = Board::start();
     let keeper = board.connect().await;
     let line = "trap 'ps -o pid,stat,comm; exit 11' TERM; (sleep 0.05 &); echo ready; \
@@ -99,10 +99,10 @@ async fn an_init_reaps_and_hands_signals_on() {
 }
 
 #[tokio::test]
-async fn a_container_ends_by_a_real_time_signal() {
+async fn a_real_time_signal_terminates_a_container() {
     let board = Board::start();
     let keeper = board.connect().await;
-    // The shell is not the first process, which would ignore it.
+    // The inner shell is not PID 1, which would ignore the signal.
     let request = board.shell(1, "sh -c 'kill -40 $$'; exit $?");
     assert_eq!(run(&keeper, request).await.code, 128 + 40);
     let mut request = board.shell(2, "trap 'exit 12' 37; while true; do usleep 10000; done");
@@ -116,7 +116,7 @@ async fn a_container_ends_by_a_real_time_signal() {
 }
 
 #[tokio::test]
-async fn a_quiet_board_does_nothing() {
+async fn an_idle_supervisor_neither_wakes_nor_writes() {
     let board = Board::start();
     let keeper = board.connect().await;
     let request = board.shell(1, "exec sleep 1000");

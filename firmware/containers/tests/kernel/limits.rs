@@ -1,4 +1,4 @@
-//! Memory, processes and processor time have limits that hold.
+//! Memory, PID and CPU limits are enforced.
 
 use bramble_cluster::{LogDriver, ResourceLimits};
 use bramble_containers::ContainerRequest;
@@ -12,11 +12,11 @@ fn limited(board: &Board, number: u128, line: &str, resources: ResourceLimits) -
 }
 
 #[tokio::test]
-async fn a_container_without_memory_is_killed_and_it_is_said_why() {
+async fn an_oom_kill_is_reported() {
     let board = Board::start();
     let keeper = board.connect().await;
     let resources = ResourceLimits { limit_memory_bytes: 16 * MIB, ..ResourceLimits::default() };
-    // `tail` keeps what it reads until a line ends, which it never does.
+    // `tail` buffers its input until a newline, which never comes.
     let request = limited(&board, 1, "exec tail /dev/zero", resources);
     let exit = run(&keeper, request).await;
     assert_eq!((exit.code, exit.is_out_of_memory), (137, true));
@@ -40,11 +40,11 @@ async fn a_container_cannot_have_more_processes_than_its_limit() {
 }
 
 #[tokio::test]
-async fn a_container_cannot_have_more_processor_time_than_its_limit() {
+async fn a_container_cannot_exceed_its_cpu_limit() {
     let board = Board::start();
     let keeper = board.connect().await;
     let resources = ResourceLimits { limit_nano_cpus: 200_000_000, ..ResourceLimits::default() };
-    // A second of the wall clock, counted in hundredths of processor time.
+    // Measures the CPU time used during one second of wall-clock time.
     let line = "busy() { while true; do :; done; }; busy & sleep 1; kill $!; wait; times";
     let begin = std::time::Instant::now();
     let (_, log) = output(&keeper, limited(&board, 1, line, resources)).await;
@@ -57,7 +57,7 @@ async fn a_container_cannot_have_more_processor_time_than_its_limit() {
 }
 
 #[tokio::test]
-async fn a_limit_that_makes_no_sense_is_refused_by_field() {
+async fn an_invalid_limit_is_rejected_by_field() {
     let board = Board::start();
     let keeper = board.connect().await;
     let resources = ResourceLimits { limit_memory_bytes: 4_096, ..ResourceLimits::default() };
@@ -69,7 +69,7 @@ async fn a_limit_that_makes_no_sense_is_refused_by_field() {
 }
 
 #[tokio::test]
-async fn a_container_that_writes_without_end_is_not_held_up_and_keeps_its_youngest_lines() {
+async fn a_log_flood_does_not_block_and_keeps_the_newest_lines() {
     let board = Board::start();
     let keeper = board.connect().await;
     let line = "i=0; while [ $i -lt 40000 ]; do echo \"$i a line that says nothing\"; \

@@ -1,4 +1,4 @@
-//! What a container may do, and what it sees.
+//! A container's privileges and environment.
 
 use std::{fs, os::unix::fs::PermissionsExt, time::Duration};
 
@@ -28,7 +28,7 @@ async fn the_default_profile_is_in_force() {
         unshare -U true; mount -t tmpfs none /tmp; echo x > /proc/sys/kernel/hostname; \
         ls /proc/self/fd; cat /proc/acpi/* /sys/firmware/* 2>&1 | wc -c; umask; ls -l /dev";
     let (_, log) = output(&keeper, board.shell(1, line)).await;
-    // Docker's own set.
+    // Docker's default set.
     for line in ["CapEff:\t00000000a80425fb", "CapBnd:\t00000000a80425fb", "NoNewPrivs:\t0"] {
         assert!(log.contains(line), "{line} in {log}");
     }
@@ -37,7 +37,7 @@ async fn the_default_profile_is_in_force() {
     assert!(log.contains("mount: permission denied"), "{log}");
     assert!(log.contains("Read-only file system"), "{log}");
     assert!(log.contains("0022\n"), "{log}");
-    // Standard streams, and what `ls` opens itself: nothing of the keeper or the helper.
+    // Only the standard streams and the directory that `ls` opens: no descriptor has leaked.
     assert!(log.contains("0\n1\n2\n3\n") && !log.contains("3\n4\n"), "{log}");
     for device in ["null", "zero", "full", "random", "urandom", "tty"] {
         assert!(log.contains(&format!(" {device}\n")), "{device} in {log}");
@@ -52,7 +52,7 @@ async fn seccomp_refuses_what_the_kernel_would_allow() {
     let id = request.id;
     keeper.create(request).await.unwrap();
     keeper.start(id).await.unwrap();
-    // A user namespace needs no capability: only the filter stands between.
+    // A user namespace needs no capability, so only seccomp prevents it.
     let (code, _) = exec(&keeper, id, "unshare -U true").await;
     assert_ne!(code, 0);
     let request = ExecRequest {
@@ -65,7 +65,7 @@ async fn seccomp_refuses_what_the_kernel_would_allow() {
 }
 
 #[tokio::test]
-async fn a_container_that_may_do_everything_can_limit_what_it_runs_itself() {
+async fn a_privileged_container_can_create_nested_cgroups() {
     let board = Board::start();
     let keeper = board.connect().await;
     let line = "for cgroup in /sys/fs/cgroup /sys/fs/cgroup/memory; do \
@@ -95,9 +95,9 @@ async fn capabilities_are_added_and_dropped() {
 }
 
 #[tokio::test]
-async fn a_program_of_roots_gives_a_user_roots_rights_unless_that_was_ruled_out() {
+async fn a_setuid_program_gains_root_unless_that_is_disabled() {
     let board = Board::start();
-    // Root's, with the bit that makes its user root, as `sudo` is. It waits for a password.
+    // A setuid root program, like `sudo`. It waits for a password.
     let program = board.rootfs().join("bin/su");
     fs::remove_file(&program).unwrap();
     fs::copy("/usr/bin/busybox", &program).unwrap();
@@ -116,7 +116,7 @@ async fn a_program_of_roots_gives_a_user_roots_rights_unless_that_was_ruled_out(
 }
 
 #[tokio::test]
-async fn devices_that_are_not_a_containers_are_refused() {
+async fn access_to_other_devices_is_denied() {
     let board = Board::start();
     let keeper = board.connect().await;
     let line = "mknod /tmp/kmsg c 1 11 && echo made; head -c1 /tmp/kmsg; rm /tmp/kmsg; \
@@ -150,7 +150,7 @@ async fn users_are_found_by_name_and_number() {
 }
 
 #[tokio::test]
-async fn environment_names_and_hosts_are_what_was_asked_for() {
+async fn environment_hostname_and_hosts_match_the_request() {
     let board = Board::start();
     let keeper = board.connect().await;
     let line = "env; hostname; cat /etc/hostname /etc/hosts /etc/resolv.conf; df /dev/shm";
@@ -225,7 +225,7 @@ async fn a_read_only_container_writes_only_where_it_may() {
 }
 
 #[tokio::test]
-async fn a_container_has_the_limits_that_were_asked_for() {
+async fn a_container_has_the_requested_limits() {
     let board = Board::start();
     let keeper = board.connect().await;
     let request =
@@ -317,7 +317,7 @@ async fn an_exec_has_user_directory_environment_and_input_of_its_own() {
 }
 
 #[tokio::test]
-async fn an_exec_is_where_its_container_is_and_may_do_no_more() {
+async fn an_exec_has_its_containers_namespaces_and_restrictions() {
     let board = Board::start();
     let keeper = board.connect().await;
     let request = with(board.shell(1, "sleep 1000"), |spec| {
@@ -328,7 +328,7 @@ async fn an_exec_is_where_its_container_is_and_may_do_no_more() {
     let id = request.id;
     keeper.create(request).await.unwrap();
     keeper.start(id).await.unwrap();
-    // What is in the container's first process, and in the exec's own.
+    // Compare the container's PID 1 with the exec's process.
     for about in [
         "grep -E '^(Uid|Gid|Groups|Sig[BIC]|Cap|NoNewPrivs|Seccomp)' /proc/$it/status",
         "cat /proc/$it/cgroup /proc/$it/limits /proc/$it/oom_score_adj",
@@ -344,7 +344,7 @@ async fn an_exec_is_where_its_container_is_and_may_do_no_more() {
 }
 
 #[tokio::test]
-async fn an_exec_that_cannot_begin_where_it_should_says_so() {
+async fn an_exec_reports_an_invalid_working_directory() {
     let board = Board::start();
     let keeper = board.connect().await;
     let request = board.shell(1, "sleep 1000");
@@ -367,7 +367,7 @@ async fn an_exec_that_cannot_begin_where_it_should_says_so() {
 }
 
 #[tokio::test]
-async fn a_user_may_open_his_streams_by_their_names() {
+async fn a_non_root_user_can_open_dev_stdout_and_dev_stderr() {
     let board = Board::start();
     let keeper = board.connect().await;
     // As the images of nginx and many others do with their logs.

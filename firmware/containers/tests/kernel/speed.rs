@@ -1,5 +1,5 @@
-//! What fifty containers cost. The build at hand is not the one that is shipped, so the bounds are
-//! wide; the figures are printed.
+//! The cost of fifty containers. This is not a release build, so the bounds are loose and the
+//! measurements are printed.
 
 use std::{fs, time::Instant};
 
@@ -8,7 +8,7 @@ use crate::board::{Board, children_of};
 const CONTAINERS: u128 = 50;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fifty_containers_start_soon_and_cost_the_keeper_little() {
+async fn fifty_containers_start_quickly_with_little_supervisor_memory() {
     let board = Board::start();
     let keeper = board.connect().await;
     let (memory_before, children_before) = cost(&board);
@@ -26,7 +26,7 @@ async fn fifty_containers_start_soon_and_cost_the_keeper_little() {
         start.await.unwrap();
     }
     let took = begin.elapsed();
-    // The last helper may be about to end.
+    // Let the last helper exit.
     tokio::time::sleep(std::time::Duration::from_millis(200)).await;
     let (memory, children) = cost(&board);
     println!("{CONTAINERS} containers in {took:?}; the keeper: {memory_before} -> {memory} kB");
@@ -35,7 +35,7 @@ async fn fifty_containers_start_soon_and_cost_the_keeper_little() {
     assert!(memory < memory_before + 2_048, "{memory_before} -> {memory} kB");
 }
 
-/// The keeper's own memory in kB, and its children.
+/// The supervisor's own memory in kB, and its children.
 fn cost(board: &Board) -> (u64, usize) {
     let keeper = board.keeper.id();
     let status = fs::read_to_string(format!("/proc/{keeper}/status")).unwrap();

@@ -1,4 +1,4 @@
-//! What outlives whom: containers their daemon, nothing its keeper.
+//! Crash recovery: containers outlive the daemon, but nothing outlives the supervisor.
 
 use std::{
     collections::BTreeMap,
@@ -33,7 +33,7 @@ async fn a_daemon_killed_fifty_times_loses_no_container_line_or_exit_code() {
         tokio::time::sleep(Duration::from_millis(random.below(150))).await;
         wait_for_daemon(&board).await;
         tokio::time::sleep(Duration::from_micros(random.below(60_000))).await;
-        // The one that was killed before may still be named for a moment.
+        // The previously killed daemon may still be listed briefly.
         while kill(wait_for_daemon(&board).await, Signal::SIGKILL).is_err() {}
     }
     for number in 1..=CONTAINERS {
@@ -46,7 +46,7 @@ async fn a_daemon_killed_fifty_times_loses_no_container_line_or_exit_code() {
         let followed = followers.remove(&id).unwrap().await.unwrap();
         assert_eq!(followed, expected, "as followed");
     }
-    // A daemon that comes back from its last death now would start them all again.
+    // Stop the daemon, which may still be restarting and would recreate the containers.
     kill(wait_for_daemon(&board).await, Signal::SIGSTOP).unwrap();
     for number in 1..=CONTAINERS {
         keeper.remove(ContainerId::from_random(number)).await.unwrap();
@@ -56,7 +56,7 @@ async fn a_daemon_killed_fifty_times_loses_no_container_line_or_exit_code() {
 }
 
 #[tokio::test]
-async fn a_daemon_that_hangs_is_replaced_and_its_containers_run_on() {
+async fn a_hung_daemon_is_replaced_and_its_containers_keep_running() {
     let board = Board::start_as_watched_daemon(8);
     let keeper = board.connect().await;
     let id = ContainerId::from_random(1);
@@ -81,13 +81,13 @@ async fn a_daemon_that_hangs_is_replaced_and_its_containers_run_on() {
 }
 
 #[tokio::test]
-async fn what_must_not_run_twice_ends_when_nobody_says_that_it_may_run_on() {
+async fn a_task_is_killed_when_its_lease_expires() {
     let board = Board::start();
     let keeper = board.connect().await;
     let (leased, other) = (TaskId::from_random(1), TaskId::from_random(2));
     for task in [leased, other] {
         let id = ContainerId::from(task);
-        // It would rather not end.
+        // It ignores SIGTERM.
         let request = board.shell(3, "trap '' TERM; while :; do sleep 0.02; done");
         keeper.create(ContainerRequest { id, owner: Owner::Task(task), ..request }).await.unwrap();
         keeper.start(id).await.unwrap();
@@ -146,7 +146,7 @@ async fn wait_for_daemon(board: &Board) -> Pid {
 }
 
 #[tokio::test]
-async fn a_keeper_that_was_killed_leaves_nothing_that_the_next_one_does_not_clean() {
+async fn a_new_supervisor_cleans_up_after_a_killed_one() {
     let mut board = Board::start();
     let keeper = board.connect().await;
     for (number, line) in [(1, "sleep 1000 & sleep 1000"), (2, "echo done; exit 7")] {
@@ -180,14 +180,14 @@ async fn a_keeper_that_was_killed_leaves_nothing_that_the_next_one_does_not_clea
 }
 
 #[tokio::test]
-async fn a_disk_that_the_owner_mounted_below_the_data_folder_stays() {
+async fn an_administrators_mount_below_the_data_directory_is_kept() {
     let mut board = Board::start();
     drop(board.connect().await);
     let volumes = board.layout.volumes();
     fs::create_dir_all(&volumes).unwrap();
     mount("tmpfs", &volumes, None);
     fs::write(volumes.join("precious"), "").unwrap();
-    // An overlay of the owner's is none of ours either.
+    // The administrator's overlay mounts must be kept too.
     let own = board.layout.data_dir().join("own");
     mount_rootfs(&own);
     board.signal_keeper(Signal::SIGKILL);
@@ -222,7 +222,7 @@ fn mount(kind: &str, target: &Path, options: Option<&str>) {
 }
 
 #[tokio::test]
-async fn an_orderly_end_lets_containers_end_by_their_stop_signal() {
+async fn a_graceful_shutdown_sends_containers_their_stop_signal() {
     let mut board = Board::start();
     let keeper = board.connect().await;
     let proof = board.rootfs().join("tmp/stopped");
@@ -245,7 +245,7 @@ async fn an_orderly_end_lets_containers_end_by_their_stop_signal() {
 }
 
 #[tokio::test]
-async fn a_daemon_ends_the_board_by_its_exit_code() {
+async fn a_daemon_requests_shutdown_with_its_exit_code() {
     let mut board = Board::start_with(&["refuse"]);
     assert_eq!(board.keeper.wait().unwrap().code(), Some(78));
     let mut board = Board::start_with(&["end"]);
@@ -253,7 +253,7 @@ async fn a_daemon_ends_the_board_by_its_exit_code() {
 }
 
 #[tokio::test]
-async fn a_second_keeper_is_refused() {
+async fn a_second_supervisor_is_refused() {
     let board = Board::start();
     drop(board.connect().await);
     let mut second = board.spawn_again();
@@ -261,7 +261,7 @@ async fn a_second_keeper_is_refused() {
     drop(board.connect().await);
 }
 
-/// A small generator; the seed is printed so that a failure can be told apart from luck.
+/// A small PRNG. The seed is printed so that a failure can be reproduced.
 struct Random(u64);
 
 impl Random {

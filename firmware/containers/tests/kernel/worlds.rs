@@ -1,5 +1,4 @@
-//! Boards that are not this machine: one with the unified hierarchy, and one whose keeper is the
-//! first process.
+//! Other host environments: cgroup v2, and a supervisor that runs as PID 1.
 
 use std::{fs, path::Path};
 
@@ -13,7 +12,7 @@ use nix::{
 use crate::board::{Board, children_of, ended, exec, log};
 
 #[tokio::test]
-async fn a_board_with_the_unified_hierarchy_runs_containers() {
+async fn a_node_with_the_unified_hierarchy_runs_containers() {
     let line = "cat /proc/self/cgroup; ls /sys/fs/cgroup; touch /sys/fs/cgroup/x; \
         mknod /tmp/kmsg c 1 11 && echo made; head -c1 /tmp/kmsg; head -c4 /dev/zero | wc -c; exit 3";
     let before = "mount -t cgroup2 none /sys/fs/cgroup;";
@@ -34,7 +33,7 @@ async fn a_board_with_the_unified_hierarchy_runs_containers() {
     }
     board.signal_keeper(Signal::SIGTERM);
     assert!(board.keeper.wait().unwrap().success());
-    // On this machine the unified hierarchy is below the others, if it is there at all.
+    // On a hybrid host the unified hierarchy is mounted in a subdirectory.
     let cgroup = board.layout.cgroup().strip_prefix("/").unwrap().to_owned();
     for root in ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"] {
         assert!(!Path::new(root).join(&cgroup).exists(), "{root}");
@@ -56,7 +55,7 @@ async fn an_exec_is_in_its_containers_unified_cgroup() {
     let (_, text) =
         exec(&keeper, id, "cat /proc/self/cgroup; cat /sys/fs/cgroup/cgroup.procs").await;
     assert!(text.contains("0::/\n1\n"), "beside its first process: {text}");
-    // `sleep` is the first process, which is deaf to what it does not handle.
+    // `sleep` is PID 1, which ignores signals that it does not handle.
     keeper.signal(id, 9).await.unwrap();
     board.signal_keeper(Signal::SIGTERM);
     assert!(board.keeper.wait().unwrap().success());
@@ -64,7 +63,7 @@ async fn an_exec_is_in_its_containers_unified_cgroup() {
 }
 
 #[tokio::test]
-async fn a_keeper_that_is_the_first_process_reaps_everything() {
+async fn a_supervisor_running_as_pid_1_reaps_everything() {
     let line = "sleep 1000 & (sleep 0.01 &) ; echo ready; sleep 1000";
     let mut board = Board::start_within("-pfm --mount-proc", "", line);
     let keeper = board.connect().await;
@@ -82,7 +81,8 @@ async fn a_keeper_that_is_the_first_process_reaps_everything() {
     }
     let keeper_pid = Pid::from_raw(keeper_pid.try_into().unwrap());
     kill(keeper_pid, Signal::SIGTERM).unwrap();
-    // Once more: the shell that is the container's first process does not end by itself.
+    // Signal again to skip the grace period: the shell is the container's PID 1 and ignores
+    // SIGTERM.
     tokio::time::sleep(std::time::Duration::from_millis(100)).await;
     let _ = kill(keeper_pid, Signal::SIGTERM);
     assert!(board.keeper.wait().unwrap().success());

@@ -1,5 +1,5 @@
-//! A daemon that starts containers until it is killed, and goes on where it was: what an agent
-//! does, without a cluster.
+//! A stub daemon that starts containers and resumes after being killed, like an agent without a
+//! cluster.
 
 use std::{collections::BTreeSet, ffi::OsString, path::PathBuf, process::ExitCode, time::Duration};
 
@@ -8,7 +8,7 @@ use bramble_containers::{
     ContainerRequest, Keeper, NetworkMode, Owner, Privileges, Share, Sharing,
 };
 
-/// `once SOCKET ROOTFS LINE`: starts container 1 with a line of shell, and no other.
+/// `once SOCKET ROOTFS LINE`: starts only container 1, with a shell command.
 pub(super) fn run_once(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let socket = PathBuf::from(arguments.next().unwrap_or_default());
     let rootfs = PathBuf::from(arguments.next().unwrap_or_default());
@@ -29,7 +29,7 @@ pub(super) fn run_once(mut arguments: impl Iterator<Item = OsString>) -> ExitCod
 }
 
 /// `daemon SOCKET ROOTFS COUNT LINES`: starts COUNT containers, each of which writes LINES lines
-/// and ends with a code of its own.
+/// and exits with its own code.
 pub(super) fn run(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let socket = PathBuf::from(arguments.next().unwrap_or_default());
     let rootfs = PathBuf::from(arguments.next().unwrap_or_default());
@@ -50,7 +50,7 @@ pub(super) fn run(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
             if keeper.list().iter().any(|status| status.id == id) {
                 continue;
             }
-            // So that containers begin, run and end all through the test.
+            // Spread the containers' starts and exits over the whole test.
             tokio::time::sleep(Duration::from_millis(50)).await;
             let line = format!(
                 "i=0; while [ $i -lt {lines} ]; do echo {number} line $i; i=$((i+1)); \

@@ -1,4 +1,4 @@
-//! A board without a network, for tests: the keeper, its helper, and daemons that do little.
+//! A node without networking, for tests: the supervisor, its helper, and stub daemons.
 
 mod daemon;
 
@@ -19,7 +19,7 @@ fn main() -> ExitCode {
         "idle" => loop {
             std::thread::park();
         },
-        // A daemon that takes part in an orderly end.
+        // A daemon that fails soon after it starts.
         "quick" => {
             std::thread::sleep(Duration::from_millis(50));
             ExitCode::from(1)
@@ -35,7 +35,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// `keep RUN_DIR DATA_DIR CGROUP ROLE ARGUMENTS...`: keeps this program in another role.
+/// `keep RUN_DIR DATA_DIR CGROUP ROLE ARGUMENTS...`: supervises this program in another role.
 fn keep(mut arguments: impl Iterator<Item = OsString>) -> ExitCode {
     let mut next = || arguments.next().unwrap_or_default();
     let layout = Layout::new(next(), next(), next());

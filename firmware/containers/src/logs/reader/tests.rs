@@ -19,7 +19,7 @@ fn times(entries: &[LogEntry]) -> Vec<u64> {
 }
 
 #[test]
-fn a_ring_keeps_the_youngest_lines_within_its_size() {
+fn a_ring_keeps_the_newest_lines_within_its_size() {
     let bundle = tempfile::tempdir().unwrap();
     let folder = bundle.path().join("log");
     let mut ring = Ring::new(folder.clone(), 1_000, 4);
@@ -33,7 +33,7 @@ fn a_ring_keeps_the_youngest_lines_within_its_size() {
 }
 
 #[test]
-fn tail_since_and_until_choose() {
+fn tail_since_and_until_filter_entries() {
     let bundle = tempfile::tempdir().unwrap();
     let folder = bundle.path().join("log");
     write(&mut Ring::new(folder.clone(), 1_000, 8), 0, 100);
@@ -91,7 +91,7 @@ async fn a_follower_ends_with_its_container() {
 }
 
 #[test]
-fn lines_are_cut_at_their_ends_and_at_the_limit() {
+fn output_is_split_at_newlines_and_at_the_size_limit() {
     let bundle = tempfile::tempdir().unwrap();
     let folder = bundle.path().join("log");
     let mut ring = Ring::new(folder.clone(), 1_000_000, 2);

@@ -17,7 +17,7 @@ fn unified() -> PathBuf {
 
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
-fn the_kernel_asks_the_program_at_each_access() {
+fn the_filter_is_enforced_on_each_access() {
     assert!(nix::unistd::geteuid().is_root(), "this test makes a cgroup and must run as root");
     let cgroup = unified().join(format!("bramble-test-devices-{}", std::process::id()));
     fs::create_dir(&cgroup).unwrap();
